@@ -4,6 +4,7 @@
 
 pub mod cgroup;
 pub mod clock;
+pub mod descriptors;
 pub mod disk_space;
 pub mod durable_file;
 pub mod memory_cgroup;

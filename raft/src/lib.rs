@@ -21,6 +21,7 @@ pub use identity::key_rotation::RotationError;
 pub use identity::{ExportedKeys, HomeKey, Identity, IdentityError};
 pub use leadership::Leadership;
 pub use membership::bootstrap::{InitError, InitOptions, init};
+pub use membership::feature_level::LIMIT_FILE as FEATURE_LEVEL_LIMIT_FILE;
 pub use membership::join::{JoinError, JoinOptions, join};
 pub use membership::join_code::{CodeError, token_of};
 pub use membership::join_token::{Token, TokenError};

@@ -3,6 +3,8 @@
 
 #[path = "ingress/floating.rs"]
 mod floating;
+#[path = "ingress/handover.rs"]
+mod handover;
 
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair};
 use rustls::pki_types::{CertificateDer, PrivatePkcs8KeyDer, ServerName};

@@ -9,6 +9,7 @@ use openraft::async_runtime::watch::WatchReceiver;
 use std::collections::BTreeSet;
 use std::time::Duration;
 use thermidor_host::clock::boottime_ns;
+use thermidor_host::durable_file::read_if_there;
 use thermidor_model::{NodeId, Outcome};
 use tokio::time::{Instant, timeout};
 
@@ -19,6 +20,23 @@ pub(crate) const VERB: &str = "home/feature-level";
 const ASK_EVERY: Duration = Duration::from_secs(5);
 const ANSWER_MAX: Duration = Duration::from_secs(2);
 const RAISE_MAX: Duration = Duration::from_secs(10);
+
+/// While this file is in the state folder, the member offers no higher level than the number in it. A new version is on
+/// trial then, and the previous one must be able to follow the home if it is put back.
+pub const LIMIT_FILE: &str = "feature-level-limit";
+
+/// The highest level that the home may use as far as this member is concerned.
+fn offered(node: &Node) -> u32 {
+    let limit = match read_if_there(&node.0.data.join(LIMIT_FILE)) {
+        Ok(None) => return node.feature_level(),
+        Ok(Some(text)) => String::from_utf8_lossy(&text).trim().parse().ok(),
+        Err(e) => {
+            tracing::warn!("can't read {LIMIT_FILE}, so the home keeps its feature level: {e}");
+            None
+        }
+    };
+    limit.unwrap_or_else(|| node.state().borrow().feature_level).min(node.feature_level())
+}
 
 /// Runs until the member stops. Only the leader asks.
 pub(crate) async fn follow(node: Node) {
@@ -80,7 +98,7 @@ async fn raise(node: &Node, up_to_date: &BTreeSet<NodeId>) {
     let after = node.raft().metrics().borrow_watched().last_applied.map_or(0, |id| id.index);
     let state = node.state().borrow().clone();
     let every_voter_is = node.leadership().borrow().voters.is_subset(up_to_date);
-    if state.feature_level >= level || state.home.is_none() || !every_voter_is {
+    if state.feature_level >= level || state.home.is_none() || !every_voter_is || offered(node) < level {
         return;
     }
     let command = state.feature_level_raised(level, after);
@@ -93,5 +111,5 @@ async fn raise(node: &Node, up_to_date: &BTreeSet<NodeId>) {
 }
 
 pub(crate) fn answer(node: &Node) -> Result<Bytes, RequestError> {
-    encode(&node.feature_level())
+    encode(&offered(node))
 }

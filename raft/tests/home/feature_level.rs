@@ -3,7 +3,7 @@
 use crate::harness::*;
 use std::collections::BTreeSet;
 use thermidor_model::state::FEATURE_LEVEL;
-use thermidor_raft::{JoinError, Node};
+use thermidor_raft::{FEATURE_LEVEL_LIMIT_FILE, JoinError, Node};
 
 /// The next version, which does not exist yet.
 const NEXT: u32 = FEATURE_LEVEL + 1;
@@ -19,12 +19,23 @@ async fn upgrade(machine: Machine) -> Machine {
 async fn the_feature_level_rises_once_every_member_is_upgraded() {
     let mut machines = three(None).await;
     let mut upgraded = BTreeSet::new();
+    // The last one to be upgraded is on trial at first.
+    let limit = machines[2].data().join(FEATURE_LEVEL_LIMIT_FILE);
+    std::fs::write(&limit, FEATURE_LEVEL.to_string()).unwrap();
     for place in [1, 0, 2] {
         let machine = upgrade(machines.remove(place)).await;
         upgraded.insert(machine.node.id());
         machines.insert(place, machine);
         let nodes: Vec<&Node> = machines.iter().map(|m| &m.node).collect();
         if upgraded.len() == 3 {
+            let (next, on_trial) = (nodes[0], nodes[2].id());
+            let leads = leader(&nodes).await;
+            if leads.id() != next.id() {
+                leads.transfer_leader(next.id(), deadline()).await.unwrap();
+            }
+            eventually("one is on trial", || next.older_members() == [on_trial].into()).await;
+            assert!(nodes.iter().all(|n| state(n).feature_level == FEATURE_LEVEL));
+            std::fs::remove_file(&limit).unwrap();
             eventually("all are upgraded", || nodes.iter().all(|n| state(n).feature_level == NEXT)).await;
             same_states(&nodes).await;
             assert!(nodes.iter().all(|n| n.older_members().is_empty()));

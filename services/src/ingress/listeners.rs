@@ -34,8 +34,16 @@ impl ListenPort {
     }
 }
 
+/// A listening socket, and the task that accepts its connections.
+struct OpenPort {
+    socket: Arc<TcpListener>,
+    task: AbortHandle,
+}
+
 pub struct Listeners {
-    open: BTreeMap<ListenPort, AbortHandle>,
+    open: BTreeMap<ListenPort, OpenPort>,
+    /// Sockets of the previous ingress that no port has claimed yet.
+    inherited: Vec<std::net::TcpListener>,
     failed: BTreeMap<ListenPort, String>,
     retry_at: Instant,
     /// Limits of open clients and of open tunnels.
@@ -46,9 +54,10 @@ pub struct Listeners {
 
 impl Listeners {
     /// No listeners yet; at most `connections_max` clients, and as many tunnels.
-    pub fn new(connections_max: usize) -> Self {
+    pub fn new(connections_max: usize, inherited: Vec<std::net::TcpListener>) -> Self {
         Self {
             open: BTreeMap::new(),
+            inherited,
             failed: BTreeMap::new(),
             retry_at: Instant::now(),
             clients: Arc::new(Semaphore::new(connections_max)),
@@ -60,7 +69,7 @@ impl Listeners {
     /// Opens the wanted listeners and closes the others. Returns whether anything changed.
     pub fn follow(&mut self, shared: &Shared, wanted: &BTreeSet<ListenPort>) -> bool {
         let before = (self.open.len(), self.failed.clone());
-        self.open.retain(|port, task| {
+        self.open.retain(|port, OpenPort { task, .. }| {
             let keep = wanted.contains(port) && !task.is_finished();
             if !keep {
                 task.abort();
@@ -74,12 +83,14 @@ impl Listeners {
             if known {
                 continue;
             }
-            match listen(*port) {
+            match self.inherit(*port).unwrap_or_else(|| listen(*port)) {
                 Ok(listener) => {
                     if self.failed.remove(port).is_some() {
                         tracing::info!(address = %port.address(), "listening now");
                     }
-                    self.open.insert(*port, self.spawn(shared.clone(), *port, listener));
+                    let socket = Arc::new(listener);
+                    let task = self.spawn(shared.clone(), *port, socket.clone());
+                    self.open.insert(*port, OpenPort { socket, task });
                 }
                 Err(e) => {
                     self.failed.entry(*port).or_insert_with(|| {
@@ -94,6 +105,23 @@ impl Listeners {
             self.retry_at = Instant::now() + RETRY;
         }
         before != (self.open.len(), self.failed.clone())
+    }
+
+    fn inherit(&mut self, port: ListenPort) -> Option<io::Result<TcpListener>> {
+        let is_it = |socket: &std::net::TcpListener| socket.local_addr().is_ok_and(|at| at == port.address());
+        let place = self.inherited.iter().position(is_it)?;
+        Some(TcpListener::from_std(self.inherited.swap_remove(place)))
+    }
+
+    /// Closes the inherited sockets that the routing table does not name.
+    pub fn close_unclaimed(&mut self) {
+        self.inherited.clear();
+    }
+
+    /// Stops accepting, and returns the sockets. They keep listening: new connections wait in the kernel's backlog.
+    pub fn release(&mut self) -> Vec<Arc<TcpListener>> {
+        let open = std::mem::take(&mut self.open).into_values();
+        open.inspect(|port| port.task.abort()).map(|port| port.socket).collect()
     }
 
     /// Whether it is time to retry a port that could not be opened.
@@ -121,7 +149,7 @@ impl Listeners {
         self.failed.iter().map(|(port, why)| (port.address(), why.clone())).collect()
     }
 
-    fn spawn(&self, shared: Shared, port: ListenPort, listener: TcpListener) -> AbortHandle {
+    fn spawn(&self, shared: Shared, port: ListenPort, listener: Arc<TcpListener>) -> AbortHandle {
         let permits = match port {
             ListenPort::Published(_) => self.clients.clone(),
             ListenPort::Tunnel(_) => self.tunnels.clone(),
@@ -162,9 +190,7 @@ impl Listeners {
 
 impl Drop for Listeners {
     fn drop(&mut self) {
-        for task in self.open.values() {
-            task.abort();
-        }
+        self.release();
     }
 }
 

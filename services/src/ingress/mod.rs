@@ -30,8 +30,9 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use thermidor_host::durable_file::write_volatile;
+use tokio::net::TcpListener;
 use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
@@ -48,6 +49,18 @@ const LOOK_IDLE: Duration = Duration::from_secs(1);
 /// How many tunnels may be opened at once. A handshake costs some milliseconds of a slow CPU at either end; if too many
 /// start together, all of them time out.
 const DIALS_MAX: usize = 8;
+
+/// How long open sessions may go on before the next ingress takes the sockets. New connections wait meanwhile.
+const DRAIN_MAX: Duration = Duration::from_secs(3);
+
+/// How listening sockets pass from one ingress to the next, so that no connection is refused in between.
+#[derive(Debug, Default)]
+pub struct Handover {
+    /// The sockets of the previous ingress.
+    pub inherited: Vec<std::net::TcpListener>,
+    /// Cancel it to get the sockets for the next one.
+    pub requested: CancellationToken,
+}
 
 #[derive(Clone)]
 pub struct IngressOptions {
@@ -123,6 +136,15 @@ impl Shared {
 
 /// Runs the ingress until `ending` is cancelled. It needs no daemon: it follows the last valid table.
 pub async fn run(options: IngressOptions, ending: CancellationToken) {
+    run_until_handover(options, ending, Handover::default()).await;
+}
+
+/// Like [`run`]. After a handover was requested it returns its listening sockets.
+pub async fn run_until_handover(
+    options: IngressOptions,
+    ending: CancellationToken,
+    handover: Handover,
+) -> Option<Vec<Arc<TcpListener>>> {
     raise_file_limit();
     let (publish, table) = watch::channel(Arc::new(Routes::default()));
     let (departures, following) = RemovedAddresses::follow();
@@ -142,7 +164,7 @@ pub async fn run(options: IngressOptions, ending: CancellationToken) {
     };
     let _end_sessions = shared.ending.clone().drop_guard();
     let mut file = RoutesFile::new(&options.run_dir);
-    let mut listeners = Listeners::new(options.connections_max);
+    let mut listeners = Listeners::new(options.connections_max, handover.inherited);
     let (mut written, mut table_fault) = (None, None);
     // Starts before the first read, so that no change is missed between the two.
     let watch = FolderWatch::start(&options.run_dir)
@@ -168,6 +190,7 @@ pub async fn run(options: IngressOptions, ending: CancellationToken) {
                 }
             }
         }
+        listeners.close_unclaimed();
         if listeners.retry_due() {
             listeners.follow(&shared, &wanted);
         }
@@ -186,12 +209,25 @@ pub async fn run(options: IngressOptions, ending: CancellationToken) {
             Some(_) => listeners.retry_in().map_or(LOOK_IDLE, |retry| retry.min(LOOK_IDLE)),
         };
         tokio::select! {
-            () = ending.cancelled() => return,
+            () = ending.cancelled() => return None,
+            () = handover.requested.cancelled() => break,
             () = tokio::time::sleep(pause) => {}
             () = shared.cuts.wait_for_session(), if !busy => {}
             () = changed(watch.as_ref()) => {}
         }
     }
+
+    let sockets = listeners.release();
+    let began = Instant::now();
+    while !listeners.are_idle() && began.elapsed() < DRAIN_MAX {
+        // An invalid table is reported by the next ingress.
+        if let Some(Ok(routes)) = file.read_if_changed() {
+            publish.send_replace(Arc::new(routes));
+        }
+        shared.cuts.sweep(&shared.routes(), &shared.leases);
+        tokio::time::sleep(LOOK_BUSY).await;
+    }
+    (!ending.is_cancelled()).then_some(sockets)
 }
 
 /// Returns when something was written into the run folder; never without a watch.
