@@ -17,3 +17,4 @@ mod systemd;
 #[cfg(test)]
 mod testing;
 pub(crate) mod units;
+mod upgrade;

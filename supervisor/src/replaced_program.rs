@@ -1,18 +1,22 @@
 //! An upgrade replaces the file of this program, and processes that run keep the old one. The package restarts only the
-//! daemon. Guard and ingress end by themselves when nobody notices it; systemd then starts the new program.
+//! daemon. Guard and ingress change to the new program when nobody notices it, or when SIGHUP tells them to.
 
-use crate::paths::this_program;
-use rustix::process::{Signal, getpid, kill_process};
-use std::fs::{self, File};
+use crate::paths::{Paths, this_program};
+use crate::upgrade::record;
+use rustix::process::{Pid, Signal, getpid, kill_process};
+use std::fs;
 use std::io;
-use std::path::Path;
+use std::path::PathBuf;
+use std::process::{Command, Stdio};
 use std::sync::Arc;
 use std::time::Duration;
+use thermidor_host::durable_file::write_volatile;
+use tokio::signal::unix::{SignalKind, signal};
 
-const LOOK_EVERY: Duration = Duration::from_secs(10);
+const CHECK_EVERY: Duration = Duration::from_secs(10);
 
-/// The hour of the night in which a process ends that is never idle.
-const QUIET_HOUR: i8 = 3;
+/// The hour of the night in which a process changes to the new program although it is never idle.
+pub const QUIET_HOUR: i8 = 3;
 
 /// Whether a process runs a program whose file was replaced or removed since.
 pub fn runs_replaced_program(pid: &str) -> bool {
@@ -20,36 +24,63 @@ pub fn runs_replaced_program(pid: &str) -> bool {
     program.is_ok_and(|program| program.to_string_lossy().ends_with(" (deleted)"))
 }
 
-/// Ends this process once its program was replaced, and it is idle or the quiet hour has come.
-pub fn end_when_replaced(is_idle: impl Fn() -> bool + Send + Sync + 'static) {
-    let is_idle = Arc::new(is_idle);
+fn pid_file(paths: &Paths, verb: &str) -> PathBuf {
+    paths.run.join(format!("{verb}.pid"))
+}
+
+/// The process that runs `thermidor VERB` on this radiator, if its program was replaced.
+pub fn outdated_process(paths: &Paths, verb: &str) -> Option<Pid> {
+    let pid = fs::read_to_string(pid_file(paths, verb)).ok()?;
+    // The number may belong to another process by now.
+    let line = fs::read(format!("/proc/{pid}/cmdline")).ok()?;
+    let is_it = line.split(|byte| *byte == 0).any(|word| word == verb.as_bytes());
+    Pid::from_raw(pid.parse().ok()?).filter(|_| is_it && runs_replaced_program(&pid))
+}
+
+/// Calls `change` once the program of this process, `thermidor VERB`, was replaced by one that works, and the process
+/// is idle, or the quiet hour has come, or it gets SIGHUP.
+pub fn when_replaced(
+    paths: &Paths,
+    verb: &str,
+    is_idle: impl Fn() -> bool + Send + Sync + 'static,
+    change: impl FnOnce() + Send + 'static,
+) -> io::Result<()> {
+    let mut hangup = signal(SignalKind::hangup())?;
+    write_volatile(&pid_file(paths, verb), std::process::id().to_string().as_bytes())?;
+    let paths = paths.clone();
+    // An installer first finds out whether the new daemon works.
+    let is_good_time = Arc::new(move || {
+        !record::installer_runs(&paths) && (is_idle() || jiff::Zoned::now().hour() == QUIET_HOUR)
+    });
     tokio::spawn(async move {
         loop {
-            tokio::time::sleep(LOOK_EVERY).await;
+            let asked = tokio::time::timeout(CHECK_EVERY, hangup.recv()).await.is_ok();
             if !runs_replaced_program("self") {
                 continue;
             }
-            let is_idle = is_idle.clone();
+            let is_good_time = is_good_time.clone();
             // On a thread of its own: the guard must not wait for a disk.
-            let due = tokio::task::spawn_blocking(move || is_due(&*is_idle)).await;
-            if due.is_ok_and(|due| due) {
+            let due = tokio::task::spawn_blocking(move || (asked || is_good_time()) && new_program_starts());
+            if due.await.is_ok_and(|due| due) {
                 break;
             }
         }
-        tracing::info!("this program was replaced: exiting, to be restarted with the new one");
-        terminate();
+        tracing::info!("this program was replaced: changing to the new one");
+        change();
     });
+    Ok(())
 }
 
-fn is_due(is_idle: &dyn Fn() -> bool) -> bool {
-    let may_end = || is_idle() || jiff::Zoned::now().hour() == QUIET_HOUR;
-    // Reading the new program once lets it start quickly: a lease does not last long.
-    let is_there = || this_program().is_ok_and(|program| read_through(&program).is_ok());
-    may_end() && is_there()
-}
-
-fn read_through(file: &Path) -> io::Result<u64> {
-    io::copy(&mut File::open(file)?, &mut io::sink())
+/// Reading all of it also lets it start quickly next time: a lease does not last long.
+fn new_program_starts() -> bool {
+    let starts = || {
+        let program = this_program()?;
+        io::copy(&mut fs::File::open(&program)?, &mut io::sink())?;
+        let status = Command::new(program).arg("--version").stdout(Stdio::null()).status()?;
+        anyhow::ensure!(status.success(), "{status}");
+        Ok(())
+    };
+    starts().inspect_err(|e| tracing::debug!("the new program does not start: {e:#}")).is_ok()
 }
 
 /// Has this process end in an orderly way.
@@ -62,20 +93,27 @@ pub fn terminate() {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::process::Command;
 
     #[test]
     fn a_process_whose_file_was_replaced_is_known() {
         let dir = tempfile::tempdir().unwrap();
+        let paths = Paths { data: dir.path().into(), run: dir.path().into() };
         let (program, new) = (dir.path().join("program"), dir.path().join("new"));
         for file in [&program, &new] {
-            fs::copy("/bin/sleep", file).unwrap();
+            // Not `fs::copy`: a child of another test would inherit the open file, which then can't be executed.
+            assert!(Command::new("cp").arg("/bin/sleep").arg(file).status().unwrap().success());
         }
         let mut running = Command::new(&program).arg("60").spawn().unwrap();
-        let pid = running.id().to_string();
-        assert!(!runs_replaced_program(&pid));
+        for verb in ["60", "guard"] {
+            fs::write(pid_file(&paths, verb), running.id().to_string()).unwrap();
+        }
+        assert_eq!(outdated_process(&paths, "60"), None);
         fs::rename(new, program).unwrap();
-        assert!(runs_replaced_program(&pid));
+        while fs::read(format!("/proc/{}/cmdline", running.id())).unwrap().is_empty() {
+            std::thread::yield_now();
+        }
+        assert_eq!(outdated_process(&paths, "60"), Some(Pid::from_child(&running)));
+        assert_eq!(outdated_process(&paths, "guard"), None, "another process has its number");
         running.kill().unwrap();
         running.wait().unwrap();
     }

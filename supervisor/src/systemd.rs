@@ -1,12 +1,14 @@
-//! Tells systemd that a process is ready, what it does, and that it lives: the protocol of sd_notify(3).
+//! Tells systemd that a process is ready, what it does, and that it lives: the protocol of sd_notify(3). Asks it for
+//! units of their own for processes that outlive the daemon.
 
-use std::ffi::OsStr;
+use std::ffi::{OsStr, OsString};
 use std::io;
 use std::os::linux::net::SocketAddrExt as _;
 use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::time::Duration;
 use thermidor_raft::Node;
+use tokio::sync::OnceCell;
 
 /// How often a process says that it lives if systemd does not wait for that.
 const SELDOM: Duration = Duration::from_secs(3600);
@@ -16,7 +18,7 @@ pub fn notify(lines: &str) {
     if let Some(socket) = std::env::var_os("NOTIFY_SOCKET")
         && let Err(e) = send(&socket, lines)
     {
-        tracing::warn!("can't tell systemd how this process is: {e}");
+        tracing::warn!("can't send this process's status to systemd: {e}");
     }
 }
 
@@ -37,6 +39,32 @@ pub fn watchdog_interval() -> Duration {
 fn pause(watchdog_us: Option<&str>) -> Duration {
     let us = watchdog_us.and_then(|us| us.parse().ok()).filter(|us: &u64| *us > 0);
     us.map_or(SELDOM, |us| Duration::from_micros(us / 3))
+}
+
+/// What to put before a command so that it runs in a unit of its own, `thermidor-NAME-ID.scope`; nothing if systemd has
+/// not started this process. The command keeps its environment, its output and its process id.
+pub async fn in_own_unit(name: &str, description: &str, properties: &[&str]) -> Vec<OsString> {
+    static WORKS: OnceCell<()> = OnceCell::const_new();
+    const SCOPE: [&str; 4] = ["systemd-run", "--scope", "--quiet", "--collect"];
+    if std::env::var_os("NOTIFY_SOCKET").is_none() {
+        return Vec::new();
+    }
+    let works = WORKS.get_or_try_init(|| async {
+        let mut trial = tokio::process::Command::new(SCOPE[0]);
+        let done = trial.args(&SCOPE[1..]).arg("true").env_remove("NOTIFY_SOCKET").output().await?;
+        let complaint = String::from_utf8_lossy(&done.stderr).trim().to_owned();
+        if done.status.success() { Ok(()) } else { Err(io::Error::other(complaint)) }
+    });
+    if let Err(e) = works.await {
+        tracing::warn!("systemd creates no unit for the {name}, so it runs in the daemon's: {e}");
+        return Vec::new();
+    }
+    // The unit of the previous process may not have ended yet.
+    let unit = format!("--unit=thermidor-{name}-{:04x}", rand::random::<u16>());
+    let options = [unit, format!("--description={description}")].into_iter();
+    let options = options.chain(properties.iter().map(|property| format!("--property={property}")));
+    let words = ["env", "--unset=NOTIFY_SOCKET"].into_iter().chain(SCOPE).map(String::from);
+    words.chain(options).chain(["--".into()]).map(OsString::from).collect()
 }
 
 /// Says that the daemon is ready; then that it lives and what it does, for as long as its tasks get their turn.

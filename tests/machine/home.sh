@@ -1,5 +1,6 @@
 #!/bin/bash
-# A home on one real machine: units of systemd, Docker from Debian, killed processes, a reboot, a power cut.
+# A home on one real machine: the package, units of systemd, Docker from Debian, killed processes, upgrades, a reboot, a
+# power cut. tests/packages.sh has made the packages in /media/packages.
 # `scripts/machine run` starts this inside, and again from its beginning after each restart of the machine.
 # shellcheck disable=SC2016
 set -uo pipefail
@@ -76,7 +77,7 @@ volume_process() { pgrep -f 'thermidor volume-process notes'; }
 main_process() { systemctl show -P MainPID "$1"; }
 
 install_it() {
-  /media/thermidor system install
+  apt-get install --yes /media/packages/1.deb
   systemctl is-active thermidor thermidor-guard thermidor-ingress
 }
 
@@ -112,6 +113,7 @@ YAML
   touch saved
   is_whole
   [ "$(systemctl show -P StatusText thermidor)" = "runs notes; leads the home" ]
+  ps -o unit= -p "$(volume_process)" | grep '^thermidor-volume-notes-.*\.scope'
 }
 
 another_process() { # unit, its process before
@@ -172,6 +174,69 @@ restart_the_engine() {
   is_whole
 }
 
+version() { dpkg-query --show --showformat='${Version}' thermidor; }
+
+# The processes that run a program which was replaced.
+outdated() {
+  local pid
+  for pid in $(pgrep -f '^[^ ]*thermidor (run|guard|ingress|volume-process)'); do
+    case $(readlink "/proc/$pid/exe") in *' (deleted)') ps -o args= -p "$pid" ;; esac
+  done
+}
+
+upgrade_to_a_broken_version() {
+  ! thermidor upgrade /media/packages/broken.deb --timeout 100s 2>upgrade.log || return 1
+  cat upgrade.log /var/lib/thermidor/upgrade/log
+  grep 'it runs 1.0 again' upgrade.log
+  [ "$(version)" = 1.0 ]
+  is_whole
+}
+
+upgrade_by_apt() {
+  local daemon volume container
+  daemon=$(main_process thermidor)
+  volume=$(volume_process)
+  container=$(container)
+  apt-get install --yes /media/packages/2.deb
+  is_whole
+  another_process thermidor "$daemon"
+  [ "$(volume_process)" = "$volume" ]
+  [ "$(container)" = "$container" ]
+  outdated | grep guard
+}
+
+upgrade_by_command() {
+  thermidor upgrade /media/packages/3.deb
+  [ "$(version)" = 3.0 ]
+  is_whole
+  [ -z "$(outdated)" ]
+}
+
+# Nothing runs, nothing is mounted, and the data are there.
+only_data_stay() {
+  soon no_process
+  [ -z "$(docker ps --all --quiet)$(losetup --all)$(systemctl list-unit-files --no-legend 'thermidor*')" ]
+  ! grep thermidor /proc/mounts || return 1
+  [ -s /var/lib/thermidor/volumes/notes/image ]
+}
+no_process() { ! pgrep -a '^thermidor'; }
+
+purge_it() {
+  cp /usr/bin/thermidor thermidor
+  apt-get purge --yes thermidor | tee purge.log
+  grep 'data are still in /var/lib/thermidor' purge.log
+  only_data_stay
+  [ -z "$(find /etc /usr /run/thermidor -name '*thermidor*' 2>/dev/null)" ]
+}
+
+install_without_a_package() {
+  ./thermidor system install
+  hash -r
+  is_whole
+  thermidor system remove
+  only_data_stay
+}
+
 # But for the unit that runs this script.
 nothing_hung() {
   ! journalctl --boot -1 --no-pager | grep 'systemd\[1\]:.* timed out' | grep -v 'run-script.service'
@@ -191,7 +256,7 @@ back_with_its_address() {
 
 case "$(cat state 2>/dev/null)" in
   "")
-    test_that the_program_installs_itself install_it
+    test_that the_package_starts_its_units install_it
     test_that a_home_is_founded found
     test_that a_service_with_a_volume_runs serve
     # The rest would fail too, and take long.
@@ -201,6 +266,9 @@ case "$(cat state 2>/dev/null)" in
     test_that a_service_returns_after_its_volume_process_was_killed kill_the_volume
     test_that services_go_on_while_the_units_restart restart_the_units
     test_that services_return_with_the_engine restart_the_engine
+    test_that a_broken_version_is_put_back upgrade_to_a_broken_version
+    test_that apt_restarts_only_the_daemon upgrade_by_apt
+    test_that an_upgrade_by_command_reaches_every_process upgrade_by_command
     result
     echo rebooted >state
     systemctl reboot
@@ -220,6 +288,8 @@ case "$(cat state 2>/dev/null)" in
   cut)
     test_that the_daemon_waits_for_its_address waits_for_its_address
     test_that the_home_returns_after_a_power_cut back_with_its_address
+    test_that a_purge_leaves_only_the_data purge_it
+    test_that the_program_installs_and_removes_itself install_without_a_package
     result
     [ ! -e failed ]
     ;;

@@ -51,7 +51,7 @@ impl Engine {
                 if found.started_at.is_some() {
                     own_volumes = self.own_volumes(plan).await?;
                 }
-                self.replace(&plan.service).await?;
+                self.remove_keeping_data(&plan.service).await?;
             }
             match self.create(plan, &hash, own_volumes).await {
                 Ok(()) => {

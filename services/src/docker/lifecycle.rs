@@ -144,9 +144,9 @@ impl Engine {
         self.remove_with(service, true).await
     }
 
-    /// The same for a container that another one replaces: data that its image keeps in volumes of its own may be the
-    /// only copy.
-    pub(super) async fn replace(&self, service: &ServiceName) -> Result<(), EngineError> {
+    /// The same for a service that is still declared: data that its image keeps in volumes of its own may be the only
+    /// copy.
+    pub async fn remove_keeping_data(&self, service: &ServiceName) -> Result<(), EngineError> {
         self.remove_with(service, false).await
     }
 

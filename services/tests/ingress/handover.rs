@@ -14,7 +14,8 @@ async fn no_connection_is_refused_between_two_ingresses_and_open_sessions_may_en
     thermidor_host::durable_file::remove_if_there(&radiator.dir.path().join("ingress.json")).unwrap();
     let start = |handover| {
         let dir = radiator.dir.path();
-        let mut options = IngressOptions::new(dir, &dir.join("leases"), radiator.link.clone(), radiator.tunnel);
+        let mut options =
+            IngressOptions::new(dir, &dir.join("leases"), radiator.link.clone(), radiator.tunnel);
         options.listen = vec![radiator.ip()];
         tokio::spawn(run_until_handover(options, CancellationToken::new(), handover))
     };

@@ -9,6 +9,7 @@ pub mod recovery;
 pub mod refusal;
 pub mod scrub;
 pub mod status;
+pub mod upgrade;
 
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -234,6 +235,12 @@ pub enum Request {
     /// Events of the home, as lines of [`status::EventLine`].
     Events {
         follow: bool,
+    },
+    /// One step of an upgrade.
+    Upgrade {
+        /// `None`: this member.
+        radiator: Option<RadiatorName>,
+        step: upgrade::UpgradeStep,
     },
     /// One linearizable write of `value`, answered once a majority has it.
     Put {

@@ -26,6 +26,7 @@ mod snapshots;
 mod system;
 mod text_file;
 mod top;
+mod upgrade;
 mod volume_check;
 
 use crate::api::CommandError;
@@ -64,6 +65,8 @@ enum Verb {
         #[command(subcommand)]
         verb: system::SystemCommand,
     },
+    /// Upgrade every member of the home, one after another; put the previous version back where the new one fails.
+    Upgrade(upgrade::UpgradeArgs),
     /// Create a home with this machine as its first radiator.
     Init(members::InitArgs),
     /// Print a token with which another machine can join this home.
@@ -222,7 +225,17 @@ enum Verb {
     /// Run the guard, which stops this radiator's services when their lease ends.
     Guard,
     /// Run the ingress, which forwards connections to the radiator on which a service runs.
-    Ingress,
+    Ingress {
+        /// Take the listening sockets of the previous ingress from standard input.
+        #[arg(long, hide = true)]
+        inherit: bool,
+    },
+    /// Install the package that `thermidor upgrade` has sent; the daemon starts it.
+    #[command(hide = true)]
+    InstallPackage {
+        /// Name of this member.
+        member: String,
+    },
     /// Run the process of one local replica; the daemon starts it.
     #[command(hide = true)]
     VolumeProcess(processes::VolumeArgs),
@@ -395,6 +408,7 @@ fn run(paths: &Paths, verb: Verb) -> Result<(), CommandError> {
         Verb::Lab(command) => Err(command.hand_over()),
         Verb::Doctor(output) => doctor::main(paths, output.format),
         Verb::System { verb } => system::main(paths, &verb),
+        Verb::Upgrade(args) => upgrade::main(paths, &args),
         Verb::Init(args) => members::init(paths, args),
         Verb::Invite { ttl } => members::invite(paths, &ttl),
         Verb::Join(args) => members::join(paths, args),
@@ -439,7 +453,10 @@ fn run(paths: &Paths, verb: Verb) -> Result<(), CommandError> {
         Verb::Target { radiator, celsius } => members::target(paths, radiator, &celsius),
         Verb::Run(args) => processes::run(paths, args),
         Verb::Guard => processes::guard(paths),
-        Verb::Ingress => processes::ingress(paths),
+        Verb::Ingress { inherit } => processes::ingress(paths, inherit),
+        Verb::InstallPackage { member } => {
+            crate::upgrade::installer::run(paths, &member).map_err(arguments::refused)
+        }
         Verb::VolumeProcess(args) => processes::volume(paths, args),
         Verb::VaultProcess => processes::vault(),
         Verb::VolumeWatchdog { arguments } => processes::volume_watchdog(&arguments),

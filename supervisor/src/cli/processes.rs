@@ -4,27 +4,29 @@ use crate::api::CommandError;
 use crate::cli::arguments::refused;
 use crate::daemon::{self, RunOptions};
 use crate::guard::{self, GuardOptions};
-use crate::paths::{HOME_PORT, Paths, TUNNEL_PORT};
-use crate::replaced_program::{end_when_replaced, terminate};
+use crate::paths::{HOME_PORT, Paths, TUNNEL_PORT, this_program};
+use crate::replaced_program::{terminate, when_replaced};
 use crate::{priority, systemd};
 use clap::Args;
 use futures::FutureExt;
 use rustix::fs::{FlockOperation, flock};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::os::unix::net::UnixStream;
+use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
+use std::process::Command;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 use thermidor_backup::vault_process;
 use thermidor_host::clock::boottime_ns;
-use thermidor_host::memory_cgroup;
+use thermidor_host::{descriptors, memory_cgroup};
 use thermidor_model::VolumeName;
 use thermidor_model::replication::scrub::Pace;
 use thermidor_model::telemetry::LeaseGrant;
 use thermidor_raft::{HomeClient, Identity, listening_ip};
 use thermidor_services::docker::usual_socket;
-use thermidor_services::ingress::{self, IngressOptions};
+use thermidor_services::ingress::{self, Handover, IngressOptions};
 use thermidor_services::lease_page::LeasePage;
 use thermidor_services::peer_tls::PeerTls;
 use thermidor_services::volume::process::{self as volume_process, VolumeOptions};
@@ -261,7 +263,9 @@ fn run_guard(paths: &Paths) -> Result<(), CommandError> {
     small_runtime()?.block_on(async {
         let client = Arc::new(home_client(paths, &identity).await?);
         end_when_outdated(&client);
-        end_when_replaced(move || LeasePage::open(&leases).is_ok_and(|page| page.is_idle(boottime_ns())));
+        let is_idle = move || LeasePage::open(&leases).is_ok_and(|page| page.is_idle(boottime_ns()));
+        // The next guard takes over the leases.
+        when_replaced(paths, "guard", is_idle, terminate).map_err(refused)?;
         let ask_max = options.request_timeout();
         let ask = move |request| {
             let client = client.clone();
@@ -279,11 +283,15 @@ fn run_guard(paths: &Paths) -> Result<(), CommandError> {
     })
 }
 
-pub fn ingress(paths: &Paths) -> Result<(), CommandError> {
-    rested(run_ingress(paths))
+pub fn ingress(paths: &Paths, inherit: bool) -> Result<(), CommandError> {
+    rested(run_ingress(paths, inherit))
 }
 
-fn run_ingress(paths: &Paths) -> Result<(), CommandError> {
+fn run_ingress(paths: &Paths, inherit: bool) -> Result<(), CommandError> {
+    let inherited =
+        if inherit { descriptors::unpack(std::io::stdin()).map_err(refused)? } else { Vec::new() };
+    let handover =
+        Handover { inherited: inherited.into_iter().map(Into::into).collect(), ..Handover::default() };
     wait_for_home(paths);
     priority::raise(priority::OTHERS);
     let identity = followed_identity(paths)?;
@@ -294,10 +302,17 @@ fn run_ingress(paths: &Paths) -> Result<(), CommandError> {
     }
     let idle = options.idle.clone();
     runtime(2)?.block_on(async {
-        end_when_replaced(move || idle.load(Ordering::Relaxed));
-        ingress::run(options, ending()).await;
-    });
-    Ok(())
+        let requested = handover.requested.clone();
+        when_replaced(paths, "ingress", move || idle.load(Ordering::Relaxed), move || requested.cancel())
+            .map_err(refused)?;
+        let Some(sockets) = ingress::run_until_handover(options, ending(), handover).await else {
+            return Ok(());
+        };
+        let mut next = Command::new(this_program().map_err(refused)?);
+        next.args(["ingress", "--inherit", "--data"]).arg(&paths.data);
+        let error = next.stdin(descriptors::pack(&sockets).map_err(refused)?).exec();
+        Err(CommandError::new(format!("can't start the new ingress: {error}")))
+    })
 }
 
 pub fn volume(paths: &Paths, args: VolumeArgs) -> Result<(), CommandError> {

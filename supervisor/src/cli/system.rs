@@ -1,5 +1,7 @@
 //! `thermidor system`: the program and its systemd units on a machine that has no package of them.
 
+mod stop;
+
 use super::processes::engine_socket;
 use crate::api::CommandError;
 use crate::paths::{DATA_DEFAULT, Paths, this_program};
@@ -42,6 +44,9 @@ pub enum SystemCommand {
     },
     /// Stop and remove the program and its systemd units. This radiator's data stay.
     Remove(Target),
+    /// End this radiator's containers and volumes after its daemon has stopped; the package does that when it is removed.
+    #[command(hide = true)]
+    StopServices,
 }
 
 #[derive(Debug, Args)]
@@ -113,6 +118,7 @@ pub fn main(paths: &Paths, verb: &SystemCommand) -> Result<(), CommandError> {
             eprintln!("{}", next(paths));
             Ok(())
         }
+        SystemCommand::StopServices => stop::services(paths),
         SystemCommand::Remove(target) => {
             let root = target.checked()?;
             let running = target.root.is_none();
@@ -121,6 +127,10 @@ pub fn main(paths: &Paths, verb: &SystemCommand) -> Result<(), CommandError> {
                 // Fails for units that aren't there.
                 for (name, _) in UNITS.iter().filter(|(name, _)| root.join(UNIT_DIR).join(name).exists()) {
                     systemctl(&["stop", name])?;
+                    // After the daemon, and while the guard still holds their leases.
+                    if *name == UNITS[0].0 {
+                        stop::services(paths)?;
+                    }
                 }
             }
             let removed = remove(root)?;
@@ -137,7 +147,7 @@ pub fn main(paths: &Paths, verb: &SystemCommand) -> Result<(), CommandError> {
                 (true, false) => eprintln!("Nothing to remove: the program is not installed here."),
                 (false, _) => removed.iter().for_each(|path| eprintln!("Removed {}.", path.display())),
             }
-            eprintln!("{}", what_stays(root, paths, running && !packaged));
+            eprintln!("{}", what_stays(root, paths));
             Ok(())
         }
     }
@@ -157,18 +167,13 @@ fn next(paths: &Paths) -> String {
     )
 }
 
-/// Where the data are, and what still runs.
-fn what_stays(root: &Path, paths: &Paths, stopped: bool) -> String {
+/// Where the data are.
+fn what_stays(root: &Path, paths: &Paths) -> String {
     let data = root.join(paths.data.strip_prefix("/").unwrap_or(&paths.data));
-    if !thermidor_raft::Identity::exists(&data) {
-        return format!("No home has data in {}.", data.display());
+    match thermidor_raft::Identity::exists(&data) {
+        true => format!("This radiator's data are still in {}, and its home still lists it.", data.display()),
+        false => format!("No home has data in {}.", data.display()),
     }
-    let mut text =
-        format!("This radiator's data are still in {}, and its home still lists it.", data.display());
-    if stopped {
-        text += " Containers and volumes that still run here end with the next reboot.";
-    }
-    text
 }
 
 fn systemctl(arguments: &[&str]) -> Result<(), CommandError> {

@@ -7,7 +7,7 @@ use super::volumes::failed_volume;
 use super::volumes::scrub::check_volume;
 use super::volumes::snapshots::snapshot;
 use super::volumes::trim::trim;
-use super::{backups, friends, home_keys, recovery_kit, restores};
+use super::{backups, friends, home_keys, recovery_kit, restores, upgrade};
 use crate::api::status::{AccountLine, Explanation, HomeStatus, LeaderView, VERSION};
 use crate::api::{CommandError, Request, RestoreRequest, refusal};
 use crate::daemon::context::Context;
@@ -116,6 +116,7 @@ async fn execute(context: &Context, request: Request) -> Result<Value, CommandEr
             let declare = Command::Declare { revision_was, text, spec, keep_overrides, contexts, not_grown };
             propose_command(node, declare).await
         }
+        Request::Upgrade { radiator, step } => upgrade::forward(node, radiator, step).await,
         Request::Put { value } => propose_command(node, Command::Put { value: value.into_bytes() }).await,
         Request::Trim { volume } => trim(node, &state, &volume).await,
         Request::Snapshot { volume, on, order } => snapshot(node, &state, &volume, on.as_ref(), order).await,

@@ -9,6 +9,7 @@ use super::node::guard_client::GuardConnection;
 use super::node::lease_page::GuardLeasePage;
 use super::node::observed::SharedObserved;
 use super::restores::Restores;
+use super::upgrade::Upgrades;
 use super::volumes::Volumes;
 use crate::paths::Paths;
 use std::net::SocketAddr;
@@ -78,5 +79,9 @@ impl Context {
             progress: Default::default(),
         };
         Ok(Self { node, leader, paths, engine, shared, containers, volumes, backups, restores })
+    }
+
+    pub fn upgrades(&self) -> Upgrades {
+        Upgrades { node: self.node.clone(), paths: self.paths.clone(), volumes: self.volumes.clone() }
     }
 }

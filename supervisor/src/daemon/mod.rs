@@ -16,6 +16,7 @@ mod restores;
 mod revoke_member;
 #[cfg(test)]
 mod small_home;
+mod upgrade;
 mod volumes;
 
 use crate::api::refusal;
@@ -61,6 +62,7 @@ pub async fn run(options: RunOptions) -> anyhow::Result<()> {
     tasks.spawn(api_server::run(context.clone(), listener));
     tasks.spawn(notifier::run(node.clone()));
     tasks.spawn(crate::systemd::run(node.clone()));
+    tasks.spawn(context.upgrades().run());
     if node.identity().own.role == Role::Radiator {
         start_radiator(&mut tasks, context);
     }
@@ -111,6 +113,7 @@ fn handlers(here: &Arc<OnceLock<Context>>) -> BTreeMap<&'static str, Handler> {
         ("backup", handler(here, |c, _, body| async move { backups::answer(&c.backups.queue, body) })),
         ("restore", handler(here, |c, _, _| async move { restores::answer(&c.restores) })),
         ("vault", handler(here, |c, _, body| async move { friends::answer(&c.paths, body).await })),
+        (upgrade::KIND, handler(here, |c, from, body| async move { c.upgrades().answer(from, body).await })),
         ("trim", handler(here, |c, _, body| async move { trim::answer(&c.paths, body).await })),
         ("snapshot", handler(here, |c, _, body| async move { snapshots::answer(&c.paths, body).await })),
         ("logs", handler(here, |c, _, body| async move { service_logs::answer(&c.engine, body).await })),

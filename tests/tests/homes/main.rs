@@ -22,6 +22,7 @@ mod long_stop;
 mod lost_image_home;
 mod new_address;
 mod newest_away;
+mod package_upgrade;
 mod partitions;
 mod power_loss;
 mod probe;

@@ -11,17 +11,17 @@ pub(in crate::daemon) mod trim;
 use super::node::observed::SharedObserved;
 use crate::paths::{Paths, this_program};
 use crate::replaced_program::runs_replaced_program;
+use crate::systemd;
 use parking_lot::{Mutex, MutexGuard};
 use std::collections::{BTreeMap, BTreeSet};
-use std::ffi::OsString;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use thermidor_host::memory_cgroup;
 use thermidor_model::reconcile::Device;
-use thermidor_model::state::{State, Volume};
+use thermidor_model::state::State;
 use thermidor_model::telemetry::{ReplicaReport, ReplicaState};
-use thermidor_model::{NodeId, VolumeName};
+use thermidor_model::{NodeId, ServiceName, VolumeName};
 use thermidor_services::host_path::{Folder, FolderError};
 use thermidor_services::volume::control::{Configuration, ControlError, Status, VolumeControl};
 use tokio::sync::watch;
@@ -43,6 +43,11 @@ const FOLDER_EVERY: Duration = Duration::from_secs(4);
 
 /// How long a folder in use may be unusable before it counts as broken.
 const FOLDER_BROKEN: Duration = Duration::from_secs(20);
+
+/// The unit of a volume's process. At a shutdown it stops after the containers that write to the volume, and before
+/// the network.
+const UNIT: [&str; 5] =
+    ["Before=docker.service", "After=network.target", "Delegate=yes", "CPUWeight=1000", "TimeoutStopSec=30"];
 
 /// Why a volume was not attached or detached.
 #[derive(Debug, thiserror::Error)]
@@ -126,7 +131,10 @@ impl Volumes {
             return Ok(detached?);
         }
         let detached = self.control(volume).detach(force).await;
-        self.check(volume).await;
+        // Now, because the service may start here again at once.
+        if let ProcessAnswer::Is(status) = self.check(volume).await {
+            self.quit_if_outdated(volume, &status).await;
+        }
         Ok(detached?)
     }
 
@@ -355,14 +363,11 @@ impl Volumes {
                 }
                 ProcessAnswer::Gone => None,
             };
-            if seen.as_ref().is_some_and(|status| self.is_outdated(&volume, status)) {
-                info!(
-                    %volume,
-                    "restarting its volume process, which runs an earlier version; no service uses it here"
-                );
-                if let Err(e) = self.control(&volume).quit().await {
-                    warn!(%volume, "can't stop its volume process: {e}");
-                }
+            let is_needed =
+                self.state.borrow().volumes.get(&volume).is_none_or(|v| v.active == Some(self.node));
+            if let Some(status) = seen.as_ref().filter(|_| !is_needed)
+                && self.quit_if_outdated(&volume, status).await
+            {
                 seen = None;
             }
             if let Some(pid_now) = seen.as_ref().map(|status| status.pid) {
@@ -384,7 +389,7 @@ impl Volumes {
             } else {
                 given = None;
                 if !self.is_starting(&volume)
-                    && let Err(e) = self.start(&volume)
+                    && let Err(e) = self.start(&volume).await
                 {
                     warn!(%volume, "can't start its volume process: {e}");
                 }
@@ -397,18 +402,36 @@ impl Volumes {
         }
     }
 
-    /// Whether a volume's process still runs the program that an upgrade has replaced, and may be restarted: fixes
-    /// reach it in no other way. One whose service runs here goes on, and is restarted once the service has moved.
-    fn is_outdated(&self, volume: &VolumeName, status: &Status) -> bool {
-        let serves = |v: &Volume| v.active == Some(self.node);
-        let needed = self.state.borrow().volumes.get(volume).is_none_or(serves);
-        !needed
-            && status.state != ReplicaState::Active
-            && runs_replaced_program(&status.pid.to_string())
-            && !runs_replaced_program("self")
+    /// Ends a process that runs a replaced program and has no device attached: fixes reach it in no other way. Returns
+    /// whether it did; the next process is then started as after a crash.
+    async fn quit_if_outdated(&self, volume: &VolumeName, status: &Status) -> bool {
+        if status.state == ReplicaState::Active || status.mounted.is_some() || !is_outdated(status) {
+            return false;
+        }
+        info!(%volume, "restarting its volume process, which runs an earlier version");
+        if let Err(e) = self.control(volume).quit().await {
+            warn!(%volume, "can't stop its volume process: {e}");
+        }
+        self.note(volume, None);
+        true
     }
 
-    fn start(&self, volume: &VolumeName) -> std::io::Result<()> {
+    /// The services that have to stop for a moment before the processes of their volumes can restart. One that is being
+    /// restored is left alone.
+    pub async fn services_with_outdated_process(&self) -> BTreeSet<ServiceName> {
+        let state = self.state.borrow().clone();
+        let mut services = BTreeSet::new();
+        for (name, volume) in state.volumes.iter().filter(|(_, volume)| volume.active == Some(self.node)) {
+            if !state.is_restoring(&volume.service)
+                && self.control(name).status().await.is_ok_and(|status| is_outdated(&status))
+            {
+                services.insert(volume.service.clone());
+            }
+        }
+        services
+    }
+
+    async fn start(&self, volume: &VolumeName) -> std::io::Result<()> {
         if !self.here().contains(volume) {
             return Ok(());
         }
@@ -417,15 +440,20 @@ impl Volumes {
         std::fs::create_dir_all(&dir)?;
         info!(%volume, "starting its volume process");
         let program = this_program().map_err(std::io::Error::other)?;
-        let command: Vec<OsString> = vec![
-            program.into(),
-            "volume-process".into(),
-            volume.as_str().into(),
-            "--data".into(),
-            self.paths.data.clone().into(),
-        ];
+        let description = format!("Thermidor, the volume {volume}");
+        let mut command = systemd::in_own_unit(&format!("volume-{volume}"), &description, &UNIT).await;
+        command.extend([program.into(), "volume-process".into(), volume.as_str().into(), "--data".into()]);
+        command.push(self.paths.data.clone().into());
         VolumeControl::spawn(&command, &dir.join("log"))
     }
+}
+
+/// Whether a process runs a program that an upgrade has replaced. One with a mounted snapshot does not count yet: a
+/// backup may be reading it.
+fn is_outdated(status: &Status) -> bool {
+    status.snapshots.iter().all(|snapshot| snapshot.mounted.is_none())
+        && runs_replaced_program(&status.pid.to_string())
+        && !runs_replaced_program("self")
 }
 
 fn device_of(status: &Status) -> Device {

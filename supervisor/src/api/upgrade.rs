@@ -1,0 +1,99 @@
+//! The steps of `thermidor upgrade`. The command and the daemons run different versions meanwhile, so only optional
+//! fields may be added here.
+
+use serde::{Deserialize, Serialize};
+use std::path::PathBuf;
+
+/// What a member is asked to do.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum UpgradeStep {
+    /// What is installed and what runs: [`Software`].
+    Inspect,
+    /// Stores a part of a package file of the machine on which the command runs. The answer is the next offset.
+    Receive { file: PathBuf, offset: u64 },
+    /// Starts to install the package that was received; [`Software::installation`] shows how that goes.
+    Install {
+        /// BLAKE3 of the package, hex.
+        hash: String,
+        /// How long the new version may take to become healthy, s.
+        patience_s: u64,
+    },
+    /// Restarts the first of [`Software::outdated`].
+    RestartOutdated,
+    /// Records the result of the last installation as an event.
+    Report,
+}
+
+/// The Thermidor of one member.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Software {
+    /// `None`: its program does not come from the package.
+    pub package: Option<InstalledPackage>,
+    /// What still runs a program that was replaced: `the daemon`, `the guard`, `the ingress`, names of services.
+    pub outdated: Vec<String>,
+    pub daemon_pid: u32,
+    /// The last installation by `thermidor upgrade`.
+    pub installation: Option<Installation>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct InstalledPackage {
+    pub version: String,
+    pub architecture: String,
+    /// Whether `apt-mark hold` keeps it at this version.
+    pub held: bool,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Installation {
+    pub version: String,
+    /// The version before.
+    pub previous: String,
+    pub stage: InstallationStage,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum InstallationStage {
+    /// The new version is being installed, or is on trial.
+    Installing,
+    /// The new version failed, and the previous one is being put back.
+    RollingBack {
+        why: String,
+    },
+    Done,
+    /// The previous version runs, as before.
+    RolledBack {
+        why: String,
+    },
+    /// Neither version became healthy.
+    Failed {
+        why: String,
+        rollback: String,
+    },
+}
+
+impl Installation {
+    pub fn is_over(&self) -> bool {
+        !matches!(self.stage, InstallationStage::Installing | InstallationStage::RollingBack { .. })
+    }
+
+    /// One sentence about it on this member.
+    pub fn describe(&self, member: &str) -> String {
+        let Self { version, previous, stage } = self;
+        match stage {
+            InstallationStage::Installing => format!("{member} is installing version {version}"),
+            InstallationStage::RollingBack { why } => {
+                format!("version {version} failed on {member} ({why}); it is going back to {previous}")
+            }
+            InstallationStage::Done => format!("{member} was upgraded from version {previous} to {version}"),
+            InstallationStage::RolledBack { why } => {
+                format!("version {version} failed on {member} ({why}); it runs {previous} again")
+            }
+            InstallationStage::Failed { why, rollback } => format!(
+                "version {version} failed on {member} ({why}), and going back to {previous} failed too ({rollback})"
+            ),
+        }
+    }
+}

@@ -1,0 +1,63 @@
+//! Ends what outlives the daemon, before the program is removed: containers, mounted volumes and their processes.
+
+use crate::api::CommandError;
+use crate::cli::arguments::{refused, runtime};
+use crate::cli::processes::engine_socket;
+use crate::paths::Paths;
+use std::time::Duration;
+use thermidor_model::VolumeName;
+use thermidor_raft::Identity;
+use thermidor_services::docker::{Engine, EngineConfig, EngineError};
+use thermidor_services::volume::control::{ControlError, VolumeControl};
+
+/// How long a service may take to stop. Its lease lasts a minute without the daemon.
+const GRACE: Duration = Duration::from_secs(30);
+
+/// The daemon must have ended: it would start them again. What can't be ended is named in a warning.
+pub fn services(paths: &Paths) -> Result<(), CommandError> {
+    if !Identity::exists(&paths.data) {
+        return Ok(());
+    }
+    if std::os::unix::net::UnixStream::connect(paths.api_socket()).is_ok() {
+        return Err(
+            CommandError::new("the daemon still runs").with_hint("run `systemctl stop thermidor` first")
+        );
+    }
+    let home = Identity::load(&paths.data).map_err(refused)?.own.home.to_string();
+    let socket = engine_socket(std::env::var("THERMIDOR_DOCKER").ok().as_deref());
+    runtime()?.block_on(async {
+        // A witness has no engine.
+        if socket.exists()
+            && let Err(e) =
+                remove_containers(EngineConfig { socket, ..EngineConfig::new(home, &paths.data) }).await
+        {
+            eprintln!("warning: can't remove this home's containers; `docker ps --all` lists them: {e}");
+        }
+        let folders = std::fs::read_dir(paths.data.join("volumes")).into_iter().flatten().flatten();
+        for volume in folders.filter_map(|folder| VolumeName::new(folder.file_name().to_str()?).ok()) {
+            match end_volume(&VolumeControl::new(&paths.run, volume.clone())).await {
+                Ok(()) | Err(ControlError::Absent { .. }) => {}
+                Err(e) => eprintln!("warning: the volume {volume} ends only with the next reboot: {e}"),
+            }
+        }
+    });
+    Ok(())
+}
+
+async fn remove_containers(config: EngineConfig) -> Result<(), EngineError> {
+    let engine = Engine::new(config)?;
+    let services: Vec<_> = engine.list().await?.into_iter().map(|container| container.service).collect();
+    let remove = |service| async {
+        engine.stop(service, GRACE).await?;
+        engine.remove_keeping_data(service).await
+    };
+    futures::future::try_join_all(services.iter().map(remove)).await.map(drop)
+}
+
+/// A clean detach writes out what no program has fsynced.
+async fn end_volume(control: &VolumeControl) -> Result<(), ControlError> {
+    if control.detach(false).await.is_err() {
+        control.detach(true).await?;
+    }
+    control.quit().await
+}

@@ -1,0 +1,244 @@
+//! `thermidor upgrade`: gives a new version to every member, one after another, and stops at the first on which it
+//! fails.
+
+mod plan;
+
+use self::plan::UpgradeAction;
+use super::arguments::{duration_s, refused};
+use super::output::confirmed;
+use crate::api::status::HomeStatus;
+use crate::api::upgrade::{InstallationStage, Software, UpgradeStep};
+use crate::api::{CommandError, Request, client};
+use crate::paths::Paths;
+use crate::upgrade::dpkg::{self, PackageFile};
+use crate::upgrade::health::Health;
+use crate::upgrade::record;
+use clap::Args;
+use std::io::IsTerminal;
+use std::path::PathBuf;
+use std::time::{Duration, Instant};
+use thermidor_model::RadiatorName;
+
+const CHECK_EVERY: Duration = Duration::from_millis(500);
+
+/// How long a member may be silent, beyond its trials of the new and the previous version: apt may take that long.
+const SILENT_MAX: Duration = Duration::from_secs(20 * 60);
+
+#[derive(Debug, Args)]
+pub struct UpgradeArgs {
+    /// Debian package of the new version; one for each architecture in the home. Without one, processes that still run
+    /// the previous version after `apt upgrade` are restarted.
+    #[arg(value_name = "FILE.deb")]
+    packages: Vec<PathBuf>,
+    /// How long a member may take to become healthy before its previous version is put back.
+    #[arg(long, value_name = "DURATION", default_value = "5m")]
+    timeout: String,
+    /// Show what would be done, and change nothing.
+    #[arg(long)]
+    dry_run: bool,
+    /// Do not ask for confirmation.
+    #[arg(long, short)]
+    yes: bool,
+}
+
+/// A member that is being upgraded.
+struct UpgradedMember<'a> {
+    paths: &'a Paths,
+    name: RadiatorName,
+    patience: Duration,
+}
+
+pub fn main(paths: &Paths, args: &UpgradeArgs) -> Result<(), CommandError> {
+    let patience = Duration::from_secs(duration_s(&args.timeout)?);
+    let packages = read_packages(&args.packages)?;
+    let home: HomeStatus = client::ask_for(paths, &Request::Status)?;
+    if !home.quorum {
+        return Err(CommandError::no_quorum("the home has no quorum; nothing was changed")
+            .with_hint("`thermidor status` shows which members are missing; apt upgrades a single machine"));
+    }
+    let mut steps = Vec::new();
+    for name in plan::order(&home) {
+        let member = UpgradedMember { paths, name: name.parse().map_err(refused)?, patience };
+        let action = match member.ask(UpgradeStep::Inspect) {
+            Ok(software) => plan::action(software, &packages),
+            Err(e) => UpgradeAction::Skip(e.text),
+        };
+        refuse_downgrade(name, &action)?;
+        steps.push((member, action));
+    }
+    steps.iter().for_each(|(member, action)| println!("{}: {}", member.name, action.describe()));
+    if args.dry_run {
+        return Ok(());
+    }
+    if steps.iter().any(|(_, action)| action.is_work()) {
+        confirm(args, &home)?;
+    }
+    for (member, action) in &steps {
+        match action {
+            UpgradeAction::Install { package, .. } => member.install(package)?,
+            UpgradeAction::Wait(_) => {
+                member.wait_for_installer()?;
+                // That may have been another version.
+                if let UpgradeAction::Install { package, .. } =
+                    plan::action(member.ask(UpgradeStep::Inspect)?, &packages)
+                {
+                    member.install(package)?;
+                }
+            }
+            UpgradeAction::Restart(_) => member.restart_outdated()?,
+            UpgradeAction::UpToDate | UpgradeAction::Skip(_) => {}
+        }
+    }
+    let skipped = steps.iter().filter(|(_, action)| matches!(action, UpgradeAction::Skip(_)));
+    let skipped: Vec<&str> = skipped.map(|(member, _)| member.name.as_str()).collect();
+    if !skipped.is_empty() {
+        return Err(CommandError::new(format!("not upgraded: {}", skipped.join(", ")))
+            .with_hint("the list above says why; run this command again when that is fixed"));
+    }
+    match packages.first() {
+        Some(package) => eprintln!("Every member runs version {}.", package.version),
+        None => eprintln!("Every member runs the version that is installed on it."),
+    }
+    Ok(())
+}
+
+fn read_packages(files: &[PathBuf]) -> Result<Vec<PackageFile>, CommandError> {
+    let read = |file: &PathBuf| {
+        PackageFile::read(file).map_err(|e| {
+            CommandError::new(format!("can't use {} as a package of Thermidor: {e:#}", file.display()))
+                .with_hint("`make package` builds one, in target/package/")
+        })
+    };
+    let packages = files.iter().map(read).collect::<Result<Vec<_>, _>>()?;
+    if let Some([one, other]) = packages.windows(2).find(|pair| pair[0].version != pair[1].version) {
+        let (first, second) = (one.path.display(), other.path.display());
+        return Err(CommandError::new(format!(
+            "{first} has version {}, and {second} has {}",
+            one.version, other.version
+        ))
+        .with_hint("give the packages of one version"));
+    }
+    Ok(packages)
+}
+
+fn refuse_downgrade(member: &str, action: &UpgradeAction<'_>) -> Result<(), CommandError> {
+    let UpgradeAction::Install { package, previous } = action else { return Ok(()) };
+    if !dpkg::is_older(&package.version, previous).map_err(refused)? {
+        return Ok(());
+    }
+    Err(CommandError::new(format!(
+        "{member} runs version {previous}, which is newer than {}; nothing was changed",
+        package.version
+    ))
+    .with_hint(format!(
+        "an older version may not read what a newer one has stored: give the package of {previous} or later"
+    )))
+}
+
+fn confirm(args: &UpgradeArgs, home: &HomeStatus) -> Result<(), CommandError> {
+    let voters = home.radiators.iter().filter(|member| member.votes);
+    let spare = voters.clone().filter(|member| member.state != "silent").count() > voters.count() / 2 + 1;
+    eprintln!("Each service restarts once: open sessions end, and new connections wait meanwhile.");
+    if !spare {
+        eprintln!(
+            "warning: the home has no vote to spare, so services also pause while a voter's daemon restarts"
+        );
+    }
+    // Like `apply`, it asks only in a terminal.
+    if !args.yes && std::io::stdin().is_terminal() && !confirmed("Upgrade?")? {
+        return Err(CommandError::new("nothing was changed"));
+    }
+    eprintln!(
+        "After Ctrl-C the current member finishes by itself, and the same command goes on with the others."
+    );
+    Ok(())
+}
+
+impl UpgradedMember<'_> {
+    fn ask<T: serde::de::DeserializeOwned>(&self, step: UpgradeStep) -> Result<T, CommandError> {
+        client::ask_for(self.paths, &Request::Upgrade { radiator: Some(self.name.clone()), step })
+    }
+
+    fn stopped(&self, why: String) -> CommandError {
+        let (name, log) = (&self.name, record::log(self.paths));
+        CommandError::new(why).with_hint(format!(
+            "the upgrade has stopped, and the members after {name} are unchanged. On {name}, \
+             `journalctl -u 'thermidor*'` and {} show more",
+            log.display()
+        ))
+    }
+
+    fn install(&self, package: &PackageFile) -> Result<(), CommandError> {
+        let name = &self.name;
+        let failed = |e: CommandError| self.stopped(format!("can't upgrade {name}: {e}"));
+        eprintln!("  sending the package to {name}");
+        let mut offset = 0;
+        while offset < package.bytes {
+            let next =
+                self.ask(UpgradeStep::Receive { file: package.path.clone(), offset }).map_err(failed)?;
+            if next == offset {
+                return Err(failed(CommandError::new(format!(
+                    "{} was changed meanwhile",
+                    package.path.display()
+                ))));
+            }
+            offset = next;
+        }
+        let install =
+            UpgradeStep::Install { hash: package.hash.clone(), patience_s: self.patience.as_secs() };
+        self.ask::<()>(install).map_err(failed)?;
+        self.wait_for_installer()
+    }
+
+    /// Daemons restart meanwhile, this machine's too, so errors count only when they last.
+    fn wait_for_installer(&self) -> Result<(), CommandError> {
+        let (name, mut heard, mut shown) = (self.name.as_str(), Instant::now(), String::new());
+        loop {
+            match self.ask::<Software>(UpgradeStep::Inspect).map(|software| software.installation) {
+                Ok(None) => return Err(self.stopped(format!("{name} knows of no installation"))),
+                Ok(Some(installation)) if installation.stage == InstallationStage::Done => {
+                    eprintln!("✓ {}", installation.describe(name));
+                    return Ok(());
+                }
+                Ok(Some(installation)) if installation.is_over() => {
+                    return Err(self.stopped(installation.describe(name)));
+                }
+                Ok(Some(installation)) => {
+                    heard = Instant::now();
+                    let words = installation.describe(name);
+                    if words != shown {
+                        eprintln!("  {words}");
+                        shown = words;
+                    }
+                }
+                Err(e) if heard.elapsed() > self.patience * 2 + SILENT_MAX => {
+                    return Err(self.stopped(format!("{name} has not come back from its upgrade: {e}")));
+                }
+                Err(_) => {}
+            }
+            std::thread::sleep(CHECK_EVERY);
+        }
+    }
+
+    fn restart_outdated(&self) -> Result<(), CommandError> {
+        let (name, began) = (self.name.as_str(), Instant::now());
+        let before = Health::of(&client::ask_for(self.paths, &Request::Status)?, name);
+        let next = || -> Result<Option<String>, CommandError> {
+            let software: Software = self.ask(UpgradeStep::Inspect)?;
+            if let Some(problem) = before.regression(&client::ask_for(self.paths, &Request::Status)?, name) {
+                return Ok(Some(problem));
+            }
+            let Some(first) = software.outdated.first() else { return Ok(None) };
+            self.ask::<()>(UpgradeStep::RestartOutdated)?;
+            Ok(Some(format!("{first} does not restart")))
+        };
+        while let Some(problem) = next().unwrap_or_else(|e| Some(e.text)) {
+            if began.elapsed() > self.patience {
+                return Err(self.stopped(format!("{name} is not healthy with its new version: {problem}")));
+            }
+            std::thread::sleep(CHECK_EVERY);
+        }
+        eprintln!("✓ {name} runs the version that is installed on it");
+        Ok(())
+    }
+}

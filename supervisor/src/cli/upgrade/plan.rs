@@ -1,0 +1,135 @@
+//! What `thermidor upgrade` does with each member, and in which order.
+
+use crate::api::status::HomeStatus;
+use crate::api::upgrade::{Installation, Software};
+use crate::upgrade::dpkg::PackageFile;
+
+#[derive(Debug, PartialEq, Eq)]
+pub enum UpgradeAction<'a> {
+    Install {
+        package: &'a PackageFile,
+        previous: String,
+    },
+    /// An earlier command has begun this.
+    Wait(Installation),
+    /// The program is installed, and these still run the previous one.
+    Restart(Vec<String>),
+    UpToDate,
+    /// It can't be upgraded from here, for this reason.
+    Skip(String),
+}
+
+/// The members, those without services first: a version that does not work shows that where it does the least harm.
+pub fn order(home: &HomeStatus) -> Vec<&str> {
+    let mut names: Vec<&str> =
+        home.radiators.iter().filter(|r| r.address.is_some()).map(|r| r.name.as_str()).collect();
+    names.sort_by_key(|name| {
+        let services = home.services.iter().filter(|service| service.active.as_deref() == Some(name));
+        (services.count(), home.leader.as_deref() == Some(name))
+    });
+    names
+}
+
+/// What to do with a member. All packages have the same version.
+pub fn action(software: Software, packages: &[PackageFile]) -> UpgradeAction<'_> {
+    if let Some(running) = software.installation.filter(|installation| !installation.is_over()) {
+        return UpgradeAction::Wait(running);
+    }
+    let is_wanted = |new: &PackageFile| software.package.as_ref().is_none_or(|p| p.version != new.version);
+    if !packages.iter().any(is_wanted) {
+        return match software.outdated.is_empty() {
+            true => UpgradeAction::UpToDate,
+            false => UpgradeAction::Restart(software.outdated),
+        };
+    }
+    let Some(installed) = software.package else {
+        return UpgradeAction::Skip(
+            "its Thermidor does not come from the package: run the new program's `thermidor system install` there".into(),
+        );
+    };
+    match packages.iter().find(|package| package.architecture == installed.architecture) {
+        _ if installed.held => UpgradeAction::Skip("`apt-mark hold` keeps its version".into()),
+        None => UpgradeAction::Skip(format!(
+            "it needs the package for {}: give that file too",
+            installed.architecture
+        )),
+        Some(package) => UpgradeAction::Install { package, previous: installed.version },
+    }
+}
+
+impl UpgradeAction<'_> {
+    pub fn describe(&self) -> String {
+        match self {
+            Self::Install { package, previous } => format!("{previous} -> {}", package.version),
+            Self::Wait(running) => format!("is installing {} already", running.version),
+            Self::Restart(outdated) => format!("restart {}", outdated.join(", ")),
+            Self::UpToDate => "up to date".into(),
+            Self::Skip(why) => format!("left out: {why}"),
+        }
+    }
+
+    pub fn is_work(&self) -> bool {
+        !matches!(self, Self::UpToDate | Self::Skip(_))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::api::upgrade::{InstallationStage, InstalledPackage};
+    use thermidor_model::testing::serving_home;
+
+    fn package(architecture: &str) -> PackageFile {
+        let (path, hash) = (format!("/{architecture}.deb").into(), String::new());
+        PackageFile { path, version: "2".into(), architecture: architecture.into(), bytes: 1, hash }
+    }
+
+    fn software(version: &str, architecture: &str) -> Software {
+        let package =
+            InstalledPackage { version: version.into(), architecture: architecture.into(), held: false };
+        Software { package: Some(package), ..Software::default() }
+    }
+
+    #[test]
+    fn the_radiator_with_the_services_comes_last_and_the_leader_before_it() {
+        let mut home = HomeStatus::of(&serving_home(3, 1), None);
+        home.leader = Some("bureau".into());
+        assert_eq!(order(&home), ["cave", "bureau", "salon"]);
+    }
+
+    #[test]
+    fn each_member_gets_the_package_of_its_architecture_or_a_reason() {
+        let both = [package("amd64"), package("arm64")];
+        let install = UpgradeAction::Install { package: &both[1], previous: "1".into() };
+        assert_eq!(action(software("1", "arm64"), &both), install);
+        let words = |software| action(software, &both[..1]).describe();
+        assert_eq!(
+            words(software("1", "arm64")),
+            "left out: it needs the package for arm64: give that file too"
+        );
+        assert_eq!(words(software("2", "arm64")), "up to date");
+        assert!(words(Software::default()).contains("`thermidor system install`"));
+        let mut held = software("1", "amd64");
+        held.package.as_mut().unwrap().held = true;
+        assert_eq!(words(held), "left out: `apt-mark hold` keeps its version");
+    }
+
+    #[test]
+    fn an_interrupted_upgrade_goes_on_where_it_was() {
+        let packages = [package("amd64")];
+        let mut running =
+            Installation { version: "2".into(), previous: "1".into(), stage: InstallationStage::Installing };
+        let on_trial = Software { installation: Some(running.clone()), ..software("2", "amd64") };
+        assert_eq!(action(on_trial, &packages), UpgradeAction::Wait(running.clone()));
+        running.stage = InstallationStage::RolledBack { why: "x".into() };
+        let failed_before = Software { installation: Some(running), ..software("1", "amd64") };
+        assert_eq!(action(failed_before, &packages).describe(), "1 -> 2");
+    }
+
+    #[test]
+    fn without_a_package_only_outdated_processes_restart() {
+        let outdated = Software { outdated: vec!["the guard".into(), "mail".into()], ..Software::default() };
+        assert_eq!(action(outdated, &[]).describe(), "restart the guard, mail");
+        assert_eq!(action(software("1", "amd64"), &[]), UpgradeAction::UpToDate);
+    }
+}

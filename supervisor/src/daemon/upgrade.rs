@@ -1,0 +1,271 @@
+//! This member's part in `thermidor upgrade`: it receives a package, starts the installer, and restarts what still runs
+//! a replaced program.
+
+use super::command_support::{member, propose_command, to_json};
+use super::volumes::Volumes;
+use crate::api::CommandError;
+use crate::api::upgrade::{Installation, InstallationStage, Software, UpgradeStep};
+use crate::paths::{Paths, this_program};
+use crate::replaced_program::{QUIET_HOUR, outdated_process, runs_replaced_program, terminate};
+use crate::systemd;
+use crate::upgrade::dpkg::{self, PackageFile};
+use crate::upgrade::record::{self, InstallationRecord};
+use anyhow::{Context as _, Result, bail, ensure};
+use bytes::Bytes;
+use rustix::process::{Pid, Signal, kill_process};
+use serde_json::Value;
+use std::fs::{File, OpenOptions};
+use std::os::unix::fs::FileExt;
+use std::path::Path;
+use std::process::Stdio;
+use std::time::Duration;
+use thermidor_host::disk_space::DiskSpace;
+use thermidor_host::durable_file::{make_dir, remove_if_there, sync_dir};
+use thermidor_model::state::{FEATURE_LEVEL, Phase, Role, Weight};
+use thermidor_model::{Command, NodeId, RadiatorName, ServiceName};
+use thermidor_raft::{CallError, FEATURE_LEVEL_LIMIT_FILE, Node};
+use tokio::task::spawn_blocking;
+
+/// The name of the request between members. Its body is an [`UpgradeStep`] on one line, then the bytes of a part.
+pub const KIND: &str = "upgrade";
+
+/// How much of a package is sent at once, bytes.
+const PART_BYTES: usize = 512 << 10;
+
+/// Room that an installation needs on the disk of the state folder: both packages, and a copy of the installed files.
+const ROOM_BYTES: u64 = 512 << 20;
+
+const ANSWER_MAX: Duration = Duration::from_secs(50);
+
+/// Time for the answer to get out before the daemon restarts.
+const RESTART_AFTER: Duration = Duration::from_millis(200);
+
+/// How often to check for an interrupted installation, and for the time to restart services.
+const CHECK_EVERY: Duration = Duration::from_secs(120);
+
+/// Services restart in the second half of the quiet hour, when every ingress has changed and can hold their clients.
+const QUIET_MINUTE: i8 = 30;
+
+/// What runs a replaced program.
+enum OutdatedProcess {
+    Daemon,
+    Beside(&'static str, Pid),
+    /// The process of one of its volumes, which can restart only while the service is stopped.
+    Service(ServiceName),
+}
+
+#[derive(Clone)]
+pub struct Upgrades {
+    pub node: Node,
+    pub paths: Paths,
+    pub volumes: Volumes,
+}
+
+/// Passes a step of the command on to a member; `None` is this one.
+pub async fn forward(
+    node: &Node,
+    radiator: Option<RadiatorName>,
+    step: UpgradeStep,
+) -> Result<Value, CommandError> {
+    let to = radiator.map_or(Ok(node.id()), |name| member(&node.state().borrow(), &name))?;
+    let mut body = to_json(&step)?.to_string().into_bytes();
+    body.push(b'\n');
+    if let UpgradeStep::Receive { file, offset } = &step {
+        let part = read_part(file, *offset);
+        body.extend(part.map_err(|e| CommandError::new(format!("can't read {}: {e}", file.display())))?);
+    }
+    match node.call(to, KIND, body.into(), ANSWER_MAX).await {
+        Ok(answer) => serde_json::from_slice(&answer).map_err(|e| CommandError::new(e.to_string())),
+        Err(CallError::Failed(why)) if why.contains("does not know the request") => Err(CommandError::new(
+            "its version does not have `thermidor upgrade` yet: install the package there with apt, this one time",
+        )),
+        Err(CallError::Unreachable(_) | CallError::Lost(_)) => Err(CommandError::new("it does not answer")),
+        Err(e) => Err(CommandError::new(e.to_string())),
+    }
+}
+
+fn read_part(file: &Path, offset: u64) -> std::io::Result<Vec<u8>> {
+    let mut part = vec![0; PART_BYTES];
+    let length = File::open(file)?.read_at(&mut part, offset)?;
+    part.truncate(length);
+    Ok(part)
+}
+
+impl Upgrades {
+    /// Answers a request of a member.
+    pub async fn answer(&self, from: NodeId, body: Bytes) -> Result<Bytes, String> {
+        let answer = self.execute(from, body).await.map_err(|e| format!("{e:#}"))?;
+        Ok(answer.to_string().into())
+    }
+
+    async fn execute(&self, from: NodeId, body: Bytes) -> Result<Value> {
+        let role = self.node.state().borrow().members.get(&from).map(|member| member.role);
+        // A package runs as root.
+        ensure!(
+            from == self.node.id() || role == Some(Role::Radiator),
+            "only a radiator may upgrade other members"
+        );
+        let end = body.iter().position(|byte| *byte == b'\n').context("the request is incomplete")?;
+        let (paths, part) = (self.paths.clone(), body.slice(end + 1..));
+        Ok(match serde_json::from_slice(&body[..end])? {
+            UpgradeStep::Inspect => serde_json::to_value(self.inspect().await?)?,
+            UpgradeStep::Receive { offset, .. } => {
+                spawn_blocking(move || receive(&paths, offset, &part)).await??.into()
+            }
+            UpgradeStep::Install { hash, patience_s } => {
+                spawn_blocking(move || record_installation(&paths, &hash, patience_s)).await??;
+                self.start_installer().await?;
+                Value::Null
+            }
+            UpgradeStep::RestartOutdated => self.restart_outdated().await.map(|()| Value::Null)?,
+            UpgradeStep::Report => self.report().await?,
+        })
+    }
+
+    async fn inspect(&self) -> Result<Software> {
+        let is_packaged = this_program()? == Path::new(dpkg::PROGRAM);
+        let name = |process| match process {
+            OutdatedProcess::Daemon => "the daemon".into(),
+            OutdatedProcess::Beside(verb, _) => format!("the {verb}"),
+            OutdatedProcess::Service(service) => service.to_string(),
+        };
+        Ok(Software {
+            package: spawn_blocking(dpkg::installed).await??.filter(|_| is_packaged),
+            outdated: self.outdated().await.into_iter().map(name).collect(),
+            daemon_pid: std::process::id(),
+            installation: InstallationRecord::read(&self.paths)?.map(|record| record.installation),
+        })
+    }
+
+    /// In the order in which they restart: the ingress must be there to hold a service's clients.
+    async fn outdated(&self) -> Vec<OutdatedProcess> {
+        let daemon = runs_replaced_program("self").then_some(OutdatedProcess::Daemon);
+        let beside = |verb| Some(OutdatedProcess::Beside(verb, outdated_process(&self.paths, verb)?));
+        let services = self.volumes.services_with_outdated_process().await;
+        let all = [daemon, beside("guard"), beside("ingress")].into_iter().flatten();
+        all.chain(services.into_iter().map(OutdatedProcess::Service)).collect()
+    }
+
+    /// Asking again while a restart is under way does no harm.
+    async fn restart_outdated(&self) -> Result<()> {
+        match self.outdated().await.into_iter().next() {
+            None => {}
+            Some(OutdatedProcess::Daemon) => drop(tokio::spawn(async {
+                tokio::time::sleep(RESTART_AFTER).await;
+                terminate();
+            })),
+            Some(OutdatedProcess::Beside(_, pid)) => kill_process(pid, Signal::HUP)?,
+            Some(OutdatedProcess::Service(service)) => {
+                let (state, here) = (self.node.state().borrow().clone(), self.node.id());
+                let running =
+                    state.services.get(&service).filter(|s| s.active == Some(here) && s.phase == Phase::Run);
+                let Some(epoch_was) = running.map(|s| s.epoch) else { return Ok(()) };
+                let reason = format!(
+                    "{service} restarts on {}, for the new version of Thermidor",
+                    state.name_of(here)
+                );
+                propose_command(&self.node, Command::Stop { service, epoch_was, next: Some(here), reason })
+                    .await?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn report(&self) -> Result<Value> {
+        let installation =
+            InstallationRecord::read(&self.paths)?.context("nothing was installed")?.installation;
+        let name = self.name();
+        let weight = if installation.stage == InstallationStage::Done { Weight::Note } else { Weight::Mail };
+        let event =
+            Command::Tell { weight, key: format!("upgrade/{name}"), text: installation.describe(&name) };
+        Ok(propose_command(&self.node, event).await?)
+    }
+
+    fn name(&self) -> String {
+        self.node.state().borrow().name_of(self.node.id())
+    }
+
+    async fn start_installer(&self) -> Result<()> {
+        let log = OpenOptions::new().create(true).append(true).open(record::log(&self.paths))?;
+        let mut words = systemd::in_own_unit("installer", "Thermidor, installing a package", &[]).await;
+        words.extend([this_program()?.into(), "install-package".into(), self.name().into()]);
+        let mut command = tokio::process::Command::new(&words[0]);
+        command.args(&words[1..]).arg("--data").arg(&self.paths.data).env_remove("NOTIFY_SOCKET");
+        command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
+        command.spawn().map(drop).context("can't start the installer")
+    }
+
+    /// Goes on with an installation that a power cut or a crash has interrupted.
+    async fn resume(&self) -> Result<()> {
+        if record::installer_runs(&self.paths) {
+            return Ok(());
+        }
+        match InstallationRecord::read(&self.paths)? {
+            Some(record) if !record.installation.is_over() => self.start_installer().await,
+            _ => Ok(remove_if_there(&self.paths.data.join(FEATURE_LEVEL_LIMIT_FILE)).map(drop)?),
+        }
+    }
+
+    /// Runs for as long as the daemon does.
+    pub async fn run(self) {
+        loop {
+            if let Err(e) = self.resume().await {
+                tracing::warn!("can't go on with the last installation: {e:#}");
+            }
+            tokio::time::sleep(CHECK_EVERY).await;
+            let now = jiff::Zoned::now();
+            let is_night = now.hour() == QUIET_HOUR && now.minute() >= QUIET_MINUTE;
+            // Whoever replaces the program restarts the daemon.
+            if is_night
+                && !runs_replaced_program("self")
+                && !record::installer_runs(&self.paths)
+                && let Err(e) = self.restart_outdated().await
+            {
+                tracing::warn!("can't restart what runs the previous version: {e:#}");
+            }
+        }
+    }
+}
+
+fn ensure_no_installation(paths: &Paths) -> Result<()> {
+    match InstallationRecord::read(paths)?.map(|record| record.installation) {
+        Some(running) if !running.is_over() => bail!("it is still installing version {}", running.version),
+        _ if record::installer_runs(paths) => bail!("it is still finishing the last installation"),
+        _ => Ok(()),
+    }
+}
+
+/// Stores a part of the new package, and returns the offset of the next one.
+fn receive(paths: &Paths, offset: u64, part: &[u8]) -> Result<u64> {
+    ensure_no_installation(paths)?;
+    let (path, is_first) = (record::new_package(paths), offset == 0);
+    if is_first {
+        let (free, folder) = (DiskSpace::of(&paths.data)?.free >> 20, paths.data.display());
+        let needed = ROOM_BYTES >> 20;
+        ensure!(
+            free >= needed,
+            "the disk of {folder} has {free} MiB free, and an upgrade needs {needed} MiB"
+        );
+        make_dir(&record::folder(paths))?;
+    }
+    let file = OpenOptions::new().write(true).create(is_first).truncate(is_first).open(&path);
+    file.and_then(|file| file.write_all_at(part, offset))
+        .with_context(|| format!("can't write {}", path.display()))?;
+    Ok(offset + part.len() as u64)
+}
+
+/// Checks the received package, and records that it is to be installed.
+fn record_installation(paths: &Paths, hash: &str, patience_s: u64) -> Result<()> {
+    ensure_no_installation(paths)?;
+    let package =
+        PackageFile::read(&record::new_package(paths)).context("the package did not arrive whole")?;
+    ensure!(package.hash == hash, "another file has arrived: it was changed, or two upgrades run at once");
+    let installed = dpkg::installed()?.context("its Thermidor does not come from the package")?;
+    ensure!(!installed.held, "`apt-mark hold` keeps its version");
+    File::open(&package.path)?.sync_all()?;
+    sync_dir(&paths.data)?;
+    remove_if_there(&record::log(paths))?;
+    let stage = InstallationStage::Installing;
+    let installation = Installation { version: package.version, previous: installed.version, stage };
+    InstallationRecord { installation, patience_s, feature_level: FEATURE_LEVEL, before: None }.write(paths)
+}

@@ -1,0 +1,101 @@
+//! Whether a member is healthy after an upgrade: everything that worked before works again. What was broken before
+//! does not count against a new version, which may be the one that fixes it.
+
+use crate::api::status::HomeStatus;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
+
+/// What works, as one member sees it.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Health {
+    quorum: bool,
+    /// Whether the leader gets this member's reports.
+    reports: bool,
+    /// Volumes whose replica on this member is in sync.
+    replicas: BTreeSet<String>,
+    /// Services that run, anywhere.
+    services: BTreeSet<String>,
+}
+
+impl Health {
+    pub fn of(home: &HomeStatus, member: &str) -> Self {
+        let works = |state: &str| state != "not heard" && !state.starts_with("failed");
+        let replicas = home.volumes.iter().filter(|volume| {
+            volume.replicas.iter().any(|r| r.radiator == member && r.in_sync && works(&r.state))
+        });
+        Self {
+            quorum: home.quorum,
+            reports: home.radiators.iter().any(|r| r.name == member && r.state != "silent"),
+            replicas: replicas.map(|volume| volume.name.clone()).collect(),
+            services: home.services.iter().filter(|s| s.state == "runs").map(|s| s.name.clone()).collect(),
+        }
+    }
+
+    /// The first thing that worked then and does not work now.
+    pub fn regression(&self, home: &HomeStatus, member: &str) -> Option<String> {
+        let now = Self::of(home, member);
+        if self.quorum && !now.quorum {
+            return Some("it does not reach the home's leader".into());
+        }
+        if self.reports && !now.reports {
+            return Some("it does not report to the home's leader".into());
+        }
+        let has_replica = |name: &&String| {
+            let volume = home.volumes.iter().find(|volume| volume.name == **name);
+            volume.is_some_and(|volume| volume.replicas.iter().any(|r| r.radiator == member))
+        };
+        if let Some(volume) = self.replicas.difference(&now.replicas).find(has_replica) {
+            return Some(format!("its replica of {volume} is not in sync"));
+        }
+        let is_declared = |name: &&String| home.services.iter().any(|service| service.name == **name);
+        let service = self.services.difference(&now.services).find(is_declared)?;
+        Some(format!("{service} does not run"))
+    }
+}
+
+/// How many bytes the resyncs of a member's replicas still have to copy.
+pub fn bytes_behind(home: &HomeStatus, member: &str) -> u64 {
+    let replicas = home.volumes.iter().flat_map(|volume| &volume.replicas);
+    replicas.filter(|r| r.radiator == member).map(|r| r.behind_bytes).sum()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use thermidor_model::testing::serving_home;
+
+    fn healthy() -> HomeStatus {
+        let mut home = HomeStatus::of(&serving_home(3, 1), None);
+        home.quorum = true;
+        home.services[0].state = "runs".into();
+        home.volumes[0].replicas.iter_mut().for_each(|replica| replica.state = "following".into());
+        home
+    }
+
+    fn after(change: impl FnOnce(&mut HomeStatus)) -> Option<String> {
+        let mut home = healthy();
+        change(&mut home);
+        assert_eq!(Health::of(&home, "salon").regression(&home, "salon"), None, "it was like that before");
+        Health::of(&healthy(), "salon").regression(&home, "salon")
+    }
+
+    #[test]
+    fn only_what_worked_before_counts_against_a_new_version() {
+        assert_eq!(after(|home| home.quorum = false).unwrap(), "it does not reach the home's leader");
+        let silent = after(|home| home.radiators[0].state = "silent".into());
+        assert_eq!(silent.unwrap(), "it does not report to the home's leader");
+        assert_eq!(after(|home| home.services[0].state = "sick".into()).unwrap(), "mail does not run");
+        let behind = after(|home| home.volumes[0].replicas[0].in_sync = false);
+        assert_eq!(behind.unwrap(), "its replica of box is not in sync");
+        let without_process = after(|home| home.volumes[0].replicas[0].state = "not heard".into());
+        assert_eq!(without_process.unwrap(), "its replica of box is not in sync");
+    }
+
+    #[test]
+    fn other_members_and_what_was_removed_meanwhile_do_not_count() {
+        assert_eq!(after(|home| home.volumes[0].replicas[1].in_sync = false), None);
+        assert_eq!(after(|home| home.radiators[1].state = "silent".into()), None);
+        assert_eq!(after(|home| home.services.clear()), None);
+        assert_eq!(after(|home| home.volumes.clear()), None);
+    }
+}

@@ -1,0 +1,173 @@
+//! The process that installs a package and watches the new version. It runs the previous program, apart from the
+//! daemon, so it can put that back whatever the new one does, and whether or not the command still waits.
+
+use super::dpkg;
+use super::health::{Health, bytes_behind};
+use super::record::{self, InstallationRecord};
+use crate::api::status::HomeStatus;
+use crate::api::upgrade::{InstallationStage, Software, UpgradeStep};
+use crate::api::{CommandError, Request, client};
+use crate::paths::Paths;
+use anyhow::{Context as _, Result, bail};
+use std::time::{Duration, Instant};
+use thermidor_host::durable_file::{remove_if_there, write_atomic};
+use thermidor_raft::FEATURE_LEVEL_LIMIT_FILE;
+use tracing::{info, warn};
+
+const CHECK_EVERY: Duration = Duration::from_millis(500);
+
+/// How long a version must stay healthy, with the same daemon, to be kept.
+const STEADY: Duration = Duration::from_secs(10);
+
+struct Installer<'a> {
+    paths: &'a Paths,
+    member: &'a str,
+    record: InstallationRecord,
+}
+
+/// Carries out the recorded installation on this member, from where it is.
+pub fn run(paths: &Paths, member: &str) -> Result<()> {
+    // It must not take the processor from the daemon, whose priority it has inherited.
+    rustix::process::setpriority_process(None, 0).context("can't lower this process's priority")?;
+    rustix::process::setsid().context("can't leave the daemon's session")?;
+    let _alone = record::lock(paths).context("can't lock the installer's file")?;
+    let Some(record) = InstallationRecord::read(paths)?.filter(|record| !record.installation.is_over())
+    else {
+        return Ok(());
+    };
+    let mut installer = Installer { paths, member, record };
+    while !installer.record.installation.is_over() {
+        installer.record.installation.stage = installer.next_stage();
+        info!("{}", installer.record.installation.describe(member));
+        // On a full disk the previous version must still be put back.
+        if let Err(e) = installer.record.write(paths) {
+            warn!("{e:#}");
+        }
+    }
+    remove_if_there(&paths.data.join(FEATURE_LEVEL_LIMIT_FILE))?;
+    remove_if_there(&record::new_package(paths))?;
+    if !matches!(installer.record.installation.stage, InstallationStage::Failed { .. }) {
+        remove_if_there(&record::previous_package(paths))?;
+    }
+    installer.record.write(paths)?;
+    installer.ask::<serde_json::Value>(UpgradeStep::Report).context("can't record the result as an event")?;
+    Ok(())
+}
+
+impl Installer<'_> {
+    fn next_stage(&mut self) -> InstallationStage {
+        let words = |e: anyhow::Error| format!("{e:#}");
+        match self.record.installation.stage.clone() {
+            InstallationStage::Installing => match self.prepare() {
+                Err(e) => InstallationStage::RolledBack { why: words(e) },
+                Ok(before) => match self.install(&before) {
+                    Ok(()) => InstallationStage::Done,
+                    Err(e) => InstallationStage::RollingBack { why: words(e) },
+                },
+            },
+            InstallationStage::RollingBack { why } => match self.roll_back() {
+                Ok(()) => InstallationStage::RolledBack { why },
+                Err(e) => InstallationStage::Failed { why, rollback: words(e) },
+            },
+            over => over,
+        }
+    }
+
+    /// Keeps what is needed to go back, and returns what works before anything is changed.
+    fn prepare(&mut self) -> Result<Health> {
+        if let Some(before) = &self.record.before {
+            return Ok(before.clone());
+        }
+        dpkg::repack(&record::previous_package(self.paths))
+            .context("can't keep a copy of the installed version")?;
+        let limit = self.paths.data.join(FEATURE_LEVEL_LIMIT_FILE);
+        write_atomic(&limit, self.record.feature_level.to_string().as_bytes())
+            .with_context(|| format!("can't write {}", limit.display()))?;
+        let before = Health::of(&client::ask_for(self.paths, &Request::Status)?, self.member);
+        self.record.before = Some(before.clone());
+        self.record.write(self.paths)?;
+        Ok(before)
+    }
+
+    fn install(&self, before: &Health) -> Result<()> {
+        dpkg::install(&record::new_package(self.paths)).context("apt can't install it")?;
+        self.wait_until_healthy(before)
+    }
+
+    fn roll_back(&self) -> Result<()> {
+        let before = self.record.before.as_ref().context("nothing was kept of the previous version")?;
+        if !self.is_untouched() {
+            dpkg::reinstall(&record::previous_package(self.paths)).context("dpkg can't install it")?;
+        }
+        self.wait_until_healthy(before)
+    }
+
+    /// Whether apt has refused before it changed anything: this is still the previous program.
+    fn is_untouched(&self) -> bool {
+        let previous = &self.record.installation.previous;
+        let is_previous =
+            dpkg::installed().is_ok_and(|package| package.is_some_and(|p| p.version == *previous));
+        is_previous && !crate::replaced_program::runs_replaced_program("self")
+    }
+
+    /// Restarts what runs a replaced program, one process at a time and only while all else works, and waits until the
+    /// member stays healthy.
+    fn wait_until_healthy(&self, before: &Health) -> Result<()> {
+        let patience = Duration::from_secs(self.record.patience_s);
+        let (mut progress, mut behind, mut outdated) = (Instant::now(), None, usize::MAX);
+        let mut healthy: Option<(u32, Instant)> = None;
+        loop {
+            let problem = match self.observe() {
+                Err(e) => Some(format!("its daemon does not work: {e}")),
+                Ok((software, home)) => {
+                    // Time counts from the last step forward: a resync or a service's stop may take long.
+                    let now_behind = bytes_behind(&home, self.member);
+                    if behind.replace(now_behind).is_some_and(|was| now_behind > 0 && now_behind < was)
+                        || software.outdated.len() < outdated
+                    {
+                        progress = Instant::now();
+                    }
+                    outdated = outdated.min(software.outdated.len());
+                    let problem =
+                        before.regression(&home, self.member).or_else(|| self.restart_next(&software));
+                    match healthy {
+                        _ if problem.is_some() => {}
+                        Some((pid, since)) if pid == software.daemon_pid && since.elapsed() >= STEADY => {
+                            return Ok(());
+                        }
+                        Some((pid, _)) if pid == software.daemon_pid => {}
+                        Some(_) if progress.elapsed() > patience => {
+                            bail!("its daemon restarts again and again")
+                        }
+                        _ => healthy = Some((software.daemon_pid, Instant::now())),
+                    }
+                    problem
+                }
+            };
+            if let Some(problem) = problem {
+                if progress.elapsed() > patience {
+                    bail!("{problem}");
+                }
+                healthy = None;
+            }
+            std::thread::sleep(CHECK_EVERY);
+        }
+    }
+
+    /// Returns what still runs the replaced program.
+    fn restart_next(&self, software: &Software) -> Option<String> {
+        let first = software.outdated.first()?;
+        Some(match self.ask::<serde_json::Value>(UpgradeStep::RestartOutdated) {
+            Ok(_) => format!("{first} does not restart"),
+            Err(e) => format!("can't restart {first}: {e}"),
+        })
+    }
+
+    fn observe(&self) -> Result<(Software, HomeStatus), CommandError> {
+        Ok((self.ask(UpgradeStep::Inspect)?, client::ask_for(self.paths, &Request::Status)?))
+    }
+
+    fn ask<T: serde::de::DeserializeOwned>(&self, step: UpgradeStep) -> Result<T, CommandError> {
+        client::ask_for(self.paths, &Request::Upgrade { radiator: None, step })
+    }
+}

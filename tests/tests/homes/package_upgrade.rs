@@ -1,0 +1,53 @@
+//! `thermidor upgrade` installs packages on a whole home while mail arrives.
+
+use anyhow::{Result, ensure};
+use thermidor_tests::homes::packaged::PackagedHome;
+
+fn a_broken_version_is_put_back_and_reaches_no_other_member(home: &PackagedHome) -> Result<()> {
+    let (done, text) = home.upgrade(&[&home.package("broken"), "--timeout", "15s"])?;
+    ensure!(
+        !done && text.contains("(its daemon does not work: ") && text.contains("it runs 1.0 again"),
+        "{text}"
+    );
+    ensure!(text.matches("sending the package").count() == 1, "{text}");
+    ensure!(home.versions()? == ["1.0"; 3]);
+    Ok(())
+}
+
+fn a_good_version_reaches_every_process(home: &PackagedHome) -> Result<()> {
+    let (done, text) = home.upgrade(&[&home.package("2")])?;
+    ensure!(done && text.matches("was upgraded from version 1.0 to 2.0").count() == 3, "{text}");
+    ensure!(home.versions()? == ["2.0"; 3] && home.outdated().is_empty(), "{:?}", home.outdated());
+    let (done, text) = home.upgrade(&[&home.package("2")])?;
+    ensure!(done && text.matches("up to date").count() == 3, "{text}");
+    let (done, text) = home.upgrade(&[&home.package("1")])?;
+    ensure!(!done && text.contains("which is newer than 1.0; nothing was changed"), "{text}");
+    Ok(())
+}
+
+fn what_apt_left_running_is_restarted(home: &PackagedHome) -> Result<()> {
+    let status = home.home.wait(60, "mail to run", |s| s.runs_on("mail").is_some())?;
+    let active = status.runs_on("mail").unwrap_or_default();
+    home.home.lab.radiator(active)?.run("dpkg", &["--install", &home.package("3")])?;
+    ensure!(home.outdated().contains(&format!("{active} volume-process")), "{:?}", home.outdated());
+    let (done, text) = home.upgrade(&[])?;
+    ensure!(done && home.outdated().is_empty(), "{text}{:?}", home.outdated());
+    Ok(())
+}
+
+#[test]
+fn a_home_is_upgraded_under_mail_without_a_refused_connection() {
+    let home = PackagedHome::form("package").unwrap();
+    let clients = home
+        .under_mail(|| {
+            a_broken_version_is_put_back_and_reaches_no_other_member(&home)?;
+            a_good_version_reaches_every_process(&home)?;
+            what_apt_left_running_is_restarted(&home)
+        })
+        .unwrap();
+    println!("{clients:?}");
+    assert!(clients.connections > 100 && clients.messages > 20, "{clients:?}");
+    assert_eq!((clients.refused, clients.lost), (0, 0), "{clients:?}");
+    let events = home.home.run_here(&["events"]).unwrap();
+    assert!(events.contains("version 1.5 failed on") && events.contains("was upgraded from"), "{events}");
+}
