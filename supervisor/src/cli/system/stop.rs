@@ -45,9 +45,9 @@ pub fn services(paths: &Paths) -> Result<(), CommandError> {
 }
 
 async fn remove_containers(config: EngineConfig) -> Result<(), EngineError> {
-    let engine = Engine::new(config)?;
+    let engine = &Engine::new(config)?;
     let services: Vec<_> = engine.list().await?.into_iter().map(|container| container.service).collect();
-    let remove = |service| async {
+    let remove = |service| async move {
         engine.stop(service, GRACE).await?;
         engine.remove_keeping_data(service).await
     };
