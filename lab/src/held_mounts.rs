@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use thermidor_services::mountinfo;
 
 /// Open mount namespaces, and the FUSE file systems that were mounted in them.
 #[derive(Debug, Default)]
@@ -28,8 +29,7 @@ impl HeldMounts {
             }
             if let Ok(open) = File::open(&path) {
                 held.namespaces.push(open);
-                let mounts = fs::read_to_string(format!("/proc/{pid}/mountinfo")).unwrap_or_default();
-                held.fuse.extend(fuse_devices(&mounts));
+                held.fuse.extend(fuse_devices(*pid));
             }
         }
         held
@@ -96,24 +96,17 @@ fn block(device: &str) -> PathBuf {
     Path::new("/sys/block").join(device.trim_start_matches("/dev/"))
 }
 
-/// Device numbers of the FUSE file systems in a `mountinfo`.
-fn fuse_devices(mountinfo: &str) -> impl Iterator<Item = String> + '_ {
-    mountinfo.lines().filter_map(|line| {
-        let (before, after) = line.split_once(" - ")?;
-        after.starts_with("fuse").then(|| before.split(' ').nth(2).map(str::to_owned)).flatten()
-    })
+/// Device numbers of the FUSE file systems that a process sees; none if it has ended.
+fn fuse_devices(pid: u32) -> impl Iterator<Item = String> {
+    let mounts = mountinfo::of_process(pid).unwrap_or_default().into_iter();
+    mounts
+        .filter(|mount| mount.kind == "fuse" || mount.kind.starts_with("fuse."))
+        .map(|mount| format!("0:{}", mount.minor))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn fuse_mounts_are_told_from_others() {
-        let text = "36 35 98:0 /mnt1 /mnt2 rw,noatime master:1 - ext3 /dev/root rw\n\
-            70 36 0:40 / /data/volumes/mail/fuse rw - fuse thermidor-mail rw\n";
-        assert_eq!(fuse_devices(text).collect::<Vec<_>>(), ["0:40"]);
-    }
 
     #[test]
     fn loop_devices_are_told_by_what_they_are_over() {

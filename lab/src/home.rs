@@ -8,11 +8,14 @@ use serde::Deserialize;
 use std::io::Write;
 use std::process::{Output, Stdio};
 use std::time::Duration;
+use thermidor_supervisor::api::{Reply, Request, client};
 
 /// The port of a member's listener.
 const HOME_PORT: u16 = 7470;
 /// How long one command may take, s.
 const COMMAND_S: u64 = 60;
+/// How long the daemon may take to send the status.
+const STATUS_MAX: Duration = Duration::from_secs(10);
 
 /// The parts of `thermidor status -o json` that are used here.
 #[derive(Debug, Clone, Deserialize)]
@@ -46,6 +49,8 @@ pub struct Member {
     pub temperature_c: Option<f64>,
     /// W
     pub demand_w: Option<f64>,
+    /// Time since the leader last heard of it, ms.
+    pub silent_ms: Option<u64>,
     /// Problems on this member.
     pub troubles: Vec<String>,
 }
@@ -297,10 +302,17 @@ impl Home {
         Ok(format!("{}:{HOME_PORT}", self.lab.radiator(name)?.address()))
     }
 
-    /// The home's status; `None` if the home does not answer.
+    /// The home's status; `None` if the home does not answer. It asks the daemon as `thermidor status` does: starting
+    /// that ten times a second would take the processor from the radiators.
     pub fn status(&self) -> Result<Option<Status>, LabError> {
-        let said = self.lab.radiator(&self.seat)?.thermidor(&["status", "-o", "json"], 10)?;
-        Ok(serde_json::from_slice(&said.stdout).ok())
+        let (paths, mut status) = (self.lab.radiator(&self.seat)?.paths()?, None);
+        let asked = client::follow(&paths, &Request::Status, Some(STATUS_MAX), |reply| {
+            if let Reply::Ok(value) = reply {
+                status = serde_json::from_value(value).ok();
+            }
+            false
+        });
+        Ok(asked.ok().and(status))
     }
 
     /// Waits until the status meets a condition; the error contains the last status.

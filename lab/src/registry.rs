@@ -247,11 +247,9 @@ fn detach_orphans() -> Result<(), LabError> {
 /// Unmounts this computer's own mounts in a folder. Machines mount in their own namespaces, so there are none unless a
 /// person made one.
 fn unmount_below(dir: &Path) -> Result<(), LabError> {
-    let path = Path::new("/proc/mounts");
-    let mounts = fs::read_to_string(path).map_err(at("read", path))?;
-    let points = mounts.lines().filter_map(|l| l.split_whitespace().nth(1));
-    for point in points.filter(|p| Path::new(p).starts_with(dir)) {
-        output(Command::new("umount").args(["-l", point]))?;
+    let mounts = thermidor_services::mountinfo::all().map_err(at("list the mounts below", dir))?;
+    for mount in mounts.iter().filter(|mount| mount.point.starts_with(dir)) {
+        output(Command::new("umount").arg("-l").arg(&mount.point))?;
     }
     Ok(())
 }

@@ -7,7 +7,7 @@ use harness::*;
 use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 use thermidor_model::Outcome;
 use thermidor_model::timing::Timing;
@@ -74,11 +74,16 @@ async fn a_leader_dies_and_nothing_acknowledged_is_lost() {
     let nodes: Vec<&Node> = machines.iter().map(|m| &m.node).collect();
     let old = leader(&nodes).await;
     let stop = Arc::new(AtomicBool::new(false));
+    let count = Arc::new(AtomicUsize::new(0));
+    let more_are_acknowledged = || {
+        let (count, enough) = (count.clone(), count.load(Ordering::Relaxed) + 30);
+        eventually("more proposals are acknowledged", move || count.load(Ordering::Relaxed) >= enough)
+    };
     let survivors: Vec<Node> = nodes.iter().filter(|n| n.id() != old.id()).map(|n| (*n).clone()).collect();
     let writers: Vec<_> = survivors
         .iter()
         .map(|node| {
-            let (node, stop) = (node.clone(), stop.clone());
+            let (node, stop, count) = (node.clone(), stop.clone(), count.clone());
             tokio::spawn(async move {
                 let (mut acknowledged, mut unknown) = (BTreeSet::new(), 0);
                 for round in 0.. {
@@ -89,6 +94,7 @@ async fn a_leader_dies_and_nothing_acknowledged_is_lost() {
                     match node.propose(event(text.clone()), deadline()).await {
                         Ok(_) => {
                             acknowledged.insert(text);
+                            count.fetch_add(1, Ordering::Relaxed);
                         }
                         Err(ProposeError::Unknown(_)) => unknown += 1,
                         Err(e) => panic!("{e}"),
@@ -99,14 +105,14 @@ async fn a_leader_dies_and_nothing_acknowledged_is_lost() {
             })
         })
         .collect();
-    tokio::time::sleep(Duration::from_millis(500)).await;
+    more_are_acknowledged().await;
     let died = old.id();
     old.shutdown().await;
     let rest: Vec<&Node> = survivors.iter().collect();
     let new = leader(&rest).await;
     assert_ne!(new.id(), died);
     done(new, event("after")).await;
-    tokio::time::sleep(Duration::from_millis(500)).await;
+    more_are_acknowledged().await;
     stop.store(true, Ordering::Relaxed);
     let mut acknowledged = BTreeSet::from(["after".to_string()]);
     let mut unknown = 0;

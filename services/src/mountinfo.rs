@@ -59,7 +59,12 @@ fn parse(line: &str) -> Option<MountEntry> {
 
 /// All mounts of this namespace, in the order of mounting.
 pub fn all() -> io::Result<Vec<MountEntry>> {
-    Ok(std::fs::read_to_string("/proc/self/mountinfo")?.lines().filter_map(parse).collect())
+    of_process("self")
+}
+
+/// All mounts that a process sees.
+pub fn of_process(pid: impl std::fmt::Display) -> io::Result<Vec<MountEntry>> {
+    Ok(std::fs::read_to_string(format!("/proc/{pid}/mountinfo"))?.lines().filter_map(parse).collect())
 }
 
 /// The topmost mount on exactly this mountpoint.

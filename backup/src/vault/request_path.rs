@@ -148,6 +148,14 @@ mod tests {
         Some(RequestPath::Restic(folder, View::Live, place))
     }
 
+    /// Friends run different versions.
+    #[test]
+    fn the_released_paths_stay() {
+        for path in ["deletions", "head", "challenge", "generation", "kit", "room"] {
+            assert!(read(&format!("/alice/-/{path}")).is_some(), "{path}");
+        }
+    }
+
     #[test]
     fn split_url_path() {
         let blob = Resource::Blob(BlobKind::Locks, BlobName::read(NAME).unwrap());

@@ -201,6 +201,7 @@ async fn apply_config(
     }
     let gone = config.gone.clone();
     present.send_replace(Some(Arc::new(Present { config, acceptor })));
+    tracing::info!("the vault uses its new configuration");
     remove_friend_data(vault, gone).await;
 }
 

@@ -28,8 +28,6 @@ const RETRY: &str = "5s";
 pub const LONG_INTERVAL: &str = "12h";
 /// How long one command may take, s: friends are slow here.
 const COMMAND_S: u64 = 240;
-/// A little longer than the interval at which a vault reads its terms.
-const HEARD: Duration = Duration::from_secs(2);
 /// The exit code of `timeout` when it has ended a command.
 const TIMED_OUT: i32 = 124;
 
@@ -333,10 +331,10 @@ impl FriendHomes {
         let all = self.radiators_of(friend)?.iter().map(|name| self.home.lab.radiator(name));
         let all = all.collect::<Result<Vec<_>, _>>()?;
         let radiator = self.radiator(friend)?;
-        let told = radiator.paths()?.service("vault").join("config/vault.json");
-        let read = || -> Result<Value> {
-            let config: Value = serde_json::from_slice(&std::fs::read(&told)?)?;
-            Ok(config["friends"]["maison"].clone())
+        let read = || -> Result<usize> {
+            let log = self.say_on(radiator.name(), &["logs", "vault", "--tail", "1000"])?;
+            ensure!(log.done, "{}", log.text);
+            Ok(log.text.matches("the vault uses its new configuration").count())
         };
         let before = read()?;
         let yaml = radiator.dir().join("home.yaml");
@@ -344,10 +342,8 @@ impl FriendHomes {
         let said = self.say_on(radiator.name(), &["apply", &yaml.to_string_lossy(), "--yes"])?;
         ensure!(said.done, "{}", said.text);
         self.wait_for(&format!("{friend}'s vault to use the terms `{terms}`"), || {
-            Ok((read()? != before).then_some(()))
-        })?;
-        sleep(HEARD);
-        Ok(())
+            Ok((read()? > before).then_some(()))
+        })
     }
 }
 

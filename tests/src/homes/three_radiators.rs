@@ -3,20 +3,23 @@
 
 use crate::{options, replicas};
 use anyhow::{Context, Result, ensure};
-use std::time::Duration;
+use parking_lot::Mutex;
+use std::time::{Duration, Instant};
 use thermidor_lab::client::audit::audit;
 use thermidor_lab::client::load::DeliveryReport;
+use thermidor_lab::client::record;
 use thermidor_lab::command::{LabError, until};
-use thermidor_lab::home::{Home, Status};
+use thermidor_lab::home::{Home, Member, Status};
 use thermidor_lab::home_images;
 use thermidor_lab::{ClientProcess, Lab, Options, Radiator};
+use thermidor_model::timing::Timing;
 
 pub const RADIATORS: [&str; 3] = ["salon", "bureau", "ballon"];
 pub const SERVICE: &str = "record";
 /// How long a home may take to heal after a fault, s.
 const HEAL_S: u64 = 120;
-/// Longer than a lease and the interval of reports. Sooner after a fault, the status may still be from before it.
-const STATUS_IS_OLD: Duration = Duration::from_millis(1_500);
+/// Pause between two requests for the list of lines.
+const LIST_EVERY: Duration = Duration::from_millis(100);
 /// How long the service may take to list its lines, or to accept some more.
 const LINES_WITHIN: Duration = Duration::from_secs(30);
 
@@ -44,6 +47,20 @@ impl RecordHome {
     /// Forms the home and waits until the service runs and is in sync everywhere.
     pub fn form(test: &str) -> Result<Self> {
         Self::form_on(test, &|_| {}, &[])
+    }
+
+    /// Runs a test that leaves the home as it found it, in a home that such tests pass on to one another. After a test
+    /// that fails, the next one gets a new home. The lab's reaper removes the last one when the program has ended.
+    pub fn shared(test: impl FnOnce(&mut Self)) {
+        static SHARED: Mutex<Option<RecordHome>> = Mutex::new(None);
+        let mut shared = SHARED.lock();
+        let mut home = shared.take().unwrap_or_else(|| Self::form("shared").expect("a home of three"));
+        test(&mut home);
+        home.home
+            .wait(HEAL_S, "all troubles to end", |s| s.radiators.iter().all(|m| m.troubles.is_empty()))
+            .and_then(|_| home.wait_until_healed())
+            .expect("the home heals");
+        *shared = Some(home);
     }
 
     /// The same with changed options for the machines and more arguments for `init`.
@@ -110,11 +127,11 @@ impl RecordHome {
     /// is there. Returns the writer's report.
     pub fn audit_during(&mut self, fault: impl FnOnce(&Self) -> Result<()>) -> Result<DeliveryReport> {
         self.rounds += 1;
-        let (to, prefix) = (self.service_address(), format!("round-{}", self.rounds));
+        let (to, prefix) = (self.service_address(), self.round_prefix());
         let writer = self.writer(&to, &prefix)?;
         self.wait_for_lines(&to, &prefix, 20)?;
         fault(self)?;
-        std::thread::sleep(STATUS_IS_OLD);
+        self.wait_for_fresh_status()?;
         self.wait_until_healed()?;
         self.wait_for_lines(&to, &prefix, 50)?;
         let delivered: DeliveryReport = writer.stop()?;
@@ -125,9 +142,25 @@ impl RecordHome {
         Ok(delivered)
     }
 
+    /// The prefix of the lines that [`Self::audit_during`] writes now.
+    pub fn round_prefix(&self) -> String {
+        format!("round-{}", self.rounds)
+    }
+
+    /// Waits until the status shows what a fault has caused that ends now: the leases of now have run out or were
+    /// renewed, and every radiator has reported since.
+    fn wait_for_fresh_status(&self) -> Result<()> {
+        let (began, timing) = (Instant::now(), Timing::default());
+        let is_fresh = |member: &Member| {
+            let noticed_ms = timing.lease_ms + timing.margin_ms + timing.report_ms;
+            began.elapsed() > Duration::from_millis(noticed_ms + member.silent_ms.unwrap_or(0))
+        };
+        self.home.wait(HEAL_S, "every radiator to report", |s| s.radiators.iter().all(is_fresh)).map(drop)
+    }
+
     /// Starts a client that writes lines with this prefix until it is stopped.
     pub fn writer(&self, to: &str, prefix: &str) -> Result<ClientProcess> {
-        let args = ["record", "--to", to, "--prefix", prefix, "--pause-ms", "5"];
+        let args = ["record", "--to", to, "--prefix", prefix, "--parallel", "2", "--pause-ms", "10"];
         Ok(ClientProcess::start(&self.home.lab, &args, &[])?)
     }
 
@@ -146,8 +179,9 @@ impl RecordHome {
 
     /// All lines of a record service; `None` if it does not answer.
     fn list(&self, to: &str) -> Result<Option<Vec<String>>, LabError> {
-        let client = ClientProcess::start(&self.home.lab, &["record-list", "--to", to], &[])?;
-        Ok(client.report().ok())
+        std::thread::sleep(LIST_EVERY);
+        let to = to.parse().map_err(|_| LabError::Unknown { what: "address", name: to.to_owned() })?;
+        self.home.lab.as_client(|| record::list(to).ok())
     }
 
     /// Adds a writer's acknowledged lines to those that must be there.

@@ -64,57 +64,60 @@ fn a_container_that_exits_at_once_pauses_then_fails_over_and_is_reported() {
 
 #[test]
 fn a_killed_engine_is_reported_and_moves_nothing() {
-    let mut home = RecordHome::form("engine").unwrap();
-    let before = home.home.wait(10, "the service", |s| s.runs_on(SERVICE).is_some()).unwrap();
-    let epoch = before.service(SERVICE).unwrap().epoch;
-    let active = home.active().unwrap();
-    let standby = *RADIATORS.iter().find(|r| **r != active).unwrap();
-    home.run_commands_away_from(&[&active, standby]).unwrap();
-    let gone = |home: &RecordHome| -> Result<()> {
-        for name in [active.as_str(), standby] {
-            home.radiator(name)?.unit(ENGINE, |u| u.down9())?;
-        }
-        let told = |s: &Status| {
-            let says = |r: &str| {
-                s.member(r)
-                    .is_some_and(|m| m.troubles.iter().any(|t| t.contains("engine") || t.contains("Docker")))
+    RecordHome::shared(|home| {
+        let before = home.home.wait(10, "the service", |s| s.runs_on(SERVICE).is_some()).unwrap();
+        let epoch = before.service(SERVICE).unwrap().epoch;
+        let active = home.active().unwrap();
+        let standby = *RADIATORS.iter().find(|r| **r != active).unwrap();
+        home.run_commands_away_from(&[&active, standby]).unwrap();
+        let gone = |home: &RecordHome| -> Result<()> {
+            for name in [active.as_str(), standby] {
+                home.radiator(name)?.unit(ENGINE, |u| u.down9())?;
+            }
+            let told = |s: &Status| {
+                let says = |r: &str| {
+                    s.member(r).is_some_and(|m| {
+                        m.troubles.iter().any(|t| t.contains("engine") || t.contains("Docker"))
+                    })
+                };
+                says(&active) && says(standby)
             };
-            says(&active) && says(standby)
+            home.home.wait(30, "the engine's absence to be reported", told)?;
+            let now = home.home.wait(10, "the service", |s| s.service(SERVICE).is_some())?;
+            let service = now.service(SERVICE).context("the service")?;
+            ensure!(
+                service.active.as_deref() == Some(&active) && service.epoch == epoch,
+                "it moved: {service:?}"
+            );
+            for name in [active.as_str(), standby] {
+                home.radiator(name)?.unit(ENGINE, |u| u.up())?;
+                home.radiator(name)?.engine_ready()?;
+            }
+            let calm = |s: &Status| s.radiators.iter().all(|m| m.troubles.is_empty());
+            home.home.wait(60, "all troubles to end", calm)?;
+            Ok(())
         };
-        home.home.wait(30, "the engine's absence to be reported", told)?;
-        let now = home.home.wait(10, "the service", |s| s.service(SERVICE).is_some())?;
-        let service = now.service(SERVICE).context("the service")?;
-        ensure!(
-            service.active.as_deref() == Some(&active) && service.epoch == epoch,
-            "it moved: {service:?}"
-        );
-        for name in [active.as_str(), standby] {
-            home.radiator(name)?.unit(ENGINE, |u| u.up())?;
-            home.radiator(name)?.engine_ready()?;
-        }
-        let calm = |s: &Status| s.radiators.iter().all(|m| m.troubles.is_empty());
-        home.home.wait(60, "all troubles to end", calm)?;
-        Ok(())
-    };
-    let delivered = home.audit_during(gone).unwrap();
-    println!("engine killed: longest gap {} ms", delivered.longest_gap_ms);
-    assert_eq!(home.active().unwrap(), active, "an engine's restart moves nothing");
+        let delivered = home.audit_during(gone).unwrap();
+        println!("engine killed: longest gap {} ms", delivered.longest_gap_ms);
+        assert_eq!(home.active().unwrap(), active, "an engine's restart moves nothing");
+    });
 }
 
 /// As after an upgrade of Docker that fails.
 #[test]
 fn a_service_whose_engine_was_stopped_goes_elsewhere() {
-    let mut home = RecordHome::form("engine-stopped").unwrap();
-    let active = home.active().unwrap();
-    home.run_commands_away_from(&[&active]).unwrap();
-    let stopped = |home: &RecordHome| -> Result<()> {
-        home.radiator(&active)?.unit(ENGINE, |u| u.down())??;
-        home.home.wait(60, "another radiator", |s| s.runs_on(SERVICE).is_some_and(|on| on != active))?;
-        home.radiator(&active)?.unit(ENGINE, |u| u.up())?;
-        Ok(home.radiator(&active)?.engine_ready()?)
-    };
-    let delivered = home.audit_during(stopped).unwrap();
-    println!("engine stopped: longest gap {} ms", delivered.longest_gap_ms);
+    RecordHome::shared(|home| {
+        let active = home.active().unwrap();
+        home.run_commands_away_from(&[&active]).unwrap();
+        let stopped = |home: &RecordHome| -> Result<()> {
+            home.radiator(&active)?.unit(ENGINE, |u| u.down())??;
+            home.home.wait(60, "another radiator", |s| s.runs_on(SERVICE).is_some_and(|on| on != active))?;
+            home.radiator(&active)?.unit(ENGINE, |u| u.up())?;
+            Ok(home.radiator(&active)?.engine_ready()?)
+        };
+        let delivered = home.audit_during(stopped).unwrap();
+        println!("engine stopped: longest gap {} ms", delivered.longest_gap_ms);
+    });
 }
 
 #[test]

@@ -38,31 +38,33 @@ fn container(radiator: &Radiator) -> Vec<u32> {
 /// The daemon may be down for a while: the service keeps running, and no connection ends.
 #[test]
 fn the_actives_daemon_killed_interrupts_nothing() {
-    let mut home = RecordHome::form("kill-daemon").unwrap();
-    let active = home.active().unwrap();
-    home.run_commands_away_from(&[&active]).unwrap();
-    let delivered = home.audit_during(|home| kill_unit(home.radiator(&active)?, "run")).unwrap();
-    assert_eq!(home.active().unwrap(), active, "no move");
-    assert!(delivered.resent.is_empty(), "no connection was lost: {delivered:?}");
+    RecordHome::shared(|home| {
+        let active = home.active().unwrap();
+        home.run_commands_away_from(&[&active]).unwrap();
+        let delivered = home.audit_during(|home| kill_unit(home.radiator(&active)?, "run")).unwrap();
+        assert_eq!(home.active().unwrap(), active, "no move");
+        assert!(delivered.resent.is_empty(), "no connection was lost: {delivered:?}");
+    });
 }
 
 #[test]
 fn any_other_process_of_the_active_killed_loses_nothing() {
-    let mut home = RecordHome::form("kill-active").unwrap();
-    for part in ["guard", "ingress", "volume-process", "container"] {
-        let active = home.active().unwrap();
-        home.run_commands_away_from(&[&active]).unwrap();
-        let told = home.audit_during(|home| {
-            let radiator = home.radiator(&active)?;
-            match part {
-                "volume-process" => kill(&radiator.pids_of(part)),
-                "container" => kill(&container(radiator)),
-                unit => kill_unit(radiator, unit),
-            }
-        });
-        let delivered: DeliveryReport = told.unwrap_or_else(|error| panic!("{part} killed: {error:#}"));
-        println!("{part} killed on {active}: longest gap {} ms", delivered.longest_gap_ms);
-    }
+    RecordHome::shared(|home| {
+        for part in ["guard", "ingress", "volume-process", "container"] {
+            let active = home.active().unwrap();
+            home.run_commands_away_from(&[&active]).unwrap();
+            let told = home.audit_during(|home| {
+                let radiator = home.radiator(&active)?;
+                match part {
+                    "volume-process" => kill(&radiator.pids_of(part)),
+                    "container" => kill(&container(radiator)),
+                    unit => kill_unit(radiator, unit),
+                }
+            });
+            let delivered: DeliveryReport = told.unwrap_or_else(|error| panic!("{part} killed: {error:#}"));
+            println!("{part} killed on {active}: longest gap {} ms", delivered.longest_gap_ms);
+        }
+    });
 }
 
 #[test]
@@ -88,59 +90,64 @@ fn all_processes_of_the_active_killed_at_once_lose_nothing() {
 
 #[test]
 fn leader_and_standbys_killed_stall_the_service_at_most() {
-    let mut home = RecordHome::form("kill-standby").unwrap();
-    let leader = home.leader().unwrap();
-    home.run_commands_away_from(&[&leader]).unwrap();
-    home.audit_during(|home| kill_unit(home.radiator(&leader)?, "run")).unwrap();
-    let first = home.active().unwrap();
-    for standby in RADIATORS.iter().filter(|r| **r != first) {
-        home.run_commands_away_from(&[standby]).unwrap();
-        let (active, leader) = (home.active().unwrap(), home.leader().unwrap());
-        let everything = |home: &RecordHome| {
-            let radiator = home.radiator(standby)?;
-            radiator.power_off()?;
-            std::thread::sleep(std::time::Duration::from_secs(2));
-            Ok(radiator.power_on()?)
-        };
-        let delivered = home.audit_during(everything).unwrap();
-        println!("standby {standby} unplugged: longest stall {} ms", delivered.longest_gap_ms);
-        // If the killed member led, the election on a slow test machine may take longer than a lease.
-        if leader != **standby && active != **standby {
-            assert_eq!(home.active().unwrap(), active, "a standby's loss moves nothing");
+    RecordHome::shared(|home| {
+        let leader = home.leader().unwrap();
+        home.run_commands_away_from(&[&leader]).unwrap();
+        home.audit_during(|home| kill_unit(home.radiator(&leader)?, "run")).unwrap();
+        let first = home.active().unwrap();
+        for standby in RADIATORS.iter().filter(|r| **r != first) {
+            home.run_commands_away_from(&[standby]).unwrap();
+            let (active, leader) = (home.active().unwrap(), home.leader().unwrap());
+            let everything = |home: &RecordHome| {
+                let radiator = home.radiator(standby)?;
+                radiator.power_off()?;
+                std::thread::sleep(std::time::Duration::from_secs(2));
+                Ok(radiator.power_on()?)
+            };
+            let delivered = home.audit_during(everything).unwrap();
+            println!("standby {standby} unplugged: longest stall {} ms", delivered.longest_gap_ms);
+            // If the killed member led, the election on a slow test machine may take longer than a lease.
+            if leader != **standby && active != **standby {
+                assert_eq!(home.active().unwrap(), active, "a standby's loss moves nothing");
+            }
         }
-    }
+    });
 }
 
 /// The engine starts the container but its answer is withheld, so the daemon can't register the container. Then the
 /// daemon is frozen and the lease ends: only the guard can end the container.
 #[test]
 fn a_lease_lost_between_start_and_registration_ends_the_container() {
-    let mut home = RecordHome::form("kill-starting").unwrap();
-    let active = home.active().unwrap();
-    home.run_commands_away_from(&[&active]).unwrap();
-    let limit = Duration::from_secs(30);
-    let fault = |home: &RecordHome| {
-        let radiator = home.radiator(&active)?;
-        let door = EngineProxy::start(radiator)?;
-        kill(&container(radiator))?;
-        let started = || Ok((door.start_requests() > 0 && !container(radiator).is_empty()).then_some(()));
-        until(limit, "the container to be started again", started)?;
-        let known = std::fs::read_to_string(radiator.paths()?.run.join(REGISTRY_FILE))?;
-        ensure!(known.contains("\"container\"") && !known.contains("\"cgroup\""), "not registered: {known}");
-        ensure!(radiator.unit("run", |u| u.signal(Signal::STOP))?, "the daemon did not run");
-        home.home.lab.cut_all(&active)?;
-        let cut = Instant::now();
-        let over = || Ok(container(radiator).is_empty().then_some(()));
-        let killed = until(Duration::from_secs(5), "the guard to end the container", over);
-        println!(
-            "ended {} ms after the cut, {} starts unanswered",
-            cut.elapsed().as_millis(),
-            door.start_requests()
-        );
-        ensure!(radiator.unit("run", |u| u.signal(Signal::CONT))?, "the daemon is gone");
-        drop(door);
-        home.home.lab.heal()?;
-        killed.context("its lease is lost")
-    };
-    home.audit_during(fault).unwrap();
+    RecordHome::shared(|home| {
+        let active = home.active().unwrap();
+        home.run_commands_away_from(&[&active]).unwrap();
+        let limit = Duration::from_secs(30);
+        let fault = |home: &RecordHome| {
+            let radiator = home.radiator(&active)?;
+            let door = EngineProxy::start(radiator)?;
+            kill(&container(radiator))?;
+            let started = || Ok((door.start_requests() > 0 && !container(radiator).is_empty()).then_some(()));
+            until(limit, "the container to be started again", started)?;
+            let known = std::fs::read_to_string(radiator.paths()?.run.join(REGISTRY_FILE))?;
+            ensure!(
+                known.contains("\"container\"") && !known.contains("\"cgroup\""),
+                "not registered: {known}"
+            );
+            ensure!(radiator.unit("run", |u| u.signal(Signal::STOP))?, "the daemon did not run");
+            home.home.lab.cut_all(&active)?;
+            let cut = Instant::now();
+            let over = || Ok(container(radiator).is_empty().then_some(()));
+            let killed = until(Duration::from_secs(5), "the guard to end the container", over);
+            println!(
+                "ended {} ms after the cut, {} starts unanswered",
+                cut.elapsed().as_millis(),
+                door.start_requests()
+            );
+            ensure!(radiator.unit("run", |u| u.signal(Signal::CONT))?, "the daemon is gone");
+            drop(door);
+            home.home.lab.heal()?;
+            killed.context("its lease is lost")
+        };
+        home.audit_during(fault).unwrap();
+    });
 }

@@ -160,7 +160,10 @@ fn deliver(home: &Home) -> Result<u64> {
         let first = send(&format!("first-{tries}"), 1, &["marie", "paul"])?;
         Ok((first.acknowledged.len() == 1).then_some(()))
     })?;
-    std::thread::sleep(Duration::from_secs(2));
+    // Dovecot creates a mailbox with its first message.
+    until(Duration::from_secs(60), "the first message to be delivered", || {
+        Ok(in_mail(home, "find /srv/mail/boxes/marie -path '*/new/*' | grep .").ok())
+    })?;
     let more = send("more", 20, &["marie"])?;
     ensure!(more.acknowledged.len() == 20, "{more:?}");
 
