@@ -139,6 +139,14 @@ kill_the_daemon() {
   [ "$(container)" = "$container" ]
 }
 
+freeze_the_daemon() {
+  local before
+  before=$(main_process thermidor)
+  kill -STOP "$before"
+  soon another_process thermidor "$before"
+  is_whole
+}
+
 kill_the_others() {
   local container
   container=$(container)
@@ -262,6 +270,7 @@ case "$(cat state 2>/dev/null)" in
     # The rest would fail too, and take long.
     [ ! -e failed ] || { result; exit 1; }
     test_that services_go_on_while_the_daemon_is_killed kill_the_daemon
+    test_that a_daemon_that_hangs_is_restarted freeze_the_daemon
     test_that services_go_on_while_guard_and_ingress_are_killed kill_the_others
     test_that a_service_returns_after_its_volume_process_was_killed kill_the_volume
     test_that services_go_on_while_the_units_restart restart_the_units

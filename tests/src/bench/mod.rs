@@ -6,6 +6,7 @@ pub mod consensus;
 pub mod figures;
 pub mod footprint;
 pub mod friends;
+pub mod install;
 pub mod processes;
 pub mod takeover;
 pub mod volumes;
@@ -29,7 +30,7 @@ pub struct Group {
 
 /// All groups, in the order in which they run.
 pub const GROUPS: &[Group] =
-    &[takeover::GROUP, consensus::GROUP, volumes::GROUP, friends::GROUP, footprint::GROUP];
+    &[takeover::GROUP, consensus::GROUP, volumes::GROUP, friends::GROUP, footprint::GROUP, install::GROUP];
 
 /// The environment of a group.
 #[derive(Debug, Clone)]

@@ -1,0 +1,13 @@
+#!/usr/bin/env bash
+# Runs machine/two.sh on a Debian 12 and a Debian 13, with packages of this `thermidor`.
+#
+#   tests/two-machines.sh PROGRAM
+set -euo pipefail
+program=$(realpath "$1")
+cd "$(dirname "$0")/.."
+files=$PWD/target/machines
+tests/packages.sh "$program" "$files/packages"
+# shellcheck disable=SC2016
+"$program" lab-run -- sh -c 'docker save --output "$1" $(docker images --format "{{.Repository}}:{{.Tag}}" "*/mail")' \
+  sh "$files/mail.tar"
+LIMIT=3000 scripts/machine pair tests/machine/two.sh "$files/packages" "$files/mail.tar"
