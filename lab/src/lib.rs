@@ -68,9 +68,13 @@ pub struct Options {
 }
 
 impl Options {
-    /// Options for that `thermidor` with `thermidor-lab` beside it, and with the folders that `make` uses.
+    /// Options for that `thermidor` with `thermidor-lab` beside it, and with the folders that `make` uses. An
+    /// installed program keeps its images in `/var/cache`.
     pub fn beside(binary: &Path) -> Self {
-        let base = binary.parent().and_then(Path::parent).unwrap_or(Path::new("target")).join("lab");
+        let built_in =
+            binary.parent().filter(|folder| folder.ends_with("debug") || folder.ends_with("release"));
+        let base =
+            built_in.map_or_else(|| "/var/cache/thermidor-lab".into(), |folder| folder.with_file_name("lab"));
         let binary = binary.to_owned();
         Self {
             helper: binary.with_file_name(PROGRAM),

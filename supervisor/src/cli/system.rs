@@ -2,6 +2,7 @@
 
 mod stop;
 
+use super::laboratory;
 use super::processes::engine_socket;
 use crate::api::CommandError;
 use crate::paths::{DATA_DEFAULT, Paths, this_program};
@@ -264,8 +265,10 @@ fn remove(root: &Path) -> Result<Vec<PathBuf>, CommandError> {
         }
     }
     let program = root.join(PROGRAM);
-    if remove_if_there(&program)? {
-        removed.push(program);
+    for program in [program.with_file_name(laboratory::PROGRAM), program] {
+        if remove_if_there(&program)? {
+            removed.push(program);
+        }
     }
     Ok(removed)
 }
@@ -278,6 +281,11 @@ fn put_program(root: &Path, program: &Path) -> Result<bool, CommandError> {
     }
     let bytes = fs::read(program).map_err(failed("read", program))?;
     let path = root.join(PROGRAM);
+    // For `thermidor demo`, where it was built too.
+    let lab = program.with_file_name(laboratory::PROGRAM);
+    if let Some(bytes) = durable_file::read_if_there(&lab).map_err(failed("read", &lab))? {
+        put(&path.with_file_name(laboratory::PROGRAM), &bytes, 0o755)?;
+    }
     if fs::read(&path).is_ok_and(|present| present == bytes) {
         return Ok(false);
     }
@@ -367,10 +375,12 @@ mod tests {
         assert_eq!(tree(&root), installed);
 
         fs::write(&program, "newer").unwrap();
+        fs::write(program.with_file_name("thermidor-lab"), "lab").unwrap();
         assert_eq!(install(&root, &program, false), Ok(true));
         assert_eq!(fs::read_to_string(root.join(PROGRAM)).unwrap(), "newer");
+        assert_eq!(fs::read_to_string(root.join("usr/local/bin/thermidor-lab")).unwrap(), "lab");
 
-        assert_eq!(remove(&root).unwrap().len(), 1 + UNITS.len());
+        assert_eq!(remove(&root).unwrap().len(), 2 + UNITS.len());
         assert_eq!(tree(&root), BTreeMap::new());
         assert_eq!(remove(&root), Ok(Vec::new()));
     }
