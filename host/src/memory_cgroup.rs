@@ -4,7 +4,7 @@
 //! without writers. The daemon, which writes to volumes when it restores, gets one too.
 //!
 //! With version 2, the group in which they were started must delegate the memory controller for this, and no process
-//! can be put into such a group. But systemd starts the next daemon exactly there, while volume processes still run
+//! can be put into such a group. But systemd starts the next daemon exactly there, while its children may still run
 //! below. So the unit stops the delegation when a daemon has ended, and the next daemon enables it again.
 
 use crate::cgroup::{Hierarchy, Membership};
@@ -16,9 +16,10 @@ use std::path::{Path, PathBuf};
 /// Prefix of these groups' names.
 const PREFIX: &str = "thermidor-";
 
-/// Whether a group's name has our prefix.
+/// Whether [`enter_own_group`] has created a group. Our systemd units have the same prefix, and an ending.
 fn is_ours(name: &OsStr) -> bool {
-    name.as_encoded_bytes().starts_with(PREFIX.as_bytes())
+    let name = name.as_encoded_bytes();
+    name.starts_with(PREFIX.as_bytes()) && !name.contains(&b'.')
 }
 
 /// The group in which this process was started, in one hierarchy.
@@ -156,6 +157,8 @@ mod tests {
         let v2 = "0::/system.slice/thermidor.service/thermidor-daemon\n";
         let mounts = "cgroup2 /sys/fs/cgroup cgroup2 rw,nosuid 0 0\n";
         assert_eq!(bases(v2, mounts), [at("/sys/fs/cgroup/system.slice/thermidor.service", true)]);
+        let scope = "/system.slice/thermidor-volume-mail-4dd9.scope";
+        assert_eq!(bases(&format!("0::{scope}\n"), mounts), [at(&format!("/sys/fs/cgroup{scope}"), true)]);
         assert_eq!(bases(v2, V1.lines().next().unwrap()), []);
     }
 
