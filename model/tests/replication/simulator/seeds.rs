@@ -180,7 +180,19 @@ fn the_simulator_detects_serving_without_asking_other_members() {
     noticed(Rules { ask_the_others: false, ..Rules::default() }, 4000);
 }
 
-/// For a rule that hardly any run needs: these do. After a change of the simulator other seeds may be needed.
+// Seeds that need a rule which hardly any run needs. After a change of the simulator other ones may do so.
+const OUTDATED_RECORD: &[u64] = &[2_035_586, 2_041_146, 2_063_646, 2_080_866];
+const MEMBERS_AWAITED: &[u64] = &[399_290, 457_666, 589_166, 605_654];
+const REMOVALS_UNDER_WAY: &[u64] = &[831_891];
+const UNPROVED_EPOCH: &[u64] = &[5_618];
+
+#[test]
+fn seeds_that_need_a_rare_rule_break_nothing() {
+    for seed in [OUTDATED_RECORD, MEMBERS_AWAITED, REMOVALS_UNDER_WAY, UNPROVED_EPOCH].concat() {
+        assert_eq!(World::new(seed, Rules::default(), false).run(), Ok(()), "seed {seed}");
+    }
+}
+
 fn noticed_by(rules: Rules, seeds: &[u64]) {
     let broken = seeds.iter().any(|seed| World::new(*seed, rules, false).run().is_err());
     assert!(broken, "none of the seeds {seeds:?} noticed {rules:?}");
@@ -189,18 +201,18 @@ fn noticed_by(rules: Rules, seeds: &[u64]) {
 #[test]
 fn the_simulator_detects_a_primary_with_an_outdated_record() {
     let rules = Rules { ask_who_is_in_sync: false, ..Rules::default() };
-    noticed_by(rules, &[2_035_586, 2_041_146, 2_063_646, 2_080_866]);
+    noticed_by(rules, OUTDATED_RECORD);
 }
 
 #[test]
 fn the_simulator_detects_replicas_created_while_members_are_awaited() {
     let rules = Rules { copy_when_sure: false, ..Rules::default() };
-    noticed_by(rules, &[399_290, 457_666, 589_166, 605_654]);
+    noticed_by(rules, MEMBERS_AWAITED);
 }
 
 #[test]
 fn the_simulator_detects_map_entries_adopted_during_removals() {
-    noticed_by(Rules { adopt_after_removals: false, ..Rules::default() }, &[831_891]);
+    noticed_by(Rules { adopt_after_removals: false, ..Rules::default() }, REMOVALS_UNDER_WAY);
 }
 
 #[test]
@@ -215,7 +227,7 @@ fn the_simulator_detects_a_service_that_stays_on_a_bad_disk() {
 
 #[test]
 fn the_simulator_detects_an_epoch_recorded_before_it_is_proved() {
-    noticed_by(Rules { prove_epoch: false, ..Rules::default() }, &[5_618]);
+    noticed_by(Rules { prove_epoch: false, ..Rules::default() }, UNPROVED_EPOCH);
 }
 
 #[test]
