@@ -3,6 +3,7 @@
 use crate::api::CommandError;
 use crate::paths::HOME_PORT;
 use std::net::{IpAddr, SocketAddr};
+use thermidor_model::RadiatorName;
 use thermidor_model::name::HomeName;
 
 /// Parses a home's name for clap.
@@ -29,6 +30,24 @@ pub fn listen_address(given: Option<&str>) -> Result<SocketAddr, CommandError> {
                 .with_hint("give an IP address with an optional port, such as `--listen 192.168.1.11`")
         },
     )
+}
+
+/// The name that was given to this machine, or else its host name.
+pub fn name_here(given: Option<RadiatorName>) -> Result<RadiatorName, CommandError> {
+    match given {
+        Some(name) => Ok(name),
+        None => named_after(&rustix::system::uname().nodename().to_string_lossy()),
+    }
+}
+
+fn named_after(host: &str) -> Result<RadiatorName, CommandError> {
+    let own = host.split('.').next().unwrap_or(host).to_ascii_lowercase();
+    RadiatorName::new(own).map_err(|_| {
+        CommandError::new(format!("this machine's host name, `{host}`, can't be a radiator's name"))
+            .with_hint(
+                "give it a name with `--radiator NAME`: 1 to 40 of a-z, 0-9 and `-`, beginning with a letter",
+            )
+    })
 }
 
 pub(crate) fn refused(error: impl std::fmt::Display) -> CommandError {
@@ -85,5 +104,14 @@ mod tests {
         assert_eq!(listen_address(Some("10.0.0.1")).unwrap().port(), HOME_PORT);
         assert_eq!(listen_address(Some("10.0.0.1:99")).unwrap().port(), 99);
         assert!(listen_address(Some("salon")).unwrap_err().hint.unwrap().contains("--listen"));
+    }
+
+    #[test]
+    fn a_radiator_is_named_after_its_machine() {
+        assert_eq!(named_after("Salon.fritz.box").unwrap().as_str(), "salon");
+        for host in ["", "(none)", "3d-printer", "my_pc"] {
+            let refused = named_after(host).unwrap_err();
+            assert!(refused.hint.unwrap().contains("--radiator NAME"), "{host}");
+        }
     }
 }

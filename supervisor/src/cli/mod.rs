@@ -9,24 +9,31 @@ mod details;
 mod doctor;
 mod failed_volume;
 mod friends;
+mod init;
+mod invite;
+mod join;
 mod join_code;
 mod kit;
 mod kit_split;
 pub mod laboratory;
+mod leave;
 mod mail;
-mod members;
 pub(crate) mod output;
 mod problems;
 mod processes;
+mod radiator_control;
 mod recover;
+mod rescue;
 mod restore;
 mod secrets;
+mod service_control;
 mod show;
 mod snapshots;
 mod system;
 mod text_file;
 mod top;
 mod volume_check;
+mod volume_control;
 
 use crate::api::CommandError;
 use crate::cli::output::Output;
@@ -65,7 +72,7 @@ enum Verb {
         verb: system::SystemCommand,
     },
     /// Create a home with this machine as its first radiator.
-    Init(members::InitArgs),
+    Init(init::InitArgs),
     /// Print a token with which another machine can join this home.
     Invite {
         /// How long the token is valid, such as 30m or 1h.
@@ -73,7 +80,7 @@ enum Verb {
         ttl: String,
     },
     /// Add this machine to a home.
-    Join(members::JoinArgs),
+    Join(join::JoinArgs),
     /// Remove a radiator from the home for good.
     Leave {
         /// Name of the radiator; this one if omitted.
@@ -395,13 +402,13 @@ fn run(paths: &Paths, verb: Verb) -> Result<(), CommandError> {
         Verb::Lab(command) => Err(command.hand_over()),
         Verb::Doctor(output) => doctor::main(paths, output.format),
         Verb::System { verb } => system::main(paths, &verb),
-        Verb::Init(args) => members::init(paths, args),
-        Verb::Invite { ttl } => members::invite(paths, &ttl),
-        Verb::Join(args) => members::join(paths, args),
-        Verb::Leave { radiator: Some(radiator), stolen: true, .. } => members::stolen(paths, radiator),
-        Verb::Leave { radiator, yes, .. } => members::leave(paths, radiator, yes),
-        Verb::Rescue { others_are_unplugged } => members::rescue(paths, others_are_unplugged),
-        Verb::Resume { kit_was_stolen } => members::resume(paths, kit_was_stolen),
+        Verb::Init(args) => init::init(paths, args),
+        Verb::Invite { ttl } => invite::invite(paths, &ttl),
+        Verb::Join(args) => join::join(paths, args),
+        Verb::Leave { radiator: Some(radiator), stolen: true, .. } => leave::stolen(paths, radiator),
+        Verb::Leave { radiator, yes, .. } => leave::leave(paths, radiator, yes),
+        Verb::Rescue { others_are_unplugged } => rescue::rescue(paths, others_are_unplugged),
+        Verb::Resume { kit_was_stolen } => rescue::resume(paths, kit_was_stolen),
         Verb::Recover(args) => recover::main(paths, &args),
         Verb::Friend { verb } => friends::main(paths, verb),
         Verb::Restore(args) => restore::main(paths, args),
@@ -422,8 +429,12 @@ fn run(paths: &Paths, verb: Verb) -> Result<(), CommandError> {
         Verb::Service { verb: ServiceCommand::Show { name, output } } => {
             show::services(paths, Some(name.as_str()), output.format)
         }
-        Verb::Service { verb: ServiceCommand::Stop { name } } => members::set_stopped(paths, name, true),
-        Verb::Service { verb: ServiceCommand::Start { name } } => members::set_stopped(paths, name, false),
+        Verb::Service { verb: ServiceCommand::Stop { name } } => {
+            service_control::set_stopped(paths, name, true)
+        }
+        Verb::Service { verb: ServiceCommand::Start { name } } => {
+            service_control::set_stopped(paths, name, false)
+        }
         Verb::Volume { verb } => volume(paths, verb),
         Verb::Backup { verb } => backup::main(paths, verb),
         Verb::Secret { verb } => secret(paths, verb),
@@ -431,12 +442,12 @@ fn run(paths: &Paths, verb: Verb) -> Result<(), CommandError> {
         Verb::Logs { service, follow, tail } => show::logs(paths, service, follow, tail),
         Verb::Events { follow, output } => show::events(paths, follow, output.format),
         Verb::Top { once, output } => top::main(paths, once, output.format),
-        Verb::Move { service, radiator } => members::move_service(paths, service, radiator),
+        Verb::Move { service, radiator } => service_control::move_service(paths, service, radiator),
         Verb::Off { radiator, until, power_off } => {
-            members::off(paths, radiator, until.as_deref(), power_off)
+            radiator_control::off(paths, radiator, until.as_deref(), power_off)
         }
-        Verb::On { radiator } => members::on(paths, radiator),
-        Verb::Target { radiator, celsius } => members::target(paths, radiator, &celsius),
+        Verb::On { radiator } => radiator_control::on(paths, radiator),
+        Verb::Target { radiator, celsius } => radiator_control::target(paths, radiator, &celsius),
         Verb::Run(args) => processes::run(paths, args),
         Verb::Guard => processes::guard(paths),
         Verb::Ingress => processes::ingress(paths),
@@ -474,7 +485,7 @@ fn volume(paths: &Paths, verb: VolumeCommand) -> Result<(), CommandError> {
     match verb {
         VolumeCommand::Ls(output) => show::volumes(paths, None, output.format),
         VolumeCommand::Show { name, output } => show::volumes(paths, Some(name.as_str()), output.format),
-        VolumeCommand::Trim { name } => members::trim(paths, name),
+        VolumeCommand::Trim { name } => volume_control::trim(paths, name),
         VolumeCommand::Snapshot { volume, name, on } => snapshots::take(paths, &volume, name, on),
         VolumeCommand::Snapshots { volume, output } => snapshots::list(paths, &volume, output.format),
         VolumeCommand::MountSnapshot(SnapshotArgs { volume, name, on }) => {
@@ -488,9 +499,9 @@ fn volume(paths: &Paths, verb: VolumeCommand) -> Result<(), CommandError> {
         }
         VolumeCommand::Check { name, accept_loss, on } => volume_check::main(paths, &name, on, accept_loss),
         VolumeCommand::Promote { name, radiator, accept_loss } => {
-            members::promote(paths, name, radiator, accept_loss)
+            volume_control::promote(paths, name, radiator, accept_loss)
         }
-        VolumeCommand::Rm { name, yes } => members::remove_volume(paths, name, yes),
+        VolumeCommand::Rm { name, yes } => volume_control::remove_volume(paths, name, yes),
     }
 }
 

@@ -1,0 +1,47 @@
+//! `thermidor off`, `on` and `target`.
+
+use crate::api::{CommandError, Request, client};
+use crate::cli::arguments::moment_ms;
+use crate::paths::Paths;
+use thermidor_model::RadiatorName;
+
+pub fn off(
+    paths: &Paths,
+    radiator: RadiatorName,
+    until: Option<&str>,
+    power_off: bool,
+) -> Result<(), CommandError> {
+    let until_ms = until.map(moment_ms).transpose()?;
+    client::ask(paths, &Request::Off { radiator: radiator.clone(), until_ms, power_off })?;
+    match power_off {
+        true => {
+            eprintln!(
+                "{radiator} is going off; cut its power once `thermidor status` shows no service active on it."
+            )
+        }
+        false => eprintln!("{radiator} is going off: its services move away, and it still votes."),
+    }
+    Ok(())
+}
+
+pub fn on(paths: &Paths, radiator: RadiatorName) -> Result<(), CommandError> {
+    client::ask(paths, &Request::On { radiator: radiator.clone() })?;
+    eprintln!("{radiator} is on.");
+    Ok(())
+}
+
+pub fn target(paths: &Paths, radiator: RadiatorName, text: &str) -> Result<(), CommandError> {
+    let celsius = match text {
+        "yaml" => None,
+        text => Some(text.trim_end_matches("°C").trim().parse::<f64>().map_err(|_| {
+            CommandError::new(format!("invalid temperature `{text}`"))
+                .with_hint("give °C such as 20.5, or `yaml` to remove the override")
+        })?),
+    };
+    client::ask(paths, &Request::Target { radiator: radiator.clone(), celsius })?;
+    match celsius {
+        Some(c) => eprintln!("Target temperature of {radiator} set to {c} °C (overrides home.yaml)."),
+        None => eprintln!("Target temperature of {radiator} is again the one in home.yaml."),
+    }
+    Ok(())
+}
