@@ -11,7 +11,7 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use thermidor_host::durable_file;
-use thermidor_model::{NodeId, State};
+use thermidor_model::{NodeId, RadiatorName, State};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
@@ -27,6 +27,9 @@ struct Members {
     /// The authority's certificate, PEM; empty: use the one in the identity.
     #[serde(default)]
     authority_pem: String,
+    /// This member's name. It stays when the member has left, for the day that the machine joins again.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    own_name: Option<RadiatorName>,
 }
 
 impl Members {
@@ -43,6 +46,16 @@ fn path(data: &Path) -> PathBuf {
 /// The members' last known addresses; empty if the file does not exist.
 pub(crate) fn read(data: &Path) -> io::Result<BTreeMap<NodeId, SocketAddr>> {
     Ok(Members::read(data)?.map(|file| file.members).unwrap_or_default())
+}
+
+/// The members of this machine's home when its daemon last ran.
+pub fn last_known_members(data: &Path) -> io::Result<Vec<NodeId>> {
+    Ok(read(data)?.into_keys().collect())
+}
+
+/// The name that this machine has or had in its home; `None`: only an earlier version has run here.
+pub fn last_known_name(data: &Path) -> io::Result<Option<RadiatorName>> {
+    Ok(Members::read(data)?.and_then(|file| file.own_name))
 }
 
 /// The members to trust, as last known.
@@ -63,10 +76,12 @@ pub(crate) fn known(data: &Path, authority_pem: &str) -> io::Result<TrustedKeys>
 /// Writes what a joining machine was sent about the other members.
 pub(crate) fn write(
     data: &Path,
+    own_name: RadiatorName,
     members: BTreeMap<NodeId, SocketAddr>,
     keys: BTreeMap<NodeId, String>,
 ) -> io::Result<()> {
-    let file = Members { members, keys, next_node: 0, authority_pem: String::new() };
+    let file =
+        Members { members, keys, next_node: 0, authority_pem: String::new(), own_name: Some(own_name) };
     durable_file::write_atomic(&path(data), &codec::encode(&file)?)
 }
 
@@ -79,11 +94,14 @@ fn addresses(state: &State, before: &BTreeMap<NodeId, SocketAddr>) -> BTreeMap<N
 /// Updates addresses, file and trusted members whenever the applied state changes.
 pub(crate) fn follow(
     data: PathBuf,
+    me: NodeId,
     addresses_shared: Addresses,
     credentials: Arc<Credentials>,
     mut state: watch::Receiver<Arc<State>>,
     stop: CancellationToken,
 ) {
+    // A file that can't be read has ended the start before this.
+    let mut own_name = last_known_name(&data).ok().flatten();
     let keep = async move {
         let mut written = None;
         loop {
@@ -93,7 +111,9 @@ pub(crate) fn follow(
             {
                 tracing::error!(error = %e, "the certificate of the home's authority is invalid");
             }
+            own_name = state_now.members.get(&me).map(|member| member.name.clone()).or(own_name);
             let now = Members {
+                own_name: own_name.clone(),
                 members: addresses(&state_now, &addresses_shared.all()),
                 keys: state_now.keys.members.clone(),
                 next_node: if state_now.authority_pem.is_empty() { 0 } else { state_now.next_node },

@@ -3,11 +3,14 @@
 use crate::codec;
 use crate::node::Node;
 use crate::rpc::connection::{Lane, RequestError};
+use crate::rpc::witness_limits::{self, is_witness, may_propose};
 use bytes::Bytes;
 use openraft::errors::{ClientWriteError, RaftError};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 use thermidor_host::clock::unix_ms;
+use thermidor_model::name::UnixMs;
+use thermidor_model::state::Role;
 use thermidor_model::{Command, NodeId, Outcome, Proposal};
 use tokio::time::{Instant, sleep_until, timeout_at};
 
@@ -48,7 +51,11 @@ pub(crate) enum Attempt {
 
 /// A proposal with its encoding. Checks that it decodes to an equal value, since the log must return what was applied.
 pub(crate) fn encode_proposal(command: Command) -> Result<(Proposal, Bytes), ProposeError> {
-    let proposal = Proposal { at_ms: unix_ms(), command };
+    encode_proposal_at(unix_ms(), command)
+}
+
+fn encode_proposal_at(at_ms: UnixMs, command: Command) -> Result<(Proposal, Bytes), ProposeError> {
+    let proposal = Proposal { at_ms, command };
     let refused = |e: codec::CodecError| ProposeError::Refused(e.to_string());
     let bytes = codec::encode(&proposal).map_err(refused)?;
     let back: Proposal = codec::decode(&bytes).map_err(refused)?;
@@ -77,11 +84,24 @@ pub(crate) fn attempt_from(answer: Result<Bytes, RequestError>) -> Attempt {
     }
 }
 
+fn refused_to_witness() -> Outcome {
+    Outcome::Refused(thermidor_model::Refusal::Invalid(witness_limits::REFUSAL.into()))
+}
+
 impl Node {
     /// Proposes a command, from any member. It is sent again only if it was certainly not applied. If that is
     /// uncertain, the result is [`ProposeError::Unknown`].
     pub async fn propose(&self, command: Command, deadline: Instant) -> Result<Outcome, ProposeError> {
-        let (proposal, bytes) = encode_proposal(command)?;
+        self.propose_at(unix_ms(), command, deadline).await
+    }
+
+    async fn propose_at(
+        &self,
+        at_ms: UnixMs,
+        command: Command,
+        deadline: Instant,
+    ) -> Result<Outcome, ProposeError> {
+        let (proposal, bytes) = encode_proposal_at(at_ms, command)?;
         let mut leadership = self.leadership();
         let mut hint = None;
         let mut guesses = self.guesses();
@@ -117,10 +137,24 @@ impl Node {
     /// The same for a person's command: if an answer is lost it is sent again, and it is still applied only once. The
     /// result is [`ProposeError::Unknown`] only if no answer arrives before the deadline.
     pub async fn propose_once(&self, command: Command, deadline: Instant) -> Result<Outcome, ProposeError> {
+        self.propose_once_at(unix_ms(), command, deadline).await
+    }
+
+    /// The same with another time than that of this machine's clock.
+    pub(crate) async fn propose_once_at(
+        &self,
+        at_ms: UnixMs,
+        command: Command,
+        deadline: Instant,
+    ) -> Result<Outcome, ProposeError> {
+        // The leader checks that too, but this witness may be the leader.
+        if self.identity().own.role == Role::Witness && !may_propose(self.id(), &command) {
+            return Ok(refused_to_witness());
+        }
         let command = Command::Once { number: rand::random(), command: Box::new(command) };
         let mut unknown = None;
         loop {
-            match (self.propose(command.clone(), deadline).await, unknown) {
+            match (self.propose_at(at_ms, command.clone(), deadline).await, unknown) {
                 (Ok(outcome), _) => return Ok(outcome),
                 (Err(e @ ProposeError::Unknown(_)), _) if Instant::now() < deadline => {
                     unknown = Some(e);
@@ -172,12 +206,18 @@ impl Node {
     /// Handles a proposal that another member sent.
     pub(crate) async fn handle_proposal(
         &self,
+        from: NodeId,
         bytes: &[u8],
         deadline: Instant,
     ) -> Result<Bytes, RequestError> {
         let failed = |e: codec::CodecError| RequestError::Failed(e.to_string());
         let proposal: Proposal = codec::decode(bytes).map_err(failed)?;
-        let reply = match self.propose_here(proposal, deadline).await {
+        let is_allowed = !is_witness(&self.state().borrow(), from) || may_propose(from, &proposal.command);
+        let attempt = match is_allowed {
+            true => self.propose_here(proposal, deadline).await,
+            false => Attempt::Over(Ok(refused_to_witness())),
+        };
+        let reply = match attempt {
             Attempt::Over(Ok(outcome)) => Reply::Applied(outcome),
             Attempt::Over(Err(e)) => Reply::Unknown(e.to_string()),
             Attempt::Elsewhere(leader, _) => return Err(RequestError::NotLeader(leader)),

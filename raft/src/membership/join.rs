@@ -7,7 +7,8 @@ use crate::identity::{
 };
 use crate::members_file;
 use crate::membership::bootstrap::advertised;
-use crate::membership::join_token::{Token, TokenError, hash_of};
+use crate::membership::invitation::ShownInvitation;
+use crate::membership::join_token::{Token, TokenError};
 use crate::node::{Node, decode, encode};
 use crate::rpc::connection::RequestError;
 use crate::rpc::dial::tune;
@@ -16,6 +17,7 @@ use bytes::Bytes;
 use futures::{SinkExt, StreamExt};
 use openraft::async_runtime::watch::WatchReceiver;
 use rustls::ClientConfig;
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -31,6 +33,8 @@ use tokio::time::{Instant, timeout};
 use tokio_rustls::TlsConnector;
 use tokio_util::codec::Framed;
 
+/// The request of a machine that has a token.
+pub(crate) const VERB: &str = "home/join";
 /// How long one member has to admit a new machine.
 const ASK_MAX: Duration = Duration::from_secs(20);
 /// How long the leader has to remove a member whose join was interrupted.
@@ -49,7 +53,7 @@ pub struct JoinOptions {
     pub listen: SocketAddr,
     /// The address at which other members reach this one; `None`: the one it listens on.
     pub advertise: Option<SocketAddr>,
-    /// A witness only votes; it gets neither the home key nor the authority's key.
+    /// A witness only votes; it gets neither the home key nor the authority's key. A witness's token implies this.
     pub witness: bool,
 }
 
@@ -104,31 +108,49 @@ struct PendingMember {
 /// Joins a home and stores the identity that it issued; [`Node::start`] then runs the new member. Returns the member's
 /// number. After an interruption it can be repeated with a new token.
 pub async fn join(options: &JoinOptions) -> Result<NodeId, JoinError> {
-    let JoinOptions { data, token, name, listen, advertise, witness } = options;
-    if Identity::exists(data) {
-        return Err(JoinError::Already(data.clone()));
-    }
-    let token: Token = token.parse()?;
-    let mut address = advertised(*listen, *advertise).ok_or(JoinError::Address)?;
-    let io = |what: String| move |e| JoinError::Io(what, e);
+    let (token, mut address) = checked(options)?;
+    let listen = options.listen;
     // Kept open during the join, so that no other program takes the port that the home is given.
     let listener = TcpListener::bind(listen).await.map_err(io(format!("can't listen on {listen}")))?;
     if address.port() == 0 {
         address
             .set_port(listener.local_addr().map_err(io("can't read the listener's address".into()))?.port());
     }
+    join_at(options, &token, address).await
+}
+
+/// The same for a machine whose own daemon may still listen on the port, with the identity that is to be replaced.
+pub async fn join_on_own_port(options: &JoinOptions) -> Result<NodeId, JoinError> {
+    let (token, address) = checked(options)?;
+    join_at(options, &token, address).await
+}
+
+fn io(what: String) -> impl FnOnce(std::io::Error) -> JoinError {
+    move |e| JoinError::Io(what, e)
+}
+
+/// The token, and the address to give the home.
+fn checked(options: &JoinOptions) -> Result<(Token, SocketAddr), JoinError> {
+    if Identity::exists(&options.data) {
+        return Err(JoinError::Already(options.data.clone()));
+    }
+    Ok((options.token.parse()?, advertised(options.listen, options.advertise).ok_or(JoinError::Address)?))
+}
+
+async fn join_at(options: &JoinOptions, token: &Token, address: SocketAddr) -> Result<NodeId, JoinError> {
+    let JoinOptions { data, name, witness, .. } = options;
     durable_file::make_dir(data).map_err(io(format!("{} can't be made", data.display())))?;
     let key = MemberKey::generate()?;
     let request = JoinRequest {
         secret: token.secret.clone(),
         name: name.clone(),
         address,
-        witness: *witness,
+        witness: *witness || token.role == Role::Witness,
         request_pem: key.request()?,
         feature_level: FEATURE_LEVEL,
     };
-    let welcome = ask_anyone(&token, &request).await?;
-    members_file::write(data, welcome.members, welcome.keys)
+    let welcome: Welcome = ask_anyone(token, VERB, &request).await?;
+    members_file::write(data, name.clone(), welcome.members, welcome.keys)
         .map_err(io(format!("can't write {}", data.display())))?;
     let node = welcome.parts.own.node;
     welcome.parts.store(&key.pem(), &dir_of(data))?;
@@ -136,11 +158,15 @@ pub async fn join(options: &JoinOptions) -> Result<NodeId, JoinError> {
 }
 
 /// Asks the members that the token names, one after another, until one answers or refuses.
-async fn ask_anyone(token: &Token, request: &JoinRequest) -> Result<Welcome, JoinError> {
+pub(super) async fn ask_anyone<T: DeserializeOwned>(
+    token: &Token,
+    verb: &str,
+    request: &impl Serialize,
+) -> Result<T, JoinError> {
     let body = encode(request).map_err(|e| JoinError::Refused(e.to_string()))?;
     let mut last = String::from("the token names no member");
     for address in &token.addresses {
-        match timeout(ASK_MAX, ask(token, *address, body.clone())).await {
+        match timeout(ASK_MAX, ask(token, *address, verb, body.clone())).await {
             Ok(Ok(bytes)) => {
                 return codec::decode(&bytes).map_err(|e| JoinError::Refused(e.to_string()));
             }
@@ -152,10 +178,10 @@ async fn ask_anyone(token: &Token, request: &JoinRequest) -> Result<Welcome, Joi
     Err(JoinError::Unreachable(last))
 }
 
-async fn ask(token: &Token, address: SocketAddr, body: Bytes) -> Result<Bytes, RequestError> {
+async fn ask(token: &Token, address: SocketAddr, verb: &str, body: Bytes) -> Result<Bytes, RequestError> {
     let tls = pinned_client(&token.fingerprint).map_err(|e| RequestError::NotSent(e.to_string()))?;
     let home = format!("the home {} that the token is for", token.home);
-    request(address, (&home, tls), "home/join", body, ASK_MAX).await
+    request(address, (&home, tls), verb, body, ASK_MAX).await
 }
 
 /// Sends one request to a member, without a certificate of the home. `tls` decides whether it is the one that is meant.
@@ -202,19 +228,19 @@ pub(crate) async fn admit(node: &Node, body: &[u8], deadline: Instant) -> Result
         ));
     }
     let authority = identity.authority().map_err(|e| failed(&e))?;
-    let token_hash = hash_of(&request.secret);
+    let role = if request.witness { Role::Witness } else { Role::Radiator };
+    let ShownInvitation { token_hash, is_known, at_ms } =
+        node.invitation(&request.secret, role).await.map_err(|e| failed(&e))?;
     let state = node.state();
-    let invited = state.borrow().tokens.contains_key(&token_hash);
-    if invited && state.borrow().node(&request.name).is_some() {
+    if is_known && state.borrow().node(&request.name).is_some() {
         // An earlier join of this machine may have been interrupted. On an error the proposal below returns the reason.
         let pending_member = encode(&PendingMember { name: request.name.clone(), address: request.address })?;
         if let Err(e) = forget_through_leader(node, pending_member).await {
             tracing::debug!(name = %request.name, error = %e, "the member of that name was not removed");
         }
     }
-    let role = if request.witness { Role::Witness } else { Role::Radiator };
     let command = Command::Join { token_hash, name: request.name, address: request.address, role };
-    let joined = match node.propose_once(command, deadline).await.map_err(|e| failed(&e))? {
+    let joined = match node.propose_once_at(at_ms, command, deadline).await.map_err(|e| failed(&e))? {
         Outcome::Joined(joined) => joined,
         Outcome::Refused(why) => return Err(failed(&why)),
         other => return Err(RequestError::Failed(format!("unexpected outcome of the join: {other:?}"))),

@@ -2,6 +2,7 @@
 
 pub mod bootstrap;
 pub(crate) mod feature_level;
+pub(crate) mod invitation;
 pub(crate) mod join;
 pub mod join_code;
 pub(crate) mod join_token;
@@ -11,6 +12,8 @@ pub(crate) mod machine_address;
 pub(crate) mod open_code;
 pub(crate) mod own_address;
 pub(crate) mod own_status;
+pub(crate) mod peer_check;
 pub mod recover;
 pub mod rescue;
+pub(crate) mod standing;
 pub(crate) mod voters;

@@ -9,6 +9,7 @@ use openraft::errors::{ChangeMembershipError, ClientWriteError, RaftError};
 use openraft::{BasicNode, ChangeMembers};
 use std::collections::BTreeSet;
 use std::time::Duration;
+use thermidor_model::state::Role;
 use thermidor_model::{Command, NodeId, Outcome, Proposal};
 use tokio::time::{Instant, sleep, timeout_at};
 
@@ -221,7 +222,13 @@ impl Node {
             return Err(MembershipError::Refused(refusal.to_string()));
         }
         self.set_voters(voters, deadline).await?;
-        match self.propose_once(Command::Leave { node }, deadline).await? {
+        let command = Command::Leave { node };
+        // A witness removes others only as the leader. If it has just lost its vote, the next leader has to be asked.
+        let outcome = match self.identity().own.role == Role::Witness && node != self.id() {
+            true => self.propose_as_leader(command, deadline).await,
+            false => self.propose_once(command, deadline).await,
+        };
+        match outcome? {
             Outcome::Refused(refusal) => Err(MembershipError::Refused(refusal.to_string())),
             _ => Ok(()),
         }

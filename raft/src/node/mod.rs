@@ -89,6 +89,8 @@ pub(crate) struct Inner {
     pub(crate) arriving: Mutex<IncomingSnapshots>,
     /// The code for the last join token that was created here.
     pub(crate) join_code: Mutex<Option<OpenCode>>,
+    /// When the invitations that were created here end, by the hashes of their secrets; CLOCK_BOOTTIME in ns.
+    pub(crate) invitation_ends_ns: Mutex<BTreeMap<String, u64>>,
     /// Members that have shown their certificate to this one since its start.
     pub(crate) contacted: Mutex<BTreeSet<NodeId>>,
     /// This member grants no vote before this time: see [`Node::start`].

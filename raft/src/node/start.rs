@@ -127,6 +127,7 @@ impl Node {
             proposing: tokio::sync::RwLock::default(),
             arriving: Mutex::default(),
             join_code: Mutex::default(),
+            invitation_ends_ns: Mutex::default(),
             contacted: Mutex::default(),
             data: data.clone(),
             id: identity.node(),
@@ -140,7 +141,7 @@ impl Node {
             reserve,
             stop: stop.clone(),
         }));
-        members_file::follow(data, addresses, credentials, state, stop.clone());
+        members_file::follow(data, node.id(), addresses, credentials, state, stop.clone());
         node.spawn(server::serve(listener, node.clone()));
         node.spawn(own_address::follow(node.clone()));
         if !listen.ip().is_loopback() {

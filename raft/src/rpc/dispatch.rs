@@ -2,10 +2,11 @@
 
 use crate::identity::{Credentials, PeerCertificate, key_rotation, vouching};
 use crate::leadership::rolled_back_disk;
-use crate::membership::{feature_level, join, join_code};
+use crate::membership::{feature_level, join, join_code, peer_check, standing};
 use crate::node::{Node, decode, encode};
 use crate::rpc::call_error::CallError;
 use crate::rpc::connection::RequestError;
+use crate::rpc::witness_limits::{self, is_witness};
 use crate::type_config::C;
 use bytes::Bytes;
 use openraft::alias::VoteOf;
@@ -43,7 +44,9 @@ enum Admission {
 /// in our state joined while this member was away: its certificate proves that, and it may even lead.
 fn admit(asker: &Requester, verb: &str, ours: u64, state: &State, credentials: &Credentials) -> Admission {
     let shown = match asker {
-        Requester::Stranger if verb == "home/join" || verb == join_code::VERB => return Admission::Newcomer,
+        Requester::Stranger if [join::VERB, join_code::VERB, standing::VERB].contains(&verb) => {
+            return Admission::Newcomer;
+        }
         Requester::Stranger => return Admission::Unknown,
         Requester::Member(shown) => shown,
     };
@@ -84,6 +87,7 @@ pub(crate) async fn serve(
         Admission::Newcomer if verb == join_code::VERB => {
             return join_code::answer(node, &body).map(Bytes::from);
         }
+        Admission::Newcomer if verb == standing::VERB => return standing::answer(node, &body),
         Admission::Newcomer => return join::admit(node, &body, deadline).await,
         Admission::WeAreOld(generation) => {
             node.pool().note_generation(generation);
@@ -96,7 +100,8 @@ pub(crate) async fn serve(
         Admission::Unknown => return failed("the caller has no valid certificate of this home"),
     };
     match verb {
-        "home/propose" => node.handle_proposal(&body, deadline).await,
+        "home/propose" => node.handle_proposal(from, &body, deadline).await,
+        "home/unborn" if is_witness(&state, from) => failed(witness_limits::REFUSAL),
         "raft/append" | "raft/vote" | "raft/pre-vote" | "raft/transfer" | "raft/snapshot" => {
             raft(node, from, verb, body).await
         }
@@ -126,6 +131,7 @@ pub(crate) async fn answer(
         Some(("home", "unborn")) => join::remove_interrupted_join(node, &body).await,
         Some(("home", "applied")) => rolled_back_disk::answer(node, from).await,
         _ if verb == feature_level::VERB => feature_level::answer(node),
+        _ if verb == peer_check::VERB => peer_check::answer(node, from, &body).await,
         Some(("home", "key")) => vouching::answer(node, &body),
         Some(("home", "keys")) => key_rotation::send_keys(node, from, &body),
         Some(("app", kind)) => node.handle(from, kind, body).await,

@@ -6,6 +6,7 @@ use crate::rpc::call_error::CallError;
 use crate::rpc::connection::{Lane, RequestError};
 use crate::rpc::dispatch;
 use crate::rpc::dispatch::LEADER;
+use crate::rpc::witness_limits::{self, is_witness, may_call};
 use crate::type_config::C;
 use bytes::Bytes;
 use openraft::RaftMetrics;
@@ -81,6 +82,9 @@ impl Node {
     }
 
     pub(crate) async fn handle(&self, from: NodeId, kind: &str, body: Bytes) -> Result<Bytes, RequestError> {
+        if is_witness(&self.state().borrow(), from) && !may_call(from, kind, &body) {
+            return Err(RequestError::Failed(witness_limits::REFUSAL.into()));
+        }
         match self.0.handlers.get(kind) {
             Some(handler) => handler(from, body).await.map_err(RequestError::Failed),
             None => Err(RequestError::Failed(format!("this member does not know the request `{kind}`"))),

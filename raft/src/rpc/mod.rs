@@ -14,3 +14,4 @@ pub(crate) mod member_calls;
 pub(crate) mod raft_network;
 pub(crate) mod server;
 pub(crate) mod snapshot_transfer;
+pub(crate) mod witness_limits;

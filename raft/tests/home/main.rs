@@ -2,6 +2,7 @@
 
 mod feature_level;
 mod harness;
+mod invitations;
 mod key_rotation;
 mod membership;
 mod network;

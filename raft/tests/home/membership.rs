@@ -115,7 +115,7 @@ async fn a_witness_votes_and_holds_no_keys() {
     let new = leader(&[&bureau.node, &witness.node]).await;
     done(new, event("with the witness")).await;
     // Even if the witness leads, a token names only radiators.
-    let token = witness.node.invite(Duration::from_secs(600)).await.unwrap();
+    let token = bureau.node.invite(Duration::from_secs(600)).await.unwrap();
     assert!(!token.addresses.contains(&witness.node.address()));
     shut_all(vec![bureau, witness]).await;
 }

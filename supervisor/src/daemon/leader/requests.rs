@@ -7,6 +7,7 @@ use crate::daemon::command_support::COMMAND_TIMEOUT;
 use bytes::Bytes;
 use std::time::Duration;
 use thermidor_model::NodeId;
+use thermidor_model::state::Role;
 use thermidor_model::telemetry::{LeaseRequest, Report};
 
 /// Time limit for asking the leader what it knows.
@@ -24,6 +25,20 @@ impl Leader {
 
     /// Removes a member. Only the leader does, because that changes the voters too.
     pub async fn request_removal(&self, member: NodeId) -> Result<(), String> {
+        let state = self.node.state().borrow().clone();
+        let is_witness = |node: NodeId| state.members.get(&node).is_some_and(|m| m.role == Role::Witness);
+        if is_witness(self.node.id()) && member != self.node.id() {
+            return Err("a witness only votes: run this on a radiator".into());
+        }
+        let witness_leads = self.node.leadership().borrow().leader.is_some_and(is_witness);
+        match self.ask_for_removal(member).await {
+            // A witness that loses its vote by the removal can't finish it.
+            Err(_) if witness_leads => self.ask_for_removal(member).await,
+            done => done,
+        }
+    }
+
+    async fn ask_for_removal(&self, member: NodeId) -> Result<(), String> {
         match self.remove_member(member).await {
             Err(why) if !self.node.leadership().borrow().is_me => {
                 let body = serde_json::to_vec(&member).map_err(|e| format!("{why}: {e}"))?;

@@ -5,7 +5,7 @@ use super::observed::SharedObserved;
 use crate::paths::{Paths, TUNNEL_PORT};
 use std::net::SocketAddr;
 use std::time::Duration;
-use thermidor_model::state::State;
+use thermidor_model::state::{Role, State};
 use thermidor_model::{NodeId, ServiceName};
 use thermidor_raft::Node;
 use thermidor_services::ingress::{PortRoute, Route, Routes};
@@ -67,6 +67,7 @@ fn draw(state: &State, node: NodeId, backend: impl Fn(&ServiceName) -> Option<st
         members: state
             .members
             .iter()
+            .filter(|(_, m)| m.role == Role::Radiator)
             .map(|(n, m)| (*n, SocketAddr::new(m.address.ip(), TUNNEL_PORT)))
             .collect(),
         services: services.collect(),
