@@ -22,7 +22,7 @@ pub const EVENTS_MAX: usize = 500;
 
 /// The highest feature level that this program understands: which commands it knows, and what they do to the state.
 /// `docs/compatibility.md` says when to raise it.
-pub const FEATURE_LEVEL: u32 = 2;
+pub const FEATURE_LEVEL: u32 = 3;
 
 /// How many results of [`Command::Once`](crate::Command::Once) are remembered. A command sent again after more others
 /// than that is applied again; in practice a sender gives up within seconds.
@@ -79,6 +79,9 @@ pub struct State {
     /// deleted with their volume.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub spare_images: Vec<RemovedImage>,
+    /// Replicas of members that left, oldest first, for as long as their images have nothing that the volume lacks.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub former_replicas: BTreeMap<VolumeName, Vec<ReplicaId>>,
     /// Restores from friends that are under way, or whose replaced files are still kept. The restore of a service that
     /// left home.yaml waits with its volumes.
     #[serde(default)]
@@ -152,6 +155,7 @@ impl Default for State {
             volumes: BTreeMap::new(),
             removed_images: Vec::new(),
             spare_images: Vec::new(),
+            former_replicas: BTreeMap::new(),
             restores: BTreeMap::new(),
             restores_begun: 0,
             unrestored: BTreeMap::new(),

@@ -23,7 +23,7 @@ pub struct NewerGeneration {
 
 /// What to do next: shown wherever a message reports that services are stopped.
 const NEXT: &str = "if you did that, let this radiator join the new home (`thermidor invite` there, `thermidor join TOKEN` \
-                    here with an empty data folder); if not, somebody has your recovery kit: run `thermidor resume --kit-was-stolen`";
+                    here); if not, somebody has your recovery kit: run `thermidor resume --kit-was-stolen`";
 
 impl NewerGeneration {
     /// What happened, without a date and a full stop: the caller adds the date.

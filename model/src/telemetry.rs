@@ -35,6 +35,9 @@ pub struct Report {
     /// How many more files fit on that disk; `None`: unknown, or without limit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub disk_free_files: Option<u64>,
+    /// Space on that disk that a new replica of a volume has already, in an image from an earlier membership; bytes.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub reusable_bytes: BTreeMap<VolumeName, u64>,
     /// Whether each service could start here.
     pub images: BTreeMap<ServiceName, Readiness>,
     /// Its containers, by service.

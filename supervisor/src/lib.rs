@@ -8,6 +8,7 @@ mod clock;
 pub mod daemon;
 pub mod guard;
 pub mod mail_notifications;
+mod membership;
 pub mod paths;
 pub mod priority;
 pub mod program;

@@ -125,6 +125,7 @@ impl State {
         if let Some((service, _)) = self.services.iter().find(|(_, s)| s.active == Some(node)) {
             return invalid(format!("{service} is active on {name}: run `thermidor off {name}` first"));
         }
+        self.list_former_replicas(node);
         for volume in self.volumes.values_mut() {
             if volume.lose_replica(node) {
                 volume.set_version += 1;
@@ -171,6 +172,7 @@ impl State {
         }
         self.generation += 1;
         self.generation_ms = at;
+        self.former_replicas.clear();
         let gone: Vec<NodeId> = self.members.keys().filter(|n| !remain.contains(n)).copied().collect();
         for text in gone.iter().filter_map(|node| self.may_have_later_writes(*node)).collect::<Vec<_>>() {
             self.record_event(at, Weight::Mail, "home", text);

@@ -4,6 +4,7 @@
 mod backup_folders;
 mod declare;
 mod feature_level;
+mod former_replicas;
 mod friends;
 mod idempotency;
 mod image_versions;

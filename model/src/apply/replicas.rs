@@ -258,6 +258,7 @@ impl State {
         let left = self.left_behind_clause(name, node);
         let others = volume.images(name).filter(|image| image.node != node).collect();
         self.list_spare_images(others);
+        self.former_replicas.remove(name);
         // The other replicas may hold newer writes and no longer belong to this history, so they are removed. When they
         // are created again, each finds a foreign image on its disk and sets that aside.
         let only = |volume: &mut Volume| {
@@ -283,6 +284,7 @@ impl State {
             let given_up = volume.images(name).filter(is_given_up).collect();
             self.list_spare_images(given_up);
         }
+        self.former_replicas.remove(name);
         let only_others = |volume: &mut Volume| {
             let given_up = std::mem::take(&mut volume.passed_over);
             volume.replicas.retain(|holder, _| !given_up.contains_key(holder));

@@ -105,7 +105,8 @@ pub(super) fn why_too_small(
     };
     let awaited =
         view.state.volumes.iter().filter(|(_, v)| v.replicas.contains_key(&node) && !v.driver.is_folder());
-    let free = report.disk_free_bytes?.saturating_sub(awaited.map(lacks).sum());
+    let reusable = report.reusable_bytes.get(name).copied().unwrap_or(0);
+    let free = report.disk_free_bytes?.saturating_add(reusable).saturating_sub(awaited.map(lacks).sum());
     let used = used_bytes(view, name, volume);
     // The volume grows while it is copied.
     let needed = used + used / ROOM_BESIDE_SHARE;

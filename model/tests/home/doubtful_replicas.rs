@@ -31,6 +31,7 @@ fn report(node: NodeId, replica: Option<(ReplicaState, bool)>) -> (NodeId, Repor
         disk_free_bytes: Some(1 << 40),
         disk_size_bytes: None,
         engine_away_ms: 0,
+        reusable_bytes: Default::default(),
         disk_free_files: None,
         images: [(mail(), Readiness::Ready)].into(),
         instances: Default::default(),

@@ -5,6 +5,7 @@ pub mod backups;
 pub mod client;
 pub mod friends;
 mod leader_view;
+pub mod peers;
 pub mod recovery;
 pub mod refusal;
 pub mod scrub;
@@ -49,6 +50,14 @@ pub enum Request {
     Invite {
         /// How long the token is valid, s.
         ttl_s: u64,
+    },
+    /// The same for a machine that may only be a witness.
+    InviteWitness {
+        ttl_s: u64,
+    },
+    /// Compares clocks with the other members, which also try these ports of this machine: [`peers::PeerReport`].
+    CheckPeers {
+        ports: Vec<u16>,
     },
     /// The short code for the token that this radiator created last; `null`: there is none.
     JoinCode,

@@ -8,6 +8,7 @@ use super::volumes::scrub::check_volume;
 use super::volumes::snapshots::snapshot;
 use super::volumes::trim::trim;
 use super::{backups, friends, home_keys, recovery_kit, restores};
+use crate::api::peers::PeerReport;
 use crate::api::status::{AccountLine, Explanation, HomeStatus, LeaderView, VERSION};
 use crate::api::{CommandError, Request, RestoreRequest, refusal};
 use crate::daemon::context::Context;
@@ -67,6 +68,11 @@ async fn execute(context: &Context, request: Request) -> Result<Value, CommandEr
             let token = node.invite(Duration::from_secs(ttl_s)).await;
             token.map(|t| Value::from(t.text())).map_err(|e| CommandError::new(e.to_string()))
         }
+        Request::InviteWitness { ttl_s } => {
+            let token = node.invite_witness(Duration::from_secs(ttl_s)).await;
+            token.map(|t| Value::from(t.text())).map_err(|e| CommandError::new(e.to_string()))
+        }
+        Request::CheckPeers { ports } => to_json(&PeerReport::of(&state, node.check_peers(&ports).await)),
         Request::JoinCode => to_json(&node.join_code()),
         Request::Leave { radiator } => {
             let member = member(&state, &radiator)?;
@@ -370,6 +376,7 @@ mod tests {
             disk_size_bytes: None,
             engine_away_ms: 0,
             disk_free_files: None,
+            reusable_bytes: BTreeMap::new(),
             images: BTreeMap::new(),
             instances: BTreeMap::new(),
             replicas: [(box_volume(), replica(epoch, torn))].into(),

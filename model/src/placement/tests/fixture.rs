@@ -81,6 +81,8 @@ pub struct Home {
     pub engine_away_ms: BTreeMap<NodeId, u64>,
     /// Free space on disks without replicas.
     pub free_bytes: BTreeMap<NodeId, u64>,
+    /// Space that images from an earlier membership take, by radiator.
+    pub reusable_bytes: BTreeMap<NodeId, BTreeMap<VolumeName, u64>>,
     /// How many more files fit on disks that limit them.
     pub free_files: BTreeMap<NodeId, u64>,
     /// The space that each replica takes.
@@ -106,6 +108,7 @@ impl Home {
             ended: BTreeSet::new(),
             engine_away_ms: BTreeMap::new(),
             free_bytes: BTreeMap::new(),
+            reusable_bytes: BTreeMap::new(),
             free_files: BTreeMap::new(),
             used_bytes: BTreeMap::new(),
             granted_ms: BTreeMap::new(),
@@ -229,6 +232,7 @@ impl Home {
             service_w: BTreeMap::new(),
             memory_free_bytes: 1 << 30,
             cores: 2,
+            reusable_bytes: self.reusable_bytes.get(&node).cloned().unwrap_or_default(),
             disk_free_bytes: self.free_bytes.get(&node).map(|free| free.saturating_sub(taken)),
             disk_size_bytes: None,
             engine_away_ms: self.engine_away_ms.get(&node).copied().unwrap_or(0),

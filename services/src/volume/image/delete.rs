@@ -26,7 +26,7 @@ fn at(path: &Path) -> impl FnOnce(io::Error) -> RemovalError {
 }
 
 /// The identity of an image; `None`: unreadable.
-fn identity(path: &Path) -> io::Result<Option<ReplicaId>> {
+pub(super) fn identity(path: &Path) -> io::Result<Option<ReplicaId>> {
     let mut file = fs::File::open(path)?;
     let mut slots = [[0; SLOT_BYTES]; 2];
     for slot in &mut slots {
@@ -66,10 +66,17 @@ pub fn remove(dir: &Path, id: ReplicaId, whole: bool) -> Result<(), RemovalError
         return Ok(());
     }
     // Held until the folder is gone, so that a process that starts now ends.
+    let _lock = release(dir)?;
+    fs::remove_dir_all(dir).map_err(at(dir))
+}
+
+/// Removes a volume's mounts and protection, so that its folder can be moved or deleted. Fails while a process serves
+/// it. Returns its lock.
+pub fn release(dir: &Path) -> Result<fs::File, RemovalError> {
     let lock = lock_file(dir).map_err(at(dir))?;
     try_lock(&lock).map_err(|_| RemovalError::InUse)?;
     VolumePaths { dir: dir.to_owned() }.unprotect()?;
-    fs::remove_dir_all(dir).map_err(at(dir))
+    Ok(lock)
 }
 
 /// The file that is locked by the process that serves the volume in `dir`, and while the volume is deleted.

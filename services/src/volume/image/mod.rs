@@ -8,6 +8,7 @@ pub(in crate::volume) mod direct_read;
 pub mod header;
 mod length;
 pub(in crate::volume) mod open;
+pub mod reuse;
 mod unreadable;
 
 pub use unreadable::FailedRead;

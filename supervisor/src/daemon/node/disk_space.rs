@@ -2,11 +2,15 @@
 //! the log's reserve once there is enough again.
 
 use super::observed::SharedObserved;
+use crate::daemon::volumes::former_images;
 use crate::paths::Paths;
+use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 use thermidor_host::disk_space::{DiskSpace, FILES_LOW, FILES_MIN};
+use thermidor_model::{State, VolumeName};
 use thermidor_raft::{Node, Reserve};
 
 const EVERY: Duration = Duration::from_secs(2);
@@ -73,8 +77,17 @@ pub async fn run(node: Node, paths: Paths, shared: SharedObserved) {
         };
         tell(&shared, trouble);
         let space = space_for_volumes(paths.data.clone()).await;
-        shared.lock().disk = space;
+        let state = node.state().borrow().clone();
+        let reusable = reusable_bytes(paths.clone(), state).await;
+        let mut found = shared.lock();
+        (found.disk, found.reusable_bytes) = (space, reusable);
     }
+}
+
+/// An image that can't be read is no room for anything; the new replica logs why.
+async fn reusable_bytes(paths: Paths, state: Arc<State>) -> BTreeMap<VolumeName, u64> {
+    let looking = tokio::task::spawn_blocking(move || former_images::reusable_bytes(&paths, &state));
+    looking.await.ok().and_then(Result::ok).unwrap_or_default()
 }
 
 /// Volumes may be on a disk of their own.

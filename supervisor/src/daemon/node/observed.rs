@@ -63,6 +63,8 @@ pub struct Observed {
     pub fenced: BTreeMap<ServiceName, u64>,
     /// The disk that holds the volumes.
     pub disk: Option<DiskSpace>,
+    /// Space there that new replicas have already, bytes.
+    pub reusable_bytes: BTreeMap<VolumeName, u64>,
     /// A warning about a full disk.
     pub space_trouble: Option<String>,
     /// What is wrong with the guard.

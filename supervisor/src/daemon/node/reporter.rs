@@ -86,6 +86,7 @@ fn draw(node: NodeId, found: &Observed, state: &State, climate: Measurements) ->
         disk_size_bytes: found.disk.map(|space| space.size),
         engine_away_ms: found.engine_away_ms(at),
         disk_free_files: found.disk.and_then(|space| space.free_files),
+        reusable_bytes: found.reusable_bytes.clone(),
         images,
         instances: declared().filter_map(|s| Some((s.clone(), found.instance(s, at)?))).collect(),
         replicas: found.replicas.clone(),

@@ -4,6 +4,7 @@
 
 pub(in crate::daemon) mod deletion;
 pub(in crate::daemon) mod failed_volume;
+pub(in crate::daemon) mod former_images;
 pub(in crate::daemon) mod scrub;
 pub(in crate::daemon) mod snapshots;
 pub(in crate::daemon) mod trim;
@@ -337,6 +338,7 @@ impl Volumes {
 
     /// Keeps one volume's process running and configured, and reads its status.
     async fn keep(mut self, volume: VolumeName) {
+        former_images::reuse(&self.paths, self.node, &volume, self.state.clone()).await;
         let mut given: Option<Configuration> = None;
         let mut pid = None;
         let mut silent: Option<Instant> = None;
