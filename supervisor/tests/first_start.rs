@@ -5,6 +5,7 @@
 use std::io::{BufRead, BufReader, Write};
 use std::path::Path;
 use std::process::{Child, Command, Output, Stdio};
+use std::time::Duration;
 
 /// Ends with the test.
 struct Daemon(Child);
@@ -19,6 +20,7 @@ impl Drop for Daemon {
 fn thermidor(dir: &Path, arguments: &[&str]) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_thermidor"));
     command.env("THERMIDOR_DATA", dir.join("data")).env("THERMIDOR_RUN", dir.join("run")).args(arguments);
+    command.env("THERMIDOR_DOCKER", dir.join("no-engine.sock"));
     command
 }
 
@@ -46,7 +48,9 @@ fn a_daemon_waits_for_a_home_and_starts_with_it() {
     let printed = String::from_utf8(done.stdout.clone()).unwrap();
     let last = printed.lines().last().unwrap_or_default();
     assert!(last.starts_with("thermidor join thermidor-1/maison/"), "{done:?}");
-    assert!(said(done).contains("within an hour"));
+    let text = said(done);
+    assert!(text.contains("within an hour") && text.contains("! container engine: can't connect"), "{text}");
+    assert!(text.lines().last().unwrap().starts_with("✓ maison answers at 127.0.0.1:"), "{text}");
     let status = thermidor(dir.path(), &["status"]).output().unwrap();
     let alive = daemon.0.try_wait().unwrap().is_none();
     drop(daemon);
@@ -69,6 +73,7 @@ fn an_address_that_this_machine_lacks_leaves_no_home_behind() {
     );
     let text = said(init(&other.local_addr().unwrap().to_string()));
     assert!(text.contains("another program listens on"), "{text}");
+    assert!(text.contains(&format!("(process {}) uses it", std::process::id())), "{text}");
     assert!(init("127.0.0.1:0").status.success(), "it can still be created");
 }
 
@@ -77,6 +82,7 @@ fn typed(dir: &Path, command: &str, answer: &str) -> Output {
     let line = format!("{} {command}", env!("CARGO_BIN_EXE_thermidor"));
     let mut script = Command::new("script");
     script.args(["-qec", &line, "/dev/null"]).env("THERMIDOR_DATA", dir.join("data"));
+    script.env("THERMIDOR_DOCKER", dir.join("no-engine.sock"));
     let script = script.env("THERMIDOR_RUN", dir.join("run")).stdin(Stdio::piped()).stdout(Stdio::piped());
     let mut child = script.spawn().unwrap();
     child.stdin.take().unwrap().write_all(answer.as_bytes()).unwrap();
@@ -143,4 +149,76 @@ fn without_a_daemon_init_explains_how_to_start_one() {
     let again = ["init", "maison", "--radiator", "salon", "--listen", "127.0.0.2:0"];
     assert!(!thermidor(dir.path(), &again).output().unwrap().status.success());
     assert_eq!(std::fs::read_to_string(dir.path().join("data/listen")).unwrap(), "127.0.0.1:0\n");
+}
+
+/// Runs a command while the daemon is restarted whenever it ends, as systemd does.
+fn with_restarts(dir: &Path, daemon: &mut Daemon, arguments: &[&str]) -> Output {
+    std::thread::scope(|scope| {
+        let command = scope.spawn(|| thermidor(dir, arguments).output().unwrap());
+        while !command.is_finished() {
+            if daemon.0.try_wait().unwrap().is_some() {
+                *daemon = start(dir);
+            }
+            std::thread::sleep(Duration::from_millis(50));
+        }
+        command.join().unwrap()
+    })
+}
+
+fn start(dir: &Path) -> Daemon {
+    Daemon(thermidor(dir, &["run"]).stderr(Stdio::null()).spawn().unwrap())
+}
+
+/// What a command prints once it succeeds.
+fn once_it_works(dir: &Path, arguments: &[&str]) -> String {
+    for _ in 0..300 {
+        let done = thermidor(dir, arguments).output().unwrap();
+        if done.status.success() {
+            return String::from_utf8(done.stdout).unwrap().trim().to_owned();
+        }
+        std::thread::sleep(Duration::from_millis(100));
+    }
+    panic!("{arguments:?} keeps failing");
+}
+
+#[test]
+fn a_machine_keeps_its_identity_until_it_has_left_and_a_good_token_has_given_it_another() {
+    let (first, second) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let (salon, cave) = (first.path(), second.path());
+    let run = |dir, arguments: &[&str]| said(thermidor(dir, arguments).output().unwrap());
+    run(salon, &["init", "maison", "--radiator", "salon", "--listen", "127.0.0.1:0"]);
+    let mut salons = start(salon);
+    let used = once_it_works(salon, &["invite", "--witness"]);
+    let text = run(cave, &["join", &used, "--radiator", "cave", "--listen", "127.0.0.1:0"]);
+    assert!(
+        text.contains("cave has joined the home maison as a witness") && !text.contains("engine"),
+        "{text}"
+    );
+    let caves = start(cave);
+    once_it_works(cave, &["status"]);
+    for command in [&["invite"][..], &["leave", "salon"]] {
+        assert!(run(cave, command).contains("a witness only votes"), "{command:?}");
+    }
+    let token = once_it_works(salon, &["invite"]);
+    assert!(run(cave, &["join", &token]).contains("belongs to a home already"));
+    assert!(run(salon, &["init", "alpes", "--start-over"]).contains("has other members"));
+
+    // It is removed while it is off, and does not know that.
+    drop(caves);
+    assert!(run(cave, &["join", &token]).contains("belongs to a home already"));
+    once_it_works(salon, &["leave", "cave"]);
+    let key = || std::fs::read(cave.join("data/identity/member.key")).unwrap();
+    let before = key();
+    assert!(run(cave, &["join", &used]).contains("it was used"));
+    assert!(key() == before && !cave.join("data/former.1").exists() && !cave.join("data/next").exists());
+    let text = run(cave, &["join", &token]);
+    assert!(text.contains("may join again: it has left") && text.contains("cave has joined"), "{text}");
+    assert!(key() != before && cave.join("data/identity/home.key").exists());
+    assert_eq!(std::fs::read(cave.join("data/former.1/identity/member.key")).unwrap(), before);
+
+    once_it_works(salon, &["leave", "cave"]);
+    assert!(run(salon, &["init", "alpes"]).contains("`thermidor init alpes --start-over`"));
+    let text = said(with_restarts(salon, &mut salons, &["init", "alpes", "--start-over"]));
+    assert!(text.lines().last().unwrap().starts_with("✓ alpes answers at"), "{text}");
+    assert!(text.contains("with salon as its first") && salon.join("data/former.1/raft").exists(), "{text}");
 }

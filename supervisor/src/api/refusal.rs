@@ -8,15 +8,8 @@ use thermidor_host::durable_file;
 use tracing::warn;
 
 /// The way out: the same for every command.
-const JOIN_AGAIN: &str =
-    "if `thermidor radiator ls` on another radiator does not list it, let it join again. Move its data away \
-                          first:
-
-    systemctl disable thermidor thermidor-guard thermidor-ingress
-    reboot
-    mv /var/lib/thermidor /var/lib/thermidor.old
-    systemctl enable --now thermidor thermidor-guard thermidor-ingress
-    thermidor join --radiator NAME";
+const JOIN_AGAIN: &str = "to let it join again, run `thermidor invite` on a radiator of the home, and `thermidor join` \
+                          here. It keeps its data";
 
 fn file(paths: &Paths) -> PathBuf {
     paths.data.join("refused")
@@ -41,10 +34,14 @@ pub fn forget(paths: &Paths) {
     }
 }
 
-/// The error, if the daemon has ended because the home refuses this machine.
+/// The reason, if the daemon has ended because the home refuses this machine.
+pub fn reason(paths: &Paths) -> Option<String> {
+    Some(std::fs::read_to_string(file(paths)).ok()?.trim().to_owned())
+}
+
+/// The same as an error.
 pub fn noted(paths: &Paths) -> Option<CommandError> {
-    let why = std::fs::read_to_string(file(paths)).ok()?;
-    Some(error(why.trim()))
+    reason(paths).as_deref().map(error)
 }
 
 #[cfg(test)]
@@ -59,7 +56,7 @@ mod tests {
         note(&paths, "it has left");
         let refused = noted(&paths).unwrap();
         assert_eq!(refused.text, "the home refuses this machine: it has left");
-        assert!(refused.hint.unwrap().contains("thermidor join --radiator"));
+        assert!(refused.hint.unwrap().contains("`thermidor join`"));
         forget(&paths);
         assert_eq!(noted(&paths), None);
     }

@@ -2,6 +2,7 @@
 
 mod draft;
 mod new_service;
+mod preflight;
 mod startup_wait;
 
 use self::draft::Draft;
@@ -9,6 +10,7 @@ use self::new_service::{Login, NewService, Recipe};
 use self::startup_wait::StartupWait;
 use super::apply::{self, Consent, Proposal};
 use super::arguments::duration_s;
+use super::checks::print_step;
 use super::mail::read_hidden;
 use crate::api::status::HomeStatus;
 use crate::api::{CommandError, Request, client};
@@ -78,6 +80,8 @@ pub fn main(paths: &Paths, args: &AddArgs) -> Result<(), CommandError> {
         print!("{}", if is_new { whole(file, &text) } else { parts(file, &additions) });
         return Ok(());
     }
+    let (new, _) = apply::validate(file, &text)?;
+    preflight::print(paths, &home, new.services.get(&new_service.service));
     let password = Password::of(&new_service.login, &state)?;
     proposal.confirm(&args.consent)?;
     let is_as_before = match is_new {
@@ -95,7 +99,7 @@ pub fn main(paths: &Paths, args: &AddArgs) -> Result<(), CommandError> {
         eprintln!("  It is shown only now. `thermidor secret set {}` changes it.", new_service.login.secret);
     }
     draft.save()?;
-    startup_wait::print_step(&format!("declared, and written to {}", file.display()));
+    print_step(&format!("declared, and written to {}", file.display()));
     if args.no_wait {
         eprintln!("`thermidor status` shows how the home follows.");
         return Ok(());

@@ -1,15 +1,18 @@
 //! `thermidor init`: creates a home with this machine as its first radiator.
 
-use crate::api::CommandError;
-use crate::cli::arguments::{duration_s, listen_address, name_here, refused};
-use crate::cli::{invite, join_code, processes};
+use crate::api::{CommandError, Request, client};
+use crate::cli::arguments::{duration_s, refused, runtime};
+use crate::cli::checks::{self, clock, firewall, print_obstacle, print_step};
+use crate::cli::earlier_home::{EarlierHome, choose_name, take_identity};
+use crate::cli::listen_address::{choose_address, print_ports, try_address};
+use crate::cli::{join_code, processes};
 use crate::paths::Paths;
 use clap::Args;
 use std::time::{Duration, Instant};
 use thermidor_model::RadiatorName;
 use thermidor_model::name::HomeName;
 use thermidor_model::timing::Timing;
-use thermidor_raft::{Identity, InitError};
+use thermidor_raft::{Identity, InitError, InitOptions, Standing, Token, last_known_members, standing};
 
 /// How long the invitation that `init` prints is valid, s.
 const INVITATION_S: u64 = 3600;
@@ -28,6 +31,10 @@ pub struct InitArgs {
     /// Address of this radiator in the home's network, with an optional port; detected if omitted.
     #[arg(long, value_name = "IP[:PORT]")]
     listen: Option<String>,
+    /// Replace the home of which this machine is the only member, or which refuses it. Its services end, and its data is
+    /// kept aside.
+    #[arg(long)]
+    start_over: bool,
     /// How long a member that does not answer keeps its vote.
     #[arg(long, value_name = "DURATION", default_value = "10m", hide = true)]
     forget_after: String,
@@ -37,27 +44,31 @@ pub struct InitArgs {
 }
 
 pub fn init(paths: &Paths, args: InitArgs) -> Result<(), CommandError> {
-    if Identity::exists(&paths.data) {
-        return Err(refused(InitError::Already(paths.data.clone())));
+    let earlier = EarlierHome::of(paths)?;
+    if let Some(earlier) = &earlier {
+        check_start_over(paths, earlier, &args)?;
     }
-    let radiator = name_here(args.radiator)?;
-    let listen = listen_address(args.listen.as_deref())?;
+    let radiator = choose_name(args.radiator, earlier.as_ref())?;
+    let earlier_listen = earlier.as_ref().and_then(|earlier| earlier.listen);
+    let listen = choose_address(args.listen.as_deref(), earlier_listen)?;
     let forget_after_ms = duration_s(&args.forget_after)? * 1000;
     let timing = Timing { forget_after_ms, ..Timing::default().slower(args.slow) };
     timing.check().map_err(CommandError::new)?;
-    paths.create().map_err(|e| CommandError::new(format!("can't create {}: {e}", paths.data.display())))?;
-    let options = thermidor_raft::InitOptions {
-        data: paths.data.clone(),
-        home: args.home.clone(),
-        radiator: radiator.clone(),
-        listen,
-        advertise: Some(listen),
-        timing,
-    };
-    let awaited = processes::daemon_is_waiting(paths);
-    processes::save_listen_address(paths, listen)?;
-    thermidor_raft::init(&options).map_err(refused)?;
-    eprintln!("Created the home {} with {radiator} as its first radiator, at {listen}.", args.home);
+    try_address(listen, earlier_listen)?;
+
+    checks::machine(paths, Some(&checks::own_engine())).iter().for_each(checks::Finding::print);
+    clock::check(&[]).print();
+    print_ports(listen, false);
+    if !listen.ip().is_loopback() {
+        firewall::read_from_rules(&firewall::member_ports(listen.port(), false)).print();
+    }
+    let home = args.home;
+    let awaited = take_identity(paths, listen, earlier.is_some(), |data| {
+        let (data, home, radiator) = (data.to_owned(), home.clone(), radiator.clone());
+        let options = InitOptions { data, home, radiator, listen, advertise: Some(listen), timing };
+        thermidor_raft::init(&options).map_err(refused)
+    })?;
+    print_step(&format!("created the home {home} with {radiator} as its first radiator, at {listen}"));
     match processes::wait_for_daemon(paths, awaited, "run `thermidor invite` for each further machine") {
         Some(words) => eprintln!("{words}"),
         None => invite_the_next(paths),
@@ -65,26 +76,58 @@ pub fn init(paths: &Paths, args: InitArgs) -> Result<(), CommandError> {
     Ok(())
 }
 
-/// Prints the command with which the second machine joins, as the last line.
+/// A machine that others count on does not get another home.
+fn check_start_over(paths: &Paths, earlier: &EarlierHome, args: &InitArgs) -> Result<(), CommandError> {
+    let already = refused(InitError::Already(paths.data.clone()));
+    let is_alone = || last_known_members(&paths.data).map(|members| members.len() <= 1).map_err(refused);
+    match (earlier.is_refused() || is_alone()?, args.start_over) {
+        (true, true) => Ok(()),
+        (true, false) => Err(already.with_hint(format!(
+            "`thermidor init {} --start-over` creates a new home instead, and keeps the old data aside",
+            args.home
+        ))),
+        (false, true) => {
+            Err(already.with_hint("that home has other members: run `thermidor leave` here first"))
+        }
+        (false, false) => Err(already),
+    }
+}
+
+/// Prints the command with which the second machine joins, and tries the address in it.
 fn invite_the_next(paths: &Paths) {
-    eprintln!("It is running. `thermidor add mail` gives it a mail server.");
+    print_step("its daemon runs");
     let began = Instant::now();
-    let token = loop {
+    let token: String = loop {
         // The new home first has to elect its leader.
-        match invite::token(paths, INVITATION_S) {
+        match client::ask_for(paths, &Request::Invite { ttl_s: INVITATION_S }) {
             Err(_) if began.elapsed() < LEADER_MAX => std::thread::sleep(Duration::from_millis(200)),
             Err(refused) => {
-                eprintln!(
-                    "It has no invitation yet: {refused}. `thermidor invite` prints one for each further machine."
-                );
-                return;
+                return print_obstacle(&format!(
+                    "it has no invitation yet: {refused}. `thermidor invite` prints one for each further machine"
+                ));
             }
             Ok(token) => break token,
         }
     };
+    eprintln!("\n`thermidor add mail` gives it a mail server.");
     eprintln!("To add a second machine, install Thermidor there and run this within an hour:\n");
     println!("thermidor join {token}");
     if let Some(words) = join_code::join_hint(paths) {
         eprintln!("\n{words}");
+    }
+    eprintln!();
+    match tried_address(paths, &token) {
+        Ok(words) => print_step(&words),
+        Err(e) => print_obstacle(&format!("its address does not answer: {e}; run `thermidor doctor`")),
+    }
+}
+
+/// Connects to the home as a machine with this token would.
+fn tried_address(paths: &Paths, token: &str) -> anyhow::Result<String> {
+    let token: Token = token.parse()?;
+    let answer = runtime()?.block_on(standing(&Identity::load(&paths.data)?, &token))?;
+    match (answer, token.addresses.first()) {
+        (Standing::Member, Some(address)) => Ok(format!("{} answers at {address}", token.home)),
+        _ => anyhow::bail!("what listens there does not know this radiator"),
     }
 }

@@ -4,15 +4,28 @@ use crate::api::{CommandError, Request, client};
 use crate::cli::arguments::duration_s;
 use crate::cli::join_code;
 use crate::paths::Paths;
+use clap::Args;
 
-pub fn token(paths: &Paths, ttl_s: u64) -> Result<String, CommandError> {
-    client::ask_for(paths, &Request::Invite { ttl_s })
+#[derive(Debug, Args)]
+pub struct InviteArgs {
+    /// How long the token is valid, such as 30m or 1h.
+    #[arg(long, default_value = "1h")]
+    ttl: String,
+    /// The machine may only join as a witness, which votes and gets no keys.
+    #[arg(long)]
+    witness: bool,
 }
 
-pub fn invite(paths: &Paths, ttl: &str) -> Result<(), CommandError> {
+pub fn invite(paths: &Paths, args: &InviteArgs) -> Result<(), CommandError> {
+    let InviteArgs { ttl, witness } = args;
     let ttl_s = duration_s(ttl)?;
-    println!("{}", token(paths, ttl_s)?);
-    eprintln!("Valid for {ttl}, for one machine. Run this on the other machine: thermidor join TOKEN");
+    // A request of its own: a daemon of an earlier version must refuse it, and not invite a radiator instead.
+    let (request, machine) = match witness {
+        true => (Request::InviteWitness { ttl_s }, "witness"),
+        false => (Request::Invite { ttl_s }, "machine"),
+    };
+    println!("{}", client::ask_for::<String>(paths, &request)?);
+    eprintln!("Valid for {ttl}, for one {machine}. Run this on the other machine: thermidor join TOKEN");
     if let Some(words) = join_code::join_hint(paths) {
         eprintln!("{words}");
     }

@@ -1,14 +1,18 @@
 //! `thermidor join`: makes this machine a member of a home.
 
 use crate::api::{CommandError, Request, client};
-use crate::cli::arguments::{listen_address, name_here, refused, runtime};
-use crate::cli::leave::refused_by_home;
+use crate::cli::arguments::{refused, runtime};
+use crate::cli::checks::{self, clock, firewall, print_obstacle, print_step};
+use crate::cli::earlier_home::{EarlierHome, OwnStanding, choose_name, take_identity};
+use crate::cli::listen_address::{choose_address, is_own_port, print_ports, try_address};
 use crate::cli::{join_code, processes};
 use crate::paths::Paths;
 use clap::Args;
+use std::net::SocketAddr;
 use std::time::{Duration, Instant};
+use thermidor_model::state::Role;
 use thermidor_model::{RadiatorName, State};
-use thermidor_raft::{Identity, JoinError};
+use thermidor_raft::{Identity, JoinError, JoinOptions, Standing, Token, join_on_own_port, standing};
 
 /// How long a new member may take to hear of the home's state.
 const STATE_MAX: Duration = Duration::from_secs(10);
@@ -18,58 +22,136 @@ pub struct JoinArgs {
     /// Token that `thermidor invite` printed on a radiator of the home. Without it, the home is looked for in the local
     /// network, and its code is asked for.
     token: Option<String>,
-    /// Name of this radiator; the machine's host name if omitted.
+    /// Name of this radiator; if omitted, the one that it had before, or the machine's host name.
     #[arg(long, value_name = "NAME")]
     radiator: Option<RadiatorName>,
     /// Address of this radiator in the home's network, with an optional port; detected if omitted.
     #[arg(long, value_name = "IP[:PORT]")]
     listen: Option<String>,
-    /// Join as a witness, which only votes: it needs no Docker and gets no keys.
+    /// Join as a witness, which only votes: it needs no Docker and gets no keys. A token from `thermidor invite
+    /// --witness` implies this.
     #[arg(long)]
     witness: bool,
 }
 
 pub fn join(paths: &Paths, args: JoinArgs) -> Result<(), CommandError> {
-    if Identity::exists(&paths.data) {
-        return Err(refused_by_home(paths).unwrap_or_else(|| refused(JoinError::Already(paths.data.clone()))));
+    let earlier = EarlierHome::of(paths)?;
+    let is_member = earlier.as_ref().is_some_and(|earlier| earlier.standing == OwnStanding::Member);
+    if is_member && args.token.is_none() {
+        return Err(already(paths));
     }
-    let radiator = name_here(args.radiator)?;
-    let listen = listen_address(args.listen.as_deref())?;
-    let token = args.token.map_or_else(join_code::token, Ok)?;
-    paths.create().map_err(|e| CommandError::new(format!("can't create {}: {e}", paths.data.display())))?;
-    let options = thermidor_raft::JoinOptions {
-        data: paths.data.clone(),
-        token,
-        name: radiator.clone(),
-        listen,
-        advertise: Some(listen),
-        witness: args.witness,
+    let radiator = choose_name(args.radiator, earlier.as_ref())?;
+    let earlier_listen = earlier.as_ref().and_then(|earlier| earlier.listen);
+    let listen = choose_address(args.listen.as_deref(), earlier_listen)?;
+    let token =
+        args.token.map_or_else(join_code::token, Ok).and_then(|text| text.parse::<Token>().map_err(refused));
+    let token = match &earlier {
+        Some(earlier) => token_for_refused_machine(paths, earlier, token)?,
+        None => token?,
     };
-    let awaited = processes::daemon_is_waiting(paths);
-    processes::save_listen_address(paths, listen)?;
-    let refused = |e| match refused(e) {
-        same if same.text.contains("choose another name") => same.with_hint("`--radiator NAME` gives it one"),
-        other => other,
-    };
-    runtime()?.block_on(thermidor_raft::join(&options)).map_err(refused)?;
-    eprintln!("{radiator} has joined the home, at {listen}.");
-    let words = processes::wait_for_daemon(paths, awaited, "see `thermidor status`").unwrap_or_else(|| {
-        format!("It is running. Next: {}.", after_joining(paths, &radiator, args.witness))
-    });
-    eprintln!("{words}");
+    let witness = args.witness || token.role == Role::Witness;
+    try_address(listen, earlier_listen)?;
+
+    let engine = (!witness).then(checks::own_engine);
+    checks::machine(paths, engine.as_deref()).iter().for_each(checks::Finding::print);
+    print_ports(listen, witness);
+    let awaited = take_identity(paths, listen, earlier.is_some(), |data| {
+        let (data, name) = (data.to_owned(), radiator.clone());
+        let options =
+            JoinOptions { data, token: token.text(), name, listen, advertise: Some(listen), witness };
+        let joined = match is_own_port(listen, earlier_listen) {
+            true => runtime()?.block_on(join_on_own_port(&options)),
+            false => runtime()?.block_on(thermidor_raft::join(&options)),
+        };
+        joined.map(drop).map_err(|e| not_joined(e, &token))
+    })?;
+    let role = if witness { " as a witness" } else { "" };
+    print_step(&format!("{radiator} has joined the home {}{role}, at {listen}", token.home));
+    match processes::wait_for_daemon(paths, awaited, "see `thermidor status`") {
+        Some(words) => {
+            clock::check(&[]).print();
+            eprintln!("{words}");
+        }
+        None => print_arrival(paths, &radiator, listen, witness),
+    }
     Ok(())
 }
 
-/// What gives a new member something to do.
-fn after_joining(paths: &Paths, radiator: &RadiatorName, witness: bool) -> String {
-    let began = Instant::now();
-    loop {
-        // Its daemon first has to hear of the home's state, in which it is a member.
-        match client::ask_for::<State>(paths, &Request::State) {
-            Ok(state) if state.node(radiator).is_some() && !witness => return to_declare(&state, radiator),
-            _ if witness || began.elapsed() > STATE_MAX => return "see `thermidor status`".into(),
-            _ => std::thread::sleep(Duration::from_millis(200)),
+fn already(paths: &Paths) -> CommandError {
+    refused(JoinError::Already(paths.data.clone()))
+}
+
+/// Passes the token on if this machine's identity no longer counts. The machine may not know that yet, or be wrong about
+/// it, so the home of the token is asked too.
+fn token_for_refused_machine(
+    paths: &Paths,
+    earlier: &EarlierHome,
+    token: Result<Token, CommandError>,
+) -> Result<Token, CommandError> {
+    let asked = token.and_then(|token| {
+        // An identity that can't be read counts for nobody.
+        let Ok(identity) = Identity::load(&paths.data) else { return Ok((Standing::Unknown, token)) };
+        let answer = runtime()?.block_on(standing(&identity, &token));
+        Ok((answer.map_err(|e| not_joined(e, &token))?, token))
+    });
+    let (why, token) = match (asked, &earlier.standing) {
+        (Ok((Standing::Refused(why), token)), _) => (why.to_string(), token),
+        (Ok((Standing::Unknown, token)), OwnStanding::Refused(why)) => (why.clone(), token),
+        (Err(e), OwnStanding::Refused(_)) => return Err(e),
+        (Err(e), OwnStanding::Unknown) => {
+            return Err(already(paths)
+                .with_hint(format!("the home could not be asked whether that is still so: {e}")));
         }
+        _ => return Err(already(paths)),
+    };
+    print_step(&format!("this machine may join again: {why}"));
+    Ok(token)
+}
+
+fn not_joined(error: JoinError, token: &Token) -> CommandError {
+    match (&error, token.addresses.first()) {
+        (JoinError::Refused(why), _) if why.contains("choose another name") => {
+            refused(error).with_hint("`--radiator NAME` gives it one")
+        }
+        (JoinError::Unreachable(why), Some(address)) if !why.contains("this is not the home") => refused(error).with_hint(format!(
+            "check that the radiator at {} is on, and that no firewall there blocks TCP {1}: with ufw, run `ufw allow \
+             {1}/tcp` on it",
+            address.ip(),
+            address.port()
+        )),
+        _ => refused(error),
+    }
+}
+
+/// The steps of a new member whose daemon runs. The last line is its address, which the home has tried.
+fn print_arrival(paths: &Paths, radiator: &RadiatorName, listen: SocketAddr, witness: bool) {
+    print_step("its daemon runs");
+    let began = Instant::now();
+    // The leader sends the state to this address.
+    let arrived = loop {
+        let state = client::ask_for::<State>(paths, &Request::State).ok();
+        let address =
+            state.as_ref().and_then(|state| Some(state.members.get(&state.node(radiator)?)?.address));
+        match state.zip(address) {
+            None if began.elapsed() < STATE_MAX => std::thread::sleep(Duration::from_millis(200)),
+            arrived => break arrived,
+        }
+    };
+    let address = arrived.as_ref().map_or(listen, |(_, address)| *address);
+    let peers =
+        checks::ask_peers(paths, &firewall::member_ports(address.port(), witness)).unwrap_or_default().peers;
+    clock::check(&peers).print();
+    firewall::tried(&peers).iter().for_each(checks::Finding::print);
+    let next = match &arrived {
+        Some((state, _)) if !witness => to_declare(state, radiator),
+        _ => "see `thermidor status`".into(),
+    };
+    eprintln!("\nNext: {next}.\n");
+    match arrived.is_some() || peers.iter().any(|peer| !peer.blocked.contains(&address.port())) {
+        true => print_step(&format!("the home reaches {radiator} at {address}")),
+        false => print_obstacle(&format!(
+            "the home has not reached {radiator} at {address} yet; it keeps trying, and `thermidor doctor` checks again"
+        )),
     }
 }
 

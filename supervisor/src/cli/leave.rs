@@ -34,17 +34,16 @@ pub fn leave(paths: &Paths, radiator: Option<RadiatorName>, yes: bool) -> Result
     let left = client::ask(paths, &Request::Leave { radiator: radiator.clone() });
     left.map_err(|refused| match refused.text.contains("is the last member") {
         true => refused.with_hint(
-            "to create a new home on this machine, move its data away: \"Join again\" in install.md has the commands, \
-             then `thermidor init`",
+            "`thermidor init HOME --start-over` creates a new home on this machine, and keeps the old data aside",
         ),
         false => refused,
     })?;
-    eprintln!("{radiator} has left the home.");
+    eprintln!("{radiator} has left the home. `thermidor join` there lets it in again.");
     Ok(())
 }
 
 /// The error for a machine that its home refuses.
-pub fn refused_by_home(paths: &Paths) -> Option<CommandError> {
+fn refused_by_home(paths: &Paths) -> Option<CommandError> {
     match client::ask_for::<HomeStatus>(paths, &Request::Status) {
         Ok(home) => home.refused.as_deref().map(refusal::error),
         Err(_) => refusal::noted(paths),

@@ -5,8 +5,10 @@ mod apply;
 pub(crate) mod arguments;
 mod backup;
 mod certificates;
+mod checks;
 mod details;
 mod doctor;
+mod earlier_home;
 mod failed_volume;
 mod friends;
 mod init;
@@ -17,6 +19,7 @@ mod kit;
 mod kit_split;
 pub mod laboratory;
 mod leave;
+mod listen_address;
 mod mail;
 pub(crate) mod output;
 mod problems;
@@ -74,12 +77,8 @@ enum Verb {
     /// Create a home with this machine as its first radiator.
     Init(init::InitArgs),
     /// Print a token with which another machine can join this home.
-    Invite {
-        /// How long the token is valid, such as 30m or 1h.
-        #[arg(long, default_value = "1h")]
-        ttl: String,
-    },
-    /// Add this machine to a home.
+    Invite(invite::InviteArgs),
+    /// Add this machine to a home, also after it has left one or was removed.
     Join(join::JoinArgs),
     /// Remove a radiator from the home for good.
     Leave {
@@ -403,7 +402,7 @@ fn run(paths: &Paths, verb: Verb) -> Result<(), CommandError> {
         Verb::Doctor(output) => doctor::main(paths, output.format),
         Verb::System { verb } => system::main(paths, &verb),
         Verb::Init(args) => init::init(paths, args),
-        Verb::Invite { ttl } => invite::invite(paths, &ttl),
+        Verb::Invite(args) => invite::invite(paths, &args),
         Verb::Join(args) => join::join(paths, args),
         Verb::Leave { radiator: Some(radiator), stolen: true, .. } => leave::stolen(paths, radiator),
         Verb::Leave { radiator, yes, .. } => leave::leave(paths, radiator, yes),

@@ -2,11 +2,12 @@
 
 use crate::api::CommandError;
 use crate::cli::arguments::refused;
+use crate::cli::listen_address::{save_address, saved_address, try_address};
 use crate::daemon::{self, RunOptions};
 use crate::guard::{self, GuardOptions};
 use crate::paths::{HOME_PORT, Paths, TUNNEL_PORT};
 use crate::replaced_program::{end_when_replaced, terminate};
-use crate::{priority, systemd};
+use crate::{membership, priority, systemd};
 use clap::Args;
 use futures::FutureExt;
 use rustix::fs::{FlockOperation, flock};
@@ -150,34 +151,16 @@ pub fn link(identity: &Identity) -> Result<PeerTls, CommandError> {
 
 /// The address given to `init` or `join`.
 fn listener(paths: &Paths, identity: &Identity) -> SocketAddr {
-    let told = std::fs::read_to_string(paths.data.join("listen")).ok();
-    told.and_then(|text| text.trim().parse().ok()).unwrap_or((identity.own.advertise_ip, HOME_PORT).into())
+    saved_address(paths).unwrap_or((identity.own.advertise_ip, HOME_PORT).into())
 }
 
-fn cannot_listen(listen: SocketAddr, error: &std::io::Error) -> CommandError {
-    let (ip, port) = (listen.ip(), listen.port());
-    match error.kind() {
-        std::io::ErrorKind::AddrNotAvailable => CommandError::new(format!("this machine does not have the address {ip}"))
-            .with_hint("`ip -brief address` lists its addresses: give one with `--listen IP`, or leave `--listen` out"),
-        std::io::ErrorKind::AddrInUse => CommandError::new(format!("another program listens on {listen}")).with_hint(
-            format!("`ss -ltnp sport = :{port}` shows which: stop it, or give another port with `--listen {ip}:PORT`"),
-        ),
-        _ => CommandError::new(format!("can't listen on {listen}: {error}")),
-    }
-}
-
-/// Stores the address for the daemon, before a machine gets its home: a daemon that waits starts at once. Refuses an
-/// address on which it could not listen: there would be a home that nothing can use.
+/// Tries the address and stores it for the daemon, before a machine gets its home.
 pub fn save_listen_address(paths: &Paths, listen: SocketAddr) -> Result<(), CommandError> {
     if Identity::exists(&paths.data) {
         return Ok(());
     }
-    // This machine must have the address, and the daemon listens on all of them.
-    for ip in [listen.ip(), listening_ip(listen.ip())] {
-        let at = SocketAddr::new(ip, listen.port());
-        std::net::TcpListener::bind(at).map_err(|e| cannot_listen(listen, &e))?;
-    }
-    std::fs::write(paths.data.join("listen"), format!("{listen}\n")).map_err(refused)
+    try_address(listen, None)?;
+    save_address(&paths.data, listen)
 }
 
 /// The container engine's socket: the given one, or the default.
@@ -197,8 +180,8 @@ fn run_daemon(paths: &Paths, args: RunArgs) -> Result<(), CommandError> {
         );
     }
     priority::raise(priority::OTHERS);
+    membership::hold(paths).map_err(refused)?;
     if !Identity::exists(&paths.data) {
-        paths.create().map_err(refused)?;
         let waiting = std::fs::File::create(waiting_file(paths)).map_err(refused)?;
         flock(&waiting, FlockOperation::LockExclusive).map_err(refused)?;
         wait_for_home(paths);
@@ -249,6 +232,7 @@ pub fn guard(paths: &Paths) -> Result<(), CommandError> {
 }
 
 fn run_guard(paths: &Paths) -> Result<(), CommandError> {
+    membership::hold(paths).map_err(refused)?;
     wait_for_home(paths);
     let identity = followed_identity(paths)?;
     let options = GuardOptions {
@@ -284,6 +268,7 @@ pub fn ingress(paths: &Paths) -> Result<(), CommandError> {
 }
 
 fn run_ingress(paths: &Paths) -> Result<(), CommandError> {
+    membership::hold(paths).map_err(refused)?;
     wait_for_home(paths);
     priority::raise(priority::OTHERS);
     let identity = followed_identity(paths)?;

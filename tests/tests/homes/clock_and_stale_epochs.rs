@@ -1,6 +1,6 @@
 //! Wall clocks that are wrong by an hour, and commands that arrive after the epoch in which they were decided.
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 use thermidor_lab::Radiator;
@@ -10,6 +10,7 @@ use thermidor_model::command::ActivationReason;
 use thermidor_model::{Command, NodeId, Outcome, Refusal, ReplicaId, ServiceName, State, VolumeName};
 use thermidor_raft::HomeClient;
 use thermidor_services::volume::control::{ControlError, VolumeControl};
+use thermidor_supervisor::api::peers::PeerReport;
 use thermidor_supervisor::api::{Request, client};
 use thermidor_supervisor::guard::{Call, GuardClient, GuardReply};
 use thermidor_tests::homes::three_radiators::{RADIATORS, RecordHome, SERVICE};
@@ -21,15 +22,12 @@ fn state_of(radiator: &Radiator) -> State {
     client::ask_for(&radiator.paths().unwrap(), &Request::State).unwrap()
 }
 
-/// How far a radiator's daemon is ahead of our clock, ms: computed from the expiry time of its tokens.
+/// How far a radiator's daemon is ahead of our clock, ms.
 fn ahead_ms(home: &RecordHome, radiator: &str) -> Result<i64> {
-    let before = state_of(home.radiator(radiator)?);
-    home.home.run_on(radiator, &["invite", "--ttl", "2h"])?;
-    let after = state_of(home.radiator(radiator)?);
-    let fresh = after.tokens.iter().find(|(hash, _)| !before.tokens.contains_key(*hash));
-    let expires_ms = fresh.context("a new token")?.1.expires_ms;
+    let report: PeerReport =
+        client::ask_for(&home.radiator(radiator)?.paths()?, &Request::CheckPeers { ports: vec![] })?;
     let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH)?.as_millis();
-    Ok(i64::try_from(expires_ms)? - i64::try_from(now)? - 2 * HOUR_MS)
+    Ok(i64::try_from(report.now_ms)? - i64::try_from(now)?)
 }
 
 #[test]

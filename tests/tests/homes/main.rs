@@ -14,6 +14,7 @@ mod host_path_volumes;
 mod hostile_input;
 mod incomplete_backup;
 mod interrupted_demo;
+mod join_again;
 mod join_by_code;
 mod kit_rotation;
 mod lab;

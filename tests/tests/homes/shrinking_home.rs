@@ -105,20 +105,21 @@ fn running(home: &RecordHome, name: &str) -> Result<String> {
     Ok(home.radiator(name)?.run("docker", &list)?)
 }
 
-/// Empties a machine's disk and lets it join as a new one.
-fn start_anew(home: &RecordHome, name: &str) -> Result<()> {
+/// Lets a machine that a rescue left out join again. Its image may have later writes, and must stay as it is.
+fn join_again(home: &RecordHome, name: &str) -> Result<()> {
     let radiator = home.radiator(name)?;
-    for unit in ["run", "guard", "ingress"] {
-        radiator.remove_unit(unit)?;
-    }
-    radiator.power_off()?;
-    let data = radiator.dir().join("data");
-    std::fs::rename(&data, radiator.dir().join("data.away")).context("put its data aside")?;
-    std::fs::create_dir(&data).context("an empty folder")?;
     radiator.power_on()?;
     radiator.engine_ready()?;
-    home.home.join(name, &[])?;
-    home.home.start_units(name, true)
+    let token = home.home.run_here(&["invite"])?;
+    home.home.run_on(name, &["join", token.trim()])?;
+    let kept = radiator.paths()?.data.join("volumes/former.1/record/image");
+    let changed = || kept.metadata().and_then(|file| file.modified()).context("the earlier image");
+    let before = changed()?;
+    home.home.wait(60, &format!("{name} to be in sync"), |s| s.in_sync(name))?;
+    ensure!(changed()? == before, "the earlier image was changed");
+    let log = std::fs::read_to_string(radiator.dir().join("logs/run.log"))?;
+    ensure!(log.contains("begins with a copy of the earlier image"), "the earlier image was not used");
+    Ok(())
 }
 
 #[test]
@@ -153,13 +154,13 @@ fn when_the_majority_is_gone_for_good_one_radiator_is_the_home_and_the_old_ones_
         let log = home.radiator(old)?.dir().join("logs/run.log");
         let told = || {
             let text = std::fs::read_to_string(&log).unwrap_or_default();
-            Ok(text.contains("the home was rescued without it").then_some(()))
+            Ok(text.contains("the home was rescued or recovered without it").then_some(()))
         };
         until(Duration::from_secs(60), "the old member to log that it was left behind", told)?;
         home.radiator(old)?.engine_ready()?;
         ensure!(running(home, old)?.trim().is_empty(), "it serves in the old generation");
         for name in &lost {
-            start_anew(home, name)?;
+            join_again(home, name)?;
         }
         Ok(())
     };

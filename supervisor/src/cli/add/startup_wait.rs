@@ -4,6 +4,7 @@ use super::new_service::{Endpoint, NewService};
 use crate::api::status::{HomeStatus, ServiceLine, VolumeLine};
 use crate::api::{CommandError, Request, client};
 use crate::cli::arguments::runtime;
+use crate::cli::checks::{print_obstacle, print_step};
 use crate::cli::output::print_line;
 use crate::paths::Paths;
 use rustls::pki_types::ServerName;
@@ -35,11 +36,6 @@ const GREETING_MAX: Duration = Duration::from_secs(10);
 /// What to know of the address of a service in a home that has none of its own.
 const MOVES: &str = "  This address is that of one radiator. Give the home one of its own, which moves with the service: \
                      `address:` in home.yaml";
-
-/// Shows a step that is done.
-pub fn print_step(words: &str) {
-    eprintln!("✓ {words}");
-}
 
 /// The wait for a service that was declared.
 pub struct StartupWait<'a> {
@@ -79,14 +75,14 @@ impl StartupWait<'_> {
                         3 => match runtime.block_on(self.greeted(home)) {
                             Ok(address) => {
                                 print_step("answers");
-                                troubles(home, service).iter().for_each(|words| eprintln!("! {words}"));
+                                troubles(home, service).iter().for_each(|words| print_obstacle(words));
                                 if home.address.is_none() && home.radiators.len() > 1 {
                                     eprintln!("{MOVES}");
                                 }
                                 print_line(&address);
                                 return Ok(());
                             }
-                            Err(why) => Obstacle::silent(service, &why),
+                            Err(why) => Obstacle::silent(home, service, &why),
                         },
                         _ => obstacle(home, service),
                     }
@@ -212,9 +208,12 @@ impl Obstacle {
         Self { words: words.into(), passes: true, next }
     }
 
-    /// The service runs, but does not answer.
-    fn silent(service: &ServiceName, why: &str) -> Self {
-        Self::passing(why, Some(format!("`thermidor logs {service}` may show why")))
+    /// The service runs, but does not answer. A radiator may know why, as with a port that another program has.
+    fn silent(home: &HomeStatus, service: &ServiceName, why: &str) -> Self {
+        match troubles(home, service).into_iter().find(|words| words.contains("is not open")) {
+            Some(words) => Self { passes: false, ..Self::passing(&words, None) },
+            None => Self::passing(why, Some(format!("`thermidor logs {service}` may show why"))),
+        }
     }
 }
 
@@ -301,5 +300,14 @@ mod tests {
         assert_eq!(address(&home, &mail()).unwrap().to_string(), "10.0.0.50");
         home.address = floating(None);
         assert_eq!(address(&home, &mail()), None, "nobody answers there yet");
+    }
+
+    #[test]
+    fn a_service_that_does_not_answer_is_shown_with_the_program_that_has_its_port() {
+        let mut home = home();
+        assert!(Obstacle::silent(&home, &mail(), "no greeting").passes);
+        home.radiators[0].troubles = vec!["port 993 of mail is not open: dovecot (process 7) uses it".into()];
+        let found = Obstacle::silent(&home, &mail(), "no greeting");
+        assert!(!found.passes && found.words.starts_with("salon: port 993 of mail"), "{found:?}");
     }
 }

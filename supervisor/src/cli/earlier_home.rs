@@ -1,0 +1,109 @@
+//! `join` and `init` on a machine that has an identity already: whether that still counts, and replacing it.
+
+use super::arguments::{name_here, refused};
+use super::checks::print_step;
+use super::listen_address::{save_address, saved_address};
+use super::processes;
+use crate::api::status::HomeStatus;
+use crate::api::{CommandError, Request, client, refusal};
+use crate::membership::{self, Preparation};
+use crate::paths::{HOME_PORT, Paths};
+use std::net::SocketAddr;
+use std::path::Path;
+use thermidor_model::RadiatorName;
+use thermidor_raft::{Identity, last_known_name};
+
+/// What this machine knows about its place in the home that it has.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum OwnStanding {
+    /// A majority of its home answers it.
+    Member,
+    /// With the reason.
+    Refused(String),
+    /// Its daemon does not run, or reaches no majority.
+    Unknown,
+}
+
+/// The membership that a machine has before the command.
+pub struct EarlierHome {
+    pub standing: OwnStanding,
+    pub listen: Option<SocketAddr>,
+    name: Option<RadiatorName>,
+}
+
+impl EarlierHome {
+    /// `None`: the machine has no identity.
+    pub fn of(paths: &Paths) -> Result<Option<Self>, CommandError> {
+        membership::finish(paths).map_err(not_replaced)?;
+        if !Identity::exists(&paths.data) {
+            return Ok(None);
+        }
+        let standing = match client::ask_for::<HomeStatus>(paths, &Request::Status) {
+            Ok(HomeStatus { refused: Some(why), .. }) => OwnStanding::Refused(why),
+            Ok(home) if home.outlived.as_ref().is_some_and(|newer| newer.stands_down) => {
+                OwnStanding::Refused(thermidor_raft::Refusal::Outdated.to_string())
+            }
+            Ok(home) if home.quorum => OwnStanding::Member,
+            Ok(_) => OwnStanding::Unknown,
+            Err(_) => refusal::reason(paths).map_or(OwnStanding::Unknown, OwnStanding::Refused),
+        };
+        // What is damaged here is no reason to refuse a new beginning: there are defaults.
+        let usual = || Some((Identity::load(&paths.data).ok()?.own.advertise_ip, HOME_PORT).into());
+        let name = last_known_name(&paths.data).ok().flatten();
+        Ok(Some(Self { standing, listen: saved_address(paths).or_else(usual), name }))
+    }
+
+    pub fn is_refused(&self) -> bool {
+        matches!(self.standing, OwnStanding::Refused(_))
+    }
+}
+
+/// The name that was given, or the one that the machine had, or its host name.
+pub fn choose_name(
+    given: Option<RadiatorName>,
+    earlier: Option<&EarlierHome>,
+) -> Result<RadiatorName, CommandError> {
+    name_here(given.or_else(|| earlier?.name.clone()))
+}
+
+fn not_replaced(error: anyhow::Error) -> CommandError {
+    refused(error).with_hint(
+        "the new identity is stored, and the next start of the units takes it: run `systemctl restart thermidor \
+         thermidor-guard thermidor-ingress`, or reboot",
+    )
+}
+
+/// Has `create` store a new identity in a folder, and makes it this machine's. Until that has succeeded, an earlier one
+/// stays as it is. Returns whether a daemon will start with it by itself.
+pub fn take_identity(
+    paths: &Paths,
+    listen: SocketAddr,
+    has_earlier: bool,
+    create: impl FnOnce(&Path) -> Result<(), CommandError>,
+) -> Result<bool, CommandError> {
+    if !has_earlier {
+        paths.create().map_err(|e| refused(format!("can't create {}: {e}", paths.data.display())))?;
+        let awaited = processes::daemon_is_waiting(paths);
+        save_address(&paths.data, listen)?;
+        return create(&paths.data).map(|()| awaited);
+    }
+    let preparation = Preparation::begin(paths).map_err(refused)?;
+    let units_run = preparation.units_run;
+    save_address(preparation.dir(), listen)?;
+    create(preparation.dir())?;
+    let former = preparation.finish().map_err(not_replaced)?;
+    print_step(&format!("the earlier identity and log are kept in {}", former.dir().display()));
+    let volumes = former.volumes().map_err(refused)?;
+    if !volumes.is_empty() {
+        let names: Vec<&str> = volumes.iter().map(|volume| volume.as_str()).collect();
+        print_step(&format!(
+            "the earlier data of {} is in {}",
+            names.join(", "),
+            former.volumes_dir().display()
+        ));
+        eprintln!(
+            "  A new replica of the same volume begins with it. Whatever the home may lack stays there until you delete it."
+        );
+    }
+    Ok(units_run)
+}
