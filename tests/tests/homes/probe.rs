@@ -40,7 +40,8 @@ fn add_mail(home: &Home) -> Result<()> {
     let steps = String::from_utf8(said.stderr)?;
     ensure!(said.status.success() && text.lines().last() == Some(&wanted), "{text}\n{steps}");
     ensure!(text.contains("marie@maison.example has the password "), "{text}");
-    ensure!(steps.matches('✓').count() == 5, "{steps}");
+    let (checks, rest) = steps.split_once("✓ declared").unwrap_or_default();
+    ensure!(checks.contains("✓ no firewall") && rest.matches('✓').count() == 4, "{steps}");
     let written = std::fs::read_to_string(&file)?;
     home.apply(&written.replace("    settings:\n", "    settings:\n      probe_every: 5s\n"))
 }
