@@ -28,13 +28,18 @@ fn pid_file(paths: &Paths, verb: &str) -> PathBuf {
     paths.run.join(format!("{verb}.pid"))
 }
 
-/// The process that runs `thermidor VERB` on this radiator, if its program was replaced.
-pub fn outdated_process(paths: &Paths, verb: &str) -> Option<Pid> {
+/// The process that runs `thermidor VERB` on this radiator.
+pub fn running_process(paths: &Paths, verb: &str) -> Option<Pid> {
     let pid = fs::read_to_string(pid_file(paths, verb)).ok()?;
     // The number may belong to another process by now.
     let line = fs::read(format!("/proc/{pid}/cmdline")).ok()?;
     let is_it = line.split(|byte| *byte == 0).any(|word| word == verb.as_bytes());
-    Pid::from_raw(pid.parse().ok()?).filter(|_| is_it && runs_replaced_program(&pid))
+    Pid::from_raw(pid.parse().ok()?).filter(|_| is_it)
+}
+
+/// The same if its program was replaced.
+pub fn outdated_process(paths: &Paths, verb: &str) -> Option<Pid> {
+    running_process(paths, verb).filter(|pid| runs_replaced_program(&pid.as_raw_nonzero().to_string()))
 }
 
 /// Calls `change` once the program of this process, `thermidor VERB`, was replaced by one that works, and the process

@@ -144,9 +144,17 @@ impl Engine {
         self.remove_with(service, true).await
     }
 
-    /// The same for a service that is still declared: data that its image keeps in volumes of its own may be the only
+    /// The same unless its image keeps data in volumes of its own, which only this container leads to.
+    pub async fn remove_unless_it_has_data(&self, service: &ServiceName) -> Result<(), EngineError> {
+        match self.inspect(service).await? {
+            Some(found) if found.own_volumes().is_empty() => self.remove(service).await,
+            _ => Ok(()),
+        }
+    }
+
+    /// The same for a container that another one replaces: data that its image keeps in volumes of its own may be the only
     /// copy.
-    pub async fn remove_keeping_data(&self, service: &ServiceName) -> Result<(), EngineError> {
+    pub(super) async fn remove_keeping_data(&self, service: &ServiceName) -> Result<(), EngineError> {
         self.remove_with(service, false).await
     }
 

@@ -2,7 +2,11 @@
 //! fields may be added here.
 
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 use std::path::PathBuf;
+
+/// The error of a step for a member that can't be reached.
+pub const NO_ANSWER: &str = "it does not answer";
 
 /// What a member is asked to do.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -21,7 +25,7 @@ pub enum UpgradeStep {
     },
     /// Restarts the first of [`Software::outdated`].
     RestartOutdated,
-    /// Records the result of the last installation as an event.
+    /// Records the result of the last installation as an event, unless that was done.
     Report,
 }
 
@@ -32,7 +36,8 @@ pub struct Software {
     pub package: Option<InstalledPackage>,
     /// What still runs a program that was replaced: `the daemon`, `the guard`, `the ingress`, names of services.
     pub outdated: Vec<String>,
-    pub daemon_pid: u32,
+    /// The ids of the processes `daemon`, `guard` and `ingress` that run.
+    pub processes: BTreeMap<String, i32>,
     /// The last installation by `thermidor upgrade`.
     pub installation: Option<Installation>,
 }
@@ -43,6 +48,8 @@ pub struct InstalledPackage {
     pub architecture: String,
     /// Whether `apt-mark hold` keeps it at this version.
     pub held: bool,
+    /// Whether dpkg has finished installing it.
+    pub complete: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -33,6 +33,9 @@ pub struct UpgradeArgs {
     /// How long a member may take to become healthy before its previous version is put back.
     #[arg(long, value_name = "DURATION", default_value = "5m")]
     timeout: String,
+    /// Go on although a voter does not answer, or this version has failed on a member.
+    #[arg(long)]
+    force: bool,
     /// Show what would be done, and change nothing.
     #[arg(long)]
     dry_run: bool,
@@ -51,45 +54,28 @@ struct UpgradedMember<'a> {
 pub fn main(paths: &Paths, args: &UpgradeArgs) -> Result<(), CommandError> {
     let patience = Duration::from_secs(duration_s(&args.timeout)?);
     let packages = read_packages(&args.packages)?;
-    let home: HomeStatus = client::ask_for(paths, &Request::Status)?;
-    if !home.quorum {
-        return Err(CommandError::no_quorum("the home has no quorum; nothing was changed")
-            .with_hint("`thermidor status` shows which members are missing; apt upgrades a single machine"));
-    }
-    let mut steps = Vec::new();
-    for name in plan::order(&home) {
-        let member = UpgradedMember { paths, name: name.parse().map_err(refused)?, patience };
-        let action = match member.ask(UpgradeStep::Inspect) {
-            Ok(software) => plan::action(software, &packages),
-            Err(e) => UpgradeAction::Skip(e.text),
-        };
-        refuse_downgrade(name, &action)?;
-        steps.push((member, action));
-    }
+    let (home, mut steps) = survey(paths, &packages, patience)?;
     steps.iter().for_each(|(member, action)| println!("{}: {}", member.name, action.describe()));
+    refuse_if_blocked(&steps, args.force)?;
     if args.dry_run {
         return Ok(());
     }
     if steps.iter().any(|(_, action)| action.is_work()) {
         confirm(args, &home)?;
     }
-    for (member, action) in &steps {
-        match action {
-            UpgradeAction::Install { package, .. } => member.install(package)?,
-            UpgradeAction::Wait(_) => {
-                member.wait_for_installer()?;
-                // That may have been another version.
-                if let UpgradeAction::Install { package, .. } =
-                    plan::action(member.ask(UpgradeStep::Inspect)?, &packages)
-                {
-                    member.install(package)?;
-                }
-            }
-            UpgradeAction::Restart(_) => member.restart_outdated()?,
-            UpgradeAction::UpToDate | UpgradeAction::Skip(_) => {}
+    // One member at a time, also beside an earlier or a second command: so all are asked again after each.
+    loop {
+        let running = steps.iter().find(|(_, action)| matches!(action, UpgradeAction::Wait(_)));
+        match running.or_else(|| steps.iter().find(|(_, action)| action.is_work())) {
+            None => break,
+            Some((member, UpgradeAction::Install { package, .. })) => member.install(package)?,
+            Some((member, UpgradeAction::Wait(_))) => member.wait_for_installer()?,
+            Some((member, _)) => member.restart_outdated()?,
         }
+        (_, steps) = survey(paths, &packages, patience)?;
+        refuse_if_blocked(&steps, args.force)?;
     }
-    let skipped = steps.iter().filter(|(_, action)| matches!(action, UpgradeAction::Skip(_)));
+    let skipped = steps.iter().filter(|(_, action)| *action != UpgradeAction::UpToDate);
     let skipped: Vec<&str> = skipped.map(|(member, _)| member.name.as_str()).collect();
     if !skipped.is_empty() {
         return Err(CommandError::new(format!("not upgraded: {}", skipped.join(", ")))
@@ -100,6 +86,45 @@ pub fn main(paths: &Paths, args: &UpgradeArgs) -> Result<(), CommandError> {
         None => eprintln!("Every member runs the version that is installed on it."),
     }
     Ok(())
+}
+
+type UpgradeSteps<'a> = Vec<(UpgradedMember<'a>, UpgradeAction<'a>)>;
+
+/// Asks every member what it has, and decides what it gets.
+fn survey<'a>(
+    paths: &'a Paths,
+    packages: &'a [PackageFile],
+    patience: Duration,
+) -> Result<(HomeStatus, UpgradeSteps<'a>), CommandError> {
+    let home: HomeStatus = client::ask_for(paths, &Request::Status)?;
+    if !home.quorum {
+        return Err(CommandError::no_quorum("the home has no quorum")
+            .with_hint("`thermidor status` shows which members are missing; apt upgrades a single machine"));
+    }
+    let mut steps = Vec::new();
+    for name in plan::order(&home) {
+        let member = UpgradedMember { paths, name: name.parse().map_err(refused)?, patience };
+        let action = match member.ask(UpgradeStep::Inspect) {
+            Ok(software) => plan::action(software, packages),
+            Err(e) => plan::without_answer(&home, name, e.text),
+        };
+        refuse_downgrade(name, &action)?;
+        steps.push((member, action));
+    }
+    Ok((home, steps))
+}
+
+fn refuse_if_blocked(steps: &UpgradeSteps<'_>, force: bool) -> Result<(), CommandError> {
+    match steps.iter().find(|(_, action)| matches!(action, UpgradeAction::Block(_))) {
+        Some((member, UpgradeAction::Block(why))) if !force => {
+            let name = &member.name;
+            Err(CommandError::new(format!("no further member is upgraded, because of {name}: {why}")).with_hint(format!(
+                "if {name} is trying a new version, wait until it has put the previous one back. `--force` upgrades the \
+                 others anyway; a version that fails then stops the home for some minutes"
+            )))
+        }
+        _ => Ok(()),
+    }
 }
 
 fn read_packages(files: &[PathBuf]) -> Result<Vec<PackageFile>, CommandError> {
@@ -222,10 +247,16 @@ impl UpgradedMember<'_> {
 
     fn restart_outdated(&self) -> Result<(), CommandError> {
         let (name, began) = (self.name.as_str(), Instant::now());
-        let before = Health::of(&client::ask_for(self.paths, &Request::Status)?, name);
+        let before = Health::of(
+            &self.ask(UpgradeStep::Inspect)?,
+            &client::ask_for(self.paths, &Request::Status)?,
+            name,
+        );
         let next = || -> Result<Option<String>, CommandError> {
             let software: Software = self.ask(UpgradeStep::Inspect)?;
-            if let Some(problem) = before.regression(&client::ask_for(self.paths, &Request::Status)?, name) {
+            if let Some(problem) =
+                before.regression(&software, &client::ask_for(self.paths, &Request::Status)?, name)
+            {
                 return Ok(Some(problem));
             }
             let Some(first) = software.outdated.first() else { return Ok(None) };

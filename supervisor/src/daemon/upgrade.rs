@@ -4,15 +4,17 @@
 use super::command_support::{member, propose_command, to_json};
 use super::volumes::Volumes;
 use crate::api::CommandError;
-use crate::api::upgrade::{Installation, InstallationStage, Software, UpgradeStep};
+use crate::api::upgrade::{Installation, InstallationStage, NO_ANSWER, Software, UpgradeStep};
 use crate::paths::{Paths, this_program};
-use crate::replaced_program::{QUIET_HOUR, outdated_process, runs_replaced_program, terminate};
+use crate::replaced_program::{
+    QUIET_HOUR, outdated_process, running_process, runs_replaced_program, terminate,
+};
 use crate::systemd;
 use crate::upgrade::dpkg::{self, PackageFile};
 use crate::upgrade::record::{self, InstallationRecord};
 use anyhow::{Context as _, Result, bail, ensure};
 use bytes::Bytes;
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::{Pid, Signal, getpid, kill_process};
 use serde_json::Value;
 use std::fs::{File, OpenOptions};
 use std::os::unix::fs::FileExt;
@@ -79,7 +81,7 @@ pub async fn forward(
         Err(CallError::Failed(why)) if why.contains("does not know the request") => Err(CommandError::new(
             "its version does not have `thermidor upgrade` yet: install the package there with apt, this one time",
         )),
-        Err(CallError::Unreachable(_) | CallError::Lost(_)) => Err(CommandError::new("it does not answer")),
+        Err(CallError::Unreachable(_) | CallError::Lost(_)) => Err(CommandError::new(NO_ANSWER)),
         Err(e) => Err(CommandError::new(e.to_string())),
     }
 }
@@ -118,7 +120,7 @@ impl Upgrades {
                 Value::Null
             }
             UpgradeStep::RestartOutdated => self.restart_outdated().await.map(|()| Value::Null)?,
-            UpgradeStep::Report => self.report().await?,
+            UpgradeStep::Report => self.report().await.map(|()| Value::Null)?,
         })
     }
 
@@ -129,10 +131,14 @@ impl Upgrades {
             OutdatedProcess::Beside(verb, _) => format!("the {verb}"),
             OutdatedProcess::Service(service) => service.to_string(),
         };
+        let beside = ["guard", "ingress"]
+            .into_iter()
+            .filter_map(|verb| Some((verb, running_process(&self.paths, verb)?)));
+        let processes = beside.chain([("daemon", getpid())]);
         Ok(Software {
             package: spawn_blocking(dpkg::installed).await??.filter(|_| is_packaged),
             outdated: self.outdated().await.into_iter().map(name).collect(),
-            daemon_pid: std::process::id(),
+            processes: processes.map(|(name, pid)| (name.to_owned(), pid.as_raw_nonzero().get())).collect(),
             installation: InstallationRecord::read(&self.paths)?.map(|record| record.installation),
         })
     }
@@ -171,14 +177,19 @@ impl Upgrades {
         Ok(())
     }
 
-    async fn report(&self) -> Result<Value> {
-        let installation =
-            InstallationRecord::read(&self.paths)?.context("nothing was installed")?.installation;
-        let name = self.name();
+    async fn report(&self) -> Result<()> {
+        let is_due = |record: &InstallationRecord| record.installation.is_over() && !record.reported;
+        let Some(record) = InstallationRecord::read(&self.paths)?.filter(is_due) else { return Ok(()) };
+        let (installation, name) = (&record.installation, self.name());
         let weight = if installation.stage == InstallationStage::Done { Weight::Note } else { Weight::Mail };
         let event =
             Command::Tell { weight, key: format!("upgrade/{name}"), text: installation.describe(&name) };
-        Ok(propose_command(&self.node, event).await?)
+        propose_command(&self.node, event).await?;
+        // The next installation may have begun meanwhile.
+        if InstallationRecord::read(&self.paths)?.as_ref() == Some(&record) {
+            InstallationRecord { reported: true, ..record }.write(&self.paths)?;
+        }
+        Ok(())
     }
 
     fn name(&self) -> String {
@@ -202,7 +213,10 @@ impl Upgrades {
         }
         match InstallationRecord::read(&self.paths)? {
             Some(record) if !record.installation.is_over() => self.start_installer().await,
-            _ => Ok(remove_if_there(&self.paths.data.join(FEATURE_LEVEL_LIMIT_FILE)).map(drop)?),
+            _ => {
+                remove_if_there(&self.paths.data.join(FEATURE_LEVEL_LIMIT_FILE))?;
+                self.report().await
+            }
         }
     }
 
@@ -267,5 +281,12 @@ fn record_installation(paths: &Paths, hash: &str, patience_s: u64) -> Result<()>
     remove_if_there(&record::log(paths))?;
     let stage = InstallationStage::Installing;
     let installation = Installation { version: package.version, previous: installed.version, stage };
-    InstallationRecord { installation, patience_s, feature_level: FEATURE_LEVEL, before: None }.write(paths)
+    InstallationRecord {
+        installation,
+        patience_s,
+        feature_level: FEATURE_LEVEL,
+        before: None,
+        reported: false,
+    }
+    .write(paths)
 }

@@ -45,7 +45,7 @@ fn names_in(dir: &Path) -> io::Result<Vec<String>> {
     }
 }
 
-fn volumes_in(dir: &Path) -> io::Result<Vec<VolumeName>> {
+pub fn volumes_in(dir: &Path) -> io::Result<Vec<VolumeName>> {
     let names = names_in(dir)?.into_iter().filter(|name| dir.join(name).is_dir());
     Ok(names.filter_map(|name| VolumeName::new(name).ok()).collect())
 }
@@ -145,24 +145,24 @@ impl Former {
             durable_file::write_atomic(&self.volumes_dir().join(AUTHORITY), &pem)?;
         }
         for volume in volumes {
-            let _alone =
-                self.end_volume(&volume).with_context(|| format!("can't release the volume {volume}"))?;
+            let _alone = end_volume(&self.paths, &volume)
+                .with_context(|| format!("can't release the volume {volume}"))?;
             move_into(&self.paths.volume(volume.as_str()), &self.volumes_dir())?;
         }
         Ok(())
     }
+}
 
-    /// Ends a volume's process and removes its mounts. Returns the volume's lock.
-    fn end_volume(&self, volume: &VolumeName) -> anyhow::Result<fs::File> {
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-        let began = Instant::now();
-        loop {
-            let asked = runtime.block_on(VolumeControl::new(&self.paths.run, volume.clone()).quit());
-            match (release(&self.paths.volume(volume.as_str())), asked) {
-                (Err(RemovalError::InUse), _) if began.elapsed() < END_MAX => std::thread::sleep(END_AGAIN),
-                (Err(RemovalError::InUse), Err(e @ ControlError::Silent(_))) => bail!(e),
-                (released, _) => return Ok(released?),
-            }
+/// Ends a volume's process and removes its mounts. Returns the volume's lock.
+pub fn end_volume(paths: &Paths, volume: &VolumeName) -> anyhow::Result<fs::File> {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let began = Instant::now();
+    loop {
+        let asked = runtime.block_on(VolumeControl::new(&paths.run, volume.clone()).quit());
+        match (release(&paths.volume(volume.as_str())), asked) {
+            (Err(RemovalError::InUse), _) if began.elapsed() < END_MAX => std::thread::sleep(END_AGAIN),
+            (Err(RemovalError::InUse), Err(e @ ControlError::Silent(_))) => bail!(e),
+            (released, _) => return Ok(released?),
         }
     }
 }

@@ -7,6 +7,7 @@ use std::io::ErrorKind;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
+use std::time::{Duration, Instant};
 
 const NAME: &str = "thermidor";
 
@@ -15,6 +16,9 @@ pub const PROGRAM: &str = "/usr/bin/thermidor";
 
 /// How long apt or dpkg may run, with the wait for another one: the package's scripts wait for the daemon.
 const RUN_MAX: &str = "15m";
+
+/// How long the previous version waits for another dpkg, such as that of unattended upgrades.
+const LOCKED_MAX: Duration = Duration::from_secs(3600);
 
 /// A file with a package of this program.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -70,16 +74,17 @@ impl PackageFile {
 
 /// The package on this machine, if there is one.
 pub fn installed() -> Result<Option<InstalledPackage>> {
-    let format = "--showformat=${db:Status-Want} ${Version} ${Architecture}";
+    let format = "--showformat=${db:Status-Want} ${db:Status-Status} ${Version} ${Architecture}";
     let done = match Command::new("dpkg-query").args(["--show", format, NAME]).output() {
         Err(e) if e.kind() == ErrorKind::NotFound => return Ok(None),
         done => done.context("can't run dpkg-query")?,
     };
     Ok(match String::from_utf8_lossy(&done.stdout).split(' ').collect::<Vec<_>>()[..] {
-        [wanted, version, architecture] if !version.is_empty() => Some(InstalledPackage {
+        [wanted, status, version, architecture] if !version.is_empty() => Some(InstalledPackage {
             version: version.into(),
             architecture: architecture.into(),
             held: wanted == "hold",
+            complete: status == "installed",
         }),
         _ => None,
     })
@@ -106,9 +111,16 @@ pub fn install(package: &Path) -> Result<()> {
 
 /// Installs the package that was there before. Unlike apt, dpkg does that after an interrupted run too.
 pub fn reinstall(package: &Path) -> Result<()> {
-    let mut dpkg = Command::new("timeout");
-    dpkg.args(["--kill-after=10", RUN_MAX, "dpkg", "--install"]);
-    run(dpkg.arg(package)).map(|output| tracing::info!("{output}"))
+    let began = Instant::now();
+    loop {
+        let mut dpkg = Command::new("timeout");
+        match run(dpkg.args(["--kill-after=10", RUN_MAX, "dpkg", "--install"]).arg(package)) {
+            Err(e) if e.to_string().contains("locked by another process") && began.elapsed() < LOCKED_MAX => {
+                std::thread::sleep(Duration::from_secs(2));
+            }
+            done => return done.map(|output| tracing::info!("{output}")),
+        }
+    }
 }
 
 /// Makes a package of the installed files: apt keeps no copy of a package that was installed from a file.

@@ -2,6 +2,7 @@
 //! does not count against a new version, which may be the one that fixes it.
 
 use crate::api::status::HomeStatus;
+use crate::api::upgrade::Software;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
@@ -11,6 +12,8 @@ pub struct Health {
     quorum: bool,
     /// Whether the leader gets this member's reports.
     reports: bool,
+    /// Which of daemon, guard and ingress run.
+    processes: BTreeSet<String>,
     /// Volumes whose replica on this member is in sync.
     replicas: BTreeSet<String>,
     /// Services that run, anywhere.
@@ -18,7 +21,7 @@ pub struct Health {
 }
 
 impl Health {
-    pub fn of(home: &HomeStatus, member: &str) -> Self {
+    pub fn of(software: &Software, home: &HomeStatus, member: &str) -> Self {
         let works = |state: &str| state != "not heard" && !state.starts_with("failed");
         let replicas = home.volumes.iter().filter(|volume| {
             volume.replicas.iter().any(|r| r.radiator == member && r.in_sync && works(&r.state))
@@ -26,14 +29,30 @@ impl Health {
         Self {
             quorum: home.quorum,
             reports: home.radiators.iter().any(|r| r.name == member && r.state != "silent"),
+            processes: software.processes.keys().cloned().collect(),
             replicas: replicas.map(|volume| volume.name.clone()).collect(),
             services: home.services.iter().filter(|s| s.state == "runs").map(|s| s.name.clone()).collect(),
         }
     }
 
+    /// What works here or there, except services: one that crashes again and again runs only now and then.
+    #[must_use]
+    pub fn merged(&self, other: &Self) -> Self {
+        Self {
+            quorum: self.quorum || other.quorum,
+            reports: self.reports || other.reports,
+            processes: &self.processes | &other.processes,
+            replicas: &self.replicas | &other.replicas,
+            services: &self.services & &other.services,
+        }
+    }
+
     /// The first thing that worked then and does not work now.
-    pub fn regression(&self, home: &HomeStatus, member: &str) -> Option<String> {
-        let now = Self::of(home, member);
+    pub fn regression(&self, software: &Software, home: &HomeStatus, member: &str) -> Option<String> {
+        let now = Self::of(software, home, member);
+        if let Some(process) = self.processes.difference(&now.processes).next() {
+            return Some(format!("its {process} does not run"));
+        }
         if self.quorum && !now.quorum {
             return Some("it does not reach the home's leader".into());
         }
@@ -75,8 +94,28 @@ mod tests {
     fn after(change: impl FnOnce(&mut HomeStatus)) -> Option<String> {
         let mut home = healthy();
         change(&mut home);
-        assert_eq!(Health::of(&home, "salon").regression(&home, "salon"), None, "it was like that before");
-        Health::of(&healthy(), "salon").regression(&home, "salon")
+        let software = Software::default();
+        let since =
+            |then: &HomeStatus| Health::of(&software, then, "salon").regression(&software, &home, "salon");
+        assert_eq!(since(&home), None, "it was like that before");
+        since(&healthy())
+    }
+
+    #[test]
+    fn a_guard_that_does_not_start_counts_also_without_services() {
+        let (home, with_guard) =
+            (healthy(), Software { processes: [("guard".into(), 7)].into(), ..Software::default() });
+        let problem = Health::of(&with_guard, &home, "cave").regression(&Software::default(), &home, "cave");
+        assert_eq!(problem.unwrap(), "its guard does not run");
+    }
+
+    #[test]
+    fn a_service_that_ran_only_now_and_then_does_not_count() {
+        let (software, mut crashed) = (Software::default(), healthy());
+        crashed.services[0].state = "starts".into();
+        let before =
+            Health::of(&software, &healthy(), "salon").merged(&Health::of(&software, &crashed, "salon"));
+        assert_eq!(before.regression(&software, &crashed, "salon"), None);
     }
 
     #[test]

@@ -9,6 +9,7 @@ use crate::api::upgrade::{InstallationStage, Software, UpgradeStep};
 use crate::api::{CommandError, Request, client};
 use crate::paths::Paths;
 use anyhow::{Context as _, Result, bail};
+use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 use thermidor_host::durable_file::{remove_if_there, write_atomic};
 use thermidor_raft::FEATURE_LEVEL_LIMIT_FILE;
@@ -16,7 +17,10 @@ use tracing::{info, warn};
 
 const CHECK_EVERY: Duration = Duration::from_millis(500);
 
-/// How long a version must stay healthy, with the same daemon, to be kept.
+/// How often the health is checked before anything is changed.
+const SAMPLES: usize = 6;
+
+/// How long a version must stay healthy, with the same processes, to be kept.
 const STEADY: Duration = Duration::from_secs(10);
 
 struct Installer<'a> {
@@ -50,7 +54,9 @@ pub fn run(paths: &Paths, member: &str) -> Result<()> {
         remove_if_there(&record::previous_package(paths))?;
     }
     installer.record.write(paths)?;
-    installer.ask::<serde_json::Value>(UpgradeStep::Report).context("can't record the result as an event")?;
+    installer
+        .ask::<serde_json::Value>(UpgradeStep::Report)
+        .context("the daemon will report the result later")?;
     Ok(())
 }
 
@@ -83,10 +89,25 @@ impl Installer<'_> {
         let limit = self.paths.data.join(FEATURE_LEVEL_LIMIT_FILE);
         write_atomic(&limit, self.record.feature_level.to_string().as_bytes())
             .with_context(|| format!("can't write {}", limit.display()))?;
-        let before = Health::of(&client::ask_for(self.paths, &Request::Status)?, self.member);
+        let before = self.present_health()?;
         self.record.before = Some(before.clone());
         self.record.write(self.paths)?;
         Ok(before)
+    }
+
+    /// From several samples, because a home is seldom at rest.
+    fn present_health(&self) -> Result<Health> {
+        let mut samples = Vec::new();
+        for _ in 0..SAMPLES {
+            let (software, home) = self.observe()?;
+            samples.push((home.quorum, Health::of(&software, &home, self.member)));
+            std::thread::sleep(CHECK_EVERY);
+        }
+        // A member with an old version may be unable to follow the home, and see no quorum at all.
+        let has_quorum = samples.iter().any(|(quorum, _)| *quorum);
+        let samples =
+            samples.into_iter().filter(|(quorum, _)| *quorum == has_quorum).map(|(_, health)| health);
+        samples.reduce(|all, next| all.merged(&next)).context("its health is unknown")
     }
 
     fn install(&self, before: &Health) -> Result<()> {
@@ -105,17 +126,18 @@ impl Installer<'_> {
     /// Whether apt has refused before it changed anything: this is still the previous program.
     fn is_untouched(&self) -> bool {
         let previous = &self.record.installation.previous;
-        let is_previous =
-            dpkg::installed().is_ok_and(|package| package.is_some_and(|p| p.version == *previous));
+        let is_previous = dpkg::installed()
+            .is_ok_and(|package| package.is_some_and(|p| p.complete && p.version == *previous));
         is_previous && !crate::replaced_program::runs_replaced_program("self")
     }
 
-    /// Restarts what runs a replaced program, one process at a time and only while all else works, and waits until the
-    /// member stays healthy.
+    /// Restarts what runs a replaced program, one process at a time, and waits until the member stays healthy. A new
+    /// version gets a further process only while all else works; the previous one gets all, since any may be the fault.
     fn wait_until_healthy(&self, before: &Health) -> Result<()> {
         let patience = Duration::from_secs(self.record.patience_s);
         let (mut progress, mut behind, mut outdated) = (Instant::now(), None, usize::MAX);
-        let mut healthy: Option<(u32, Instant)> = None;
+        let mut healthy: Option<(BTreeMap<String, i32>, Instant)> = None;
+        let is_on_trial = self.record.installation.stage == InstallationStage::Installing;
         loop {
             let problem = match self.observe() {
                 Err(e) => Some(format!("its daemon does not work: {e}")),
@@ -128,18 +150,21 @@ impl Installer<'_> {
                         progress = Instant::now();
                     }
                     outdated = outdated.min(software.outdated.len());
-                    let problem =
-                        before.regression(&home, self.member).or_else(|| self.restart_next(&software));
-                    match healthy {
+                    let problem = match before.regression(&software, &home, self.member) {
+                        Some(problem) if is_on_trial => Some(problem),
+                        problem => self.restart_next(&software).or(problem),
+                    };
+                    match &healthy {
                         _ if problem.is_some() => {}
-                        Some((pid, since)) if pid == software.daemon_pid && since.elapsed() >= STEADY => {
-                            return Ok(());
+                        Some((pids, since)) if *pids == software.processes => {
+                            if since.elapsed() >= STEADY {
+                                return Ok(());
+                            }
                         }
-                        Some((pid, _)) if pid == software.daemon_pid => {}
                         Some(_) if progress.elapsed() > patience => {
-                            bail!("its daemon restarts again and again")
+                            bail!("its processes restart again and again")
                         }
-                        _ => healthy = Some((software.daemon_pid, Instant::now())),
+                        _ => healthy = Some((software.processes, Instant::now())),
                     }
                     problem
                 }

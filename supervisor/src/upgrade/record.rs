@@ -20,6 +20,8 @@ pub struct InstallationRecord {
     pub feature_level: u32,
     /// What worked before; `None`: nothing was changed yet.
     pub before: Option<Health>,
+    /// Whether the home has an event about its result.
+    pub reported: bool,
 }
 
 pub fn folder(paths: &Paths) -> PathBuf {

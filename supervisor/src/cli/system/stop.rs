@@ -3,14 +3,14 @@
 use crate::api::CommandError;
 use crate::cli::arguments::{refused, runtime};
 use crate::cli::processes::engine_socket;
+use crate::membership::former::{end_volume, volumes_in};
 use crate::paths::Paths;
 use std::time::Duration;
-use thermidor_model::VolumeName;
 use thermidor_raft::Identity;
 use thermidor_services::docker::{Engine, EngineConfig, EngineError};
 use thermidor_services::volume::control::{ControlError, VolumeControl};
 
-/// How long a service may take to stop. Its lease lasts a minute without the daemon.
+/// How long a service may take to stop. Its lease lasts a minute without the daemon, unless this member is the only voter.
 const GRACE: Duration = Duration::from_secs(30);
 
 /// The daemon must have ended: it would start them again. What can't be ended is named in a warning.
@@ -25,6 +25,7 @@ pub fn services(paths: &Paths) -> Result<(), CommandError> {
     }
     let home = Identity::load(&paths.data).map_err(refused)?.own.home.to_string();
     let socket = engine_socket(std::env::var("THERMIDOR_DOCKER").ok().as_deref());
+    let volumes = volumes_in(&paths.data.join("volumes")).map_err(refused)?;
     runtime()?.block_on(async {
         // A witness has no engine.
         if socket.exists()
@@ -33,14 +34,19 @@ pub fn services(paths: &Paths) -> Result<(), CommandError> {
         {
             eprintln!("warning: can't remove this home's containers; `docker ps --all` lists them: {e}");
         }
-        let folders = std::fs::read_dir(paths.data.join("volumes")).into_iter().flatten().flatten();
-        for volume in folders.filter_map(|folder| VolumeName::new(folder.file_name().to_str()?).ok()) {
-            match end_volume(&VolumeControl::new(&paths.run, volume.clone())).await {
+        // A clean detach writes out what no program has fsynced.
+        for volume in &volumes {
+            match VolumeControl::new(&paths.run, volume.clone()).detach(false).await {
                 Ok(()) | Err(ControlError::Absent { .. }) => {}
-                Err(e) => eprintln!("warning: the volume {volume} ends only with the next reboot: {e}"),
+                Err(e) => eprintln!("warning: detaching {volume} by force: {e}"),
             }
         }
     });
+    for volume in &volumes {
+        if let Err(e) = end_volume(paths, volume) {
+            eprintln!("warning: the volume {volume} stays mounted until the next reboot: {e:#}");
+        }
+    }
     Ok(())
 }
 
@@ -49,15 +55,7 @@ async fn remove_containers(config: EngineConfig) -> Result<(), EngineError> {
     let services: Vec<_> = engine.list().await?.into_iter().map(|container| container.service).collect();
     let remove = |service| async move {
         engine.stop(service, GRACE).await?;
-        engine.remove_keeping_data(service).await
+        engine.remove_unless_it_has_data(service).await
     };
     futures::future::try_join_all(services.iter().map(remove)).await.map(drop)
-}
-
-/// A clean detach writes out what no program has fsynced.
-async fn end_volume(control: &VolumeControl) -> Result<(), ControlError> {
-    if control.detach(false).await.is_err() {
-        control.detach(true).await?;
-    }
-    control.quit().await
 }

@@ -1,7 +1,7 @@
 //! What `thermidor upgrade` does with each member, and in which order.
 
 use crate::api::status::HomeStatus;
-use crate::api::upgrade::{Installation, Software};
+use crate::api::upgrade::{Installation, InstallationStage, NO_ANSWER, Software};
 use crate::upgrade::dpkg::PackageFile;
 
 #[derive(Debug, PartialEq, Eq)]
@@ -17,6 +17,8 @@ pub enum UpgradeAction<'a> {
     UpToDate,
     /// It can't be upgraded from here, for this reason.
     Skip(String),
+    /// Upgrading other members now could stop the home, for this reason.
+    Block(String),
 }
 
 /// The members, those without services first: a version that does not work shows that where it does the least harm.
@@ -30,10 +32,25 @@ pub fn order(home: &HomeStatus) -> Vec<&str> {
     names
 }
 
+/// What to do with a member that does not say what it has. A voter may be trying a version that does not start.
+pub fn without_answer<'a>(home: &HomeStatus, member: &str, why: String) -> UpgradeAction<'a> {
+    let is_needed = home.radiators.iter().any(|r| r.name == member && r.votes && r.state != "powered off");
+    match is_needed && why == NO_ANSWER {
+        true => UpgradeAction::Block("it votes, and does not answer".into()),
+        false => UpgradeAction::Skip(why),
+    }
+}
+
 /// What to do with a member. All packages have the same version.
 pub fn action(software: Software, packages: &[PackageFile]) -> UpgradeAction<'_> {
-    if let Some(running) = software.installation.filter(|installation| !installation.is_over()) {
-        return UpgradeAction::Wait(running);
+    match software.installation {
+        Some(running) if !running.is_over() => return UpgradeAction::Wait(running),
+        Some(Installation { version, stage: InstallationStage::Failed { why, .. }, .. })
+            if packages.iter().any(|new| new.version == version) =>
+        {
+            return UpgradeAction::Block(format!("this version has failed there ({why})"));
+        }
+        _ => {}
     }
     let is_wanted = |new: &PackageFile| software.package.as_ref().is_none_or(|p| p.version != new.version);
     if !packages.iter().any(is_wanted) {
@@ -64,19 +81,19 @@ impl UpgradeAction<'_> {
             Self::Wait(running) => format!("is installing {} already", running.version),
             Self::Restart(outdated) => format!("restart {}", outdated.join(", ")),
             Self::UpToDate => "up to date".into(),
-            Self::Skip(why) => format!("left out: {why}"),
+            Self::Skip(why) | Self::Block(why) => format!("left out: {why}"),
         }
     }
 
     pub fn is_work(&self) -> bool {
-        !matches!(self, Self::UpToDate | Self::Skip(_))
+        !matches!(self, Self::UpToDate | Self::Skip(_) | Self::Block(_))
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::api::upgrade::{InstallationStage, InstalledPackage};
+    use crate::api::upgrade::InstalledPackage;
     use thermidor_model::testing::serving_home;
 
     fn package(architecture: &str) -> PackageFile {
@@ -85,8 +102,12 @@ mod tests {
     }
 
     fn software(version: &str, architecture: &str) -> Software {
-        let package =
-            InstalledPackage { version: version.into(), architecture: architecture.into(), held: false };
+        let package = InstalledPackage {
+            version: version.into(),
+            architecture: architecture.into(),
+            held: false,
+            complete: true,
+        };
         Software { package: Some(package), ..Software::default() }
     }
 
@@ -124,6 +145,21 @@ mod tests {
         running.stage = InstallationStage::RolledBack { why: "x".into() };
         let failed_before = Software { installation: Some(running), ..software("1", "amd64") };
         assert_eq!(action(failed_before, &packages).describe(), "1 -> 2");
+    }
+
+    #[test]
+    fn a_silent_voter_and_a_version_that_failed_for_good_stop_the_upgrade() {
+        let mut home = HomeStatus::of(&serving_home(3, 1), None);
+        home.radiators[0].votes = true;
+        assert!(matches!(without_answer(&home, "salon", NO_ANSWER.into()), UpgradeAction::Block(_)));
+        assert!(matches!(without_answer(&home, "salon", "too old".into()), UpgradeAction::Skip(_)));
+        assert!(matches!(without_answer(&home, "cave", NO_ANSWER.into()), UpgradeAction::Skip(_)));
+        let stage = InstallationStage::Failed { why: "x".into(), rollback: "y".into() };
+        let installation = Some(Installation { version: "2".into(), previous: "1".into(), stage });
+        let failed = Software { installation, ..software("2", "amd64") };
+        assert!(matches!(action(failed.clone(), &[package("amd64")]), UpgradeAction::Block(_)));
+        let fixed = [PackageFile { version: "3".into(), ..package("amd64") }];
+        assert_eq!(action(failed, &fixed).describe(), "2 -> 3");
     }
 
     #[test]
