@@ -20,6 +20,7 @@ use thermidor_model::telemetry::ReplicaState;
 use thermidor_model::{NodeId, SnapshotName};
 use thermidor_services::mountinfo;
 use thermidor_services::volume::control::VolumeControl;
+use thermidor_services::volume::file_system::FileSystem;
 use thermidor_services::volume::loop_device::{VolumePaths, loops_of};
 use thermidor_services::volume::snapshot::{SnapshotMethod, SnapshotView};
 
@@ -482,4 +483,27 @@ fn a_snapshot_of_an_idle_volume_waits_for_no_flush() {
     assert!(written.status.success(), "{}", String::from_utf8_lossy(&written.stderr));
     std::thread::sleep(SENT_WITHIN);
     home.wait(control(&home, 2).take_snapshot(name("rest"))).unwrap();
+}
+
+#[test]
+fn files_that_nobody_fsynced_are_in_every_snapshot_once_they_were_written_back() {
+    if skip("files_that_nobody_fsynced_are_in_every_snapshot_once_they_were_written_back") {
+        return;
+    }
+    let home = Home::on_disks(207, 2, SIZE, &[(1, 300), (2, 300)]);
+    let at = home.attach(1).unwrap();
+    home.until_in_sync(&[1, 2]);
+    assert!(FileSystem::open(&home.radiators[&2].places).unwrap().is_none());
+    let mounted = FileSystem::open(&home.radiators[&1].places).unwrap().unwrap();
+    std::fs::write(at.join("draft"), text(7)).unwrap();
+    let in_snapshot = |node, called: &str| {
+        home.wait(control(&home, node).take_snapshot(name(called))).unwrap();
+        let point = home.wait(control(&home, node).mount_snapshot(name(called))).unwrap();
+        std::fs::read_to_string(point.join("draft")).is_ok_and(|found| found == text(7))
+    };
+    assert!(mounted.has_unwritten_data().unwrap());
+    assert!(!in_snapshot(1, "before"));
+    mounted.write_back().unwrap();
+    assert!(!mounted.has_unwritten_data().unwrap());
+    assert!(in_snapshot(2, "after") && in_snapshot(1, "after"));
 }

@@ -228,7 +228,7 @@ impl VolumePaths {
 
     /// The root of the volume's file system. `None`: nothing is mounted, so this is the machine's own file system,
     /// which must never be frozen.
-    fn mounted_root(&self) -> io::Result<Option<File>> {
+    pub(super) fn mounted_root(&self) -> io::Result<Option<File>> {
         let root = File::open(self.mount())?;
         let is_mounted = root.metadata()?.dev() != std::fs::metadata(&self.dir)?.dev();
         Ok(is_mounted.then_some(root))

@@ -8,6 +8,7 @@
 mod attachment;
 pub mod control;
 pub mod device;
+pub mod file_system;
 mod framing;
 pub mod fuse_export;
 pub mod image;

@@ -5,6 +5,7 @@ pub use super::recovery::{KitLine, KitPrint, KitReplaced, RestoreLine};
 use super::scrub::ScrubStatus;
 use crate::clock::timestamp;
 use serde::{Deserialize, Serialize};
+pub use snapshots::{SnapshotLine, SnapshotList};
 use thermidor_model::name::UnixMs;
 use thermidor_model::placement::Reason;
 use thermidor_model::spec::{Heats, RadiatorSpec, VolumeDriver};
@@ -12,7 +13,6 @@ use thermidor_model::state::{FEATURE_LEVEL, Phase, Role, Service, State, Volume}
 use thermidor_model::superseded::NewerGeneration;
 use thermidor_model::telemetry::{Instance, ProbeReport, Readiness, ReplicaState, ResyncProgress};
 use thermidor_model::{NodeId, ServiceName};
-use thermidor_services::volume::snapshot::SnapshotView;
 
 /// The first warning without a leader.
 const NO_QUORUM: &str = "no quorum: this is the last state known here, and may be out of date";
@@ -163,40 +163,6 @@ pub struct ReplicaLine {
     pub catch_up: Option<ResyncProgress>,
 }
 
-/// One snapshot of a volume's replica.
-#[derive(Debug, Clone, Serialize, Deserialize)]
-pub struct SnapshotLine {
-    pub radiator: String,
-    pub name: String,
-    /// When it was taken, Unix ms.
-    pub taken_ms: UnixMs,
-    pub way: String,
-    /// The volume's epoch at that time.
-    pub epoch: u64,
-    /// Bytes that it needs beside the image; 0 if it shares the image's blocks.
-    pub kept_bytes: u64,
-    /// Its mount point on that radiator.
-    pub mounted: Option<std::path::PathBuf>,
-    /// Why the snapshot was lost.
-    pub lost: Option<String>,
-}
-
-impl SnapshotLine {
-    /// From a radiator's report.
-    pub fn of(radiator: &str, view: SnapshotView) -> Self {
-        Self {
-            radiator: radiator.into(),
-            name: view.name.to_string(),
-            taken_ms: view.taken_ms,
-            way: view.way.to_string(),
-            epoch: view.epoch,
-            kept_bytes: view.kept_bytes,
-            mounted: view.mounted,
-            lost: view.lost,
-        }
-    }
-}
-
 /// The result of `volume trim`.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Trimmed {
@@ -204,18 +170,6 @@ pub struct Trimmed {
     pub radiator: String,
     /// Unused bytes of its file system.
     pub bytes: u64,
-}
-
-/// The snapshots of a volume, or the one that a command changed.
-#[derive(Debug, Clone, Default, Serialize, Deserialize)]
-pub struct SnapshotList {
-    pub items: Vec<SnapshotLine>,
-    /// Radiators that did not list theirs, and why.
-    pub silent: Vec<String>,
-    /// The radiator that ran the command.
-    pub radiator: Option<String>,
-    /// The mount point on that radiator.
-    pub mount: Option<std::path::PathBuf>,
 }
 
 /// Why a service runs where it does.
@@ -589,5 +543,6 @@ fn keys_missing(state: &State) -> Option<String> {
 }
 
 mod no_majority;
+mod snapshots;
 #[cfg(test)]
 mod tests;

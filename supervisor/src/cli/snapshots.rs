@@ -33,6 +33,7 @@ pub fn take(
 ) -> Result<(), CommandError> {
     let name = name.map_or_else(name_of_now, Ok)?;
     let list = ask(paths, volume, on, SnapshotCommand::Take { name: name.clone() })?;
+    list.warning.iter().for_each(|words| eprintln!("warning: {words}"));
     print_line(&format!(
         "Took the snapshot {name} of {volume} on {}; `thermidor volume mount-snapshot {volume} {name}` mounts it.",
         where_it_is(&list)

@@ -90,6 +90,7 @@ fn start_radiator(tasks: &mut JoinSet<()>, context: Context) {
     tasks.spawn(probes::run(probes));
     tasks.spawn(volumes::deletion::run(node.clone(), paths.clone()));
     tasks.spawn(volumes::scrub::run(node.clone(), shared.clone()));
+    tasks.spawn(volumes::write_back::run(node.clone(), paths.clone()));
     tasks.spawn(restores::run(restores));
     tasks.spawn(friends::run(node.clone(), paths.clone(), shared.clone()));
     tasks.spawn(friends::generations::run(node.clone(), backups.refused.clone()));
@@ -102,7 +103,7 @@ fn start_radiator(tasks: &mut JoinSet<()>, context: Context) {
 /// The requests that this member answers for others, besides consensus.
 fn handlers(here: &Arc<OnceLock<Context>>) -> BTreeMap<&'static str, Handler> {
     use node::service_logs;
-    use volumes::{failed_volume, scrub, snapshots, trim};
+    use volumes::{failed_volume, scrub, snapshots, trim, write_back};
     BTreeMap::from([
         ("lease", handler(here, |c, from, body| async move { c.leader.answer_lease(from, body).await })),
         ("report", handler(here, |c, from, body| async move { c.leader.answer_report(from, body) })),
@@ -113,6 +114,7 @@ fn handlers(here: &Arc<OnceLock<Context>>) -> BTreeMap<&'static str, Handler> {
         ("vault", handler(here, |c, _, body| async move { friends::answer(&c.paths, body).await })),
         ("trim", handler(here, |c, _, body| async move { trim::answer(&c.paths, body).await })),
         ("snapshot", handler(here, |c, _, body| async move { snapshots::answer(&c.paths, body).await })),
+        ("write-back", handler(here, |c, _, body| async move { write_back::answer(&c.paths, body).await })),
         ("logs", handler(here, |c, _, body| async move { service_logs::answer(&c.engine, body).await })),
         ("check", handler(here, |c, _, body| async move { scrub::answer(&c.paths, body).await })),
         (

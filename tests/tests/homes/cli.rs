@@ -184,7 +184,12 @@ fn snapshots_are_taken_and_looked_at_from_anywhere(home: &RecordHome, active: &s
     };
     assert!(before.acknowledged.len() > 10, "{before:?}");
     let writer = home.writer(&home.service_address(), "later").unwrap();
+    // They also contain a file that nobody has fsynced.
+    let mount = here.paths().unwrap().volume(SERVICE).join("mnt");
+    let draft = |name: &str| std::fs::write(mount.join(name), name).unwrap();
+    draft("own");
     assert!(done("volume snapshot record --name own").contains(&format!("on {active}")));
+    draft("far");
     assert!(done(&format!("volume snapshot record --name far --on {standby}")).contains(standby));
     assert!(done("volume snapshot record").contains("at-2"));
     let listed = json(home.radiator(standby).unwrap(), "volume snapshots record");
@@ -193,6 +198,7 @@ fn snapshots_are_taken_and_looked_at_from_anywhere(home: &RecordHome, active: &s
     for (name, on) in [("own", active), ("far", *standby)] {
         let path = done(&format!("volume mount-snapshot record {name}"));
         let log = home.radiator(on).unwrap().run("cat", &[&format!("{path}/log")]).unwrap();
+        assert_eq!(home.radiator(on).unwrap().run("cat", &[&format!("{path}/{name}")]).unwrap().trim(), name);
         let lines: std::collections::BTreeSet<&str> = log.lines().collect();
         let missing = before.acknowledged.iter().find(|line| !lines.contains(line.as_str()));
         assert_eq!(missing, None, "{name} of {} lines", lines.len());

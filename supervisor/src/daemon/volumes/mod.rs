@@ -7,6 +7,7 @@ pub(in crate::daemon) mod failed_volume;
 pub(in crate::daemon) mod scrub;
 pub(in crate::daemon) mod snapshots;
 pub(in crate::daemon) mod trim;
+pub(in crate::daemon) mod write_back;
 
 use super::node::observed::SharedObserved;
 use crate::paths::{Paths, this_program};

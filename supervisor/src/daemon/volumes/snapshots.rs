@@ -2,6 +2,7 @@
 //! process does the work.
 
 use super::super::command_support::{find_volume, member, to_json};
+use super::write_back;
 use crate::api::status::{SnapshotLine, SnapshotList};
 use crate::api::{CommandError, SnapshotCommand};
 use crate::paths::Paths;
@@ -105,10 +106,14 @@ pub(in crate::daemon) async fn snapshot(
         }
     };
     let radiator = state.name_of(holder);
+    let warning = match order {
+        SnapshotCommand::Take { .. } => write_back::before_snapshot(node, state, &record.service).await,
+        _ => None,
+    };
     let done = ask_radiator(node, holder, volume, order).await;
     let done = done.map_err(|e| CommandError::new(format!("{radiator}: {e}")))?;
     let items = done.snapshots.into_iter().map(|s| SnapshotLine::of(&radiator, s)).collect();
-    to_json(&SnapshotList { items, silent: vec![], radiator: Some(radiator), mount: done.mount })
+    to_json(&SnapshotList { items, silent: vec![], radiator: Some(radiator), mount: done.mount, warning })
 }
 
 async fn list(node: &Node, state: &State, volume: &VolumeName, holders: Vec<NodeId>) -> SnapshotList {

@@ -1,0 +1,122 @@
+//! Writes back what programs did not fsync: before each snapshot, wherever that is taken, and every few seconds. The
+//! kernel alone would keep it in the active radiator's memory for half a minute.
+
+use crate::paths::Paths;
+use bytes::Bytes;
+use futures::future::join_all;
+use std::collections::BTreeSet;
+use std::io;
+use std::time::Duration;
+use thermidor_model::state::{Phase, Volume};
+use thermidor_model::{NodeId, ServiceName, State, VolumeName};
+use thermidor_raft::Node;
+use thermidor_services::volume::file_system::FileSystem;
+use thermidor_services::volume::loop_device::VolumePaths;
+use tracing::warn;
+
+/// How long a snapshot waits for the active radiator.
+const WRITE_BACK_MAX: Duration = Duration::from_secs(20);
+
+/// How often new data is looked for; ext4 commits its journal as often.
+const EVERY: Duration = Duration::from_secs(5);
+
+/// Has the active radiator write a service's volumes back, so that snapshots taken afterwards on any in-sync replica
+/// contain all that it has written. Returns a warning if that failed, for example because that radiator is away or runs
+/// an older version: snapshots then still have everything that was fsynced.
+pub(in crate::daemon) async fn before_snapshot(
+    node: &Node,
+    state: &State,
+    service: &ServiceName,
+) -> Option<String> {
+    let asked = attached(state).filter(|(_, volume, _)| volume.service == *service);
+    let asked = asked.map(|(name, _, active)| async move {
+        let body = Bytes::from(name.to_string());
+        let error = node.call(active, "write-back", body, WRITE_BACK_MAX).await.err()?;
+        let active = state.name_of(active);
+        Some(format!("the latest files of {name} may be missing unless they were fsynced: {active}: {error}"))
+    });
+    let warning = join_all(asked).await.into_iter().flatten().next()?;
+    warn!("{warning}");
+    Some(warning)
+}
+
+/// Answers a request of a member.
+pub async fn answer(paths: &Paths, body: Bytes) -> Result<Bytes, String> {
+    let volume = VolumeName::new(String::from_utf8_lossy(&body)).map_err(|e| e.to_string())?;
+    let done = with_file_system(paths, &volume, FileSystem::write_back).await;
+    done.map(|()| Bytes::new()).map_err(|e| format!("can't write the volume back: {e}"))
+}
+
+/// Runs for as long as the daemon lives.
+pub async fn run(node: Node, paths: Paths) {
+    let mut failing = BTreeSet::new();
+    loop {
+        tokio::time::sleep(EVERY).await;
+        let state = node.state().borrow().clone();
+        let each = served_by(&state, node.id()).map(|volume| async {
+            let if_needed = |mounted: &FileSystem| match mounted.has_unwritten_data()? {
+                true => mounted.write_back(),
+                false => Ok(()),
+            };
+            Some((volume.clone(), with_file_system(&paths, volume, if_needed).await.err()?))
+        });
+        let failed: Vec<_> = join_all(each).await.into_iter().flatten().collect();
+        for (volume, error) in failed.iter().filter(|(volume, _)| !failing.contains(volume)) {
+            warn!(%volume, "can't write the volume back: {error}");
+        }
+        failing = failed.into_iter().map(|(volume, _)| volume).collect();
+    }
+}
+
+/// The replicated volumes that are attached, and where. A folder has no snapshots, and no file system of its own.
+fn attached(state: &State) -> impl Iterator<Item = (&VolumeName, &Volume, NodeId)> {
+    let replicated = state.volumes.iter().filter(|(_, volume)| !volume.driver.is_folder());
+    replicated.filter_map(|(name, volume)| Some((name, volume, volume.active?)))
+}
+
+/// The replicated volumes that a radiator serves. Those of a service that stops are left out, so that nothing delays
+/// their unmounting.
+pub(in crate::daemon) fn served_by(state: &State, node: NodeId) -> impl Iterator<Item = &VolumeName> {
+    let runs = |volume: &Volume| state.services.get(&volume.service).is_some_and(|s| s.phase == Phase::Run);
+    attached(state).filter(move |(_, volume, active)| *active == node && runs(volume)).map(|(name, ..)| name)
+}
+
+/// Does nothing if the volume is not mounted: nothing of it is in memory then.
+async fn with_file_system(
+    paths: &Paths,
+    volume: &VolumeName,
+    work: fn(&FileSystem) -> io::Result<()>,
+) -> io::Result<()> {
+    let places = VolumePaths { dir: paths.volume(volume.as_str()) };
+    tokio::task::spawn_blocking(move || FileSystem::open(&places)?.as_ref().map_or(Ok(()), work)).await?
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::daemon::small_home::SmallHome;
+    use thermidor_model::spec::VolumeDriver;
+    use thermidor_model::testing::{box_volume, mail, serving_home};
+
+    #[test]
+    fn only_replicated_volumes_of_services_that_run_here_are_written_back() {
+        let mut state = serving_home(3, 1);
+        assert_eq!(served_by(&state, 1).collect::<Vec<_>>(), [&box_volume()]);
+        assert_eq!(served_by(&state, 2).count(), 0);
+        state.services.get_mut(&mail()).unwrap().phase = Phase::Stop { next: Some(2) };
+        assert_eq!((served_by(&state, 1).count(), attached(&state).count()), (0, 1));
+        state.volumes.get_mut(&box_volume()).unwrap().driver = VolumeDriver::Local;
+        assert_eq!(attached(&state).count(), 0);
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn an_active_radiator_that_is_older_or_unreachable_causes_only_a_warning() {
+        // Its only member does not know the request, and has no address of any other.
+        let home = SmallHome::new().await;
+        for (active, name) in [(1, "salon"), (2, "bureau")] {
+            let warning = before_snapshot(&home.node, &serving_home(3, active), &mail()).await.unwrap();
+            assert!(warning.contains("files of box may be missing") && warning.contains(name), "{warning}");
+        }
+        assert_eq!(before_snapshot(&home.node, &home.state(), &mail()).await, None, "nothing is attached");
+    }
+}
