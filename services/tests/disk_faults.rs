@@ -21,6 +21,7 @@ use std::time::{Duration, Instant};
 use thermidor_model::NodeId;
 use thermidor_model::telemetry::ReplicaState;
 use thermidor_services::volume::image_check::CheckStage;
+use thermidor_services::volume::loop_device::loops_of;
 
 const MIB: u64 = 1 << 20;
 const SIZE: u64 = 64 * MIB;
@@ -171,6 +172,10 @@ fn a_disk_with_io_errors_fails_permanently_without_data_loss() {
     let mount = home.attach(1).unwrap();
     home.until_in_sync(&[1, 2, 3]);
     deliver(&mount, 0..5);
+    let device = loops_of(&home.radiators[&1].places.exported()).unwrap().remove(0);
+    // The kernel counts this up whenever the device gets or loses a file.
+    let sequence = Path::new("/sys/block").join(device.file_name().unwrap()).join("diskseq");
+    let while_attached = std::fs::read(&sequence).unwrap();
     bad.die();
     let late = letters::deliver(&mount, 5..6);
     assert!(late.is_err(), "acknowledged what its disk refused");
@@ -179,6 +184,7 @@ fn a_disk_with_io_errors_fails_permanently_without_data_loss() {
     assert!(words.contains("the disk failed"), "{words}");
     println!("{words}");
     home.is_gone(1);
+    home.until("its loop device is released", || std::fs::read(&sequence).unwrap() != while_attached);
     // The failure is remembered, even if the disk works again.
     let again = home.attach(1).unwrap_err().to_string();
     println!("{again}");

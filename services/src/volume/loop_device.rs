@@ -160,13 +160,15 @@ impl VolumePaths {
         Ok(())
     }
 
-    /// Creates a loop device on the exported file, a file system if `format` is set, and the mount.
+    /// Creates a loop device on the exported file, a file system if `format` is set, and the mount. The device
+    /// disappears with the mount: once its disk has vanished, no path identifies it any more.
     pub fn attach(&self, size_bytes: u64, format: bool) -> Result<PathBuf, DeviceError> {
         let device = self.make_loop()?;
         if format {
             make_file_system(&device, size_bytes)?;
         }
         self.mount_device(&device, MountFlags::empty())?;
+        detach_loop(&device)?;
         Ok(device)
     }
 
@@ -174,6 +176,7 @@ impl VolumePaths {
     pub fn attach_read_only(&self) -> Result<PathBuf, DeviceError> {
         let device = self.make_loop()?;
         self.mount_device(&device, MountFlags::RDONLY | MountFlags::NOEXEC)?;
+        detach_loop(&device)?;
         Ok(device)
     }
 
@@ -330,8 +333,15 @@ pub fn loops_of(file: &Path) -> io::Result<Vec<PathBuf>> {
     Ok(found)
 }
 
-/// Releases a loop device; one that is gone is not an error.
+/// Releases a loop device, at once or when its last user leaves; one that is gone is not an error.
 fn detach_loop(device: &Path) -> Result<(), DeviceError> {
+    // One that was released before may disappear at any moment, and its number may then be another volume's.
+    let flag = Path::new(BLOCK).join(device.file_name().unwrap_or_default()).join("loop/autoclear");
+    match std::fs::read_to_string(&flag) {
+        Ok(is_released) if is_released.trim() == "1" => return Ok(()),
+        Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(()),
+        _ => {}
+    }
     match tool("losetup", [OsStr::new("-d"), device.as_os_str()]) {
         Err(DeviceError::Tool { words, .. }) if words.contains("No such device") => Ok(()),
         other => other.map(|_| ()),

@@ -6,8 +6,6 @@
 mod keys;
 #[path = "files.rs"]
 pub mod letters;
-#[path = "orphans.rs"]
-mod orphans;
 
 use keys::{issue, link, refusal};
 use serde::{Deserialize, Serialize};
@@ -592,6 +590,5 @@ impl Drop for Home {
                 eprintln!("{} stays mounted: {e}", disk.display());
             }
         }
-        orphans::detach();
     }
 }
