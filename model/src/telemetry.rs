@@ -127,6 +127,18 @@ pub struct ReplicaReport {
     /// Its resync has not ended, so it can't serve alone.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub torn: bool,
+    /// It has stopped because its disk is full. Ask [`Self::waits_for_room`].
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub disk_full: bool,
+}
+
+impl ReplicaReport {
+    /// Whether it has stopped only because its disk is full: it has its data, and works again once there is room.
+    pub fn waits_for_room(&self) -> bool {
+        // Volume processes of earlier versions report that only in these words.
+        self.disk_full
+            || matches!(&self.state, ReplicaState::Failed(why) if why.starts_with("the disk is full"))
+    }
 }
 
 /// The progress of a resync.

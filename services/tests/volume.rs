@@ -354,6 +354,7 @@ fn a_full_disk_ends_the_active_and_loses_nothing() {
     assert!(fill().is_err(), "a full disk acknowledged");
     home.until("the device is taken away", || home.status(1).state != ReplicaState::Active);
     assert!(home.failure_text(1).contains("the disk is full"), "{}", home.failure_text(1));
+    assert!(home.status(1).report().disk_full);
     assert!(deliver(&mount, 9..10).is_err());
     home.is_gone(1);
     let again = home.attach(1).unwrap_err().to_string();

@@ -18,6 +18,7 @@ fn report(node: NodeId, replica: Option<(ReplicaState, bool)>) -> (NodeId, Repor
         catch_ups: Default::default(),
         unproved,
         torn: false,
+        disk_full: false,
     });
     let report = Report {
         node,

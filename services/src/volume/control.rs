@@ -166,6 +166,9 @@ pub struct Status {
     /// See [`ReplicaReport`].
     #[serde(default)]
     pub torn: bool,
+    /// See [`ReplicaReport`].
+    #[serde(default)]
+    pub disk_full: bool,
 }
 
 /// A replica as the primary sees it.
@@ -219,6 +222,7 @@ impl Status {
             examination: self.examination.clone(),
             unproved: self.unproved,
             torn: self.torn,
+            disk_full: self.disk_full,
         }
     }
 }

@@ -32,6 +32,7 @@ impl Process {
             short: None,
             unproved: image.is_some_and(|i| !i.is_known_current()),
             torn: image.is_some_and(|i| i.header().image.torn),
+            disk_full: false,
         };
         match &state.role {
             Role::Unconfigured => {}
@@ -81,6 +82,7 @@ impl Process {
             // While it is in the in-sync set it is reported as failed; otherwise it waits for free space.
             let counts = status.in_sync.contains(&self.options.node);
             status.short = Some(FULL.into());
+            status.disk_full = true;
             status.state = if counts { ReplicaState::Failed(FULL.into()) } else { ReplicaState::Waiting };
         }
         if let ReplicaState::Failed(words) = &mut status.state

@@ -356,6 +356,7 @@ mod tests {
             catch_ups: BTreeMap::new(),
             unproved: true,
             torn,
+            disk_full: false,
         };
         let report = |node, epoch, torn| Report {
             node,

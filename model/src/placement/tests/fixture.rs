@@ -266,6 +266,7 @@ impl Home {
                             examination: None,
                             unproved: false,
                             torn: false,
+                            disk_full: false,
                         },
                     )
                 })

@@ -70,9 +70,9 @@ pub async fn begin(
 fn failed_copies(volume: &VolumeName, record: &Volume, leader: Option<&LeaderView>) -> BTreeSet<NodeId> {
     let has_failed = |node: &NodeId| {
         let report = leader.and_then(|leader| leader.reports.get(node)?.replicas.get(volume));
-        // One whose disk is full has all data, and works again once there is room.
-        let is_lasting = |why: &String| !why.starts_with("the disk is full");
-        report.is_some_and(|replica| matches!(&replica.state, ReplicaState::Failed(why) if is_lasting(why)))
+        report.is_some_and(|replica| {
+            matches!(replica.state, ReplicaState::Failed(_)) && !replica.waits_for_room()
+        })
     };
     match !record.driver.is_folder() && record.in_sync.iter().all(has_failed) {
         true => record.in_sync.clone(),
@@ -148,5 +148,18 @@ mod tests {
         state.volumes.get_mut(&volume).unwrap().in_sync = [1].into();
         assert_eq!(found(&state, &two, None), Ok(Some(1)));
         assert_eq!(found(&state, &reported(&[]), None), Ok(None), "salon has not reported");
+    }
+
+    #[test]
+    fn a_replica_that_waits_for_room_is_not_checked_whatever_its_words_are() {
+        let (mut state, volume) = (serving_home(3, 1), box_volume());
+        state.volumes.get_mut(&volume).unwrap().in_sync = [1].into();
+        let is_checked = |words: &str, disk_full| {
+            let mut leader = reported(&[(1, ReplicaState::Failed(words.into()))]);
+            leader.reports.get_mut(&1).unwrap().replicas.get_mut(&volume).unwrap().disk_full = disk_full;
+            !failed_copies(&volume, &state.volumes[&volume], Some(&leader)).is_empty()
+        };
+        assert!(is_checked("no room", false) && !is_checked("no room", true));
+        assert!(!is_checked("the disk is full: free some space", false), "from an earlier version");
     }
 }

@@ -210,6 +210,7 @@ impl Volumes {
                 examination: None,
                 unproved: false,
                 torn: false,
+                disk_full: false,
             }),
         );
         well
@@ -499,6 +500,7 @@ mod tests {
             examination: None,
             unproved: false,
             torn: false,
+            disk_full: false,
         };
         assert_eq!(device_of(&status), Device::Attached(4));
         let seen = status.clone();
