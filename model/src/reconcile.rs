@@ -254,9 +254,7 @@ fn stand_by(state: &State, node: NodeId, actual: &Actual, name: &ServiceName) ->
         return Step::Rest("is not declared");
     };
     let me = state.members.get(&node).map(|m| &m.name);
-    let allowed = me.is_some_and(|me| {
-        !spec.place.never.contains(me) && (spec.place.only.is_empty() || spec.place.only.contains(me))
-    });
+    let allowed = me.is_some_and(|me| spec.place.allows(me));
     let current =
         actual.containers.get(name).is_some_and(|c| c.current) && !actual.awaiting_image.contains(name);
     match (allowed, current, actual.engine_answers) {

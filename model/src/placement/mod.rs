@@ -12,6 +12,7 @@ mod known_since;
 mod members;
 mod rank;
 mod replicas;
+mod requests;
 mod service;
 mod view;
 mod volume_change;
@@ -19,6 +20,7 @@ mod volume_change;
 pub use known_since::KnownSince;
 pub use rank::{Rank, worth_w};
 pub use replicas::replica_id;
+pub use requests::{MoveObstacle, confined_services, move_obstacle};
 pub(crate) use view::{principal, silence_ms};
 
 use crate::command::Command;

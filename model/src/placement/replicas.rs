@@ -166,7 +166,7 @@ impl Here<'_> {
         let node = *volume.replicas.keys().find(|n| {
             let dispensable = volume.active != Some(**n) && !volume.passed_over.contains_key(*n);
             let broken = dispensable && self.failed_on(**n) && self.has_current_copy_besides(**n);
-            broken && !self.left_set_just_now(**n)
+            broken && !self.left_set_just_now(**n) && !self.is_worth_waiting_for(**n)
         })?;
         Some(if volume.in_sync.contains(&node) {
             Command::DropFromSet {
@@ -179,6 +179,14 @@ impl Here<'_> {
         } else {
             self.remove(node)
         })
+    }
+
+    /// Whether an in-sync replica only waits for room, and the service may run nowhere else where its data is. Out of
+    /// the set it could never return: only a radiator that runs the service can resync it.
+    fn is_worth_waiting_for(&self, node: NodeId) -> bool {
+        let replica = self.view.report(node).and_then(|report| report.replicas.get(self.name));
+        replica.is_some_and(|replica| replica.waits_for_room())
+            && self.volume.in_sync.iter().filter(|n| self.is_allowed(**n)).eq([&node])
     }
 
     /// Whether the replica left the in-sync set so recently that its radiator's last report may be older than that.
@@ -197,34 +205,60 @@ impl Here<'_> {
         member.is_some_and(|m| self.view.forbidden(self.spec, m).is_none())
     }
 
-    /// Whether a replica counts towards `replicas_wanted`.
+    /// Whether a radiator may keep a replica although the service may not run there: `place: only` leaves it out.
+    fn is_spare(&self, node: NodeId) -> bool {
+        let Some(member) = self.view.state.members.get(&node) else { return false };
+        self.view.spec.radiators.contains_key(&member.name)
+            && !self.spec.place.never.contains(&member.name)
+            && !self.is_allowed(node)
+            && !self.volume.driver.is_folder()
+    }
+
+    /// How many replicas go to spare radiators: those for which too few may run the service.
+    fn spares_wanted(&self) -> usize {
+        let allowed = self.view.radiators().filter(|(id, _)| self.is_allowed(*id)).count();
+        (self.volume.replicas_wanted as usize).saturating_sub(allowed)
+    }
+
+    /// Whether a replica can count towards `replicas_wanted`.
     fn is_counted(&self, node: NodeId) -> bool {
         // Its image stays, because it may have later writes. But it can't become a replica that counts.
         let stays = self.volume.passed_over.get(&node);
         if stays.is_some_and(|other| other.is_later || self.failed_on(node)) {
             return false;
         }
-        self.is_allowed(node) && self.view.silence_ms(node) <= self.view.state.timing.forget_after_ms.max(1)
-            || self.volume.active == Some(node)
+        let (view, is_active) = (self.view, self.volume.active == Some(node));
+        // A new leader has not had reports from all radiators yet, so it counts those that are missing.
+        let fresh = view.observed.leading_ms < view.state.timing.forget_after_ms;
+        let is_there = is_active
+            || view.silence_ms(node) <= view.state.timing.forget_after_ms.max(1)
+            || (fresh && !view.observed.silent_ms.contains_key(&node));
+        // A folder stays where it is. A replica on a radiator that the service must leave needs a successor first.
+        is_there
+            && (self.is_allowed(node) || self.is_spare(node) || (is_active && self.volume.driver.is_folder()))
     }
 
-    /// How many replicas count. A new leader has not had reports from all radiators yet, so it counts those that are
-    /// missing.
-    fn good_count(&self) -> usize {
-        let fresh = self.view.observed.leading_ms < self.view.state.timing.forget_after_ms;
-        let unreported = |n: NodeId| !self.view.observed.silent_ms.contains_key(&n);
-        let counts = |n: &&NodeId| self.is_counted(**n) || (fresh && unreported(**n) && self.is_allowed(**n));
-        self.volume.replicas.keys().filter(counts).count()
+    /// The replicas that count: first those where the service may run, then as many on spare radiators as are wanted,
+    /// those in sync first.
+    fn counted(&self) -> Vec<NodeId> {
+        let all = self.volume.replicas.keys().copied().filter(|n| self.is_counted(*n));
+        let (mut spare, mut counted): (Vec<NodeId>, Vec<NodeId>) = all.partition(|n| self.is_spare(*n));
+        spare.sort_by_key(|n| !self.volume.in_sync.contains(n));
+        counted.extend(spare.into_iter().take(self.spares_wanted()));
+        counted
     }
 
     fn lacks_replicas(&self) -> bool {
-        self.good_count() < self.volume.replicas_wanted as usize
+        self.counted().len() < self.volume.replicas_wanted as usize
     }
 
-    /// Whether a radiator may get a replica, as far as people decide that.
+    /// Whether a radiator may get a replica, as far as people decide that. The service starts where the first one is.
     fn may_hold(&self, node: NodeId) -> bool {
         let member = self.view.state.members.get(&node);
-        self.is_allowed(node) && !member.and_then(|m| m.off).is_some_and(|off| off.power_off)
+        let spares = self.counted().into_iter().filter(|n| self.is_spare(*n)).count();
+        let takes_spare = !self.volume.replicas.is_empty() && spares < self.spares_wanted();
+        (self.is_allowed(node) || (takes_spare && self.is_spare(node)))
+            && !member.and_then(|m| m.off).is_some_and(|off| off.power_off)
     }
 
     fn add_missing(&self) -> Option<Command> {
@@ -243,7 +277,7 @@ impl Here<'_> {
 
     /// Radiators that could take a replica, the best first. The first replica is in sync automatically, so the service
     /// starts there: it goes where the service is wanted most, and where its other volumes are. Further replicas go to
-    /// radiators that are on, and to those with the fewest replicas.
+    /// radiators that may run the service, that are on, and to those with the fewest replicas.
     fn candidates(&self, first: bool) -> Vec<NodeId> {
         let view = self.view;
         let mut able: Vec<NodeId> = view
@@ -271,7 +305,7 @@ impl Here<'_> {
             able.retain(|n| !alone(*n));
             able.sort_by_key(|n| (elsewhere(*n), unready(*n), rank(view, self.service(), self.spec, *n)));
         } else {
-            able.sort_by_key(|n| (is_off(*n), alone(*n), held(*n), *n));
+            able.sort_by_key(|n| (self.is_spare(*n), is_off(*n), alone(*n), held(*n), *n));
         }
         able
     }
@@ -324,10 +358,14 @@ impl Here<'_> {
         }
         let well = |n: NodeId| view.is_reachable(n) && !self.failed_on(n);
         let rest = |n: NodeId| volume.in_sync.iter().filter(|m| **m != n && well(**m)).count();
+        // A replica that is being made to replace another one is not the one too many.
+        let counted = self.counted();
+        let is_needed = |n: &NodeId| counted.len() <= wanted && counted.contains(n);
         let node = volume
             .replicas
             .keys()
             .copied()
+            .filter(|n| !is_needed(n))
             .filter(|n| volume.active != Some(*n) && !passed_over(*n) && rest(*n) >= in_sync_wanted)
             .max_by_key(|n| {
                 let away = view.state.members.get(n).is_some_and(|m| m.off.is_some_and(|o| o.power_off));

@@ -5,7 +5,7 @@ use super::rank::{rank, ranks, worth_on};
 use super::view::{View, within};
 use super::{
     AVOID_MS, Action, CRASHES_MAX, DAY_MS, ENGINE_AWAY_MAX_MS, Plan, RankedRadiator, Reason, explanation,
-    failover, volume_change,
+    failover, requests, volume_change,
 };
 use crate::command::{ActivationReason, Command};
 use crate::name::{NodeId, ServiceName};
@@ -287,6 +287,19 @@ fn decide_running(case: &ServiceCase<'_>, active: NodeId, moving: bool) -> Decis
                     format!("{name} leaves {from} for {to_name}: {from} {}", why_must_leave(case, active)),
                 )
             }
+            None if must_end_before_power_off(case, active) => {
+                let here = case.radiator(active);
+                let reason = format!(
+                    "{name} stops: {here} is being powered off, and home.yaml allows it no other radiator"
+                );
+                let stop = Command::Stop {
+                    service: name.clone(),
+                    epoch_was: case.service.epoch,
+                    next: None,
+                    reason: reason.clone(),
+                };
+                (vec![stop], reason)
+            }
             None => case.stay(
                 active,
                 format!(
@@ -297,6 +310,12 @@ fn decide_running(case: &ServiceCase<'_>, active: NodeId, moving: bool) -> Decis
         };
     }
     move_for_heat(case, active, moving)
+}
+
+/// Whether a person waits to pull the plug of the only radiator on which the service may run.
+fn must_end_before_power_off(case: &ServiceCase<'_>, active: NodeId) -> bool {
+    let off = case.view.state.members.get(&active).and_then(|member| member.off);
+    off.is_some_and(|off| off.power_off) && requests::is_confined(case.view, case.spec, active)
 }
 
 fn why_must_leave(case: &ServiceCase<'_>, node: NodeId) -> String {

@@ -33,9 +33,7 @@ fn radiators(drafts: &Drafts<'_>, findings: &mut Findings) {
             }
         }
         let place = &draft.spec.place;
-        let allowed = |r: &&crate::RadiatorName| {
-            (place.only.is_empty() || place.only.contains(*r)) && !place.never.contains(*r)
-        };
+        let allowed = |r: &&crate::RadiatorName| place.allows(r);
         let clash = !place.only.is_disjoint(&place.never);
         if known && !clash && drafts.radiators.keys().filter(allowed).count() == 0 {
             let at = draft.radiators.first().map_or(draft.place, |(_, place)| *place);

@@ -407,6 +407,13 @@ pub struct PlaceSpec {
     pub never: BTreeSet<RadiatorName>,
 }
 
+impl PlaceSpec {
+    /// Whether the service may run on a radiator.
+    pub fn allows(&self, radiator: &RadiatorName) -> bool {
+        !self.never.contains(radiator) && (self.only.is_empty() || self.only.contains(radiator))
+    }
+}
+
 /// A volume, with defaults filled in.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct VolumeSpec {

@@ -9,6 +9,10 @@ use std::time::Duration;
 /// How long the daemon may take to answer. A request that it has accepted continues after that.
 const ANSWER_MAX: Duration = Duration::from_secs(60);
 
+/// The key of an answer with sentences about a command that was accepted, but will not do all that a person expects.
+pub const COMMAND_WARNINGS: &str = "command_warnings";
+
+/// Sends a request and returns its result. Warnings about it go to standard error.
 pub fn ask(paths: &Paths, request: &Request) -> Result<serde_json::Value, CommandError> {
     let mut value = None;
     follow(paths, request, Some(ANSWER_MAX), |reply| {
@@ -17,6 +21,8 @@ pub fn ask(paths: &Paths, request: &Request) -> Result<serde_json::Value, Comman
         }
         true
     })?;
+    let warnings = value.iter().filter_map(|answer| answer.get(COMMAND_WARNINGS)?.as_array()).flatten();
+    warnings.filter_map(|words| words.as_str()).for_each(|words| eprintln!("warning: {words}"));
     value.ok_or_else(|| {
         refusal::noted(paths).unwrap_or_else(|| {
             CommandError::new("the daemon closed the connection without an answer")

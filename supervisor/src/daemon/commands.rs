@@ -117,6 +117,10 @@ async fn execute(context: &Context, request: Request) -> Result<Value, CommandEr
             propose_command(node, declare).await
         }
         Request::Put { value } => propose_command(node, Command::Put { value: value.into_bytes() }).await,
+        Request::Move { service, radiator } => leader.request_move(service, &radiator).await,
+        Request::Off { radiator, until_ms, power_off } => {
+            leader.request_off(&radiator, Off { until_ms, power_off }).await
+        }
         Request::Trim { volume } => trim(node, &state, &volume).await,
         Request::Snapshot { volume, on, order } => snapshot(node, &state, &volume, on.as_ref(), order).await,
         Request::Logs { .. } | Request::Events { .. } | Request::RestoreTo { .. } | Request::RenewImages => {
@@ -132,9 +136,6 @@ async fn execute(context: &Context, request: Request) -> Result<Value, CommandEr
 /// The command that a request stands for.
 fn command(node: &Node, state: &State, request: Request) -> Result<Command, CommandError> {
     Ok(match request {
-        Request::Off { radiator, until_ms, power_off } => {
-            Command::Off { node: member(state, &radiator)?, off: Off { until_ms, power_off } }
-        }
         Request::On { radiator } => Command::On { node: member(state, &radiator)? },
         Request::Target { radiator, celsius } => Command::Target { radiator, celsius },
         Request::SetStopped { .. } if state.feature_level < 2 => {
@@ -147,7 +148,6 @@ fn command(node: &Node, state: &State, request: Request) -> Result<Command, Comm
             .with_hint(format!("wait for its end, or run `thermidor restore {service} --cancel` first")));
         }
         Request::SetStopped { service, stopped } => Command::SetStopped { service, stopped },
-        Request::Move { service, radiator } => Command::Wish { service, to: member(state, &radiator)? },
         Request::SetSecret { name, value } => {
             let seal = |v: String| {
                 home_keys::seal(node, &name, v.as_bytes()).map_err(|e| CommandError::new(e.to_string()))

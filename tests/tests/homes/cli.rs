@@ -286,6 +286,8 @@ fn a_service_is_stopped_until_a_person_starts_it(home: &RecordHome) {
     home.home.wait(60, "the service to stop", is_stopped).unwrap();
     let why = out(&ask(salon, "explain record"));
     assert!(why.contains("`thermidor service start record` starts it"), "{why}");
+    let (code, said) = refused(salon, "move record bureau");
+    assert!(code == Some(1) && said.contains("record can't move to bureau: record is stopped"), "{said}");
     assert!(ask(salon, "service start record").status.success());
     home.wait_until_healed().unwrap();
     assert!(out(&ask(salon, "home-yaml")).starts_with("home: maison\n"));

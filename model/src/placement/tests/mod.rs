@@ -7,6 +7,7 @@ mod engine_away;
 mod fixture;
 mod missing_guard;
 mod naive;
+mod place;
 mod removed_volume;
 mod replicas_and_voters;
 mod simulated;

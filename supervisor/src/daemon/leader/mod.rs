@@ -1,6 +1,7 @@
 //! The leader's loop: observe -> plan -> propose. Telemetry and granted leases stay in memory, so a new leader knows
 //! nothing, and the planner takes that into account.
 
+mod moves;
 mod requests;
 
 use crate::api::status::LeaderView;

@@ -1,0 +1,70 @@
+//! `thermidor move` and `thermidor off`: what the planner will make of them is found out while the person waits.
+
+use super::{Leader, now};
+use crate::api::CommandError;
+use crate::api::status::LeaderView;
+use crate::daemon::command_support::{member, propose_command};
+use serde_json::Value;
+use std::time::{Duration, Instant};
+use thermidor_model::placement::{MoveObstacle, confined_services, move_obstacle};
+use thermidor_model::state::Off;
+use thermidor_model::telemetry::Observed;
+use thermidor_model::{Command, RadiatorName, ServiceName};
+
+/// How long a move waits for an obstacle to pass: a new leader, or a radiator that has just started, needs a moment.
+const PASSING_MAX: Duration = Duration::from_secs(8);
+const ASK_EVERY: Duration = Duration::from_millis(200);
+
+impl Leader {
+    /// Asks for a move, unless the radiator can't take the service.
+    pub async fn request_move(
+        &self,
+        service: ServiceName,
+        radiator: &RadiatorName,
+    ) -> Result<Value, CommandError> {
+        let began = Instant::now();
+        loop {
+            // Without a leader the command itself fails.
+            let observed = self.ask_view().await.map(observed);
+            let state = self.node.state().borrow().clone();
+            let to = member(&state, radiator)?;
+            let warnings = match observed.and_then(|seen| move_obstacle(&state, &seen, now(), &service, to)) {
+                None => Vec::new(),
+                Some(MoveObstacle::Image(why)) => {
+                    vec![format!("{service} moves only when {radiator} is ready: {why}")]
+                }
+                Some(MoveObstacle::Passing { .. }) if began.elapsed() < PASSING_MAX => {
+                    tokio::time::sleep(ASK_EVERY).await;
+                    continue;
+                }
+                Some(MoveObstacle::Passing { why, hint } | MoveObstacle::Lasting { why, hint }) => {
+                    let refused = CommandError::new(format!("{service} can't move to {radiator}: {why}"));
+                    return Err(refused.with_hint(hint));
+                }
+            };
+            let done = propose_command(&self.node, Command::Wish { service, to }).await?;
+            return Ok(with_warnings(done, warnings));
+        }
+    }
+
+    /// Switches a radiator off, and names the services that can't leave it.
+    pub async fn request_off(&self, radiator: &RadiatorName, off: Off) -> Result<Value, CommandError> {
+        let state = self.node.state().borrow().clone();
+        let node = member(&state, radiator)?;
+        let done = propose_command(&self.node, Command::Off { node, off }).await?;
+        Ok(with_warnings(done, confined_services(&state, now(), node, off.power_off)))
+    }
+}
+
+/// As much of what the planner sees as every member can ask for.
+fn observed(view: LeaderView) -> Observed {
+    let LeaderView { leader, reports, silent_ms, leading_ms, voters, .. } = view;
+    Observed { leader, reports, silent_ms, leading_ms, voters, ..Observed::default() }
+}
+
+fn with_warnings(mut done: Value, warnings: Vec<String>) -> Value {
+    if !warnings.is_empty() {
+        done[crate::api::client::COMMAND_WARNINGS] = warnings.into();
+    }
+    done
+}
