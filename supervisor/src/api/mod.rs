@@ -300,6 +300,10 @@ impl CommandError {
         Self { text: text.into(), hint: None, exit: 3 }
     }
 
+    pub fn is_no_quorum(&self) -> bool {
+        self.exit == 3
+    }
+
     /// Adds what to do next.
     pub fn with_hint(self, hint: impl Into<String>) -> Self {
         Self { hint: Some(hint.into()), ..self }

@@ -4,6 +4,7 @@ pub use super::leader_view::LeaderView;
 pub use super::recovery::{KitLine, KitPrint, KitReplaced, RestoreLine};
 use super::scrub::ScrubStatus;
 use crate::clock::timestamp;
+pub use no_majority::MissingVoters;
 use serde::{Deserialize, Serialize};
 pub use snapshots::{SnapshotLine, SnapshotList};
 use thermidor_model::name::UnixMs;

@@ -1,5 +1,6 @@
 //! What the files that carry out commands share: finding what a command names, proposing to the home, and answering.
 
+use super::no_quorum;
 use crate::api::{CommandError, Reply};
 use crate::clock::within;
 use anyhow::Context as _;
@@ -43,9 +44,14 @@ pub(super) async fn propose_command(node: &Node, command: Command) -> Result<Val
     match node.propose_once(command, within(COMMAND_TIMEOUT)).await {
         Ok(Outcome::Refused(refusal)) => Err(CommandError::new(refusal.to_string())),
         Ok(outcome) => Ok(json!({ "done": format!("{outcome:?}") })),
-        Err(e @ ProposeError::Unknown(_)) => Err(CommandError::new(format!(
-            "{e}. The command may have taken effect: check with `thermidor status` before you try again"
-        ))),
+        Err(e @ ProposeError::Unknown(_)) => {
+            let why =
+                no_quorum::missing_voters(node).map_or_else(|| e.to_string(), |missing| missing.error().text);
+            Err(CommandError::new(format!(
+                "{why}. The command may have taken effect: check with `thermidor status` before you try again"
+            )))
+        }
+        Err(ProposeError::NoLeader(_)) => Err(no_quorum::error(node)),
         Err(e) => Err(CommandError::no_quorum(e.to_string())),
     }
 }

@@ -7,7 +7,7 @@ use super::volumes::failed_volume;
 use super::volumes::scrub::check_volume;
 use super::volumes::snapshots::snapshot;
 use super::volumes::trim::trim;
-use super::{backups, friends, home_keys, recovery_kit, restores};
+use super::{backups, friends, home_keys, no_quorum, recovery_kit, restores};
 use crate::api::status::{AccountLine, Explanation, HomeStatus, LeaderView, VERSION};
 use crate::api::{CommandError, Request, RestoreRequest, refusal};
 use crate::daemon::context::Context;
@@ -26,13 +26,18 @@ const HOLDER_SILENT_MAX_MS: u64 = 10_000;
 /// From this feature level on, what a health check leaves out is taken from the image.
 const HEALTH_DEFAULTS_ARE_THE_IMAGES: u32 = 2;
 
-/// Answers every request that has a single answer. If it fails because the home refuses this machine, the error says so.
+/// Answers every request that has a single answer. If it fails because the home refuses this machine or has no majority,
+/// the error says so.
 pub async fn answer(context: &Context, request: Request) -> Result<Value, CommandError> {
+    let (node, needs_others) = (&context.node, no_quorum::needs_others(&request));
     match execute(context, request).await {
         Ok(value) => Ok(value),
-        Err(failed) => match context.node.refusal() {
+        Err(failed) => match node.refusal() {
             Some(why) if context.leader.ask_view().await.is_none() => {
                 Err(CommandError { exit: failed.exit, ..refusal::error(&why.to_string()) })
+            }
+            _ if failed.is_no_quorum() || (needs_others && context.leader.ask_view().await.is_none()) => {
+                Err(no_quorum::missing_voters(node).map_or(failed, |missing| missing.error()))
             }
             _ => Err(failed),
         },

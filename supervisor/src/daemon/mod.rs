@@ -8,6 +8,7 @@ mod context;
 pub(crate) mod friends;
 mod home_keys;
 mod leader;
+mod no_quorum;
 mod node;
 mod notifier;
 mod probes;

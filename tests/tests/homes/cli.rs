@@ -327,6 +327,10 @@ fn every_verb_does_what_it_says() {
     for line in ["status -o json", "volume ls", "radiator show salon", "top --once", "explain record"] {
         assert_eq!(refused(salon, line).0, Some(3), "{line}");
     }
+    for line in ["service stop record", "explain record"] {
+        let said = refused(salon, line).1;
+        assert!(said.contains("no quorum: no answer from bureau, ballon"), "{line}: {said}");
+    }
     let shown: Value = serde_json::from_slice(&ask(salon, "status -o json").stdout).unwrap();
     assert_eq!((&shown["quorum"], &shown["services"][0]["name"]), (&false.into(), &SERVICE.into()));
     let (code, said) = refused(salon, "doctor");

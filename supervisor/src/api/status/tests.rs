@@ -122,3 +122,15 @@ fn a_disk_that_is_too_small_for_a_missing_replica_is_a_warning() {
     assert_eq!(earlier.get("small_disks"), None, "what an earlier version sends has no such field");
     assert!(serde_json::from_value::<LeaderView>(earlier).unwrap().small_disks.is_empty());
 }
+
+#[test]
+fn a_command_without_a_majority_names_the_missing_radiators() {
+    let state = serving_home(3, 1);
+    assert!(MissingVoters::of(&state, 3, &[2].into()).is_none());
+    let error = MissingVoters::of(&state, 3, &[2, 3].into()).unwrap().error();
+    assert_eq!(
+        error.text,
+        "the home has no quorum: no answer from bureau, cave, and 2 of 3 votes are needed"
+    );
+    assert!(error.is_no_quorum());
+}

@@ -8,6 +8,7 @@ use crate::clock::within;
 use crate::daemon::command_support::{
     ApiConnection, COMMAND_TIMEOUT, older_member, propose_command, send_reply,
 };
+use crate::daemon::no_quorum;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 use thermidor_model::state::{ImageVersion, Role};
@@ -128,7 +129,7 @@ async fn change_to_newest(containers: &Containers, line: &mut ApiConnection) -> 
     }
     // What was applied a moment ago may not be known here yet.
     let state = node.current_state(within(COMMAND_TIMEOUT)).await;
-    let state = state.map_err(|e| CommandError::no_quorum(e.to_string()))?;
+    let state = state.map_err(|_| no_quorum::error(node))?;
     if state.feature_level < FEATURE_LEVEL {
         return Err(older_member());
     }
