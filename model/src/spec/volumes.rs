@@ -1,7 +1,7 @@
 //! A service's mounts and the top-level `volumes:`.
 
 use super::diagnostics::{Findings, Place};
-use super::fields::{Fields, boolean, items, name, size, text, whole};
+use super::fields::{Fields, boolean, items, name, size, text, unknown, whole};
 use super::service::choice;
 use super::yaml_tree::{Key, Node, Value};
 use super::{MountSpec, OnDegraded, VolumeDriver, VolumeSpec, compose};
@@ -193,7 +193,12 @@ fn subpath(
     for (key, _) in fields.take_all() {
         let why = match key.text.as_str() {
             "nocopy" => "an empty volume is filled from the image",
-            _ => "only `subpath` has an effect",
+            "labels" => "labels are not passed on",
+            extension if extension.starts_with("x-") => "only `subpath` has an effect",
+            _ => {
+                unknown(key, path, &["subpath", "nocopy", "labels"], findings);
+                continue;
+            }
         };
         findings.notice(key.place, format!("`{}` is ignored: {why}", key.text));
     }

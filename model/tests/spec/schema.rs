@@ -52,6 +52,11 @@ fn the_schema_has_the_keys_that_are_read() {
         ("/$defs/Build", service(&format!("build: {{ {z} }}")), "services.w.build"),
         ("/$defs/PortLong", service(&format!("ports: [{{ {z} }}]")), "services.w.ports"),
         ("/$defs/Mount", service(&format!("volumes: [{{ {z} }}]")), "services.w.volumes"),
+        (
+            "/$defs/MountOptions",
+            service(&format!("volumes: [{{ volume: {{ {z} }} }}]")),
+            "services.w.volumes.volume",
+        ),
         ("/$defs/EnvFile", service(&format!("env_file: [{{ {z} }}]")), "services.w.env_file"),
         ("/$defs/MailSettings", recipe("mail"), "services.w.settings"),
         ("/$defs/YacySettings", recipe("yacy"), "services.w.settings"),

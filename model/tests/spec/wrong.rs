@@ -423,3 +423,13 @@ fn vaults() {
     one(&vault("lend: 1g, friends: { alice: { lnd: 1g } }"), "4:47", &["did you mean `lend`?"]);
     one(&vault("lend: 1g, friends: { alice: { hours: [night] } }"), "4:55", &["`night` is not a time span"]);
 }
+
+#[test]
+fn a_misspelt_option_of_a_mount_is_an_error() {
+    let mount = web("    volumes: [{ source: data, target: /d, volume: { subpth: a, nocopy: true } }]\n");
+    one(
+        &mount,
+        "4:53",
+        &["unknown key `subpth` in `services.web.volumes.volume`", "did you mean `subpath`?"],
+    );
+}
