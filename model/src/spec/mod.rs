@@ -16,6 +16,7 @@ mod radiator;
 mod recipe;
 mod schema;
 mod secrets;
+mod sensor_login;
 mod service;
 mod suggest;
 mod units;
@@ -95,6 +96,12 @@ pub enum SensorSpec {
         path: String,
         /// A reading older than this is ignored, s.
         stale_s: u64,
+        /// Sent as `Authorization: Bearer`.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        token: Option<SecretName>,
+        /// Further headers of the request, by name.
+        #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+        headers: BTreeMap<String, EnvValue>,
     },
     /// A command that prints the number.
     Command {

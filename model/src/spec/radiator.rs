@@ -126,7 +126,13 @@ fn one_sensor(key: &Key, node: &Node, path: &str, findings: &mut Findings) -> Op
     match (key.text.as_str(), &node.value) {
         ("http", Value::Text(_)) => {
             let url = http_url(node, &path, findings)?;
-            Some(SensorSpec::Http { url, path: String::new(), stale_s: ASKED_STALE_S })
+            Some(SensorSpec::Http {
+                url,
+                path: String::new(),
+                stale_s: ASKED_STALE_S,
+                token: None,
+                headers: Default::default(),
+            })
         }
         ("http", _) => {
             let mut fields = Fields::of(node, key.place, &path, findings)?;
@@ -134,8 +140,9 @@ fn one_sensor(key: &Key, node: &Node, path: &str, findings: &mut Findings) -> Op
             let url = url.and_then(|n| http_url(n, &fields.at("url"), findings));
             let inner = fields.take("path").map_or(Some(""), |n| text(n, &fields.at("path"), findings));
             let stale_s = stale(&mut fields, ASKED_STALE_S, findings);
-            fields.finish(&["url", "path", "stale"], findings);
-            Some(SensorSpec::Http { url: url?, path: inner?.to_string(), stale_s: stale_s? })
+            let (token, headers) = super::sensor_login::read(&mut fields, findings);
+            fields.finish(&["url", "path", "stale", "token", "headers"], findings);
+            Some(SensorSpec::Http { url: url?, path: inner?.to_string(), stale_s: stale_s?, token, headers })
         }
         ("file", Value::Text(_)) => {
             let path = super::service::absolute(node, &path, findings)?;

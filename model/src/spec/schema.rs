@@ -96,6 +96,10 @@ struct Http {
     path: Option<String>,
     /// Ignore a reading older than this. Default: 5m.
     stale: Option<String>,
+    /// `secret:NAME`, sent as `Authorization: Bearer`, as Home Assistant wants it.
+    token: Option<String>,
+    /// Further headers of the request; a value may be `secret:NAME`.
+    headers: Option<BTreeMap<String, String>>,
 }
 
 #[derive(JsonSchema)]
@@ -454,7 +458,7 @@ enum HeatShape {
 #[derive(JsonSchema)]
 #[schemars(deny_unknown_fields)]
 struct PlaceShape {
-    /// The only radiators it may run on. Default: all.
+    /// The only radiators it may run on; others may still keep replicas of its volumes. Default: all.
     only: Option<Vec<String>>,
     /// Radiators it may not run on.
     never: Option<Vec<String>>,

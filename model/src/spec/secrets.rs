@@ -13,8 +13,12 @@ impl HomeSpec {
         });
         let of_notify = self.notify.iter().filter_map(|notify| notify.smtp.password.as_ref());
         let of_notify = of_notify.map(|secret| ("notify.smtp.password".to_string(), secret));
+        let of_sensors = self.radiators.iter().flat_map(|(name, radiator)| {
+            let at = move |(key, secret)| (format!("radiators.{name}.sensor.{key}"), secret);
+            radiator.sensor.iter().flat_map(super::sensor_login::secrets).map(at)
+        });
         let mut used: BTreeMap<&str, Vec<String>> = BTreeMap::new();
-        for (path, secret) in of_services.chain(of_notify) {
+        for (path, secret) in of_services.chain(of_notify).chain(of_sensors) {
             used.entry(&secret.0).or_default().push(path);
         }
         used

@@ -354,3 +354,25 @@ fn an_empty_command_is_not_the_same_as_none() {
     let shown = difference(Some(&home("")), &home(", entrypoint: []"), &State::default()).to_string();
     assert!(shown.contains("services.web.entrypoint") && shown.contains("[]"), "{shown}");
 }
+
+#[test]
+fn the_login_of_a_sensor_is_shown_and_refused_during_an_upgrade() {
+    let home = |keys: &str| {
+        let sensor = format!("{{ http: {{ url: \"http://ha/x\"{keys} }} }}");
+        spec(&format!(
+            "home: maison\nradiators: {{ salon: {{ heats: room, power: 250, sensor: {sensor} }} }}\n"
+        ))
+    };
+    let (old, new) = (home(""), home(", token: secret:ha, headers: { Key: secret:key, Unit: C }"));
+    let mut state = joined(1);
+    let shown = difference(Some(&old), &new, &state);
+    assert!(
+        shown.to_string().contains("-> http://ha/x, token secret:ha, Key: secret:key, Unit: C, valid"),
+        "{shown}"
+    );
+    assert!(shown.refusals.is_empty());
+    assert_eq!(new.secrets().into_keys().collect::<Vec<_>>(), ["ha", "key"]);
+    state.feature_level = 2;
+    assert!(difference(Some(&old), &new, &state).refusals[0].contains("does not know `token`"));
+    assert!(difference(Some(&new), &old, &state).refusals.is_empty());
+}

@@ -433,3 +433,17 @@ fn a_misspelt_option_of_a_mount_is_an_error() {
         &["unknown key `subpth` in `services.web.volumes.volume`", "did you mean `subpath`?"],
     );
 }
+
+#[test]
+fn the_login_of_a_sensor_is_a_secret() {
+    let sensor = |keys: &str| {
+        let http = format!("      http:\n        url: http://ha/x\n        {keys}\n");
+        home(&format!("radiators:\n  salon:\n    heats: room\n    power: 250\n    sensor:\n{http}"))
+    };
+    for clear in ["token: abc123", "headers: { authorization: Bearer abc123 }"] {
+        let shown = errors(&sensor(clear)).render(false);
+        assert!(shown.contains("must not be in the file") && !shown.contains("abc123"), "{shown}");
+    }
+    one(&sensor("headers: { a b: c }"), "8:20", &["not a valid name of a header"]);
+    one(&sensor("token: secret:a\n        headers: { Authorization: secret:b }"), "9:20", &["has both"]);
+}

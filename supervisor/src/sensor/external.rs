@@ -1,20 +1,32 @@
 //! Temperatures from a URL, a command or a file.
 
 use super::{ANSWER_MAX, PLAUSIBLE_C, READ_TIMEOUT, SensorError};
+use reqwest::header::HeaderMap;
+use reqwest::redirect::Policy;
 use std::process::Stdio;
 use std::time::{Duration, SystemTime};
 use tokio::io::{AsyncRead, AsyncReadExt};
 
 type Fresh = Result<(f64, Duration), SensorError>;
 
-/// A client with a time limit of [`READ_TIMEOUT`].
-pub(super) fn client() -> Result<reqwest::Client, SensorError> {
+/// A client with a time limit of [`READ_TIMEOUT`] that sends these headers.
+pub(super) fn client(headers: &HeaderMap) -> Result<reqwest::Client, SensorError> {
     if rustls::crypto::CryptoProvider::get_default().is_none()
         && rustls::crypto::ring::default_provider().install_default().is_err()
     {
         tracing::debug!("another thread has just installed the crypto provider");
     }
-    reqwest::Client::builder().timeout(READ_TIMEOUT).build().map_err(SensorError::Client)
+    // Headers may be secrets, and are meant for this server alone.
+    let redirects = match headers.is_empty() {
+        true => Policy::default(),
+        false => Policy::custom(|attempt| attempt.error("it redirects: give `url:` the final address")),
+    };
+    reqwest::Client::builder()
+        .timeout(READ_TIMEOUT)
+        .default_headers(headers.clone())
+        .redirect(redirects)
+        .build()
+        .map_err(SensorError::Client)
 }
 
 /// Requests a URL and returns the number at a dotted path of its JSON.

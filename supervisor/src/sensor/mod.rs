@@ -2,13 +2,18 @@
 //! is unknown.
 
 mod external;
+mod headers;
+mod polling;
 pub mod power;
 mod simulated;
 
+use reqwest::header::HeaderMap;
 use std::path::Path;
 use std::time::{Duration, Instant};
 use thermidor_model::spec::SensorSpec;
 
+pub use headers::request_headers;
+pub use polling::PolledSensor;
 pub use power::{Measured, PowerMeter};
 pub use simulated::{CONTROL_FILE, Control, SimulatedRoom};
 
@@ -91,6 +96,7 @@ enum Kind {
     Http {
         url: String,
         path: String,
+        headers: HeaderMap,
         client: Option<reqwest::Client>,
     },
     Command {
@@ -112,9 +118,9 @@ impl Sensor {
     /// `data` is the radiator's data folder, where a simulated room finds its [`CONTROL_FILE`].
     pub fn new(spec: &SensorSpec, data: &Path) -> Self {
         let (kind, stale_s) = match spec {
-            SensorSpec::Http { url, path, stale_s } => {
+            SensorSpec::Http { url, path, stale_s, .. } => {
                 let (url, path) = (url.clone(), path.clone());
-                (Kind::Http { url, path, client: None }, *stale_s)
+                (Kind::Http { url, path, headers: HeaderMap::new(), client: None }, *stale_s)
             }
             SensorSpec::Command { argv, stale_s } => (Kind::Command { argv: argv.clone() }, *stale_s),
             SensorSpec::File { path, stale_s } => (Kind::File { path: path.clone() }, *stale_s),
@@ -130,6 +136,14 @@ impl Sensor {
         Self { kind, stale: Duration::from_secs(stale_s), last: None }
     }
 
+    /// Sets the [`request_headers`] of an HTTP sensor.
+    pub fn with_headers(mut self, new: HeaderMap) -> Self {
+        if let Kind::Http { headers, client, .. } = &mut self.kind {
+            (*headers, *client) = (new, None);
+        }
+        self
+    }
+
     /// Reads the temperature. `heat_w` is the radiator's measured power, which warms a simulated room. If a reading
     /// fails, the last one is used until it is stale.
     pub async fn read(&mut self, heat_w: f64) -> Result<Reading, SensorError> {
@@ -138,10 +152,12 @@ impl Sensor {
                 let celsius = room.advance(Instant::now(), heat_w);
                 return Ok(Reading { celsius, age: Duration::ZERO });
             }
-            Kind::Http { url, path, client } => match client.clone().map_or_else(external::client, Ok) {
-                Ok(made) => external::http(client.insert(made), url, path).await,
-                Err(why) => Err(why),
-            },
+            Kind::Http { url, path, headers, client } => {
+                match client.clone().map_or_else(|| external::client(headers), Ok) {
+                    Ok(made) => external::http(client.insert(made), url, path).await,
+                    Err(why) => Err(why),
+                }
+            }
             Kind::Command { argv } => external::command(argv).await,
             Kind::File { path } => external::file(path).await,
         };

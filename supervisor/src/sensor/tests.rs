@@ -7,6 +7,7 @@ use std::fs;
 use std::path::PathBuf;
 use std::time::SystemTime;
 use thermidor_model::ServiceName;
+use thermidor_model::spec::{EnvValue, SecretName};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 fn words(error: SensorError) -> String {
@@ -126,7 +127,8 @@ fn http_answer(status: &str, body: &str) -> Option<String> {
 
 async fn http_read(answer: Option<String>, path: &str) -> Result<Reading, SensorError> {
     let (url, task) = server(answer).await;
-    let spec = SensorSpec::Http { url, path: path.into(), stale_s: 60 };
+    let spec =
+        SensorSpec::Http { url, path: path.into(), stale_s: 60, token: None, headers: BTreeMap::new() };
     let reading = Sensor::new(&spec, Path::new("/")).read(0.0).await;
     task.abort();
     reading
@@ -156,6 +158,61 @@ async fn a_url_that_fails_says_so() {
     assert!(said.contains("can't read"), "{said}");
     let said = words(http_read(None, "").await.unwrap_err());
     assert!(said.contains("did not answer within 5 s"), "{said}");
+}
+
+/// A sensor at this URL whose secrets all have this value.
+fn with_login(url: &str, value: &str) -> anyhow::Result<Sensor> {
+    let name = || SecretName("ha".into());
+    let headers =
+        [("Key".into(), EnvValue::Secret(name())), ("Unit".into(), EnvValue::Plain("C".into()))].into();
+    let spec =
+        SensorSpec::Http { url: url.into(), path: "state".into(), stale_s: 60, token: Some(name()), headers };
+    Ok(Sensor::new(&spec, Path::new("/")).with_headers(request_headers(&spec, |_| Ok(value.into()))?))
+}
+
+/// The outcome of the first reading.
+async fn first_outcome(sensor: Sensor) -> Result<f64, String> {
+    let polled = PolledSensor::start(sensor).await;
+    loop {
+        match polled.latest() {
+            Some(outcome) => return outcome,
+            None => tokio::time::sleep(Duration::from_millis(10)).await,
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_token_is_sent_to_its_server_alone_and_is_in_no_error() {
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let url = format!("http://{}/state", listener.local_addr().unwrap());
+    tokio::spawn(async move {
+        while let Ok((mut stream, _)) = listener.accept().await {
+            let mut request = [0; 4096];
+            let length = stream.read(&mut request).await.unwrap();
+            let has =
+                |line: &str| String::from_utf8_lossy(&request[..length]).lines().any(|sent| sent == line);
+            let answer = match ["authorization: Bearer right", "key: right", "unit: C"].into_iter().all(has) {
+                true => http_answer("200 OK", r#"{"state": "19.5"}"#),
+                false => http_answer("401 Unauthorized", ""),
+            };
+            stream.write_all(answer.unwrap().as_bytes()).await.unwrap();
+        }
+    });
+    assert_eq!(first_outcome(with_login(&url, "right\n").unwrap()).await, Ok(19.5));
+    let said = first_outcome(with_login(&url, "wrong").unwrap()).await.unwrap_err();
+    assert!(said.contains("401") && !said.contains("wrong"), "{said}");
+    let said = format!("{:#}", with_login(&url, "two\nparts").err().unwrap());
+    assert!(said.contains("the secret ha must be a single line") && !said.contains("parts"), "{said}");
+    let (other, _) = server(http_answer(&format!("302 Found\r\nlocation: {url}"), "")).await;
+    let said = first_outcome(with_login(&other, "right").unwrap()).await.unwrap_err();
+    assert!(said.contains("it redirects"), "{said}");
+}
+
+#[tokio::test]
+async fn nobody_waits_for_a_sensor_that_hangs() {
+    let (url, _) = server(None).await;
+    let polled = PolledSensor::start(with_login(&url, "right").unwrap()).await;
+    assert_eq!(polled.latest(), None, "the reading has not even timed out");
 }
 
 fn room(dir: &Path, speed: f64) -> SimulatedRoom {

@@ -3,8 +3,8 @@
 
 use super::super::units::{clock_text, duration_text, exact_size_text};
 use super::super::{
-    BuildSpec, CertificateSpec, ComfortSpec, HealthSpec, HeatClass, OnDegraded, PlaceSpec, SensorSpec,
-    VaultTermsSpec,
+    BuildSpec, CertificateSpec, ComfortSpec, EnvValue, HealthSpec, HeatClass, OnDegraded, PlaceSpec,
+    SensorSpec, VaultTermsSpec,
 };
 use crate::backup::Window;
 use crate::name::RadiatorName;
@@ -13,8 +13,16 @@ use std::collections::BTreeSet;
 pub(super) fn sensor(sensor: &SensorSpec) -> String {
     let valid = |stale_s: &u64| format!("valid for {}", duration_text(stale_s * 1000));
     match sensor {
-        SensorSpec::Http { url, path, stale_s } if path.is_empty() => format!("{url}, {}", valid(stale_s)),
-        SensorSpec::Http { url, path, stale_s } => format!("{path} of {url}, {}", valid(stale_s)),
+        SensorSpec::Http { url, path, stale_s, token, headers } => {
+            let mut parts = vec![if path.is_empty() { url.clone() } else { format!("{path} of {url}") }];
+            parts.extend(token.iter().map(|secret| format!("token secret:{}", secret.0)));
+            parts.extend(headers.iter().map(|(name, value)| match value {
+                EnvValue::Plain(text) => format!("{name}: {text}"),
+                EnvValue::Secret(secret) => format!("{name}: secret:{}", secret.0),
+            }));
+            parts.push(valid(stale_s));
+            parts.join(", ")
+        }
         SensorSpec::Command { argv, stale_s } => format!("command {}, {}", line(argv), valid(stale_s)),
         SensorSpec::File { path, stale_s } => format!("file {path}, {}", valid(stale_s)),
         SensorSpec::Simulated { start_c, loss_w_per_k, capacity_kj_per_k, outdoor_c, speed } => format!(

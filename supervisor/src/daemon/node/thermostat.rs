@@ -1,16 +1,20 @@
 //! The temperature where this radiator stands, how much heat it wants, and how much power it uses.
 
 use super::observed::{ObservedContainer, SharedObserved};
-use crate::sensor::Sensor;
+use crate::daemon::home_keys;
 use crate::sensor::power::PowerMeter;
+use crate::sensor::{PolledSensor, Sensor, request_headers};
+use anyhow::Context as _;
+use reqwest::header::HeaderMap;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 use thermidor_model::heat::{Controller, Sample, target_c};
 use thermidor_model::placement::Now;
-use thermidor_model::spec::{RadiatorSpec, SensorSpec};
+use thermidor_model::spec::{RadiatorSpec, SecretName, SensorSpec};
 use thermidor_model::state::State;
-use thermidor_model::{NodeId, RadiatorName, ServiceName};
+use thermidor_model::{RadiatorName, ServiceName};
+use thermidor_raft::Node;
 use thermidor_services::docker::cgroup_of;
 
 /// How long a demand is kept in a real room, s; in a simulated one time passes faster.
@@ -36,11 +40,14 @@ pub struct Measurements {
 
 /// The sensor, power meter and controller of this radiator; replaced when its declaration changes.
 pub struct Thermostat {
-    node: NodeId,
+    node: Node,
     data: PathBuf,
     shared: SharedObserved,
     declared: Option<(RadiatorName, RadiatorSpec)>,
-    sensor: Option<Sensor>,
+    /// The sensor of a simulated room, which is warmed between two readings.
+    simulated: Option<Sensor>,
+    /// Any other sensor, and the headers with which it was started.
+    polled: Option<(PolledSensor, HeaderMap)>,
     meter: PowerMeter,
     controller: Option<Controller>,
     /// How many times faster than real time the room is.
@@ -49,13 +56,14 @@ pub struct Thermostat {
 }
 
 impl Thermostat {
-    pub fn new(node: NodeId, data: PathBuf, shared: SharedObserved) -> Self {
+    pub fn new(node: Node, data: PathBuf, shared: SharedObserved) -> Self {
         Self {
             node,
             data,
             shared,
             declared: None,
-            sensor: None,
+            simulated: None,
+            polled: None,
             meter: PowerMeter::of_this_machine(),
             controller: None,
             speed: 1.0,
@@ -82,7 +90,12 @@ impl Thermostat {
         let Some((name, _)) = &self.declared else { return reading };
         reading.target_c = target_c(state, name, now.minute_of_day);
         let mut outdoor_c = None;
-        if let Some(sensor) = &mut self.sensor {
+        match self.real_temperature(state).await {
+            Some(Ok(celsius)) => reading.temperature_c = Some(celsius),
+            Some(Err(why)) => reading.troubles.push(why),
+            None => {}
+        }
+        if let Some(sensor) = &mut self.simulated {
             match sensor.read(reading.power_w).await {
                 Ok(read) => reading.temperature_c = Some(read.celsius),
                 Err(e) => reading.troubles.push(e.to_string()),
@@ -101,15 +114,37 @@ impl Thermostat {
                 controller.demand_w(Sample { temperature_c, target_c, outdoor_c, heat_w, seconds });
         }
         // A radiator that is off wants no heat, however cold the room is.
-        if state.members.get(&self.node).is_some_and(|m| m.off.is_some()) {
+        if state.members.get(&self.node.id()).is_some_and(|m| m.off.is_some()) {
             reading.demand_w = reading.demand_w.map(|w| w.min(0.0));
         }
         reading
     }
 
+    /// The latest reading of a sensor that is not simulated. It is started again when one of its secrets changes.
+    async fn real_temperature(&mut self, state: &State) -> Option<Result<f64, String>> {
+        let spec = self.declared.as_ref()?.1.sensor.as_ref().filter(|_| self.simulated.is_none())?;
+        let open = |SecretName(name): &SecretName| {
+            let sealed =
+                state.secrets.get(name).with_context(|| format!("run `thermidor secret set {name}`"))?;
+            home_keys::open(&self.node, name, sealed)
+        };
+        let headers = match request_headers(spec, open) {
+            Ok(headers) => headers,
+            Err(e) => {
+                self.polled = None;
+                return Some(Err(format!("can't ask the sensor: {e:#}")));
+            }
+        };
+        if self.polled.as_ref().is_none_or(|(_, sent)| *sent != headers) {
+            let sensor = Sensor::new(spec, &self.data).with_headers(headers.clone());
+            self.polled = Some((PolledSensor::start(sensor).await, headers));
+        }
+        self.polled.as_ref()?.0.latest()
+    }
+
     /// Adopts a changed declaration.
     fn follow(&mut self, state: &State) {
-        let name = state.members.get(&self.node).map(|m| m.name.clone());
+        let name = state.members.get(&self.node.id()).map(|m| m.name.clone());
         let declared =
             name.and_then(|name| Some((name.clone(), state.spec()?.radiators.get(&name)?.clone())));
         if declared == self.declared {
@@ -119,15 +154,15 @@ impl Thermostat {
             Some(SensorSpec::Simulated { speed, .. }) => *speed,
             _ => 1.0,
         };
-        self.sensor = declared.as_ref().and_then(|(_, spec)| {
-            let sensor = spec.sensor.as_ref()?;
+        self.polled = None;
+        self.simulated = declared.as_ref().and_then(|(_, spec)| {
+            let sensor =
+                spec.sensor.as_ref().filter(|sensor| matches!(sensor, SensorSpec::Simulated { .. }))?;
             Some(Sensor::new(sensor, &self.data))
         });
         self.controller = declared.as_ref().map(|(_, spec)| Controller::new(spec.power_w, HOLD_S));
         // Simulated rooms share their machine (a demo): each is warmed by its own services only.
-        let simulated = declared.as_ref().and_then(|(_, spec)| spec.sensor.as_ref());
-        let simulated = matches!(simulated, Some(SensorSpec::Simulated { .. }));
-        self.meter = PowerMeter::of_this_machine().shared(simulated);
+        self.meter = PowerMeter::of_this_machine().shared(self.simulated.is_some());
         self.declared = declared;
     }
 
