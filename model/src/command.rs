@@ -426,6 +426,13 @@ pub enum Command {
     Overrule {
         generation: u64,
     },
+    /// A piece of a packed build context, ahead of the `Declare` that uses it. From feature level 3 on.
+    ContextPiece {
+        hash: String,
+        /// Its position among the pieces, from 0.
+        number: u32,
+        bytes: SharedBytes,
+    },
 }
 
 /// Why a service gets a new active.

@@ -2,6 +2,7 @@
 //! refused command changes nothing.
 
 mod backup_folders;
+mod context_pieces;
 mod declare;
 mod feature_level;
 mod friends;
@@ -16,6 +17,7 @@ mod restore;
 mod superseded;
 mod volume_deletion;
 
+pub use context_pieces::context_pieces;
 pub use declare::CONTEXT_MAX_BYTES;
 
 use crate::command::{Command, Outcome, Proposal, Refusal};
@@ -77,6 +79,7 @@ impl State {
             Command::Declare { revision_was, text, spec, keep_overrides, contexts, not_grown } => {
                 self.declare(at, *revision_was, text, spec, *keep_overrides, contexts, not_grown)
             }
+            Command::ContextPiece { hash, number, bytes } => self.keep_context_piece(hash, *number, bytes),
             Command::Target { radiator, celsius } => self.target(at, radiator, *celsius),
             Command::SetStopped { service, stopped } => self.set_stopped(at, service, *stopped),
             Command::AgreeImageVersion { service, epoch, image } => {

@@ -14,6 +14,7 @@ use crate::daemon::context::Context;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::time::Duration;
+use thermidor_model::apply::context_pieces;
 use thermidor_model::spec::{PROBE_ACCOUNT, RecipeSpec};
 use thermidor_model::state::{MailAccount, Off};
 use thermidor_model::telemetry::ReplicaState;
@@ -109,12 +110,15 @@ async fn execute(context: &Context, request: Request) -> Result<Value, CommandEr
             let command = promote(&state, volume, &radiator, leader.ask_view().await.as_ref())?;
             propose_command(node, command).await
         }
-        Request::Apply { revision_was, text, mut spec, keep_overrides, contexts } => {
+        Request::Apply { revision_was, text, mut spec, keep_overrides, mut contexts } => {
             if state.feature_level < HEALTH_DEFAULTS_ARE_THE_IMAGES {
                 // Older radiators would see another container in each health check that leaves something out.
                 for service in spec.services.values_mut() {
                     service.healthcheck = service.healthcheck.take().map(|health| health.with_defaults());
                 }
+            }
+            for piece in context_pieces(&state, &mut contexts) {
+                propose_command(node, piece).await?;
             }
             let view = leader.ask_view().await;
             let not_grown = view.map(|leader| leader.undersized_volumes(&state)).unwrap_or_default();

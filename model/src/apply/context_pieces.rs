@@ -1,0 +1,127 @@
+//! Build contexts travel through the log in small pieces, one after another. The log is ordered: behind one entry of
+//! megabytes, a failover would wait for as long as a slow network needs for it.
+//!
+//! Pieces are kept among the contexts, as `HASH/NUMBER`, until the next declaration joins or drops them.
+
+use super::{Applied, invalid};
+use crate::base64_bytes::SharedBytes;
+use crate::command::{Command, Outcome, Refusal};
+use crate::spec::HomeSpec;
+use crate::state::State;
+use std::collections::BTreeMap;
+
+/// From this feature level on, every member knows pieces.
+const KNOWN_FROM: u32 = 3;
+
+const PIECE_BYTES: usize = 64 << 10;
+
+/// Limit of all pieces, 64 MiB: more than one request of the command line can contain.
+const PIECES_MAX: usize = 1024;
+
+/// Takes the contexts out of a declaration, and returns the commands to propose before it instead. During an upgrade they
+/// stay where they are.
+pub fn context_pieces(state: &State, contexts: &mut BTreeMap<String, SharedBytes>) -> Vec<Command> {
+    if state.feature_level < KNOWN_FROM {
+        return Vec::new();
+    }
+    let mut pieces = Vec::new();
+    for (hash, bytes) in std::mem::take(contexts) {
+        for (number, piece) in (0..).zip(bytes.chunks(PIECE_BYTES)) {
+            pieces.push(Command::ContextPiece { hash: hash.clone(), number, bytes: piece.to_vec().into() });
+        }
+    }
+    pieces
+}
+
+impl State {
+    pub(super) fn keep_context_piece(&mut self, hash: &str, number: u32, bytes: &SharedBytes) -> Applied {
+        if bytes.len() > PIECE_BYTES {
+            return invalid(format!("a piece of a build context has at most {PIECE_BYTES} bytes"));
+        }
+        // So many are left from commands that were interrupted.
+        if self.contexts.keys().filter(|key| key.contains('/')).count() >= PIECES_MAX {
+            self.contexts.retain(|key, _| !key.contains('/'));
+        }
+        self.contexts.insert(format!("{hash}/{number}"), bytes.clone());
+        Ok(Outcome::Done)
+    }
+
+    /// The contexts that a declaration brings, and those that it uses and that have arrived in pieces.
+    pub(super) fn with_joined_pieces(
+        &self,
+        spec: &HomeSpec,
+        brought: &BTreeMap<String, SharedBytes>,
+    ) -> Result<BTreeMap<String, SharedBytes>, Refusal> {
+        let mut contexts = brought.clone();
+        if self.feature_level < KNOWN_FROM {
+            return Ok(contexts);
+        }
+        for (name, service) in &spec.services {
+            let Some(hash) = service.build.as_ref().and_then(|build| build.hash.as_ref()) else { continue };
+            if contexts.contains_key(hash) || self.contexts.contains_key(hash) {
+                continue;
+            }
+            let pieces = (0u32..).map_while(|number| self.contexts.get(&format!("{hash}/{number}")));
+            let joined = pieces.map(|piece| &piece[..]).collect::<Vec<_>>().concat();
+            if blake3::hash(&joined).to_hex().as_str() != hash {
+                return invalid(format!(
+                    "the build context of {name} has not arrived whole: run the command again"
+                ));
+            }
+            contexts.insert(hash.clone(), joined.into());
+        }
+        Ok(contexts)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::command::Proposal;
+    use crate::testing::{declare, done, joined};
+
+    /// A home.yaml with a build, and its context of several pieces.
+    fn built() -> (HomeSpec, BTreeMap<String, SharedBytes>) {
+        let text = "home: maison\nradiators: { salon: { heats: room, power: 250 } }\nservices: { web: { build: site } }";
+        let mut spec =
+            crate::spec::parse(text, "home.yaml", &BTreeMap::new(), &|_| Err("gone".into())).unwrap().0;
+        let bytes: Vec<u8> = (0..12 * PIECE_BYTES + 7).map(|at| (at % 251) as u8).collect();
+        let hash = blake3::hash(&bytes).to_hex().to_string();
+        spec.services.get_mut("web").unwrap().build.as_mut().unwrap().hash = Some(hash.clone());
+        (spec, [(hash, bytes.into())].into())
+    }
+
+    #[test]
+    fn a_context_arrives_in_small_entries_and_counts_only_if_it_is_whole() {
+        let (mut state, (spec, whole)) = (joined(1), built());
+        let mut left = whole.clone();
+        let mut pieces = context_pieces(&state, &mut left);
+        assert_eq!((pieces.len(), left.len()), (13, 0));
+        let late = pieces.remove(5);
+        for piece in pieces {
+            done(&mut state, piece);
+        }
+        let command = declare(&state, spec);
+        let early = state.apply(&Proposal { at_ms: 0, command: command.clone() });
+        assert!(format!("{early:?}").contains("the build context of web has not arrived whole"), "{early:?}");
+        done(&mut state, late);
+        done(&mut state, command);
+        assert_eq!(state.contexts, whole);
+    }
+
+    #[test]
+    fn during_an_upgrade_a_context_stays_in_its_declaration() {
+        let (state, (_, mut contexts)) = (State { feature_level: 2, ..joined(1) }, built());
+        assert_eq!((context_pieces(&state, &mut contexts).len(), contexts.len()), (0, 1));
+    }
+
+    #[test]
+    fn pieces_that_nothing_uses_have_a_limit() {
+        let mut state = joined(1);
+        state.contexts.insert("used".into(), vec![1].into());
+        for number in 0..=PIECES_MAX as u32 {
+            done(&mut state, Command::ContextPiece { hash: "left".into(), number, bytes: vec![1].into() });
+        }
+        assert_eq!(state.contexts.keys().collect::<Vec<_>>(), ["left/1024", "used"]);
+    }
+}
