@@ -245,9 +245,6 @@ pub fn socket(run_dir: &Path, volume: &VolumeName) -> PathBuf {
     run_dir.join(format!("volume-{volume}.sock"))
 }
 
-/// A longer log of a volume process begins again when the process starts.
-const LOG_MAX_BYTES: u64 = 8 << 20;
-
 #[derive(Debug, Clone)]
 pub struct VolumeControl {
     volume: VolumeName,
@@ -270,10 +267,11 @@ impl VolumeControl {
         let (program, arguments) = command.split_first().ok_or_else(|| {
             io::Error::new(io::ErrorKind::InvalidInput, "no command for the volume process")
         })?;
-        let log = std::fs::OpenOptions::new().create(true).append(true).open(log)?;
-        if log.metadata()?.len() > LOG_MAX_BYTES {
-            log.set_len(0)?;
+        // A process that fails at each start never gets to do that itself.
+        if let Err(e) = super::log_limit::shorten(log) {
+            tracing::warn!(path = %log.display(), error = %e, "can't shorten the log");
         }
+        let log = std::fs::OpenOptions::new().create(true).append(true).open(log)?;
         let mut apart = std::process::Command::new(program);
         apart.args(arguments).envs(MEMORY).stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
         Ok(apart)

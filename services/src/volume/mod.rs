@@ -15,6 +15,7 @@ pub mod image;
 pub mod image_check;
 pub mod io_threads;
 mod last_copy;
+mod log_limit;
 pub mod loop_device;
 mod owner_lock;
 pub mod primary;

@@ -142,6 +142,7 @@ pub async fn run(options: VolumeOptions) -> Result<(), ProcessError> {
         tokio::spawn(process.clone().grow_when_needed()),
         tokio::spawn(process.clone().reopen_when_space()),
         tokio::spawn(process.clone().trim_at_times()),
+        tokio::spawn(super::log_limit::keep_short(process.places.dir.join("log"))),
     ];
     let mut asked_to_end = signal(SignalKind::terminate()).map_err(io(&process.options.dir))?;
     loop {
