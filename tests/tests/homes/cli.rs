@@ -261,6 +261,20 @@ fn a_volume_grows_under_its_service_when_more_is_declared(home: &RecordHome, act
     home.wait_until_healed().unwrap();
 }
 
+fn a_volume_that_is_nearly_full_is_reported(home: &RecordHome, active: &str) {
+    let here = home.radiator(active).unwrap();
+    let in_volume = |line: &str| {
+        here.run("sh", &["-c", &format!("cd $THERMIDOR_DATA/volumes/{SERVICE}/mnt && {line}")]).unwrap()
+    };
+    in_volume("fallocate -l $(($(df -k --output=avail . | tail -1) - 4096))k filler");
+    let is_reported = |s: &Status| {
+        s.member(active)
+            .is_some_and(|m| m.troubles.iter().any(|t| t.starts_with("volume record is nearly full")))
+    };
+    home.home.wait(30, "the warning", is_reported).unwrap();
+    in_volume("rm filler");
+}
+
 fn followers_hear_what_comes_wherever_they_sit(home: &RecordHome, active: &str) {
     let standby = RADIATORS.iter().find(|r| **r != active).unwrap();
     let radiator = home.radiator(standby).unwrap();
@@ -309,6 +323,7 @@ fn every_verb_does_what_it_says() {
     what_needs_no_home_is_there(&home);
     refusals_have_their_code_and_name_the_next_command(&home);
     snapshots_are_taken_and_looked_at_from_anywhere(&home, &active);
+    a_volume_that_is_nearly_full_is_reported(&home, &active);
     a_volume_grows_under_its_service_when_more_is_declared(&home, &active);
     followers_hear_what_comes_wherever_they_sit(&home, &active);
     home.wait_until_healed().unwrap();

@@ -2,6 +2,7 @@
 //! the log's reserve once there is enough again.
 
 use super::observed::SharedObserved;
+use super::volume_space;
 use crate::paths::Paths;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -74,6 +75,11 @@ pub async fn run(node: Node, paths: Paths, shared: SharedObserved) {
         tell(&shared, trouble);
         let space = space_for_volumes(paths.data.clone()).await;
         shared.lock().disk = space;
+        let (state, me, paths) = (node.state().borrow().clone(), node.id(), paths.clone());
+        match tokio::task::spawn_blocking(move || volume_space::troubles(&state, me, &paths)).await {
+            Ok(troubles) => shared.lock().full_volumes = troubles,
+            Err(e) => tracing::warn!("can't read the free space of the volumes: {e}"),
+        }
     }
 }
 

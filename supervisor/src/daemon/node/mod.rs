@@ -16,3 +16,4 @@ pub(in crate::daemon) mod routes;
 pub(in crate::daemon) mod service_logs;
 pub(in crate::daemon) mod thermostat;
 pub(in crate::daemon) mod vault_config;
+mod volume_space;

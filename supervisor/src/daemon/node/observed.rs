@@ -65,6 +65,8 @@ pub struct Observed {
     pub disk: Option<DiskSpace>,
     /// A warning about a full disk.
     pub space_trouble: Option<String>,
+    /// Warnings about volumes that are full, or nearly.
+    pub full_volumes: Vec<String>,
     /// What is wrong with the guard.
     pub guard_trouble: Option<String>,
     /// Set while the guard does not answer.
@@ -274,6 +276,7 @@ impl Observed {
             .iter()
             .chain(&self.guard_trouble)
             .chain(&self.space_trouble)
+            .chain(&self.full_volumes)
             .cloned()
             .collect();
         words.extend(self.short.iter().map(|(volume, why)| format!("volume {volume}: {why}")));
