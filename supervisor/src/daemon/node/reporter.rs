@@ -34,7 +34,7 @@ pub async fn run(
         let state = node.state().borrow().clone();
         let reading = climate.read(&state, now()).await;
         let mut report = draw(node.id(), &shared.lock(), &state, reading);
-        report.troubles.extend(blocked_ports::problems(&run_dir, &state));
+        blocked_ports::add_to(&mut report, &run_dir, &state);
         let told = leadership.borrow_and_update().leader;
         // A new leader knows nothing and places nothing here before the first report, so a report that is still on its
         // way to the previous one is given up.
