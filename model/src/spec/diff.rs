@@ -13,6 +13,7 @@ use mounts::{hidden_files, mounts, unknown_subpath};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
+use std::net::IpAddr;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
@@ -148,7 +149,9 @@ pub fn difference(old: Option<&HomeSpec>, new: &HomeSpec, state: &State) -> Diff
     let address = |spec: Option<&HomeSpec>| {
         spec.and_then(|s| s.address).map_or_else(String::new, |a| format!("{}/{}", a.ip, a.prefix))
     };
-    out.field("address".into(), address(old), address(Some(new)), "clients must use the new address");
+    let consequence =
+        foreign_network(new, state).unwrap_or_else(|| "clients must use the new address".into());
+    out.field("address".into(), address(old), address(Some(new)), &consequence);
     out.refusals.extend(taken_address(new, state));
     radiators(old, new, state, &mut out);
     placement(old, new, &mut out);
@@ -169,6 +172,26 @@ fn taken_address(new: &HomeSpec, state: &State) -> Option<String> {
     let ip = new.address?.ip;
     let owner = state.members.values().find(|member| member.address.ip() == ip)?;
     Some(format!("`address`: {ip} is {}'s own address: choose one that no machine has", owner.name))
+}
+
+/// The warning about a floating address in a network in which no member is known. It is no refusal, because a radiator
+/// may have a second network.
+fn foreign_network(new: &HomeSpec, state: &State) -> Option<String> {
+    let address = new.address?;
+    let network = |ip: IpAddr| match ip {
+        IpAddr::V4(ip) => u128::from(ip.to_bits()) >> (32 - address.prefix.clamp(1, 32)),
+        IpAddr::V6(ip) => ip.to_bits() >> (128 - address.prefix.clamp(1, 128)),
+    };
+    let comparable = |ip: IpAddr| ip.is_ipv4() == address.ip.is_ipv4() && !ip.is_loopback();
+    let members: Vec<_> = state.members.values().filter(|member| comparable(member.address.ip())).collect();
+    let first = members.first()?;
+    members.iter().all(|member| network(member.address.ip()) != network(address.ip)).then(|| {
+        format!(
+            "no radiator is known in that network, and only one that is can answer there; {} has {}",
+            first.name,
+            first.address.ip()
+        )
+    })
 }
 
 fn radiators(old: Option<&HomeSpec>, new: &HomeSpec, state: &State, out: &mut Difference) {

@@ -159,6 +159,18 @@ fn the_address_of_a_radiator_is_refused_as_floating_address() {
     assert_eq!(refused("10.0.0.50"), Vec::<String>::new());
 }
 
+#[test]
+fn a_floating_address_outside_of_the_radiators_network_is_pointed_out() {
+    let shown = |address| {
+        difference(None, &spec(&format!("home: maison\naddress: {address}\n")), &joined(2)).to_string()
+    };
+    assert!(shown("10.99.0.50/24").contains("no radiator is known in that network"));
+    assert!(shown("10.99.0.50/24").contains("salon has 10.0.0.1"));
+    for plausible in ["10.0.0.50/24", "10.99.0.50/8", "fd00::50/64"] {
+        assert!(shown(plausible).contains("clients must use the new address"), "{plausible}");
+    }
+}
+
 const MAIL: &str = "
 home: maison
 radiators: { salon: { heats: room, power: 250 } }
