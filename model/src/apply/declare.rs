@@ -35,9 +35,8 @@ impl State {
                 "the home was changed meanwhile (revision {revision}): run the command again"
             ));
         }
-        if self.home.as_ref() != Some(&spec.home) {
-            let name = self.home.as_ref().map_or("not created yet", |h| h.as_str());
-            return invalid(format!("this home is {name}, but the file declares {}", spec.home));
+        if let Some(why) = self.name_refusal(spec) {
+            return invalid(why);
         }
         for (name, wanted) in &spec.volumes {
             let Some(have) = self.volumes.get(name) else { continue };
@@ -67,6 +66,7 @@ impl State {
         {
             return invalid(why);
         }
+        self.home = Some(spec.home.clone());
         self.rename_accounts(spec);
         self.rename_backups(spec);
         self.declare_services(at, spec);

@@ -60,8 +60,9 @@ impl State {
                 known.identity.key == identity.key && known.identity.transport == identity.transport;
             if !is_same {
                 return invalid(format!(
-                    "{home} is a friend already, with another key: run `thermidor friend rm {home}` first if its \
-                     kit was changed"
+                    "{home} is a friend already, with another key. If this is a second home of that name, it must be \
+                     renamed first (`formerly:` in its home.yaml); only if it is the same one with another kit, run \
+                     `thermidor friend rm {home}`"
                 ));
             }
         }

@@ -6,6 +6,7 @@ mod context_pieces;
 mod declare;
 mod feature_level;
 mod friends;
+mod home_name;
 mod idempotency;
 mod image_versions;
 mod key_rotation;

@@ -175,6 +175,7 @@ fn a_manual_target_overrides_the_schedule() {
         services: Default::default(),
         volumes: Default::default(),
         notify: None,
+        formerly: None,
     };
     let mut state = State::default();
     assert_eq!(target_c(&state, &salon, 720), None);

@@ -144,7 +144,15 @@ pub fn difference(old: Option<&HomeSpec>, new: &HomeSpec, state: &State) -> Diff
     if let Some(home) = &state.home
         && *home != new.home
     {
-        out.refusals.push(format!("this home is {home}, but the file declares {}", new.home));
+        match state.name_refusal(new) {
+            Some(why) => out.refusals.push(why),
+            None => out.field(
+                "home".into(),
+                home.to_string(),
+                new.home.to_string(),
+                "a vault restarts; friends will know this name",
+            ),
+        }
     }
     let address = |spec: Option<&HomeSpec>| {
         spec.and_then(|s| s.address).map_or_else(String::new, |a| format!("{}/{}", a.ip, a.prefix))

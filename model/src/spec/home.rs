@@ -52,6 +52,8 @@ fn read(root: &Node, outside: &SpecInputs<'_>, findings: &mut Findings) -> Optio
     let mut fields = Fields::of(root, root.place, "", findings)?;
     let home = fields.need("home", "maison", findings);
     let home = home.and_then(|n| name::<HomeName>(text(n, "home", findings)?, n.place, findings));
+    let formerly = fields.take("formerly");
+    let formerly = formerly.and_then(|n| name::<HomeName>(text(n, "formerly", findings)?, n.place, findings));
     let address = fields.take("address").and_then(|n| address(n, findings));
     let placement = fields.take("placement").map_or_else(PlacementSpec::default, |n| placement(n, findings));
     let radiators: BTreeMap<RadiatorName, _> = section(&mut fields, "radiators", findings)
@@ -84,6 +86,7 @@ fn read(root: &Node, outside: &SpecInputs<'_>, findings: &mut Findings) -> Optio
     cross_checks::check(&drafts, findings);
     Some(HomeSpec {
         home: home?,
+        formerly,
         address,
         radiators: drafts.radiators.into_iter().filter_map(|(n, (_, r))| Some((n, r?))).collect(),
         placement,

@@ -45,6 +45,9 @@ use std::net::IpAddr;
 pub struct HomeSpec {
     /// `home:`
     pub home: HomeName,
+    /// `formerly:`, the name from which the home is renamed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub formerly: Option<HomeName>,
     /// `address:`, the floating address: the router forwards its ports there.
     pub address: Option<AddressSpec>,
     /// `radiators:`

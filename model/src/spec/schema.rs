@@ -29,6 +29,8 @@ fn allow_extensions(schema: &mut serde_json::Value, definition: &str) {
 struct Home {
     /// Name of the home, as given to `thermidor init`.
     home: String,
+    /// Its name until now, to rename a home that has no friends yet.
+    formerly: Option<String>,
     /// The home's floating address, with the prefix length of its network: `192.168.1.50/24`.
     address: Option<String>,
     /// The radiators, by name.

@@ -87,11 +87,28 @@ fn two_homes_become_friends_back_up_to_one_another_and_part() {
     );
     home.create_and_apply("maison", salon, &maison, "vault").unwrap();
     home.wait(60, "the notes to run", |s| s.runs_on("notes").is_some()).unwrap();
-    home.create_and_apply("alpes", chalet, &alpes, "vault").unwrap();
+    home.create_and_apply("maison", chalet, &alpes.replace("home: alpes", "home: maison"), "vault").unwrap();
 
+    the_second_home_of_one_name_is_renamed(&home, &alpes).unwrap();
     become_friends(&home).unwrap();
     backs_up(&home).unwrap();
     part(&home).unwrap();
+}
+
+fn the_second_home_of_one_name_is_renamed(home: &Home, alpes: &str) -> Result<()> {
+    let [salon, chalet] = RADIATORS;
+    let address = home.lab.radiator(salon)?.address().to_string();
+    let said = home.expect_refusal_on(chalet, &["friend", "accept", &home.friends_code(salon)?, &address])?;
+    ensure!(said.contains("both homes are called `maison`") && said.contains("formerly: maison"), "{said}");
+    // From now on its vault has the old name in memory.
+    let has_opened = || {
+        let log = home.lab.radiator(chalet)?.thermidor(&["logs", "vault"], 60)?;
+        Ok(String::from_utf8_lossy(&log.stdout).contains("the vault accepts connections").then_some(()))
+    };
+    until(SETTLE, "the vault to open", has_opened)?;
+    let file = home.lab.radiator(chalet)?.dir().join("renamed.yaml");
+    std::fs::write(&file, format!("formerly: maison\n{alpes}"))?;
+    home.run_on(chalet, &["apply", &file.display().to_string()]).map(drop)
 }
 
 fn become_friends(home: &Home) -> Result<()> {

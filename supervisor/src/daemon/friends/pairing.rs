@@ -12,7 +12,7 @@ use crate::daemon::recovery_kit::{ensure_kit, kit};
 use serde_json::Value;
 use std::io;
 use std::time::Duration;
-use thermidor_backup::pairing::{self, Code, Invitation, Paired};
+use thermidor_backup::pairing::{self, Code, IntroductionError, Invitation, Paired, PairingError};
 use thermidor_backup::transport::dial_pairing;
 use thermidor_model::friends::{ADDRESSES_MAX, FriendIdentity, PairingInvitation, PublicKey};
 use thermidor_model::{Command, Outcome};
@@ -102,7 +102,13 @@ pub(in crate::daemon) async fn accept_friend(
     let state = node.state().borrow().clone();
     let own = introduction(&kit, &state).map_err(refused)?;
     let stream = dial_pairing(addresses, DIAL_MAX).await.map_err(refused)?;
-    let mut paired = pairing::guest(stream, &code, own, FRAME_MAX).await.map_err(refused)?;
+    let mut paired = pairing::guest(stream, &code, own, FRAME_MAX).await.map_err(|e| match &e {
+        PairingError::NotTaken(IntroductionError::SameName(name)) => refused(&e).with_hint(format!(
+            "rename a home that has no friends yet: write `home: NEW` and `formerly: {name}` in its home.yaml, apply \
+             it, and pair with a new code"
+        )),
+        _ => refused(&e),
+    })?;
     reached_at(&mut paired.friend.addresses, addresses);
     if let Err(why) = propose_command(node, meet(&paired)).await {
         warn!(friend = %paired.friend.home, "paired with another home, but can't record it: {why}");

@@ -98,6 +98,11 @@ impl ContainerSpecs {
             context: &|hash| state.contexts.get(hash).map(|b| bytes::Bytes::copy_from_slice(b)),
         };
         let mut plan = recipe::resolve(name, spec, &ground)?;
+        // A vault reads the home's name only at its start, so a renamed home needs another container.
+        let renamed = state.home.as_ref().filter(|home| **home != self.node.identity().own.home);
+        if let (Some(home), Some(RecipeSpec::Vault(_))) = (renamed, &spec.recipe) {
+            plan.environment.insert("THERMIDOR_HOME_NAME".into(), home.to_string());
+        }
         let version = state.image_version(name, &plan.image.name()).map(str::to_owned);
         plan.image = plan.image.at_version(version);
         Ok(plan)
