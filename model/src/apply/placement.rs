@@ -10,6 +10,10 @@ const DAY_MS: u64 = 24 * 3600 * 1000;
 
 const MOVES_KEPT: usize = 32;
 
+/// From this feature level on, a start forgets times that were written by a clock that was far ahead. They would stay
+/// for years, and keep moves for heat from being counted.
+const FORGETS_THE_FUTURE_FROM: u32 = 3;
+
 impl State {
     fn service_at(&self, service: &ServiceName, epoch_was: u64) -> Result<&Service, Refusal> {
         match self.services.get(service) {
@@ -123,6 +127,10 @@ impl State {
             s.moving = None;
             s.avoid.retain(|_, until| *until > at);
             s.moved_ms.retain(|moved| moved + DAY_MS > at);
+            if self.feature_level >= FORGETS_THE_FUTURE_FROM {
+                s.avoid.retain(|_, until| *until <= at + DAY_MS);
+                s.moved_ms.retain(|moved| *moved <= at + DAY_MS);
+            }
             if why == ActivationReason::Heat && s.moved_ms.len() < MOVES_KEPT {
                 s.moved_ms.push(at);
             }

@@ -12,3 +12,4 @@ mod removed_volume;
 mod replicas_and_voters;
 mod simulated;
 mod small_disk;
+mod wrong_clock;

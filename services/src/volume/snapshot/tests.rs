@@ -188,6 +188,16 @@ fn an_expired_snapshot_is_dropped_and_cannot_be_read() {
 }
 
 #[test]
+fn a_snapshot_taken_by_a_clock_that_was_years_ahead_expires_too() {
+    let (dir, image) = made();
+    let snapshot = taken(dir.path(), &image, "s");
+    snapshot.drop_if_old_or_large(snapshot.about.taken_ms - 3_600_000);
+    assert_eq!(snapshot.lost(), None);
+    snapshot.drop_if_old_or_large(snapshot.about.taken_ms - 1000 * AGE_MAX.as_millis() as u64);
+    assert!(snapshot.lost().is_some());
+}
+
+#[test]
 fn an_unfinished_snapshot_is_deleted() {
     let (dir, image) = made();
     let begun = image.snapshots().begin(&name("s"), &image.origin(dir.path())).unwrap();
