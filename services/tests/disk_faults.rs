@@ -129,6 +129,22 @@ fn a_frozen_replica_is_dropped_after_its_timeout() {
     all_alike(&home, &[1, 2, 3]);
 }
 
+#[test]
+fn a_replica_whose_port_is_taken_says_so_and_follows_once_it_is_free() {
+    if skip("a_replica_whose_port_is_taken_says_so_and_follows_once_it_is_free") {
+        return;
+    }
+    let mut home = Home::new(208, 2, SIZE);
+    home.quit(2);
+    let other = TcpListener::bind((home.radiators[&2].ip, home.record().port)).unwrap();
+    home.start(2);
+    home.until("it says why", || home.status(2).blocked_port.is_some_and(|why| why.contains("is not open")));
+    drop(other);
+    home.attach(1).unwrap();
+    home.until_in_sync(&[1, 2]);
+    assert_eq!(home.status(2).blocked_port, None);
+}
+
 /// Runs a program that must succeed.
 fn run(program: &str, arguments: &[&std::ffi::OsStr]) {
     let done = Process::new(program).args(arguments).output().unwrap();

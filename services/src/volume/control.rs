@@ -169,6 +169,9 @@ pub struct Status {
     /// See [`ReplicaReport`].
     #[serde(default)]
     pub disk_full: bool,
+    /// Why it can't listen for the primary.
+    #[serde(default)]
+    pub blocked_port: Option<String>,
 }
 
 /// A replica as the primary sees it.
@@ -191,7 +194,7 @@ impl Status {
             status.replicas.iter().map(|(node, r)| (*node, r.connected, r.counted)).collect::<Vec<_>>()
         };
         let words = |s: &Self| {
-            let words = (s.fenced.clone(), s.short.clone());
+            let words = (s.fenced.clone(), s.short.clone(), s.blocked_port.clone());
             (s.pid, s.state.clone(), s.epoch, s.mounted.clone(), s.set_version, s.unproved, words)
         };
         let found = |s: &Self| {

@@ -270,12 +270,16 @@ impl Process {
                 Ok(listener) => break listener,
                 Err(e) if !std::mem::replace(&mut is_logged, true) => {
                     let holder = PortHolder::find(address.port()).map(|holder| holder.to_string());
-                    tracing::warn!(%address, error = %e, holder, "can't listen for the active radiator: trying again")
+                    tracing::warn!(%address, error = %e, holder, "can't listen for the active radiator: trying again");
+                    let (port, why) = (address.port(), holder.unwrap_or_else(|| e.to_string()));
+                    self.state.lock().blocked_port =
+                        Some(format!("port {port}, over which it is replicated, is not open: {why}"));
                 }
                 Err(_) => {}
             }
             tokio::time::sleep(LISTEN_AGAIN).await;
         };
+        self.state.lock().blocked_port = None;
         loop {
             let Ok(place) = places.clone().acquire_owned().await else { return };
             let stream = match listener.accept().await {

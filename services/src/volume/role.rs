@@ -59,6 +59,8 @@ pub(super) struct RoleState {
     pub(super) disk: Option<(ReplicaId, Arc<Disk>)>,
     pub(super) role: Role,
     pub(super) listening: Option<(u16, AbortHandle)>,
+    /// Why the port can't be opened.
+    pub(super) blocked_port: Option<String>,
     pub(super) fenced: Option<String>,
 }
 

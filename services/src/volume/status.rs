@@ -33,6 +33,7 @@ impl Process {
             unproved: image.is_some_and(|i| !i.is_known_current()),
             torn: image.is_some_and(|i| i.header().image.torn),
             disk_full: false,
+            blocked_port: state.blocked_port.clone(),
         };
         match &state.role {
             Role::Unconfigured => {}

@@ -57,7 +57,7 @@ pub struct Observed {
     pub devices: BTreeMap<VolumeName, Device>,
     /// Replicas, for the report.
     pub replicas: BTreeMap<VolumeName, ReplicaReport>,
-    /// Why replicas are smaller than their volumes should be.
+    /// Why replicas are smaller than their volumes should be, or can't be reached.
     pub short: BTreeMap<VolumeName, String>,
     /// Epochs that the guard has fenced.
     pub fenced: BTreeMap<ServiceName, u64>,

@@ -240,7 +240,7 @@ impl Volumes {
         // replica: that would replace a good one because its process was slow.
         let known = status.filter(|s| s.set_version > 0);
         let device = known.as_ref().map_or(Device::Absent, device_of);
-        let short = known.as_ref().and_then(|s| s.short.clone());
+        let short = known.as_ref().and_then(|s| s.blocked_port.clone().or(s.short.clone()));
         let report = known.map(|s| s.report());
         {
             let mut found = self.shared.lock();
@@ -496,6 +496,7 @@ mod tests {
             fenced: None,
             snapshots: vec![],
             short: None,
+            blocked_port: None,
             in_sync: BTreeSet::new(),
             examination: None,
             unproved: false,
