@@ -16,6 +16,7 @@ mod radiator;
 mod recipe;
 mod schema;
 mod secrets;
+mod sensor_login;
 mod service;
 mod suggest;
 mod units;
@@ -44,6 +45,9 @@ use std::net::IpAddr;
 pub struct HomeSpec {
     /// `home:`
     pub home: HomeName,
+    /// `formerly:`, the name from which the home is renamed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub formerly: Option<HomeName>,
     /// `address:`, the floating address: the router forwards its ports there.
     pub address: Option<AddressSpec>,
     /// `radiators:`
@@ -95,6 +99,12 @@ pub enum SensorSpec {
         path: String,
         /// A reading older than this is ignored, s.
         stale_s: u64,
+        /// Sent as `Authorization: Bearer`.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        token: Option<SecretName>,
+        /// Further headers of the request, by name.
+        #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+        headers: BTreeMap<String, EnvValue>,
     },
     /// A command that prints the number.
     Command {
@@ -405,6 +415,13 @@ pub struct PlaceSpec {
     pub only: BTreeSet<RadiatorName>,
     /// Radiators it may not run on.
     pub never: BTreeSet<RadiatorName>,
+}
+
+impl PlaceSpec {
+    /// Whether the service may run on a radiator.
+    pub fn allows(&self, radiator: &RadiatorName) -> bool {
+        !self.never.contains(radiator) && (self.only.is_empty() || self.only.contains(radiator))
+    }
 }
 
 /// A volume, with defaults filled in.

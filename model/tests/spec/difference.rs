@@ -159,6 +159,18 @@ fn the_address_of_a_radiator_is_refused_as_floating_address() {
     assert_eq!(refused("10.0.0.50"), Vec::<String>::new());
 }
 
+#[test]
+fn a_floating_address_outside_of_the_radiators_network_is_pointed_out() {
+    let shown = |address| {
+        difference(None, &spec(&format!("home: maison\naddress: {address}\n")), &joined(2)).to_string()
+    };
+    assert!(shown("10.99.0.50/24").contains("no radiator is known in that network"));
+    assert!(shown("10.99.0.50/24").contains("salon has 10.0.0.1"));
+    for plausible in ["10.0.0.50/24", "10.99.0.50/8", "fd00::50/64"] {
+        assert!(shown(plausible).contains("clients must use the new address"), "{plausible}");
+    }
+}
+
 const MAIL: &str = "
 home: maison
 radiators: { salon: { heats: room, power: 250 } }
@@ -353,4 +365,26 @@ fn an_empty_command_is_not_the_same_as_none() {
     };
     let shown = difference(Some(&home("")), &home(", entrypoint: []"), &State::default()).to_string();
     assert!(shown.contains("services.web.entrypoint") && shown.contains("[]"), "{shown}");
+}
+
+#[test]
+fn the_login_of_a_sensor_is_shown_and_refused_during_an_upgrade() {
+    let home = |keys: &str| {
+        let sensor = format!("{{ http: {{ url: \"http://ha/x\"{keys} }} }}");
+        spec(&format!(
+            "home: maison\nradiators: {{ salon: {{ heats: room, power: 250, sensor: {sensor} }} }}\n"
+        ))
+    };
+    let (old, new) = (home(""), home(", token: secret:ha, headers: { Key: secret:key, Unit: C }"));
+    let mut state = joined(1);
+    let shown = difference(Some(&old), &new, &state);
+    assert!(
+        shown.to_string().contains("-> http://ha/x, token secret:ha, Key: secret:key, Unit: C, valid"),
+        "{shown}"
+    );
+    assert!(shown.refusals.is_empty());
+    assert_eq!(new.secrets().into_keys().collect::<Vec<_>>(), ["ha", "key"]);
+    state.feature_level = 2;
+    assert!(difference(Some(&old), &new, &state).refusals[0].contains("does not know `token`"));
+    assert!(difference(Some(&new), &old, &state).refusals.is_empty());
 }

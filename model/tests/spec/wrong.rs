@@ -423,3 +423,27 @@ fn vaults() {
     one(&vault("lend: 1g, friends: { alice: { lnd: 1g } }"), "4:47", &["did you mean `lend`?"]);
     one(&vault("lend: 1g, friends: { alice: { hours: [night] } }"), "4:55", &["`night` is not a time span"]);
 }
+
+#[test]
+fn a_misspelt_option_of_a_mount_is_an_error() {
+    let mount = web("    volumes: [{ source: data, target: /d, volume: { subpth: a, nocopy: true } }]\n");
+    one(
+        &mount,
+        "4:53",
+        &["unknown key `subpth` in `services.web.volumes.volume`", "did you mean `subpath`?"],
+    );
+}
+
+#[test]
+fn the_login_of_a_sensor_is_a_secret() {
+    let sensor = |keys: &str| {
+        let http = format!("      http:\n        url: http://ha/x\n        {keys}\n");
+        home(&format!("radiators:\n  salon:\n    heats: room\n    power: 250\n    sensor:\n{http}"))
+    };
+    for clear in ["token: abc123", "headers: { authorization: Bearer abc123 }"] {
+        let shown = errors(&sensor(clear)).render(false);
+        assert!(shown.contains("must not be in the file") && !shown.contains("abc123"), "{shown}");
+    }
+    one(&sensor("headers: { a b: c }"), "8:20", &["not a valid name of a header"]);
+    one(&sensor("token: secret:a\n        headers: { Authorization: secret:b }"), "9:20", &["has both"]);
+}

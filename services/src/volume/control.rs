@@ -166,6 +166,12 @@ pub struct Status {
     /// See [`ReplicaReport`].
     #[serde(default)]
     pub torn: bool,
+    /// See [`ReplicaReport`].
+    #[serde(default)]
+    pub disk_full: bool,
+    /// Why it can't listen for the primary.
+    #[serde(default)]
+    pub blocked_port: Option<String>,
 }
 
 /// A replica as the primary sees it.
@@ -188,7 +194,7 @@ impl Status {
             status.replicas.iter().map(|(node, r)| (*node, r.connected, r.counted)).collect::<Vec<_>>()
         };
         let words = |s: &Self| {
-            let words = (s.fenced.clone(), s.short.clone());
+            let words = (s.fenced.clone(), s.short.clone(), s.blocked_port.clone());
             (s.pid, s.state.clone(), s.epoch, s.mounted.clone(), s.set_version, s.unproved, words)
         };
         let found = |s: &Self| {
@@ -219,6 +225,7 @@ impl Status {
             examination: self.examination.clone(),
             unproved: self.unproved,
             torn: self.torn,
+            disk_full: self.disk_full,
         }
     }
 }
@@ -240,9 +247,6 @@ pub enum ControlError {
 pub fn socket(run_dir: &Path, volume: &VolumeName) -> PathBuf {
     run_dir.join(format!("volume-{volume}.sock"))
 }
-
-/// A longer log of a volume process begins again when the process starts.
-const LOG_MAX_BYTES: u64 = 8 << 20;
 
 #[derive(Debug, Clone)]
 pub struct VolumeControl {
@@ -266,10 +270,11 @@ impl VolumeControl {
         let (program, arguments) = command.split_first().ok_or_else(|| {
             io::Error::new(io::ErrorKind::InvalidInput, "no command for the volume process")
         })?;
-        let log = std::fs::OpenOptions::new().create(true).append(true).open(log)?;
-        if log.metadata()?.len() > LOG_MAX_BYTES {
-            log.set_len(0)?;
+        // A process that fails at each start never gets to do that itself.
+        if let Err(e) = super::log_limit::shorten(log) {
+            tracing::warn!(path = %log.display(), error = %e, "can't shorten the log");
         }
+        let log = std::fs::OpenOptions::new().create(true).append(true).open(log)?;
         let mut apart = std::process::Command::new(program);
         apart.args(arguments).envs(MEMORY).stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
         Ok(apart)

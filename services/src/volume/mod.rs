@@ -8,12 +8,14 @@
 mod attachment;
 pub mod control;
 pub mod device;
+pub mod file_system;
 mod framing;
 pub mod fuse_export;
 pub mod image;
 pub mod image_check;
 pub mod io_threads;
 mod last_copy;
+mod log_limit;
 pub mod loop_device;
 mod owner_lock;
 pub mod primary;

@@ -7,7 +7,7 @@ use super::volumes::failed_volume;
 use super::volumes::scrub::check_volume;
 use super::volumes::snapshots::snapshot;
 use super::volumes::trim::trim;
-use super::{backups, friends, home_keys, recovery_kit, restores, upgrade};
+use super::{backups, friends, home_keys, no_quorum, recovery_kit, restores, upgrade};
 use crate::api::peers::PeerReport;
 use crate::api::status::{AccountLine, Explanation, HomeStatus, LeaderView, VERSION};
 use crate::api::{CommandError, Request, RestoreRequest, refusal};
@@ -15,6 +15,7 @@ use crate::daemon::context::Context;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::time::Duration;
+use thermidor_model::apply::context_pieces;
 use thermidor_model::spec::{PROBE_ACCOUNT, RecipeSpec};
 use thermidor_model::state::{MailAccount, Off};
 use thermidor_model::telemetry::ReplicaState;
@@ -27,13 +28,18 @@ const HOLDER_SILENT_MAX_MS: u64 = 10_000;
 /// From this feature level on, what a health check leaves out is taken from the image.
 const HEALTH_DEFAULTS_ARE_THE_IMAGES: u32 = 2;
 
-/// Answers every request that has a single answer. If it fails because the home refuses this machine, the error says so.
+/// Answers every request that has a single answer. If it fails because the home refuses this machine or has no majority,
+/// the error says so.
 pub async fn answer(context: &Context, request: Request) -> Result<Value, CommandError> {
+    let (node, needs_others) = (&context.node, no_quorum::needs_others(&request));
     match execute(context, request).await {
         Ok(value) => Ok(value),
-        Err(failed) => match context.node.refusal() {
+        Err(failed) => match node.refusal() {
             Some(why) if context.leader.ask_view().await.is_none() => {
                 Err(CommandError { exit: failed.exit, ..refusal::error(&why.to_string()) })
+            }
+            _ if failed.is_no_quorum() || (needs_others && context.leader.ask_view().await.is_none()) => {
+                Err(no_quorum::missing_voters(node).map_or(failed, |missing| missing.error()))
             }
             _ => Err(failed),
         },
@@ -110,12 +116,15 @@ async fn execute(context: &Context, request: Request) -> Result<Value, CommandEr
             let command = promote(&state, volume, &radiator, leader.ask_view().await.as_ref())?;
             propose_command(node, command).await
         }
-        Request::Apply { revision_was, text, mut spec, keep_overrides, contexts } => {
+        Request::Apply { revision_was, text, mut spec, keep_overrides, mut contexts } => {
             if state.feature_level < HEALTH_DEFAULTS_ARE_THE_IMAGES {
                 // Older radiators would see another container in each health check that leaves something out.
                 for service in spec.services.values_mut() {
                     service.healthcheck = service.healthcheck.take().map(|health| health.with_defaults());
                 }
+            }
+            for piece in context_pieces(&state, &mut contexts) {
+                propose_command(node, piece).await?;
             }
             let view = leader.ask_view().await;
             let not_grown = view.map(|leader| leader.undersized_volumes(&state)).unwrap_or_default();
@@ -124,6 +133,10 @@ async fn execute(context: &Context, request: Request) -> Result<Value, CommandEr
         }
         Request::Upgrade { radiator, step } => upgrade::forward(node, radiator, step).await,
         Request::Put { value } => propose_command(node, Command::Put { value: value.into_bytes() }).await,
+        Request::Move { service, radiator } => leader.request_move(service, &radiator).await,
+        Request::Off { radiator, until_ms, power_off } => {
+            leader.request_off(&radiator, Off { until_ms, power_off }).await
+        }
         Request::Trim { volume } => trim(node, &state, &volume).await,
         Request::Snapshot { volume, on, order } => snapshot(node, &state, &volume, on.as_ref(), order).await,
         Request::Logs { .. } | Request::Events { .. } | Request::RestoreTo { .. } | Request::RenewImages => {
@@ -139,9 +152,6 @@ async fn execute(context: &Context, request: Request) -> Result<Value, CommandEr
 /// The command that a request stands for.
 fn command(node: &Node, state: &State, request: Request) -> Result<Command, CommandError> {
     Ok(match request {
-        Request::Off { radiator, until_ms, power_off } => {
-            Command::Off { node: member(state, &radiator)?, off: Off { until_ms, power_off } }
-        }
         Request::On { radiator } => Command::On { node: member(state, &radiator)? },
         Request::Target { radiator, celsius } => Command::Target { radiator, celsius },
         Request::SetStopped { .. } if state.feature_level < 2 => {
@@ -154,7 +164,6 @@ fn command(node: &Node, state: &State, request: Request) -> Result<Command, Comm
             .with_hint(format!("wait for its end, or run `thermidor restore {service} --cancel` first")));
         }
         Request::SetStopped { service, stopped } => Command::SetStopped { service, stopped },
-        Request::Move { service, radiator } => Command::Wish { service, to: member(state, &radiator)? },
         Request::SetSecret { name, value } => {
             let seal = |v: String| {
                 home_keys::seal(node, &name, v.as_bytes()).map_err(|e| CommandError::new(e.to_string()))
@@ -363,6 +372,7 @@ mod tests {
             catch_ups: BTreeMap::new(),
             unproved: true,
             torn,
+            disk_full: false,
         };
         let report = |node, epoch, torn| Report {
             node,

@@ -8,6 +8,7 @@ mod context;
 pub(crate) mod friends;
 mod home_keys;
 mod leader;
+mod no_quorum;
 mod node;
 mod notifier;
 mod probes;
@@ -92,19 +93,20 @@ fn start_radiator(tasks: &mut JoinSet<()>, context: Context) {
     tasks.spawn(probes::run(probes));
     tasks.spawn(volumes::deletion::run(node.clone(), paths.clone()));
     tasks.spawn(volumes::scrub::run(node.clone(), shared.clone()));
+    tasks.spawn(volumes::write_back::run(node.clone(), paths.clone()));
     tasks.spawn(restores::run(restores));
     tasks.spawn(friends::run(node.clone(), paths.clone(), shared.clone()));
     tasks.spawn(friends::generations::run(node.clone(), backups.refused.clone()));
     tasks.spawn(recovery_kit::rotation::run(node.clone(), paths.clone(), backups.queue.clone()));
     tasks.spawn(backups::run(backups));
-    let climate = Thermostat::new(node.id(), paths.data.clone(), shared.clone());
+    let climate = Thermostat::new(node.clone(), paths.data.clone(), shared.clone());
     tasks.spawn(node::reporter::run(node, leader, paths.run, shared, climate));
 }
 
 /// The requests that this member answers for others, besides consensus.
 fn handlers(here: &Arc<OnceLock<Context>>) -> BTreeMap<&'static str, Handler> {
     use node::service_logs;
-    use volumes::{failed_volume, scrub, snapshots, trim};
+    use volumes::{failed_volume, scrub, snapshots, trim, write_back};
     BTreeMap::from([
         ("lease", handler(here, |c, from, body| async move { c.leader.answer_lease(from, body).await })),
         ("report", handler(here, |c, from, body| async move { c.leader.answer_report(from, body) })),
@@ -116,6 +118,7 @@ fn handlers(here: &Arc<OnceLock<Context>>) -> BTreeMap<&'static str, Handler> {
         (upgrade::KIND, handler(here, |c, from, body| async move { c.upgrades().answer(from, body).await })),
         ("trim", handler(here, |c, _, body| async move { trim::answer(&c.paths, body).await })),
         ("snapshot", handler(here, |c, _, body| async move { snapshots::answer(&c.paths, body).await })),
+        ("write-back", handler(here, |c, _, body| async move { write_back::answer(&c.paths, body).await })),
         ("logs", handler(here, |c, _, body| async move { service_logs::answer(&c.engine, body).await })),
         ("check", handler(here, |c, _, body| async move { scrub::answer(&c.paths, body).await })),
         (

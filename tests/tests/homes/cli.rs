@@ -184,7 +184,12 @@ fn snapshots_are_taken_and_looked_at_from_anywhere(home: &RecordHome, active: &s
     };
     assert!(before.acknowledged.len() > 10, "{before:?}");
     let writer = home.writer(&home.service_address(), "later").unwrap();
+    // They also contain a file that nobody has fsynced.
+    let mount = here.paths().unwrap().volume(SERVICE).join("mnt");
+    let draft = |name: &str| std::fs::write(mount.join(name), name).unwrap();
+    draft("own");
     assert!(done("volume snapshot record --name own").contains(&format!("on {active}")));
+    draft("far");
     assert!(done(&format!("volume snapshot record --name far --on {standby}")).contains(standby));
     assert!(done("volume snapshot record").contains("at-2"));
     let listed = json(home.radiator(standby).unwrap(), "volume snapshots record");
@@ -193,6 +198,7 @@ fn snapshots_are_taken_and_looked_at_from_anywhere(home: &RecordHome, active: &s
     for (name, on) in [("own", active), ("far", *standby)] {
         let path = done(&format!("volume mount-snapshot record {name}"));
         let log = home.radiator(on).unwrap().run("cat", &[&format!("{path}/log")]).unwrap();
+        assert_eq!(home.radiator(on).unwrap().run("cat", &[&format!("{path}/{name}")]).unwrap().trim(), name);
         let lines: std::collections::BTreeSet<&str> = log.lines().collect();
         let missing = before.acknowledged.iter().find(|line| !lines.contains(line.as_str()));
         assert_eq!(missing, None, "{name} of {} lines", lines.len());
@@ -255,6 +261,20 @@ fn a_volume_grows_under_its_service_when_more_is_declared(home: &RecordHome, act
     home.wait_until_healed().unwrap();
 }
 
+fn a_volume_that_is_nearly_full_is_reported(home: &RecordHome, active: &str) {
+    let here = home.radiator(active).unwrap();
+    let in_volume = |line: &str| {
+        here.run("sh", &["-c", &format!("cd $THERMIDOR_DATA/volumes/{SERVICE}/mnt && {line}")]).unwrap()
+    };
+    in_volume("fallocate -l $(($(df -k --output=avail . | tail -1) - 4096))k filler");
+    let is_reported = |s: &Status| {
+        s.member(active)
+            .is_some_and(|m| m.troubles.iter().any(|t| t.starts_with("volume record is nearly full")))
+    };
+    home.home.wait(30, "the warning", is_reported).unwrap();
+    in_volume("rm filler");
+}
+
 fn followers_hear_what_comes_wherever_they_sit(home: &RecordHome, active: &str) {
     let standby = RADIATORS.iter().find(|r| **r != active).unwrap();
     let radiator = home.radiator(standby).unwrap();
@@ -280,6 +300,8 @@ fn a_service_is_stopped_until_a_person_starts_it(home: &RecordHome) {
     home.home.wait(60, "the service to stop", is_stopped).unwrap();
     let why = out(&ask(salon, "explain record"));
     assert!(why.contains("`thermidor service start record` starts it"), "{why}");
+    let (code, said) = refused(salon, "move record bureau");
+    assert!(code == Some(1) && said.contains("record can't move to bureau: record is stopped"), "{said}");
     assert!(ask(salon, "service start record").status.success());
     home.wait_until_healed().unwrap();
     assert!(out(&ask(salon, "home-yaml")).starts_with("home: maison\n"));
@@ -301,6 +323,7 @@ fn every_verb_does_what_it_says() {
     what_needs_no_home_is_there(&home);
     refusals_have_their_code_and_name_the_next_command(&home);
     snapshots_are_taken_and_looked_at_from_anywhere(&home, &active);
+    a_volume_that_is_nearly_full_is_reported(&home, &active);
     a_volume_grows_under_its_service_when_more_is_declared(&home, &active);
     followers_hear_what_comes_wherever_they_sit(&home, &active);
     home.wait_until_healed().unwrap();
@@ -318,6 +341,10 @@ fn every_verb_does_what_it_says() {
     .unwrap();
     for line in ["status -o json", "volume ls", "radiator show salon", "top --once", "explain record"] {
         assert_eq!(refused(salon, line).0, Some(3), "{line}");
+    }
+    for line in ["service stop record", "explain record"] {
+        let said = refused(salon, line).1;
+        assert!(said.contains("no quorum: no answer from bureau, ballon"), "{line}: {said}");
     }
     let shown: Value = serde_json::from_slice(&ask(salon, "status -o json").stdout).unwrap();
     assert_eq!((&shown["quorum"], &shown["services"][0]["name"]), (&false.into(), &SERVICE.into()));

@@ -3,6 +3,7 @@
 
 use super::observed::SharedObserved;
 use crate::daemon::volumes::former_images;
+use super::volume_space;
 use crate::paths::Paths;
 use std::collections::BTreeMap;
 use std::io;
@@ -77,10 +78,15 @@ pub async fn run(node: Node, paths: Paths, shared: SharedObserved) {
         };
         tell(&shared, trouble);
         let space = space_for_volumes(paths.data.clone()).await;
+        shared.lock().disk = space;
         let state = node.state().borrow().clone();
         let reusable = reusable_bytes(paths.clone(), state).await;
-        let mut found = shared.lock();
-        (found.disk, found.reusable_bytes) = (space, reusable);
+        shared.lock().reusable_bytes = reusable;
+        let (state, me, paths) = (node.state().borrow().clone(), node.id(), paths.clone());
+        match tokio::task::spawn_blocking(move || volume_space::troubles(&state, me, &paths)).await {
+            Ok(troubles) => shared.lock().full_volumes = troubles,
+            Err(e) => tracing::warn!("can't read the free space of the volumes: {e}"),
+        }
     }
 }
 

@@ -57,7 +57,7 @@ pub struct Observed {
     pub devices: BTreeMap<VolumeName, Device>,
     /// Replicas, for the report.
     pub replicas: BTreeMap<VolumeName, ReplicaReport>,
-    /// Why replicas are smaller than their volumes should be.
+    /// Why replicas are smaller than their volumes should be, or can't be reached.
     pub short: BTreeMap<VolumeName, String>,
     /// Epochs that the guard has fenced.
     pub fenced: BTreeMap<ServiceName, u64>,
@@ -67,6 +67,8 @@ pub struct Observed {
     pub reusable_bytes: BTreeMap<VolumeName, u64>,
     /// A warning about a full disk.
     pub space_trouble: Option<String>,
+    /// Warnings about volumes that are full, or nearly.
+    pub full_volumes: Vec<String>,
     /// What is wrong with the guard.
     pub guard_trouble: Option<String>,
     /// Set while the guard does not answer.
@@ -276,6 +278,7 @@ impl Observed {
             .iter()
             .chain(&self.guard_trouble)
             .chain(&self.space_trouble)
+            .chain(&self.full_volumes)
             .cloned()
             .collect();
         words.extend(self.short.iter().map(|(volume, why)| format!("volume {volume}: {why}")));

@@ -8,6 +8,7 @@ pub(in crate::daemon) mod former_images;
 pub(in crate::daemon) mod scrub;
 pub(in crate::daemon) mod snapshots;
 pub(in crate::daemon) mod trim;
+pub(in crate::daemon) mod write_back;
 
 use super::node::observed::SharedObserved;
 use crate::paths::{Paths, this_program};
@@ -223,6 +224,7 @@ impl Volumes {
                 examination: None,
                 unproved: false,
                 torn: false,
+                disk_full: false,
             }),
         );
         well
@@ -252,7 +254,7 @@ impl Volumes {
         // replica: that would replace a good one because its process was slow.
         let known = status.filter(|s| s.set_version > 0);
         let device = known.as_ref().map_or(Device::Absent, device_of);
-        let short = known.as_ref().and_then(|s| s.short.clone());
+        let short = known.as_ref().and_then(|s| s.blocked_port.clone().or(s.short.clone()));
         let report = known.map(|s| s.report());
         {
             let mut found = self.shared.lock();
@@ -529,10 +531,12 @@ mod tests {
             fenced: None,
             snapshots: vec![],
             short: None,
+            blocked_port: None,
             in_sync: BTreeSet::new(),
             examination: None,
             unproved: false,
             torn: false,
+            disk_full: false,
         };
         assert_eq!(device_of(&status), Device::Attached(4));
         let seen = status.clone();
