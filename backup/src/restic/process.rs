@@ -103,7 +103,7 @@ pub(super) async fn run(
         interval((orders.patience.silence / 20).clamp(Duration::from_millis(50), Duration::from_secs(5)));
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let (mut kept, mut words, mut last_complaint) = (String::new(), Words::default(), None);
-    let mut status = None;
+    let (mut status, mut printed) = (None, 0);
     while status.is_none() || !out.at_end || !err.at_end {
         let (line, is_error) = tokio::select! {
             line = out.next(), if !out.at_end => (line.map_err(broken)?, false),
@@ -115,7 +115,9 @@ pub(super) async fn run(
                 continue;
             }
             _ = ticks.tick(), if status.is_none() => {
-                let sign = pid.map_or(ProcessCounters::default(), read_counters);
+                let mut sign = pid.map_or(ProcessCounters::default(), read_counters);
+                // A status line every second is no progress.
+                sign.bytes = sign.bytes.saturating_sub(printed);
                 let error = match detector.check(begun.elapsed(), sign) {
                     Verdict::Alive => continue,
                     Verdict::Stuck => ResticError::Stuck(orders.patience.silence),
@@ -131,6 +133,7 @@ pub(super) async fn run(
             () = tokio::time::sleep(ECHO), if status.is_some() => break,
         };
         let Some(line) = line else { continue };
+        printed += line.len() as u64 + 1;
         if is_error && error::is_retry_message(&line) {
             let shown = repository.redact(&line);
             tracing::debug!(shown, "restic tries again");
@@ -201,13 +204,14 @@ fn spawn(orders: &ResticCommand<'_>, repository: &Repository) -> Result<(Child, 
     Ok((child, Group(group)))
 }
 
-/// A program with an empty environment and the lowest priority. `nice` and `ionice` replace themselves with the
-/// program, so there is a single process.
+/// A program with an empty environment and the lowest priority. `nice`, `ionice` and `setpriv` replace themselves with
+/// the program, so there is a single process. The kernel kills it when the thread that starts it ends, and so when this
+/// process is killed: start it from the runtime's own threads, not from one for blocking work.
 pub(super) fn low_priority_command(program: &Path) -> Command {
     let path = std::env::var_os("PATH").unwrap_or_else(|| OsString::from("/usr/local/bin:/usr/bin:/bin"));
     let mut command = Command::new("nice");
     command
-        .args(["-n", "10", "ionice", "-t", "-c", "3"].map(OsStr::new))
+        .args(["-n", "10", "ionice", "-t", "-c", "3", "setpriv", "--pdeathsig", "KILL"].map(OsStr::new))
         .arg(program)
         .env_clear()
         .env("PATH", path)

@@ -3,19 +3,19 @@
 
 use std::time::Duration;
 
-/// Time limits of a child process.
+/// Time limits of a child process. One that gets on has none: a first upload may take weeks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ResticTimeouts {
     /// Without any progress.
     pub silence: Duration,
     /// With repeated errors and nothing done in between.
     pub trouble: Duration,
-    /// From start to end.
+    /// With nothing but processor time as a sign of progress.
     pub longest: Duration,
 }
 
 impl Default for ResticTimeouts {
-    /// Ten minutes without progress, five with repeated errors, a day in all.
+    /// Ten minutes without progress, five with repeated errors, a day of mere computing.
     fn default() -> Self {
         let minutes = |m: u64| Duration::from_secs(m * 60);
         Self { silence: minutes(10), trouble: minutes(5), longest: minutes(24 * 60) }
@@ -25,13 +25,15 @@ impl Default for ResticTimeouts {
 /// A process's counters in /proc.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct ProcessCounters {
-    /// Bytes read and written to files, pipes and sockets.
+    /// Bytes read from and written to files and sockets.
     pub bytes: u64,
     pub cpu_ms: u64,
 }
 
-/// Bytes that count as progress: more than status lines and repeated requests need.
+/// Bytes that count as progress: more than repeated requests need.
 const BYTES_LEAST: u64 = 256 << 10;
+/// Bytes that count as progress in the long run: more than a day of renewed locks and of wake-ups needs.
+const ADVANCE_LEAST: u64 = 16 << 20;
 /// Processor time that counts as progress, in ms: a waiting process needs less in many minutes.
 const CPU_LEAST_MS: u64 = 1000;
 /// Errors further apart than this are unrelated. restic waits at most a minute before it tries again.
@@ -43,7 +45,7 @@ pub enum Verdict {
     /// No progress for too long.
     Stuck,
     Troubled,
-    /// The total time is over.
+    /// It has only computed for too long.
     TooLong,
 }
 
@@ -51,7 +53,11 @@ pub enum Verdict {
 #[derive(Debug)]
 pub struct StallDetector {
     patience: ResticTimeouts,
+    /// The last sign of life.
     alive: Duration,
+    /// The last one that was more than processor time.
+    advanced: Duration,
+    advanced_bytes: u64,
     seen: ProcessCounters,
     /// Time of the first and of the last repeated error.
     trouble: Option<(Duration, Duration)>,
@@ -59,12 +65,13 @@ pub struct StallDetector {
 
 impl StallDetector {
     pub fn new(patience: ResticTimeouts) -> Self {
-        Self { patience, alive: Duration::ZERO, seen: ProcessCounters::default(), trouble: None }
+        let (alive, advanced) = (Duration::ZERO, Duration::ZERO);
+        Self { patience, alive, advanced, advanced_bytes: 0, seen: ProcessCounters::default(), trouble: None }
     }
 
     /// The process reported progress.
     pub fn report_progress(&mut self, now: Duration) {
-        self.alive = now;
+        (self.alive, self.advanced) = (now, now);
         self.trouble = None;
     }
 
@@ -84,7 +91,10 @@ impl StallDetector {
             self.seen = sign;
             self.alive = now;
         }
-        if now >= self.patience.longest {
+        if sign.bytes.saturating_sub(self.advanced_bytes) >= ADVANCE_LEAST {
+            (self.advanced, self.advanced_bytes) = (now, sign.bytes);
+        }
+        if now.saturating_sub(self.advanced) >= self.patience.longest {
             return Verdict::TooLong;
         }
         // Between two tries a process is silent but not stuck.
@@ -144,7 +154,14 @@ mod tests {
     }
 
     #[test]
-    fn every_process_has_a_time_limit() {
-        assert_eq!(detector().check(S(86_400), sign(1 << 40, 1 << 30)), Verdict::TooLong);
+    fn a_process_that_gets_on_has_no_time_limit_and_one_that_only_computes_has() {
+        let mut it = detector();
+        // Three weeks at 1 Mbit/s.
+        let (end, sent) = (21 * 86_400, 21 * 86_400 * 125_000);
+        for second in (0..=end).step_by(300) {
+            assert_eq!(it.check(S(second), sign(second * 125_000, 0)), Verdict::Alive, "after {second} s");
+        }
+        assert_eq!(it.check(S(end + 86_399), sign(sent, 1 << 20)), Verdict::Alive);
+        assert_eq!(it.check(S(end + 86_400), sign(sent + BYTES_LEAST, 1 << 21)), Verdict::TooLong);
     }
 }

@@ -87,7 +87,7 @@ pub fn processes(dir: &Path) -> Vec<u32> {
     .collect()
 }
 
-async fn until(what: &str, mut is: impl FnMut() -> bool) {
+pub async fn until(what: &str, mut is: impl FnMut() -> bool) {
     let begun = Instant::now();
     while !is() {
         assert!(begun.elapsed() < PATIENCE, "{what}: never");
@@ -450,7 +450,7 @@ async fn no_secret_appears_in_command_lines_logs_or_errors() {
 }
 
 /// A program that behaves as the test wants.
-fn program(dir: &Path, script: &str) -> PathBuf {
+pub fn program(dir: &Path, script: &str) -> PathBuf {
     let path = dir.join("fake-restic");
     let version = r#"if [ "$1" = version ]; then echo "restic 0.14.0 compiled with go"; exit; fi"#;
     std::fs::write(&path, format!("#!/bin/sh\n{version}\n{script}\n")).unwrap();
@@ -478,7 +478,7 @@ async fn misbehaving_child_processes_are_ended_too() {
     let restic = Restic::find(hasty.clone()).await.unwrap();
     let done = backup(&restic, &repository(at), dir.path()).await;
     assert!(matches!(done, Err(ResticError::Stuck(_))), "{done:?}");
-    // One that is busy for too long.
+    // One that only computes for too long.
     hasty.patience.longest = Duration::from_secs(2);
     hasty.program = program(dir.path(), "while :; do :; done");
     let restic = Restic::find(hasty.clone()).await.unwrap();
