@@ -3,7 +3,7 @@
 
 use super::repository::Repository;
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 #[derive(Debug, thiserror::Error)]
@@ -49,7 +49,7 @@ pub enum ResticError {
     },
     #[error("restic made no progress for {} s and was stopped", .0.as_secs())]
     Stuck(Duration),
-    #[error("restic was not done after {} s and was stopped", .0.as_secs())]
+    #[error("restic computed for {} s without reading or writing anything, and was stopped", .0.as_secs())]
     TooLong(Duration),
     #[error("restic was killed by signal {0}")]
     Killed(i32),
@@ -62,6 +62,18 @@ pub enum ResticError {
     Failed(String),
     #[error("can't use {0}")]
     Io(PathBuf, #[source] io::Error),
+    #[error("the result is no longer needed")]
+    Cancelled,
+}
+
+impl ResticError {
+    /// The error for a file on this radiator.
+    pub(crate) fn of_file(path: &Path, error: io::Error) -> Self {
+        match error.kind() {
+            io::ErrorKind::StorageFull => Self::DiskFull,
+            _ => Self::Io(path.to_owned(), error),
+        }
+    }
 }
 
 /// The longest error text of restic that is kept.

@@ -10,14 +10,16 @@ mod output;
 mod process;
 mod proxy;
 mod prune;
+pub(crate) mod reader;
 mod repository;
 mod stall_detector;
 
 pub use error::ResticError;
 pub use keys::RepositoryKey;
-pub use output::{Backup, ContentSize, FolderNames, Progress, Snapshot, SnapshotId};
+pub use output::{Backup, ContentSize, Progress, Snapshot, SnapshotId, SnapshotSummary};
 pub use proxy::SamplingProxy;
 pub use prune::{IgnoredSnapshots, PrunePlan, RetentionPolicy};
+pub use reader::Reader;
 pub use repository::{Repository, Secret};
 pub use stall_detector::ResticTimeouts;
 
@@ -214,26 +216,12 @@ impl Restic {
         Ok(all)
     }
 
-    /// Lists what is directly in a folder of a snapshot.
-    pub async fn list_folder(
-        &self,
-        repository: &Repository,
-        snapshot: &SnapshotId,
-        folder: &str,
-    ) -> Result<FolderNames, ResticError> {
-        let folder = format!("/{}", folder.trim_matches('/'));
-        let arguments =
-            ["ls", "--json", NO_LOCK, snapshot.as_str(), folder.as_str()].map(OsString::from).to_vec();
-        let mut names = FolderNames::default();
-        let on_line = |text: &str| match output::parse_path(text) {
-            None => LineUse::Kept,
-            Some(path) => {
-                names.add(&folder, &path);
-                LineUse::Progress
-            }
-        };
-        self.run(repository, arguments, None, on_line).await?.into_output(repository)?;
-        Ok(names)
+    /// Opens a repository for reading its folders and files. `cache` is a folder for this repository alone.
+    pub async fn open(&self, repository: &Repository, cache: &Path) -> Result<Reader, ResticError> {
+        let arguments = ["cat", "masterkey", NO_LOCK].map(OsString::from).to_vec();
+        let ended = self.run(repository, arguments, None, |_| LineUse::Kept).await?;
+        let key = Secret::new(ended.into_output(repository)?);
+        Reader::open(repository, key.expose(), cache, self.settings.patience).await
     }
 
     /// Restores a snapshot, with owners and permissions as far as this process may set them.

@@ -1,6 +1,7 @@
 //! Parses restic's JSON output.
 
 use super::error::ResticError;
+use crate::vault::BlobName;
 use jiff::{SignedDuration, Timestamp};
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer};
@@ -78,6 +79,21 @@ pub struct Snapshot {
     /// The latest snapshot when this one was made, if it was known.
     #[serde(default)]
     pub parent: Option<SnapshotId>,
+    /// Its root folder.
+    #[serde(default)]
+    pub tree: Option<BlobName>,
+    /// Recorded by restic 0.17 and newer.
+    #[serde(default)]
+    pub summary: Option<SnapshotSummary>,
+}
+
+/// The regular files of a snapshot.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
+pub struct SnapshotSummary {
+    #[serde(default, rename = "total_files_processed")]
+    pub files: u64,
+    #[serde(default, rename = "total_bytes_processed")]
+    pub bytes: u64,
 }
 
 impl Snapshot {
@@ -99,49 +115,6 @@ pub struct ContentSize {
     /// Files, folders and links.
     pub files: u64,
     pub bytes: u64,
-}
-
-/// Most names of a folder that are kept.
-const NAMES_MAX: usize = 20;
-
-/// The names in a folder of a snapshot.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct FolderNames {
-    /// The first ones; empty if the folder is empty or does not exist.
-    pub first: Vec<String>,
-    /// How many more there are.
-    pub more: u64,
-}
-
-impl FolderNames {
-    /// Takes a path of `ls --json`. Some versions of restic list the folder itself and what is in its folders too.
-    pub(super) fn add(&mut self, folder: &str, path: &str) {
-        let below = path.strip_prefix(folder).and_then(|rest| rest.strip_prefix('/'));
-        let Some(name) = below.filter(|name| !name.is_empty() && !name.contains('/')) else { return };
-        if self.first.len() < NAMES_MAX {
-            self.first.push(name.to_owned());
-        } else {
-            self.more += 1;
-        }
-    }
-}
-
-impl fmt::Display for FolderNames {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.first.join(", "))?;
-        if self.more == 0 { Ok(()) } else { write!(f, " and {} more", self.more) }
-    }
-}
-
-/// Parses the path in a line of `ls --json`; `None` if it is not about a file.
-pub(super) fn parse_path(text: &str) -> Option<String> {
-    #[derive(Deserialize)]
-    struct Node {
-        struct_type: String,
-        path: String,
-    }
-    let node: Node = serde_json::from_str(text).ok()?;
-    (node.struct_type == "node").then_some(node.path)
 }
 
 /// Parses a line of `ls --json`; `None` if it is not about a file.
@@ -296,32 +269,6 @@ mod tests {
         let behind =
             [one("a", "2026-12-19T10:00:00Z", Some("f")), one("b", "2020-01-01T00:00:00Z", Some("a"))];
         assert_eq!(order(&behind), "ab", "a parent that was deleted does not matter");
-    }
-
-    #[test]
-    fn a_folder_is_listed_with_its_first_names() {
-        let mut names = FolderNames::default();
-        let lines = [
-            "/volumes/box",
-            "/volumes/box/luc",
-            "/volumes/box/marie",
-            "/volumes/box/marie/cur",
-            "/volumes/boxes",
-        ]
-        .map(|path| format!(r#"{{"name":"x","type":"dir","path":"{path}","struct_type":"node"}}"#));
-        for line in &lines {
-            names.add("/volumes/box", &parse_path(line).unwrap());
-        }
-        assert_eq!(names.to_string(), "luc, marie");
-        for n in 0..NAMES_MAX {
-            names.add("/volumes/box", &format!("/volumes/box/{n}"));
-        }
-        assert_eq!((names.first.len(), names.more), (NAMES_MAX, 2));
-        assert!(names.to_string().ends_with(", 17 and 2 more"), "{names}");
-        assert_eq!(
-            parse_path(r#"{"time":"2026-12-19T12:00:00Z","paths":["/x"],"struct_type":"snapshot"}"#),
-            None
-        );
     }
 
     #[test]

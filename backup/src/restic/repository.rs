@@ -47,10 +47,15 @@ impl Repository {
     pub(super) fn url(&self) -> Secret {
         let password = self.password.as_ref().map(|p| Zeroizing::new(escape(p.expose())));
         let user = password.map_or(String::new(), |password| format!("{}:{}@", self.home, &*password));
+        Secret::new(format!("rest:http://{user}{}{}", self.at, self.path()))
+    }
+
+    /// Its path in the vault, with a slash at both ends.
+    pub(super) fn path(&self) -> String {
         let past = self.as_of.map_or(String::new(), |time| format!("-/as-of/{time}/"));
         let folder = self.folder.as_str();
         let folder = if folder.is_empty() { String::new() } else { format!("{folder}/") };
-        Secret::new(format!("rest:http://{user}{}/{}/{past}{folder}", self.at, self.home))
+        format!("/{}/{past}{folder}", self.home)
     }
 
     /// Replaces every password in a text.

@@ -1,7 +1,10 @@
 //! Checks whether there is enough space for a restore before anything is changed.
 
+use super::open_folder::OpenFolder;
 use crate::restic::ContentSize;
+use std::collections::HashSet;
 use std::io;
+use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use thermidor_host::disk_space::{DiskSpace, FILES_LOW, FILES_MIN};
 
@@ -22,6 +25,34 @@ pub enum NotEnoughSpace {
     /// There may be many free bytes.
     #[error("no room for so many files: {needed} are needed and {free} more fit")]
     Files { needed: u64, free: u64 },
+}
+
+/// What a restore into the folder `name` of `root` may use: the free space, and what an earlier attempt has used there.
+pub fn free_for_restore(root: &Path, name: &str) -> io::Result<DiskSpace> {
+    let mut used = ContentSize::default();
+    if let Some(folder) = OpenFolder::open(root)?.folder(name)? {
+        add_used(&folder, &mut used, &mut HashSet::new())?;
+    }
+    let space = DiskSpace::of(root)?;
+    let free_files = space.free_files.map(|free| free + used.files);
+    Ok(DiskSpace { free: space.free + used.bytes, free_files, ..space })
+}
+
+/// Adds the inodes and blocks below a folder; `linked` has the inodes with several names that were counted.
+fn add_used(folder: &OpenFolder, used: &mut ContentSize, linked: &mut HashSet<u64>) -> io::Result<()> {
+    for name in folder.names()? {
+        let Some(about) = folder.about(&name)? else { continue };
+        if about.is_dir() || about.nlink() == 1 || linked.insert(about.ino()) {
+            used.files += 1;
+            used.bytes += about.blocks() * 512;
+        }
+        if about.is_dir()
+            && let Some(inside) = folder.folder(&name)?
+        {
+            add_used(&inside, used, linked)?;
+        }
+    }
+    Ok(())
 }
 
 /// What a test restore may use: less than is free, since other things use the disk too, and a test must not cause a

@@ -1,14 +1,28 @@
-//! Puts the restored files of a volume in the place of its present ones, or merges them into these. Restored files are
-//! first collected beside the data. Nothing is changed before they are complete, and the present files are kept.
+//! Fetches the files of a backup, and puts them in the place of a volume's present ones or merges them into these.
+//! Restored files are first collected beside the data. Nothing is changed before they are complete, and the present
+//! files are kept.
 
+mod claim;
+mod contents;
+mod fetch;
 mod free_space;
+mod maildir;
 mod merge;
+mod metadata;
+mod open_folder;
+mod pieces;
+mod selection;
 mod staging;
 mod swap;
 mod volume_root;
 
-pub use free_space::{NotEnoughSpace, check_space, free_for_test_restore};
+pub use claim::FolderClaim;
+pub use contents::{Contents, ListedSize, NeededSpace};
+pub use free_space::{NotEnoughSpace, check_space, free_for_restore, free_for_test_restore};
 pub use merge::{MergeResult, merge};
+pub use open_folder::OpenFolder;
+pub use pieces::FetchProgress;
+pub use selection::{PresentFiles, Selection};
 pub use staging::{delete_kept_files, discard_restored, new_staging, staging, sync_staging};
 pub use swap::{ExchangeResult, exchange, finish, has_restored, source};
 pub(crate) use volume_root::RESTORE_ENTRIES;

@@ -1,6 +1,7 @@
 //! The staging folder for restored files. It is in the volume, so that using the files is a rename, and readable by
 //! root only.
 
+use super::claim::FolderClaim;
 use super::swap::ensure_no_interrupted_exchange;
 use super::volume_root::{BEFORE, JOURNAL, JOURNAL_NEW, STAGING, is_folder, remove};
 use std::fs::{DirBuilder, File};
@@ -11,7 +12,7 @@ use thermidor_host::durable_file::sync_dir;
 
 /// The staging folder of a volume, created if necessary. Existing content stays, so that an interrupted restore can go
 /// on.
-pub fn staging(root: &Path) -> io::Result<PathBuf> {
+pub(super) fn ensure_staging(root: &Path) -> io::Result<PathBuf> {
     let dir = root.join(STAGING);
     if !is_folder(&dir)? {
         remove(&dir)?;
@@ -21,10 +22,23 @@ pub fn staging(root: &Path) -> io::Result<PathBuf> {
     Ok(dir)
 }
 
+/// The staging folder for a restore. Refused while an interrupted exchange still has files in it.
+pub fn staging(root: &Path) -> io::Result<PathBuf> {
+    ensure_no_interrupted_exchange(root)?;
+    ensure_staging(root)
+}
+
+/// Waits until an attempt that was given up has stopped writing.
+fn remove_staging(root: &Path) -> io::Result<()> {
+    let dir = root.join(STAGING);
+    let _alone = FolderClaim::wait_for(&dir);
+    ensure_no_interrupted_exchange(root)?;
+    remove(&dir)
+}
+
 /// An empty staging folder. Refused while an interrupted exchange still has files in the present one.
 pub fn new_staging(root: &Path) -> io::Result<PathBuf> {
-    ensure_no_interrupted_exchange(root)?;
-    remove(&root.join(STAGING))?;
+    remove_staging(root)?;
     staging(root)
 }
 
@@ -37,16 +51,14 @@ pub fn sync_staging(root: &Path) -> io::Result<()> {
 /// Deletes the restored files of a restore that is cancelled before any data was changed. Refused while an exchange is
 /// interrupted.
 pub fn discard_restored(root: &Path) -> io::Result<()> {
-    ensure_no_interrupted_exchange(root)?;
-    remove(&root.join(STAGING))?;
+    remove_staging(root)?;
     sync_dir(root)
 }
 
 /// Deletes everything that a restore has kept beside the data, after a person has decided. Refused while an exchange is
 /// interrupted.
 pub fn delete_kept_files(root: &Path) -> io::Result<()> {
-    ensure_no_interrupted_exchange(root)?;
-    remove(&root.join(STAGING))?;
+    remove_staging(root)?;
     remove(&root.join(BEFORE))?;
     // The journal goes last, since it describes the other two.
     sync_dir(root)?;

@@ -1,7 +1,7 @@
 //! Exchanges a volume's files with restored ones by renaming the entries of its root. A journal records the progress.
 //! Each phase is durable before the next one starts, and can be repeated after an interruption at any point.
 
-use super::staging::staging;
+use super::staging::ensure_staging;
 use super::volume_root::{
     BEFORE, JOURNAL, JOURNAL_NEW, STAGING, is_folder, is_not_service_data, is_there, remove,
 };
@@ -200,7 +200,7 @@ fn turn_back(root: &Path, step: Step<'_>) -> io::Result<()> {
         step()?;
         std::fs::rename(&before, &staging_dir)?;
     } else {
-        staging(root)?;
+        ensure_staging(root)?;
     }
     sync_dir(root)
 }

@@ -57,6 +57,10 @@ fn ours(root: &Path) -> Vec<String> {
     names
 }
 
+fn merge(from: &Path, into: &Path, label: &str) -> io::Result<MergeResult> {
+    super::merge(&OpenFolder::open(from)?, &OpenFolder::open(into)?, label)
+}
+
 const OLD: [(&str, &str); 3] = [("marie/cur/1", "late"), ("queue/a", "q"), (".hidden", "h")];
 const NEW: [(&str, &str); 3] = [("marie/cur/1", "early"), ("luc/cur/2", "two"), (".hidden", "g")];
 

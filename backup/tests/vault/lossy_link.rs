@@ -29,7 +29,17 @@ impl Drop for LossyLink {
 }
 
 impl LossyLink {
+    /// Counts and limits what the client sends.
     pub async fn to(server: SocketAddr) -> Self {
+        Self::open(server, false).await
+    }
+
+    /// Counts and limits what the server sends.
+    pub async fn for_downloads_from(server: SocketAddr) -> Self {
+        Self::open(server, true).await
+    }
+
+    async fn open(server: SocketAddr, for_downloads: bool) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let at = listener.local_addr().unwrap();
         let state = Arc::new(State { max: AtomicU64::new(u64::MAX), ..State::default() });
@@ -44,10 +54,11 @@ impl LossyLink {
                     let ((from_client, to_client), (from_server, to_server)) =
                         (client.into_split(), server.into_split());
                     let free = State { max: AtomicU64::new(u64::MAX), ..State::default() };
+                    let (up, down) = if for_downloads { (&free, &*held) } else { (&*held, &free) };
                     // Whichever side ends first closes the other.
                     tokio::select! {
-                        () = carry(from_client, to_server, &held) => {}
-                        () = carry(from_server, to_client, &free) => {}
+                        () = carry(from_client, to_server, up) => {}
+                        () = carry(from_server, to_client, down) => {}
                     }
                 });
             }
@@ -65,7 +76,7 @@ impl LossyLink {
         self.state.max.store(u64::MAX, Ordering::SeqCst);
     }
 
-    /// Bytes that the client has sent.
+    /// Bytes that were sent in the counted direction.
     pub fn sent(&self) -> u64 {
         self.state.sent.load(Ordering::SeqCst)
     }

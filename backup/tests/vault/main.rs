@@ -9,6 +9,7 @@ mod challenges;
 mod client;
 mod clock_ahead;
 mod faults;
+mod fetch;
 mod fixture;
 mod hours;
 mod incomplete;

@@ -1,0 +1,203 @@
+//! Downloads from a vault for a thread that may block. A broken connection is opened again, and the download continues
+//! at the byte where it stopped.
+
+use crate::restic::error::ResticError;
+use crate::restic::repository::Repository;
+use crate::restic::stall_detector::ResticTimeouts;
+use crate::vault::BlobName;
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD;
+use bytes::{Bytes, BytesMut};
+use http_body_util::{BodyExt, Empty, Limited};
+use hyper::body::Incoming;
+use hyper::client::conn::http1::{SendRequest, handshake};
+use hyper::{Request, StatusCode, header};
+use hyper_util::rt::TokioIo;
+use serde::Deserialize;
+use std::ops::Range;
+use std::time::{Duration, Instant};
+use tokio::net::TcpStream;
+use tokio::runtime::Handle;
+use tokio::sync::watch;
+
+/// A connection that delivers nothing for this long is opened again: after a change of address nobody closes it.
+const SILENT_MAX: Duration = Duration::from_secs(120);
+/// First and longest pause before another attempt.
+const PAUSES: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(10));
+/// The longest list that is read, in bytes: half a million names.
+const LIST_MAX: usize = 64 << 20;
+
+/// A file of a repository.
+#[derive(Deserialize)]
+pub(super) struct StoredFile {
+    pub name: BlobName,
+    pub size: u64,
+}
+
+/// What a thread needs to download.
+#[derive(Clone)]
+pub(super) struct Route {
+    pub repository: Repository,
+    pub patience: ResticTimeouts,
+    pub runtime: Handle,
+    /// Closed when the result is no longer needed.
+    pub wanted: watch::Receiver<()>,
+}
+
+impl Route {
+    pub fn ensure_wanted(&self) -> Result<(), ResticError> {
+        self.wanted.has_changed().map(drop).map_err(|_| ResticError::Cancelled)
+    }
+
+    /// Waits for something, unless the result is no longer needed.
+    fn wait<T>(&self, work: impl Future<Output = T>) -> Result<T, ResticError> {
+        let mut wanted = self.wanted.clone();
+        self.runtime.block_on(async {
+            tokio::select! {
+                biased;
+                _ = wanted.changed() => Err(ResticError::Cancelled),
+                done = work => Ok(done),
+            }
+        })
+    }
+
+    /// Repeats a step while the vault can't be reached, for as long as the patience lasts.
+    fn persist<T>(&self, mut step: impl AsyncFnMut() -> Result<T, ResticError>) -> Result<T, ResticError> {
+        let (begun, mut pause) = (Instant::now(), PAUSES.0);
+        let silence = self.patience.silence.min(SILENT_MAX);
+        loop {
+            let why = match self.wait(async { tokio::time::timeout(silence, step()).await })? {
+                Ok(Err(ResticError::Unreachable(why))) => why,
+                Ok(done) => return done,
+                Err(_) => format!("it has sent nothing for {} s", silence.as_secs()),
+            };
+            if begun.elapsed() + pause >= self.patience.trouble {
+                return Err(ResticError::Unreachable(why));
+            }
+            tracing::debug!(why, "a download from a vault is tried again");
+            self.wait(async { tokio::time::sleep(pause).await })?;
+            pause = (pause * 2).min(PAUSES.1);
+        }
+    }
+}
+
+/// One connection, which is opened when it is needed.
+#[derive(Default)]
+pub(super) struct Connection(Option<SendRequest<Empty<Bytes>>>);
+
+impl Connection {
+    /// Lists the index files.
+    pub fn list_index(&mut self, route: &Route) -> Result<Vec<StoredFile>, ResticError> {
+        let list = route.persist(async || {
+            let body = self.get(&route.repository, "index/", None).await?;
+            Limited::new(body, LIST_MAX).collect().await.map_err(unreachable)
+        })?;
+        serde_json::from_slice(&list.to_bytes())
+            .map_err(|e| ResticError::Damaged(format!("the list of its index files is invalid: {e}")))
+    }
+
+    /// Begins to download a range of the file at a path below the repository.
+    pub fn download<'a>(&'a mut self, route: &'a Route, path: String, range: Range<u64>) -> Download<'a> {
+        Download { connection: self, route, path, missing: range, body: None, received: BytesMut::new() }
+    }
+
+    async fn get(
+        &mut self,
+        repository: &Repository,
+        path: &str,
+        range: Option<&Range<u64>>,
+    ) -> Result<Incoming, ResticError> {
+        let mut request = Request::get(format!("{}{path}", repository.path()))
+            .header(header::HOST, repository.home.as_str())
+            .header(header::ACCEPT, "application/vnd.x.restic.rest.v2");
+        if let Some(Range { start, end }) = range {
+            request = request.header(header::RANGE, format!("bytes={start}-{}", end - 1));
+        }
+        if let Some(password) = &repository.password {
+            let credentials = BASE64_STANDARD.encode(format!("{}:{}", repository.home, password.expose()));
+            request = request.header(header::AUTHORIZATION, format!("Basic {credentials}"));
+        }
+        let request = request.body(Empty::new()).map_err(|e| ResticError::Failed(e.to_string()))?;
+        let mut send = match self.0.take().filter(|send| !send.is_closed()) {
+            Some(send) => send,
+            None => {
+                let stream = TcpStream::connect(repository.at).await.map_err(unreachable)?;
+                let (send, connection) = handshake(TokioIo::new(stream)).await.map_err(unreachable)?;
+                tokio::spawn(connection);
+                send
+            }
+        };
+        send.ready().await.map_err(unreachable)?;
+        let reply = send.send_request(request).await.map_err(unreachable)?;
+        let expected = if range.is_some() { StatusCode::PARTIAL_CONTENT } else { StatusCode::OK };
+        match reply.status() {
+            status if status == expected => {
+                self.0 = Some(send);
+                Ok(reply.into_body())
+            }
+            StatusCode::NOT_FOUND => Err(ResticError::Damaged(format!("{path} is missing"))),
+            StatusCode::RANGE_NOT_SATISFIABLE => Err(ResticError::Damaged(format!("{path} is too short"))),
+            StatusCode::UNAUTHORIZED => Err(ResticError::Credentials),
+            StatusCode::INTERNAL_SERVER_ERROR => Err(ResticError::Damaged(format!("it can't read {path}"))),
+            status if status.is_server_error() => Err(unreachable(status)),
+            status => Err(ResticError::Refused(format!("{status} for {path}"))),
+        }
+    }
+}
+
+/// A range of a file that is being downloaded.
+pub(super) struct Download<'a> {
+    connection: &'a mut Connection,
+    route: &'a Route,
+    path: String,
+    /// What has not arrived yet.
+    missing: Range<u64>,
+    body: Option<Incoming>,
+    /// What has arrived and was not taken yet.
+    received: BytesMut,
+}
+
+impl Download<'_> {
+    /// The next bytes of the range.
+    pub fn take(&mut self, length: usize) -> Result<Bytes, ResticError> {
+        let route = self.route;
+        while self.received.len() < length {
+            route.persist(async || self.receive().await)?;
+        }
+        Ok(self.received.split_to(length).freeze())
+    }
+
+    /// Receives at least one byte. If it fails or is dropped, so is the connection.
+    async fn receive(&mut self) -> Result<(), ResticError> {
+        let mut body = match self.body.take() {
+            Some(body) => body,
+            None => self.connection.get(&self.route.repository, &self.path, Some(&self.missing)).await?,
+        };
+        let open = self.connection.0.take();
+        let frame = body.frame().await.transpose().map_err(unreachable)?;
+        let data = frame.and_then(|frame| frame.into_data().ok()).unwrap_or_default();
+        if data.is_empty() || data.len() as u64 > self.missing.end - self.missing.start {
+            return Err(ResticError::Damaged(format!(
+                "{} has another length than its index says",
+                self.path
+            )));
+        }
+        self.missing.start += data.len() as u64;
+        self.received.extend_from_slice(&data);
+        (self.connection.0, self.body) = (open, Some(body));
+        Ok(())
+    }
+}
+
+impl Drop for Download<'_> {
+    fn drop(&mut self) {
+        // The rest of the answer is still on its way.
+        if !self.missing.is_empty() {
+            self.connection.0 = None;
+        }
+    }
+}
+
+fn unreachable(why: impl ToString) -> ResticError {
+    ResticError::Unreachable(why.to_string())
+}

@@ -1,0 +1,123 @@
+//! A repository's index: in which pack each blob is, and where in it.
+
+use super::master_key::OVERHEAD;
+use crate::vault::BlobName;
+use ruzstd::decoding::StreamingDecoder;
+use serde::Deserialize;
+use std::collections::HashMap;
+use std::io::Read;
+
+/// First byte of an index file that is compressed.
+const COMPRESSED: u8 = 2;
+
+/// Where a blob is stored.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Location {
+    /// Number of the pack in this index.
+    pub pack: u32,
+    pub offset: u32,
+    /// Bytes in the pack.
+    pub length: u32,
+    /// Bytes after decompression; 0 if it is not compressed.
+    pub uncompressed: u32,
+    /// The SHA-256 of its content.
+    pub id: BlobName,
+}
+
+impl Location {
+    /// Bytes of its content.
+    pub fn size(&self) -> u64 {
+        u64::from(if self.uncompressed > 0 {
+            self.uncompressed
+        } else {
+            self.length.saturating_sub(OVERHEAD)
+        })
+    }
+
+    /// The offset after its last byte.
+    pub fn end(&self) -> u64 {
+        u64::from(self.offset) + u64::from(self.length)
+    }
+}
+
+#[derive(Default)]
+pub(super) struct Index {
+    packs: Vec<BlobName>,
+    /// Sorted by id once all files were added.
+    blobs: Vec<Location>,
+    /// For each pack with folders: the offset after the last of them.
+    tree_ends: HashMap<BlobName, u64>,
+}
+
+#[derive(Deserialize)]
+struct IndexFile {
+    packs: Option<Vec<IndexedPack>>,
+}
+
+#[derive(Deserialize)]
+struct IndexedPack {
+    id: BlobName,
+    blobs: Vec<IndexedBlob>,
+}
+
+#[derive(Deserialize)]
+struct IndexedBlob {
+    id: BlobName,
+    #[serde(rename = "type")]
+    kind: String,
+    offset: u32,
+    length: u32,
+    #[serde(default)]
+    uncompressed_length: u32,
+}
+
+impl Index {
+    /// Adds a decrypted index file; `None` if it is invalid.
+    pub fn add(&mut self, plain: &[u8]) -> Option<()> {
+        let file: IndexFile = match plain.split_first()? {
+            (&COMPRESSED, packed) => serde_json::from_slice(&decompress(packed)?).ok()?,
+            _ => serde_json::from_slice(plain).ok()?,
+        };
+        for IndexedPack { id: name, blobs } in file.packs.unwrap_or_default() {
+            let pack = u32::try_from(self.packs.len()).ok()?;
+            self.packs.push(name);
+            for IndexedBlob { id, kind, offset, length, uncompressed_length } in blobs {
+                let location = Location { pack, offset, length, uncompressed: uncompressed_length, id };
+                if kind == "tree" {
+                    let end = self.tree_ends.entry(name).or_default();
+                    *end = location.end().max(*end);
+                }
+                self.blobs.push(location);
+            }
+        }
+        Some(())
+    }
+
+    /// Makes the added files searchable.
+    pub fn sort(&mut self) {
+        self.blobs.sort_unstable_by_key(|blob| (blob.id, blob.pack));
+        self.blobs.shrink_to_fit();
+    }
+
+    /// All copies of a blob.
+    pub fn copies(&self, id: BlobName) -> &[Location] {
+        let rest = &self.blobs[self.blobs.partition_point(|blob| blob.id < id)..];
+        &rest[..rest.iter().take_while(|blob| blob.id == id).count()]
+    }
+
+    pub fn pack_of(&self, location: &Location) -> BlobName {
+        self.packs[location.pack as usize]
+    }
+
+    /// How many bytes at the start of a pack contain its folders; `None` if it has none.
+    pub fn tree_end(&self, pack: BlobName) -> Option<u64> {
+        self.tree_ends.get(&pack).copied()
+    }
+}
+
+/// Decompresses a Zstandard frame that was authenticated.
+pub(super) fn decompress(packed: &[u8]) -> Option<Vec<u8>> {
+    let mut plain = Vec::new();
+    StreamingDecoder::new(packed).ok()?.read_to_end(&mut plain).ok()?;
+    Some(plain)
+}

@@ -1,0 +1,65 @@
+//! Decrypts what restic has stored: AES-256 in counter mode, authenticated by Poly1305-AES.
+
+use aes::cipher::{BlockEncrypt, KeyInit, KeyIvInit, StreamCipher};
+use aes::{Aes128, Aes256};
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD;
+use poly1305::Poly1305;
+use serde::Deserialize;
+use zeroize::Zeroizing;
+
+/// Length of the nonce before an encrypted text, and of the authentication tag after it.
+const BLOCK: usize = 16;
+/// By how many bytes an encrypted text is longer.
+pub(super) const OVERHEAD: u32 = 2 * BLOCK as u32;
+
+/// The keys of one repository.
+pub(super) struct MasterKey {
+    encrypt: Zeroizing<[u8; 32]>,
+    mac_k: Zeroizing<[u8; BLOCK]>,
+    mac_r: Zeroizing<[u8; BLOCK]>,
+}
+
+impl MasterKey {
+    /// Parses the output of `restic cat masterkey`.
+    pub fn parse(text: &str) -> Option<Self> {
+        #[derive(Deserialize)]
+        struct Keys<'a> {
+            #[serde(borrow)]
+            mac: Mac<'a>,
+            encrypt: &'a str,
+        }
+        #[derive(Deserialize)]
+        struct Mac<'a> {
+            k: &'a str,
+            r: &'a str,
+        }
+        let Keys { mac, encrypt } =
+            serde_json::from_str(text.get(text.find('{')?..=text.rfind('}')?)?).ok()?;
+        Some(Self { encrypt: decode(encrypt)?, mac_k: decode(mac.k)?, mac_r: decode(mac.r)? })
+    }
+
+    /// The plain text; `None` if the data were changed, or encrypted with another key.
+    pub fn decrypt(&self, stored: &[u8]) -> Option<Vec<u8>> {
+        let (nonce, rest) = stored.split_first_chunk::<BLOCK>()?;
+        let (encrypted, tag) = rest.split_last_chunk::<BLOCK>()?;
+        let mut mask = (*nonce).into();
+        Aes128::new((&*self.mac_k).into()).encrypt_block(&mut mask);
+        let mut mac_key = Zeroizing::new([0; 2 * BLOCK]);
+        mac_key[..BLOCK].copy_from_slice(&*self.mac_r);
+        mac_key[BLOCK..].copy_from_slice(&mask);
+        let expected = Poly1305::new((&*mac_key).into()).compute_unpadded(encrypted);
+        // The time that this takes does not depend on where the tags differ.
+        if expected.iter().zip(tag).fold(0, |differ, (one, other)| differ | (one ^ other)) != 0 {
+            return None;
+        }
+        let mut plain = encrypted.to_vec();
+        ctr::Ctr128BE::<Aes256>::new((&*self.encrypt).into(), nonce.into()).apply_keystream(&mut plain);
+        Some(plain)
+    }
+}
+
+fn decode<const N: usize>(text: &str) -> Option<Zeroizing<[u8; N]>> {
+    let bytes = Zeroizing::new(BASE64_STANDARD.decode(text).ok()?);
+    bytes.as_slice().try_into().ok().map(Zeroizing::new)
+}

@@ -1,0 +1,245 @@
+//! Reads the folders and blobs of a repository that restic has written. restic opens the repository and hands over its
+//! master key; everything that is returned here was authenticated and matches its hash.
+
+mod connection;
+mod index;
+mod master_key;
+mod tree;
+
+pub(crate) use index::Location;
+pub(crate) use tree::{Entry, EntryKind};
+
+use super::error::ResticError;
+use super::repository::Repository;
+use super::stall_detector::ResticTimeouts;
+use crate::vault::BlobName;
+use connection::{Connection, Route};
+use index::Index;
+use master_key::MasterKey;
+use std::collections::HashSet;
+use std::fs::File;
+use std::io;
+use std::os::unix::fs::FileExt;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use thermidor_host::durable_file::remove_if_there;
+use tokio::runtime::Handle;
+use tokio::sync::{oneshot, watch};
+
+/// Priority of the threads that read: the same as restic's.
+const NICE: i32 = 10;
+/// The largest index file that is read, in bytes; restic writes a few MiB.
+const INDEX_MAX: u64 = 256 << 20;
+
+/// An open repository. Cheap to clone.
+#[derive(Clone)]
+pub struct Reader {
+    repository: Repository,
+    patience: ResticTimeouts,
+    key: Arc<MasterKey>,
+    index: Arc<Index>,
+    /// Folder for index files and for packs with folders, encrypted as they are in the vault.
+    cache: PathBuf,
+}
+
+impl Reader {
+    /// Loads the index. `master_key` is the output of `restic cat masterkey`.
+    pub(super) async fn open(
+        repository: &Repository,
+        master_key: &str,
+        cache: &Path,
+        patience: ResticTimeouts,
+    ) -> Result<Self, ResticError> {
+        let key = MasterKey::parse(master_key);
+        let key = Arc::new(key.ok_or_else(|| ResticError::Unreadable("it printed no master key".into()))?);
+        let (repository, cache) = (repository.clone(), cache.to_owned());
+        let empty = Self { repository, patience, key, index: Arc::default(), cache };
+        let index = empty.on_own_thread(ReadSession::load_index).await?;
+        Ok(Self { index: Arc::new(index), ..empty })
+    }
+
+    /// Does work that blocks on a thread of low priority. If the future is dropped, the work's next read fails.
+    pub(crate) async fn on_own_thread<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&mut ReadSession) -> Result<T, ResticError> + Send + 'static,
+    ) -> Result<T, ResticError> {
+        let (_wanted_while_this_lives, wanted) = watch::channel(());
+        let (repository, patience) = (self.repository.clone(), self.patience);
+        let route = Route { repository, patience, runtime: Handle::current(), wanted };
+        let mut session = ReadSession { reader: self.clone(), route, connection: Connection::default() };
+        let (send, result) = oneshot::channel();
+        let started = std::thread::Builder::new().name("restore".into()).spawn(move || {
+            // On Linux this concerns the calling thread only, and those that it starts.
+            if let Err(error) = rustix::process::setpriority_process(None, NICE) {
+                tracing::debug!(%error, "can't lower the priority of a restore");
+            }
+            // Nobody may wait for the result any more.
+            drop(send.send(work(&mut session)));
+        });
+        started.map_err(|e| ResticError::Io("another thread".into(), e))?;
+        result
+            .await
+            .map_err(|_| ResticError::Unreadable("reading the repository ended unexpectedly".into()))?
+    }
+}
+
+/// One thread's access to a repository. Its methods block.
+pub(crate) struct ReadSession {
+    reader: Reader,
+    route: Route,
+    connection: Connection,
+}
+
+impl ReadSession {
+    /// The same for another thread.
+    pub fn another(&self) -> Self {
+        Self { reader: self.reader.clone(), route: self.route.clone(), connection: Connection::default() }
+    }
+
+    /// Fails once the result is no longer needed.
+    pub fn ensure_wanted(&self) -> Result<(), ResticError> {
+        self.route.ensure_wanted()
+    }
+
+    /// Where a blob is stored.
+    pub fn locate(&self, id: BlobName) -> Result<Location, ResticError> {
+        self.reader.index.copies(id).first().copied().ok_or_else(|| not_indexed(id))
+    }
+
+    /// The entries of a folder.
+    pub fn tree(&mut self, id: BlobName) -> Result<Vec<Entry>, ResticError> {
+        self.ensure_wanted()?;
+        let json = self.any_copy(id, |session, location| {
+            let pack = session.reader.index.pack_of(location);
+            let length = session.reader.index.tree_end(pack).ok_or_else(|| not_indexed(id))?;
+            session.cached("data", pack, length, |session, file| {
+                let mut stored = vec![0; location.length as usize];
+                file.read_exact_at(&mut stored, location.offset.into()).ok()?;
+                session.reader.decode(location, &stored)
+            })
+        })?;
+        tree::parse(&json).map_err(|e| ResticError::Damaged(format!("folder {} is invalid: {e}", id.short())))
+    }
+
+    /// The content of a blob, from any copy of it that is intact.
+    pub fn blob(&mut self, id: BlobName) -> Result<Vec<u8>, ResticError> {
+        self.any_copy(id, |session, location| {
+            let mut found = Vec::new();
+            session.blobs(&[*location], |_, content| {
+                found = content;
+                Ok(())
+            })?;
+            Ok(found)
+        })
+    }
+
+    /// Downloads blobs of one pack with one request, and passes on the position in `run` and the content of each. They
+    /// must be in the order of their offsets and must not overlap.
+    pub fn blobs(
+        &mut self,
+        run: &[Location],
+        mut each: impl FnMut(usize, Vec<u8>) -> Result<(), ResticError>,
+    ) -> Result<(), ResticError> {
+        let (Some(first), Some(last)) = (run.first(), run.last()) else { return Ok(()) };
+        let (path, mut at) = (format!("data/{}", self.reader.index.pack_of(first)), u64::from(first.offset));
+        let mut download = self.connection.download(&self.route, path.clone(), at..last.end());
+        for (position, location) in run.iter().enumerate() {
+            self.route.ensure_wanted()?;
+            download.take((u64::from(location.offset) - at) as usize)?;
+            let content = self.reader.decode(location, &download.take(location.length as usize)?);
+            each(position, content.ok_or_else(|| changed(&path))?)?;
+            at = location.end();
+        }
+        Ok(())
+    }
+
+    fn any_copy(
+        &mut self,
+        id: BlobName,
+        mut read: impl FnMut(&mut Self, &Location) -> Result<Vec<u8>, ResticError>,
+    ) -> Result<Vec<u8>, ResticError> {
+        let (index, mut damage) = (self.reader.index.clone(), not_indexed(id));
+        for location in index.copies(id) {
+            match read(self, location) {
+                Err(error @ ResticError::Damaged(_)) => damage = error,
+                done => return done,
+            }
+        }
+        Err(damage)
+    }
+
+    fn load_index(&mut self) -> Result<Index, ResticError> {
+        let cache = self.reader.cache.clone();
+        std::fs::create_dir_all(&cache).map_err(|e| ResticError::of_file(&cache, e))?;
+        let (files, mut index) = (self.connection.list_index(&self.route)?, Index::default());
+        for stored in files.iter().filter(|stored| stored.size <= INDEX_MAX) {
+            self.ensure_wanted()?;
+            let added = self.cached("index", stored.name, stored.size, |session, file| {
+                let mut content = vec![0; stored.size as usize];
+                file.read_exact_at(&mut content, 0).ok()?;
+                index.add(&session.reader.key.decrypt(&content)?)
+            });
+            match added {
+                // The wanted snapshot may need nothing of it. Otherwise its blobs are reported as missing.
+                Err(error @ ResticError::Damaged(_)) => tracing::warn!(%error, "an index file is left out"),
+                added => added?,
+            }
+        }
+        index.sort();
+        if self.reader.repository.as_of.is_none() {
+            let listed: HashSet<BlobName> = files.iter().map(|stored| stored.name).collect();
+            let is_used = |name| listed.contains(&name) || index.tree_end(name).is_some();
+            remove_unused(&cache, is_used).map_err(|e| ResticError::of_file(&cache, e))?;
+        }
+        Ok(index)
+    }
+
+    /// Reads the first `length` bytes of a file of the repository from the cache. They are downloaded if they are not
+    /// there, or if `read` can't use them: the cache is never synced.
+    fn cached<T>(
+        &mut self,
+        kind: &str,
+        name: BlobName,
+        length: u64,
+        mut read: impl FnMut(&Self, &File) -> Option<T>,
+    ) -> Result<T, ResticError> {
+        let place = self.reader.cache.join(name.to_string());
+        if let Some(found) = File::open(&place).ok().and_then(|file| read(self, &file)) {
+            return Ok(found);
+        }
+        let path = format!("{kind}/{name}");
+        let content = self.connection.download(&self.route, path.clone(), 0..length).take(length as usize)?;
+        // Not truncated: another reader may be writing the same bytes, or reading them.
+        let file = File::options().read(true).write(true).create(true).truncate(false).open(&place);
+        let file = file.and_then(|file| file.write_all_at(&content, 0).map(|()| file));
+        read(self, &file.map_err(|e| ResticError::of_file(&place, e))?).ok_or_else(|| changed(&path))
+    }
+}
+
+impl Reader {
+    /// The content of a blob; `None` if it is not what its name says.
+    fn decode(&self, location: &Location, stored: &[u8]) -> Option<Vec<u8>> {
+        let plain = self.key.decrypt(stored)?;
+        let content = if location.uncompressed > 0 { index::decompress(&plain)? } else { plain };
+        (content.len() as u64 == location.size() && BlobName::of(&content) == location.id).then_some(content)
+    }
+}
+
+/// Deletes cached files that the repository no longer has.
+fn remove_unused(cache: &Path, is_used: impl Fn(BlobName) -> bool) -> io::Result<()> {
+    for entry in std::fs::read_dir(cache)? {
+        let entry = entry?;
+        if entry.file_name().to_str().and_then(BlobName::read).is_some_and(|name| !is_used(name)) {
+            remove_if_there(&entry.path())?;
+        }
+    }
+    Ok(())
+}
+
+fn not_indexed(id: BlobName) -> ResticError {
+    ResticError::Damaged(format!("no index has blob {}", id.short()))
+}
+
+fn changed(path: &str) -> ResticError {
+    ResticError::Damaged(format!("{path} was changed"))
+}

@@ -1,0 +1,230 @@
+//! Makes a folder equal to a selection of a backup, whatever an earlier attempt has left in it. Nothing about that
+//! attempt is recorded or believed: each piece of each file is compared with its hash, and fetched if it differs.
+
+use super::claim::FolderClaim;
+use super::contents::{Contents, ZEROS, ZEROS_LENGTH, hard_link_key, is_hole};
+use super::metadata;
+use super::open_folder::OpenFolder;
+use super::pieces::{Damage, FetchProgress, MissingPieces, Piece};
+use super::selection::{Child, Selection, Visitor, walk};
+use super::volume_root::remove;
+use crate::restic::ResticError;
+use crate::restic::reader::{Entry, EntryKind, ReadSession};
+use crate::vault::BlobName;
+use rustix::fs::{CWD, Mode};
+use std::collections::{HashMap, HashSet};
+use std::ffi::OsStr;
+use std::fs::{DirBuilder, File, Permissions};
+use std::io;
+use std::os::unix::fs::{DirBuilderExt, FileExt, MetadataExt, OpenOptionsExt, PermissionsExt};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+impl Contents {
+    /// Restores a selection into `target`, with the paths that it has in the snapshots, and deletes anything else there.
+    /// A service may be able to change `target`, but not the folders above.
+    pub async fn fetch(
+        &self,
+        selection: &Selection,
+        target: &Path,
+        progress: &Arc<FetchProgress>,
+    ) -> Result<(), ResticError> {
+        let (selection, target, progress) = (selection.clone(), target.to_owned(), progress.clone());
+        let batch = self.batch;
+        let work = move |session: &mut ReadSession| {
+            let _alone = FolderClaim::wait_for(&target);
+            session.ensure_wanted()?;
+            let failed = |e| ResticError::of_file(&target, e);
+            let mut fetch =
+                Fetch::new(session.another(), open_target(&target).map_err(failed)?, &progress, batch);
+            walk(session, &selection, &mut fetch)?;
+            fetch.finish_batch()?;
+            let Some((file, why)) = fetch.damage.first else { return Ok(()) };
+            let (pieces, file) = (fetch.damage.pieces, file.display());
+            Err(ResticError::Damaged(format!(
+                "{pieces} of the pieces of its files can't be read, for example of {file} ({why})"
+            )))
+        };
+        self.reader.on_own_thread(work).await
+    }
+}
+
+/// Opens the folder for restored files, which only this user may enter.
+fn open_target(path: &Path) -> io::Result<OpenFolder> {
+    let (above, name) = split(path);
+    let target = make_folder(&OpenFolder::open(above)?, name)?;
+    std::os::unix::fs::fchown(target.as_file(), Some(rustix::process::geteuid().as_raw()), None)?;
+    target.as_file().set_permissions(Permissions::from_mode(0o700))?;
+    Ok(target)
+}
+
+/// Opens a folder, which is created in the place of anything else of that name.
+fn make_folder(above: &OpenFolder, name: &OsStr) -> io::Result<OpenFolder> {
+    if let Some(folder) = above.folder(name)? {
+        return Ok(folder);
+    }
+    remove(&above.entry(name))?;
+    DirBuilder::new().mode(0o700).create(above.entry(name))?;
+    above.existing_folder(name)
+}
+
+/// The folder of a path, and the name in it.
+fn split(path: &Path) -> (&Path, &OsStr) {
+    (path.parent().unwrap_or(path), path.file_name().unwrap_or_default())
+}
+
+struct Fetch<'a> {
+    session: ReadSession,
+    target: OpenFolder,
+    progress: &'a FetchProgress,
+    batch: usize,
+    missing: MissingPieces,
+    /// Entries that get their metadata once the missing pieces are written; a folder comes after its content.
+    unfinished: Vec<(PathBuf, Entry)>,
+    /// The first path of each file that has several.
+    linked: HashMap<BlobName, PathBuf>,
+    /// Inodes with several names that an earlier attempt has left and this one uses.
+    reused: HashSet<u64>,
+    damage: Damage,
+}
+
+impl Visitor for Fetch<'_> {
+    fn content(&mut self, path: &Path, entries: &[Child]) -> Result<(), ResticError> {
+        let wanted: HashSet<&OsStr> = entries.iter().map(|child| child.entry.name.as_os_str()).collect();
+        let remove_others = |folder: OpenFolder| {
+            let mut others = folder.names()?.into_iter().filter(|name| !wanted.contains(name.as_os_str()));
+            others.try_for_each(|name| remove(&folder.entry(name)))
+        };
+        self.target.existing_folder(path).and_then(remove_others).map_err(|e| ResticError::of_file(path, e))
+    }
+
+    fn enter(&mut self, path: &Path) -> Result<(), ResticError> {
+        let (above, name) = split(path);
+        let made = self.target.existing_folder(above).and_then(|above| make_folder(&above, name));
+        made.map(drop).map_err(|e| ResticError::of_file(path, e))
+    }
+
+    fn leave(&mut self, path: &Path, folder: Entry) -> Result<(), ResticError> {
+        self.unfinished.push((path.to_owned(), folder));
+        self.finish_full_batch()
+    }
+
+    fn visit(&mut self, path: &Path, mut entry: Entry) -> Result<(), ResticError> {
+        let failed = |e| ResticError::of_file(path, e);
+        if let Some(key) = hard_link_key(&entry) {
+            match self.linked.get(&key) {
+                Some(first) => return self.link(first, path).map_err(failed),
+                None => self.linked.insert(key, path.to_owned()),
+            };
+        }
+        match entry.kind {
+            EntryKind::File => self.compare(path, &std::mem::take(&mut entry.content), entry.links > 1)?,
+            _ => self.make_special(path, &entry).map_err(failed)?,
+        }
+        self.unfinished.push((path.to_owned(), entry));
+        self.finish_full_batch()
+    }
+}
+
+impl<'a> Fetch<'a> {
+    fn new(session: ReadSession, target: OpenFolder, progress: &'a FetchProgress, batch: usize) -> Self {
+        Self {
+            batch,
+            session,
+            target,
+            progress,
+            missing: MissingPieces::default(),
+            unfinished: Vec::new(),
+            linked: HashMap::new(),
+            reused: HashSet::new(),
+            damage: Damage::default(),
+        }
+    }
+
+    /// Gives a file its length, and notes the pieces that it lacks.
+    fn compare(&mut self, path: &Path, content: &[BlobName], is_linked: bool) -> Result<(), ResticError> {
+        let failed = |e| ResticError::of_file(path, e);
+        let blobs = content.iter().map(|id| self.session.locate(*id)).collect::<Result<Vec<_>, _>>()?;
+        let length = blobs.iter().map(|blob| blob.size()).sum();
+        let (file, is_new) = self.open_file(path, length, is_linked).map_err(failed)?;
+        let (shared, mut offset, mut there) = (Arc::<Path>::from(path), 0, Vec::new());
+        for blob in blobs {
+            self.session.ensure_wanted()?;
+            if !is_new {
+                there.resize(blob.size() as usize, 0);
+                file.read_exact_at(&mut there, offset).map_err(failed)?;
+            }
+            let is_blank = there.chunks(ZEROS_LENGTH).all(|part| *part == ZEROS[..part.len()]);
+            if is_hole(blob.id) {
+                if !is_blank {
+                    file.write_all_at(&ZEROS, offset).map_err(failed)?;
+                }
+            } else if !is_blank && BlobName::of(&there) == blob.id {
+                self.progress.kept.fetch_add(blob.size(), Ordering::Relaxed);
+            } else {
+                self.missing.add(blob, Piece { file: shared.clone(), offset, is_blank });
+                self.finish_full_batch()?;
+            }
+            offset += blob.size();
+        }
+        Ok(())
+    }
+
+    /// Opens the file of an earlier attempt, or a new one; returns whether it is new.
+    fn open_file(&mut self, path: &Path, length: u64, is_linked: bool) -> io::Result<(File, bool)> {
+        let (above, name) = split(path);
+        let above = self.target.existing_folder(above)?;
+        // The earlier attempt may have been about another snapshot, in which other files were linked.
+        let is_own = |about: &std::fs::Metadata| {
+            about.is_file() && (about.nlink() == 1 || (is_linked && self.reused.insert(about.ino())))
+        };
+        let is_new = above.about(name)?.filter(is_own).is_none();
+        let file = if is_new {
+            remove(&above.entry(name))?;
+            File::options().write(true).create_new(true).mode(0o600).open(above.entry(name))?
+        } else {
+            above.file(name, true)?
+        };
+        file.set_len(length)?;
+        Ok((file, is_new))
+    }
+
+    /// Gives a file another name.
+    fn link(&self, first: &Path, path: &Path) -> io::Result<()> {
+        let ((from, first), (to, name)) = (split(first), split(path));
+        let (from, to) = (self.target.existing_folder(from)?, self.target.existing_folder(to)?);
+        remove(&to.entry(name))?;
+        std::fs::hard_link(from.entry(first), to.entry(name))
+    }
+
+    /// Creates a symbolic link, a pipe or a device.
+    fn make_special(&self, path: &Path, entry: &Entry) -> io::Result<()> {
+        let (above, name) = split(path);
+        let above = self.target.existing_folder(above)?;
+        let place = above.entry(name);
+        remove(&place)?;
+        match entry.kind {
+            EntryKind::Symlink => std::os::unix::fs::symlink(entry.target(), place),
+            kind => Ok(rustix::fs::mknodat(CWD, place, metadata::file_type(kind), Mode::RUSR, entry.device)?),
+        }
+    }
+
+    fn finish_full_batch(&mut self) -> Result<(), ResticError> {
+        if self.missing.count() + self.unfinished.len() < self.batch { Ok(()) } else { self.finish_batch() }
+    }
+
+    fn finish_batch(&mut self) -> Result<(), ResticError> {
+        std::mem::take(&mut self.missing).download(
+            &self.session,
+            &self.target,
+            self.progress,
+            &mut self.damage,
+        )?;
+        for (path, entry) in self.unfinished.drain(..) {
+            self.session.ensure_wanted()?;
+            metadata::apply(&self.target, &path, &entry).map_err(|e| ResticError::of_file(&path, e))?;
+        }
+        Ok(())
+    }
+}

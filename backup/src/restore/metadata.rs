@@ -1,0 +1,76 @@
+//! Gives a restored entry its owner, permissions, extended attributes and times.
+
+use super::open_folder::{OpenFolder, replaced};
+use crate::restic::reader::{Entry, EntryKind};
+use rustix::fs::{AtFlags, CWD, FileType, Timespec, Timestamps, UTIME_OMIT, XattrFlags};
+use rustix::io::Errno;
+use std::fs::Permissions;
+use std::io;
+use std::os::unix::fs::{MetadataExt, PermissionsExt};
+use std::path::Path;
+
+/// Bytes for the names of a file's extended attributes: the most that Linux returns.
+const NAMES_MAX: usize = 64 << 10;
+
+pub(super) fn file_type(kind: EntryKind) -> FileType {
+    match kind {
+        EntryKind::File => FileType::RegularFile,
+        EntryKind::Dir => FileType::Directory,
+        EntryKind::Symlink => FileType::Symlink,
+        EntryKind::Dev => FileType::BlockDevice,
+        EntryKind::Chardev => FileType::CharacterDevice,
+        EntryKind::Fifo => FileType::Fifo,
+        EntryKind::Other => FileType::Unknown,
+    }
+}
+
+/// Applies what a snapshot has recorded to the entry at a path below `root`.
+pub(super) fn apply(root: &OpenFolder, path: &Path, entry: &Entry) -> io::Result<()> {
+    let held = root.hold(path)?;
+    if FileType::from_raw_mode(held.about.mode()) != file_type(entry.kind) {
+        return Err(replaced());
+    }
+    let path = held.path();
+    // The owner comes first: changing it removes the set-user-ID bit and capabilities.
+    match std::os::unix::fs::chown(&path, Some(entry.uid), Some(entry.gid)) {
+        Err(e) if e.kind() == io::ErrorKind::PermissionDenied && !rustix::process::geteuid().is_root() => {}
+        changed => changed?,
+    }
+    set_attributes(&path, entry)?;
+    if entry.kind != EntryKind::Symlink {
+        std::fs::set_permissions(&path, Permissions::from_mode(entry.permissions()))?;
+    }
+    let times = Timestamps { last_access: time(&entry.atime), last_modification: time(&entry.mtime) };
+    Ok(rustix::fs::utimensat(CWD, &path, &times, AtFlags::empty())?)
+}
+
+/// A file system without extended attributes gets the files all the same.
+fn set_attributes(path: &Path, entry: &Entry) -> io::Result<()> {
+    let mut names = Vec::with_capacity(NAMES_MAX);
+    match rustix::fs::listxattr(path, rustix::buffer::spare_capacity(&mut names)) {
+        Err(Errno::NOTSUP) => return Ok(()),
+        listed => listed?,
+    };
+    // Inherited from a folder, or left by an attempt with another snapshot. Labels of security modules stay.
+    for name in names.split(|byte| *byte == 0) {
+        if name.starts_with(b"user.") || name.starts_with(b"system.posix_acl_") {
+            rustix::fs::removexattr(path, name)?;
+        }
+    }
+    for attribute in &entry.extended_attributes {
+        match rustix::fs::setxattr(path, &attribute.name, &attribute.value, XattrFlags::empty()) {
+            Ok(()) | Err(Errno::NOTSUP) => {}
+            Err(error) => return Err(error.into()),
+        }
+    }
+    Ok(())
+}
+
+/// A time that no calendar has is not set.
+fn time(text: &str) -> Timespec {
+    const NS: i128 = 1_000_000_000;
+    match text.parse::<jiff::Timestamp>().map(|time| time.as_nanosecond()) {
+        Ok(ns) => Timespec { tv_sec: ns.div_euclid(NS) as _, tv_nsec: ns.rem_euclid(NS) as _ },
+        Err(_) => Timespec { tv_sec: 0, tv_nsec: UTIME_OMIT },
+    }
+}

@@ -1,0 +1,193 @@
+//! Which entries of a backup a restore needs, and a walk through them.
+
+use super::maildir::{self, KEYWORDS, MessageIds};
+use super::open_folder::OpenFolder;
+use crate::restic::ResticError;
+use crate::restic::reader::{Entry, EntryKind, ReadSession};
+use crate::vault::BlobName;
+use std::collections::BTreeMap;
+use std::ffi::OsStr;
+use std::os::unix::ffi::OsStrExt;
+use std::path::{Path, PathBuf};
+
+/// What to restore.
+#[derive(Debug, Clone)]
+pub struct Selection {
+    /// The root folders of snapshots, the newest first. Each file is taken from the newest one that has it.
+    pub trees: Vec<BlobName>,
+    /// A file or folder, as a path from the root; empty for everything.
+    pub path: String,
+    /// The files with which the restored ones will be merged. What the merge would drop is left out.
+    pub present: Option<PresentFiles>,
+}
+
+#[derive(Debug, Clone)]
+pub struct PresentFiles {
+    /// The root of a volume.
+    pub root: PathBuf,
+    /// The same folder in the snapshots.
+    pub in_snapshot: PathBuf,
+    /// Whether only deleted files are wanted: none whose name exists, and no message that was moved to another folder.
+    pub only_deleted: bool,
+}
+
+/// Receives the selected entries, with their paths from the root. A folder's content comes between `enter` and `leave`.
+pub(super) trait Visitor {
+    /// The next folder, or the root, has these entries and no others.
+    fn content(&mut self, _path: &Path, _entries: &[Child]) -> Result<(), ResticError> {
+        Ok(())
+    }
+
+    fn enter(&mut self, path: &Path) -> Result<(), ResticError>;
+
+    fn leave(&mut self, _path: &Path, _folder: Entry) -> Result<(), ResticError> {
+        Ok(())
+    }
+
+    /// An entry that is not a folder.
+    fn visit(&mut self, path: &Path, entry: Entry) -> Result<(), ResticError>;
+}
+
+/// An entry of a folder in one or more snapshots.
+pub(super) struct Child {
+    /// As it is in the newest snapshot that has it.
+    pub entry: Entry,
+    /// Of a folder: its different versions, the newest first.
+    pub trees: Vec<BlobName>,
+}
+
+/// The entries of a folder, sorted. Where they are `messages`, names that differ only in their flags are the same.
+pub(super) fn children(
+    session: &mut ReadSession,
+    trees: &[BlobName],
+    messages: bool,
+) -> Result<Vec<Child>, ResticError> {
+    let mut all: BTreeMap<Vec<u8>, Child> = BTreeMap::new();
+    for tree in trees {
+        for entry in session.tree(*tree)? {
+            let key = if messages { maildir::message_id(&entry.name) } else { entry.name.as_bytes() };
+            let subtree = entry.subtree;
+            let child = all.entry(key.to_vec()).or_insert(Child { entry, trees: Vec::new() });
+            child.trees.extend(subtree.filter(|subtree| !child.trees.contains(subtree)));
+        }
+    }
+    Ok(all.into_values().collect())
+}
+
+fn is_maildir(entries: &[Child]) -> bool {
+    let has = |part| entries.iter().any(|c| c.entry.kind == EntryKind::Dir && c.entry.name == part);
+    maildir::PARTS.into_iter().all(has)
+}
+
+/// The names in a path.
+pub(super) fn parts(path: &str) -> Vec<&OsStr> {
+    path.split('/').filter(|part| !matches!(*part, "" | ".")).map(OsStr::new).collect()
+}
+
+/// Keeps the entries of a folder that are at, or on the way to, a path below it.
+pub(super) fn narrow(entries: &mut Vec<Child>, path: &[&OsStr]) {
+    match path {
+        [] => {}
+        [last] if is_maildir(entries) => entries.retain(|child| maildir::belongs_to(&child.entry.name, last)),
+        [last] => entries.retain(|child| child.entry.name == *last),
+        [next, ..] => entries.retain(|child| child.entry.name == *next && child.entry.kind == EntryKind::Dir),
+    }
+}
+
+/// Passes everything that is selected to a visitor.
+pub(super) fn walk(
+    session: &mut ReadSession,
+    selection: &Selection,
+    visitor: &mut impl Visitor,
+) -> Result<(), ResticError> {
+    let root = Level { path: Path::new(""), wanted: &parts(&selection.path), present: None, kept: None };
+    let entries = children(session, &selection.trees, false)?;
+    Walk { session, merged: selection.present.as_ref(), visitor }.folder(root, entries)
+}
+
+struct Walk<'a, V> {
+    session: &'a mut ReadSession,
+    merged: Option<&'a PresentFiles>,
+    visitor: &'a mut V,
+}
+
+/// A folder on the walk.
+struct Level<'a> {
+    path: &'a Path,
+    /// The rest of the selected path.
+    wanted: &'a [&'a OsStr],
+    /// The folder into which it will be merged, if that exists.
+    present: Option<OpenFolder>,
+    /// Inside a mailbox of which only deleted messages are wanted: those that are not deleted.
+    kept: Option<&'a MessageIds>,
+}
+
+impl<V: Visitor> Walk<'_, V> {
+    fn folder(&mut self, level: Level<'_>, mut entries: Vec<Child>) -> Result<(), ResticError> {
+        let Level { path, wanted, mut present, kept } = level;
+        let failed = |e| ResticError::of_file(path, e);
+        if let Some(merged) = self.merged.filter(|merged| merged.in_snapshot == path) {
+            present = Some(OpenFolder::open(&merged.root).map_err(failed)?);
+        }
+        let only_deleted = self.merged.is_some_and(|merged| merged.only_deleted);
+        let is_mail = self.merged.is_some() && is_maildir(&entries);
+        narrow(&mut entries, wanted);
+        // Messages that need not be restored into this Maildir.
+        let (mut known, mut undeleted) = (MessageIds::new(), None);
+        if let Some(present) = &present {
+            if is_mail && maildir::is_maildir(present).map_err(failed)? {
+                known = maildir::messages(present).map_err(failed)?;
+                entries.retain(|child| child.entry.name == KEYWORDS || !maildir::is_index(&child.entry.name));
+                if only_deleted && kept.is_none() {
+                    undeleted = Some(maildir::undeleted_messages(present).map_err(failed)?);
+                }
+            }
+            if only_deleted {
+                entries = without_present(entries, present, is_mail).map_err(failed)?;
+            }
+        }
+        let kept = kept.or(undeleted.as_ref());
+        self.visitor.content(path, &entries)?;
+        for Child { entry, trees } in entries {
+            self.session.ensure_wanted()?;
+            let path = path.join(&entry.name);
+            if entry.kind != EntryKind::Dir {
+                self.visitor.visit(&path, entry)?;
+                continue;
+            }
+            let wanted = wanted.get(1..).unwrap_or_default();
+            let has_messages = is_mail && maildir::has_messages(&entry.name);
+            // Deliveries that were under way.
+            let trees = if is_mail && entry.name == "tmp" { &[] } else { trees.as_slice() };
+            let mut inside = children(self.session, trees, has_messages)?;
+            if has_messages {
+                inside.retain(|child| {
+                    let id = maildir::message_id(&child.entry.name);
+                    !kept.is_some_and(|kept| kept.contains(id)) && known.insert(id.to_vec())
+                });
+            }
+            let present = present.as_ref().map(|present| present.folder(&entry.name));
+            let present = present.transpose().map_err(failed)?.flatten();
+            self.visitor.enter(&path)?;
+            self.folder(Level { path: &path, wanted, present, kept }, inside)?;
+            self.visitor.leave(&path, entry)?;
+        }
+        Ok(())
+    }
+}
+
+/// Leaves out what exists now, except folders, which may lack something, and the list that explains flags.
+fn without_present(entries: Vec<Child>, present: &OpenFolder, is_mail: bool) -> std::io::Result<Vec<Child>> {
+    let mut missing = Vec::new();
+    for child in entries {
+        let is_needed = match present.about(&child.entry.name)? {
+            None => true,
+            Some(about) if about.is_dir() => child.entry.kind == EntryKind::Dir,
+            Some(_) => is_mail && child.entry.name == KEYWORDS,
+        };
+        if is_needed {
+            missing.push(child);
+        }
+    }
+    Ok(missing)
+}
