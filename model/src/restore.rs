@@ -1,10 +1,15 @@
 //! Restores from friends, as part of the home's state: what was asked for, and the stage of each. The radiator on which
 //! the service is active copies and swaps the files; after a failover the next active continues at the same stage.
 
+mod part;
+
+pub use part::{MAILDIR, mail_folder};
+
 use crate::name::{HomeName, ServiceName, UnixMs};
 use crate::spec::RecipeSpec;
-use crate::state::State;
+use crate::state::{Event, State};
 use serde::{Deserialize, Serialize};
+use std::fmt;
 
 /// Where a mail service mounts its volume.
 pub const MAIL_DATA: &str = "/srv/mail";
@@ -13,6 +18,8 @@ pub const MAIL_BOXES: &str = "boxes";
 
 /// From this feature level on, a restore ends if what was asked for does not exist.
 pub const RESTORES_END: u32 = 2;
+/// From this feature level on, a restore records which backup it uses, and can be limited to deleted files.
+pub const RESTORES_NAME_SOURCE: u32 = 3;
 
 /// What a person asked to restore.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -21,10 +28,31 @@ pub struct RestoreOptions {
     pub from: Option<HomeName>,
     /// The snapshot; `None`: the newest.
     pub snapshot: Option<String>,
-    /// Restore the friend's vault as it was at this time, seconds since the Unix epoch.
+    /// Restore the last backup made until this time, seconds since the Unix epoch.
     pub as_of_s: Option<u64>,
     /// One folder, `VOLUME/PATH`, to merge with the present files; `None`: all files are swapped.
     pub path: Option<String>,
+    /// Restore only what is missing at `path`, from all backups since this time, seconds since the Unix epoch. Only with
+    /// feature level [`RESTORES_NAME_SOURCE`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub deleted_since_s: Option<u64>,
+}
+
+/// The backup that a restore uses.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RestoreSource {
+    pub friend: HomeName,
+    /// The beginning of the snapshot's id.
+    pub snapshot: String,
+    pub made_ms: UnixMs,
+}
+
+impl fmt::Display for RestoreSource {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let made = i64::try_from(self.made_ms).ok().and_then(|ms| jiff::Timestamp::from_millisecond(ms).ok());
+        let made = made.unwrap_or_default().strftime("%Y-%m-%d %H:%M UTC");
+        write!(f, "{}'s backup {} of {made}", self.friend, self.snapshot)
+    }
 }
 
 /// A restore under way, or one whose replaced files are still kept.
@@ -46,6 +74,9 @@ pub struct Restore {
     /// missing.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_since: bool,
+    /// The backup, once the active has chosen it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub source: Option<RestoreSource>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -79,6 +110,12 @@ pub enum RestoreOrder {
     /// `thermidor restore --cancel`: gives up a restore that has changed nothing yet. A service that waited for it
     /// starts with empty volumes, and [`State::unrestored`] remembers that its earlier data is missing.
     Cancel,
+    /// From the active: it fetches the files from this backup. Only with feature level [`RESTORES_NAME_SOURCE`].
+    Chosen {
+        /// The restore's number.
+        number: u64,
+        source: RestoreSource,
+    },
     /// From the active: this stage is complete.
     Done {
         /// The restore's number.
@@ -144,6 +181,7 @@ impl Restore {
             trouble: String::new(),
             never_kept: false,
             is_since: false,
+            source: None,
         }
     }
 }
@@ -175,15 +213,20 @@ impl State {
                     restore.stage == RestoreStage::Cleaning && self.mailboxes(service).as_ref() == Some(path)
                 }
             };
-            brings_all && !restore.is_since
+            brings_all && !restore.is_since && restore.wish.deleted_since_s.is_none()
         })
     }
 
     /// Why the last restore of a service ended without restoring anything, if what was asked for did not exist.
     pub fn impossible_restore(&self, service: &ServiceName) -> Option<&str> {
-        let (of_any, of_impossible) = (event_key(service), impossible_event_key(service));
-        let last = self.events.iter().rfind(|event| event.key == of_any || event.key == of_impossible)?;
-        (last.key == of_impossible).then_some(last.text.as_str())
+        let last = self.last_restore_event(service)?;
+        (last.key == impossible_event_key(service)).then_some(last.text.as_str())
+    }
+
+    /// What happened last to a restore of a service.
+    pub fn last_restore_event(&self, service: &ServiceName) -> Option<&Event> {
+        let keys = [event_key(service), impossible_event_key(service)];
+        self.events.iter().rfind(|event| keys.contains(&event.key))
     }
 
     /// The folder with all mailboxes of a mail service, `VOLUME/PATH`: it can be merged message by message.

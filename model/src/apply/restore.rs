@@ -24,6 +24,13 @@ impl State {
                 }
                 _ => stale(format!("that restore of {service} is over")),
             },
+            RestoreOrder::Chosen { number, source } => match self.restores.get_mut(service) {
+                Some(restore) if restore.number == *number && restore.stage.is_before_the_swap() => {
+                    restore.source = Some(source.clone());
+                    Ok(Outcome::Done)
+                }
+                _ => stale(format!("that restore of {service} is over, or at another stage")),
+            },
             RestoreOrder::Impossible { number, why } => {
                 self.end_impossible_restore(at, service, *number, why)
             }
@@ -141,6 +148,8 @@ impl State {
             return stale(format!("that restore of {service} is at another stage by now"));
         };
         let merges = restore.wish.path.is_some();
+        let source = restore.source.as_ref().filter(|_| stage != RestoreStage::Undoing);
+        let source = source.map(|source| format!(" (from {source})")).unwrap_or_default();
         restore.trouble.clear();
         restore.is_since |= stage.is_before_the_swap() && earlier;
         let (next, words) = match stage {
@@ -169,7 +178,7 @@ impl State {
             }
         }
         if let Some(words) = words {
-            self.record_event(at, Weight::Mail, &event_key(service), format!("{service}: {words}"));
+            self.record_event(at, Weight::Mail, &event_key(service), format!("{service}{source}: {words}"));
         }
         Ok(Outcome::Done)
     }
@@ -183,7 +192,7 @@ mod tests {
     use crate::testing::{box_volume, declare, done, home_spec, mail, mail_on, serving_home};
 
     fn wish(path: Option<&str>) -> RestoreOptions {
-        RestoreOptions { from: None, snapshot: None, as_of_s: None, path: path.map(str::to_owned) }
+        RestoreOptions { path: path.map(str::to_owned), ..RestoreOptions::default() }
     }
 
     fn order(state: &mut State, order: RestoreOrder) -> Outcome {
@@ -241,6 +250,23 @@ mod tests {
         assert_eq!(stage(&state), None);
         order(&mut state, RestoreOrder::Begin { wish: wish(None) });
         assert_eq!(state.restores[&mail()].number, 2);
+    }
+
+    #[test]
+    fn the_end_of_a_restore_names_its_friend_and_date() {
+        let mut state = serving_home(3, 1);
+        order(&mut state, RestoreOrder::Begin { wish: wish(Some("box/marie")) });
+        let (friend, snapshot) = ("alice".parse().unwrap(), "0123abcd".into());
+        let source = crate::restore::RestoreSource { friend, snapshot, made_ms: 1_795_629_600_000 };
+        refused(order(&mut state, RestoreOrder::Chosen { number: 2, source: source.clone() }), "is over");
+        order(&mut state, RestoreOrder::Chosen { number: 1, source: source.clone() });
+        ended(&mut state, 1, false);
+        refused(order(&mut state, RestoreOrder::Chosen { number: 1, source }), "another stage");
+        ended(&mut state, 1, false);
+        assert_eq!(
+            state.last_restore_event(&mail()).unwrap().text,
+            "mail (from alice's backup 0123abcd of 2026-11-25 18:00 UTC): the restored files are merged in"
+        );
     }
 
     #[test]

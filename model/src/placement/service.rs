@@ -370,7 +370,7 @@ fn cancel_request(case: &ServiceCase<'_>, to: NodeId, why: String) -> Command {
 fn move_for_heat(case: &ServiceCase<'_>, active: NodeId, moving: bool) -> Decision {
     let (view, name, policy) = (case.view, case.name, &case.view.spec.placement);
     if view.state.is_being_restored(name) {
-        // A move would make the restore begin again.
+        // After a move the restore would read again all that it has fetched.
         return case.stay(active, "its data is being restored".into());
     }
     let Some(here_w) = worth_on(view, name, active) else {

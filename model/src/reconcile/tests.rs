@@ -185,7 +185,7 @@ fn a_service_blocked_by_a_restore_stops_but_its_volume_stays_attached() {
     use crate::restore::{RestoreOptions, RestoreOrder, RestoreStage};
     let mut state = serving_home(3, ME);
     let order = |order| Command::Restore { service: mail(), order };
-    let wish = RestoreOptions { from: None, snapshot: None, as_of_s: None, path: None };
+    let wish = RestoreOptions::default();
     done(&mut state, order(RestoreOrder::Begin { wish }));
     let mut actual = serving();
     assert_eq!(next(&state, &actual), Step::Rest("runs"), "while its files are brought");

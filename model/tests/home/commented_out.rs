@@ -19,7 +19,7 @@ fn comment_out(state: &mut State) {
 /// A recovered home in which mail waits for its data.
 fn waiting_home() -> State {
     let mut state = serving_home(3, 1);
-    let wish = RestoreOptions { from: None, snapshot: None, as_of_s: None, path: None };
+    let wish = RestoreOptions::default();
     done(&mut state, Command::Restore { service: mail(), order: RestoreOrder::Begin { wish } });
     state.restores.get_mut(&mail()).unwrap().stage = RestoreStage::Filling { held: true };
     state

@@ -10,8 +10,16 @@ use std::time::Duration;
 const ANSWER_MAX: Duration = Duration::from_secs(60);
 
 pub fn ask(paths: &Paths, request: &Request) -> Result<serde_json::Value, CommandError> {
+    ask_within(paths, request, Some(ANSWER_MAX))
+}
+
+fn ask_within(
+    paths: &Paths,
+    request: &Request,
+    limit: Option<Duration>,
+) -> Result<serde_json::Value, CommandError> {
     let mut value = None;
-    follow(paths, request, Some(ANSWER_MAX), |reply| {
+    follow(paths, request, limit, |reply| {
         if let Reply::Ok(v) = reply {
             value = Some(v);
         }
@@ -29,6 +37,11 @@ pub fn ask(paths: &Paths, request: &Request) -> Result<serde_json::Value, Comman
 pub fn ask_for<T: serde::de::DeserializeOwned>(paths: &Paths, request: &Request) -> Result<T, CommandError> {
     let value = ask(paths, request)?;
     serde_json::from_value(value).map_err(other_version)
+}
+
+/// The same without a time limit, for an answer that needs friends.
+pub fn wait_for<T: serde::de::DeserializeOwned>(paths: &Paths, request: &Request) -> Result<T, CommandError> {
+    serde_json::from_value(ask_within(paths, request, None)?).map_err(other_version)
 }
 
 fn other_version(error: serde_json::Error) -> CommandError {

@@ -7,6 +7,7 @@ pub mod friends;
 mod leader_view;
 pub mod recovery;
 pub mod refusal;
+pub mod restores;
 pub mod scrub;
 pub mod status;
 
@@ -201,6 +202,15 @@ pub enum Request {
         /// Also deletes its backups here; `home` may then be a friend that was removed before.
         #[serde(default)]
         delete_data: bool,
+    },
+    /// All backups of a service, as the friends list them: [`restores::BackupHistory`].
+    BackupHistory {
+        subject: Subject,
+    },
+    /// The backup that a restore would use: [`restores::FoundBackup`]; `null`: that can't be told now.
+    FindBackup {
+        service: ServiceName,
+        wish: RestoreOptions,
     },
     /// Starts a restore of a service, or decides about one.
     Restore {

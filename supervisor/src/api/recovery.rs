@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 use thermidor_model::State;
 use thermidor_model::friends::{Friend, KitAcceptance, KitSplit};
 use thermidor_model::name::{HomeName, UnixMs};
-use thermidor_model::restore::RestoreStage;
+use thermidor_model::restore::{RestoreSource, RestoreStage};
 
 /// The result of `kit print`. A secret.
 #[derive(Clone, Serialize, Deserialize)]
@@ -99,6 +99,12 @@ pub struct RestoreLine {
     /// Bytes copied and bytes in total, while files are copied and the radiator reports it.
     #[serde(default)]
     pub progress: Option<(u64, u64)>,
+    /// Seconds until all files are copied, at the recent speed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub left_s: Option<u64>,
+    /// The backup, once it is chosen.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub source: Option<RestoreSource>,
 }
 
 pub fn kit_line(state: &State) -> Option<KitLine> {
@@ -173,6 +179,8 @@ pub fn restore_lines(state: &State) -> Vec<RestoreLine> {
             never_kept: restore.never_kept,
             brings: matches!(restore.stage, RestoreStage::Filling { .. }),
             progress: None,
+            left_s: None,
+            source: restore.source.clone(),
         }
     };
     // One whose service is out of home.yaml goes on when that comes back.
@@ -195,7 +203,8 @@ fn words_of(stage: RestoreStage) -> &'static str {
 
 /// The stage of a restore, and why it makes no progress.
 pub fn stage_text(line: &RestoreLine) -> String {
-    let from = line.from.as_ref().map(|from| format!(" from {from}")).unwrap_or_default();
+    let from = line.source.as_ref().map(ToString::to_string).or_else(|| line.from.clone());
+    let from = from.map(|from| format!(" from {from}")).unwrap_or_default();
     let trouble = if line.trouble.is_empty() { String::new() } else { format!("; {}", line.trouble) };
     format!("restore of {}{from}: {}{trouble}", line.service, line.state)
 }
@@ -204,16 +213,25 @@ pub fn stage_text(line: &RestoreLine) -> String {
 pub fn restore_text(line: &RestoreLine) -> String {
     match line.progress {
         Some((done, total)) if line.trouble.is_empty() => {
-            format!("{}, {}", stage_text(line), progress_text(done, total))
+            format!("{}, {}", stage_text(line), progress_text(done, total, line.left_s))
         }
         _ => stage_text(line),
     }
 }
 
-/// `37 %, 1.2 GiB of 3.2 GiB`. Never 100 %, because all files are still compared at the end.
-pub fn progress_text(done: u64, total: u64) -> String {
+/// `37 %, 1.2 GiB of 3.2 GiB, about 5 min left`. Never 100 %, because the files are still synced at the end.
+pub fn progress_text(done: u64, total: u64, left_s: Option<u64>) -> String {
     let percent = (u128::from(done) * 100 / u128::from(total.max(1))).min(99);
-    format!("{percent} %, {} of {}", crate::units::bytes(done), crate::units::bytes(total))
+    let left = left_s.map(|seconds| format!(", about {} left", rounded_time(seconds))).unwrap_or_default();
+    format!("{percent} %, {} of {}{left}", crate::units::bytes(done), crate::units::bytes(total))
+}
+
+fn rounded_time(seconds: u64) -> String {
+    match seconds {
+        0..60 => format!("{} s", seconds.max(1)),
+        60..5400 => format!("{} min", (seconds + 30) / 60),
+        _ => format!("{} h {:02} min", seconds / 3600, seconds % 3600 / 60),
+    }
 }
 
 #[cfg(test)]
@@ -239,11 +257,20 @@ mod tests {
             serde_json::to_value(&line).unwrap()["progress"],
             serde_json::json!([3u64 << 29, 4u64 << 30])
         );
+        let (friend, snapshot) = ("alice".parse().unwrap(), "0123abcd".into());
+        line.source = Some(RestoreSource { friend, snapshot, made_ms: 1_795_629_600_000 });
+        line.left_s = Some(90_000);
+        assert_eq!(
+            restore_text(&line),
+            "restore of mail from alice's backup 0123abcd of 2026-11-25 18:00 UTC: copying files; the service \
+             keeps running, 37 %, 1.5 GiB of 4.0 GiB, about 25 h 00 min left"
+        );
+        assert_eq!([0, 59, 100, 5400].map(rounded_time), ["1 s", "59 s", "2 min", "1 h 30 min"]);
         // A restore that is stopped by a problem copies nothing.
         line.trouble = "alice can't be reached".into();
         assert!(!restore_text(&line).contains('%'), "{}", restore_text(&line));
-        assert_eq!(progress_text(0, 0), "0 %, 0 B of 0 B");
-        assert_eq!(progress_text(9, 9), "99 %, 9 B of 9 B", "the files are still compared");
+        assert_eq!(progress_text(0, 0, None), "0 %, 0 B of 0 B");
+        assert_eq!(progress_text(9, 9, None), "99 %, 9 B of 9 B", "the files are still synced");
         state.restores.get_mut(&mail()).unwrap().stage = RestoreStage::Merging;
         assert!(!restore_lines(&state)[0].brings);
     }

@@ -20,7 +20,12 @@ const GONE: Duration = Duration::from_secs(15);
 #[derive(Debug, Subcommand)]
 pub enum BackupCommand {
     /// List the backups of each service at each friend.
-    Ls(Output),
+    Ls {
+        /// Name of a service, or `home-itself`: list all of its backups, not only the last ones.
+        service: Option<String>,
+        #[command(flatten)]
+        output: Output,
+    },
     /// Make a backup now, and wait until it is done.
     Run {
         /// Name of the service, or `home-itself`; everything if omitted.
@@ -46,7 +51,10 @@ pub enum BackupCommand {
 
 pub fn main(paths: &Paths, verb: BackupCommand) -> Result<(), CommandError> {
     match verb {
-        BackupCommand::Ls(output) => list(paths, output.format),
+        BackupCommand::Ls { service: Some(name), output } => {
+            super::backup_history::list(paths, subject(&name)?, output.format)
+        }
+        BackupCommand::Ls { service: None, output } => list(paths, output.format),
         BackupCommand::Run { service, to } => order(paths, service.as_deref(), to, BackupTask::Make),
         BackupCommand::Check { service, from, drill } => {
             let task = if drill { BackupTask::Drill } else { BackupTask::Prove };

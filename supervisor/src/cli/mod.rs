@@ -4,6 +4,7 @@ mod add;
 mod apply;
 pub(crate) mod arguments;
 mod backup;
+mod backup_history;
 mod certificates;
 mod details;
 mod doctor;

@@ -4,8 +4,9 @@ mod progress_bar;
 
 use super::show::home;
 use crate::api::recovery::{RestoreLine, stage_text};
+use crate::api::restores::FoundBackup;
 use crate::api::{CommandError, Reply, Request, RestoreRequest, client};
-use crate::cli::output::print_line;
+use crate::cli::output::{local_time, print_line};
 use crate::paths::Paths;
 use clap::Args;
 use progress_bar::ProgressBar;
@@ -25,16 +26,25 @@ const HEARD_WITHIN: Duration = Duration::from_secs(5);
 pub struct RestoreArgs {
     /// Name of the service.
     service: ServiceName,
+    /// Restore only this part, and merge it with the current files.
+    ///
+    /// For mail an account or a folder of it, such as marie or marie/Archive/2024. For any service a file or folder as
+    /// the program in the container sees it, such as /data/photos.
+    #[arg(conflicts_with_all = ["path", "keep", "undo", "cancel"])]
+    part: Option<String>,
     /// Name of the friend; the one with the newest backup if omitted.
     #[arg(long, value_parser = crate::cli::arguments::home_name, value_name = "FRIEND")]
     from: Option<HomeName>,
-    /// Snapshot to restore, as `backup ls -o json` lists it; the newest if omitted.
+    /// Snapshot to restore, as `backup ls SERVICE` lists it; the newest if omitted.
     #[arg(long, value_name = "ID", conflicts_with = "as_of")]
     snapshot: Option<String>,
-    /// Restore the backup as it was at this time: a date like 2026-11-25, or a duration ago like 3d.
+    /// Restore the last backup up to this time: a date like 2026-11-25, yesterday, or a duration ago like 3d.
     #[arg(long, value_name = "TIME")]
     as_of: Option<String>,
-    /// Restore only this file or folder, and merge it with the current files.
+    /// Bring back what was deleted since this time, from all backups since then, and change nothing else.
+    #[arg(long, value_name = "TIME", conflicts_with_all = ["snapshot", "as_of", "to", "keep", "undo", "cancel"])]
+    deleted_since: Option<String>,
+    /// Like PART, with a path in a volume.
     #[arg(long, value_name = "VOLUME/PATH")]
     path: Option<String>,
     /// Restore into this folder, and leave the service as it is.
@@ -62,8 +72,16 @@ pub struct RestoreArgs {
 
 pub fn main(paths: &Paths, args: RestoreArgs) -> Result<(), CommandError> {
     let as_of_s = args.as_of.as_deref().map(moment_s).transpose()?;
-    let wish = RestoreOptions { from: args.from, snapshot: args.snapshot, as_of_s, path: args.path };
+    let deleted_since_s = args.deleted_since.as_deref().map(past_start_s).transpose()?;
     let service = args.service;
+    let path = match &args.part {
+        Some(part) => {
+            let state: State = client::ask_for(paths, &Request::State)?;
+            Some(state.path_of_part(&service, part).map_err(CommandError::new)?)
+        }
+        None => args.path,
+    };
+    let wish = RestoreOptions { from: args.from, snapshot: args.snapshot, as_of_s, path, deleted_since_s };
     if let Some(dir) = args.to {
         let dir =
             std::path::absolute(&dir).map_err(|e| CommandError::new(format!("{}: {e}", dir.display())))?;
@@ -73,7 +91,10 @@ pub fn main(paths: &Paths, args: RestoreArgs) -> Result<(), CommandError> {
         (true, ..) => RestoreRequest::Keep,
         (_, true, _) => RestoreRequest::Undo,
         (_, _, true) => RestoreRequest::Cancel,
-        _ => RestoreRequest::Begin { wish },
+        _ => {
+            announce(paths, &service, args.part.as_deref(), &wish)?;
+            RestoreRequest::Begin { wish }
+        }
     };
     let begins = matches!(ask, RestoreRequest::Begin { .. });
     let waits = if args.cancel { waits_for_its_data(paths, &service)? } else { None };
@@ -102,6 +123,32 @@ pub fn main(paths: &Paths, args: RestoreArgs) -> Result<(), CommandError> {
         return Ok(());
     }
     follow(paths, &service, begins)
+}
+
+/// Says which backup will be used. Fails if it lacks what is wanted, before anything has begun.
+fn announce(
+    paths: &Paths,
+    service: &ServiceName,
+    part: Option<&str>,
+    wish: &RestoreOptions,
+) -> Result<(), CommandError> {
+    let request = Request::FindBackup { service: service.clone(), wish: wish.clone() };
+    let Some(FoundBackup { source, files, bytes, remark }) = client::wait_for(paths, &request)? else {
+        return Ok(());
+    };
+    let what =
+        part.or(wish.path.as_deref()).map_or(service.to_string(), |part| format!("{part} of {service}"));
+    match wish.deleted_since_s {
+        Some(since_s) => eprintln!(
+            "Restoring what was deleted from {what} since {}, from {source} and those before it.",
+            local_time(since_s * 1000)
+        ),
+        None => eprintln!(
+            "Restoring {what} ({files} files, {}) from {source}{remark}.",
+            crate::units::bytes(bytes)
+        ),
+    }
+    Ok(())
 }
 
 /// The restore for which the service waits, if it does.
@@ -142,6 +189,10 @@ fn follow(paths: &Paths, service: &ServiceName, begins: bool) -> Result<(), Comm
                 if let Some(why) = state.impossible_restore(service) {
                     return Err(CommandError::new(why));
                 }
+                if let Some(event) = state.last_restore_event(service) {
+                    eprintln!("Done. {}.", event.text);
+                    return Ok(());
+                }
             }
             eprintln!("Done: no restore of {service} is running.");
             return Ok(());
@@ -157,15 +208,18 @@ fn follow(paths: &Paths, service: &ServiceName, begins: bool) -> Result<(), Comm
             eprintln!("{}{words}", meter.clear());
             said = words;
         }
-        let shown = line.progress.and_then(|(done, total)| meter.update(asked.elapsed(), done, total));
+        let shown =
+            line.progress.and_then(|(done, total)| meter.update(asked.elapsed(), done, total, line.left_s));
         if let Some(shown) = shown {
             eprint!("{shown}");
             // The line is drawn again in a second.
             let _ = std::io::stderr().flush();
         }
         if line.waits_for_a_person {
+            let source = line.source.as_ref().filter(|_| begins);
+            let data = source.map_or("the restored data".into(), |source| format!("the data of {source}"));
             eprintln!(
-                "{service} runs with the restored data. The files that it had before, with everything that arrived \
+                "{service} runs with {data}. The files that it had before, with everything that arrived \
                  since that backup, are kept: `thermidor restore {service} --undo` puts them back, `--keep` deletes \
                  them for good."
             );
@@ -198,24 +252,44 @@ fn into_folder(
     })?;
     let done = done.ok_or_else(|| {
         CommandError::new("the daemon closed the connection before the restore was done")
-            .with_hint("run the command again with another, empty folder")
+            .with_hint("run the same command again: it goes on from what has arrived")
     })?;
     print_line(&done);
     Ok(())
 }
 
-/// Parses a moment in the past, as seconds since the Unix epoch: a date, a date with time, or a duration ago.
+/// Parses a moment in the past, as seconds since the Unix epoch: a day, a date with time, or a duration ago. A day means
+/// its end.
 pub fn moment_s(text: &str) -> Result<u64, CommandError> {
+    parse_moment_s(text, jiff::civil::time(23, 59, 59, 0))
+}
+
+/// The same for the start of a period that lasts until now: a day means its beginning.
+fn past_start_s(text: &str) -> Result<u64, CommandError> {
+    let start = parse_moment_s(text, jiff::civil::Time::midnight())?;
+    if start > crate::clock::unix_ms() / 1000 {
+        return Err(
+            CommandError::new(format!("`{text}` is in the future")).with_hint("give a time in the past")
+        );
+    }
+    Ok(start)
+}
+
+fn parse_moment_s(text: &str, time_of_day: jiff::civil::Time) -> Result<u64, CommandError> {
     let now = jiff::Timestamp::now().as_second().max(0) as u64;
     if let Ok(seconds) = crate::cli::arguments::duration_s(text) {
         return Ok(now.saturating_sub(seconds));
     }
     let local =
         |at: jiff::civil::DateTime| at.to_zoned(jiff::tz::TimeZone::system()).map(|at| at.timestamp());
-    // A date means the end of that day; parsed as a timestamp it would be the beginning.
-    let is_day = !text.contains(['T', 't', ' ', ':']);
-    let at = match text.parse::<jiff::civil::Date>() {
-        Ok(day) if is_day => local(day.at(23, 59, 59, 0)),
+    let day = match text {
+        "today" => Some(jiff::Zoned::now().date()),
+        "yesterday" => jiff::Zoned::now().date().yesterday().ok(),
+        // A date with a time would be parsed as a date too.
+        _ => text.parse().ok().filter(|_| !text.contains(['T', 't', ' ', ':'])),
+    };
+    let at = match day {
+        Some(day) => local(day.to_datetime(time_of_day)),
         _ => {
             text.parse::<jiff::Timestamp>().or_else(|_| text.parse::<jiff::civil::DateTime>().and_then(local))
         }
@@ -223,7 +297,7 @@ pub fn moment_s(text: &str) -> Result<u64, CommandError> {
     match at {
         Ok(at) if at.as_second() >= 0 => Ok(at.as_second() as u64),
         _ => Err(CommandError::new(format!("invalid time `{text}`")).with_hint(
-            "give a date such as 2026-11-25 or 2026-11-25T18:00, or a duration ago such as 12h or 3d",
+            "give a date such as 2026-11-25 or 2026-11-25T18:00, today, yesterday, or a duration ago such as 12h or 3d",
         )),
     }
 }
@@ -245,6 +319,8 @@ mod tests {
             never_kept: false,
             brings: true,
             progress: None,
+            left_s: None,
+            source: None,
         };
         assert!(with_hint(&line).hint.unwrap().ends_with("`thermidor restore mail --cancel` stops it"));
         line.held = true;
@@ -262,6 +338,9 @@ mod tests {
         assert_eq!(moment_s("2026-11-25T18:00:00Z").unwrap(), 1_795_629_600);
         let day = moment_s("2026-11-25").unwrap();
         assert!(day > moment_s("2026-11-25T18:00").unwrap(), "a date means the end of that day");
+        assert_eq!(moment_s("yesterday").unwrap() + 1, past_start_s("today").unwrap());
+        assert!(past_start_s("yesterday").unwrap() < moment_s("yesterday").unwrap());
+        assert_eq!(past_start_s("2999-01-01").unwrap_err().text, "`2999-01-01` is in the future");
         assert!(moment_s("soon").unwrap_err().hint.unwrap().contains("2026-11-25"));
     }
 }

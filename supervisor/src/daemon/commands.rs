@@ -59,6 +59,10 @@ async fn execute(context: &Context, request: Request) -> Result<Value, CommandEr
             context.restores.add_progress(&state, &mut home.restores).await;
             to_json(&home)
         }
+        Request::FindBackup { service, wish } => {
+            to_json(&context.restores.preview(&state, &service, wish).await?)
+        }
+        Request::BackupHistory { subject } => to_json(&context.restores.history(&state, &subject).await?),
         Request::Explain { service } => explain(leader, service).await,
         Request::State => to_json(&*state),
         Request::Secrets => to_json(&state.secrets.keys().collect::<Vec<_>>()),

@@ -109,7 +109,7 @@ fn handlers(here: &Arc<OnceLock<Context>>) -> BTreeMap<&'static str, Handler> {
         ("leave", handler(here, |c, _, body| async move { c.leader.answer_removal(body).await })),
         ("view", handler(here, |c, _, _| async move { c.leader.answer_view() })),
         ("backup", handler(here, |c, _, body| async move { backups::answer(&c.backups.queue, body) })),
-        ("restore", handler(here, |c, _, _| async move { restores::answer(&c.restores) })),
+        ("restore", handler(here, |c, _, body| async move { restores::answer(&c.restores, &body) })),
         ("vault", handler(here, |c, _, body| async move { friends::answer(&c.paths, body).await })),
         ("trim", handler(here, |c, _, body| async move { trim::answer(&c.paths, body).await })),
         ("snapshot", handler(here, |c, _, body| async move { snapshots::answer(&c.paths, body).await })),

@@ -22,6 +22,7 @@ fn a_friend_that_is_away_slow_or_cut_off_and_a_move_cost_nothing_but_time() {
     moved(&homes).context("the service moves in the middle of its backup").unwrap();
     doer_dies(&homes).context("the radiator that backs up loses its power").unwrap();
     cut_while_restoring(&homes).context("a cable is cut in the middle of a restore").unwrap();
+    one_file_comes_back(&homes).context("a person asks for one file").unwrap();
 }
 
 /// Scheduled backups while one friend is away: the other one gets its backup, `status` reports the absence, and the
@@ -161,7 +162,7 @@ fn no_lock(homes: &FriendHomes) -> Result<()> {
     Ok(())
 }
 
-/// The current data stays unchanged until the backup has arrived completely.
+/// The current data stays unchanged until the backup has arrived completely, and nothing that has arrived is lost.
 fn cut_while_restoring(homes: &FriendHomes) -> Result<()> {
     homes.run_ok(&["backup", "run", NOTES, "--to", "alpes"])?;
     homes.set_terms("alpes", "lend: 64m, down: 2m")?;
@@ -178,6 +179,7 @@ fn cut_while_restoring(homes: &FriendHomes) -> Result<()> {
     homes.home.lab.heal()?;
     ensure!(restore["waits_for_a_person"] == false && restore["held"] == false, "{restore}");
     ensure!(meanwhile == now, "{meanwhile} instead of {now}");
+    restarted_and_moved(homes)?;
     homes.wait_for("the restore to be done", || {
         Ok((homes.restore()?["waits_for_a_person"] == true).then_some(()))
     })?;
@@ -186,4 +188,50 @@ fn cut_while_restoring(homes: &FriendHomes) -> Result<()> {
     homes.wait_for_checksums(&now)?;
     homes.run_ok(&["restore", NOTES, "--keep"])?;
     homes.wait_for_checksums(&now)
+}
+
+/// The running restore loses its daemon, then its radiator. Its friend is so slow meanwhile that only what was kept can
+/// explain its progress.
+fn restarted_and_moved(homes: &FriendHomes) -> Result<()> {
+    let done = |restore: &serde_json::Value| restore["progress"][0].as_u64().unwrap_or_default();
+    let seen = homes.wait_for("the time left", || {
+        Ok(Some(homes.restore()?).filter(|restore| restore["left_s"].is_u64() && done(restore) > 2 << 20))
+    })?;
+    homes.set_terms("alpes", "lend: 64m, down: 128k")?;
+    ensure!(seen["source"]["friend"] == "alpes", "{seen}");
+    let continues = |what: &str| {
+        let after =
+            homes.wait_for(what, || Ok(Some(homes.restore()?).filter(|restore| done(restore) > 0)))?;
+        ensure!(done(&after) >= done(&seen), "{what}: {after} after {seen}");
+        Ok(())
+    };
+    let active = homes.active()?;
+    homes.home.lab.radiator(&active)?.unit("run", |unit| unit.kill9())?;
+    continues("progress after a restart")?;
+    let standby = MAISON.into_iter().find(|radiator| homes.active().is_ok_and(|active| active != *radiator));
+    let standby = standby.context("a standby")?;
+    homes.home.wait(120, "the standby to be in sync", |s| s.in_sync(standby))?;
+    homes.run_ok(&["move", NOTES, standby])?;
+    homes.home.wait(120, "the notes to have moved", |s| s.runs_on(NOTES) == Some(standby))?;
+    continues("progress after a move")?;
+    homes.set_terms("alpes", "lend: 64m")
+}
+
+/// A file is named as the container sees it, and the output names the backup as `backup ls` lists it.
+fn one_file_comes_back(homes: &FriendHomes) -> Result<()> {
+    let listed = homes.run_json(&["backup", "ls", NOTES, "-o", "json"])?;
+    let last = listed["items"].as_array().and_then(|all| all.last()).context("a backup")?;
+    ensure!(last["friend"] == "alpes" && last["complete"] == true && last["files"].is_u64(), "{listed}");
+    let id = last["snapshot"].as_str().and_then(|id| id.get(..8)).context("its id")?;
+    ensure!(homes.run_ok(&["backup", "ls", NOTES])?.contains(id), "the table lacks {id}");
+    let refused = homes.run_failing(&["restore", NOTES, "/data/nothing"])?;
+    ensure!(refused.contains("has nothing at /data/nothing. In /data it has: 1, 2"), "{refused}");
+    ensure!(homes.restore()?.is_null(), "a restore has begun");
+    let said = homes.run_ok(&["restore", NOTES, "/data", "--deleted-since", "yesterday"])?;
+    let names_it =
+        |line: Option<&str>| line.is_some_and(|line| line.contains(&format!("alpes's backup {id} of 20")));
+    ensure!(names_it(said.lines().next()) && names_it(said.lines().last()), "{said}");
+    homes
+        .in_notes("test -s /data/2; test $(cat /data/1) = changed; test -z \"$(ls /data | grep restored)\"")
+        .map(drop)
 }

@@ -1,9 +1,10 @@
 //! Requests of the CLI about restores, turned into commands for the home.
 
 use crate::api::{CommandError, RestoreRequest};
+use crate::daemon::command_support::older_member;
 use std::path::{Component, Path};
 use thermidor_backup::restic::SnapshotId;
-use thermidor_model::restore::{RestoreOptions, RestoreOrder};
+use thermidor_model::restore::{RESTORES_NAME_SOURCE, RestoreOptions, RestoreOrder};
 use thermidor_model::{ServiceName, State};
 
 /// What a request stands for.
@@ -14,12 +15,37 @@ pub fn resolve_request(
 ) -> Result<RestoreOrder, CommandError> {
     Ok(match ask {
         RestoreRequest::Begin { wish } => {
-            RestoreOrder::Begin { wish: merging(state, service, validate_request(state, service, wish)?) }
+            RestoreOrder::Begin { wish: resolve_options(state, service, wish)? }
         }
         RestoreRequest::Undo => RestoreOrder::Undo,
         RestoreRequest::Keep => RestoreOrder::Keep,
         RestoreRequest::Cancel => RestoreOrder::Cancel,
     })
+}
+
+/// The options of a restore of the service itself: validated, and with the path that they imply.
+pub(super) fn resolve_options(
+    state: &State,
+    service: &ServiceName,
+    wish: RestoreOptions,
+) -> Result<RestoreOptions, CommandError> {
+    let mut wish = validate_request(state, service, wish)?;
+    if wish.deleted_since_s.is_none() {
+        return Ok(merging(state, service, wish));
+    }
+    if state.feature_level < RESTORES_NAME_SOURCE {
+        return Err(older_member());
+    }
+    // A database's temporary files would come back too, so only for mail it is clear what is meant.
+    wish.path = wish.path.or_else(|| state.mailboxes(service));
+    if wish.path.is_none() {
+        return Err(CommandError::new(format!("--deleted-since needs a folder of {service}")).with_hint(
+            format!(
+                "give its path in the container: `thermidor restore {service} /PATH --deleted-since TIME`"
+            ),
+        ));
+    }
+    Ok(wish)
 }
 
 /// Mail that started with empty mailboxes after the home was lost gets its earlier messages merged with the new ones,
@@ -49,7 +75,7 @@ pub fn validate_request(
     if let Some(id) = wish.snapshot.as_deref().filter(|id| SnapshotId::new(id).is_none()) {
         return Err(CommandError::new(format!(
             "`{id}` is not a snapshot id: give 8 to 64 characters of 0-9 and a-f, as \
-             `thermidor backup ls -o json` shows them"
+             `thermidor backup ls {service}` shows them"
         )));
     }
     let Some(path) = wish.path.take() else { return Ok(wish) };
@@ -86,7 +112,7 @@ mod tests {
     use thermidor_model::testing::{box_volume, mail, mail_on, serving_home};
 
     fn wish(path: &str) -> RestoreOptions {
-        RestoreOptions { from: None, snapshot: None, as_of_s: None, path: Some(path.into()) }
+        RestoreOptions { path: Some(path.into()), ..RestoreOptions::default() }
     }
 
     #[test]
@@ -110,8 +136,11 @@ mod tests {
     fn what_mail_had_is_merged_with_what_came_since_unless_another_state_is_named() {
         let mut state = serving_home(3, 1);
         let path = |state: &State, snapshot: Option<&str>, as_of_s| {
-            let wish =
-                RestoreOptions { from: None, snapshot: snapshot.map(str::to_owned), as_of_s, path: None };
+            let wish = RestoreOptions {
+                snapshot: snapshot.map(str::to_owned),
+                as_of_s,
+                ..RestoreOptions::default()
+            };
             match resolve_request(state, &mail(), RestoreRequest::Begin { wish }).map_err(|e| e.text).unwrap()
             {
                 RestoreOrder::Begin { wish } => wish.path,
@@ -127,6 +156,22 @@ mod tests {
         assert_eq!((path(&state, Some("0123abcd"), None), path(&state, None, Some(900))), (None, None));
         state.unrestored.clear();
         assert_eq!(path(&state, None, None), None, "it has all");
+    }
+
+    #[test]
+    fn deleted_files_are_restored_into_a_named_folder_or_all_mailboxes_once_every_radiator_knows_how() {
+        let mut state = serving_home(3, 1);
+        let path = |state: &State, path: Option<&str>| {
+            let wish =
+                RestoreOptions { deleted_since_s: Some(9), path: path.map(Into::into), ..Default::default() };
+            resolve_options(state, &mail(), wish).map(|wish| wish.path.unwrap()).map_err(|e| e.text)
+        };
+        assert_eq!(path(&state, None), Err("--deleted-since needs a folder of mail".into()));
+        assert_eq!(path(&state, Some("box/.")), Ok("box/.".into()));
+        state.declared.as_mut().unwrap().spec.services.insert(mail(), mail_on(box_volume()));
+        assert_eq!(path(&state, None), Ok("box/boxes".into()));
+        state.feature_level = RESTORES_NAME_SOURCE - 1;
+        assert!(path(&state, None).unwrap_err().contains("older version"));
     }
 
     #[test]

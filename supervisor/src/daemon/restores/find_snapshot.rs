@@ -7,25 +7,22 @@ pub use emptied::ChoiceNeeded;
 pub use missing_path::MissingPath;
 
 use super::Restores;
-use crate::clock::{timestamp, unix_ms};
-use crate::daemon::friends::vault_connection::{VaultConnection, connect_to_vault};
+use super::friend_backups::{BackupPlace, FriendBackups, ReadPurpose, tree_of};
+use crate::clock::timestamp;
+use crate::daemon::friends::vault_connection::connect_to_vault;
 use anyhow::{Context as _, bail};
 use jiff::{SignedDuration, Timestamp};
 use std::collections::BTreeSet;
-use std::time::Duration;
-use thermidor_backup::restic::{Repository, Restic, ResticError, ResticSettings, Restore, Snapshot};
-use thermidor_backup::schedule::{FailureEnds, passes};
-use thermidor_backup::vault::{BlobName, Folder, VaultClient};
+use thermidor_backup::restic::{ResticError, Snapshot};
+use thermidor_backup::restore::ListedSize;
+use thermidor_backup::vault::BlobName;
 use thermidor_model::backup::Subject;
 use thermidor_model::name::{HomeName, UnixMs};
-use thermidor_model::restore::RestoreOptions;
+use thermidor_model::restore::{RestoreOptions, RestoreSource};
 use thermidor_model::{ServiceName, State};
-use tokio::net::TcpStream;
 
-/// The purpose of a restore into a folder, which changes no service.
-pub(super) const TO_FOLDER: &str = "folder";
-/// How long a vault may take to list the complete snapshots.
-const PATIENCE: Duration = Duration::from_secs(60);
+/// Folder of a snapshot with the files of all volumes.
+pub(super) const ALL_VOLUMES: &str = "volumes";
 /// An incomplete backup is skipped in favour of a complete one, and one that a vault has lost is not waited for. If
 /// what is taken instead is older by more than this, a person decides.
 const PASSED_OVER_MAX: SignedDuration = SignedDuration::from_hours(24);
@@ -40,7 +37,7 @@ pub enum HomeLoss {
 }
 
 /// A snapshot that was found, and the connection to it.
-pub struct SnapshotOffer {
+pub(super) struct SnapshotOffer {
     /// Whose vault has it.
     pub vault: HomeName,
     pub snapshot: Snapshot,
@@ -52,26 +49,21 @@ pub struct SnapshotOffer {
     partial: Option<Snapshot>,
     /// The latest time of any snapshot there.
     latest: Timestamp,
-    /// The present time: the later one of this clock and the friend's.
-    now: UnixMs,
-    repository: Repository,
-    door: VaultConnection,
-    restic: Restic,
+    pub backups: FriendBackups,
 }
 
 impl Restores {
     /// Finds the wanted snapshot: at the friend that is named, else the newest one of all friends. If the home knows of
     /// a newer one that is not available, or cannot know, a person has to choose. While a service waits for what it had
     /// when the home was `lost`, later snapshots do not count: they would contain nothing. If the service started
-    /// without that data, a person has to choose between the state before and the one since. Each `purpose` has a cache
-    /// of its own.
+    /// without that data, a person has to choose between the state before and the one since.
     pub(super) async fn find_offer(
         &self,
         state: &State,
         service: &ServiceName,
         wish: &RestoreOptions,
         lost: Option<HomeLoss>,
-        purpose: &str,
+        purpose: ReadPurpose,
     ) -> anyhow::Result<SnapshotOffer> {
         // A wanted time after the start means the state of that time.
         let is_later = |lost: &HomeLoss| match lost {
@@ -105,7 +97,7 @@ impl Restores {
             seen.push(FriendSnapshots { friend, made, is_meant, shown });
             offers.extend(found.ok().flatten());
         }
-        let now = offers.iter().map(|offer| offer.now).max().unwrap_or_default();
+        let now = offers.iter().map(|offer| offer.backups.now).max().unwrap_or_default();
         let since = offers.iter().filter_map(|offer| match offer.is_since {
             true => Some(&offer.snapshot),
             false => offer.since.as_ref(),
@@ -125,8 +117,12 @@ impl Restores {
             newer.extend(best.partial.as_ref().and_then(|partial| best.passed_over(partial)));
             if !newer.is_empty() {
                 let (newer, vault, time) = (newer.join("; "), &best.vault, seconds(best.snapshot.time));
-                let path = wish.path.as_ref().map(|path| format!(" --path {path}")).unwrap_or_default();
-                let to = if purpose == TO_FOLDER { " --to FOLDER" } else { "" };
+                let path = path_option(wish.path.as_ref());
+                let to = match (purpose, wish.deleted_since_s) {
+                    (ReadPurpose::Folder, _) => " --to FOLDER",
+                    (_, Some(_)) => " --deleted-since TIME",
+                    _ => "",
+                };
                 bail!(
                     "{newer}. To restore the older backup of {vault}, of {time}, run \
                      `thermidor restore {service} --from {vault}{path}{to}`"
@@ -143,7 +139,7 @@ impl Restores {
         Ok(best)
     }
 
-    /// What a friend has of a service; `None`: it answers and has nothing at all.
+    /// What a friend has of a service; `None`: it answers, and has nothing at all or not what was named.
     async fn ask_friend(
         &self,
         state: &State,
@@ -151,50 +147,19 @@ impl Restores {
         friend: &HomeName,
         wish: &RestoreOptions,
         lost: Option<HomeLoss>,
-        purpose: &str,
+        purpose: ReadPurpose,
     ) -> anyhow::Result<Option<SnapshotOffer>> {
-        let subject = Subject::Service(service.clone());
-        let known = state.backups.get(&subject).and_then(|records| records.get(friend));
-        let door = connect_to_vault(&self.node, friend).await?;
-        let repository = Repository {
-            at: door.local_address(),
-            home: door.home.clone(),
-            folder: Folder::new(state.backup_folder(&subject))
-                .with_context(|| format!("{service} is not a valid folder name in a vault"))?,
-            password: None,
-            key: door.kit.repository(friend)?,
-            as_of: wish.as_of_s,
+        let (subject, data) = (&Subject::Service(service.clone()), &self.paths.data);
+        let door = &connect_to_vault(&self.node, friend).await?;
+        let place = BackupPlace { state, subject, door, purpose, data };
+        let backups = match wish.as_of_s {
+            Some(time_s) => place.made_until(time_s).await?,
+            None => place.present().await?,
         };
-        // A cache for each: a restic that is ended half-way cannot damage another one's cache.
-        let cache = self.paths.data.join("restore").join(format!("{purpose}-{service}-{friend}"));
-        std::fs::create_dir_all(&cache).with_context(|| cache.display().to_string())?;
-        let restic = Restic::find(ResticSettings::new(cache)).await?;
-        let snapshots = match restic.snapshots(&repository).await {
-            Err(ResticError::Missing) => Vec::new(),
-            snapshots => snapshots.map_err(|e| blame(&door, e))?,
-        };
-        if snapshots.is_empty() && wish.snapshot.is_none() {
+        let (snapshots, partial, now) = (backups.snapshots.clone(), &backups.partial, backups.now);
+        if snapshots.is_empty() {
             return Ok(None);
         }
-        let stream = TcpStream::connect(door.local_address())
-            .await
-            .context("connecting to the forwarder on this machine")?;
-        let mut client =
-            VaultClient::handshake(stream, door.home.clone(), friend.clone(), None, PATIENCE).await?;
-        let mut partial =
-            match client.unsigned_snapshots(&repository.folder, &door.kit.signer()?.public()).await {
-                // What restic reads is authenticated anyway, so an invalid list is no reason to give up.
-                Err(e) if e.is_from_vault() => {
-                    tracing::warn!(%service, %friend, "can't tell which snapshots lack files: {e}");
-                    BTreeSet::new()
-                }
-                unsigned => unsigned?,
-            };
-        // The snapshot that the home recorded last is complete, even if the list does not say so yet.
-        let noted = known.and_then(|record| record.snapshot.as_deref());
-        partial.retain(|name| noted.is_none_or(|noted| !name.to_string().starts_with(noted)));
-        // The friend's clock or this one may be behind, hardly both.
-        let now = unix_ms().max(client.clock().unwrap_or_default());
         let latest = snapshots.iter().map(|snapshot| snapshot.time).max().unwrap_or_default();
         let (before, began) = match lost {
             None => (None, None),
@@ -203,8 +168,8 @@ impl Restores {
         };
         let since =
             snapshots.iter().filter(|s| began.is_some_and(|began| s.time >= began)).cloned().collect();
-        let since = choose(since, None, None, &partial, now);
-        let chosen = choose(snapshots, wish.snapshot.as_deref(), before, &partial, now);
+        let since = choose(since, None, None, partial, now);
+        let chosen = choose(snapshots, wish.snapshot.as_deref(), before, partial, now);
         let (snapshot, partial) = match (chosen, &wish.snapshot) {
             ((Some(snapshot), partial), _) => (snapshot, partial),
             ((None, _), None) if since.0.is_some() => {
@@ -216,9 +181,7 @@ impl Restores {
                 short_id(&partial),
                 seconds(partial.time)
             ),
-            ((None, None), Some(id)) => {
-                bail!("has no snapshot {id} of {service}: `thermidor backup ls -o json` lists the last ones")
-            }
+            ((None, None), Some(_)) => return Ok(None),
             ((None, None), None) => bail!(
                 "has only backups of {service} that were made after the home was lost, the last one of {}",
                 seconds(latest)
@@ -226,18 +189,7 @@ impl Restores {
         };
         let is_since = began.is_some_and(|began| snapshot.time >= began);
         let (vault, since) = (friend.clone(), since.0.filter(|_| !is_since));
-        Ok(Some(SnapshotOffer {
-            vault,
-            snapshot,
-            is_since,
-            since,
-            partial,
-            latest,
-            now,
-            repository,
-            door,
-            restic,
-        }))
+        Ok(Some(SnapshotOffer { vault, snapshot, is_since, since, partial, latest, backups }))
     }
 }
 
@@ -280,18 +232,26 @@ fn nothing(
         ))
         .into();
     }
+    if let Some(id) = wish.snapshot.as_ref().filter(|_| is_sure && !names.is_empty()) {
+        let names = names.join(" and ");
+        return MissingPath(format!(
+            "there is no backup {id} of {service} at {names}: `thermidor backup ls {service}` lists them"
+        ))
+        .into();
+    }
     if let Some(as_of) = wish.as_of_s.filter(|_| lost.is_none() && is_sure)
         && !names.is_empty()
     {
         let time = timestamp(as_of * 1000).map(seconds).unwrap_or_default();
         return MissingPath(format!(
-            "{} had no backup of {service} yet at {time}: `thermidor backup ls` shows the present ones",
+            "there is no backup of {service} from {time} or earlier at {}: `thermidor backup ls {service}` lists them",
             names.join(" and ")
         ))
         .into();
     }
     let troubles = seen.iter().filter_map(|seen| match &seen.shown {
         Ok(Some(_)) => None,
+        Ok(None) if wish.snapshot.is_some() => Some(format!("{}: has no such backup", seen.friend)),
         Ok(None) => Some(format!("{}: has no backup of {service}", seen.friend)),
         Err(why) => Some(format!("{}: {why}", seen.friend)),
     });
@@ -370,6 +330,16 @@ fn seconds(time: Timestamp) -> Timestamp {
     Timestamp::from_second(time.as_second()).unwrap_or(time)
 }
 
+/// The option for a path in a command that a person is to type.
+fn path_option(path: Option<&String>) -> String {
+    let is_plain = |path: &str| path.chars().all(|sign| sign.is_alphanumeric() || "/._-".contains(sign));
+    match path {
+        None => String::new(),
+        Some(path) if is_plain(path) => format!(" --path {path}"),
+        Some(path) => format!(" --path '{}'", path.replace('\'', r"'\''")),
+    }
+}
+
 /// The beginning of a snapshot's id, as people type it.
 pub(super) fn short_id(snapshot: &Snapshot) -> &str {
     snapshot.id.as_str().get(..8).unwrap_or_default()
@@ -397,19 +367,19 @@ impl SnapshotOffer {
         service: &ServiceName,
         wish: &RestoreOptions,
         since: Option<&Snapshot>,
-        purpose: &str,
+        purpose: ReadPurpose,
     ) -> Option<ChoiceNeeded> {
-        let to = if purpose == TO_FOLDER { " --to FOLDER" } else { "" };
-        if since.is_none() && (wish.path.is_some() || purpose == TO_FOLDER) {
+        let to = if purpose == ReadPurpose::Folder { " --to FOLDER" } else { "" };
+        if since.is_none() && (wish.path.is_some() || purpose == ReadPurpose::Folder) {
             return None;
         }
         let command = |path: Option<&String>, snapshot: &Snapshot| {
-            let path = path.map(|path| format!(" --path {path}")).unwrap_or_default();
+            let path = path_option(path);
             format!("`thermidor restore {service}{path}{to} --snapshot {}`", short_id(snapshot))
         };
         let (before, time) = (command(wish.path.as_ref(), &self.snapshot), seconds(self.snapshot.time));
         let brings = match (purpose, &wish.path) {
-            (TO_FOLDER, _) => "restores what it had before",
+            (ReadPurpose::Folder, _) => "restores what it had before",
             (_, Some(_)) => "adds what it had before to what is there",
             (_, None) => {
                 "puts what it had before in place of what is there, which is kept beside it until you decide"
@@ -417,7 +387,7 @@ impl SnapshotOffer {
         };
         let other = match since {
             // All mailboxes are meant, so the other choice is the whole service as it was.
-            Some(since) if purpose != TO_FOLDER && wish.path == state.mailboxes(service) => {
+            Some(since) if purpose != ReadPurpose::Folder && wish.path == state.mailboxes(service) => {
                 format!(
                     "{} puts everything back as it was at the last backup since then, of {}",
                     command(None, since),
@@ -431,6 +401,7 @@ impl SnapshotOffer {
                     seconds(since.time)
                 )
             }
+            None if purpose == ReadPurpose::Answer => "until then it stays as it is".into(),
             None => format!("`thermidor restore {service} --cancel` leaves it as it is"),
         };
         Some(ChoiceNeeded::new(format!(
@@ -453,129 +424,33 @@ impl SnapshotOffer {
         })
     }
 
+    /// The backup as the home's state and commands name it.
+    pub fn source(&self) -> RestoreSource {
+        let made_ms = self.snapshot.time.as_millisecond().try_into().unwrap_or_default();
+        RestoreSource { friend: self.vault.clone(), snapshot: short_id(&self.snapshot).to_owned(), made_ms }
+    }
+
     /// The size of a path in the snapshot.
-    pub async fn measure(&self, path: &str) -> anyhow::Result<thermidor_backup::restic::ContentSize> {
-        let measured = self.restic.measure(&self.repository, &self.snapshot.id, Some(path)).await;
-        measured.map_err(|e| blame(&self.door, e))
+    pub async fn size(&self, path: &str) -> anyhow::Result<ListedSize> {
+        self.size_in(&self.snapshot, path).await
     }
 
-    /// Restores a path of the snapshot into a folder and verifies what was written.
-    pub async fn restore_path(&self, path: &str, target: &std::path::Path) -> anyhow::Result<()> {
-        let restore = Restore {
-            snapshot: self.snapshot.id.clone(),
-            target: target.to_owned(),
-            only: Some(path.to_owned()),
-            verify: true,
-        };
-        self.restic.restore(&self.repository, &restore).await.map_err(|e| blame(&self.door, e))
+    async fn size_in(&self, snapshot: &Snapshot, path: &str) -> anyhow::Result<ListedSize> {
+        let size = self.backups.contents().await?.size(tree_of(snapshot)?, path).await;
+        size.map_err(|e| self.backups.blame(e))
     }
-}
 
-/// restic reports only that the vault is unreachable; the connection knows why. That does not apply to other errors,
-/// such as a full disk.
-fn blame(door: &VaultConnection, error: ResticError) -> anyhow::Error {
-    let trouble = if passes(&error) == FailureEnds::ByItself { door.last_error() } else { None };
-    trouble.map_or_else(|| error.into(), anyhow::Error::msg)
+    /// Why its files could not be fetched, and the way out if waiting does not help.
+    pub fn explain(&self, service: &ServiceName, error: ResticError) -> anyhow::Error {
+        match error {
+            ResticError::Damaged(_) => anyhow::Error::new(error).context(format!(
+                "{} can't be restored completely (`thermidor backup ls {service}` lists the others)",
+                self.source()
+            )),
+            error => self.backups.blame(error),
+        }
+    }
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn snapshot(id: &str, time: &str) -> Snapshot {
-        serde_json::from_value(serde_json::json!({ "id": id.repeat(64), "time": time, "hostname": "maison" }))
-            .unwrap()
-    }
-
-    #[test]
-    fn the_newest_is_meant_unless_one_is_named_or_it_is_of_a_home_without_data() {
-        let all = || {
-            vec![
-                snapshot("a", "2026-11-25T10:00:00Z"),
-                snapshot("b", "2026-11-26T10:00:00Z"),
-                snapshot("c", "2026-11-27T10:00:00+01:00"),
-            ]
-        };
-        let id = |s: Option<Snapshot>| s.map(|s| s.id.as_str()[..1].to_owned());
-        let choose =
-            |all, id, before| super::choose(all, id, before, &BTreeSet::new(), ms("2026-11-28T10:00:00Z")).0;
-        assert_eq!(id(choose(all(), None, None)), Some("c".into()));
-        assert_eq!(id(choose(all(), Some("aaaaaaaa"), None)), Some("a".into()));
-        assert_eq!(id(choose(all(), Some("0123abcd"), None)), None);
-        let fire = "2026-11-26T20:00:00Z".parse::<jiff::Timestamp>().unwrap().as_millisecond() as u64;
-        assert_eq!(id(choose(all(), None, Some(fire))), Some("b".into()));
-        assert_eq!(
-            id(choose(all(), Some("cccccccc"), Some(fire))),
-            Some("c".into()),
-            "a person may know better"
-        );
-        assert_eq!(id(choose(vec![], None, None)), None);
-    }
-
-    fn at(time: &str) -> Timestamp {
-        time.parse().unwrap()
-    }
-
-    fn ms(time: &str) -> UnixMs {
-        at(time).as_millisecond().try_into().unwrap()
-    }
-
-    #[test]
-    fn incomplete_snapshots_are_skipped_with_a_remark_and_future_ones_are_not_the_newest() {
-        let all = || {
-            let times =
-                [("a", "2026-11-25T10:00:00Z"), ("f", "2027-11-25T11:00:00Z"), ("b", "2026-11-25T12:00:00Z")];
-            times.map(|(id, time)| snapshot(id, time)).to_vec()
-        };
-        let choose = |partial: &[&str], now| {
-            let partial = partial.iter().map(|id| BlobName::read(&id.repeat(64)).unwrap()).collect();
-            let (chosen, passed_over) = choose(all(), None, None, &partial, ms(now));
-            [chosen, passed_over]
-                .map(|s| s.map_or("-".to_owned(), |s| s.id.as_str()[..1].to_owned()))
-                .concat()
-        };
-        let now = "2026-11-25T12:30:00Z";
-        assert_eq!(choose(&[], now), "b-");
-        assert_eq!(choose(&["b"], now), "ab");
-        assert_eq!(choose(&["a", "b"], now), "fb", "better than none");
-        assert_eq!(choose(&["a", "f", "b"], now), "-b");
-        assert_eq!(choose(&["f"], now), "b-", "what was followed by a whole one is no matter");
-        // Both clocks are behind: only the order remains.
-        assert_eq!(choose(&[], "2020-01-01T00:00:00Z"), "b-");
-    }
-
-    #[test]
-    fn a_person_confirms_a_snapshot_older_than_the_newest_known_one() {
-        let [alpes, plaine] = ["alpes", "plaine"].map(|name| HomeName::new(name).unwrap());
-        let said_of =
-            |made: Option<&str>, shown: Result<&str, &str>, is_meant: bool, before: Option<&str>| {
-                let shown = shown.map(|time| Some(at(time))).map_err(str::to_owned);
-                let best = at("2026-11-25T10:00:05Z");
-                let made_there = Some(at("2026-11-25T10:00:00Z"));
-                let of_plaine =
-                    FriendSnapshots { friend: &plaine, made: made_there, is_meant, shown: Ok(Some(best)) };
-                let of_alpes = FriendSnapshots { friend: &alpes, made: made.map(at), is_meant, shown };
-                newer(&[of_alpes, of_plaine], best, before.map(at)).join("; ")
-            };
-        let said = |made: Option<&str>, shown: Result<&str, &str>| said_of(made, shown, true, None);
-        let newest = Some("2026-12-01T10:00:00Z");
-        assert_eq!(
-            said(newest, Err("it is away")),
-            "alpes has a newer backup, of 2026-12-01T10:00:00Z, but is not available (it is away)"
-        );
-        assert!(said(newest, Ok("2026-11-01T10:00:00Z")).contains("does not show it"));
-        assert_eq!(said(Some("2026-11-25T11:00:00Z"), Ok("2026-11-01T10:00:00Z")), "");
-        assert!(said(Some("2026-11-25T11:00:00Z"), Err("it is away")).contains("alpes has a newer backup"));
-        // Made from the same frozen source, older, or never.
-        for made in [Some("2026-11-25T10:00:00Z"), Some("2026-11-01T10:00:00Z"), None] {
-            assert_eq!(said(made, Err("it is away")), "");
-        }
-        // A recovered home knows only what its export contains.
-        let away = |is_meant, before| said_of(None, Err("it is away"), is_meant, Some(before));
-        assert_eq!(away(true, "2026-11-26T09:00:00Z"), "", "nothing can be newer by more than a day");
-        let words = "alpes may have a newer backup but is not available (it is away)";
-        assert_eq!(away(true, "2026-12-16T10:00:00Z"), words);
-        assert_eq!(away(false, "2026-12-16T10:00:00Z"), "", "the service was never to go there");
-        assert_eq!(said_of(newest, Err("it is away"), false, Some("2026-11-30T10:00:00Z")), "", "made since");
-    }
-}
+mod tests;

@@ -3,7 +3,11 @@
 
 mod commands;
 pub(crate) mod counters;
+mod fill;
 mod find_snapshot;
+mod friend_backups;
+mod history;
+mod plan;
 mod progress;
 mod stages;
 mod to_folder;
@@ -21,9 +25,10 @@ use counters::RestoreProgress;
 use find_snapshot::{ChoiceNeeded, MissingPath};
 use std::collections::BTreeMap;
 use std::time::Duration;
+use thermidor_backup::restic::ResticError;
 use thermidor_backup::restore;
 use thermidor_model::restore::{RESTORES_END, Restore, RestoreOrder, RestoreStage};
-use thermidor_model::state::Weight;
+use thermidor_model::state::{Phase, Weight};
 use thermidor_model::{Command, Outcome, ServiceName, State};
 use thermidor_raft::Node;
 use tokio::task::JoinHandle;
@@ -33,7 +38,7 @@ use tracing::{info, warn};
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 /// Longest pause before a failed stage is tried again; the `retry` of the backups may shorten it.
 const AGAIN: Duration = Duration::from_secs(30);
-/// The same when a person has to decide. The decision begins a new restore at once.
+/// The same when a person has to decide, or the backup is damaged. A decision begins a new restore at once.
 const AGAIN_UNSAID: Duration = Duration::from_secs(3600);
 /// Time limit for recording the progress in the home's state.
 const AGREE_MAX: Duration = Duration::from_secs(10);
@@ -42,6 +47,8 @@ const AGREE_MAX: Duration = Duration::from_secs(10);
 struct Task {
     number: u64,
     stage: RestoreStage,
+    /// The friends' addresses when it began.
+    addresses: Vec<Vec<String>>,
     handle: JoinHandle<()>,
 }
 
@@ -53,12 +60,22 @@ pub async fn run(restores: Restores) {
         let home = state.borrow_and_update().clone();
         let me = restores.node.id();
         let mine = |service: &ServiceName| home.services.get(service).is_some_and(|s| s.active == Some(me));
-        let wanted = |service: &ServiceName| home.restores.get(service).filter(|_| mine(service));
+        // Fetching keeps files open, and a service that leaves must be able to detach its volumes.
+        let leaves =
+            |service: &ServiceName| home.services.get(service).is_some_and(|s| s.phase != Phase::Run);
+        let wanted = |service: &ServiceName| {
+            let restore = home.restores.get(service).filter(|_| mine(service));
+            restore.filter(|restore| !(restore.stage.is_before_the_swap() && leaves(service)))
+        };
+        let addresses: Vec<_> =
+            home.friends.values().map(|friend| friend.identity.addresses.clone()).collect();
         let mut given_up = Vec::new();
         tasks.retain(|service, task| {
             let same = wanted(service).is_some_and(|r| r.number == task.number && r.stage == task.stage);
+            // A friend's new address is used at once.
+            let same = same && (task.addresses == addresses || !task.stage.is_before_the_swap());
             if !same {
-                // This ends restic too. The next restore removes what it has written, or the code below does.
+                // The next attempt goes on from what this one has written, unless the code below deletes that.
                 task.handle.abort();
                 if !home.restores.contains_key(service) && task.stage.is_before_the_swap() {
                     given_up.push(service.clone());
@@ -72,8 +89,9 @@ pub async fn run(restores: Restores) {
             }
         }
         for (service, restore) in &home.restores {
-            let is_due =
-                mine(service) && restore.stage != RestoreStage::Swapped && !tasks.contains_key(service);
+            let is_due = wanted(service).is_some()
+                && restore.stage != RestoreStage::Swapped
+                && !tasks.contains_key(service);
             if !is_due || !restores.is_ready(&home, service, restore.stage) {
                 continue;
             }
@@ -81,7 +99,7 @@ pub async fn run(restores: Restores) {
             let (restores, home, name, restore) =
                 (restores.clone(), home.clone(), service.clone(), restore.clone());
             let handle = tokio::spawn(async move { restores.work_on(&home, &name, &restore).await });
-            tasks.insert(service.clone(), Task { number, stage, handle });
+            tasks.insert(service.clone(), Task { number, stage, addresses: addresses.clone(), handle });
         }
         tokio::select! {
             changed = state.changed() => if changed.is_err() { return },
@@ -110,7 +128,7 @@ impl Restores {
                 info!(%service, ?stage, "finished a stage of its restore");
                 RestoreOrder::Done { number, stage, earlier }
             }
-            Err(e) if e.is::<MissingPath>() && home.feature_level >= RESTORES_END => {
+            Err(e) if e.is::<MissingPath>() && home.feature_level >= RESTORES_END && !stage.holds() => {
                 let why = format!("{e:#}");
                 info!(%service, "its restore ends: {why}");
                 RestoreOrder::Impossible { number, why }
@@ -120,7 +138,7 @@ impl Restores {
                 warn!(%service, ?stage, "its restore can't continue: {why}");
                 let unsaid = e.downcast_ref::<ChoiceNeeded>();
                 let never_kept = unsaid.is_some_and(|unsaid| unsaid.never_backed_up);
-                if unsaid.is_some() {
+                if unsaid.is_some() || matches!(e.downcast_ref(), Some(ResticError::Damaged(_))) {
                     rest = AGAIN_UNSAID;
                     if why != restore.trouble {
                         self.tell_of(service, &why).await;
@@ -130,7 +148,9 @@ impl Restores {
             }
         };
         let is_done = matches!(order, RestoreOrder::Done { .. });
-        let is_known = matches!(&order, RestoreOrder::Trouble { why, .. } if *why == restore.trouble);
+        // The attempt may have cleared the trouble that was recorded before it.
+        let recorded = self.node.state().borrow().restores.get(service).map(|now| now.trouble.clone());
+        let is_known = matches!(&order, RestoreOrder::Trouble { why, .. } if Some(why) == recorded.as_ref());
         if !is_known {
             self.tell_restore(service, order).await;
         }
@@ -161,5 +181,7 @@ impl Restores {
     }
 }
 
+#[cfg(test)]
+mod part_tests;
 #[cfg(test)]
 mod tests;

@@ -26,9 +26,9 @@ use thermidor_model::{RadiatorName, ReplicaId};
 const PATIENCE: Duration = Duration::from_secs(60);
 
 /// A home with one radiator that runs mail, and the task that does its restores.
-struct MailHome {
+pub(super) struct MailHome {
     home: SmallHome,
-    restores: Restores,
+    pub restores: Restores,
     task: JoinHandle<()>,
 }
 
@@ -47,7 +47,7 @@ impl Drop for MailHome {
 }
 
 impl MailHome {
-    async fn new() -> Self {
+    pub async fn new() -> Self {
         let home = SmallHome::new().await;
         let (node, paths) = (home.node.clone(), home.paths.clone());
         let restores = Restores { node, paths, shared: Default::default(), progress: Default::default() };
@@ -74,21 +74,36 @@ impl MailHome {
     }
 
     /// The folder of the volume.
-    fn root(&self) -> PathBuf {
+    pub fn root(&self) -> PathBuf {
         self.paths.volume("box").join("mnt")
     }
 
-    async fn order(&self, order: RestoreOrder) {
+    pub async fn order(&self, order: RestoreOrder) {
         self.apply(Command::Restore { service: mail(), order }).await;
     }
 
     /// Backs the volume up to a friend's vault, with the folders of real backups.
-    async fn back_up(&self, friend: &Friend) -> String {
+    pub async fn back_up(&self, friend: &Friend) -> String {
         self.back_up_as(friend, "box").await
     }
 
     /// The same with another name for the volume.
     async fn back_up_as(&self, friend: &Friend, volume: &str) -> String {
+        self.back_up_with(friend, volume, ResticSettings::new(self.dir.path().join("cache"))).await
+    }
+
+    /// The same for a snapshot with another time.
+    pub async fn back_up_at(&self, friend: &Friend, time_ms: u64) -> String {
+        let time = crate::clock::timestamp(time_ms).unwrap().strftime("%Y-%m-%d %H:%M:%S");
+        let script = format!(r#"[ "$1" != backup ] || set -- "$@" --time '{time}'; TZ=UTC exec restic "$@""#);
+        let program = self.dir.path().join("restic-at");
+        std::fs::write(&program, format!("#!/bin/sh\n{script}\n")).unwrap();
+        std::fs::set_permissions(&program, std::os::unix::fs::PermissionsExt::from_mode(0o755)).unwrap();
+        let settings = ResticSettings { program, ..ResticSettings::new(self.dir.path().join("cache")) };
+        self.back_up_with(friend, "box", settings).await
+    }
+
+    async fn back_up_with(&self, friend: &Friend, volume: &str, settings: ResticSettings) -> String {
         let door = connect_to_vault(&self.node, &friend.name).await.unwrap();
         let repository = Repository {
             at: door.local_address(),
@@ -98,7 +113,7 @@ impl MailHome {
             key: kit(&self.node).unwrap().unwrap().repository(&friend.name).unwrap(),
             as_of: None,
         };
-        let restic = Restic::find(ResticSettings::new(self.dir.path().join("cache"))).await.unwrap();
+        let restic = Restic::find(settings).await.unwrap();
         if restic.snapshots(&repository).await.is_err() {
             restic.init(&repository).await.unwrap();
         }
@@ -111,7 +126,7 @@ impl MailHome {
         restic.backup(&repository, &source, &Default::default()).await.unwrap().snapshot.to_string()
     }
 
-    async fn until(&self, what: &str, is: impl Fn(&State) -> bool) {
+    pub async fn until(&self, what: &str, is: impl Fn(&State) -> bool) {
         let begun = Instant::now();
         while !is(&self.state()) {
             let now = self.state();
@@ -121,23 +136,23 @@ impl MailHome {
         assert_eq!(self.state().check(), Vec::<String>::new());
     }
 
-    async fn until_stage(&self, stage: Option<RestoreStage>) {
+    pub async fn until_stage(&self, stage: Option<RestoreStage>) {
         self.until(&format!("{stage:?}"), |s| s.restores.get(&mail()).map(|r| r.stage) == stage).await;
     }
 
-    fn put(&self, name: &str, text: &str) {
+    pub fn put(&self, name: &str, text: &str) {
         let path = self.root().join(name);
         std::fs::create_dir_all(path.parent().unwrap()).unwrap();
         std::fs::write(path, text).unwrap();
     }
 
-    fn read(&self, name: &str) -> Option<String> {
+    pub fn read(&self, name: &str) -> Option<String> {
         std::fs::read_to_string(self.root().join(name)).ok()
     }
 }
 
 fn wish() -> RestoreOptions {
-    RestoreOptions { from: None, snapshot: None, as_of_s: None, path: None }
+    RestoreOptions::default()
 }
 
 fn begin(wish: RestoreOptions) -> RestoreOrder {
@@ -215,7 +230,7 @@ async fn a_restore_of_a_path_that_no_backup_has_ends_and_names_what_there_is() {
     home.until_stage(None).await;
     let state = home.state();
     let why = state.impossible_restore(&mail()).unwrap();
-    assert!(why.contains("has nothing at box/boxes/mari/cur. In box/boxes it has: luc, marie."), "{why}");
+    assert!(why.contains("has nothing at /srv/boxes/mari/cur. In /srv/boxes it has: luc, marie."), "{why}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -506,7 +521,7 @@ async fn plain_files_come_into_an_empty_folder_and_the_service_is_not_touched() 
         async |wish: RestoreOptions, dir: &Path| home.restores.restore_into(&mail(), &wish, dir, &told).await;
     let dir = home.dir.path().join("look");
     let said = bring(wish(), &dir).await.unwrap();
-    assert!(said.contains("mail as of") && said.contains("look"), "{said}");
+    assert!(said.contains("mail from alice's backup") && said.contains("look"), "{said}");
     assert_eq!(std::fs::read_to_string(dir.join("box/marie/cur/1")).unwrap(), "early");
     assert_eq!(std::fs::read_dir(&dir).unwrap().count(), 1, "nothing but the volume");
     assert_eq!(home.read("marie/cur/1").as_deref(), Some("late"));
@@ -519,7 +534,7 @@ async fn plain_files_come_into_an_empty_folder_and_the_service_is_not_touched() 
     let nothing = home.dir.path().join("nothing");
     let wrong = RestoreOptions { path: Some("box/nobody".into()), ..wish() };
     let refused = format!("{:#}", bring(wrong, &nothing).await.unwrap_err());
-    assert!(refused.contains("has nothing at box/nobody. In box it has: luc, marie."), "{refused}");
+    assert!(refused.contains("has nothing at /srv/nobody. In /srv it has: luc, marie."), "{refused}");
     let early = RestoreOptions { as_of_s: Some(1_700_000_000), ..wish() };
     assert!(bring(early, &nothing).await.is_err());
 }

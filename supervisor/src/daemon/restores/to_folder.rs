@@ -1,14 +1,18 @@
 //! `restore --to`: restores a service's files into a folder of this radiator. No service is changed.
 
 use super::Restores;
-use super::find_snapshot::{HomeLoss, TO_FOLDER};
+use super::find_snapshot::HomeLoss;
+use super::friend_backups::{ReadPurpose, tree_of};
+use super::plan::wanted_path;
 use super::progress::report_progress_of;
+use crate::api::recovery::progress_text;
 use crate::api::{CommandError, Reply};
 use crate::daemon::command_support::{ApiConnection, send_reply};
 use anyhow::{Context as _, ensure};
+use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
-use thermidor_backup::restore;
-use thermidor_host::disk_space::DiskSpace;
+use std::sync::Arc;
+use thermidor_backup::restore::{self, FetchProgress, FolderClaim, Selection};
 use thermidor_model::ServiceName;
 use thermidor_model::restore::RestoreOptions;
 use tokio::sync::watch;
@@ -61,51 +65,65 @@ impl Restores {
     ) -> anyhow::Result<String> {
         let state = self.node.state().borrow().clone();
         ensure!(dir.is_absolute(), "{} is not an absolute path", dir.display());
+        let _alone = FolderClaim::if_free(dir).with_context(|| {
+            format!("a restore into {} is still running: wait for its end", dir.display())
+        })?;
         let names = match std::fs::read_dir(dir) {
             Ok(entries) => entries.map(|e| Ok(e?.file_name())).collect::<std::io::Result<Vec<_>>>()?,
             Err(e) if e.kind() == std::io::ErrorKind::NotFound => Vec::new(),
             Err(e) => return Err(e).context(dir.display().to_string()),
         };
-        // The leftovers of an interrupted restore are allowed.
+        // The leftovers of an interrupted restore are allowed, and used.
         ensure!(
             names.iter().all(|name| name == PART),
             "{} is not empty: give an empty folder",
             dir.display()
         );
         let lost = state.unrestored_since(service).map(HomeLoss::Began);
-        let offer = self.find_offer(&state, service, wish, lost, TO_FOLDER).await?;
-        let path = wish.path.as_ref().map_or("volumes".to_owned(), |path| format!("volumes/{path}"));
-        let measured = offer.measure(&path).await?;
-        if let Some(missing) = wish.path.as_ref().filter(|_| measured.files == 0) {
-            return Err(offer.missing_path(service, missing).await?.into());
+        let offer = self.find_offer(&state, service, wish, lost, ReadPurpose::Folder).await?;
+        let (source, trees, path) = (offer.source(), vec![tree_of(&offer.snapshot)?], wanted_path(wish));
+        if offer.size(&path).await?.entries == 0 {
+            let missing = wish.path.as_ref().with_context(|| format!("{source} is empty"))?;
+            return Err(offer.missing_path(&state, service, &trees, missing).await?.into());
         }
-        ensure!(measured.files > 0, "snapshot {} of {} is empty", offer.snapshot.id, offer.vault);
         let held_more = match &wish.snapshot {
-            None => offer.check_emptied(service, &path, &measured).await?,
+            None => offer.check_emptied(service, wish, &path).await?,
             Some(_) => None,
         };
-        let part = dir.join(PART);
-        thermidor_backup::home_export::make_private(&part).with_context(|| part.display().to_string())?;
-        restore::check_space(&measured, DiskSpace::of(&part)?).map_err(|short| {
-            let dir = dir.display();
-            anyhow::anyhow!(
-                "there is not enough space in {dir}: {short}. Make room, or give a folder on another disk"
-            )
-        })?;
-        telling.send_replace(format!(
-            "{} of {service}, as of {}, from {}{}",
-            crate::units::bytes(measured.bytes),
-            offer.snapshot.time,
-            offer.vault,
-            offer.remark()
-        ));
-        let tell = |there: u64| {
-            let percent = (there.saturating_mul(100) / measured.bytes.max(1)).min(99);
-            telling.send_replace(format!("{percent} % of {}", crate::units::bytes(measured.bytes)));
+        let (contents, selection) =
+            (offer.backups.contents().await?, Selection { trees, path, present: None });
+        let needed = contents.needed_space(&selection).await.map_err(|e| offer.explain(service, e))?.size;
+        let (part, root) = (dir.join(PART), dir.to_owned());
+        let free = tokio::task::spawn_blocking(move || {
+            std::fs::DirBuilder::new().recursive(true).mode(0o700).create(&root)?;
+            restore::free_for_restore(&root, PART)
+        });
+        restore::check_space(&needed, free.await?.with_context(|| dir.display().to_string())?).map_err(
+            |short| {
+                let dir = dir.display();
+                anyhow::anyhow!(
+                    "there is not enough space in {dir}: {short}. Make room, or give a folder on another disk"
+                )
+            },
+        )?;
+        let size = crate::units::bytes(needed.bytes);
+        telling.send_replace(format!("Restoring {size} of {service} from {source}{}", offer.remark()));
+        let (progress, mut told) = (Arc::<FetchProgress>::default(), 0);
+        // One line for each percent.
+        let tell = |(done, total, left_s): (u64, u64, _)| {
+            let percent = done / total.div_ceil(100).max(1);
+            if std::mem::replace(&mut told, percent) < percent {
+                telling.send_replace(progress_text(done, total, left_s));
+            }
         };
-        report_progress_of(offer.restore_path(&path, &part), part.clone(), tell).await?;
+        let fetch = contents.fetch(&selection, &part, &progress);
+        if let Err(e) = report_progress_of(fetch, &progress, needed.bytes, tell).await {
+            let (why, part) = (offer.explain(service, e), part.display());
+            anyhow::bail!("{why:#}. What has arrived is in {part}, and the same command goes on from there");
+        }
         let (from, to) = (part.join("volumes"), dir.to_owned());
         tokio::task::spawn_blocking(move || {
+            restore::sync_staging(&to)?;
             for entry in std::fs::read_dir(&from)? {
                 let entry = entry?;
                 std::fs::rename(entry.path(), to.join(entry.file_name()))?;
@@ -114,7 +132,7 @@ impl Restores {
         })
         .await?
         .with_context(|| dir.display().to_string())?;
-        let unsaid = held_more.map(|unsaid| format!(". {unsaid}")).unwrap_or_default();
-        Ok(format!("{service} as of {} is in {}{unsaid}", offer.snapshot.time, dir.display()))
+        let unsaid = held_more.map(|unsaid| format!("{unsaid}.\n")).unwrap_or_default();
+        Ok(format!("{unsaid}{service} from {source} is in {}", dir.display()))
     }
 }

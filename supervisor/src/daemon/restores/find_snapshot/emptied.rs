@@ -1,11 +1,13 @@
 //! Checks whether a snapshot contains far less than earlier ones: a volume that was emptied is backed up like any
 //! other, and that backup would be the newest.
 
-use super::{SnapshotOffer, blame, short_id};
+use super::{SnapshotOffer, path_option, short_id};
 use jiff::SignedDuration;
 use std::collections::BTreeMap;
-use thermidor_backup::restic::{ContentSize, Snapshot};
+use thermidor_backup::restic::Snapshot;
+use thermidor_backup::restore::ListedSize;
 use thermidor_model::ServiceName;
+use thermidor_model::restore::RestoreOptions;
 
 /// How far back snapshots are compared.
 const LOOKED_BACK: SignedDuration = SignedDuration::from_hours(30 * 24);
@@ -48,23 +50,27 @@ impl SnapshotOffer {
     pub async fn check_emptied(
         &self,
         service: &ServiceName,
+        wish: &RestoreOptions,
         path: &str,
-        now: &ContentSize,
     ) -> anyhow::Result<Option<ChoiceNeeded>> {
-        let all = self.restic.snapshots(&self.repository).await.map_err(|e| blame(&self.door, e))?;
+        let now = &self.size(path).await?;
         let age = |s: &Snapshot| self.snapshot.time.duration_since(s.time);
-        let earlier: Vec<Snapshot> =
-            all.into_iter().rev().filter(|s| age(s).is_positive() && age(s) <= LOOKED_BACK).collect();
-        let mut measured: BTreeMap<usize, ContentSize> = BTreeMap::new();
+        let earlier: Vec<&Snapshot> = self
+            .backups
+            .snapshots
+            .iter()
+            .rev()
+            .filter(|s| age(s).is_positive() && age(s) <= LOOKED_BACK)
+            .collect();
+        let mut measured: BTreeMap<usize, ListedSize> = BTreeMap::new();
         loop {
             match look(earlier.len(), |at| measured.get(&at).map(|was| is_far_less(now, was))) {
                 SearchStep::Nowhere => return Ok(None),
                 SearchStep::Found(at) => {
-                    return Ok(Some(self.question(service, now, &earlier[at], &measured[&at])));
+                    return Ok(Some(self.question(service, wish, now, earlier[at], &measured[&at])));
                 }
                 SearchStep::At(at) => {
-                    let was = self.restic.measure(&self.repository, &earlier[at].id, Some(path)).await;
-                    measured.insert(at, was.map_err(|e| blame(&self.door, e))?);
+                    measured.insert(at, self.size_in(earlier[at], path).await?);
                 }
             }
         }
@@ -73,16 +79,19 @@ impl SnapshotOffer {
     fn question(
         &self,
         service: &ServiceName,
-        now: &ContentSize,
+        wish: &RestoreOptions,
+        now: &ListedSize,
         fuller: &Snapshot,
-        was: &ContentSize,
+        was: &ListedSize,
     ) -> ChoiceNeeded {
         let what =
-            |m: &ContentSize| format!("{} files and folders, {}", m.files, crate::units::bytes(m.bytes));
+            |m: &ListedSize| format!("{} files and folders, {}", m.entries, crate::units::bytes(m.bytes));
         let when = |s: &Snapshot| s.time.strftime("%Y-%m-%d %H:%M UTC").to_string();
+        // Without the path the command would replace all files of the service.
+        let path = path_option(wish.path.as_ref());
         ChoiceNeeded::new(format!(
             "{}'s newest backup of {service}, of {}, contains far less ({}) than the one of {} ({}). \
-             Choose one: `thermidor restore {service} --snapshot {}` restores the fuller one, \
+             Choose one: `thermidor restore {service}{path} --snapshot {}` restores the fuller one, \
              `--snapshot {}` the newest",
             self.vault,
             when(&self.snapshot),
@@ -96,8 +105,9 @@ impl SnapshotOffer {
 }
 
 /// Under half of the files, or under a tenth of the bytes: a database is one file, however much it contains.
-fn is_far_less(now: &ContentSize, was: &ContentSize) -> bool {
-    (was.files >= FEW && now.files.saturating_mul(2) < was.files) || now.bytes.saturating_mul(10) < was.bytes
+fn is_far_less(now: &ListedSize, was: &ListedSize) -> bool {
+    (was.entries >= FEW && now.entries.saturating_mul(2) < was.entries)
+        || now.bytes.saturating_mul(10) < was.bytes
 }
 
 /// The next snapshot to measure, of `count` snapshots with the newest first; `is_fuller` returns what is known of one.
@@ -151,7 +161,7 @@ mod tests {
 
     #[test]
     fn an_emptied_volume_is_far_less_and_a_tidied_one_is_not() {
-        let measured = |files, bytes| ContentSize { files, bytes };
+        let measured = |entries, bytes| ListedSize { entries, files: entries, bytes };
         let mail = measured(100_000, 40 << 30);
         assert!(is_far_less(&measured(12, 4096), &mail) && is_far_less(&measured(0, 0), &mail));
         assert!(

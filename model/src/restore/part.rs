@@ -1,0 +1,180 @@
+//! The part of a service that a person wants back, as the person knows it: a mailbox, a folder in it, or a path in the
+//! container. A restore has it as `VOLUME/PATH`.
+
+use crate::name::ServiceName;
+use crate::spec::MountSpec;
+use crate::state::State;
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD_NO_PAD;
+
+/// The folder of an account with its inbox, which contains its other folders.
+pub const MAILDIR: &str = "Maildir";
+/// The folder of a Maildir that stands for its own messages.
+const MESSAGES: &str = "cur";
+const INBOX: &str = "INBOX";
+
+impl State {
+    /// The `VOLUME/PATH` of what a person has typed: an absolute path in the container; for mail `ACCOUNT` or
+    /// `ACCOUNT/FOLDER`; for other services also `VOLUME/PATH` itself.
+    pub fn path_of_part(&self, service: &ServiceName, part: &str) -> Result<String, String> {
+        let Some(spec) = self.spec().and_then(|spec| spec.services.get(service)) else {
+            return Err(format!("there is no service {service}: `thermidor service ls` lists them"));
+        };
+        let names = names(part);
+        if part.is_empty() || names.contains(&"..") {
+            return Err(format!("`{part}` is not a part of {service}: give its path without `..`"));
+        }
+        if part.starts_with('/') {
+            return in_volume(&spec.volumes, &names).ok_or_else(|| {
+                let paths: Vec<&str> = spec.volumes.iter().map(|mount| mount.path.as_str()).collect();
+                match paths.as_slice() {
+                    [] => format!("{service} has no volume: there is nothing to restore"),
+                    _ => {
+                        format!("{part} is in no volume of {service}: its backups have {}", paths.join(", "))
+                    }
+                }
+            });
+        }
+        let (Some(boxes), [account, folders @ ..]) = (self.mailboxes(service), names.as_slice()) else {
+            return Ok(part.to_owned());
+        };
+        let account = account.split('@').next().unwrap_or_default().to_lowercase();
+        if matches!(account.as_str(), "" | "." | "..") {
+            return Err(format!("`{part}` does not begin with an account: give ACCOUNT or ACCOUNT/FOLDER"));
+        }
+        Ok(match folders {
+            [] => format!("{boxes}/{account}"),
+            [only] if only.eq_ignore_ascii_case(INBOX) => format!("{boxes}/{account}/{MAILDIR}/{MESSAGES}"),
+            _ => format!("{boxes}/{account}/{MAILDIR}/.{}", encode(&folders.join("."))),
+        })
+    }
+
+    /// A `VOLUME/PATH` as a person would type it.
+    pub fn part_at(&self, service: &ServiceName, path: &str) -> String {
+        let all = names(path);
+        let boxes = self.mailboxes(service);
+        match boxes.as_deref().and_then(|boxes| all.strip_prefix(names(boxes).as_slice())) {
+            Some([account]) => return (*account).to_owned(),
+            Some([account, MAILDIR, name]) => {
+                if let Some(folder) = mail_folder(name) {
+                    return format!("{account}/{folder}");
+                }
+            }
+            _ => {}
+        }
+        let mut mounts =
+            self.spec().and_then(|spec| spec.services.get(service)).into_iter().flat_map(|s| &s.volumes);
+        let in_container = mounts.find_map(|mount| {
+            let below = all.strip_prefix(mounted(mount).as_slice())?;
+            Some(format!("/{}", [&names(&mount.path), below].concat().join("/")))
+        });
+        in_container.unwrap_or_else(|| path.to_owned())
+    }
+}
+
+/// The mail folder for which an entry of an account's Maildir stands, as a mail program shows it.
+pub fn mail_folder(name: &str) -> Option<String> {
+    match name {
+        MESSAGES => Some(INBOX.into()),
+        _ => name.strip_prefix('.').map(|name| decode(name).unwrap_or_else(|| name.into()).replace('.', "/")),
+    }
+}
+
+fn names(path: &str) -> Vec<&str> {
+    path.split('/').filter(|name| !matches!(*name, "" | ".")).collect()
+}
+
+/// The volume of a mount, and the folders down to the mounted one.
+fn mounted(mount: &MountSpec) -> Vec<&str> {
+    [vec![mount.volume.as_str()], names(mount.subpath.as_deref().unwrap_or_default())].concat()
+}
+
+/// Translates a path in the container by the innermost mount that contains it. A whole volume is `VOLUME/.`.
+fn in_volume(mounts: &[MountSpec], path: &[&str]) -> Option<String> {
+    let below =
+        mounts.iter().filter_map(|mount| Some((mount, path.strip_prefix(names(&mount.path).as_slice())?)));
+    let (mount, below) = below.min_by_key(|(_, below)| below.len())?;
+    Some(match [&mounted(mount), below].concat().as_slice() {
+        [volume] => format!("{volume}/."),
+        all => all.join("/"),
+    })
+}
+
+/// The name of a mail folder on the disk, in IMAP's modified UTF-7 (RFC 3501, section 5.1.3).
+fn encode(name: &str) -> String {
+    let is_plain = |sign: &char| (' '..='~').contains(sign);
+    let signs: Vec<char> = name.chars().collect();
+    let runs = signs.chunk_by(|one, next| is_plain(one) == is_plain(next));
+    runs.map(|run| {
+        let text: String = run.iter().collect();
+        if run.iter().all(is_plain) {
+            return text.replace('&', "&-");
+        }
+        let bytes: Vec<u8> = text.encode_utf16().flat_map(u16::to_be_bytes).collect();
+        format!("&{}-", BASE64_STANDARD_NO_PAD.encode(bytes).replace('/', ","))
+    })
+    .collect()
+}
+
+fn decode(mut name: &str) -> Option<String> {
+    let mut text = String::new();
+    while let Some((plain, rest)) = name.split_once('&') {
+        let (encoded, rest) = rest.split_once('-')?;
+        let bytes = BASE64_STANDARD_NO_PAD.decode(encoded.replace(',', "/")).ok()?;
+        let units: Vec<u16> =
+            bytes.chunks_exact(2).map(|pair| u16::from_be_bytes([pair[0], pair[1]])).collect();
+        text += plain;
+        text += &if encoded.is_empty() { "&".into() } else { String::from_utf16(&units).ok()? };
+        name = rest;
+    }
+    Some(text + name)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::{box_volume, mail, mail_on, serving_home};
+
+    #[test]
+    fn a_mailbox_and_its_folders_are_named_as_a_mail_program_shows_them() {
+        let mut state = serving_home(3, 1);
+        state.declared.as_mut().unwrap().spec.services.insert(mail(), mail_on(box_volume()));
+        for (typed, path, shown) in [
+            ("marie", "box/boxes/marie", "marie"),
+            ("Marie@example.org/", "box/boxes/marie", "marie"),
+            ("marie/inbox", "box/boxes/marie/Maildir/cur", "marie/INBOX"),
+            ("marie/Archive/2024", "box/boxes/marie/Maildir/.Archive.2024", "marie/Archive/2024"),
+            ("marie/Archive.2024", "box/boxes/marie/Maildir/.Archive.2024", "marie/Archive/2024"),
+            ("luc/Entwürfe & Co", "box/boxes/luc/Maildir/.Entw&APw-rfe &- Co", "luc/Entwürfe & Co"),
+            ("luc/台北", "box/boxes/luc/Maildir/.&U,BTFw-", "luc/台北"),
+            ("/srv/mail/queue", "box/queue", "/srv/mail/queue"),
+        ] {
+            assert_eq!(state.path_of_part(&mail(), typed).as_deref(), Ok(path));
+            assert_eq!(state.part_at(&mail(), path), shown);
+        }
+        for wrong in ["", "marie/../luc", "@example.org", "..@example.org"] {
+            assert!(state.path_of_part(&mail(), wrong).is_err(), "{wrong}");
+        }
+    }
+
+    #[test]
+    fn a_path_is_the_one_that_the_program_in_the_container_sees() {
+        let mut state = serving_home(3, 1);
+        let mounts = &mut state.declared.as_mut().unwrap().spec.services.get_mut(&mail()).unwrap().volumes;
+        let (volume, subpath) = ("db".parse().unwrap(), Some("v16/data".to_owned()));
+        mounts.push(MountSpec { volume, path: "/srv/sql/".into(), read_only: false, subpath });
+        for (typed, path) in [
+            ("/srv/a/b", "box/a/b"),
+            ("/srv", "box/."),
+            ("/srv/sqlite", "box/sqlite"),
+            ("/srv/sql/x", "db/v16/data/x"),
+        ] {
+            assert_eq!(state.path_of_part(&mail(), typed).as_deref(), Ok(path));
+            assert_eq!(state.part_at(&mail(), path), typed);
+        }
+        assert_eq!(state.path_of_part(&mail(), "box/a").as_deref(), Ok("box/a"));
+        assert_eq!(state.part_at(&mail(), "db/v15"), "db/v15", "the container does not see it");
+        let refused = state.path_of_part(&mail(), "/etc/passwd").unwrap_err();
+        assert_eq!(refused, "/etc/passwd is in no volume of mail: its backups have /srv, /srv/sql/");
+    }
+}
