@@ -118,8 +118,8 @@ impl MissingPieces {
 
 impl Downloads<'_> {
     fn work(&self, mut session: ReadSession) {
-        loop {
-            let Some(run) = self.runs.lock().pop() else { return };
+        let next_run = || self.runs.lock().pop();
+        while let Some(run) = next_run() {
             if let Err(error) = self.fetch(&mut session, &run) {
                 self.failure.lock().get_or_insert(error);
                 return self.runs.lock().clear();

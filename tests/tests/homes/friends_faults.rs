@@ -200,8 +200,9 @@ fn restarted_and_moved(homes: &FriendHomes) -> Result<()> {
     homes.set_terms("alpes", "lend: 64m, down: 128k")?;
     ensure!(seen["source"]["friend"] == "alpes", "{seen}");
     let continues = |what: &str| {
-        let after =
-            homes.wait_for(what, || Ok(Some(homes.restore()?).filter(|restore| done(restore) > 0)))?;
+        // Until something is downloaded, which gives a time left, what was kept may still be being compared.
+        let is_compared = |now: &serde_json::Value| done(now) >= done(&seen) || now["left_s"].is_u64();
+        let after = homes.wait_for(what, || Ok(Some(homes.restore()?).filter(is_compared)))?;
         ensure!(done(&after) >= done(&seen), "{what}: {after} after {seen}");
         Ok(())
     };

@@ -6,7 +6,7 @@ mod missing_path;
 pub use emptied::ChoiceNeeded;
 pub use missing_path::MissingPath;
 
-use super::Restores;
+use super::daemon_parts::Restores;
 use super::friend_backups::{BackupPlace, FriendBackups, ReadPurpose, tree_of};
 use crate::clock::timestamp;
 use crate::daemon::friends::vault_connection::connect_to_vault;

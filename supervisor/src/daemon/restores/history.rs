@@ -1,6 +1,6 @@
 //! `backup ls SERVICE`: asks every friend for all backups of a service, and counts their files.
 
-use super::Restores;
+use super::daemon_parts::Restores;
 use super::friend_backups::{BackupPlace, FriendBackups, ReadPurpose, tree_of};
 use crate::api::CommandError;
 use crate::api::restores::{BackupHistory, StoredBackupLine};

@@ -3,6 +3,7 @@
 
 mod commands;
 pub(crate) mod counters;
+mod daemon_parts;
 mod fill;
 mod find_snapshot;
 mod friend_backups;
@@ -13,15 +14,13 @@ mod stages;
 mod to_folder;
 
 pub use commands::{resolve_request, validate_request};
+pub use daemon_parts::Restores;
 pub use progress::answer;
 pub use stages::finish_exchanges;
 pub use to_folder::to_folder;
 
 use super::backups::retry_ms;
 use crate::clock::within;
-use crate::daemon::node::observed::SharedObserved;
-use crate::paths::Paths;
-use counters::RestoreProgress;
 use find_snapshot::{ChoiceNeeded, MissingPath};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -30,7 +29,6 @@ use thermidor_backup::restore;
 use thermidor_model::restore::{RESTORES_END, Restore, RestoreOrder, RestoreStage};
 use thermidor_model::state::{Phase, Weight};
 use thermidor_model::{Command, Outcome, ServiceName, State};
-use thermidor_raft::Node;
 use tokio::task::JoinHandle;
 use tracing::{info, warn};
 
@@ -106,15 +104,6 @@ pub async fn run(restores: Restores) {
             () = tokio::time::sleep(LOOK_EVERY), if !home.restores.is_empty() => {}
         }
     }
-}
-
-/// The restores on this radiator. Cheap to clone.
-#[derive(Clone)]
-pub struct Restores {
-    pub node: Node,
-    pub paths: Paths,
-    pub shared: SharedObserved,
-    pub progress: RestoreProgress,
 }
 
 impl Restores {

@@ -1,7 +1,7 @@
 //! What a restore will fetch, or why it can't: the same for the restore itself and for the answer before it begins.
 
-use super::Restores;
 use super::commands::resolve_options;
+use super::daemon_parts::Restores;
 use super::find_snapshot::{ALL_VOLUMES, ChoiceNeeded, HomeLoss, MissingPath, SnapshotOffer, short_id};
 use super::friend_backups::{ReadPurpose, tree_of};
 use crate::api::CommandError;

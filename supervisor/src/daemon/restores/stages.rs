@@ -1,6 +1,6 @@
 //! What each stage does to a service's volumes, on the radiator where they are attached.
 
-use super::Restores;
+use super::daemon_parts::Restores;
 use super::find_snapshot::ALL_VOLUMES;
 use crate::clock::timestamp;
 use crate::paths::Paths;
