@@ -1,8 +1,10 @@
 //! Kills a container through its cgroup, whatever state Docker is in: with `cgroup.kill` where it exists (version 2),
 //! else with SIGKILL to every listed process until none is left (version 1).
 
+mod pause;
 mod target;
 
+pub use pause::{PausedCgroup, resume};
 pub use target::FenceTarget;
 
 use crate::threads::blocking;
@@ -85,6 +87,8 @@ pub fn kill(cgroup: &Path, within: Duration) -> Result<(), FenceError> {
                     Err(e) => return Err(kernel(e.into())),
                 }
             }
+            // In version 1 a paused process dies only once it is resumed. If that fails, the time limit reports it.
+            let _ = resume(cgroup);
         }
         if Instant::now() >= deadline {
             return Err(FenceError::Alive { path: cgroup.to_path_buf(), left: pids.len() });

@@ -128,3 +128,40 @@ fn processes_that_survive_a_kill_are_reported() {
     let told = kill(&group.path, Duration::ZERO);
     assert!(matches!(told, Err(FenceError::Alive { left: 1, .. })), "{told:?}");
 }
+
+#[tokio::test]
+async fn a_pause_ends_with_its_owner_or_its_limit_and_does_not_keep_a_container_from_being_killed() {
+    let roots = ["/sys/fs/cgroup/freezer", "/sys/fs/cgroup/unified", "/sys/fs/cgroup"];
+    for root in roots.into_iter().filter(|root| Path::new(root).join("cgroup.procs").exists()) {
+        let Some(mut group) = Group::new(root, "fence-pause") else { continue };
+        group.spawn("");
+        let path = group.path.clone();
+        let read = |file| std::fs::read_to_string(path.join(file)).unwrap_or_default();
+        let is_paused =
+            || read("freezer.state").contains("FROZEN") || read("cgroup.events").contains("frozen 1");
+        let goes_on = async || {
+            let wait = async {
+                while is_paused() {
+                    tokio::time::sleep(PAUSE).await;
+                }
+            };
+            tokio::time::timeout(Duration::from_secs(30), wait).await.is_ok()
+        };
+        let long = Duration::from_secs(600);
+
+        let pause = PausedCgroup::begin(&path, long).await.unwrap();
+        assert!(is_paused());
+        assert!(pause.end().await.unwrap() && !is_paused());
+        drop(PausedCgroup::begin(&path, long).await.unwrap());
+        assert!(goes_on().await, "its owner is gone");
+        let pause = PausedCgroup::begin(&path, Duration::from_secs(1)).await.unwrap();
+        assert!(goes_on().await && !pause.end().await.unwrap(), "its time is over");
+
+        let pause = PausedCgroup::begin(&path, long).await.unwrap();
+        let killed = path.clone();
+        let killer = std::thread::spawn(move || kill(&killed, Duration::from_secs(20)));
+        assert_eq!(group.children[0].wait().unwrap().signal(), Some(9));
+        killer.join().unwrap().unwrap();
+        pause.end().await.unwrap();
+    }
+}
