@@ -29,6 +29,32 @@ pub struct BackupSpec {
     /// start.
     #[serde(default = "retry_default")]
     pub retry_ms: u64,
+    /// `while:`; `None`: see [`HomeSpec::backup_mode`](crate::spec::HomeSpec::backup_mode).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub mode: Option<BackupMode>,
+}
+
+/// What a service does while the snapshots of its volumes are taken and its folders are copied.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum BackupMode {
+    /// Its folders are not copied, but read while they change.
+    Running,
+    Paused,
+    Stopped,
+}
+
+impl BackupMode {
+    pub const ALL: [Self; 3] = [Self::Running, Self::Paused, Self::Stopped];
+
+    /// The word in home.yaml.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Running => "running",
+            Self::Paused => "paused",
+            Self::Stopped => "stopped",
+        }
+    }
 }
 
 fn retry_default() -> u64 {

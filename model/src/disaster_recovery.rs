@@ -169,6 +169,7 @@ mod tests {
         }
         let spec = &mut state.declared.as_mut().unwrap().spec;
         spec.services.get_mut(&mail()).unwrap().backup = Some(BackupSpec {
+            mode: None,
             every_ms: 3_600_000,
             to: vec![HomeName::new("alpes").unwrap()],
             windows: vec![],

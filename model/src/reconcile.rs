@@ -23,6 +23,8 @@ pub struct Actual {
     pub resting: BTreeSet<ServiceName>,
     /// Services that run as declared before, because their new image is not ready.
     pub awaiting_image: BTreeSet<ServiceName>,
+    /// Services that must not run while a backup captures their volumes.
+    pub stopped_for_backup: BTreeSet<ServiceName>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -200,7 +202,8 @@ fn run(state: &State, node: NodeId, actual: &Actual, name: &ServiceName, service
     if !found.to_attach.is_empty() {
         return Step::Attach { epoch, volumes: found.to_attach };
     }
-    let held = state.blocked_by_restore(name);
+    let for_backup = actual.stopped_for_backup.contains(name).then_some("is stopped for its backup");
+    let held = state.blocked_by_restore(name).or(for_backup);
     // While its new volumes are not ready on any radiator, the service runs as it was declared before.
     let changes = state.is_to_change_volumes(name);
     let lacks = state.volumes_of(name).any(|(_, v)| v.service != *name || v.active.is_none());

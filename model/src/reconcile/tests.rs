@@ -148,6 +148,17 @@ fn a_container_of_another_epoch_or_of_no_service_is_killed() {
 }
 
 #[test]
+fn a_service_stops_for_its_backup_and_starts_again_in_the_same_epoch() {
+    let state = serving_home(3, ME);
+    let mut actual = Actual { stopped_for_backup: [mail()].into(), ..serving() };
+    assert_eq!(next(&state, &actual), Step::Stop { epoch: 1 });
+    actual.containers = container(false, 1);
+    assert_eq!(next(&state, &actual), Step::Rest("is stopped for its backup"));
+    actual.stopped_for_backup.clear();
+    assert_eq!(next(&state, &actual), Step::Start { epoch: 1 });
+}
+
+#[test]
 fn below_durability_with_on_degraded_stop_only_the_container_stops() {
     let mut state = serving_home(3, ME);
     for v in state.volumes.values_mut() {

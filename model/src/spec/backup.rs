@@ -3,9 +3,10 @@
 use super::BackupSpec;
 use super::diagnostics::Findings;
 use super::fields::{Fields, duration, items, name, text};
+use super::service::choice;
 use super::units::span_minutes;
 use super::yaml_tree::{Key, Node};
-use crate::backup::{DRILL_DEFAULT_MS, RETRY_DEFAULT_MS, RETRY_MAX_MS, Window};
+use crate::backup::{BackupMode, DRILL_DEFAULT_MS, RETRY_DEFAULT_MS, RETRY_MAX_MS, Window};
 use crate::name::HomeName;
 
 /// Allowed interval of backups, ms.
@@ -35,8 +36,28 @@ pub(super) fn read(key: &Key, node: &Node, path: &str, findings: &mut Findings) 
         None => Some(RETRY_DEFAULT_MS),
         Some(node) => duration(node, &fields.at("retry"), RETRY_MS, findings),
     };
-    fields.finish(&["every", "to", "windows", "drill", "retry"], findings);
-    Some(BackupSpec { every_ms: every_ms?, to: to?, windows, drill_ms: drill_ms?, retry_ms: retry_ms? })
+    let mode = match fields.take("while") {
+        None => Some(None),
+        Some(node) => mode(node, &fields.at("while"), findings).map(Some),
+    };
+    fields.finish(&["every", "to", "windows", "drill", "retry", "while"], findings);
+    Some(BackupSpec {
+        every_ms: every_ms?,
+        to: to?,
+        windows,
+        drill_ms: drill_ms?,
+        retry_ms: retry_ms?,
+        mode: mode?,
+    })
+}
+
+fn mode(node: &Node, path: &str, findings: &mut Findings) -> Option<BackupMode> {
+    let given = text(node, path, findings)?;
+    let mode = BackupMode::ALL.into_iter().find(|mode| mode.as_str() == given);
+    if mode.is_none() {
+        choice(node, path, given, &BackupMode::ALL.map(BackupMode::as_str), findings);
+    }
+    mode
 }
 
 fn friends(node: &Node, path: &str, findings: &mut Findings) -> Option<Vec<HomeName>> {

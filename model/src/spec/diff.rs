@@ -391,6 +391,9 @@ fn backup_text(backup: &BackupSpec) -> String {
     if backup.retry_ms != RETRY_DEFAULT_MS {
         text.push_str(&format!(", again after {}", duration_text(backup.retry_ms)));
     }
+    if let Some(mode) = backup.mode {
+        text.push_str(&format!(", while {}", mode.as_str()));
+    }
     text
 }
 

@@ -2,6 +2,7 @@
 
 mod addition;
 mod backup;
+mod backup_checks;
 mod build;
 mod compose;
 mod cross_checks;

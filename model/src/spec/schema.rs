@@ -234,6 +234,17 @@ struct Backup {
     /// Pause before a failed backup is tried again if the failure passes automatically (a friend is away). It doubles
     /// each time, and is also the pause after a start. Default: 2m.
     retry: Option<String>,
+    /// What the service does while its volumes are captured. Default: paused if it has several volumes and all are
+    /// replicated, else running.
+    r#while: Option<BackupWhile>,
+}
+
+#[derive(JsonSchema)]
+#[schemars(rename_all = "lowercase")]
+enum BackupWhile {
+    Running,
+    Paused,
+    Stopped,
 }
 
 #[derive(JsonSchema)]

@@ -51,6 +51,7 @@ fn backups_need_a_friend_and_a_time() {
         "4:46",
         &["services.web.backup.retry", "from 1s to 2h"],
     );
+    one(&backup("{ every: 1h, to: [alice], while: pause }"), "4:46", &["did you mean `paused`?"]);
     let reserved = home("services:\n  home-itself:\n    image: x\n");
     one(&reserved, "2:3", &["reserved for the backups of the home itself"]);
 }

@@ -128,6 +128,9 @@ impl Proposal {
         }
         let known = self.state.secrets.keys().chain(self.keys.keys()).map(String::as_str).chain(to_come);
         self.spec.missing_secrets(&known.collect()).iter().for_each(|words| eprintln!("warning: {words}"));
+        let of_backups =
+            self.spec.backup_warnings().into_iter().chain(self.spec.lending_warnings(&self.state));
+        of_backups.for_each(|words| eprintln!("warning: {words}"));
         self.blocked_ports().iter().for_each(|words| eprintln!("warning: {words}"));
         self.difference.refusals.iter().for_each(|words| eprintln!("! {words}"));
     }
@@ -250,6 +253,7 @@ fn compared(
     }
     let mut difference = spec::difference(old, new, &now);
     difference.refusals.extend(too_large(new, state, home));
+    difference.refusals.extend(new.backup_refusals(state));
     difference
 }
 

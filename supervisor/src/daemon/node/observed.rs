@@ -73,6 +73,8 @@ pub struct Observed {
     pub probes: BTreeMap<ServiceName, Health>,
     /// Services that are being stopped on purpose.
     pub stopping: BTreeSet<ServiceName>,
+    /// Services that must not run while a backup captures their volumes.
+    pub stopped_for_backup: BTreeSet<ServiceName>,
     /// Why the last step of each service failed.
     pub step_troubles: BTreeMap<ServiceName, String>,
     /// Warnings about friends that have sent no backup for long to the vault that is active here.
@@ -233,6 +235,7 @@ impl Observed {
             lacks_guard: self.missing_guard.is_some(),
             resting: self.ends.iter().filter(|(_, e)| e.rest_until > now).map(|(n, _)| n.clone()).collect(),
             awaiting_image: awaiting.map(|(name, _)| name.clone()).collect(),
+            stopped_for_backup: self.stopped_for_backup.clone(),
         }
     }
 

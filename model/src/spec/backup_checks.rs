@@ -1,0 +1,187 @@
+//! What a home.yaml promises about backups and can't keep: space that is lent but not there, and backups that are not of
+//! one moment. These are warnings, since earlier versions have accepted such files.
+
+use super::units::size_text;
+use super::{HomeSpec, RecipeSpec, ServiceSpec, VaultSpec};
+use crate::backup::{BackupMode, NOT_FOLDERS};
+use crate::name::{ServiceName, VolumeName};
+use crate::state::State;
+use std::collections::BTreeSet;
+
+/// From this feature level on, every member stores `while:`.
+const MODE_IS_STORED: u32 = 3;
+
+impl HomeSpec {
+    /// What a service does while its volumes are captured. Snapshots of several volumes are of one moment only if it
+    /// writes nothing in between. A copy of a folder may take long, so that has to be asked for.
+    pub fn backup_mode(&self, name: &ServiceName) -> BackupMode {
+        let Some(service) = self.services.get(name) else { return BackupMode::Running };
+        let is_brief = volumes_of(service).len() > 1 && self.first_folder(service).is_none();
+        let default = if is_brief { BackupMode::Paused } else { BackupMode::Running };
+        service.backup.as_ref().and_then(|backup| backup.mode).unwrap_or(default)
+    }
+
+    fn first_folder<'a>(&self, service: &'a ServiceSpec) -> Option<&'a VolumeName> {
+        let is_folder =
+            |name: &&VolumeName| self.volumes.get(*name).is_some_and(|volume| volume.driver.is_folder());
+        volumes_of(service).into_iter().find(is_folder)
+    }
+
+    /// Warnings about the backups of services.
+    pub fn backup_warnings(&self) -> Vec<String> {
+        let mut warnings = Vec::new();
+        for (name, service) in &self.services {
+            let Some(backup) = &service.backup else { continue };
+            if NOT_FOLDERS.contains(&name.as_str()) {
+                warnings.push(format!(
+                    "`services.{name}.backup`: a service called {name} can't be backed up, since restic uses that name \
+                     in a vault: rename the service"
+                ));
+            }
+            if let (None, Some(folder)) = (backup.mode, self.first_folder(service)) {
+                warnings.push(format!(
+                    "`services.{name}.backup`: the volume {folder} is a folder, and is read while {name} writes to it, so \
+                     a database in the backup may not open. Add `while: paused` or `while: stopped` to back up a copy of \
+                     one moment, or `while: running` to accept that"
+                ));
+            }
+        }
+        warnings
+    }
+
+    /// Why the home can't store the `backup:` keys of this file yet.
+    pub fn backup_refusals(&self, state: &State) -> Vec<String> {
+        let has_mode =
+            |service: &ServiceSpec| service.backup.as_ref().is_some_and(|backup| backup.mode.is_some());
+        let early = self
+            .services
+            .iter()
+            .filter(|(_, service)| state.feature_level < MODE_IS_STORED && has_mode(service));
+        let words = |(name, _)| {
+            format!(
+                "`services.{name}.backup.while` needs this version on every member: upgrade those that `thermidor status` \
+                 names, or leave it out until then"
+            )
+        };
+        early.map(words).collect()
+    }
+
+    /// Warnings about vaults whose volume can't hold what they lend. The size of a folder is not known here.
+    pub fn lending_warnings(&self, state: &State) -> Vec<String> {
+        let mut warnings = Vec::new();
+        for (name, service) in &self.services {
+            let (Some(RecipeSpec::Vault(vault)), Some(mount)) = (&service.recipe, service.volumes.first())
+            else {
+                continue;
+            };
+            let Some(volume) = self.volumes.get(&mount.volume).filter(|volume| !volume.driver.is_folder())
+            else {
+                continue;
+            };
+            let lent = lent_bytes(vault, state);
+            // As much again may wait for deletion.
+            let needed = lent.saturating_mul(2);
+            if volume.size_bytes < needed {
+                warnings.push(format!(
+                    "{name} lends {} in all, and keeps what friends delete for two more weeks, so it needs {}; its volume \
+                     has {}. Raise `volumes.{}.size` or lower `lend`, or one friend may take the room of another",
+                    size_text(lent),
+                    size_text(needed),
+                    size_text(volume.size_bytes),
+                    mount.volume
+                ));
+            }
+        }
+        warnings
+    }
+}
+
+fn volumes_of(service: &ServiceSpec) -> BTreeSet<&VolumeName> {
+    service.volumes.iter().map(|mount| &mount.volume).collect()
+}
+
+/// What the friends and the homes with terms of their own get together; without any, what the first friend will get.
+fn lent_bytes(vault: &VaultSpec, state: &State) -> u64 {
+    let confirmed = state.friends.iter().filter(|(_, friend)| friend.is_confirmed()).map(|(name, _)| name);
+    let homes: BTreeSet<_> = confirmed.chain(vault.friends.keys()).collect();
+    homes.into_iter().map(|home| vault.terms(home).0).reduce(u64::saturating_add).unwrap_or(vault.lend_bytes)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::friends::{Friend, FriendIdentity, PublicKey};
+    use crate::name::HomeName;
+
+    fn spec(service: &str, volumes: &str) -> HomeSpec {
+        let text = format!(
+            "home: maison\nradiators: {{ salon: {{ heats: room, power: 250 }} }}\nservices: {{ {service} }}\n\
+             volumes: {{ {volumes} }}\n"
+        );
+        crate::spec::parse(&text, "home.yaml", &Default::default(), &|_| Err("no file".into())).unwrap().0
+    }
+
+    fn wiki(volumes: &str, keys: &str) -> HomeSpec {
+        let service =
+            format!("wiki: {{ image: x, volumes: [{volumes}], backup: {{ every: 1h, to: [alpes]{keys} }} }}");
+        spec(&service, "a: {}, b: {}, plain: { replication: none }")
+    }
+
+    #[test]
+    fn a_service_is_paused_unasked_only_for_snapshots_of_several_volumes() {
+        let mode = |volumes, keys| wiki(volumes, keys).backup_mode(&ServiceName::new("wiki").unwrap());
+        assert_eq!(mode("'a:/a'", ""), BackupMode::Running);
+        assert_eq!(mode("'a:/a', 'b:/b'", ""), BackupMode::Paused);
+        assert_eq!(mode("'a:/a', 'b:/b'", ", while: running"), BackupMode::Running);
+        assert_eq!(mode("'a:/a', 'plain:/b'", ""), BackupMode::Running);
+        assert_eq!(mode("'plain:/b'", ", while: stopped"), BackupMode::Stopped);
+    }
+
+    #[test]
+    fn a_folder_that_is_read_while_it_changes_is_a_warning_until_a_person_has_chosen() {
+        let warnings = wiki("'a:/a', 'plain:/b'", "").backup_warnings();
+        assert!(warnings.len() == 1 && warnings[0].contains("the volume plain is a folder"), "{warnings:?}");
+        assert_eq!(wiki("'plain:/b'", ", while: running").backup_warnings(), [""; 0]);
+        assert_eq!(wiki("'a:/a'", "").backup_warnings(), [""; 0]);
+        let index =
+            spec("index: { image: x, volumes: ['a:/a'], backup: { every: 1h, to: [alpes] } }", "a: {}");
+        assert!(index.backup_warnings()[0].contains("rename the service"));
+    }
+
+    #[test]
+    fn a_mode_is_refused_until_every_member_stores_it() {
+        let at = |feature_level| State { feature_level, ..State::default() };
+        let paused = wiki("'a:/a'", ", while: paused");
+        assert!(
+            paused.backup_refusals(&at(2))[0].contains("`services.wiki.backup.while` needs this version")
+        );
+        assert!(
+            paused.backup_refusals(&at(3)).is_empty()
+                && wiki("'a:/a'", "").backup_refusals(&at(2)).is_empty()
+        );
+    }
+
+    #[test]
+    fn a_vault_needs_twice_what_it_lends_to_all_friends() {
+        let vault = |terms: &str, volume: &str| {
+            let service =
+                format!("vault: {{ recipe: vault, settings: {{ {terms} }}, volumes: ['vault:/srv/vault'] }}");
+            spec(&service, &format!("vault: {{ {volume} }}"))
+        };
+        let mut state = State::default();
+        assert_eq!(vault("lend: 50g", "size: 99g").lending_warnings(&state).len(), 1, "for the first friend");
+        assert_eq!(vault("lend: 50g", "size: 100g").lending_warnings(&state), [""; 0]);
+        let key = PublicKey([1; 32]);
+        let identity = FriendIdentity { key, transport: key, generation: 1, addresses: vec![] };
+        let words = ["a", "b", "c", "d"].map(String::from);
+        let friend = Friend { identity, words, confirmed_ms: Some(1), claims: None, kit_claims: vec![] };
+        state.friends.insert(HomeName::new("alpes").unwrap(), friend);
+        let two = "lend: 50g, friends: { plaine: { lend: 20g } }";
+        let warnings = vault(two, "size: 120g").lending_warnings(&state);
+        assert!(
+            warnings[0].contains("lends 70 GiB in all") && warnings[0].contains("needs 140 GiB"),
+            "{warnings:?}"
+        );
+        assert_eq!(vault(two, "replication: none").lending_warnings(&state), [""; 0]);
+    }
+}
