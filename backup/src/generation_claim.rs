@@ -48,7 +48,16 @@ pub fn sign(
     let LaterGeneration { generation, since } = later;
     let says = StatementBody::Mine { since };
     let folder = String::new();
-    signer.sign(&Statement { version: VERSION, home, vault, generation, number: generation, folder, says })
+    signer.sign(&Statement {
+        version: VERSION,
+        home,
+        vault,
+        generation,
+        number: generation,
+        folder,
+        says,
+        scope: None,
+    })
 }
 
 /// Verifies a claim that a vault has sent; `own` is the present generation. Only a later one is returned.
@@ -132,6 +141,7 @@ mod tests {
             number: 3,
             folder: String::new(),
             says: StatementBody::Head(Head::default()),
+            scope: None,
         };
         let head = signer(7).sign(&head).unwrap();
         assert_eq!(verify(&head, &key, &between(), 1), Err(ClaimError::Other));

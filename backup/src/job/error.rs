@@ -4,8 +4,11 @@ use crate::restic::ResticError;
 use crate::schedule::passes;
 use crate::vault::{Capacity, Finding, SignatureError, VaultClientError};
 use std::path::PathBuf;
-use thermidor_model::backup::FailureEnds;
+use thermidor_model::backup::{FailureEnds, Subject};
 use thermidor_model::name::HomeName;
+
+/// Part of the text of a failure because of the quota, by which a recorded one is recognized.
+pub const QUOTA_USED: &str = "has no room left for this home";
 
 #[derive(Debug, thiserror::Error)]
 pub enum JobError {
@@ -19,17 +22,35 @@ pub enum JobError {
     /// The vault does not show what was stored there. No more backups go there until a person has looked.
     #[error(
         "the vault has lost something: {}. Backups at other friends are not affected, but no more go to {vault}: ask \
-         its person what happened. To start over there, run `thermidor friend rm {vault}` and pair again",
+         its person what happened. `thermidor backup repair {subject} --at {vault}` goes on with what is left there; \
+         `thermidor friend rm {vault}` ends the friendship",
         join_findings(findings)
     )]
-    Lost { vault: HomeName, findings: Vec<Finding> },
+    Lost { vault: HomeName, subject: Subject, findings: Vec<Finding> },
+    #[error("the repository is damaged: {why}. `thermidor backup repair {subject} --at {vault}` repairs it")]
+    Damaged { vault: HomeName, subject: Subject, why: String },
     /// The friend's vault has space, but this home's quota is used up.
     #[error(
-        "{vault}'s vault has no room left for this home: of its quota of {} MiB, {} MiB are used, and the next upload \
-         needs more than the rest. Ask its person to raise `lend` in the vault's settings",
-        room.quota >> 20, room.used.div_ceil(1 << 20)
+        "{vault}'s vault {QUOTA_USED}: of its quota of {} MiB, {} MiB are used, and the next upload needs more than \
+         the rest. {}",
+        quota >> 20, used.div_ceil(1 << 20), ways_to_room(subject, vault)
     )]
-    QuotaUsed { vault: HomeName, room: Capacity },
+    QuotaUsed { vault: HomeName, subject: Subject, quota: u64, used: u64 },
+    #[error("{vault}'s vault {QUOTA_USED}: its quota allows no more files. {}", ways_to_room(subject, vault))]
+    FileQuotaUsed { vault: HomeName, subject: Subject },
+    /// The agreed share of this home's data waits for deletion already.
+    #[error(
+        "{0} accepts no more deletions for now: at most half of this home's data may wait for deletion there, for two \
+         weeks. Try again later"
+    )]
+    DeletionsWait(HomeName),
+    #[error("another backup has used the repository meanwhile, so nothing was deleted. Try again later")]
+    InUse,
+    #[error(
+        "{0}'s version of thermidor can't delete the last backup of a service, so only the older ones are deleted. Ask \
+         its person to upgrade, then run the command again"
+    )]
+    KeepsLastBackup(HomeName),
     /// The friend lends more than its disk holds.
     #[error(
         "{vault}'s vault has no room left: its disk is full ({} MiB are free), although {} of this home's {} MiB are \
@@ -59,6 +80,13 @@ pub enum JobError {
     Folder(String),
 }
 
+fn ways_to_room(subject: &Subject, vault: &HomeName) -> String {
+    format!(
+        "Ask its person to raise `lend` in the vault's settings, or delete old backups, for example with `thermidor \
+         backup forget {subject} --at {vault} --older-than 90d`"
+    )
+}
+
 fn join_findings(findings: &[Finding]) -> String {
     findings.iter().map(ToString::to_string).collect::<Vec<_>>().join("; ")
 }
@@ -73,6 +101,7 @@ impl JobError {
                 | VaultClientError::Broken(_),
             ) => FailureEnds::ByItself,
             Self::Visit(VaultClientError::Silent(_)) | Self::Shut(_) => FailureEnds::ByItself,
+            Self::InUse | Self::DeletionsWait(_) => FailureEnds::ByItself,
             _ => FailureEnds::ByAPerson,
         }
     }

@@ -4,31 +4,40 @@
 
 pub(crate) mod audit;
 pub mod challenge_store;
+mod deletion;
 mod error;
+mod forget;
 mod rekey;
+mod repair;
 mod retention;
 mod signed_head;
 mod test_restore;
+mod tidying;
 
-pub use error::JobError;
+pub use error::{JobError, QUOTA_USED};
 pub use test_restore::TestRestoreResult;
+pub use tidying::{Forget, is_unfinished};
 
 use crate::job::challenge_store::ChallengeStore;
 use crate::recovery_kit::Kit;
 use crate::restic::{
-    Backup, Progress, Repository, Restic, ResticError, SamplingProxy, Secret, SnapshotId, Source,
+    Backup, FilesRead, Progress, Repository, Restic, ResticError, RetentionPolicy, SamplingProxy, Secret,
+    SnapshotId, Source,
 };
 use crate::vault::{Folder, ReachedLimit, VaultClient};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
-use thermidor_model::backup::{BackupFailure, BackupRecord, Subject};
+use thermidor_model::backup::{BackupFailure, BackupRecord, FailureEnds, Subject};
 use thermidor_model::name::{HomeName, NodeId, UnixMs};
 use tokio::net::TcpStream;
 use tokio::sync::watch;
 
 /// How much is read back after a backup, in MiB.
 const PROVE_MIB: u32 = 32;
+/// With a larger index, in bytes, only the first backup of each day is proved without the cache.
+const SMALL_INDEX: u64 = 1 << 20;
+const DAY_MS: u64 = 24 * 3_600_000;
 /// How long to wait for each answer of the vault, apart from restic's.
 const PATIENCE: Duration = Duration::from_secs(60);
 
@@ -47,6 +56,32 @@ pub struct VaultJob<'a> {
     pub folder_name: String,
     /// This radiator's file with the retention challenges for this subject and friend.
     pub challenges: PathBuf,
+}
+
+/// What a backup reads.
+pub struct FrozenFiles<'a> {
+    pub dir: &'a Path,
+    /// When they were frozen.
+    pub taken: UnixMs,
+    /// The radiator that has them.
+    pub by: NodeId,
+    pub progress: &'a watch::Sender<Progress>,
+}
+
+/// What a repair has deleted.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Repaired {
+    /// Files that did not match their names.
+    pub damaged_files: usize,
+    /// The times of the snapshots that could not be healed, the oldest first; `None`: it could not be read.
+    pub lost_snapshots: Vec<Option<UnixMs>>,
+}
+
+/// Where a proof takes the index and the trees from. Both kinds read random packs from the vault.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Proof {
+    Full,
+    Cached,
 }
 
 impl VaultJob<'_> {
@@ -73,15 +108,71 @@ impl VaultJob<'_> {
         progress: &watch::Sender<Progress>,
     ) -> BackupRecord {
         let mut record = was.clone();
-        let done = self.make(dir, taken, &mut record, &now, progress).await;
-        let done = match done {
-            Ok(()) => {
-                record.by = Some(me);
-                self.read_back(&mut record).await
+        let done =
+            self.make_and_prove(&FrozenFiles { dir, taken, by: me, progress }, &mut record, &now).await;
+        complete_record(record, was, done, now())
+    }
+
+    /// The same with the deletion of what has expired: once a day after the backup, and before another attempt if the
+    /// quota is used up.
+    pub async fn back_up_and_tidy(
+        &self,
+        files: &FrozenFiles<'_>,
+        keep: &RetentionPolicy,
+        was: &BackupRecord,
+        now: impl Fn() -> UnixMs,
+    ) -> BackupRecord {
+        let mut record = was.clone();
+        let mut done = self.make_and_prove(files, &mut record, &now).await;
+        if matches!(done, Err(JobError::QuotaUsed { .. } | JobError::FileQuotaUsed { .. }))
+            && record.made.is_some()
+        {
+            match self.make_room(keep, &mut record, &now).await {
+                Ok(true) => done = self.make_and_prove(files, &mut record, &now).await,
+                Ok(false) => {}
+                // The used-up quota is what a person has to know.
+                Err(e) => {
+                    tracing::warn!(subject = %self.subject, vault = %self.vault, "can't make room: {e}")
+                }
             }
-            failed => failed,
+        }
+        let mut record = complete_record(record, was, done, now());
+        if record.failure.is_none() && tidying::is_untidy(&record, now()) {
+            record = self.delete_old_snapshots(keep, &record, &now).await;
+        }
+        if record.failure.is_none() {
+            record = self.delete_old_keys(&record, &now).await;
+        }
+        record
+    }
+
+    /// Returns whether there is more room than before.
+    async fn make_room(
+        &self,
+        keep: &RetentionPolicy,
+        record: &mut BackupRecord,
+        now: &impl Fn() -> UnixMs,
+    ) -> Result<bool, JobError> {
+        let has_freed = self.delete_expired(keep, record, now).await?;
+        if has_freed {
+            self.repack_with_new_room(record, now).await?;
+        }
+        Ok(has_freed)
+    }
+
+    async fn make_and_prove(
+        &self,
+        files: &FrozenFiles<'_>,
+        record: &mut BackupRecord,
+        now: &impl Fn() -> UnixMs,
+    ) -> Result<(), JobError> {
+        let done = async {
+            self.make(files, FilesRead::Changed, record, now).await?;
+            let index_size = self.vault_client().await?.index_size(&self.folder()?).await?;
+            let proof = proof_after_backup(record.proven, files.taken, index_size);
+            self.read_back(record, proof).await
         };
-        complete_record(record, was, self.explain_no_room(done).await, now())
+        self.explain(done.await).await
     }
 
     /// Proves the last backup: compares what the vault shows, reads random parts of the repository back, and reads
@@ -89,28 +180,38 @@ impl VaultJob<'_> {
     pub async fn prove(&self, was: &BackupRecord, now: impl Fn() -> UnixMs) -> BackupRecord {
         let mut record = was.clone();
         let done = self.compare_and_read_back(&mut record, now()).await;
-        complete_record(record, was, self.explain_no_room(done).await, now())
+        complete_record(record, was, self.explain(done).await, now())
     }
 
     /// Reading back alone would not notice a vault that was rolled back to an earlier state, so the content is compared
     /// first.
     async fn compare_and_read_back(&self, record: &mut BackupRecord, now: UnixMs) -> Result<(), JobError> {
         self.compare(&self.folder()?, record, now).await?;
-        self.read_back(record).await
+        self.read_back(record, Proof::Full).await
     }
 
-    /// restic reports only that there is no space. This asks the vault which limit is the reason.
-    async fn explain_no_room(&self, done: Result<(), JobError>) -> Result<(), JobError> {
-        let Err(JobError::Restic(ResticError::NoRoom)) = done else { return done };
+    /// Adds to restic's errors what a person can do. restic reports only that there is no space, so the vault is asked
+    /// which limit is the reason.
+    async fn explain(&self, done: Result<(), JobError>) -> Result<(), JobError> {
+        let (vault, subject) = (self.vault.clone(), self.subject.clone());
+        match done {
+            Err(JobError::Restic(ResticError::NoRoom)) => {}
+            Err(JobError::Restic(ResticError::Damaged(why))) => {
+                return Err(JobError::Damaged { vault, subject, why });
+            }
+            other => return other,
+        }
         let room = match self.vault_client().await {
             Ok(mut client) => client.capacity().await,
             Err(e) => {
                 return done.inspect_err(|_| tracing::debug!("can't ask the vault for the reason: {e}"));
             }
         };
-        let vault = self.vault.clone();
         match room.map(|room| (room.reached_limit(), room)) {
-            Ok((Some(ReachedLimit::Quota), room)) => Err(JobError::QuotaUsed { vault, room }),
+            Ok((Some(ReachedLimit::Quota), room)) => {
+                Err(JobError::QuotaUsed { vault, subject, quota: room.quota, used: room.used })
+            }
+            Ok((Some(ReachedLimit::FileQuota), _)) => Err(JobError::FileQuotaUsed { vault, subject }),
             Ok((Some(ReachedLimit::Disk), room)) => Err(JobError::DiskThere { vault, room }),
             Ok((Some(ReachedLimit::Files), _)) => Err(JobError::FilesThere { vault }),
             Ok((None, _)) => done,
@@ -120,12 +221,12 @@ impl VaultJob<'_> {
 
     async fn make(
         &self,
-        dir: &Path,
-        taken: UnixMs,
+        files: &FrozenFiles<'_>,
+        read: FilesRead,
         record: &mut BackupRecord,
         now: &impl Fn() -> UnixMs,
-        progress: &watch::Sender<Progress>,
     ) -> Result<(), JobError> {
+        let FrozenFiles { dir, taken, by, progress } = *files;
         let (repository, folder) = (self.repository(None)?, self.folder()?);
         let known = self.compare(&folder, record, now()).await?;
         let store = match (&known, &record.head) {
@@ -143,13 +244,13 @@ impl VaultJob<'_> {
         let parent = record.snapshot.as_deref().and_then(SnapshotId::new);
         let source =
             Source { dir: dir.to_owned(), home: self.home.clone(), tag: self.folder_name.clone(), parent };
-        let made = match self.snapshot(seen, &source, progress).await {
+        let made = match self.snapshot(seen, &source, read, progress).await {
             Err(ResticError::Missing) if record.head.is_none() => {
                 self.restic.init(&repository).await?;
-                self.snapshot(seen, &source, progress).await
+                self.snapshot(seen, &source, read, progress).await
             }
             Err(ResticError::NoSnapshot) => {
-                self.snapshot(seen, &Source { parent: None, ..source }, progress).await
+                self.snapshot(seen, &Source { parent: None, ..source }, read, progress).await
             }
             made => made,
         };
@@ -176,24 +277,33 @@ impl VaultJob<'_> {
         store.set_head_number(mark.number);
         self.update_challenge_store(|there| *there = store);
         record.head = Some(mark);
+        record.by = Some(by);
         Ok(())
     }
 
-    /// Makes a snapshot. If locks are in the way, those of dead processes are removed first: restic does not do that
-    /// automatically.
     async fn snapshot(
         &self,
         repository: &Repository,
         source: &Source,
+        read: FilesRead,
         progress: &watch::Sender<Progress>,
     ) -> Result<Backup, ResticError> {
-        match self.restic.backup(repository, source, progress).await {
-            Err(ResticError::Locked(_)) => {
-                self.restic.unlock(repository).await?;
-                self.restic.backup(repository, source, progress).await
-            }
-            made => made,
+        self.unlocking(repository, || self.restic.backup_reading(repository, source, read, progress)).await
+    }
+
+    /// Runs restic. If locks are in the way, those of dead processes are removed, which restic does not do
+    /// automatically, and it runs once more.
+    async fn unlocking<T, Run: Future<Output = Result<T, ResticError>>>(
+        &self,
+        repository: &Repository,
+        run: impl Fn() -> Run,
+    ) -> Result<T, ResticError> {
+        match run().await {
+            Err(ResticError::Locked(_)) => {}
+            done => return done,
         }
+        self.restic.unlock(repository).await?;
+        run().await
     }
 
     pub(crate) async fn vault_client(&self) -> Result<VaultClient, JobError> {
@@ -201,22 +311,32 @@ impl VaultJob<'_> {
         Ok(VaultClient::handshake(stream, self.home.clone(), self.vault.clone(), None, PATIENCE).await?)
     }
 
-    async fn read_back(&self, record: &mut BackupRecord) -> Result<(), JobError> {
+    async fn read_back(&self, record: &mut BackupRecord, proof: Proof) -> Result<(), JobError> {
         let watch = SamplingProxy::begin(&self.repository(None)?, self.challenge_store()).await?;
         let seen = watch.repository();
-        let checked = match self.restic.check(seen, PROVE_MIB).await {
-            Err(ResticError::Locked(_)) => {
-                self.restic.unlock(seen).await?;
-                self.restic.check(seen, PROVE_MIB).await
-            }
-            checked => checked,
+        let checked = match proof {
+            Proof::Full => self.unlocking(seen, || self.restic.check(seen, PROVE_MIB)).await,
+            Proof::Cached => self.unlocking(seen, || self.restic.check_with_cache(seen, PROVE_MIB)).await,
         };
+        // Only the first time, since the vault has to read everything for it.
+        if matches!(checked, Err(ResticError::Damaged(_)))
+            && record.failure.as_ref().is_none_or(|failure| failure.passes == FailureEnds::ByItself)
+            && let Err(e) = self.doubt_damaged_packs(record).await
+        {
+            tracing::warn!(subject = %self.subject, vault = %self.vault, "can't look for damaged packs: {e}");
+        }
         checked?;
         // The packs that were read match their names, so their challenges can be kept.
         self.update_challenge_store(|there| *there = watch.challenge_store());
         record.proven = record.made;
         Ok(())
     }
+}
+
+/// A full proof fetches the whole index and all trees: for millions of files that takes a friend's uplink half an hour.
+fn proof_after_backup(proven: Option<UnixMs>, taken: UnixMs, index_size: u64) -> Proof {
+    let is_proved_today = proven.is_some_and(|proven| proven / DAY_MS == taken / DAY_MS);
+    if is_proved_today && index_size > SMALL_INDEX { Proof::Cached } else { Proof::Full }
 }
 
 /// Completes a record with the result of a job. A failure keeps what was known before, and a success ends the failure.
@@ -235,4 +355,21 @@ pub(crate) fn complete_record(
         Err(error) => Some(BackupFailure::next(was.failure.as_ref(), now, error.passes(), error.to_string())),
     };
     record
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_large_repository_is_proved_without_the_cache_once_a_day() {
+        let hours = (0..72).map(|hour| 100 * DAY_MS + hour * DAY_MS / 24);
+        let full = |size| {
+            let is_full =
+                |taken: &u64| proof_after_backup(Some(taken - DAY_MS / 24), *taken, size) == Proof::Full;
+            hours.clone().filter(is_full).count()
+        };
+        assert_eq!((full(SMALL_INDEX), full(SMALL_INDEX + 1)), (72, 3));
+        assert_eq!(proof_after_backup(None, DAY_MS, u64::MAX), Proof::Full);
+    }
 }

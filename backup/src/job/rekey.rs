@@ -113,7 +113,7 @@ impl VaultJob<'_> {
         let gone = keys_of(&listed).filter(|name| record.old_keys.contains(&name.to_string()));
         let gone: Vec<_> = gone.map(|name| (BlobKind::Keys, *name)).collect();
         if !gone.is_empty() {
-            self.delete_blobs(&mut client, gone, record, now).await?;
+            self.delete_blobs(&mut client, gone, None, record, now).await?;
         }
         record.old_keys.clear();
         Ok(())

@@ -1,18 +1,15 @@
-//! Deletes old snapshots: signs the head without the blobs that they free, and sends the vault a signed deletion list.
+//! Chooses the snapshots that have expired, and has them deleted.
 
+use super::tidying::{days, is_unfinished};
 use super::{JobError, VaultJob, complete_record};
 use crate::restic::{IgnoredSnapshots, ResticError, RetentionPolicy};
-use crate::vault::{BlobKind, BlobName, Head, VaultClient};
+use crate::vault::{BlobName, Head};
 use jiff::Timestamp;
 use thermidor_model::backup::BackupRecord;
 use thermidor_model::name::UnixMs;
 
 /// Two clocks that differ by no more than this, in ms, confirm each other.
 const APART_MAX: u64 = 3_600_000;
-
-fn days(count: u32) -> u64 {
-    u64::from(count) * 24 * 3_600_000
-}
 
 impl VaultJob<'_> {
     /// Deletes old snapshots. restic computes the blobs that they free, a head without these is signed, and a signed
@@ -25,17 +22,21 @@ impl VaultJob<'_> {
         now: impl Fn() -> UnixMs,
     ) -> BackupRecord {
         let mut record = was.clone();
-        let done = self.forget(keep, &mut record, &now).await;
-        complete_record(record, was, done, now())
+        let done = self.delete_expired(keep, &mut record, &now).await.map(drop);
+        complete_record(record, was, self.explain(done).await, now())
     }
 
-    async fn forget(
+    /// Returns whether anything was announced for deletion.
+    pub(super) async fn delete_expired(
         &self,
         keep: &RetentionPolicy,
         record: &mut BackupRecord,
         now: &impl Fn() -> UnixMs,
-    ) -> Result<(), JobError> {
+    ) -> Result<bool, JobError> {
         let (repository, folder) = (self.repository(None)?, self.folder()?);
+        if is_unfinished(record) && !self.accepts_deletions().await? {
+            return Ok(false);
+        }
         let ms = now();
         let at = i64::try_from(ms).ok().and_then(|ms| Timestamp::from_millisecond(ms).ok());
         let at = at.ok_or_else(|| ResticError::Unreadable("the clock".into()))?;
@@ -44,28 +45,27 @@ impl VaultJob<'_> {
             Some(head) => self.snapshots_to_ignore(&head, client.clock(), keep, record, ms).await?,
             None => IgnoredSnapshots::default(),
         };
-        let forget = match self.restic.forget_ignoring(&repository, keep, at, &aside).await {
-            Err(ResticError::Locked(_)) => {
-                self.restic.unlock(&repository).await?;
-                self.restic.forget_ignoring(&repository, keep, at, &aside).await?
-            }
+        let expired = || self.restic.expired_snapshots(&repository, keep, at, &aside);
+        let going = match self.unlocking(&repository, expired).await {
             // A doubtful clock must not delete anything, nor stop the backups.
             Err(e @ ResticError::Future(_)) => {
                 tracing::warn!(subject = %self.subject, vault = %self.vault, "{e}");
-                return Ok(());
+                return Ok(false);
             }
-            forget => forget?,
+            going => going?,
         };
-        if let Some(forget) = forget {
-            // The connection may have been idle for hours.
-            let mut client = self.vault_client().await?;
-            if !forget.is_valid_for(&client.list(&folder, now()).await?) {
-                return Ok(());
-            }
-            self.delete_blobs(&mut client, forget.blobs, record, now).await?;
+        if going.is_empty() && !is_unfinished(record) {
+            record.tidied = Some(now());
+            return Ok(false);
         }
-        record.tidied = Some(now());
-        Ok(())
+        match self.prune(&going, record, now).await {
+            // A later run does it.
+            Err(e @ (JobError::InUse | JobError::DeletionsWait(_))) => {
+                tracing::info!(subject = %self.subject, vault = %self.vault, "old snapshots stay: {e}");
+                Ok(false)
+            }
+            pruned => pruned,
+        }
     }
 
     /// Snapshots that must not decide which others are deleted. An incomplete one must not replace a complete one: it
@@ -103,26 +103,5 @@ impl VaultJob<'_> {
             aside.stay.retain(|name| !old.contains(name));
         }
         Ok(aside)
-    }
-
-    /// Signs the head without these blobs, then announces their deletion. In this order a power loss in between leaves
-    /// a vault that shows more than expected, not less.
-    pub(super) async fn delete_blobs(
-        &self,
-        client: &mut VaultClient,
-        blobs: Vec<(BlobKind, BlobName)>,
-        record: &mut BackupRecord,
-        now: &impl Fn() -> UnixMs,
-    ) -> Result<(), JobError> {
-        let folder = self.folder()?;
-        let known = self.last_head(client, &folder, record).await?.unwrap_or_default();
-        let mark = self.sign_head(&folder, record, &known.without(&blobs), &blobs, None, now).await?;
-        self.update_challenge_store(|store| {
-            store.forget(&blobs);
-            store.set_head_number(mark.number);
-        });
-        let number = mark.number;
-        record.head = Some(mark);
-        self.announce(&folder, number, blobs, now).await
     }
 }

@@ -2,8 +2,8 @@
 
 use super::{JobError, VaultJob};
 use crate::vault::{
-    BlobKind, BlobName, Finding, Folder, Head, HomeKey, SignatureError, SignedStatement, Statement,
-    StatementBody, VERSION, VaultClient, VaultClientError,
+    BlobKind, BlobName, DeletionScope, Finding, Folder, Head, HomeKey, SignatureError, SignedStatement,
+    Statement, StatementBody, VERSION, VaultClient, VaultClientError,
 };
 use thermidor_model::backup::{BackupRecord, HeadMark};
 use thermidor_model::name::UnixMs;
@@ -84,7 +84,7 @@ impl VaultJob<'_> {
             self.ensure_none_missing(expected.compare(&head))?;
             self.drop_incomplete(&mut client, folder, &mut head, (expected, record, partial)).await?;
             let hash = hash(&head)?;
-            let signed = self.sign_statement(folder, number, StatementBody::Head(head))?;
+            let signed = self.sign_statement(folder, number, StatementBody::Head(head), None)?;
             match client.send_head(folder, &signed).await {
                 Ok(()) => return Ok(HeadMark { number, hash }),
                 // Another radiator was faster and may have added something, so the listing is read again.
@@ -136,14 +136,17 @@ impl VaultJob<'_> {
         folder: &Folder,
         head: u64,
         blobs: Vec<(BlobKind, BlobName)>,
+        scope: Option<DeletionScope>,
         now: &impl Fn() -> UnixMs,
     ) -> Result<(), JobError> {
         let mut number = next_number(Some(head), now());
         let mut refused = 0;
         loop {
-            let list = self.sign_statement(folder, number, StatementBody::Delete(blobs.clone()))?;
+            let list =
+                self.sign_statement(folder, number, StatementBody::Delete(blobs.clone()), scope.clone())?;
             match self.vault_client().await?.announce(&list).await {
                 Ok(()) => return Ok(()),
+                Err(e) if e.is_outdated_list() => return Err(JobError::InUse),
                 Err(e) => match e.last_accepted_number() {
                     // Another statement was sent for another service meanwhile.
                     Some(last) if refused < REFUSED_MAX => {
@@ -161,6 +164,7 @@ impl VaultJob<'_> {
         folder: &Folder,
         number: u64,
         says: StatementBody,
+        scope: Option<DeletionScope>,
     ) -> Result<SignedStatement, JobError> {
         Ok(self.kit.signer()?.sign(&Statement {
             version: VERSION,
@@ -170,11 +174,12 @@ impl VaultJob<'_> {
             number,
             folder: folder.as_str().to_owned(),
             says,
+            scope,
         })?)
     }
 
     pub(crate) fn missing_error(&self, findings: Vec<Finding>) -> JobError {
-        JobError::Lost { vault: self.vault.clone(), findings }
+        JobError::Lost { vault: self.vault.clone(), subject: self.subject.clone(), findings }
     }
 
     pub(crate) fn ensure_none_missing(&self, findings: Vec<Finding>) -> Result<(), JobError> {

@@ -83,7 +83,8 @@ impl Announcement {
         let says = StatementBody::Kit { key, transport };
         let folder = String::new();
         // It needs no number: repeating it changes nothing, and a person decides.
-        let statement = Statement { version: VERSION, home, vault, generation, number: 0, folder, says };
+        let statement =
+            Statement { version: VERSION, home, vault, generation, number: 0, folder, says, scope: None };
         Ok(Self { old: old.signer()?.sign(&statement)?, new: new.signer()?.sign(&statement)? })
     }
 

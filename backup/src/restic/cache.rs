@@ -1,19 +1,53 @@
-//! Limits restic's cache, whose content can always be read from the vault again.
+//! Uses and limits restic's cache. It has the index and the trees of each repository, gigabytes for millions of files,
+//! and whatever is deleted from it comes again over the friend's uplink. So the cache of a repository that is in use
+//! gives way only to a disk that is short of space.
 
+use super::Restic;
+use super::error::ResticError;
+use super::process::LineUse;
+use super::repository::Repository;
+use std::ffi::OsString;
 use std::fs;
 use std::io;
-use std::path::Path;
-use std::time::SystemTime;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, SystemTime};
+use thermidor_host::disk_space::DiskSpace;
 
-/// Deletes what a killed restic left, then the caches of whole repositories, the least recently used first, until at
-/// most `max` bytes are left. Returns the remaining bytes. No restic may use the cache meanwhile.
+/// A repository that was not opened for so long is no longer in use; longer than any interval of backups.
+const IDLE: Duration = Duration::from_secs(35 * 24 * 3600);
+/// The cache takes at most this part of the space that would be free without it.
+const DISK_PART: u64 = 4;
+
+impl Restic {
+    /// Like [`Self::check`], but takes the index and the trees from the cache instead of fetching all of them.
+    pub async fn check_with_cache(&self, repository: &Repository, read_mib: u32) -> Result<(), ResticError> {
+        let subset = format!("--read-data-subset={read_mib}M");
+        let arguments = ["check", "--with-cache", &subset].map(OsString::from).to_vec();
+        self.run(repository, arguments, None, |_| LineUse::Kept).await?.into_output(repository).map(drop)
+    }
+}
+
+/// A file, or the cache of a repository. The oldest sorts first.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Cached {
+    modified: SystemTime,
+    size: u64,
+    path: PathBuf,
+}
+
+/// Reduces the cache; returns the remaining bytes. No restic may use it meanwhile.
 pub(super) fn trim(dir: &Path, max: u64) -> io::Result<u64> {
-    let entries = match fs::read_dir(dir) {
-        Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(0),
-        entries => entries?,
-    };
-    let mut all: Vec<(SystemTime, u64, std::path::PathBuf)> = Vec::new();
-    for entry in entries {
+    match DiskSpace::of(dir) {
+        Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(0),
+        disk => trim_on(dir, max, disk?.free, SystemTime::now()),
+    }
+}
+
+/// Deletes what a killed restic left, and idle repositories beyond `max` bytes. On a disk with too little `free`, the
+/// oldest packs go next, and the indexes last, since every run needs all of an index.
+fn trim_on(dir: &Path, max: u64, free: u64, now: SystemTime) -> io::Result<u64> {
+    let mut repositories = Vec::new();
+    for entry in fs::read_dir(dir)? {
         let entry = entry?;
         if !entry.file_type()?.is_dir() {
             continue;
@@ -22,52 +56,117 @@ pub(super) fn trim(dir: &Path, max: u64) -> io::Result<u64> {
         if name == "tmp" || name.to_string_lossy().starts_with("restic-check-cache-") {
             fs::remove_dir_all(path)?;
         } else {
-            all.push((entry.metadata()?.modified()?, size(&path)?, path));
+            repositories.push(Cached { modified: entry.metadata()?.modified()?, size: size(&path)?, path });
         }
     }
-    let mut left: u64 = all.iter().map(|(_, size, _)| size).sum();
-    all.sort();
-    for (_, size, path) in all {
-        if left <= max {
+    repositories.sort();
+    let mut left: u64 = repositories.iter().map(|cached| cached.size).sum();
+    let room = free.saturating_add(left) / DISK_PART;
+    let is_idle = |cached: &Cached| now.duration_since(cached.modified).is_ok_and(|age| age >= IDLE);
+    let mut kept = Vec::new();
+    for repository in repositories {
+        if left > max.min(room) && is_idle(&repository) {
+            fs::remove_dir_all(&repository.path)?;
+            left -= repository.size;
+        } else {
+            kept.push(repository.path);
+        }
+    }
+    for part in ["data", "index"] {
+        if left <= room {
             break;
         }
-        fs::remove_dir_all(path)?;
-        left -= size;
+        let mut all = Vec::new();
+        for repository in &kept {
+            list_files(&repository.join(part), &mut all)?;
+        }
+        all.sort();
+        for file in all {
+            if left > room {
+                fs::remove_file(&file.path)?;
+                left = left.saturating_sub(file.size);
+            }
+        }
     }
     Ok(left)
 }
 
 fn size(dir: &Path) -> io::Result<u64> {
-    let mut sum = 0;
-    for entry in fs::read_dir(dir)? {
+    let mut files = Vec::new();
+    list_files(dir, &mut files)?;
+    Ok(files.iter().map(|file| file.size).sum())
+}
+
+fn list_files(dir: &Path, files: &mut Vec<Cached>) -> io::Result<()> {
+    let entries = match fs::read_dir(dir) {
+        Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(()),
+        entries => entries?,
+    };
+    for entry in entries {
         let entry = entry?;
         let about = entry.metadata()?;
-        sum += if about.is_dir() { size(&entry.path())? } else { about.len() };
+        if about.is_dir() {
+            list_files(&entry.path(), files)?;
+        } else {
+            files.push(Cached { modified: about.modified()?, size: about.len(), path: entry.path() });
+        }
     }
-    Ok(sum)
+    Ok(())
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::time::Duration;
+
+    const PLENTY: u64 = 1 << 40;
+
+    fn day(number: u64) -> SystemTime {
+        SystemTime::UNIX_EPOCH + Duration::from_secs(number * 24 * 3600)
+    }
+
+    /// Writes a file of 1000 bytes on a day, which is then the last use of its repository too.
+    fn write(dir: &Path, file: &str, on: u64) {
+        let path = dir.join(file);
+        fs::create_dir_all(path.parent().unwrap()).unwrap();
+        fs::write(&path, [0; 1000]).unwrap();
+        for path in [path, dir.join(file.split('/').next().unwrap())] {
+            fs::File::open(path).unwrap().set_modified(day(on)).unwrap();
+        }
+    }
 
     #[test]
-    fn the_cache_drops_leftovers_and_the_least_recently_used_first() {
+    fn leftovers_and_idle_repositories_go_and_one_in_use_stays_beyond_the_limit() {
         let dir = tempfile::tempdir().unwrap();
-        let at = |name: &str| dir.path().join(name);
-        assert_eq!(trim(&at("none"), 0).unwrap(), 0);
-        for (n, name) in ["old", "new", "tmp", "restic-check-cache-17"].iter().enumerate() {
-            fs::create_dir_all(at(name).join("index")).unwrap();
-            fs::write(at(name).join("index/x"), [0; 1000]).unwrap();
-            let time = SystemTime::UNIX_EPOCH + Duration::from_secs(1_000_000 + n as u64);
-            fs::File::open(at(name)).unwrap().set_modified(time).unwrap();
+        let is_there = |name: &str| dir.path().join(name).exists();
+        assert_eq!(trim(&dir.path().join("none"), 0).unwrap(), 0);
+        for (name, on) in
+            [("oldest", 1), ("old", 2), ("used", 99), ("tmp", 99), ("restic-check-cache-17", 99)]
+        {
+            write(dir.path(), &format!("{name}/index/x"), on);
         }
-        fs::write(at("CACHEDIR.TAG"), "tag").unwrap();
-        assert_eq!(trim(dir.path(), 2000).unwrap(), 2000);
-        assert!(!at("tmp").exists() && !at("restic-check-cache-17").exists());
-        assert_eq!(trim(dir.path(), 1999).unwrap(), 1000);
-        assert!(!at("old").exists() && at("new").exists() && at("CACHEDIR.TAG").exists());
-        assert_eq!(trim(dir.path(), 0).unwrap(), 0);
+        fs::write(dir.path().join("CACHEDIR.TAG"), "tag").unwrap();
+        assert_eq!(trim_on(dir.path(), 3000, PLENTY, day(100)).unwrap(), 3000);
+        assert!(!is_there("tmp") && !is_there("restic-check-cache-17"));
+        assert_eq!(trim_on(dir.path(), 2999, PLENTY, day(100)).unwrap(), 2000);
+        assert!(!is_there("oldest") && is_there("old") && is_there("CACHEDIR.TAG"));
+        assert_eq!(trim_on(dir.path(), 0, PLENTY, day(100)).unwrap(), 1000);
+        assert!(is_there("used/index/x"));
+    }
+
+    #[test]
+    fn on_a_short_disk_the_oldest_packs_go_before_any_index() {
+        let dir = tempfile::tempdir().unwrap();
+        let files = ["a/index/x", "a/data/00/old", "b/data/01/new"];
+        for (on, file) in files.iter().enumerate() {
+            write(dir.path(), file, 90 + on as u64);
+        }
+        let left_with = |free| {
+            trim_on(dir.path(), PLENTY, free, day(100)).unwrap();
+            files.map(|file| dir.path().join(file).exists())
+        };
+        assert_eq!(left_with(9000), [true, true, true]);
+        assert_eq!(left_with(8000), [true, false, true]);
+        assert_eq!(left_with(2000), [true, false, false]);
+        assert_eq!(left_with(0), [false, false, false]);
     }
 }

@@ -10,7 +10,9 @@ mod output;
 mod process;
 mod proxy;
 mod prune;
+mod repair;
 mod repository;
+mod source_files;
 mod stall_detector;
 
 pub use error::ResticError;
@@ -43,7 +45,7 @@ pub struct ResticSettings {
     pub program: PathBuf,
     /// Folder for the cache and temporary files, which nobody else may use.
     pub cache: PathBuf,
-    /// Size to which the cache is reduced before each run, in bytes.
+    /// Size beyond which the caches of repositories that are no longer used are deleted, in bytes.
     pub cache_max: u64,
     /// When a run is stopped.
     pub patience: ResticTimeouts,
@@ -69,6 +71,15 @@ pub struct Source {
     pub tag: String,
     /// The previous snapshot, also if another folder was backed up. Unchanged files are not read again.
     pub parent: Option<SnapshotId>,
+}
+
+/// Which files a backup reads. Only data that the repository lacks is sent in either case.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum FilesRead {
+    /// Those that differ from the previous snapshot.
+    Changed,
+    /// All of them, because the previous snapshot may lack data.
+    All,
 }
 
 #[derive(Debug, Clone)]
@@ -129,17 +140,33 @@ impl Restic {
         source: &Source,
         progress: &watch::Sender<Progress>,
     ) -> Result<Backup, ResticError> {
+        self.backup_reading(repository, source, FilesRead::Changed, progress).await
+    }
+
+    /// The same, with a choice of the files that are read.
+    pub async fn backup_reading(
+        &self,
+        repository: &Repository,
+        source: &Source,
+        read: FilesRead,
+        progress: &watch::Sender<Progress>,
+    ) -> Result<Backup, ResticError> {
         let mut arguments = ["backup", "--json", "--host", source.home.as_str()].map(OsString::from).to_vec();
         arguments.push(format!("--tag={}", source.tag).into());
         if let Some(kib) = self.settings.up_kib {
             arguments.push(format!("--limit-upload={kib}").into());
         }
-        if let Some(parent) = &source.parent {
+        if read == FilesRead::All {
+            arguments.push("--force".into());
+        } else if let Some(parent) = &source.parent {
             arguments.push(format!("--parent={parent}").into());
         }
-        arguments.extend(crate::restore::RESTORE_ENTRIES.map(|name| format!("--exclude={name}").into()));
+        arguments.extend(
+            source_files::exclusions(&source.dir).map_err(|e| ResticError::Io(source.dir.clone(), e))?,
+        );
         arguments.push(".".into());
         let (mut made, mut unread, mut first, mut last) = (None, 0, None, Progress::default());
+        let mut has_vanished = false;
         let on_line = |text: &str| match output::parse_progress(text) {
             None => LineUse::Kept,
             Some(Line::Progress(now)) => {
@@ -153,6 +180,10 @@ impl Restic {
                 made = Some(backup);
                 LineUse::Progress
             }
+            Some(Line::Unread(_)) if source_files::reports_vanished_file(text, &source.dir) => {
+                has_vanished = true;
+                LineUse::Taken
+            }
             Some(Line::Unread(what)) => {
                 unread += 1;
                 first.get_or_insert(what);
@@ -162,6 +193,7 @@ impl Restic {
         let ended = self.run(repository, arguments, Some(&source.dir), on_line).await?;
         match (ended.status.code(), made) {
             (Some(0), Some(made)) if unread == 0 => Ok(made),
+            (Some(INCOMPLETE), Some(made)) if unread == 0 && has_vanished => Ok(made),
             (Some(0 | INCOMPLETE), Some(made)) => Err(ResticError::Incomplete {
                 snapshot: made.snapshot.to_string(),
                 count: unread.max(1),

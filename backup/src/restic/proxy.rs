@@ -75,7 +75,11 @@ impl ResticProxy {
         over: &Repository,
         snapshots: impl Iterator<Item = BlobName>,
     ) -> io::Result<Self> {
-        let hidden = snapshots.map(|name| (BlobKind::Snapshots, name)).collect();
+        Self::hiding(over, snapshots.map(|name| (BlobKind::Snapshots, name)).collect()).await
+    }
+
+    /// The same with blobs of any kind, which count as recorded deletions.
+    pub async fn hiding(over: &Repository, hidden: Deleted) -> io::Result<Self> {
         Self::start(over, Some(Mutex::new(hidden)), None).await
     }
 

@@ -109,57 +109,66 @@ impl Restic {
         keep: &RetentionPolicy,
         now: Timestamp,
     ) -> Result<Option<PrunePlan>, ResticError> {
-        self.forget_ignoring(repository, keep, now, &IgnoredSnapshots::default()).await
+        let going = self.expired_snapshots(repository, keep, now, &IgnoredSnapshots::default()).await?;
+        if going.is_empty() {
+            return Ok(None);
+        }
+        self.plan_prune(repository, &going, None).await.map(Some)
     }
 
-    /// The same, with snapshots that don't count.
-    pub async fn forget_ignoring(
+    /// The snapshots that are no longer needed at `now`, if some don't count. Changes nothing.
+    pub async fn expired_snapshots(
         &self,
         repository: &Repository,
         keep: &RetentionPolicy,
         now: Timestamp,
         aside: &IgnoredSnapshots,
-    ) -> Result<Option<PrunePlan>, ResticError> {
-        let name = |s: &Snapshot| {
-            BlobName::read(s.id.as_str()).ok_or_else(|| ResticError::Unreadable(format!("snapshot {}", s.id)))
-        };
-        let loopback = |e| ResticError::Io("the loopback interface".into(), e);
-        let mut going = if *aside == IgnoredSnapshots::default() {
+    ) -> Result<BTreeSet<BlobName>, ResticError> {
+        let expired = if *aside == IgnoredSnapshots::default() {
             self.forget_dry_run(repository, keep, now).await?
         } else {
             let hidden =
                 ResticProxy::hiding_snapshots(repository, aside.go.union(&aside.stay).copied()).await;
-            self.forget_dry_run(&hidden.map_err(loopback)?.repository, keep, now).await?
+            self.forget_dry_run(&hidden.map_err(no_proxy)?.repository, keep, now).await?
         };
-        if going.is_empty() && aside.go.is_empty() {
-            return Ok(None);
-        }
+        expired.iter().map(name_of).chain(aside.go.iter().copied().map(Ok)).collect()
+    }
+
+    /// Computes what can be deleted with these snapshots, or without any. At most `repack_max` bytes are packed again.
+    pub async fn plan_prune(
+        &self,
+        repository: &Repository,
+        going: &BTreeSet<BlobName>,
+        repack_max: Option<u64>,
+    ) -> Result<PrunePlan, ResticError> {
         let known = self.snapshots(repository).await?;
-        for snapshot in &known {
-            if aside.go.contains(&name(snapshot)?) {
-                going.push(snapshot.clone());
-            }
-        }
-        if going.is_empty() {
-            return Ok(None);
-        }
-        let overlay = ResticProxy::recording_deletions(repository).await.map_err(loopback)?;
-        let mut arguments: Vec<OsString> = vec!["forget".into(), "--prune".into()];
+        let overlay = ResticProxy::recording_deletions(repository).await.map_err(no_proxy)?;
+        let command: &[&str] = if going.is_empty() { &["prune"] } else { &["forget", "--prune"] };
+        let mut arguments: Vec<OsString> = command.iter().map(OsString::from).collect();
         arguments.push(format!("--max-unused={UNUSED_MAX}").into());
+        arguments.extend(repack_max.map(|bytes| format!("--max-repack-size={bytes}").into()));
         if let Some(kib) = self.settings.up_kib {
             arguments.push(format!("--limit-upload={kib}").into());
         }
-        arguments.extend(going.iter().map(|s| s.id.as_str().into()));
+        arguments.extend(going.iter().map(|name| name.to_string().into()));
         let ended = self.run(&overlay.repository, arguments, None, |_| LineUse::Kept).await?;
         ended.into_output(&overlay.repository)?;
         let blobs: Vec<_> = overlay.deleted().into_iter().collect();
-        let expected = going.iter().map(name).collect::<Result<BTreeSet<_>, _>>()?;
         let noted =
             blobs.iter().filter(|(kind, _)| *kind == BlobKind::Snapshots).map(|(_, name)| *name).collect();
-        if expected != noted {
+        if *going != noted {
             return Err(ResticError::Unreadable("it removed other snapshots than requested".into()));
         }
-        let known = known.iter().map(name).collect::<Result<_, _>>()?;
-        Ok(Some(PrunePlan { snapshots: going.into_iter().map(|s| s.id).collect(), blobs, known }))
+        let snapshots = going.iter().filter_map(|name| SnapshotId::new(&name.to_string())).collect();
+        Ok(PrunePlan { snapshots, blobs, known: known.iter().map(name_of).collect::<Result<_, _>>()? })
     }
+}
+
+fn name_of(snapshot: &Snapshot) -> Result<BlobName, ResticError> {
+    BlobName::read(snapshot.id.as_str())
+        .ok_or_else(|| ResticError::Unreadable(format!("snapshot {}", snapshot.id)))
+}
+
+pub(super) fn no_proxy(error: std::io::Error) -> ResticError {
+    ResticError::Io("the loopback interface".into(), error)
 }

@@ -1,13 +1,16 @@
 //! Decides when a service is backed up to a friend, and when its backup is proved, restored as a test, or asked about.
 //! Pure: records and times are arguments, times in ms since the Unix epoch.
 
+mod admission;
 mod summary;
 #[cfg(test)]
 mod tests;
 
+pub use admission::{Admitted, Place, Placed, Waiting, admit};
 pub use summary::{BackupSummary, summarize};
 pub use thermidor_model::backup::{BackupFailure, BackupRecord, FailureEnds, Subject};
 
+use crate::job::Forget;
 use crate::restic::ResticError;
 use crate::vault::{TransferLimits, Window};
 use jiff::Timestamp;
@@ -62,6 +65,17 @@ pub enum Task {
     Drill,
     /// Ask the vault for proofs about random ranges of its packs.
     Ask,
+    /// Delete backups, as a person has requested.
+    Forget(Forget),
+    /// Repair the repository and make a backup, as a person has requested.
+    Repair,
+}
+
+impl Task {
+    /// Whether it reads the subject's files.
+    pub fn needs_source(self) -> bool {
+        matches!(self, Self::Backup | Self::Repair)
+    }
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -227,9 +241,14 @@ fn minute(time: u64, zone: &TimeZone) -> u16 {
     time.hour() as u16 * 60 + time.minute() as u16
 }
 
+/// How much earlier than after its interval a backup may start, in ms.
+pub fn jitter_max(wish: &BackupSchedule) -> u64 {
+    (wish.every / JITTER_PART).min(JITTER_MAX)
+}
+
 /// How much earlier a backup starts: always the same for a pair and its last backup.
 fn jitter(wish: &BackupSchedule, friend: &HomeName, made: u64) -> u64 {
-    let most = (wish.every / JITTER_PART).min(JITTER_MAX);
+    let most = jitter_max(wish);
     let text = format!("{}\n{friend}\n{made}", wish.subject);
     let hash = blake3::hash(text.as_bytes());
     let mut drawn = [0; 8];

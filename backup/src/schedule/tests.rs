@@ -362,6 +362,7 @@ fn backups_stay_regular_over_a_month() {
                 }
                 Task::Prove => record.proven = record.made,
                 Task::Drill | Task::Ask => panic!("no drill is wished, and no head was signed"),
+                Task::Forget(_) | Task::Repair => panic!("only a person requests that"),
             }
         }
         if minute > 10 {

@@ -105,6 +105,11 @@ pub(super) struct Item {
 }
 
 impl Item {
+    /// `None` for the config.
+    pub fn kind(&self) -> Option<BlobKind> {
+        self.blob.map(|(kind, _)| kind)
+    }
+
     pub fn is_lock(&self) -> bool {
         matches!(self.blob, Some((BlobKind::Locks, _)))
     }

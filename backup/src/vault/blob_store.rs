@@ -31,7 +31,7 @@ impl BlobStore {
         for left in fs::read_dir(disk.root.join("tmp"))? {
             let left = left?.path();
             tracing::info!(file = %left.display(), "deleting an upload that a crash interrupted");
-            fs::remove_file(left)?;
+            if left.is_dir() { fs::remove_dir_all(left)? } else { fs::remove_file(left)? }
         }
         Ok(disk)
     }
@@ -77,6 +77,14 @@ impl BlobStore {
         }
         sync_dir(&data)?;
         sync_dir(&repository)
+    }
+
+    /// Removes a repository in a folder of its own. It disappears at once, by a rename into `tmp/`.
+    pub fn remove_repository(&self, folder: &Folder) -> io::Result<()> {
+        let removed = self.root.join("tmp").join(NEXT.fetch_add(1, Ordering::Relaxed).to_string());
+        fs::rename(self.repository(folder), &removed)?;
+        sync_dir(&self.root.join("repo"))?;
+        fs::remove_dir_all(removed)
     }
 
     pub fn folders(&self) -> io::Result<Vec<Folder>> {

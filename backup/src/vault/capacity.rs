@@ -8,7 +8,7 @@ use thermidor_host::disk_space::FILES_MIN;
 const PACK_MAX: u64 = 128 << 20;
 
 /// The space of a friend in a vault; bytes, where nothing else is said.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Capacity {
     pub quota: u64,
     pub used: u64,
@@ -17,26 +17,42 @@ pub struct Capacity {
     /// How many more files fit on that disk; `None`: without limit, or the vault has an early version.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub free_files: Option<u64>,
+    /// How many more files the quota allows; `None`: the vault has an early version, which counts none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub files_left: Option<u64>,
+    /// How much may be announced for deletion now; `None`: the vault has an early version.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub deletable: Option<u64>,
 }
 
 /// The limit that was reached.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ReachedLimit {
     Quota,
+    /// The quota allows no more files, whatever their size.
+    FileQuota,
     Disk,
     /// The disk has no room for more files, whatever their size.
     Files,
 }
 
 impl Capacity {
+    /// Bytes that can still be sent.
+    pub fn room(&self) -> u64 {
+        self.quota.saturating_sub(self.used).min(self.free)
+    }
+
     /// The limit that refused the last upload, as far as one can see afterwards: the one that leaves less. `None` if
     /// there is space for the largest upload.
     pub fn reached_limit(&self) -> Option<ReachedLimit> {
         if self.free_files.is_some_and(|files| files < FILES_MIN) {
             return Some(ReachedLimit::Files);
         }
+        if self.files_left.is_some_and(|files| files < FILES_MIN) {
+            return Some(ReachedLimit::FileQuota);
+        }
         let lent = self.quota.saturating_sub(self.used);
-        match lent.min(self.free) {
+        match self.room() {
             left if left > PACK_MAX => None,
             _ if self.free < lent => Some(ReachedLimit::Disk),
             _ => Some(ReachedLimit::Quota),
@@ -54,7 +70,7 @@ mod tests {
             quota: quota << 20,
             used: used << 20,
             free: free << 20,
-            free_files: None,
+            ..Capacity::default()
         };
         assert_eq!(mib(64, 60, 500).reached_limit(), Some(ReachedLimit::Quota));
         assert_eq!(
@@ -72,11 +88,13 @@ mod tests {
         let files = |free_files| Capacity { free_files, ..mib(1000, 0, 500) }.reached_limit();
         assert_eq!(files(Some(0)), Some(ReachedLimit::Files));
         assert_eq!(files(Some(10_000)), None);
+        let counted = Capacity { files_left: Some(0), ..mib(1000, 0, 500) };
+        assert_eq!(counted.reached_limit(), Some(ReachedLimit::FileQuota));
     }
 
     #[test]
     fn the_capacity_of_an_early_version_is_read() {
         let early: Capacity = serde_json::from_str(r#"{"quota":3,"used":2,"free":1}"#).unwrap();
-        assert_eq!(early, Capacity { quota: 3, used: 2, free: 1, free_files: None });
+        assert_eq!(early, Capacity { quota: 3, used: 2, free: 1, ..Capacity::default() });
     }
 }

@@ -5,11 +5,14 @@ use super::blob::{BlobKind, BlobName};
 use super::capacity::Capacity;
 use super::challenge::{Answer, Challenge, Outcome};
 use super::head::{Finding, Head, compare_heads};
+use super::listing::Listing;
 use super::pending_deletions::DeletionList;
 use super::request_path::Folder;
 use super::response::V2;
 use super::signed_statement::{HomeKey, SignatureError, SignedStatement, StatementBody};
 use super::statement_error::StatementError;
+use super::terms::Terms;
+use super::verification::{VerifyReply, VerifyRequest};
 use crate::recovery_kit::rotation::Announcement;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
@@ -74,6 +77,16 @@ impl VaultClientError {
         }
     }
 
+    /// Whether the vault refused a deletion list because the repository has changed.
+    pub fn is_outdated_list(&self) -> bool {
+        matches!(self, Self::Refused { status: StatusCode::PRECONDITION_FAILED, .. })
+    }
+
+    /// Whether the vault has no such repository, or does not know the request.
+    pub fn is_not_found(&self) -> bool {
+        matches!(self, Self::Refused { status: StatusCode::NOT_FOUND, .. })
+    }
+
     /// Number of the last accepted statement, if the vault refused one with a lower number.
     pub fn last_accepted_number(&self) -> Option<u64> {
         match self {
@@ -103,6 +116,8 @@ impl Drop for VaultClient {
 #[derive(Deserialize)]
 struct Listed {
     name: BlobName,
+    #[serde(default)]
+    size: u64,
 }
 
 impl VaultClient {
@@ -153,6 +168,24 @@ impl VaultClient {
         Ok(Head::of(now, all))
     }
 
+    /// Lists a repository with sizes and locks. The locks come first: a backup that ends meanwhile shows by its lock or
+    /// by its snapshot.
+    pub async fn listing(&mut self, folder: &Folder) -> Result<Listing, VaultClientError> {
+        let mut listing = Listing::default();
+        for kind in [BlobKind::Locks, BlobKind::Snapshots, BlobKind::Index, BlobKind::Data, BlobKind::Keys] {
+            let listed = self.entries(&format!("{}{}/", repository_path(folder), kind.as_str())).await?;
+            listing.sizes.extend(listed.into_iter().map(|entry| ((kind, entry.name), entry.size)));
+        }
+        Ok(listing)
+    }
+
+    /// The size of a repository's index, in bytes.
+    pub async fn index_size(&mut self, folder: &Folder) -> Result<u64, VaultClientError> {
+        let listed =
+            self.entries(&format!("{}{}/", repository_path(folder), BlobKind::Index.as_str())).await?;
+        Ok(listed.iter().fold(0, |sum, entry| entry.size.saturating_add(sum)))
+    }
+
     /// The head that the vault keeps, with its number.
     pub async fn head(
         &mut self,
@@ -201,8 +234,11 @@ impl VaultClient {
     }
 
     async fn names(&mut self, path: &str) -> Result<BTreeSet<BlobName>, VaultClientError> {
-        let listed: Vec<Listed> = read(&self.ask(Method::GET, path, Vec::new()).await?)?;
-        Ok(listed.into_iter().map(|entry| entry.name).collect())
+        Ok(self.entries(path).await?.into_iter().map(|entry| entry.name).collect())
+    }
+
+    async fn entries(&mut self, path: &str) -> Result<Vec<Listed>, VaultClientError> {
+        read(&self.ask(Method::GET, path, Vec::new()).await?)
     }
 
     pub async fn send_head(
@@ -221,6 +257,35 @@ impl VaultClient {
     /// The space that this home has in the vault. Early versions of the vault don't know this request.
     pub async fn capacity(&mut self) -> Result<Capacity, VaultClientError> {
         read(&self.ask(Method::GET, &endpoint_path("room", &Folder::ROOT), Vec::new()).await?)
+    }
+
+    /// The same with `deletable`, which is computed for a vault that does not report it: all of these have the default
+    /// terms. `None` for a vault that reports nothing.
+    pub async fn capacity_for_deletion(&mut self) -> Result<Option<Capacity>, VaultClientError> {
+        let mut capacity = match self.capacity().await {
+            Err(e) if e.is_not_found() => return Ok(None),
+            capacity => capacity?,
+        };
+        if capacity.deletable.is_none() {
+            let waiting =
+                self.deletions().await?.iter().map(DeletionList::bytes).fold(0, u64::saturating_add);
+            capacity.deletable = Some(Terms::new(capacity.quota).deletable(capacity.used, waiting));
+        }
+        Ok(Some(capacity))
+    }
+
+    /// Whether a blob matches its name, according to the vault; `None` if the vault has an early version.
+    pub async fn verify_blob(
+        &mut self,
+        folder: &Folder,
+        kind: BlobKind,
+        name: BlobName,
+    ) -> Result<Option<bool>, VaultClientError> {
+        let asked = json(&VerifyRequest { kind, name })?;
+        match self.ask(Method::POST, &endpoint_path("verify", folder), asked).await {
+            Err(e) if e.is_not_found() => Ok(None),
+            answer => Ok(Some(read::<VerifyReply>(&answer?)?.intact)),
+        }
     }
 
     /// The deletion lists that wait.

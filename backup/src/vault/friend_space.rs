@@ -4,6 +4,7 @@ use super::blob::{BlobKind, FileInfo, Item};
 use super::blob_store::BlobStore;
 use super::capacity::Capacity;
 use super::error::Refusal;
+use super::listing::Listing;
 use super::pending_deletions::PendingDeletions;
 use super::quota::{Quota, is_shown};
 use super::rate_limits::TokenBucket;
@@ -25,6 +26,8 @@ const UPLOADS_MAX: usize = 16;
 /// Connections of one friend whom the transport has proved.
 const CONNECTIONS_MAX: usize = 64;
 const FOLDERS_MAX: usize = 64;
+/// Heads and lists of deletions that are sent to one friend at the same time; each is in memory as a whole.
+const RECORDS_SENT_MAX: usize = 4;
 
 /// The announcement that a friend has a new recovery kit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -56,7 +59,12 @@ pub(super) struct FriendSpace {
     state: Mutex<SpaceState>,
     /// Held while the deletions that wait are changed.
     pub turn: Mutex<()>,
+    /// Held for reading while a file gets its name, and for writing while nothing may arrive. Taken after `turn`.
+    pub arrivals: RwLock<()>,
     pub uploads: Semaphore,
+    /// One statement is received at a time, since each is in memory as a whole.
+    pub statements: Arc<Semaphore>,
+    pub records_sent: Arc<Semaphore>,
     pub connections: Semaphore,
     up: Mutex<TokenBucket>,
     down: Mutex<TokenBucket>,
@@ -90,7 +98,10 @@ impl FriendSpace {
             terms: RwLock::new(Arc::new(terms)),
             state: Mutex::new(state),
             turn: Mutex::new(()),
+            arrivals: RwLock::new(()),
             uploads: Semaphore::new(UPLOADS_MAX),
+            statements: Arc::new(Semaphore::new(1)),
+            records_sent: Arc::new(Semaphore::new(RECORDS_SENT_MAX)),
             connections: Semaphore::new(CONNECTIONS_MAX),
             up: Mutex::default(),
             down: Mutex::default(),
@@ -123,18 +134,24 @@ impl FriendSpace {
 
     pub fn capacity(&self) -> Result<Capacity, Refusal> {
         let disk = self.disk.space()?;
+        let (terms, books) = (self.terms(), self.state().books.clone());
         Ok(Capacity {
-            quota: self.terms().quota,
-            used: self.state().books.used,
+            quota: terms.quota,
+            used: books.used,
             free: disk.free,
             free_files: disk.free_files,
+            files_left: Some(books.files_left(terms.files_max())),
+            deletable: Some(terms.deletable(books.used, books.waiting)),
         })
     }
 
     pub fn create(&self, folder: &Folder) -> Result<(), Refusal> {
+        let _turn = self.turn.lock();
         let folders = self.disk.folders()?;
         if !folders.contains(folder) && folders.len() >= FOLDERS_MAX {
-            return Err(Refusal::Forbidden("there are 64 repositories already, which is the limit"));
+            return Err(Refusal::Forbidden(
+                "there are 64 repositories already, which is the limit: `thermidor backup forget` removes one",
+            ));
         }
         Ok(self.disk.create(folder)?)
     }
@@ -149,6 +166,49 @@ impl FriendSpace {
         if self.state().waiting.since(item).is_none() && self.disk.remove(item)? {
             self.state().books.removed(found.size, item.is_lock());
         }
+        Ok(())
+    }
+
+    /// The files of a repository that the live view shows, with their sizes.
+    pub fn live_blobs(&self, folder: &Folder) -> io::Result<Listing> {
+        let mut listing = Listing::default();
+        for kind in BlobKind::ALL {
+            self.disk.list(folder, kind, &mut |name, found| {
+                if self.shows(&Item { folder: folder.clone(), blob: Some((kind, name)) }, found, View::Live) {
+                    listing.sizes.insert((kind, name), found.size);
+                }
+                Ok(())
+            })?;
+        }
+        Ok(listing)
+    }
+
+    /// Removes a repository that has nothing left but its config and keys, so that another one can take its place.
+    /// `turn` must be held.
+    pub fn remove_if_empty(&self, folder: &Folder) -> io::Result<()> {
+        if *folder == Folder::ROOT || !self.disk.has_repository(folder) {
+            return Ok(());
+        }
+        let _nothing_arrives = self.arrivals.write();
+        let config = self.disk.file_info(&Item { folder: folder.clone(), blob: None })?;
+        let (mut sizes, mut is_empty) = (Vec::from_iter(config.map(|found| found.size)), true);
+        for kind in BlobKind::ALL {
+            self.disk.list(folder, kind, &mut |name, found| {
+                let item = Item { folder: folder.clone(), blob: Some((kind, name)) };
+                is_empty &= kind == BlobKind::Keys && self.state().waiting.since(&item).is_none();
+                sizes.push(found.size);
+                Ok(())
+            })?;
+        }
+        if !is_empty {
+            return Ok(());
+        }
+        super::statements::remove_records(&self.disk, folder)?;
+        self.disk.remove_repository(folder)?;
+        let mut state = self.state();
+        state.past_keys.retain(|item| item.folder != *folder);
+        sizes.into_iter().for_each(|size| state.books.removed(size, false));
+        tracing::warn!(friend = %self.friend, %folder, "removed a repository");
         Ok(())
     }
 

@@ -11,6 +11,7 @@ mod download;
 mod error;
 mod friend_space;
 mod head;
+mod listing;
 mod pending_deletions;
 mod quota;
 mod rate_limits;
@@ -23,6 +24,7 @@ mod statement_error;
 mod statements;
 mod terms;
 mod upload;
+mod verification;
 mod write_timeout;
 
 pub use authentication::Caller;
@@ -33,13 +35,14 @@ pub use challenge::{Answer, Challenge, Outcome, Question, RANGE_MAX};
 pub use client::{VaultClient, VaultClientError};
 pub use friend_space::AnnouncedKit;
 pub use head::{Finding, Head, compare_heads};
+pub use listing::Listing;
 pub use pending_deletions::{DeletionList, LIST_MAX};
 pub use quota::{LOCKS_MAX, QuotaExceeded};
 pub use rate_limits::{TransferLimits, Window};
 pub use removed_friends::RemovalError;
 pub use request_path::Folder;
 pub use signed_statement::{
-    HomeKey, SignatureError, SignedStatement, Signer, Statement, StatementBody, VERSION,
+    DeletionScope, HomeKey, SignatureError, SignedStatement, Signer, Statement, StatementBody, VERSION,
 };
 pub use statement_error::StatementError;
 pub use terms::{Password, Terms};

@@ -17,6 +17,11 @@ use std::time::Duration;
 /// Blobs that one list may name; a home with more sends several lists.
 pub const LIST_MAX: usize = 100_000;
 
+/// Lists of one friend that may wait, and the bytes of their statements together: they are kept on disk and in memory
+/// beside the quota. Enough for two weeks of daily lists in every folder, and for four lists of the greatest length.
+const LISTS_MAX: usize = 2048;
+const STATEMENTS_MAX: usize = 40 << 20;
+
 /// How often the waiting time is written to disk, in ms. A crash forgets at most this much; writing seldom spares the
 /// disk.
 const NOTED_EVERY: u64 = 3600 * 1000;
@@ -68,6 +73,9 @@ pub struct DeletionList {
     pub blobs: Vec<(BlobKind, BlobName, u64)>,
     /// The statement as the home signed it.
     pub signed: SignedStatement,
+    /// Whether the repository itself is removed if this leaves it empty.
+    #[serde(default)]
+    pub abandons: bool,
 }
 
 impl DeletionList {
@@ -85,8 +93,12 @@ impl DeletionList {
         format!("list-{:020}", self.number)
     }
 
+    pub(super) fn repository(&self) -> Option<Folder> {
+        if self.folder.is_empty() { Some(Folder::ROOT) } else { Folder::new(&self.folder) }
+    }
+
     pub(super) fn items(&self) -> impl Iterator<Item = (Item, u64)> + '_ {
-        let folder = if self.folder.is_empty() { Some(Folder::ROOT) } else { Folder::new(&self.folder) };
+        let folder = self.repository();
         let item = |folder: &Folder, kind, name| Item { folder: folder.clone(), blob: Some((kind, name)) };
         self.blobs
             .iter()
@@ -148,6 +160,12 @@ impl PendingDeletions {
         self.hidden.get(item).and_then(|(_, number)| self.lists.get(number))
     }
 
+    /// Whether a list with this statement may wait too.
+    pub fn has_room_for(&self, signed: &SignedStatement) -> bool {
+        let bytes: usize = self.lists.values().map(|list| list.signed.statement.len()).sum();
+        self.lists.len() < LISTS_MAX && bytes + signed.statement.len() <= STATEMENTS_MAX
+    }
+
     pub fn add(&mut self, list: DeletionList, books: &mut Quota) {
         books.latest = books.latest.max(list.announced);
         for (item, size) in list.items() {
@@ -186,7 +204,7 @@ impl PendingDeletions {
     /// An item was deleted.
     pub fn record_deleted(&mut self, item: &Item, size: u64, books: &mut Quota) {
         if self.hidden.remove(item).is_some() {
-            books.waiting = books.waiting.saturating_sub(size);
+            books.end_wait(size);
         }
     }
 }
@@ -228,6 +246,19 @@ mod tests {
             check_deletion_limits(weight, &books(1000, 41), &terms),
             Err(StatementError::Reserve { wanted: 101, reserve: 100 })
         );
+    }
+
+    #[test]
+    fn what_the_terms_call_deletable_is_accepted_and_no_more() {
+        let mut terms = Terms::new(10_000);
+        terms.reserve = 600;
+        let of = |bytes| DeletionSize { bytes, ..DeletionSize::default() };
+        for (used, waiting) in [(1000, 0), (999, 0), (700, 300), (5000, 100)] {
+            let most = terms.deletable(used, waiting);
+            assert_eq!(check_deletion_limits(of(most), &books(used, waiting), &terms), Ok(()));
+            assert!(check_deletion_limits(of(most + 1), &books(used, waiting), &terms).is_err());
+        }
+        assert_eq!(terms.deletable(100, 900), 0);
     }
 
     #[test]

@@ -1,20 +1,26 @@
-//! Counts a friend's bytes and decides whether more may come. Bytes are counted while they arrive, so that many uploads
-//! together can't exceed the quota either. Pure: nothing here touches a disk.
+//! Counts a friend's bytes and files, and decides whether more may come. Both are counted while they arrive, so that many
+//! uploads together can't exceed the quota either. Pure: nothing here touches a disk.
 
 use super::request_path::View;
 
 /// Bytes for locks beside the quota: a friend whose quota is used up must still be able to restore.
 pub const LOCKS_MAX: u64 = 1 << 20;
+/// Number of locks beside the quota.
+const LOCK_FILES_MAX: u64 = 512;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum QuotaExceeded {
     #[error("the quota of {quota} bytes is used up: {used} are stored, {coming} are being sent")]
     Quota { quota: u64, used: u64, coming: u64 },
-    #[error("there are too many locks ({LOCKS_MAX} bytes at most): `restic unlock` removes stale ones")]
+    #[error("the quota of {0} files is used up")]
+    Files(u64),
+    #[error(
+        "there are too many locks ({LOCK_FILES_MAX}, or {LOCKS_MAX} bytes, at most): `restic unlock` removes stale ones"
+    )]
     Locks,
 }
 
-/// The bytes of one friend. `coming` are reserved by uploads that are not finished.
+/// The bytes and files of one friend. `coming` are reserved by uploads that are not finished.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Quota {
     pub used: u64,
@@ -22,6 +28,10 @@ pub struct Quota {
     pub locks: u64,
     pub locks_coming: u64,
     pub waiting: u64,
+    /// Files that are stored or being sent, without locks and without those that wait for deletion.
+    pub files: u64,
+    pub lock_files: u64,
+    pub waiting_files: u64,
     /// The time of the latest arrival, in ms since the Unix epoch.
     pub latest: u64,
 }
@@ -30,9 +40,35 @@ impl Quota {
     /// Counts a file that was found on disk.
     pub fn count_existing(&mut self, size: u64, arrived: u64, is_lock: bool) {
         *if is_lock { &mut self.locks } else { &mut self.used } += size;
+        *self.file_count(is_lock) += 1;
         if !is_lock {
             self.latest = self.latest.max(arrived);
         }
+    }
+
+    fn file_count(&mut self, is_lock: bool) -> &mut u64 {
+        if is_lock { &mut self.lock_files } else { &mut self.files }
+    }
+
+    /// How many more files may come. As many again as `files_max` may wait for deletion; more take from the rest.
+    pub fn files_left(&self, files_max: u64) -> u64 {
+        files_max.saturating_sub(self.files + self.waiting_files.saturating_sub(files_max))
+    }
+
+    /// Counts the file of an upload that begins.
+    pub fn reserve_file(&mut self, is_lock: bool, files_max: u64) -> Result<(), QuotaExceeded> {
+        match is_lock {
+            true if self.lock_files >= LOCK_FILES_MAX => return Err(QuotaExceeded::Locks),
+            false if self.files_left(files_max) == 0 => return Err(QuotaExceeded::Files(files_max)),
+            _ => *self.file_count(is_lock) += 1,
+        }
+        Ok(())
+    }
+
+    /// A file that was counted is gone, or was never stored.
+    pub fn release_file(&mut self, is_lock: bool) {
+        let count = self.file_count(is_lock);
+        *count = count.saturating_sub(1);
     }
 
     /// Reserves space for bytes of an unfinished upload.
@@ -73,18 +109,28 @@ impl Quota {
     pub fn removed(&mut self, bytes: u64, is_lock: bool) {
         let used = if is_lock { &mut self.locks } else { &mut self.used };
         *used = used.saturating_sub(bytes);
+        self.release_file(is_lock);
     }
 
     /// A stored blob waits for deletion from now on.
     pub fn hide(&mut self, bytes: u64) {
         self.used = self.used.saturating_sub(bytes);
         self.waiting += bytes;
+        self.release_file(false);
+        self.waiting_files += 1;
     }
 
     /// A blob's deletion was cancelled.
     pub fn show(&mut self, bytes: u64) {
-        self.waiting = self.waiting.saturating_sub(bytes);
+        self.end_wait(bytes);
         self.used += bytes;
+        self.files += 1;
+    }
+
+    /// A blob no longer waits for deletion.
+    pub fn end_wait(&mut self, bytes: u64) {
+        self.waiting = self.waiting.saturating_sub(bytes);
+        self.waiting_files = self.waiting_files.saturating_sub(1);
     }
 
     /// The time to record for a new arrival. It is always later than the one before, whatever the clock does, so that a
@@ -122,7 +168,7 @@ mod tests {
         assert_eq!(books.reserve(30, false, 100), Ok(()));
         books.end_reservation(30, false, true);
         books.end_reservation(30, false, true);
-        assert_eq!(books, Quota { used: 100, latest: 5, ..Quota::default() });
+        assert_eq!(books, Quota { used: 100, files: 1, latest: 5, ..Quota::default() });
         assert!(books.reserve(u64::MAX, false, 100).is_err());
     }
 
@@ -148,6 +194,27 @@ mod tests {
         assert_eq!(books.reserve(60, false, 100), Ok(()));
         books.show(60);
         assert_eq!((books.used, books.waiting), (100, 0));
+    }
+
+    #[test]
+    fn files_are_limited_and_as_many_again_may_wait_for_deletion() {
+        let mut books = Quota::default();
+        for _ in 0..2 {
+            for _ in 0..3 {
+                assert_eq!(books.reserve_file(false, 3), Ok(()));
+            }
+            assert_eq!(books.reserve_file(false, 3), Err(QuotaExceeded::Files(3)));
+            (0..3).for_each(|_| books.hide(0));
+        }
+        assert_eq!(books.reserve_file(false, 3), Err(QuotaExceeded::Files(3)), "six are on the disk");
+        books.end_wait(0);
+        assert_eq!(books.reserve_file(false, 3), Ok(()));
+        for _ in 0..LOCK_FILES_MAX {
+            assert_eq!(books.reserve_file(true, 3), Ok(()));
+        }
+        assert_eq!(books.reserve_file(true, 3), Err(QuotaExceeded::Locks));
+        books.removed(0, true);
+        assert_eq!(books.reserve_file(true, 3), Ok(()));
     }
 
     #[test]

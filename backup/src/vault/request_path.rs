@@ -70,6 +70,8 @@ pub enum Endpoint {
     Kit,
     /// The space that is left.
     Room,
+    /// Whether a blob still matches its name.
+    Verify,
 }
 
 /// The friend's name in a path. It is checked before anything else.
@@ -103,6 +105,7 @@ fn verb_of(word: &str) -> Option<Endpoint> {
         "challenge" => Some(Endpoint::Challenge),
         "generation" => Some(Endpoint::Generation),
         "kit" => Some(Endpoint::Kit),
+        "verify" => Some(Endpoint::Verify),
         "room" => Some(Endpoint::Room),
         _ => None,
     }

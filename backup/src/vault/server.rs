@@ -16,7 +16,7 @@ use serde::de::DeserializeOwned;
 use std::error::Error;
 use std::io;
 use std::sync::Arc;
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 use tokio::time::timeout;
 
 /// Pieces of an upload that wait to be written.
@@ -263,15 +263,16 @@ async fn answer_endpoint(
     let name = vault.settings().name.clone();
     let (now, uptime) = (vault.now(), vault.uptime());
     match (verb, method) {
-        (Endpoint::Deletions, &Method::GET) => blocking(move || space.announced()).await.and_then(ok),
-        (Endpoint::Head, &Method::GET) => blocking(move || space.head(&folder)).await.and_then(ok),
+        (Endpoint::Deletions, &Method::GET) => send_record(space, FriendSpace::announced).await,
+        (Endpoint::Head, &Method::GET) => send_record(space, move |space| space.head(&folder)).await,
         (Endpoint::Deletions, &Method::POST) => {
-            let signed = read(vault, body, STATEMENT_MAX).await?;
-            blocking(move || space.accept_deletions(signed, &name, now, uptime)).await.and(ok(vec![]))
+            let accept =
+                move |space: &FriendSpace, signed| space.accept_deletions(signed, &name, now, uptime);
+            receive_statement(vault, space, body, accept).await
         }
         (Endpoint::Head, &Method::POST) => {
-            let signed = read(vault, body, STATEMENT_MAX).await?;
-            blocking(move || space.accept_head(signed, &folder, &name)).await.and(ok(vec![]))
+            let accept = move |space: &FriendSpace, signed| space.accept_head(signed, &folder, &name);
+            receive_statement(vault, space, body, accept).await
         }
         (Endpoint::Generation, &Method::GET) if folder == Folder::ROOT => {
             blocking(move || space.generation()).await.and_then(ok)
@@ -291,14 +292,57 @@ async fn answer_endpoint(
             let answer = blocking(move || space.answer(&folder, &question)).await?;
             ok(serde_json::to_vec(&answer).map_err(io::Error::from)?)
         }
+        (Endpoint::Verify, &Method::POST) => {
+            let asked = read(vault, body, 4096).await?;
+            let reply = blocking(move || space.verify_blob(&folder, asked)).await?;
+            ok(serde_json::to_vec(&reply).map_err(io::Error::from)?)
+        }
         (Endpoint::Room, &Method::GET) => {
             let room = blocking(move || space.capacity()).await?;
             ok(serde_json::to_vec(&room).map_err(io::Error::from)?)
         }
         (Endpoint::Room, _) => Err(Refusal::Method("GET")),
-        (Endpoint::Kit | Endpoint::Challenge, _) => Err(Refusal::Method("POST")),
+        (Endpoint::Kit | Endpoint::Challenge | Endpoint::Verify, _) => Err(Refusal::Method("POST")),
         _ => Err(Refusal::Method("GET, POST")),
     }
+}
+
+async fn wait_for_place(places: &Arc<Semaphore>) -> Result<OwnedSemaphorePermit, Refusal> {
+    places.clone().acquire_owned().await.map_err(|e| Refusal::Io(io::Error::other(e)))
+}
+
+/// Reads a long statement and has it accepted, once the friend's previous one is done.
+async fn receive_statement(
+    vault: &Vault,
+    space: Arc<FriendSpace>,
+    body: &mut Sent,
+    accept: impl FnOnce(&FriendSpace, super::SignedStatement) -> Result<(), Refusal> + Send + 'static,
+) -> Result<ServerResponse, Refusal> {
+    let place = wait_for_place(&space.statements).await?;
+    let signed = read(vault, body, STATEMENT_MAX).await?;
+    // The work goes on if the client leaves, so the place goes with it.
+    blocking(move || accept(&space, signed).map(|()| drop(place))).await.and(ok(vec![]))
+}
+
+/// A long answer, which keeps its place until it has been sent.
+struct RecordInMemory {
+    content: Vec<u8>,
+    _place: OwnedSemaphorePermit,
+}
+
+impl AsRef<[u8]> for RecordInMemory {
+    fn as_ref(&self) -> &[u8] {
+        &self.content
+    }
+}
+
+async fn send_record(
+    space: Arc<FriendSpace>,
+    load: impl FnOnce(&FriendSpace) -> Result<Vec<u8>, Refusal> + Send + 'static,
+) -> Result<ServerResponse, Refusal> {
+    let _place = wait_for_place(&space.records_sent).await?;
+    let record = blocking(move || Ok(RecordInMemory { content: load(&space)?, _place })).await?;
+    Ok(Response::new(whole(Bytes::from_owner(record))))
 }
 
 async fn read<T: DeserializeOwned>(vault: &Vault, body: &mut Sent, max: usize) -> Result<T, Refusal> {

@@ -41,6 +41,19 @@ pub struct Statement {
     /// Folder of the repository, empty for the one at the top.
     pub folder: String,
     pub says: StatementBody,
+    /// Only for a deletion list. Early versions of the vault ignore it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub scope: Option<DeletionScope>,
+}
+
+/// What a deletion list is valid for.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DeletionScope {
+    /// The fingerprint of the listing that the list was computed from. Whatever came later may need its blobs.
+    pub listing: String,
+    /// The home gives the repository up: its last snapshot may go, and the repository itself once it is empty.
+    #[serde(default)]
+    pub abandons: bool,
 }
 
 /// The current format of statements.
@@ -150,6 +163,7 @@ mod tests {
             number: 9,
             folder: "mail".into(),
             says: StatementBody::Delete(vec![(BlobKind::Data, BlobName::of(b"x"))]),
+            scope: None,
         };
         let signed = signer.sign(&statement).unwrap();
         assert_eq!(signed.open(&signer.public()), Ok(statement.clone()));

@@ -40,6 +40,13 @@ pub enum StatementError {
     TooMany,
     #[error("a deletion list can't name locks: delete them directly")]
     Locks,
+    /// A backup has begun since, and may need what the list names.
+    #[error("the repository has changed since the list was computed")]
+    Changed,
+    #[error("too many deletion lists wait already")]
+    ListsWaiting,
+    #[error("the head names far more files than are stored here")]
+    HeadTooLong,
     #[error("the list names every snapshot: one must remain")]
     EverySnapshot,
     /// Without a key nothing opens the repository.
@@ -70,7 +77,9 @@ impl StatementError {
                 StatusCode::FORBIDDEN
             }
             Self::Stale { .. } => StatusCode::CONFLICT,
-            Self::Misplaced | Self::TooMany | Self::Locks => StatusCode::BAD_REQUEST,
+            Self::Changed => StatusCode::PRECONDITION_FAILED,
+            Self::ListsWaiting => StatusCode::TOO_MANY_REQUESTS,
+            Self::Misplaced | Self::TooMany | Self::Locks | Self::HeadTooLong => StatusCode::BAD_REQUEST,
             Self::Nothing => StatusCode::NOT_FOUND,
             Self::EverySnapshot | Self::EveryKey | Self::Share { .. } | Self::Reserve { .. } => {
                 StatusCode::UNPROCESSABLE_ENTITY

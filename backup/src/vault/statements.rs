@@ -17,6 +17,10 @@ use std::collections::BTreeSet;
 use std::io;
 use thermidor_model::name::HomeName;
 
+/// Bytes of a head, which is stored beside the quota: that many for each stored file, and that many more.
+const HEAD_BYTES_PER_FILE: u64 = 80;
+const HEAD_BYTES_LEAST: u64 = 16 << 10;
+
 impl FriendSpace {
     /// Accepts a deletion list or a cancellation. `now` is ms since the Unix epoch, `uptime` is in ms.
     pub fn accept_deletions(
@@ -35,6 +39,8 @@ impl FriendSpace {
                 if self.state().waiting.lists.contains_key(&statement.number) {
                     return Ok(()); // a retry
                 }
+                // Until the blobs are hidden: a backup that begins meanwhile must not find them.
+                let _nothing_arrives = self.arrivals.write();
                 let list = self.list(&statement, &folder, named, signed, now)?;
                 self.save_last(last)?;
                 self.disk.write_record(&list.record(), &json(&list)?)?;
@@ -78,6 +84,11 @@ impl FriendSpace {
         }
         if !self.disk.has_repository(folder) {
             return Err(Refusal::NotFound);
+        }
+        let books = self.state().books.clone();
+        let longest = HEAD_BYTES_LEAST + (books.files + books.waiting_files) * HEAD_BYTES_PER_FILE;
+        if signed.statement.len() as u64 > longest {
+            return Err(StatementError::HeadTooLong.into());
         }
         let last = self.check_number(&signed, &statement)?;
         self.save_last(last)?;
@@ -149,9 +160,10 @@ impl FriendSpace {
         let Some(mut list) = self.state().waiting.list_of(item).cloned() else { return Ok(()) };
         // It may have been deleted since it was compared.
         let size = self.disk.file_info(item)?.ok_or(Refusal::NotFound)?.size;
-        let terms = self.terms();
+        let allowed = self.terms().allowance(item.kind());
         let mut state = self.state();
-        state.books.clone().reserve(size, false, terms.quota)?;
+        state.books.clone().reserve(size, false, allowed.bytes)?;
+        state.books.clone().reserve_file(false, allowed.files)?;
         drop(state);
         list.blobs.retain(|(kind, name, _)| item.blob != Some((*kind, *name)));
         self.disk.write_record(&list.record(), &json(&list)?)?;
@@ -178,6 +190,9 @@ impl FriendSpace {
                 let mut state = self.state();
                 let state = &mut *state;
                 state.waiting.record_deleted(&item, size, &mut state.books);
+            }
+            if let Some(folder) = list.repository().filter(|_| list.abandons) {
+                self.remove_if_empty(&folder)?;
             }
             self.disk.remove_record(&list.record())?;
             self.state().waiting.lists.remove(&list.number);
@@ -249,6 +264,15 @@ impl FriendSpace {
         if named.iter().any(|(kind, _)| *kind == BlobKind::Locks) {
             return Err(StatementError::Locks.into());
         }
+        if !self.state().waiting.has_room_for(&signed) {
+            return Err(StatementError::ListsWaiting.into());
+        }
+        if let Some(scope) = &statement.scope
+            && self.live_blobs(folder)?.fingerprint() != scope.listing
+        {
+            return Err(StatementError::Changed.into());
+        }
+        let abandons = statement.scope.as_ref().is_some_and(|scope| scope.abandons);
         let named: BTreeSet<_> = named.iter().copied().collect();
         let mut weight = DeletionSize::default();
         let mut blobs = Vec::new();
@@ -259,7 +283,7 @@ impl FriendSpace {
                 continue;
             }
             weight.bytes += found.size;
-            weight.snapshots += u64::from(kind == BlobKind::Snapshots);
+            weight.snapshots += u64::from(kind == BlobKind::Snapshots && !abandons);
             blobs.push((kind, name, found.size));
         }
         if blobs.is_empty() {
@@ -279,7 +303,7 @@ impl FriendSpace {
         let announced = state.books.next_arrival_time(now);
         let folder = folder.as_str().to_owned();
         let (version, number) = (DeletionList::VERSION, statement.number);
-        Ok(DeletionList { version, number, announced, waited: 0, folder, blobs, signed })
+        Ok(DeletionList { version, number, announced, waited: 0, folder, blobs, signed, abandons })
     }
 }
 
@@ -299,6 +323,12 @@ fn head_record(folder: &Folder) -> String {
 
 fn past_keys_record(folder: &Folder) -> String {
     format!("past-keys-{folder}")
+}
+
+/// Removes what is recorded about a repository.
+pub(super) fn remove_records(disk: &BlobStore, folder: &Folder) -> io::Result<()> {
+    disk.remove_record(&head_record(folder))?;
+    disk.remove_record(&past_keys_record(folder))
 }
 
 /// The keys of a folder that every view of the past contains although they arrived later.

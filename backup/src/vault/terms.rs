@@ -1,8 +1,23 @@
 //! What was agreed with a friend: its credentials, how much it may keep here, how fast and when it may send.
 
+use super::blob::BlobKind;
 use super::rate_limits::TransferLimits;
 use super::signed_statement::HomeKey;
 use std::time::Duration;
+
+/// A friend may keep one file for each that many bytes of its quota: the oldest volumes have no more inodes than that.
+const BYTES_PER_FILE: u64 = 64 << 10;
+/// Files that even the smallest quota allows.
+const FILES_LEAST: u64 = 1024;
+/// Indexes may exceed the quota by this part of it: restic has to write new ones before anything can be deleted.
+const INDEX_MARGIN_PART: u64 = 32;
+
+/// What a friend may keep.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Allowance {
+    pub bytes: u64,
+    pub files: u64,
+}
 
 #[derive(Debug, Clone)]
 pub struct Terms {
@@ -39,6 +54,26 @@ impl Terms {
             share_percent: 50,
             hours: TransferLimits::default(),
         }
+    }
+
+    /// Files that may be kept, without those that wait for deletion.
+    pub fn files_max(&self) -> u64 {
+        (self.quota / BYTES_PER_FILE).max(FILES_LEAST)
+    }
+
+    /// The limits for an upload of that kind; `None` is a config.
+    pub(super) fn allowance(&self, kind: Option<BlobKind>) -> Allowance {
+        let with_margin = |limit: u64| match kind {
+            Some(BlobKind::Index) => limit.saturating_add(limit / INDEX_MARGIN_PART),
+            _ => limit,
+        };
+        Allowance { bytes: with_margin(self.quota), files: with_margin(self.files_max()) }
+    }
+
+    /// How many more bytes may be announced for deletion, while `used` are kept and `waiting` wait already.
+    pub fn deletable(&self, used: u64, waiting: u64) -> u64 {
+        let share = u128::from(used.saturating_add(waiting)) * u128::from(self.share_percent) / 100;
+        u64::try_from(share).unwrap_or(u64::MAX).min(self.reserve).saturating_sub(waiting)
     }
 }
 

@@ -29,6 +29,8 @@ pub(super) struct Upload {
     hash: Context,
     size: u64,
     reserved: u64,
+    /// Whether its file is counted, but not stored yet.
+    has_reserved_file: bool,
 }
 
 impl Upload {
@@ -41,13 +43,15 @@ impl Upload {
             Some(_) if item.blob.is_none() => return Err(Refusal::Exists),
             Some(_) => UploadDestination::Comparison,
             None => {
-                let length = length.unwrap_or(0);
-                let quota = space.terms().quota;
-                space.state().books.clone().reserve(length, item.is_lock(), quota)?;
-                UploadDestination::Disk(space.disk.temporary()?)
+                let allowed = space.terms().allowance(item.kind());
+                space.state().books.clone().reserve(length.unwrap_or(0), item.is_lock(), allowed.bytes)?;
+                let temporary = space.disk.temporary()?;
+                space.state().books.reserve_file(item.is_lock(), allowed.files)?;
+                UploadDestination::Disk(temporary)
             }
         };
-        Ok(Self { space, item, to, hash: Context::new(&SHA256), size: 0, reserved: 0 })
+        let has_reserved_file = matches!(to, UploadDestination::Disk(_));
+        Ok(Self { space, item, to, hash: Context::new(&SHA256), size: 0, reserved: 0, has_reserved_file })
     }
 
     /// Starts an upload that is verified and forgotten.
@@ -59,6 +63,7 @@ impl Upload {
             hash: Context::new(&SHA256),
             size: 0,
             reserved: 0,
+            has_reserved_file: false,
         }
     }
 
@@ -69,7 +74,7 @@ impl Upload {
             return Err(Refusal::TooLong);
         }
         if let UploadDestination::Disk(temporary) = &mut self.to {
-            let quota = self.space.terms().quota;
+            let quota = self.space.terms().allowance(self.item.kind()).bytes;
             self.space.state().books.reserve(bytes.len() as u64, self.item.is_lock(), quota)?;
             self.reserved += bytes.len() as u64;
             temporary.file.write_all(bytes)?;
@@ -88,7 +93,11 @@ impl Upload {
             UploadDestination::Comparison => self.confirm_existing(),
             UploadDestination::Disk(temporary) => {
                 let arrived = self.space.state().books.next_arrival_time(now);
-                if self.space.disk.persist(temporary, &self.item, arrived)? {
+                let is_stored = {
+                    let _arriving = self.space.arrivals.read();
+                    self.space.disk.persist(temporary, &self.item, arrived)?
+                };
+                if is_stored {
                     self.end_reservation(true);
                     if matches!(self.item.blob, Some((BlobKind::Snapshots, _))) {
                         let mut state = self.space.state();
@@ -113,7 +122,11 @@ impl Upload {
 
     fn end_reservation(&mut self, kept: bool) {
         let reserved = std::mem::take(&mut self.reserved);
-        self.space.state().books.end_reservation(reserved, self.item.is_lock(), kept);
+        let mut state = self.space.state();
+        state.books.end_reservation(reserved, self.item.is_lock(), kept);
+        if std::mem::take(&mut self.has_reserved_file) && !kept {
+            state.books.release_file(self.item.is_lock());
+        }
     }
 }
 

@@ -29,7 +29,16 @@ pub fn home(name: &str) -> HomeName {
 /// A statement of bob for alice's vault about a folder.
 pub fn statement(folder: &str, number: u64, says: StatementBody) -> Statement {
     let (home, vault) = (home("bob"), home("alice"));
-    Statement { version: VERSION, home, vault, generation: 0, number, folder: folder.into(), says }
+    Statement {
+        version: VERSION,
+        home,
+        vault,
+        generation: 0,
+        number,
+        folder: folder.into(),
+        says,
+        scope: None,
+    }
 }
 
 /// Terms with bob's password and 1 GiB.

@@ -23,7 +23,7 @@ pub struct Bob {
     pub stage: VaultFixture,
     pub kit: Kit,
     pub restic: Restic,
-    mail: PathBuf,
+    pub mail: PathBuf,
     pub at: std::net::SocketAddr,
     pub dir: tempfile::TempDir,
 }
@@ -343,7 +343,7 @@ async fn a_flipped_bit_fails_the_proof_and_the_snapshot_does_not_count_as_proved
     let second = bob.back_up(&first, NOW + 1000).await;
     assert_eq!((second.made, second.proven), (Some(NOW + 995), Some(NOW - 5)));
     let (text, passes) = why(&second);
-    assert!(passes == FailureEnds::ByAPerson, "{text}");
+    assert!(passes == FailureEnds::ByAPerson && text.contains("backup repair mail --at alice"), "{text}");
     let again = bob.round().prove(&second, || NOW + 2000).await;
     assert_eq!((again.proven, again.failure.as_ref().unwrap().count), (Some(NOW - 5), 2));
 }
@@ -379,13 +379,15 @@ async fn a_lost_or_unrecorded_deletion_list_is_sent_again() {
     let record = bob.backed_up_thrice().await;
     let (keep, now) = (ONE_A_DAY, clock());
     // The head is signed and the list is refused, as if the power failed between the two.
-    bob.agree(|terms| terms.share_percent = 0);
+    let in_the_way = bob.stage.folder(&format!("records/list-{:020}", now + 1));
+    std::fs::create_dir(&in_the_way).unwrap();
     let half = bob.round().delete_old_snapshots(&keep, &record, || now).await;
     assert!(half.failure.is_some() && half.head != record.head && half.tidied.is_none(), "{half:?}");
     assert_eq!(bob.stage.vault.deletions(&home("bob")).len(), 0);
     for noted in [&half, &record] {
         assert_eq!(bob.round().prove(noted, || now + 500).await.failure, None, "nothing is missing");
     }
+    std::fs::remove_dir(&in_the_way).unwrap();
     bob.agree(|terms| terms.share_percent = 100);
     let next = bob.back_up(&half, now + 1000).await;
     assert_eq!(next.failure, None);

@@ -3,13 +3,16 @@
 
 #![forbid(unsafe_code)]
 
+mod agreement;
 mod as_of_view;
 mod backend;
 mod challenges;
 mod client;
 mod clock_ahead;
+mod early_vault;
 mod faults;
 mod fixture;
+mod forget;
 mod hours;
 mod incomplete;
 mod job;
@@ -19,5 +22,7 @@ mod power_loss;
 mod protocol;
 mod prune;
 mod rekey;
+mod repair;
 mod restic;
 mod restic_process;
+mod source_files;

@@ -530,8 +530,8 @@ async fn a_full_local_disk_is_distinguished_from_a_full_vault() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_cache_stays_within_its_limit() {
-    if skip("the_cache_stays_within_its_limit") {
+async fn a_cache_beyond_its_limit_is_not_fetched_again_by_the_next_backup_and_check() {
+    if skip("a_cache_beyond_its_limit_is_not_fetched_again_by_the_next_backup_and_check") {
         return;
     }
     let stage = VaultFixture::new().await;
@@ -541,11 +541,12 @@ async fn the_cache_stays_within_its_limit() {
     let (restic, bobs) = (Restic::find(small).await.unwrap(), repository(stage.at));
     let mail = mail(dir.path(), 2);
     restic.init(&bobs).await.unwrap();
-    let first = backup(&restic, &bobs, &mail).await.unwrap();
-    let of =
-        |dir: &Path| std::fs::read_dir(dir).unwrap().filter(|e| e.as_ref().unwrap().path().is_dir()).count();
-    assert_ne!(of(&dir.path().join("cache")), 0);
-    // The whole cache is deleted before each run, and read from the vault again.
-    assert!(backup(&restic, &bobs, &mail).await.unwrap().added < first.added / 10);
-    assert_eq!(restic.snapshots(&bobs).await.unwrap().len(), 2);
+    backup(&restic, &bobs, &mail).await.unwrap();
+    // Whoever fetches the index fails from now on.
+    for index in std::fs::read_dir(stage.folder("repo/mail/index")).unwrap() {
+        let path = index.unwrap().path();
+        std::fs::write(&path, vec![0; path.metadata().unwrap().len() as usize]).unwrap();
+    }
+    backup(&restic, &bobs, &mail).await.unwrap();
+    restic.check_with_cache(&bobs, 1).await.unwrap();
 }

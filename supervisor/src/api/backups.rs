@@ -20,7 +20,7 @@ pub struct BackupLine {
     /// The service's name, or `home-itself`.
     pub subject: String,
     pub friend: String,
-    /// `proved`, `not proved`, `failing`, `never`, `runs`.
+    /// `proved`, `not proved`, `failing`, `never`, `runs`, `being deleted`, `deleted`.
     pub state: String,
     /// When the last snapshot was made.
     pub made_ms: Option<UnixMs>,

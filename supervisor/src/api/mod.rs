@@ -1,6 +1,7 @@
 //! Requests of the command line to the local daemon, and its replies: one JSON line each way over a Unix socket, and
 //! several lines back for a request that is followed.
 
+pub mod backup_change;
 pub mod backups;
 pub mod client;
 pub mod friends;
@@ -123,6 +124,8 @@ pub enum Request {
         to: Option<HomeName>,
         task: backups::BackupTask,
     },
+    /// Deletes or repairs backups: [`backups::StartedTasks`].
+    ChangeBackups(backup_change::ChangeRequest),
     /// Starts a comparison of a volume's replicas, or a check of the last copy if that has failed:
     /// [`scrub::StartedCheck`].
     CheckVolume {

@@ -1,5 +1,7 @@
 //! `backup ls`, `run` and `check`.
 
+mod change;
+
 use crate::api::backups::{BackupLine, BackupList, BackupTask, StartedTasks};
 use crate::api::{CommandError, Request, client};
 use crate::cli::output::{Format, Output, local_time, print_line, print_list, table};
@@ -42,6 +44,15 @@ pub enum BackupCommand {
         #[arg(long)]
         drill: bool,
     },
+    /// Delete backups at friends: all of a service that is no longer backed up there, or the older ones.
+    ///
+    /// Lists what is lost, and asks. The friend keeps the data for two more weeks, but it no longer counts against the
+    /// quota.
+    Forget(change::ForgetArgs),
+    /// Repair the backups of a service at a friend that has lost or damaged a part of them.
+    ///
+    /// Sends again what the service still has. Older backups that lack anything else are deleted. Asks first.
+    Repair(change::RepairArgs),
 }
 
 pub fn main(paths: &Paths, verb: BackupCommand) -> Result<(), CommandError> {
@@ -52,6 +63,8 @@ pub fn main(paths: &Paths, verb: BackupCommand) -> Result<(), CommandError> {
             let task = if drill { BackupTask::Drill } else { BackupTask::Prove };
             order(paths, service.as_deref(), from, task)
         }
+        BackupCommand::Forget(args) => change::forget(paths, args),
+        BackupCommand::Repair(args) => change::repair(paths, args),
     }
 }
 
@@ -137,7 +150,7 @@ fn order(
     eprintln!("Started. Ctrl-C does not stop it; `thermidor backup ls` shows the progress.");
     let mut failed = Vec::new();
     for (subject, friend, at_ms) in &ordered.pairs {
-        match wait(paths, subject, friend, *at_ms)? {
+        match wait(paths, subject, friend, *at_ms, false)? {
             (line, None) => match line.drill.filter(|d| task == BackupTask::Drill && d.at_ms >= *at_ms) {
                 Some(drill) => println!("{subject} at {friend}: done: {}", drill.text),
                 None => println!("{subject} at {friend}: done"),
@@ -152,12 +165,13 @@ fn order(
 }
 
 /// Waits until the task for one subject and friend has ended. Returns their backup then, and why the task failed, if it
-/// did.
+/// did. `was_idle`: no other task was running at `at_ms`, so the first end is this task's, even if the next one runs.
 fn wait(
     paths: &Paths,
     subject: &str,
     friend: &str,
     at_ms: u64,
+    was_idle: bool,
 ) -> Result<(BackupLine, Option<String>), CommandError> {
     let on_terminal = std::io::stderr().is_terminal();
     let mut seen = Instant::now();
@@ -165,7 +179,8 @@ fn wait(
         let list: BackupList = client::ask_for(paths, &Request::Backups)?;
         let line = list.items.iter().find(|l| l.subject == subject && l.friend == friend);
         let line = line.ok_or_else(|| CommandError::new(format!("{friend} is no longer a friend")))?;
-        let ended = line.ended.as_ref().filter(|(ended, _)| *ended >= at_ms && line.state != "runs");
+        let ended =
+            line.ended.as_ref().filter(|(ended, _)| *ended >= at_ms && (was_idle || line.state != "runs"));
         if let Some((_, why)) = ended {
             return Ok((line.clone(), why.clone()));
         }

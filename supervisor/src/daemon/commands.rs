@@ -89,6 +89,7 @@ async fn execute(context: &Context, request: Request) -> Result<Value, CommandEr
         Request::RunBackup { subject, to, task } => {
             backups::start_backups(node, &state, subject, to, task.into()).await
         }
+        Request::ChangeBackups(asked) => backups::start_change(node, &state, asked).await,
         Request::CheckVolume { volume, on, accept_loss } => {
             let view = leader.ask_view().await;
             let (view, on) = (view.as_ref(), on.as_ref());

@@ -1,7 +1,7 @@
 //! The parts of the daemon, put together. Only what starts tasks or passes requests on sees all of them; each part has
 //! what it uses.
 
-use super::backups::Backups;
+use super::backups::{Backups, Holds};
 use super::leader::Leader;
 use super::node::container_specs::ContainerSpecs;
 use super::node::containers::Containers;
@@ -70,6 +70,7 @@ impl Context {
             refused: Arc::default(),
             engine: engine.clone(),
             specs,
+            holds: Holds::new(node.clone(), paths.clone(), shared.clone()),
         };
         let restores = Restores {
             node: node.clone(),

@@ -109,6 +109,7 @@ fn handlers(here: &Arc<OnceLock<Context>>) -> BTreeMap<&'static str, Handler> {
         ("leave", handler(here, |c, _, body| async move { c.leader.answer_removal(body).await })),
         ("view", handler(here, |c, _, _| async move { c.leader.answer_view() })),
         ("backup", handler(here, |c, _, body| async move { backups::answer(&c.backups.queue, body) })),
+        ("backup-hold", handler(here, |c, _, body| async move { c.backups.holds.answer(body).await })),
         ("restore", handler(here, |c, _, _| async move { restores::answer(&c.restores) })),
         ("vault", handler(here, |c, _, body| async move { friends::answer(&c.paths, body).await })),
         ("trim", handler(here, |c, _, body| async move { trim::answer(&c.paths, body).await })),

@@ -55,19 +55,21 @@ fn away(homes: &FriendHomes) -> Result<()> {
     homes.set_backup_interval(LONG_INTERVAL)
 }
 
-/// A slow backup continues until it is finished, and shows its progress.
+/// A slow backup continues until it is finished, and shows its progress. The other friend gets a later one meanwhile.
 fn slow(homes: &FriendHomes) -> Result<()> {
-    homes.set_terms("alpes", SLOW)?;
+    homes.set_terms("alpes", "lend: 64m, up: 64k")?;
     homes.write("slow", 4)?;
     scope(|scope| {
         let backup = homes.back_up(scope, "alpes");
-        let begun = homes.wait_for_upload("alpes", BEGUN)?;
+        let begun = homes.wait_for_upload("alpes", 64 << 10)?;
+        homes.run_ok(&["backup", "run", NOTES, "--to", "plaine"])?;
         let (found, all) = homes.wait_for("progress to be shown", || {
             let line = homes.backup_line("alpes")?;
             ensure!(line.state == "runs", "{line:?}");
             Ok(line.progress.filter(|(found, _)| *found > 0))
         })?;
         ensure!(all >= found, "{found} of {all} bytes");
+        homes.set_terms("alpes", SLOW)?;
         homes.wait_for_upload("alpes", begun + BEGUN)?;
         proved(homes, backup)
     })

@@ -1,6 +1,8 @@
 //! Faults of a friend's vault, and missing space for a restore: a quota, the friend's full disk, a rolled-back vault,
 //! a full volume here. All tests share one lab.
 
+mod upkeep;
+
 use anyhow::{Context, Result, ensure};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
@@ -14,6 +16,10 @@ const RUN: [&str; 3] = ["backup", "run", NOTES];
 #[test]
 fn a_friend_without_room_or_with_an_old_state_is_named_and_the_other_is_used() {
     let homes = FriendHomes::new("friends-vaults").unwrap();
+    upkeep::rotten_pack(&homes).context("a pack is damaged").unwrap();
+    upkeep::service_of_several_volumes(&homes)
+        .context("a service comes, is held for backups, and goes")
+        .unwrap();
     out_of_quota(&homes).context("a friend lends too little").unwrap();
     disk_full_there(&homes).context("a friend's disk is full").unwrap();
     frozen(&homes).context("a friend's vault does not answer").unwrap();

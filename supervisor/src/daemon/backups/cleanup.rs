@@ -29,6 +29,7 @@ pub(super) fn delete_orphans(
         let mut inner = queue.lock();
         inner.ordered.retain(|(_, friend), _| friends.contains(friend));
         inner.ended.retain(|(_, friend), _| friends.contains(friend));
+        inner.left.retain(|(_, friend), _| friends.contains(friend));
     }
     let folder = paths.data.join("backup").join("challenges");
     match forget_all_but(&folder, &friends) {

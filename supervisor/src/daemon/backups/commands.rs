@@ -1,8 +1,9 @@
 //! `backup ls`, `run` and `check`: reads the home's records, asks the radiators for their progress, and sends a request
 //! to the radiator that makes the backup.
 
+use super::due::is_wanted;
 use super::queue::{BackupQueue, TaskEnd};
-use super::{backup_candidates, declared, records, wanted_backups};
+use super::wanted::{backup_candidates, declared, records, wanted_backups};
 use crate::api::CommandError;
 use crate::api::backups::{BackupLine, BackupList, ServiceBackupStatus, StartedTasks};
 use crate::clock::unix_ms;
@@ -12,10 +13,11 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::collections::BTreeSet;
 use std::time::Duration;
+use thermidor_backup::job::{Forget, is_unfinished};
 use thermidor_backup::restic::Progress;
 use thermidor_backup::schedule::{JobKey, Task};
 use thermidor_model::NodeId;
-use thermidor_model::backup::Subject;
+use thermidor_model::backup::{BackupRecord, Subject};
 use thermidor_model::name::HomeName;
 use thermidor_model::state::{Role, State};
 use thermidor_raft::Node;
@@ -23,9 +25,12 @@ use thermidor_raft::Node;
 /// How long a radiator may take to report its progress or to begin.
 const ASK_MAX: Duration = Duration::from_secs(3);
 
+/// How long `backup ls` shows a pair that has no record after its last task, ms.
+const ENDED_SHOWN_MS: u64 = 60_000;
+
 /// A request to one radiator.
 #[derive(Debug, Serialize, Deserialize)]
-enum BackupRequest {
+pub(super) enum BackupRequest {
     /// Report what it is doing.
     Running,
     /// Back that up soon, or only read a part of the backup back, or test a restore of it. A program that knows no test
@@ -37,13 +42,29 @@ enum BackupRequest {
         #[serde(default)]
         drill: bool,
     },
+    /// Delete backups, or repair the repository if `forget` is `None`. Early versions refuse it.
+    Change { subject: Subject, friend: HomeName, forget: Option<Forget> },
+}
+
+impl BackupRequest {
+    fn order(self) -> Option<(JobKey, Task)> {
+        match self {
+            Self::Running => None,
+            Self::Do { subject, friend, drill: true, .. } => Some(((subject, friend), Task::Drill)),
+            Self::Do { subject, friend, prove: true, .. } => Some(((subject, friend), Task::Prove)),
+            Self::Do { subject, friend, .. } => Some(((subject, friend), Task::Backup)),
+            Self::Change { subject, friend, forget } => {
+                Some(((subject, friend), forget.map_or(Task::Repair, Task::Forget)))
+            }
+        }
+    }
 }
 
 /// Answer of one radiator.
 #[derive(Debug, Default, Serialize, Deserialize)]
-struct BackupProgress {
+pub(super) struct BackupProgress {
     /// Its clock, Unix ms.
-    now_ms: u64,
+    pub now_ms: u64,
     /// Pairs in progress or requested: bytes done, bytes found.
     running: Vec<(Subject, HomeName, u64, u64)>,
     /// How the last task of each pair ended.
@@ -55,13 +76,12 @@ pub fn answer(queue: &BackupQueue, body: Bytes) -> Result<Bytes, String> {
     let asked: BackupRequest = serde_json::from_slice(&body).map_err(|e| e.to_string())?;
     let doing = {
         let mut inner = queue.lock();
-        if let BackupRequest::Do { subject, friend, prove, drill } = asked {
-            let task = match (drill, prove) {
-                (true, _) => Task::Drill,
-                (false, true) => Task::Prove,
-                (false, false) => Task::Backup,
-            };
-            inner.ordered.insert((subject, friend), task);
+        if let Some((pair, task)) = asked.order() {
+            if matches!(inner.ordered.get(&pair), Some(Task::Forget(_) | Task::Repair)) {
+                return Err(format!("{} at {} is about to be deleted or repaired", pair.0, pair.1));
+            }
+            inner.ordered.insert(pair, task);
+            queue.wake.notify_one();
         }
         let running = inner.running.iter().map(|((subject, friend), running)| {
             let Progress { bytes_done, total_bytes, .. } = *running.progress.borrow();
@@ -76,7 +96,6 @@ pub fn answer(queue: &BackupQueue, body: Bytes) -> Result<Bytes, String> {
             ended: ended.collect(),
         }
     };
-    queue.wake.notify_one();
     serde_json::to_vec(&doing).map(Bytes::from).map_err(|e| e.to_string())
 }
 
@@ -86,30 +105,74 @@ async fn ask_backups(node: &Node, radiator: NodeId, asked: &BackupRequest) -> Re
     serde_json::from_slice(&said).map_err(|e| e.to_string())
 }
 
+/// What each radiator does, except those that are left out.
+async fn ask_all(
+    node: &Node,
+    state: &State,
+    left_out: &BTreeSet<NodeId>,
+) -> Vec<(NodeId, Result<BackupProgress, String>)> {
+    let radiators = state.members.iter().filter(|(id, m)| m.role == Role::Radiator && !left_out.contains(id));
+    let asked =
+        radiators.map(|(id, _)| async move { (*id, ask_backups(node, *id, &BackupRequest::Running).await) });
+    futures::future::join_all(asked).await
+}
+
+/// The pairs that radiators work on or were asked for, except those that are left out or silent.
+pub(super) async fn running(node: &Node, state: &State, left_out: &BTreeSet<NodeId>) -> BTreeSet<JobKey> {
+    let answers = ask_all(node, state, left_out).await.into_iter().filter_map(|(_, answer)| answer.ok());
+    answers.flat_map(|doing| doing.running).map(|(subject, friend, ..)| (subject, friend)).collect()
+}
+
+/// The same without this radiator and those that are gone.
+pub(super) async fn running_elsewhere(
+    node: &Node,
+    state: &State,
+    gone: &BTreeSet<NodeId>,
+) -> BTreeSet<JobKey> {
+    running(node, state, &gone.iter().copied().chain([node.id()]).collect()).await
+}
+
 /// The state of all backups: a [`BackupList`].
 pub async fn list(node: &Node, state: &State) -> Result<Value, CommandError> {
-    let known = records(state);
-    let mut pairs: BTreeSet<JobKey> = known.keys().cloned().collect();
-    for wish in wanted_backups(state) {
+    let (known, wishes) = (records(state), wanted_backups(state));
+    let answers = ask_all(node, state, &BTreeSet::new()).await;
+    // An empty record is what remains of deleted backups.
+    let recorded = known.iter().filter(|(_, record)| **record != BackupRecord::default());
+    let mut pairs: BTreeSet<JobKey> = recorded.map(|(pair, _)| pair.clone()).collect();
+    for wish in &wishes {
         pairs.extend(wish.friends.iter().map(|friend| (wish.subject.clone(), friend.clone())));
     }
-    let mut list = BackupList::default();
-    for (subject, friend) in &pairs {
-        let record = known.get(&(subject.clone(), friend.clone())).cloned().unwrap_or_default();
-        let by = record.by.map(|node| state.name_of(node));
-        list.items.push(BackupLine::of(subject.as_str(), friend.as_str(), &record, by));
+    for doing in answers.iter().filter_map(|(_, answer)| answer.as_ref().ok()) {
+        // A command may be waiting for these.
+        let lately = doing.ended.iter().filter(|(_, _, (at, _))| at.abs_diff(doing.now_ms) < ENDED_SHOWN_MS);
+        let busy = doing.running.iter().map(|(subject, friend, ..)| (subject, friend));
+        let all = busy.chain(lately.map(|(subject, friend, _)| (subject, friend)));
+        let of_friends = all.filter(|(_, friend)| state.friends.contains_key(*friend));
+        pairs.extend(of_friends.map(|(subject, friend)| (subject.clone(), friend.clone())));
     }
-    let radiators = state.members.iter().filter(|(_, m)| m.role == Role::Radiator);
-    let asked = radiators.map(|(radiator, member)| async move {
-        (&member.name, ask_backups(node, *radiator, &BackupRequest::Running).await)
-    });
-    for (name, said) in futures::future::join_all(asked).await {
+    let mut list = BackupList::default();
+    for pair in &pairs {
+        let record = known.get(pair).cloned().unwrap_or_default();
+        let by = record.by.map(|node| state.name_of(node));
+        let mut line = BackupLine::of(pair.0.as_str(), pair.1.as_str(), &record, by);
+        if record.made.is_none() && record.failure.is_none() && !is_wanted(&wishes, pair) {
+            line.state = if is_unfinished(&record) { "being deleted" } else { "deleted" }.into();
+        }
+        list.items.push(line);
+    }
+    for (radiator, said) in answers {
         match said {
             Ok(doing) => mark(&mut list, doing),
-            Err(why) => list.silent.push(format!("{name}: {why}")),
+            Err(why) => list.silent.push(format!("{}: {why}", state.name_of(radiator))),
         }
     }
     to_json(&list)
+}
+
+pub(super) fn ensure_not_superseded(state: &State) -> Result<(), CommandError> {
+    let Some(outlived) = state.superseded_by() else { return Ok(()) };
+    let home = state.home.as_ref().map(ToString::to_string).unwrap_or_default();
+    Err(CommandError::new(format!("{}: {}", outlived.description(&home), outlived.next())))
 }
 
 /// Requests backups, proofs or test restores now: the [`StartedTasks`].
@@ -120,10 +183,7 @@ pub async fn start_backups(
     to: Option<HomeName>,
     task: Task,
 ) -> Result<Value, CommandError> {
-    if let Some(outlived) = state.superseded_by() {
-        let home = state.home.as_ref().map(ToString::to_string).unwrap_or_default();
-        return Err(CommandError::new(format!("{}: {}", outlived.description(&home), outlived.next())));
-    }
+    ensure_not_superseded(state)?;
     let pairs = wanted(state, subject.as_ref(), to.as_ref())?;
     let leader = node.leadership().borrow().leader;
     let mut ordered = StartedTasks { pairs: Vec::new() };
@@ -144,7 +204,7 @@ pub async fn start_backups(
 
 /// Sends the request to the first radiator that answers. Fails with why none begins, or `None` if there was none to
 /// ask. A radiator that has just died counts as in sync until the next write.
-async fn begun_by_one(
+pub(super) async fn begun_by_one(
     node: &Node,
     state: &State,
     able: &[NodeId],
@@ -182,6 +242,18 @@ fn mark(list: &mut BackupList, doing: BackupProgress) {
     }
 }
 
+pub(super) fn ensure_lends(state: &State, friend: &HomeName) -> Result<(), CommandError> {
+    let why = match state.friends.get(friend) {
+        None => format!("there is no friend {friend}: `thermidor friend ls` lists them"),
+        Some(known) if !known.is_confirmed() => {
+            format!("{friend} is not confirmed: run `thermidor friend confirm {friend}` first")
+        }
+        Some(known) if known.identity.addresses.is_empty() => format!("{friend} lends no space"),
+        Some(_) => return Ok(()),
+    };
+    Err(CommandError::new(why))
+}
+
 /// The pairs that a request means, or why there are none.
 fn wanted(
     state: &State,
@@ -189,17 +261,7 @@ fn wanted(
     to: Option<&HomeName>,
 ) -> Result<Vec<JobKey>, CommandError> {
     if let Some(friend) = to {
-        let why = match state.friends.get(friend) {
-            None => Some(format!("there is no friend {friend}: `thermidor friend ls` lists them")),
-            Some(known) if !known.is_confirmed() => {
-                Some(format!("{friend} is not confirmed: run `thermidor friend confirm {friend}` first"))
-            }
-            Some(known) if known.identity.addresses.is_empty() => Some(format!("{friend} lends no space")),
-            Some(_) => None,
-        };
-        if let Some(why) = why {
-            return Err(CommandError::new(why));
-        }
+        ensure_lends(state, friend)?;
     }
     if let Some(Subject::Service(service)) = subject {
         let spec = state.spec().and_then(|spec| spec.services.get(service));
@@ -253,6 +315,8 @@ pub fn backup_statuses(state: &State) -> (Vec<ServiceBackupStatus>, Vec<String>)
             }
         }
     }
+    warnings.extend(super::changes::ways_to_room(state));
+    warnings.extend(state.spec().into_iter().flat_map(|spec| spec.lending_warnings(state)));
     warnings.dedup();
     (standings, warnings)
 }

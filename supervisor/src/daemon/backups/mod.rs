@@ -1,44 +1,48 @@
 //! Backups to friends. The radiator where it disturbs least backs up a service, the leader the home itself. The crate
 //! `backup` decides from the records in the home's state what is due; this module carries it out.
 
+mod changes;
 mod cleanup;
 mod commands;
+mod due;
+mod folder_copy;
+mod holds;
 pub(crate) mod queue;
 mod restore_test;
 mod source;
+mod stage;
+mod wanted;
 mod worker;
 
+pub use changes::start_change;
 pub use commands::{answer, backup_statuses, list, start_backups};
+pub use holds::Holds;
+pub(super) use wanted::{home_backup_radiator, retry_ms, subjects_at};
 
 use crate::clock::unix_ms;
 use crate::daemon::leader::Leader;
 use crate::daemon::node::container_specs::ContainerSpecs;
 use crate::paths::Paths;
-use jiff::tz::TimeZone;
+use due::Outlook;
 use queue::BackupQueue;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::Duration;
-use thermidor_backup::schedule::{BackupSchedule, Decision, JobKey, Task, decide};
-use thermidor_model::backup::{BackupRecord, BackupSpec, HOME_EVERY_MS, RETRY_DEFAULT_MS, Subject};
-use thermidor_model::friends::Friend;
+use std::time::{Duration, Instant};
+use thermidor_backup::schedule::JobKey;
 use thermidor_model::name::HomeName;
-use thermidor_model::state::{Role, State, Volume};
+use thermidor_model::state::State;
 use thermidor_model::{NodeId, ServiceName};
 use thermidor_raft::Node;
 use thermidor_services::docker::Engine;
 use tokio::sync::Notify;
 use tokio::task::JoinSet;
+use wanted::{declared, service_backers};
 
 /// How often due backups are looked for.
 const EVERY: Duration = Duration::from_secs(5);
-/// How many subjects are backed up at once: a backup reads the disk that mail is on.
-const AT_ONCE: usize = 2;
 /// A radiator that has been silent for longer, ms, backs nothing up. One whose daemon restarts is silent for a moment.
 const GONE_MS: u64 = 10_000;
-/// Interval of a backup that is due at once, ms: not 0, so that the loop does not spin.
-const SOON: u64 = 1;
 
 /// The file with the retention challenges for a folder in a friend's vault. It exists on this radiator alone: a
 /// challenge that came back with a copy, an export or from another radiator could be asked a second time.
@@ -48,9 +52,11 @@ pub(super) fn challenge_file(data: &Path, folder: &str, friend: &HomeName) -> Pa
 
 /// Runs backups for as long as the daemon lives.
 pub async fn run(backups: Backups) {
-    if let Err(e) = source::unmount_leftovers(&backups.paths.data) {
+    backups.holds.resume_leftovers();
+    if let Err(e) = stage::remove_leftovers(&backups.paths.data) {
         tracing::warn!("can't unmount what an earlier backup has left: {e:#}");
     }
+    folder_copy::remove_leftovers(&backups.paths.data).await;
     let awake = unix_ms();
     let mut jobs = JoinSet::new();
     let mut tidied = None;
@@ -61,14 +67,15 @@ pub async fn run(backups: Backups) {
         }
         let state = backups.node.state().borrow().clone();
         cleanup::delete_orphans(&backups.queue, &backups.paths, &state, &mut tidied);
-        let leader = backups.node.leadership().borrow().leader;
         let gone = backups.gone(&state).await;
-        for (subject, task, friends) in backups.due(&state, leader, &gone, awake) {
-            if jobs.len() >= AT_ONCE {
-                break;
-            }
+        let mut elsewhere = BTreeSet::new();
+        if backups.look(&gone, &elsewhere, awake).1.iter().any(|run| !run.is_requested()) {
+            elsewhere = commands::running_elsewhere(&backups.node, &state, &gone).await;
+        }
+        let (state, runs) = backups.look(&gone, &elsewhere, awake);
+        for run in runs {
             let (backups, state) = (backups.clone(), state.clone());
-            let work = worker::BackupJob::begin(&backups.queue, &state, subject, task, friends);
+            let work = worker::BackupJob::begin(&backups.queue, &state, run);
             jobs.spawn(async move { work.run(&backups, &state).await });
         }
         tokio::select! {
@@ -91,6 +98,7 @@ pub struct Backups {
     /// For test restores.
     pub engine: Engine,
     pub specs: ContainerSpecs,
+    pub holds: Holds,
 }
 
 impl Backups {
@@ -113,404 +121,20 @@ impl Backups {
         }
     }
 
-    /// What to begin now, by subject: tasks for several friends share one snapshot.
-    fn due(
+    /// The home's state, and what to begin now. `elsewhere` is what other radiators work on.
+    fn look(
         &self,
-        state: &State,
-        leader: Option<NodeId>,
         gone: &BTreeSet<NodeId>,
+        elsewhere: &BTreeSet<JobKey>,
         awake: u64,
-    ) -> Vec<(Subject, Task, BTreeSet<HomeName>)> {
-        // From now on the later generation makes the home's backups.
-        if state.superseded_by().is_some() {
-            return Vec::new();
-        }
-        let me = self.node.id();
-        let mut wishes = wanted_backups(state);
-        wishes.retain(|wish| backup_candidates(state, &wish.subject, leader, gone).first() == Some(&me));
-        let (running, folders_in_use, ordered) = {
-            let inner = self.queue.lock();
-            let running: BTreeMap<JobKey, Task> =
-                inner.running.iter().map(|(pair, running)| (pair.clone(), running.task)).collect();
-            let folders: BTreeSet<String> =
-                inner.running.values().map(|running| running.folder.clone()).collect();
-            // A request stays until its backup begins.
-            (running, folders, inner.ordered.clone())
-        };
-        let now = unix_ms();
-        let (records, pairs) = (records(state), running.keys().cloned().collect());
-        let due = decide(&wishes, &records, &pairs, awake, now, &TimeZone::system());
-        let mut due: Vec<Decision> = due.into_iter().filter(|decision| decision.at <= now).collect();
-        put_first(&mut due, ordered, &running, now);
-        // An incomplete service is not backed up: that backup would be the newest, and a restore would choose it.
-        due.retain(|d| !matches!(&d.subject, Subject::Service(service) if state.is_being_restored(service)));
-        // A task that began before its service got another name still uses the folder.
-        due.retain(|d| !folders_in_use.contains(state.backup_folder(&d.subject)));
-        of_one_kit(&mut due, state);
-        grouped(due, &running)
-    }
-}
-
-/// Puts requested tasks before all others.
-fn put_first(
-    due: &mut Vec<Decision>,
-    ordered: BTreeMap<JobKey, Task>,
-    running: &BTreeMap<JobKey, Task>,
-    now: u64,
-) {
-    for ((subject, friend), task) in ordered {
-        // A test restore that has to wait for another one does not delay backups.
-        if task == Task::Drill && is_testing_restore(running) {
-            continue;
-        }
-        due.retain(|d| d.subject != subject || d.friend != friend);
-        due.insert(
-            0,
-            Decision { subject, friend, task, at: now, why: "requested on the command line".into() },
-        );
-    }
-}
-
-/// The export of the home differs by the recovery kit that a friend knows, so friends that know the other kit come
-/// later.
-fn of_one_kit(due: &mut Vec<Decision>, state: &State) {
-    let is_home = |decision: &Decision| decision.subject == Subject::HomeItself;
-    let before = |decision: &Decision| state.accepts_only_old_kit(&decision.friend);
-    let Some(first) = due.iter().find(|decision| is_home(decision)).map(before) else { return };
-    due.retain(|decision| !is_home(decision) || before(decision) == first);
-}
-
-fn is_testing_restore(running: &BTreeMap<JobKey, Task>) -> bool {
-    running.values().any(|task| *task == Task::Drill)
-}
-
-/// Selects what to begin of what is due: all friends of a subject together, but only one test restore at a time,
-/// because each needs the disk space and memory of a whole service.
-fn grouped(due: Vec<Decision>, running: &BTreeMap<JobKey, Task>) -> Vec<(Subject, Task, BTreeSet<HomeName>)> {
-    let busy: BTreeSet<&Subject> = running.keys().map(|(subject, _)| subject).collect();
-    let mut is_testing_restore = is_testing_restore(running);
-    let mut grouped: Vec<(Subject, Task, BTreeSet<HomeName>)> = Vec::new();
-    for decision in due.into_iter().filter(|d| !busy.contains(&d.subject)) {
-        if decision.task == Task::Drill && std::mem::replace(&mut is_testing_restore, true) {
-            continue;
-        }
-        match grouped.iter_mut().find(|(subject, _, _)| *subject == decision.subject) {
-            Some((_, task, friends)) if *task == decision.task => {
-                friends.insert(decision.friend);
-            }
-            // Another task of this subject comes later.
-            Some(_) => {}
-            None => {
-                tracing::info!(subject = %decision.subject, task = ?decision.task, "{}", decision.why);
-                grouped.push((decision.subject, decision.task, [decision.friend].into()));
-            }
-        }
-    }
-    grouped
-}
-
-/// All records, by subject and friend.
-pub(super) fn records(state: &State) -> BTreeMap<JobKey, BackupRecord> {
-    let all = state.backups.iter().flat_map(|(subject, records)| {
-        records.iter().map(move |(friend, record)| ((subject.clone(), friend.clone()), record.clone()))
-    });
-    all.collect()
-}
-
-/// Subjects that may be in a friend's vault.
-pub(super) fn subjects_at(state: &State, friend: &HomeName) -> BTreeSet<Subject> {
-    let known = state.backups.iter().filter(|(_, records)| records.contains_key(friend));
-    let wished = wanted_backups(state).into_iter().filter(|wish| wish.friends.contains(friend));
-    known.map(|(subject, _)| subject.clone()).chain(wished.map(|wish| wish.subject)).collect()
-}
-
-/// The wanted backups: of each service what home.yaml declares, at those friends that lend space, and of the home
-/// itself at each of these friends.
-pub(super) fn wanted_backups(state: &State) -> Vec<BackupSchedule> {
-    let lends = |friend: &&HomeName| state.friends.get(*friend).is_some_and(Friend::lends);
-    let mut wishes = Vec::new();
-    let mut all: BTreeSet<&HomeName> = BTreeSet::new();
-    for (service, spec) in declared(state) {
-        let friends: Vec<HomeName> = spec.to.iter().filter(lends).cloned().collect();
-        if friends.is_empty() {
-            continue;
-        }
-        all.extend(spec.to.iter().filter(lends));
-        wishes.push(BackupSchedule {
-            subject: Subject::Service(service.clone()),
-            friends,
-            every: spec.every_ms,
-            windows: spec.windows.clone(),
-            drill_every: spec.drill_ms,
-            retry: spec.retry_ms,
-        });
-    }
-    if all.is_empty() {
-        return wishes;
-    }
-    let (retry, content) = (retry_ms(state), content_hash(state));
-    for friend in all {
-        let record = state.backups.get(&Subject::HomeItself).and_then(|records| records.get(friend));
-        let is_same = record.is_some_and(|record| record.content.as_ref() == Some(&content));
-        wishes.push(BackupSchedule {
-            subject: Subject::HomeItself,
-            friends: vec![friend.clone()],
-            every: if is_same { HOME_EVERY_MS } else { SOON },
-            windows: Vec::new(),
-            drill_every: 0,
-            retry,
-        });
-    }
-    wishes
-}
-
-/// How long the home itself waits before it retries after a failure that may pass automatically, ms: no longer than any
-/// service, because a lost home is recovered from this backup.
-pub(super) fn retry_ms(state: &State) -> u64 {
-    declared(state).map(|(_, spec)| spec.retry_ms).min().unwrap_or(RETRY_DEFAULT_MS)
-}
-
-/// Services that are to be backed up.
-pub(super) fn declared(state: &State) -> impl Iterator<Item = (&ServiceName, &BackupSpec)> {
-    let services = state.spec().into_iter().flat_map(|spec| &spec.services);
-    services.filter_map(|(name, spec)| Some((name, spec.backup.as_ref()?)))
-}
-
-/// A hash that changes with the home itself: with what people declared, made or paired, and nothing that changes
-/// automatically.
-pub(super) fn content_hash(state: &State) -> String {
-    let friends: BTreeMap<_, _> =
-        state.friends.iter().map(|(n, f)| (n, (&f.identity, f.confirmed_ms))).collect();
-    let told = (
-        state.generation,
-        state.declared.as_ref().map(|d| (d.revision, &d.text)),
-        &state.overrides,
-        &state.secrets,
-        &state.mail_accounts,
-        state.contexts.keys().collect::<Vec<_>>(),
-        &state.authority_pem,
-        friends,
-        // A friend that has accepted a new kit gets the home under it at once.
-        state.kit_change.as_ref().map(|change| change.waiting.keys().collect::<Vec<_>>()),
-    );
-    // This always serializes; should it fail, the home is backed up once more than needed.
-    let text = serde_json::to_vec(&told).unwrap_or_else(|_| unix_ms().to_le_bytes().to_vec());
-    blake3::hash(&text).to_hex().to_string()
-}
-
-/// Radiators that can back a subject up, while `leader` leads and those in `gone` are silent: the best one first, the
-/// next if it does not answer.
-pub(super) fn backup_candidates(
-    state: &State,
-    subject: &Subject,
-    leader: Option<NodeId>,
-    gone: &BTreeSet<NodeId>,
-) -> Vec<NodeId> {
-    let mut able = match subject {
-        Subject::HomeItself => home_backup_radiator(state, leader).into_iter().collect(),
-        Subject::Service(service) => service_backers(state, service),
-    };
-    // If all are gone, the order stays as it was.
-    able.sort_by_key(|node| gone.contains(node));
-    able
-}
-
-/// Radiators that can back a service up, the best one first: a standby that is in sync on all of its volumes, because
-/// nothing there waits for the disk; then the active one; then those that are off. A host folder exists only where it
-/// is used.
-fn service_backers(state: &State, service: &ServiceName) -> Vec<NodeId> {
-    let active = state.services.get(service).and_then(|s| s.active);
-    let is_folder = |volume: &Volume| volume.driver.is_folder();
-    if state.volumes_of(service).any(|(_, volume)| is_folder(volume)) {
-        return active.into_iter().collect();
-    }
-    let is_on = |node: &NodeId| state.members.get(node).is_some_and(|m| m.off.is_none());
-    let standbys = state.members_with_data(service).into_iter().filter(|node| Some(*node) != active);
-    let (on, off): (Vec<NodeId>, Vec<NodeId>) = standbys.partition(is_on);
-    on.into_iter().chain(active).chain(off).collect()
-}
-
-/// The leader backs the home itself up. A witness holds no keys: while one leads, the active radiator of the first
-/// service does it. That one is up, because it holds a lease.
-pub(super) fn home_backup_radiator(state: &State, leader: Option<NodeId>) -> Option<NodeId> {
-    let is_radiator = |node: &NodeId| state.members.get(node).is_some_and(|m| m.role == Role::Radiator);
-    leader.filter(is_radiator).or_else(|| state.services.values().find_map(|service| service.active))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::api::status::LeaderView;
-    use thermidor_model::backup::FailureEnds;
-    use thermidor_model::friends::{Friend, FriendIdentity, PublicKey};
-    use thermidor_model::state::Off;
-    use thermidor_model::testing::{box_volume, mail, serving_home};
-
-    fn home(name: &str) -> HomeName {
-        HomeName::new(name).unwrap()
-    }
-
-    /// Three radiators serve mail, which is to be backed up to alice, who is a friend, and to carol, who is not.
-    fn state() -> State {
-        let mut state = serving_home(3, 1);
-        let spec = &mut state.declared.as_mut().unwrap().spec;
-        let backup = BackupSpec {
-            every_ms: 3_600_000,
-            to: vec![home("alice"), home("carol")],
-            windows: vec![],
-            drill_ms: 0,
-            retry_ms: 120_000,
-        };
-        spec.services.get_mut(&mail()).unwrap().backup = Some(backup);
-        let identity = FriendIdentity {
-            key: PublicKey([1; 32]),
-            transport: PublicKey([2; 32]),
-            generation: 1,
-            addresses: vec!["alice.example".into()],
-        };
-        let words = ["a", "b", "c", "d"].map(String::from);
-        let friend = Friend { identity, words, confirmed_ms: Some(1), claims: None, kit_claims: vec![] };
-        state.friends.insert(home("alice"), friend);
-        state
-    }
-
-    #[test]
-    fn a_standby_in_sync_backs_up_else_the_active() {
-        let mut state = state();
-        assert_eq!(state.services[&mail()].active, Some(1));
-        assert_eq!(service_backers(&state, &mail()), [2, 3, 1]);
-        state.members.get_mut(&2).unwrap().off = Some(Off { until_ms: None, power_off: false });
-        assert_eq!(service_backers(&state, &mail()), [3, 1, 2]);
-        let volume = state.volumes.get_mut(&box_volume()).unwrap();
-        volume.in_sync = [1].into();
-        assert_eq!(service_backers(&state, &mail()), [1]);
-        let volume = state.volumes.get_mut(&box_volume()).unwrap();
-        (volume.in_sync, volume.driver) = ([1, 2, 3].into(), thermidor_model::spec::VolumeDriver::Local);
-        assert_eq!(service_backers(&state, &mail()), [1], "a folder is only where it is used");
-    }
-
-    #[test]
-    fn an_unreachable_standby_makes_no_backups_although_it_is_in_sync() {
-        let state = state();
-        let of = |gone: &[NodeId]| {
-            let gone = gone.iter().copied().collect();
-            backup_candidates(&state, &Subject::Service(mail()), Some(1), &gone)
-        };
-        assert_eq!(of(&[]), [2, 3, 1]);
-        assert_eq!(of(&[2]), [3, 1, 2]);
-        assert_eq!(of(&[2, 3]), [1, 2, 3]);
-        assert_eq!(of(&[1, 2, 3]), of(&[]), "where nobody is heard it is as if all were");
-    }
-
-    #[test]
-    fn a_member_that_never_reported_is_silent_since_the_leadership_began() {
-        let mut view = LeaderView { leader: 1, silent_ms: [(2, 40)].into(), ..LeaderView::default() };
-        assert_eq!([1, 2, 3].map(|node| view.silence_ms(node)), [0, 40, 0], "it has just begun");
-        view.leading_ms = GONE_MS + 1;
-        assert_eq!([1, 2, 3].map(|node| view.silence_ms(node)), [0, 40, GONE_MS + 1]);
-    }
-
-    #[test]
-    fn one_run_exports_the_home_only_to_friends_that_know_the_same_kit() {
-        use thermidor_model::friends::{KitAcceptance, KitChange, KitRecord};
-        let mut state = state();
-        let before = KitRecord {
-            made_ms: 1,
-            printed_ms: None,
-            rehearsed_ms: None,
-            split: None,
-            key: PublicKey([9; 32]),
-        };
-        let was = content_hash(&state);
-        let words = std::array::from_fn(|_| "word".to_owned());
-        let waiting = [(home("alice"), KitAcceptance { words, announced_ms: None })].into();
-        state.kit_change = Some(KitChange { begun_ms: 1, before, waiting });
-        assert_ne!(content_hash(&state), was, "it is left anew at once");
-        let due = |subject: Subject, friend: &str| Decision {
-            subject,
-            friend: home(friend),
-            task: Task::Backup,
-            at: 1,
-            why: String::new(),
-        };
-        let mut all: Vec<Decision> = ["carol", "alice", "dave"]
-            .into_iter()
-            .flat_map(|name| [due(Subject::HomeItself, name), due(Subject::Service(mail()), name)])
-            .collect();
-        of_one_kit(&mut all, &state);
-        let friends = |subject: &Subject| {
-            let of = all.iter().filter(|d| d.subject == *subject).map(|d| d.friend.to_string());
-            of.collect::<Vec<_>>()
-        };
-        assert_eq!(friends(&Subject::HomeItself), ["carol", "dave"], "alice holds to the kit before");
-        assert_eq!(friends(&Subject::Service(mail())), ["carol", "alice", "dave"]);
-        let subjects = subjects_at(&state, &home("alice"));
-        assert_eq!(subjects, [Subject::HomeItself, Subject::Service(mail())].into());
-    }
-
-    #[test]
-    fn the_leader_backs_the_home_itself_up_and_while_a_witness_leads_an_active() {
-        let mut state = state();
-        let witness = thermidor_model::testing::join(&mut state, "grenier", Role::Witness);
-        assert_eq!(home_backup_radiator(&state, Some(3)), Some(3));
-        assert_eq!(home_backup_radiator(&state, Some(witness)), Some(1), "mail is active on it, so it is up");
-        assert_eq!(home_backup_radiator(&state, None), Some(1));
-    }
-
-    #[test]
-    fn only_friends_whose_words_were_compared_and_who_lend_space_are_backed_up_to() {
-        let mut state = state();
-        let all = wanted_backups(&state);
-        assert_eq!(all.len(), 2);
-        assert_eq!(
-            (&all[0].subject, all[0].friends.as_slice()),
-            (&Subject::Service(mail()), &[home("alice")][..])
-        );
-        assert_eq!((&all[1].subject, all[1].every), (&Subject::HomeItself, SOON));
-        let (_, warnings) = backup_statuses(&state);
-        assert!(warnings.iter().any(|w| w.contains("carol, which is not a friend yet")), "{warnings:?}");
-        assert!(warnings.iter().any(|w| w.contains("no backup has been proved yet")), "{warnings:?}");
-        state.friends.get_mut(&home("alice")).unwrap().confirmed_ms = None;
-        assert_eq!(wanted_backups(&state), []);
-    }
-
-    #[test]
-    fn a_friend_that_needs_a_person_is_a_warning_though_the_backup_there_is_in_time() {
-        let mut state = state();
-        let now = unix_ms();
-        let record = |passes| {
-            let failure = thermidor_model::backup::BackupFailure::next(
-                None,
-                now,
-                passes,
-                "it has lost something".into(),
-            );
-            BackupRecord {
-                made: Some(now),
-                proven: Some(now),
-                failure: Some(failure),
-                ..BackupRecord::default()
-            }
-        };
-        let mut warned = |passes| {
-            let known = [(home("alice"), record(passes))].into();
-            state.backups.insert(Subject::Service(mail()), known);
-            let (standings, warnings) = backup_statuses(&state);
-            assert!(!standings[0].late, "{standings:?}");
-            warnings.iter().any(|w| w.contains("alice has failed") && w.contains("it has lost something"))
-        };
-        assert!(warned(FailureEnds::ByAPerson));
-        assert!(!warned(FailureEnds::ByItself), "one that is away comes back");
-    }
-
-    #[test]
-    fn the_home_itself_is_backed_up_again_when_something_of_it_has_changed() {
-        let mut state = state();
-        let record =
-            BackupRecord { made: Some(1), content: Some(content_hash(&state)), ..BackupRecord::default() };
-        state.backups.entry(Subject::HomeItself).or_default().insert(home("alice"), record);
-        assert_eq!(wanted_backups(&state)[1].every, HOME_EVERY_MS, "what is noted of a backup is no change");
-        state.overrides.targets_c.insert(thermidor_model::RadiatorName::new("salon").unwrap(), 21.0);
-        assert_eq!(wanted_backups(&state)[1].every, SOON);
+    ) -> (Arc<State>, Vec<due::Run>) {
+        let leader = self.node.leadership().borrow().leader;
+        // The queue first: a task that it no longer has is in the state.
+        let queue = self.queue.lock();
+        let state = self.node.state().borrow().clone();
+        let (me, now, instant) = (self.node.id(), unix_ms(), Instant::now());
+        let runs =
+            Outlook { state: &state, queue: &queue, me, leader, gone, elsewhere, awake, now, instant }.runs();
+        (state, runs)
     }
 }

@@ -2,10 +2,12 @@
 
 use crate::paths::Paths;
 use parking_lot::{Mutex, MutexGuard};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Instant;
 use thermidor_backup::restic::{Progress, Restic, ResticError, ResticSettings};
-use thermidor_backup::schedule::{JobKey, Task};
+use thermidor_backup::schedule::{JobKey, Place, Task};
+use thermidor_model::{ServiceName, SnapshotName};
 use tokio::sync::{Notify, OnceCell, watch};
 
 /// Backups in progress on this radiator, and those that were requested.
@@ -22,12 +24,20 @@ pub(crate) struct QueueState {
     pub running: BTreeMap<JobKey, RunningTask>,
     pub ordered: BTreeMap<JobKey, Task>,
     pub ended: BTreeMap<JobKey, TaskEnd>,
+    /// When each pair last left its place, also if its task is not finished.
+    pub left: BTreeMap<JobKey, Instant>,
+    /// The names of the snapshots that running backups read.
+    pub snapshots: BTreeSet<SnapshotName>,
+    /// Locked while the volumes of a service are captured.
+    pub capturing: BTreeMap<ServiceName, Arc<tokio::sync::Mutex<()>>>,
     /// No test restore has left anything behind.
     pub swept: bool,
 }
 
 pub(crate) struct RunningTask {
     pub task: Task,
+    pub place: Place,
+    pub begun: Instant,
     /// The folder in the friend's vault that it uses.
     pub folder: String,
     pub progress: watch::Receiver<Progress>,

@@ -1,134 +1,188 @@
-//! The source of a backup: snapshots of a service's volumes, mounted below a folder whose path is the same each time,
-//! so that restic recognizes the files that it has read before.
+//! The source of a backup: all volumes of a service at one moment, as snapshots or as copies of folders. Backups that
+//! begin together share one; a slow one keeps it while later ones take their own.
 
-use crate::daemon::recovery_kit::home_export;
-use crate::paths::Paths;
+use super::holds::HoldClaim;
+use super::queue::BackupQueue;
+use super::{Backups, folder_copy};
+use crate::clock::unix_ms;
 use anyhow::Context as _;
-use rustix::mount::{UnmountFlags, mount_bind, unmount};
-use std::path::{Path, PathBuf};
-use thermidor_backup::home_export::{HomeExport, make_private};
-use thermidor_host::durable_file;
-use thermidor_model::backup::Subject;
+use futures::future::join_all;
+use std::path::PathBuf;
+use std::time::Duration;
+use thermidor_model::backup::{BackupMode, Subject};
 use thermidor_model::state::State;
 use thermidor_model::{ServiceName, SnapshotName, VolumeName};
-use thermidor_raft::Node;
 use thermidor_services::host_path::Folder;
 use thermidor_services::volume::control::VolumeControl;
 
-/// Prefix of the snapshots that backups take: each backup removes those that an earlier one has left.
+/// Prefix of the snapshots that backups take: each backup removes those that no other one reads.
 const PREFIX: &str = "backup-";
+/// How long a service may be held for snapshots. On a standby each waits a few seconds for a flush.
+const SNAPSHOTS_MAX: Duration = Duration::from_secs(20);
 
-/// Files that do not change until they are released.
+/// Files that do not change until they are released, unless they are folders of a service that keeps running.
 pub struct BackupSource {
-    pub dir: PathBuf,
     /// When they were taken, Unix ms.
     pub taken: u64,
-    mounted: Vec<PathBuf>,
-    snapshots: Vec<(VolumeControl, SnapshotName)>,
+    /// Where each volume is read; empty for the home itself.
+    pub volumes: Vec<(VolumeName, PathBuf)>,
+    /// Of its snapshots, and of the folder with its copies.
+    name: SnapshotName,
+    snapshots: Vec<(VolumeName, VolumeControl)>,
+    copies: Option<PathBuf>,
+    queue: BackupQueue,
 }
 
-fn place(data: &Path) -> PathBuf {
-    data.join("backup").join("stage")
-}
-
-/// Unmounts what a daemon that was killed has left.
-pub fn unmount_leftovers(data: &Path) -> anyhow::Result<()> {
-    let place = place(data);
-    let subjects = match std::fs::read_dir(&place) {
-        Err(e) if e.kind() == std::io::ErrorKind::NotFound => return Ok(()),
-        subjects => subjects?,
-    };
-    for subject in subjects {
-        let volumes = subject?.path().join("volumes");
-        let Ok(entries) = std::fs::read_dir(&volumes) else { continue };
-        for entry in entries {
-            let path = entry?.path();
-            match unmount(&path, UnmountFlags::DETACH) {
-                // Nothing is mounted there.
-                Err(rustix::io::Errno::INVAL) | Ok(()) => {}
-                Err(e) => return Err(e).with_context(|| path.display().to_string()),
-            }
-        }
+impl Drop for BackupSource {
+    fn drop(&mut self) {
+        self.queue.lock().snapshots.remove(&self.name);
     }
-    Ok(())
 }
 
 impl BackupSource {
-    /// Takes the snapshots of a subject. With `before`, the home itself is exported for friends that know the previous
-    /// recovery kit.
-    pub async fn take(
-        node: &Node,
-        paths: &Paths,
-        state: &State,
-        subject: &Subject,
-        before: bool,
-    ) -> anyhow::Result<Self> {
-        let dir = place(&paths.data).join(subject.as_str());
-        let taken = crate::clock::unix_ms();
-        let mut stage = Self { dir, taken, mounted: Vec::new(), snapshots: Vec::new() };
-        let filled = match subject {
-            Subject::HomeItself => stage.write_home(node, state, before),
-            Subject::Service(service) => stage.freeze(paths, state, service).await,
-        };
-        match filled {
-            Ok(()) => Ok(stage),
+    pub async fn take(backups: &Backups, state: &State, subject: &Subject) -> anyhow::Result<Self> {
+        let Subject::Service(service) = subject else { return Self::empty(&backups.queue) };
+        let capturing = backups.queue.lock().capturing.entry(service.clone()).or_default().clone();
+        let _alone = capturing.lock().await;
+        let mut source = Self::empty(&backups.queue)?;
+        match source.capture(backups, state, service).await {
+            Ok(()) => Ok(source),
             Err(e) => {
-                stage.release().await;
+                source.release().await;
                 Err(e)
             }
         }
     }
 
-    fn write_home(&self, node: &Node, state: &State, before: bool) -> anyhow::Result<()> {
-        make_private(&self.dir)?;
-        let (state, kit) = home_export(node, state, before)?;
-        let keys = node.identity().export_keys(&state)?;
-        let home = HomeExport { state, home_keys: keys.home_keys, authority_key_pem: keys.authority_key_pem };
-        Ok(home.write_into(&self.dir, &kit)?)
+    fn empty(queue: &BackupQueue) -> anyhow::Result<Self> {
+        let taken = unix_ms();
+        let mut number = taken;
+        let name = loop {
+            let name = SnapshotName::new(format!("{PREFIX}{number}"))?;
+            if queue.lock().snapshots.insert(name.clone()) {
+                break name;
+            }
+            number += 1;
+        };
+        Ok(Self {
+            taken,
+            volumes: Vec::new(),
+            name,
+            snapshots: Vec::new(),
+            copies: None,
+            queue: queue.clone(),
+        })
     }
 
-    async fn freeze(&mut self, paths: &Paths, state: &State, service: &ServiceName) -> anyhow::Result<()> {
-        let volumes = self.dir.join("volumes");
-        durable_file::make_dir(&volumes)?;
+    async fn capture(
+        &mut self,
+        backups: &Backups,
+        state: &State,
+        service: &ServiceName,
+    ) -> anyhow::Result<()> {
+        let paths = &backups.paths;
+        let home = state.home.clone().context("this home is not created yet")?;
+        let spec = state.spec().context("this home has no home.yaml")?;
         for (name, volume) in state.volumes_of(service) {
-            let from = if volume.driver.is_folder() {
-                let home = state.home.clone().context("this home is not created yet")?;
-                let dir = paths.volume(name.as_str());
-                Folder::new(dir, home, name.clone(), &volume.driver).path()
+            if volume.driver.is_folder() {
+                let folder =
+                    Folder::new(paths.volume(name.as_str()), home.clone(), name.clone(), &volume.driver);
+                self.volumes.push((name.clone(), folder.path()));
             } else {
-                self.snapshot(paths, name).await.with_context(|| format!("taking a snapshot of {name}"))?
-            };
-            let to = volumes.join(name.as_str());
-            std::fs::create_dir_all(&to)?;
-            mount_bind(&from, &to).with_context(|| format!("mounting {}", to.display()))?;
-            self.mounted.push(to);
+                let control = VolumeControl::new(&paths.run, name.clone());
+                self.remove_unused_snapshots(&control)
+                    .await
+                    .with_context(|| format!("taking a snapshot of {name}"))?;
+                self.snapshots.push((name.clone(), control));
+            }
         }
-        anyhow::ensure!(!self.mounted.is_empty(), "{service} has no volume: there is nothing to back up");
+        let has_volumes = !self.volumes.is_empty() || !self.snapshots.is_empty();
+        anyhow::ensure!(has_volumes, "{service} has no volume: there is nothing to back up");
+
+        let mode = spec.backup_mode(service);
+        if mode != BackupMode::Running && !self.volumes.is_empty() {
+            self.copies = Some(folder_copy::place(&paths.data).join(self.name.as_str()));
+        }
+        let limit = if self.copies.is_some() { folder_copy::COPY_MAX + SNAPSHOTS_MAX } else { SNAPSHOTS_MAX };
+        // Unless a person has asked for it, volumes that are a moment apart are better than no backup.
+        let is_declared = spec.services.get(service).and_then(|s| s.backup.as_ref()?.mode).is_some();
+        let tolerate = |error: anyhow::Error| {
+            if is_declared {
+                return Err(error);
+            }
+            tracing::warn!(%service, "the snapshots of its volumes may be a moment apart: {error:#}");
+            Ok(())
+        };
+        let hold = match HoldClaim::make(&backups.node, state, service, mode, limit).await {
+            Ok(hold) => hold,
+            Err(e) => tolerate(e).map(|()| None)?,
+        };
+        let frozen = self.freeze().await;
+        let released = match hold {
+            Some(hold) => hold.release(&backups.node).await,
+            None => Ok(()),
+        };
+        frozen?;
+        released.or_else(tolerate)?;
+
+        for (name, control) in &self.snapshots {
+            let at = control.mount_snapshot(self.name.clone()).await;
+            self.volumes
+                .push((name.clone(), at.with_context(|| format!("mounting the snapshot of {name}"))?));
+        }
         Ok(())
     }
 
-    async fn snapshot(&mut self, paths: &Paths, volume: &VolumeName) -> anyhow::Result<PathBuf> {
-        let control = VolumeControl::new(&paths.run, volume.clone());
-        let all = control.snapshots().await?;
-        for left in all.into_iter().filter(|left| left.name.as_str().starts_with(PREFIX)) {
-            remove(&control, left.name).await;
+    /// Takes all snapshots at the same time, and copies the folders if there is a place for that.
+    async fn freeze(&mut self) -> anyhow::Result<()> {
+        let taken =
+            join_all(self.snapshots.iter().map(|(_, control)| control.take_snapshot(self.name.clone())))
+                .await;
+        for ((name, _), taken) in self.snapshots.iter().zip(taken) {
+            taken.with_context(|| format!("taking a snapshot of {name}"))?;
         }
-        let name = SnapshotName::new(format!("{PREFIX}{}", self.taken))?;
-        control.take_snapshot(name.clone()).await?;
-        let at = control.mount_snapshot(name.clone()).await;
-        self.snapshots.push((control, name));
-        Ok(at?)
+        match &self.copies {
+            Some(copies) => folder_copy::copy_all(&mut self.volumes, copies).await,
+            None => Ok(()),
+        }
     }
 
-    /// Unmounts and removes everything. What cannot be removed now is removed by the next backup.
-    pub async fn release(mut self) {
-        for path in self.mounted.drain(..).rev() {
-            if let Err(e) = unmount(&path, UnmountFlags::DETACH) {
-                tracing::warn!(path = %path.display(), "can't unmount the source of a backup: {e}");
+    async fn remove_unused_snapshots(&self, control: &VolumeControl) -> anyhow::Result<()> {
+        for left in control.snapshots().await? {
+            let is_read = self.queue.lock().snapshots.contains(&left.name);
+            if left.name.as_str().starts_with(PREFIX) && !is_read {
+                remove(control, left.name).await;
             }
         }
-        for (control, name) in self.snapshots.drain(..) {
-            remove(&control, name).await;
+        Ok(())
+    }
+
+    /// Why the files can no longer be read, if a snapshot was given up or its process has ended.
+    pub async fn loss(&self) -> Option<String> {
+        for (name, control) in &self.snapshots {
+            let why = match control
+                .snapshots()
+                .await
+                .map(|all| all.into_iter().find(|one| one.name == self.name))
+            {
+                Ok(Some(view)) if view.lost.is_none() && view.mounted.is_some() => continue,
+                Ok(view) => {
+                    view.and_then(|view| view.lost).unwrap_or_else(|| "it is no longer mounted".into())
+                }
+                Err(e) => e.to_string(),
+            };
+            return Some(format!("the snapshot of {name} ended before the backup did: {why}"));
+        }
+        None
+    }
+
+    /// Removes snapshots and copies. A snapshot that cannot be removed now is removed by the next backup.
+    pub async fn release(self) {
+        for (_, control) in &self.snapshots {
+            remove(control, self.name.clone()).await;
+        }
+        if let Some(copies) = &self.copies {
+            folder_copy::remove(copies.clone()).await;
         }
     }
 }

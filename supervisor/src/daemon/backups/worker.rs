@@ -1,18 +1,18 @@
-//! One subject, one task, several friends: the source is frozen once, the friends are served in parallel, and one that
-//! fails does not delay the others.
+//! One subject, one task, several friends: the source is frozen once, and the friends are served in parallel. Each is
+//! free for its next task as soon as it is done, however long the others take.
 
+use super::due::{Run, is_wanted};
 use super::queue::{BackupQueue, RunningTask};
 use super::source::BackupSource;
-use super::{Backups, restore_test};
-use crate::clock::within;
-use crate::clock::{timestamp, unix_ms};
+use super::stage::BackupStage;
+use super::wanted::{content_hash, wanted_backups};
+use super::{Backups, changes, restore_test};
+use crate::clock::{timestamp, unix_ms, within};
 use crate::daemon::friends::vault_connection::{VaultConnection, connect_to_vault};
-use jiff::Timestamp;
-use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
-use thermidor_backup::job::VaultJob;
+use std::time::{Duration, Instant};
+use thermidor_backup::job::{Forget, FrozenFiles, VaultJob};
 use thermidor_backup::restic::{Progress, Restic, RetentionPolicy};
-use thermidor_backup::schedule::Task;
+use thermidor_backup::schedule::{JobKey, Task};
 use thermidor_backup::transport::{ConnectError, DialError};
 use thermidor_model::backup::{BackupFailure, BackupRecord, FailureEnds, Subject};
 use thermidor_model::name::{HomeName, UnixMs};
@@ -27,101 +27,116 @@ const NOTES_MAX: u32 = 30;
 /// How long a recorded result may take to be applied here. Deciding earlier would repeat the task.
 const SEEN_MAX: Duration = Duration::from_secs(5);
 
-/// How often old snapshots are deleted, ms.
-const TIDY_EVERY: u64 = 24 * 3_600_000;
+/// A backup whose snapshot has lasted this long goes on from a new one at once. A shorter life is a failure, so that a
+/// disk on which no snapshot lasts is reported.
+const WORTH_CONTINUING: Duration = Duration::from_secs(3600);
 
 /// A task for one subject at several friends.
 pub struct BackupJob {
     subject: Subject,
-    /// Its folder in the friends' vaults.
-    folder: String,
     task: Task,
-    friends: BTreeMap<HomeName, watch::Sender<Progress>>,
-    desk: BackupQueue,
+    pairs: Vec<PairTask>,
 }
 
-impl Drop for BackupJob {
+/// The task at one friend. It counts as running until this is dropped.
+struct PairTask {
+    subject: Subject,
+    friend: HomeName,
+    /// The subject's folder in the friend's vault.
+    folder: String,
+    task: Task,
+    is_requested: bool,
+    begun: Instant,
+    progress: watch::Sender<Progress>,
+    queue: BackupQueue,
+}
+
+impl Drop for PairTask {
     fn drop(&mut self) {
-        let mut inner = self.desk.lock();
-        for friend in self.friends.keys() {
-            inner.running.remove(&(self.subject.clone(), friend.clone()));
-        }
+        let mut inner = self.queue.lock();
+        inner.running.remove(&self.key());
+        inner.left.insert(self.key(), Instant::now());
+        self.queue.wake.notify_one();
     }
 }
 
 impl BackupJob {
     /// Registers the task as running.
-    pub fn begin(
-        queue: &BackupQueue,
-        state: &State,
-        subject: Subject,
-        task: Task,
-        friends: BTreeSet<HomeName>,
-    ) -> Self {
-        let (desk, folder) = (queue.clone(), state.backup_folder(&subject).to_owned());
-        let friends: BTreeMap<_, _> =
-            friends.into_iter().map(|friend| (friend, watch::Sender::new(Progress::default()))).collect();
-        let mut inner = desk.lock();
-        for (friend, progress) in &friends {
-            let pair = (subject.clone(), friend.clone());
-            inner.ordered.remove(&pair);
-            let running = RunningTask { task, folder: folder.clone(), progress: progress.subscribe() };
-            inner.running.insert(pair, running);
+    pub(super) fn begin(queue: &BackupQueue, state: &State, Run { subject, task, friends }: Run) -> Self {
+        let (folder, begun) = (state.backup_folder(&subject), Instant::now());
+        let mut pairs = Vec::new();
+        for (admitted, is_requested) in friends {
+            let friend = admitted.decision.friend;
+            tracing::info!(%subject, %friend, ?task, "{}", admitted.decision.why);
+            let (key, progress) = ((subject.clone(), friend.clone()), watch::Sender::default());
+            let place = admitted.place;
+            let running =
+                RunningTask { task, place, begun, folder: folder.into(), progress: progress.subscribe() };
+            let mut inner = queue.lock();
+            if inner.ordered.get(&key) == Some(&task) {
+                inner.ordered.remove(&key);
+            }
+            inner.running.insert(key, running);
+            let (subject, folder, queue) = (subject.clone(), folder.into(), queue.clone());
+            pairs.push(PairTask { subject, friend, folder, task, is_requested, begun, progress, queue });
         }
-        drop(inner);
-        Self { subject, folder, task, friends, desk }
+        Self { subject, task, pairs }
     }
 
     /// Runs the task and records the results in the home's state.
     pub async fn run(self, backups: &Backups, state: &State) {
-        let done = match self.prepared(backups, state).await {
+        let (restic, source) = match self.prepared(backups, state).await {
             Ok(prepared) => prepared,
             Err(e) => {
                 let why = format!("{e:#}");
                 tracing::warn!(subject = %self.subject, "can't start the backup: {why}");
-                for friend in self.friends.keys() {
-                    let was = self.known(state, friend);
-                    self.note(&backups.node, friend, &was, failed(&was, FailureEnds::ByItself, why.clone()))
-                        .await;
+                for pair in self.pairs {
+                    let was = pair.known(state);
+                    pair.finish(&backups.node, &was, failed(&was, FailureEnds::ByItself, why.clone())).await;
                 }
                 return;
             }
         };
-        let (restic, stage) = done;
-        let with = JobContext { work: &self, backups, state, restic, stage: stage.as_ref() };
-        let all = self.friends.iter().map(|(friend, progress)| with.serve(friend, progress));
-        futures::future::join_all(all).await;
-        if let Some(stage) = stage {
-            stage.release().await;
+        let with = JobContext { backups, state, restic, source: source.as_ref() };
+        futures::future::join_all(self.pairs.into_iter().map(|pair| with.serve(pair))).await;
+        if let Some(source) = source {
+            source.release().await;
         }
     }
 
-    fn known(&self, state: &State, friend: &HomeName) -> BackupRecord {
-        let records = state.backups.get(&self.subject);
-        records.and_then(|records| records.get(friend)).cloned().unwrap_or_default()
-    }
-
-    async fn prepared(
+    async fn prepared<'a>(
         &self,
-        backups: &Backups,
+        backups: &'a Backups,
         state: &State,
-    ) -> anyhow::Result<(&Restic, Option<BackupSource>)> {
+    ) -> anyhow::Result<(&'a Restic, Option<BackupSource>)> {
         anyhow::ensure!(state.kit.is_some(), "the home has no recovery kit: run `thermidor kit print`");
-        let restic = self.desk.restic(&backups.paths).await?;
-        // Friends that know different kits are served one after the other.
-        let before = self.friends.keys().any(|friend| state.accepts_only_old_kit(friend));
-        let stage = match self.task {
-            Task::Backup => {
-                Some(BackupSource::take(&backups.node, &backups.paths, state, &self.subject, before).await?)
-            }
-            Task::Prove | Task::Drill | Task::Ask => None,
-        };
-        Ok((restic, stage))
+        let restic = backups.queue.restic(&backups.paths).await?;
+        if !self.task.needs_source() {
+            return Ok((restic, None));
+        }
+        Ok((restic, Some(BackupSource::take(backups, state, &self.subject).await?)))
+    }
+}
+
+impl PairTask {
+    fn key(&self) -> JobKey {
+        (self.subject.clone(), self.friend.clone())
     }
 
-    async fn note(&self, node: &Node, friend: &HomeName, was: &BackupRecord, record: BackupRecord) {
-        let ended = (unix_ms(), came_to(self.task, was, &record).map(|failure| failure.why.clone()));
-        self.desk.lock().ended.insert((self.subject.clone(), friend.clone()), ended);
+    fn known(&self, state: &State) -> BackupRecord {
+        let records = state.backups.get(&self.subject);
+        records.and_then(|records| records.get(&self.friend)).cloned().unwrap_or_default()
+    }
+
+    /// Records the result, and then tells whoever waits for it.
+    async fn finish(&self, node: &Node, was: &BackupRecord, record: BackupRecord) {
+        let why = came_to(self.task, was, &record).map(|failure| failure.why.clone());
+        self.note(node, was, record).await;
+        self.queue.lock().ended.insert(self.key(), (unix_ms(), why));
+    }
+
+    async fn note(&self, node: &Node, was: &BackupRecord, record: BackupRecord) {
+        let friend = &self.friend;
         if record == *was {
             return;
         }
@@ -147,7 +162,7 @@ impl BackupJob {
                     );
                     return;
                 }
-                Ok(_) => return self.seen(node, friend, was).await,
+                Ok(_) => return self.seen(node, was).await,
                 Err(e) => {
                     tracing::warn!(
                         subject = %self.subject, %friend,
@@ -160,9 +175,10 @@ impl BackupJob {
     }
 
     /// Waits until this radiator has applied the recorded result.
-    async fn seen(&self, node: &Node, friend: &HomeName, was: &BackupRecord) {
+    async fn seen(&self, node: &Node, was: &BackupRecord) {
+        let friend = &self.friend;
         let mut applied = node.state();
-        let seen = applied.wait_for(|state| self.known(state, friend) != *was);
+        let seen = applied.wait_for(|state| self.known(state) != *was);
         match tokio::time::timeout(SEEN_MAX, seen).await {
             // Applied, or the daemon is ending.
             Ok(_) => {}
@@ -176,67 +192,117 @@ impl BackupJob {
     }
 }
 
-/// A task with everything that it needs.
+/// What the friends of a task share.
 struct JobContext<'a> {
-    work: &'a BackupJob,
     backups: &'a Backups,
     state: &'a State,
     restic: &'a Restic,
-    stage: Option<&'a BackupSource>,
+    source: Option<&'a BackupSource>,
 }
 
 impl JobContext<'_> {
-    async fn serve(&self, friend: &HomeName, progress: &watch::Sender<Progress>) {
-        let (subject, task) = (&self.work.subject, self.work.task);
-        let was = self.work.known(self.state, friend);
-        let record = self.at(friend, &was, progress).await;
+    async fn serve(&self, pair: PairTask) {
+        let (subject, friend, task, node) = (&pair.subject, &pair.friend, pair.task, &self.backups.node);
+        let was = pair.known(self.state);
+        let mut record = self.at(&pair, &was).await;
+        if let Some(source) = self.source.filter(|source| record.made != Some(source.taken))
+            && let Some(loss) = source.loss().await
+        {
+            record.failure = failure_after_loss(&was, loss.clone(), pair.begun.elapsed());
+            if task == Task::Repair {
+                // It would begin by reading everything again.
+                record.failure = failed(&was, FailureEnds::ByAPerson, loss).failure;
+            } else if record.failure.is_none() {
+                // What has arrived is not sent again. The backup is still due, and a person who waits goes on waiting.
+                tracing::info!(%subject, %friend, "{loss}; it goes on from a new one");
+                pair.note(node, &was, record).await;
+                if pair.is_requested {
+                    pair.queue.lock().ordered.entry(pair.key()).or_insert(task);
+                }
+                return;
+            }
+        }
         match came_to(task, &was, &record) {
             None => tracing::info!(%subject, %friend, ?task, "done"),
             Some(failure) => tracing::warn!(%subject, %friend, ?task, "{}", failure.why),
         }
-        self.work.note(&self.backups.node, friend, &was, record).await;
+        pair.finish(node, &was, record).await;
     }
 
     async fn carried_out(
         &self,
+        pair: &PairTask,
         round: &VaultJob<'_>,
         door: &VaultConnection,
         was: &BackupRecord,
-        progress: &watch::Sender<Progress>,
     ) -> BackupRecord {
-        let (backups, state, work) = (self.backups, self.state, self.work);
-        match self.stage {
-            Some(stage) => {
-                let me = backups.node.id();
-                let mut record = round.back_up(&stage.dir, stage.taken, was, me, unix_ms, progress).await;
-                if record.failure.is_none() && is_untidy(&record, unix_ms()) {
-                    let keep = RetentionPolicy {
-                        before: had_all_before(state, &work.subject),
-                        ..RetentionPolicy::default()
-                    };
-                    record = round.delete_old_snapshots(&keep, &record, unix_ms).await;
-                }
+        let (backups, state) = (self.backups, self.state);
+        match (self.source, pair.task) {
+            (Some(source), _) => self.sent(pair, round, source, was).await,
+            (None, Task::Drill) => restore_test::run(backups, state, round, door, was).await,
+            (None, Task::Ask) => round.audit(was, unix_ms).await,
+            (None, Task::Forget(Forget::Everything)) if is_wanted(&wanted_backups(state), &pair.key()) => {
+                failed(
+                    was,
+                    FailureEnds::ByItself,
+                    "home.yaml asks for these backups again: nothing was deleted".into(),
+                )
+            }
+            (None, Task::Forget(what)) => {
+                let record = round.forget(what, lost_at(state, &pair.subject), was, unix_ms).await;
                 if record.failure.is_none() {
-                    record = round.delete_old_keys(&record, unix_ms).await;
-                }
-                if work.subject == Subject::HomeItself && record.made == Some(stage.taken) {
-                    record.content = Some(super::content_hash(state));
+                    changes::tell_forgotten(&backups.node, &pair.key(), what).await;
                 }
                 record
             }
-            None if work.task == Task::Drill => restore_test::run(backups, state, round, door, was).await,
-            None if work.task == Task::Ask => round.audit(was, unix_ms).await,
-            None => round.prove(was, unix_ms).await,
+            (None, _) => round.prove(was, unix_ms).await,
         }
     }
 
-    async fn at(
+    /// Makes a backup, alone or as a part of a repair.
+    async fn sent(
         &self,
-        friend: &HomeName,
+        pair: &PairTask,
+        round: &VaultJob<'_>,
+        source: &BackupSource,
         was: &BackupRecord,
-        progress: &watch::Sender<Progress>,
     ) -> BackupRecord {
-        let (backups, state, work) = (self.backups, self.state, self.work);
+        let (node, state) = (&self.backups.node, self.state);
+        let stage = match BackupStage::set_up(
+            node,
+            &self.backups.paths.data,
+            state,
+            (&pair.subject, &pair.friend),
+            source,
+        ) {
+            Ok(stage) => stage,
+            Err(e) => return failed(was, FailureEnds::ByItself, format!("{e:#}")),
+        };
+        let files =
+            FrozenFiles { dir: &stage.dir, taken: source.taken, by: node.id(), progress: &pair.progress };
+        let mut record = if pair.task == Task::Repair {
+            let (record, repaired) = round.repair(&files, was, unix_ms).await;
+            changes::tell_repaired(node, &pair.key(), &repaired, record.failure.is_none()).await;
+            record
+        } else {
+            let before = lost_at(state, &pair.subject).and_then(timestamp);
+            round
+                .back_up_and_tidy(
+                    &files,
+                    &RetentionPolicy { before, ..RetentionPolicy::default() },
+                    was,
+                    unix_ms,
+                )
+                .await
+        };
+        if pair.subject == Subject::HomeItself && record.made == Some(source.taken) {
+            record.content = Some(content_hash(state));
+        }
+        record
+    }
+
+    async fn at(&self, work: &PairTask, was: &BackupRecord) -> BackupRecord {
+        let (backups, state, friend) = (self.backups, self.state, &work.friend);
         let Some(home) = state.home.clone() else { return was.clone() };
         let door = match connect_to_vault(&backups.node, friend).await {
             Ok(door) => door,
@@ -248,7 +314,7 @@ impl JobContext<'_> {
                 return failed(was, passes_of(&e), format!("{e:#}"));
             }
         };
-        if work.task == Task::Backup && door.read_only {
+        if (work.task.needs_source() || matches!(work.task, Task::Forget(_))) && door.read_only {
             let why = format!(
                 "{friend} accepts no backup until somebody there confirms generation {} of this home: \
                  run `thermidor friend confirm {home}` there",
@@ -268,7 +334,7 @@ impl JobContext<'_> {
             challenges: super::challenge_file(&backups.paths.data, &work.folder, friend),
         };
         let mut record = tokio::select! {
-            record = self.carried_out(&round, &door, was, progress) => record,
+            record = self.carried_out(work, &round, &door, was) => record,
             // restic would retry for minutes, although that cannot help.
             why = door.wait_for_refusal() => {
                 backups.refused.notify_one();
@@ -298,9 +364,11 @@ fn passes_of(error: &anyhow::Error) -> FailureEnds {
     }
 }
 
-/// Whether it is time to delete old snapshots. A time far in the future comes from a clock that was wrong.
-fn is_untidy(record: &BackupRecord, now: UnixMs) -> bool {
-    record.tidied.is_none_or(|at| now.abs_diff(at) >= TIDY_EVERY)
+/// The failure of a backup whose snapshot has ended after that time. restic takes the files for unreadable, but no
+/// person is needed: a snapshot lasts a day, and a first upload may take weeks.
+fn failure_after_loss(was: &BackupRecord, loss: String, lasted: Duration) -> Option<BackupFailure> {
+    (lasted < WORTH_CONTINUING)
+        .then(|| BackupFailure::next(was.failure.as_ref(), unix_ms(), FailureEnds::ByItself, loss))
 }
 
 fn failed(was: &BackupRecord, passes: FailureEnds, why: String) -> BackupRecord {
@@ -309,9 +377,9 @@ fn failed(was: &BackupRecord, passes: FailureEnds, why: String) -> BackupRecord 
 }
 
 /// Until when backups contained what a service has not got back since the home was recovered.
-fn had_all_before(state: &State, subject: &Subject) -> Option<Timestamp> {
+fn lost_at(state: &State, subject: &Subject) -> Option<UnixMs> {
     let Subject::Service(service) = subject else { return None };
-    timestamp(state.unrestored_since(service)?)
+    state.unrestored_since(service)
 }
 
 /// Why a task failed, if it did. A test restore has a failure of its own beside that of the backups; a friend that was
@@ -343,12 +411,10 @@ mod tests {
     }
 
     #[test]
-    fn old_snapshots_are_looked_for_each_day_though_a_clock_was_ahead_once() {
-        let tidied = |at| BackupRecord { tidied: Some(at), ..BackupRecord::default() };
-        let now = 400 * TIDY_EVERY;
-        assert!(is_untidy(&BackupRecord::default(), now) && is_untidy(&tidied(now - TIDY_EVERY), now));
-        assert!(!is_untidy(&tidied(now - 1), now) && !is_untidy(&tidied(now + 1), now));
-        assert!(is_untidy(&tidied(2 * now), now));
+    fn an_upload_that_outlasts_its_snapshot_goes_on_and_needs_no_person() {
+        let after = |lasted| failure_after_loss(&BackupRecord::default(), "it was too old".into(), lasted);
+        assert_eq!(after(thermidor_services::volume::snapshot::AGE_MAX), None);
+        assert_eq!(after(Duration::from_secs(5)).unwrap().passes, FailureEnds::ByItself);
     }
 
     #[test]

@@ -1,0 +1,170 @@
+//! Deletes backups because a person has asked for it: the older ones of a subject, or all of them.
+
+use super::tidying::{Forget, UNFINISHED, is_unfinished};
+use super::{JobError, VaultJob, complete_record};
+use crate::restic::Snapshot;
+use crate::vault::{BlobKind, BlobName, Listing};
+use std::collections::BTreeSet;
+use thermidor_model::backup::BackupRecord;
+use thermidor_model::name::UnixMs;
+
+impl VaultJob<'_> {
+    /// Deletes backups. With `lost_at`, the service has not got back the data that it had before that time, and the last
+    /// snapshot with that data outlasts [`Forget::Before`].
+    pub async fn forget(
+        &self,
+        what: Forget,
+        lost_at: Option<UnixMs>,
+        was: &BackupRecord,
+        now: impl Fn() -> UnixMs,
+    ) -> BackupRecord {
+        let mut record = was.clone();
+        let done = match what {
+            Forget::Everything => self.forget_everything(&mut record, &now).await,
+            Forget::Before(time) => self.forget_before(time, lost_at, &mut record, &now).await,
+            Forget::Rest => self.forget_rest(&mut record, &now).await,
+        };
+        complete_record(record, was, self.explain(done).await, now())
+    }
+
+    async fn forget_before(
+        &self,
+        time: UnixMs,
+        lost_at: Option<UnixMs>,
+        record: &mut BackupRecord,
+        now: &impl Fn() -> UnixMs,
+    ) -> Result<(), JobError> {
+        let head = self.last_head(&mut self.vault_client().await?, &self.folder()?, record).await?;
+        let all = self.restic.snapshots(&self.repository(None)?).await?;
+        let named = |snapshot: &Snapshot| {
+            let made = u64::try_from(snapshot.time.as_millisecond()).unwrap_or_default();
+            Some((BlobName::read(snapshot.id.as_str())?, made))
+        };
+        let all: Vec<_> = all.iter().filter_map(named).collect();
+        let is_complete = |name: &BlobName| head.as_ref().is_none_or(|head| head.snapshots().contains(name));
+        let going = older_snapshots(&all, is_complete, record.snapshot.as_deref(), time, lost_at);
+        if !going.is_empty() && self.prune(&going, record, now).await? {
+            self.repack_with_new_room(record, now).await?;
+        }
+        Ok(())
+    }
+
+    /// Prunes once more: in a full quota there was no room to pack partly used packs again, and now there may be.
+    pub(super) async fn repack_with_new_room(
+        &self,
+        record: &mut BackupRecord,
+        now: &impl Fn() -> UnixMs,
+    ) -> Result<(), JobError> {
+        if !is_unfinished(record) && self.accepts_deletions().await? {
+            self.prune(&BTreeSet::new(), record, now).await?;
+        } else {
+            record.tidied = UNFINISHED;
+        }
+        Ok(())
+    }
+
+    /// Needs neither room nor a repository that restic can read.
+    async fn forget_everything(
+        &self,
+        record: &mut BackupRecord,
+        now: &impl Fn() -> UnixMs,
+    ) -> Result<(), JobError> {
+        let Some(listing) = self.listing_if_there().await? else {
+            *record = BackupRecord::default();
+            return Ok(());
+        };
+        let knows_abandoning = match self.vault_client().await?.capacity().await {
+            Err(e) if e.is_not_found() => false,
+            capacity => capacity?.deletable.is_some(),
+        };
+        if !knows_abandoning {
+            self.forget_before(UnixMs::MAX, None, record, now).await?;
+            return Err(JobError::KeepsLastBackup(self.vault.clone()));
+        }
+        self.abandon(&listing, record, now).await
+    }
+
+    async fn forget_rest(
+        &self,
+        record: &mut BackupRecord,
+        now: &impl Fn() -> UnixMs,
+    ) -> Result<(), JobError> {
+        if !is_unfinished(record) || !self.accepts_deletions().await? {
+            return Ok(());
+        }
+        match self.listing_if_there().await? {
+            None => record.tidied = None,
+            Some(listing) if listing.names(BlobKind::Snapshots).next().is_none() => {
+                self.abandon(&listing, record, now).await?;
+            }
+            Some(_) => drop(self.prune(&BTreeSet::new(), record, now).await?),
+        }
+        Ok(())
+    }
+
+    /// `None` if the vault has no such repository.
+    pub(super) async fn listing_if_there(&self) -> Result<Option<Listing>, JobError> {
+        match self.listing_after_unlock().await {
+            Err(JobError::Visit(e)) if e.is_not_found() => Ok(None),
+            listing => listing.map(Some),
+        }
+    }
+
+    /// Announces everything but the keys, which the vault removes with the empty repository.
+    async fn abandon(
+        &self,
+        listing: &Listing,
+        record: &mut BackupRecord,
+        now: &impl Fn() -> UnixMs,
+    ) -> Result<(), JobError> {
+        let blobs: Vec<_> =
+            listing.sizes.keys().copied().filter(|(kind, _)| *kind != BlobKind::Keys).collect();
+        // Without the recorded head: what the vault has lost does not matter any more.
+        let mut blank = BackupRecord::default();
+        let announced = self.delete_first_part(listing, &blobs, true, &mut blank, now).await;
+        record.head = blank.head.or(record.head.take());
+        let announced = announced?;
+        if announced.lacks_a_snapshot() {
+            return Err(JobError::DeletionsWait(self.vault.clone()));
+        }
+        let tidied = if announced.waiting.is_empty() { None } else { UNFINISHED };
+        *record = BackupRecord { tidied, ..BackupRecord::default() };
+        Ok(())
+    }
+}
+
+/// The snapshots from before `time` that may go, of `all` with their times, the oldest first. The recorded one stays,
+/// and so do the newest complete one and the newest complete one from before `lost_at`.
+fn older_snapshots(
+    all: &[(BlobName, UnixMs)],
+    is_complete: impl Fn(&BlobName) -> bool,
+    recorded: Option<&str>,
+    time: UnixMs,
+    lost_at: Option<UnixMs>,
+) -> BTreeSet<BlobName> {
+    let newest_before = |end: UnixMs| all.iter().rfind(|(name, made)| is_complete(name) && *made < end);
+    let newest = newest_before(UnixMs::MAX).or(all.last());
+    let kept = [newest, lost_at.and_then(newest_before)];
+    let is_recorded = |name: &BlobName| recorded.is_some_and(|id| name.to_string().starts_with(id));
+    let goes =
+        |one: &&(BlobName, UnixMs)| one.1 < time && !kept.contains(&Some(*one)) && !is_recorded(&one.0);
+    all.iter().filter(goes).map(|(name, _)| *name).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_newest_complete_snapshot_and_the_last_one_before_a_loss_stay() {
+        let all: Vec<_> = (1..=5).map(|day: u64| (BlobName::of(&day.to_le_bytes()), day)).collect();
+        let going = |time, recorded: Option<&str>, lost_at| {
+            let going = older_snapshots(&all, |name| *name != all[4].0, recorded, time, lost_at);
+            all.iter().filter(|(name, _)| going.contains(name)).map(|(_, day)| *day).collect::<Vec<_>>()
+        };
+        assert_eq!(going(3, None, None), [1, 2]);
+        assert_eq!(going(9, None, None), [1, 2, 3, 5], "the last one is incomplete");
+        assert_eq!(going(9, None, Some(3)), [1, 3, 5]);
+        assert_eq!(going(9, Some(&all[0].0.short()), None), [2, 3, 5]);
+    }
+}

@@ -1,0 +1,46 @@
+//! What is to be deleted from a repository, and when: requests of a person, and what a record's `tidied` means. Pure.
+
+use thermidor_model::backup::BackupRecord;
+use thermidor_model::name::UnixMs;
+
+/// The value of `tidied` while unused data waits for a later list. Every version takes it for long ago.
+pub(super) const UNFINISHED: Option<UnixMs> = Some(0);
+
+/// What to delete.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, serde::Serialize, serde::Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Forget {
+    Everything,
+    /// The snapshots from before that time, except the newest complete one.
+    Before(UnixMs),
+    /// The data that an earlier deletion had to leave; never a snapshot.
+    Rest,
+}
+
+pub(super) fn days(count: u32) -> u64 {
+    u64::from(count) * 24 * 3_600_000
+}
+
+/// Whether the repository has unused data that the vault could not be asked to delete yet.
+pub fn is_unfinished(record: &BackupRecord) -> bool {
+    record.tidied == UNFINISHED
+}
+
+/// Whether it is time to delete old snapshots: once a day. A time far in the future comes from a clock that was wrong.
+pub(super) fn is_untidy(record: &BackupRecord, now: UnixMs) -> bool {
+    record.tidied.is_none_or(|at| now.abs_diff(at) >= days(1))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn old_snapshots_are_looked_for_each_day_though_a_clock_was_ahead_once() {
+        let tidied = |at| BackupRecord { tidied: Some(at), ..BackupRecord::default() };
+        let now = days(400);
+        assert!(is_untidy(&BackupRecord::default(), now) && is_untidy(&tidied(now - days(1)), now));
+        assert!(!is_untidy(&tidied(now - 1), now) && !is_untidy(&tidied(now + 1), now));
+        assert!(is_untidy(&tidied(2 * now), now));
+    }
+}

@@ -1,0 +1,62 @@
+//! Files of a backup's source that are not missed in its snapshot: what a restore has put beside a volume's data, and
+//! what vanished while restic ran.
+
+use crate::restore::RESTORE_ENTRIES;
+use std::ffi::OsString;
+use std::io;
+use std::os::unix::ffi::{OsStrExt, OsStringExt};
+use std::path::Path;
+
+/// The arguments that leave out a restore's entries at the root of each volume, and nowhere else: a person may have a
+/// folder of the same name.
+pub(super) fn exclusions(dir: &Path) -> io::Result<Vec<OsString>> {
+    // restic compares patterns with the real, absolute path.
+    let mut root = b"--exclude=".to_vec();
+    for byte in dir.canonicalize()?.as_os_str().as_bytes() {
+        if b"*?[\\".contains(byte) {
+            root.push(b'\\');
+        }
+        root.push(*byte);
+    }
+    let argument = |name: &&str| OsString::from_vec([&root[..], b"/volumes/*/", name.as_bytes()].concat());
+    Ok(RESTORE_ENTRIES.iter().map(argument).collect())
+}
+
+/// Whether a line of `backup --json` reports a file that was deleted after restic had listed its folder. Before version
+/// 0.18 that is an error like any other.
+pub(super) fn reports_vanished_file(line: &str, dir: &Path) -> bool {
+    let Ok(report) = serde_json::from_str::<serde_json::Value>(line) else { return false };
+    let error = &report["error"];
+    if let Some(number) = error["Err"].as_i64() {
+        return number == i64::from(rustix::io::Errno::NOENT.raw_os_error());
+    }
+    if let Some(message) = error["message"].as_str() {
+        return message.ends_with("no such file or directory");
+    }
+    // Early versions print some errors without any content. A name that is not UTF-8 is printed with replacements.
+    let item = report["item"].as_str().filter(|item| !item.contains(char::REPLACEMENT_CHARACTER));
+    item.is_some_and(|item| {
+        dir.join(item).symlink_metadata().is_err_and(|e| e.kind() == io::ErrorKind::NotFound)
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_file_that_does_not_exist_counts_as_vanished() {
+        let dir = tempfile::tempdir().unwrap();
+        std::fs::write(dir.path().join("there"), "").unwrap();
+        let vanished = |error: &str, item: &str| {
+            let line =
+                format!(r#"{{"message_type":"error","error":{error},"during":"archival","item":"{item}"}}"#);
+            reports_vanished_file(&line, dir.path())
+        };
+        assert!(vanished(r#"{"Op":"lstat","Path":"x","Err":2}"#, "there"), "it was created again");
+        assert!(!vanished(r#"{"Op":"open","Path":"x","Err":5}"#, "gone"));
+        assert!(vanished(r#"{"message":"lstat x: no such file or directory"}"#, "gone"));
+        assert!(!vanished(r#"{"message":"open x: permission denied"}"#, "there"));
+        assert!(vanished("{}", "gone") && !vanished("{}", "there") && !vanished("{}", r"caf\ufffd"));
+    }
+}

@@ -1,0 +1,274 @@
+//! Decides what this radiator begins now: of what is due or requested, the tasks that are its own and have a place.
+
+use super::queue::QueueState;
+use super::wanted::{backup_candidates, home_backup_radiator, records, retry_ms, wanted_backups};
+use jiff::tz::TimeZone;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::{Duration, Instant};
+use thermidor_backup::job::{Forget, is_unfinished};
+use thermidor_backup::schedule::{
+    Admitted, BackupSchedule, Decision, JobKey, Placed, Task, Waiting, admit, decide, jitter_max,
+};
+use thermidor_model::NodeId;
+use thermidor_model::backup::{BackupMode, BackupRecord, Subject};
+use thermidor_model::friends::Friend;
+use thermidor_model::state::State;
+
+/// How often a vault is asked whether it accepts the rest of a deletion.
+const REST_EVERY: Duration = Duration::from_secs(6 * 3600);
+
+/// One task for one subject, at friends that share its snapshots.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct Run {
+    pub subject: Subject,
+    pub task: Task,
+    /// With whether a person has requested it.
+    pub friends: Vec<(Admitted, bool)>,
+}
+
+impl Run {
+    pub fn is_requested(&self) -> bool {
+        self.friends.iter().all(|(_, is_requested)| *is_requested)
+    }
+}
+
+/// What the decision is made from.
+pub(super) struct Outlook<'a> {
+    pub state: &'a State,
+    pub queue: &'a QueueState,
+    pub me: NodeId,
+    pub leader: Option<NodeId>,
+    /// Radiators that have been silent for long.
+    pub gone: &'a BTreeSet<NodeId>,
+    /// What other radiators work on: one that began a long upload finishes it although the service has moved.
+    pub elsewhere: &'a BTreeSet<JobKey>,
+    /// When this daemon started, and the present, in Unix ms.
+    pub awake: u64,
+    pub now: u64,
+    pub instant: Instant,
+}
+
+fn pair_of(decision: &Decision) -> JobKey {
+    (decision.subject.clone(), decision.friend.clone())
+}
+
+impl Outlook<'_> {
+    pub fn runs(&self) -> Vec<Run> {
+        // From now on the later generation makes the home's backups.
+        if self.state.superseded_by().is_some() {
+            return Vec::new();
+        }
+        let mut runs: Vec<Run> = Vec::new();
+        for admitted in admit(self.waiting(), self.running()) {
+            let Decision { subject, task, .. } = admitted.decision.clone();
+            let is_requested = self.queue.ordered.get(&pair_of(&admitted.decision)) == Some(&task);
+            match runs.iter_mut().find(|run| run.subject == subject && run.task == task) {
+                Some(run) => run.friends.push((admitted, is_requested)),
+                None => runs.push(Run { subject, task, friends: vec![(admitted, is_requested)] }),
+            }
+        }
+        runs
+    }
+
+    fn running(&self) -> Vec<Placed> {
+        let placed = self.queue.running.iter().map(|((subject, friend), running)| Placed {
+            subject: subject.clone(),
+            friend: friend.clone(),
+            task: running.task,
+            place: running.place,
+            age: self.instant.duration_since(running.begun).as_millis() as u64,
+        });
+        placed.collect()
+    }
+
+    /// Requested tasks first.
+    fn waiting(&self) -> Vec<Waiting> {
+        let (wishes, records) = (wanted_backups(self.state), records(self.state));
+        let is_first =
+            |decision: &Decision| records.get(&pair_of(decision)).is_none_or(|record| record.made.is_none());
+        let mut due = self.scheduled(&wishes, &records);
+        // First uploads take turns: each leaves its place when its snapshot is given up.
+        due.sort_by_key(|decision| self.queue.left.get(&pair_of(decision)).filter(|_| is_first(decision)));
+        due.extend(self.unfinished_deletions(&wishes, &records));
+        due.retain(|decision| !self.elsewhere.contains(&pair_of(decision)));
+        let requested = self.queue.ordered.iter().map(|((subject, friend), task)| {
+            let why = "requested on the command line".into();
+            (
+                Decision { subject: subject.clone(), friend: friend.clone(), task: *task, at: self.now, why },
+                true,
+            )
+        });
+        let all = requested.chain(due.into_iter().map(|decision| (decision, false)));
+        let waiting =
+            |(decision, is_requested)| Waiting { is_first: is_first(&decision), decision, is_requested };
+        all.filter(|(decision, _)| self.may_begin(decision)).map(waiting).collect()
+    }
+
+    fn may_begin(&self, decision: &Decision) -> bool {
+        // An incomplete service is not backed up: that backup would be the newest, and a restore would choose it.
+        if matches!(&decision.subject, Subject::Service(service) if self.state.is_being_restored(service)) {
+            return false;
+        }
+        // A task that began before its service got another name still uses the folder.
+        let folder = self.state.backup_folder(&decision.subject);
+        !self
+            .queue
+            .running
+            .iter()
+            .any(|((_, friend), running)| *friend == decision.friend && running.folder == folder)
+    }
+
+    fn scheduled(
+        &self,
+        wishes: &[BackupSchedule],
+        records: &BTreeMap<JobKey, BackupRecord>,
+    ) -> Vec<Decision> {
+        let is_mine = |wish: &&BackupSchedule| {
+            backup_candidates(self.state, &wish.subject, self.leader, self.gone).first() == Some(&self.me)
+        };
+        let mine: Vec<_> = wishes.iter().filter(is_mine).cloned().collect();
+        let busy = self.queue.running.keys().chain(self.elsewhere).cloned().collect();
+        let next = decide(&mine, records, &busy, self.awake, self.now, &TimeZone::system());
+        let (mut due, later): (Vec<_>, Vec<_>) =
+            next.into_iter().partition(|decision| decision.at <= self.now);
+        // A service is paused or stopped once for all friends whose turn is near.
+        let joins = |other: &Decision| {
+            let is_backup = |one: &Decision| one.task == Task::Backup && one.subject == other.subject;
+            let is_near = |wish: &BackupSchedule| {
+                wish.subject == other.subject && other.at <= self.now + jitter_max(wish)
+            };
+            is_backup(other)
+                && self.is_interrupted(&other.subject)
+                && due.iter().any(is_backup)
+                && mine.iter().any(is_near)
+        };
+        let joining: Vec<_> = later.into_iter().filter(joins).collect();
+        due.extend(joining);
+        due
+    }
+
+    fn is_interrupted(&self, subject: &Subject) -> bool {
+        let (Subject::Service(service), Some(spec)) = (subject, self.state.spec()) else { return false };
+        spec.backup_mode(service) != BackupMode::Running
+    }
+
+    /// Deletions that no backup will continue, since there are no more backups to that friend.
+    fn unfinished_deletions(
+        &self,
+        wishes: &[BackupSchedule],
+        records: &BTreeMap<JobKey, BackupRecord>,
+    ) -> Vec<Decision> {
+        let is_ready = self.now.abs_diff(self.awake) >= retry_ms(self.state);
+        if !is_ready || home_backup_radiator(self.state, self.leader) != Some(self.me) {
+            return Vec::new();
+        }
+        let is_due = |pair: &JobKey| {
+            !is_wanted(wishes, pair)
+                && self.state.friends.get(&pair.1).is_some_and(Friend::lends)
+                && self
+                    .queue
+                    .left
+                    .get(pair)
+                    .is_none_or(|left| self.instant.duration_since(*left) >= REST_EVERY)
+        };
+        let due = records.iter().filter(|(pair, record)| is_unfinished(record) && is_due(pair));
+        let decision = |((subject, friend), _): (&JobKey, _)| Decision {
+            subject: subject.clone(),
+            friend: friend.clone(),
+            task: Task::Forget(Forget::Rest),
+            at: self.now,
+            why: format!("{friend} still has data of deleted backups of {subject}"),
+        };
+        due.map(decision).collect()
+    }
+}
+
+/// Whether home.yaml asks for backups of that subject to that friend.
+pub(super) fn is_wanted(wishes: &[BackupSchedule], (subject, friend): &JobKey) -> bool {
+    wishes.iter().any(|wish| wish.subject == *subject && wish.friends.contains(friend))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::queue::RunningTask;
+    use super::super::wanted::tests::{home, state};
+    use super::*;
+    use thermidor_backup::schedule::Place;
+    use thermidor_model::ServiceName;
+    use thermidor_model::testing::mail;
+
+    const HOUR: u64 = 3_600_000;
+    const NOW: u64 = 500_000 * HOUR;
+    /// The standby that backs mail up.
+    const ME: NodeId = 2;
+
+    /// Mail goes to alice and carol every hour; the last backups are of these ages.
+    fn two_friends(ages: [u64; 2]) -> State {
+        let mut state = state();
+        state.friends.insert(home("carol"), state.friends[&home("alice")].clone());
+        let record =
+            |age| BackupRecord { made: Some(NOW - age), proven: Some(NOW - age), ..BackupRecord::default() };
+        let records = [(home("alice"), record(ages[0])), (home("carol"), record(ages[1]))];
+        state.backups.insert(Subject::Service(mail()), records.into());
+        state
+    }
+
+    fn begun(state: &State, queue: &QueueState, leader: NodeId, elsewhere: &[JobKey]) -> Vec<String> {
+        let (gone, elsewhere) = (&BTreeSet::new(), &elsewhere.iter().cloned().collect());
+        let (leader, instant) = (Some(leader), Instant::now());
+        let outlook = Outlook { state, queue, me: ME, leader, gone, elsewhere, awake: 0, now: NOW, instant };
+        let text = |run: &Run| {
+            let friends: Vec<_> = run.friends.iter().map(|(one, _)| one.decision.friend.as_str()).collect();
+            format!("{:?} {} {}", run.task, run.subject, friends.join(" "))
+        };
+        outlook.runs().iter().map(text).collect()
+    }
+
+    fn mail_at(friend: &str) -> JobKey {
+        (Subject::Service(mail()), home(friend))
+    }
+
+    #[test]
+    fn a_backup_that_runs_here_or_elsewhere_keeps_only_its_own_friend_busy() {
+        let (state, mut queue) = (two_friends([2 * HOUR, 2 * HOUR]), QueueState::default());
+        assert!(
+            matches!(&begun(&state, &queue, 1, &[])[..], [one] if one.contains("alice") && one.contains("carol"))
+        );
+        assert_eq!(begun(&state, &queue, 1, &[mail_at("carol")]), ["Backup mail alice"]);
+        let progress = tokio::sync::watch::Sender::default().subscribe();
+        let (task, place, folder) = (Task::Backup, Place::FirstUpload, "mail".into());
+        queue
+            .running
+            .insert(mail_at("carol"), RunningTask { task, place, begun: Instant::now(), folder, progress });
+        assert_eq!(begun(&state, &queue, 1, &[]), ["Backup mail alice"]);
+        queue.ordered.insert(mail_at("alice"), Task::Prove);
+        assert_eq!(begun(&state, &queue, 1, &[]), ["Prove mail alice"]);
+    }
+
+    #[test]
+    fn a_service_is_stopped_once_for_friends_whose_turns_are_near() {
+        let with = |mode, ages| {
+            let mut state = two_friends(ages);
+            let service = state.declared.as_mut().unwrap().spec.services.get_mut(&mail()).unwrap();
+            service.backup.as_mut().unwrap().mode = mode;
+            begun(&state, &QueueState::default(), 1, &[])
+        };
+        let near = [HOUR, HOUR - HOUR / 10 - 1];
+        assert_eq!(with(None, near), ["Backup mail alice"]);
+        assert_eq!(with(Some(BackupMode::Stopped), near), ["Backup mail alice carol"]);
+        assert_eq!(with(Some(BackupMode::Stopped), [HOUR, HOUR / 2]), ["Backup mail alice"]);
+    }
+
+    #[test]
+    fn the_leader_goes_on_with_the_deletion_of_a_service_that_is_gone() {
+        let (mut state, mut queue) = (two_friends([0, 0]), QueueState::default());
+        let films = Subject::Service(ServiceName::new("films").unwrap());
+        let unfinished = BackupRecord { tidied: Some(0), ..BackupRecord::default() };
+        state.backups.insert(films.clone(), [(home("alice"), unfinished)].into());
+        let rest = "Forget(Rest) films alice".to_owned();
+        assert!(begun(&state, &queue, ME, &[]).contains(&rest));
+        assert_eq!(begun(&state, &queue, 1, &[]), [""; 0]);
+        queue.left.insert((films, home("alice")), Instant::now());
+        assert!(!begun(&state, &queue, ME, &[]).contains(&rest));
+    }
+}
