@@ -3,14 +3,17 @@
 
 #![forbid(unsafe_code)]
 
+mod agreement;
 mod as_of_view;
 mod backend;
 mod challenges;
 mod client;
 mod clock_ahead;
+mod early_vault;
 mod faults;
 mod fetch;
 mod fixture;
+mod forget;
 mod hours;
 mod incomplete;
 mod job;
@@ -20,5 +23,7 @@ mod power_loss;
 mod protocol;
 mod prune;
 mod rekey;
+mod repair;
 mod restic;
 mod restic_process;
+mod source_files;

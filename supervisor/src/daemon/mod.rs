@@ -113,6 +113,7 @@ fn handlers(here: &Arc<OnceLock<Context>>) -> BTreeMap<&'static str, Handler> {
         ("leave", handler(here, |c, _, body| async move { c.leader.answer_removal(body).await })),
         ("view", handler(here, |c, _, _| async move { c.leader.answer_view() })),
         ("backup", handler(here, |c, _, body| async move { backups::answer(&c.backups.queue, body) })),
+        ("backup-hold", handler(here, |c, _, body| async move { c.backups.holds.answer(body).await })),
         ("restore", handler(here, |c, _, body| async move { restores::answer(&c.restores, &body) })),
         ("vault", handler(here, |c, _, body| async move { friends::answer(&c.paths, body).await })),
         (upgrade::KIND, handler(here, |c, from, body| async move { c.upgrades().answer(from, body).await })),
