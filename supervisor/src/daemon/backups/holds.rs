@@ -2,9 +2,11 @@
 //! active one, which ends the hold by itself after a time limit, or when the service is to leave.
 
 use crate::daemon::node::observed::SharedObserved;
+use crate::daemon::volumes::write_back;
 use crate::paths::Paths;
 use anyhow::{Context as _, anyhow, ensure};
 use bytes::Bytes;
+use futures::future::try_join_all;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -261,15 +263,9 @@ impl Holds {
     async fn write_out(&self, service: &ServiceName) -> anyhow::Result<()> {
         let state = self.node.state().borrow().clone();
         let replicated = state.volumes_of(service).filter(|(_, volume)| !volume.driver.is_folder());
-        let mounts: Vec<_> =
-            replicated.map(|(name, _)| self.paths.volume(name.as_str()).join("mnt")).collect();
-        let write = |mount: &PathBuf| Ok(rustix::fs::syncfs(std::fs::File::open(mount)?)?);
-        let written =
-            tokio::task::spawn_blocking(move || -> std::io::Result<()> { mounts.iter().try_for_each(write) });
-        timeout(WRITE_OUT_MAX, written)
-            .await
-            .context("its volumes are too slow")??
-            .context("writing its volumes out")
+        let written = try_join_all(replicated.map(|(name, _)| write_back::here(&self.paths, name)));
+        timeout(WRITE_OUT_MAX, written).await.context("its volumes are too slow")?.context("writing its volumes out")?;
+        Ok(())
     }
 
     /// A file for each paused service, with the path of its cgroup.

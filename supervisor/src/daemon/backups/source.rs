@@ -5,6 +5,7 @@ use super::holds::HoldClaim;
 use super::queue::BackupQueue;
 use super::{Backups, folder_copy};
 use crate::clock::unix_ms;
+use crate::daemon::volumes::write_back;
 use anyhow::Context as _;
 use futures::future::join_all;
 use std::path::PathBuf;
@@ -113,6 +114,10 @@ impl BackupSource {
             tracing::warn!(%service, "the snapshots of its volumes may be a moment apart: {error:#}");
             Ok(())
         };
+        // A hold does that itself. After a failure, which is logged, the snapshots have what was fsynced.
+        if mode == BackupMode::Running {
+            write_back::before_snapshot(&backups.node, state, service).await;
+        }
         let hold = match HoldClaim::make(&backups.node, state, service, mode, limit).await {
             Ok(hold) => hold,
             Err(e) => tolerate(e).map(|()| None)?,

@@ -40,10 +40,15 @@ pub(in crate::daemon) async fn before_snapshot(
     Some(warning)
 }
 
+/// Writes back a volume that is attached on this radiator.
+pub(in crate::daemon) async fn here(paths: &Paths, volume: &VolumeName) -> io::Result<()> {
+    with_file_system(paths, volume, FileSystem::write_back).await
+}
+
 /// Answers a request of a member.
 pub async fn answer(paths: &Paths, body: Bytes) -> Result<Bytes, String> {
     let volume = VolumeName::new(String::from_utf8_lossy(&body)).map_err(|e| e.to_string())?;
-    let done = with_file_system(paths, &volume, FileSystem::write_back).await;
+    let done = here(paths, &volume).await;
     done.map(|()| Bytes::new()).map_err(|e| format!("can't write the volume back: {e}"))
 }
 
