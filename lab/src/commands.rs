@@ -4,7 +4,7 @@ use crate::{Lab, Options, client, demo, home_images, registry};
 use anyhow::Result;
 use std::path::PathBuf;
 use std::process::ExitCode;
-use thermidor_supervisor::cli::laboratory::LabCommand;
+use thermidor_supervisor::cli::lab::LabCommand;
 use thermidor_supervisor::paths::this_program;
 
 /// Runs a command. `thermidor` is the program for the radiators; the one beside this program if `None`.

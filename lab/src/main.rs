@@ -6,7 +6,7 @@ use clap::Parser;
 use std::path::PathBuf;
 use std::process::ExitCode;
 use thermidor_supervisor::api::CommandError;
-use thermidor_supervisor::cli::laboratory::LabCommand;
+use thermidor_supervisor::cli::lab::LabCommand;
 use thermidor_supervisor::program;
 
 /// Run a home of several radiators on this machine, for the demo and the tests.

@@ -17,5 +17,5 @@ pub mod sensor;
 mod systemd;
 #[cfg(test)]
 mod testing;
-pub(crate) mod units;
+pub(crate) mod format;
 mod upgrade;

@@ -3,10 +3,10 @@
 
 #![forbid(unsafe_code)]
 
-mod kept_text;
+mod snapshot;
 
 use clap::{Command, CommandFactory};
-use kept_text::difference;
+use snapshot::difference;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::{env, fs};
@@ -49,7 +49,7 @@ fn the_help_of_every_command_is_as_in_its_file() {
     if env::var_os("UPDATE_EXPECT").is_some() {
         fs::remove_dir_all(folder).ok();
     }
-    let mut differences = kept_text::compare(&expected);
+    let mut differences = snapshot::compare(&expected);
     for file in fs::read_dir(folder).into_iter().flatten().map(|entry| entry.unwrap().path()) {
         if !expected.contains_key(&file) {
             differences += &format!("{}\nno such command\n\n", file.display());

@@ -6,7 +6,7 @@
 
 #![forbid(unsafe_code)]
 
-mod kept_text;
+mod snapshot;
 
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -82,6 +82,6 @@ fn commands_print_what_is_in_the_files() {
     let files = files.filter(|file| file.extension().is_some_and(|e| e == "txt"));
     let texts: BTreeMap<PathBuf, String> = files.map(|file| (file.clone(), printed(&file))).collect();
     assert!(!texts.is_empty());
-    let differences = kept_text::compare(&texts);
+    let differences = snapshot::compare(&texts);
     assert!(differences.is_empty(), "{differences}If this is intended, run this test with UPDATE_EXPECT=1.");
 }

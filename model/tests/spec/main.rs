@@ -4,4 +4,4 @@ mod difference;
 mod golden;
 mod home;
 mod schema;
-mod wrong;
+mod errors;

@@ -1,6 +1,6 @@
 //! Requests between members, proofs of leadership, the client, and invalid input from the network.
 
-use crate::harness::slow_line::three_slow;
+use crate::harness::slow_link::three_slow;
 use crate::harness::*;
 use bytes::Bytes;
 use std::collections::BTreeMap;

@@ -19,7 +19,7 @@ mod lifecycle;
 mod logs_and_stats;
 mod populate_volume;
 mod registries;
-mod restore_test;
+mod test_restore;
 mod subpath;
 
 pub use build_context::pack_context;
@@ -30,7 +30,7 @@ pub use error::EngineError;
 pub use inspect::ignores_sigterm;
 pub use lifecycle::ContainerStatus;
 pub use logs_and_stats::{ContainerEvent, LogLine, Usage};
-pub use restore_test::LABEL_RESTORE_TEST;
+pub use test_restore::LABEL_RESTORE_TEST;
 
 use bollard::{API_DEFAULT_VERSION, Docker};
 use epoch_file::Epochs;

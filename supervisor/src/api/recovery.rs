@@ -223,7 +223,7 @@ pub fn restore_text(line: &RestoreLine) -> String {
 pub fn progress_text(done: u64, total: u64, left_s: Option<u64>) -> String {
     let percent = (u128::from(done) * 100 / u128::from(total.max(1))).min(99);
     let left = left_s.map(|seconds| format!(", about {} left", rounded_time(seconds))).unwrap_or_default();
-    format!("{percent} %, {} of {}{left}", crate::units::bytes(done), crate::units::bytes(total))
+    format!("{percent} %, {} of {}{left}", crate::format::bytes(done), crate::format::bytes(total))
 }
 
 fn rounded_time(seconds: u64) -> String {

@@ -5,7 +5,7 @@ use crate::api::status::{HomeStatus, RadiatorLine};
 use crate::api::{CommandError, Reply, Request, client};
 use crate::cli::output::{confirmed, print_bytes};
 use crate::paths::Paths;
-use crate::units::bytes;
+use crate::format::bytes;
 use clap::Args;
 use std::collections::BTreeMap;
 use std::io::IsTerminal;
@@ -219,8 +219,8 @@ fn pack_contexts(file: &Path, spec: &mut HomeSpec) -> Result<BTreeMap<String, Sh
             return Err(CommandError::new(format!(
                 "{name}: the build context {} is too large: {} packed, and at most {} are allowed",
                 context.display(),
-                crate::units::bytes(bytes.len() as u64),
-                crate::units::bytes(CONTEXT_MAX_BYTES as u64)
+                crate::format::bytes(bytes.len() as u64),
+                crate::format::bytes(CONTEXT_MAX_BYTES as u64)
             ))
             .with_hint("move files that the image does not need out of that folder"));
         }

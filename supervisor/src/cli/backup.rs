@@ -6,7 +6,7 @@ use crate::api::backups::{BackupLine, BackupList, BackupTask, StartedTasks};
 use crate::api::{CommandError, Request, client};
 use crate::cli::output::{Format, Output, local_time, print_line, print_list, table};
 use crate::paths::Paths;
-use crate::units::bytes;
+use crate::format::bytes;
 use clap::Subcommand;
 use std::io::{IsTerminal, Write};
 use std::time::{Duration, Instant};

@@ -3,7 +3,7 @@
 use crate::api::scrub::ScrubStatus;
 use crate::api::status::{RadiatorLine, ServiceLine, VolumeLine};
 use crate::cli::output::{celsius, local_time, probe_text, replica_state, watts};
-use crate::units::bytes;
+use crate::format::bytes;
 use thermidor_model::replication::ResyncMode;
 use thermidor_model::telemetry::ResyncProgress;
 

@@ -9,7 +9,7 @@ use crate::api::{CommandError, Request, client};
 use crate::cli::output::{Format, Output, confirmed, local_time, print, print_line, table};
 use crate::clock::unix_ms;
 use crate::paths::Paths;
-use crate::units::bytes;
+use crate::format::bytes;
 use clap::Subcommand;
 use serde::Serialize;
 use std::io::IsTerminal;

@@ -18,7 +18,7 @@ mod join;
 mod join_code;
 mod kit;
 mod kit_split;
-pub mod laboratory;
+pub mod lab;
 mod leave;
 mod listen_address;
 mod mail;
@@ -68,7 +68,7 @@ pub struct Cli {
 #[derive(Debug, Subcommand)]
 enum Verb {
     #[command(flatten)]
-    Lab(laboratory::LabCommand),
+    Lab(lab::LabCommand),
     /// Check whether this machine can run a radiator, and print how to fix what is wrong.
     Doctor(Output),
     /// Install the program as a service of systemd, or remove it; for machines without the package.

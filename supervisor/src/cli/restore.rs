@@ -145,7 +145,7 @@ fn announce(
         ),
         None => eprintln!(
             "Restoring {what} ({files} files, {}) from {source}{remark}.",
-            crate::units::bytes(bytes)
+            crate::format::bytes(bytes)
         ),
     }
     Ok(())

@@ -10,7 +10,7 @@ use crate::cli::output::{
 };
 use crate::cli::problems::problems;
 use crate::paths::Paths;
-use crate::units::bytes;
+use crate::format::bytes;
 use serde::Serialize;
 use thermidor_model::ServiceName;
 

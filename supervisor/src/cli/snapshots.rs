@@ -4,7 +4,7 @@ use crate::api::status::{SnapshotLine, SnapshotList};
 use crate::api::{CommandError, Request, SnapshotCommand, client};
 use crate::cli::output::{Format, local_time, print_line, print_list, table};
 use crate::paths::Paths;
-use crate::units::bytes;
+use crate::format::bytes;
 use thermidor_model::{RadiatorName, SnapshotName, VolumeName};
 
 fn ask(

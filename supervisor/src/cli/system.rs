@@ -2,7 +2,7 @@
 
 mod stop;
 
-use super::laboratory;
+use super::lab;
 use super::processes::engine_socket;
 use crate::api::CommandError;
 use crate::paths::{DATA_DEFAULT, Paths, this_program};
@@ -265,7 +265,7 @@ fn remove(root: &Path) -> Result<Vec<PathBuf>, CommandError> {
         }
     }
     let program = root.join(PROGRAM);
-    for program in [program.with_file_name(laboratory::PROGRAM), program] {
+    for program in [program.with_file_name(lab::PROGRAM), program] {
         if remove_if_there(&program)? {
             removed.push(program);
         }
@@ -282,9 +282,9 @@ fn put_program(root: &Path, program: &Path) -> Result<bool, CommandError> {
     let bytes = fs::read(program).map_err(failed("read", program))?;
     let path = root.join(PROGRAM);
     // For `thermidor demo`, where it was built too.
-    let lab = program.with_file_name(laboratory::PROGRAM);
+    let lab = program.with_file_name(lab::PROGRAM);
     if let Some(bytes) = durable_file::read_if_there(&lab).map_err(failed("read", &lab))? {
-        put(&path.with_file_name(laboratory::PROGRAM), &bytes, 0o755)?;
+        put(&path.with_file_name(lab::PROGRAM), &bytes, 0o755)?;
     }
     if fs::read(&path).is_ok_and(|present| present == bytes) {
         return Ok(false);

@@ -5,7 +5,7 @@ use crate::api::{CommandError, Request, client};
 use crate::cli::arguments::refused;
 use crate::cli::output::confirmed;
 use crate::paths::Paths;
-use crate::units::bytes;
+use crate::format::bytes;
 use thermidor_model::{RadiatorName, VolumeName};
 use thermidor_services::volume::image::header::DATA_OFFSET;
 

@@ -16,7 +16,7 @@ mod recovery_kit;
 mod restores;
 mod revoke_member;
 #[cfg(test)]
-mod small_home;
+mod test_home;
 mod upgrade;
 mod volumes;
 

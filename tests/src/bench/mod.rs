@@ -8,7 +8,7 @@ pub mod footprint;
 pub mod friends;
 pub mod install;
 pub mod processes;
-pub mod takeover;
+pub mod failover;
 pub mod volumes;
 
 use anyhow::{Context, Result, bail, ensure};
@@ -30,7 +30,7 @@ pub struct Group {
 
 /// All groups, in the order in which they run.
 pub const GROUPS: &[Group] =
-    &[takeover::GROUP, consensus::GROUP, volumes::GROUP, friends::GROUP, footprint::GROUP, install::GROUP];
+    &[failover::GROUP, consensus::GROUP, volumes::GROUP, friends::GROUP, footprint::GROUP, install::GROUP];
 
 /// The environment of a group.
 #[derive(Debug, Clone)]

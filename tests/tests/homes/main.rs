@@ -30,7 +30,7 @@ mod probe;
 mod process_kills;
 mod promote_replica;
 mod recover;
-mod restore_test;
+mod test_restore;
 mod second_restore;
 mod shrinking_home;
 mod stolen_radiator;

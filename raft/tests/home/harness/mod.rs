@@ -1,7 +1,7 @@
 //! A home of real members on loopback. Each has its own temporary folder.
 #![allow(dead_code)]
 
-pub mod slow_line;
+pub mod slow_link;
 
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};

@@ -9,7 +9,7 @@ use super::processes::engine_socket;
 use crate::api::peers::PeerReport;
 use crate::api::{Request, client};
 use crate::paths::Paths;
-use crate::units::bytes;
+use crate::format::bytes;
 use serde::Serialize;
 use std::path::{Path, PathBuf};
 use thermidor_host::disk_space::{DiskSpace, FILES_LOW};

@@ -5,7 +5,7 @@ use crate::api::friends::{FriendLine, FriendList, RemovedFriendLine};
 use crate::api::{CommandError, Request, client};
 use crate::cli::output::{confirmed, local_time};
 use crate::paths::Paths;
-use crate::units::bytes;
+use crate::format::bytes;
 use thermidor_model::name::HomeName;
 
 pub(super) fn main(paths: &Paths, home: &HomeName, delete_data: bool, yes: bool) -> Result<(), CommandError> {

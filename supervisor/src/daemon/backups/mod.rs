@@ -8,7 +8,7 @@ mod due;
 mod folder_copy;
 mod holds;
 pub(crate) mod queue;
-mod restore_test;
+mod test_restore;
 mod source;
 mod stage;
 mod wanted;
@@ -61,7 +61,7 @@ pub async fn run(backups: Backups) {
     let mut jobs = JoinSet::new();
     let mut tidied = None;
     loop {
-        restore_test::remove_leftovers(&backups).await;
+        test_restore::remove_leftovers(&backups).await;
         while jobs.try_join_next().is_some() {
             tidied = None;
         }

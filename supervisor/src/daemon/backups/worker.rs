@@ -239,7 +239,7 @@ impl JobContext<'_> {
         let (backups, state) = (self.backups, self.state);
         match (self.source, pair.task) {
             (Some(source), _) => self.sent(pair, round, source, was).await,
-            (None, Task::Drill) => restore_test::run(backups, state, round, door, was).await,
+            (None, Task::Drill) => test_restore::run(backups, state, round, door, was).await,
             (None, Task::Ask) => round.audit(was, unix_ms).await,
             (None, Task::Forget(Forget::Everything)) if is_wanted(&wanted_backups(state), &pair.key()) => {
                 failed(

@@ -388,9 +388,9 @@ pub fn now() -> Now {
 }
 
 #[cfg(test)]
-mod late_answer;
+mod late_answer_tests;
 #[cfg(test)]
-mod reported_end;
+mod reported_end_tests;
 
 #[cfg(test)]
 mod tests {

@@ -7,7 +7,7 @@ use crate::daemon::context::Context;
 use crate::daemon::friends::vault_connection::connect_to_vault;
 use crate::daemon::node::executor;
 use crate::daemon::recovery_kit::kit;
-use crate::daemon::small_home::SmallHome;
+use crate::daemon::test_home::SmallHome;
 use crate::testing::Friend;
 use std::ops::Deref;
 use std::path::{Path, PathBuf};

@@ -106,7 +106,7 @@ impl Restores {
                 )
             },
         )?;
-        let size = crate::units::bytes(needed.bytes);
+        let size = crate::format::bytes(needed.bytes);
         telling.send_replace(format!("Restoring {size} of {service} from {source}{}", offer.remark()));
         let (progress, mut told) = (Arc::<FetchProgress>::default(), 0);
         // One line for each percent.

@@ -99,7 +99,7 @@ async fn with_file_system(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::daemon::small_home::SmallHome;
+    use crate::daemon::test_home::SmallHome;
     use thermidor_model::spec::VolumeDriver;
     use thermidor_model::testing::{box_volume, mail, serving_home};
 

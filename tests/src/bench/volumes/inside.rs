@@ -66,7 +66,7 @@ pub fn run(orders: &Orders) -> Result<()> {
     }
     report.rss_mib = sides.home.pids().into_iter().map(most_memory).collect::<Result<_>>()?;
     let mount = sides.dir(Storage::Volume);
-    report.takeovers = takeover::run(&mut sides.home, mount, setting("THERMIDOR_BENCH_RUNS", RUNS)?, &say)?;
+    report.takeovers = failover::run(&mut sides.home, mount, setting("THERMIDOR_BENCH_RUNS", RUNS)?, &say)?;
     let text = serde_json::to_vec(&report)?;
     fs::write(&orders.report, text).with_context(|| format!("write {}", orders.report.display()))
 }

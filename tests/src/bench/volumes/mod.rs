@@ -11,7 +11,7 @@ mod postfix;
 mod raft;
 mod report;
 mod sides;
-mod takeover;
+mod failover;
 mod tls;
 
 use super::figures::{Bound, Figure, quantile};

@@ -3,7 +3,7 @@
 use super::*;
 use crate::daemon::friends::vault_connection::connect_to_vault;
 use crate::daemon::recovery_kit::{home_export, kit_for, replace_kit};
-use crate::daemon::small_home::SmallHome;
+use crate::daemon::test_home::SmallHome;
 use crate::testing::Friend as Lender;
 use std::ops::Deref;
 use std::path::Path;

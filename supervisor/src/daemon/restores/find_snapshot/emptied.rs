@@ -85,7 +85,7 @@ impl SnapshotOffer {
         was: &ListedSize,
     ) -> ChoiceNeeded {
         let what =
-            |m: &ListedSize| format!("{} files and folders, {}", m.entries, crate::units::bytes(m.bytes));
+            |m: &ListedSize| format!("{} files and folders, {}", m.entries, crate::format::bytes(m.bytes));
         let when = |s: &Snapshot| s.time.strftime("%Y-%m-%d %H:%M UTC").to_string();
         // Without the path the command would replace all files of the service.
         let path = path_option(wish.path.as_ref());

@@ -1,7 +1,7 @@
 //! The leader reports the end of a service in place of a radiator that is gone. From then on no lease of that epoch may
 //! be granted: the next start follows no active one, and waits for no lease.
 
-use super::late_answer::{ask, since, test_leader};
+use super::late_answer_tests::{ask, since, test_leader};
 use super::*;
 use thermidor_model::testing::{mail, serving_home};
 
