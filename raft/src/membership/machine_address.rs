@@ -7,6 +7,9 @@ use std::net::{IpAddr, UdpSocket};
 /// which of this machine's addresses it would use.
 const ELSEWHERE: [(&str, &str); 2] = [("0.0.0.0:0", "192.0.2.1:9"), ("[::]:0", "[2001:db8::1]:9")];
 
+/// How the names of container engines' bridges begin.
+const CONTAINER_BRIDGES: [&str; 3] = ["docker", "podman", "cni-"];
+
 /// Whether this machine has the address now.
 pub(super) fn is_local_address(ip: IpAddr) -> bool {
     !matches!(UdpSocket::bind((ip, 0)), Err(e) if e.kind() == io::ErrorKind::AddrNotAvailable)
@@ -24,10 +27,41 @@ pub(crate) fn missing_address_warning(ip: IpAddr) -> Option<String> {
 
 /// The address that this machine uses towards other networks; one of IPv6 if it has no other.
 pub fn outbound_ip() -> Option<IpAddr> {
+    let routes = std::fs::read_to_string("/proc/net/route").unwrap_or_default();
     let own = |(from, to): (&str, &str)| {
         let socket = UdpSocket::bind(from).ok()?;
         socket.connect(to).ok()?;
-        Some(socket.local_addr().ok()?.ip()).filter(|ip| !ip.is_unspecified())
+        Some(socket.local_addr().ok()?.ip())
+            .filter(|ip| !ip.is_unspecified() && !is_for_containers(*ip, &routes))
     };
     ELSEWHERE.into_iter().find_map(own)
+}
+
+/// Whether an address is that of a container engine's bridge, by the table in `/proc/net/route`. The kernel uses one for
+/// other networks while the machine has a route there and no address of its own yet.
+fn is_for_containers(ip: IpAddr, routes: &str) -> bool {
+    let IpAddr::V4(ip) = ip else { return false };
+    let covers = |line: &str| {
+        let fields: Vec<&str> = line.split_whitespace().collect();
+        let number = |at: usize| u32::from_str_radix(fields.get(at)?, 16).ok();
+        let (network, mask) = (number(1)?, number(7)?);
+        let is_bridge = CONTAINER_BRIDGES.iter().any(|name| fields[0].starts_with(name));
+        Some(is_bridge && mask != 0 && u32::from_ne_bytes(ip.octets()) & mask == network)
+    };
+    routes.lines().any(|line| covers(line) == Some(true))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_address_of_dockers_bridge_is_not_the_machines() {
+        let routes = "Iface Destination Gateway Flags RefCnt Use Metric Mask\n\
+            lan0 00000000 0202000A 0003 0 0 0 00000000\n\
+            lan0 0002000A 00000000 0001 0 0 0 00FFFFFF\n\
+            docker0 000011AC 00000000 0001 0 0 0 0000FFFF\n";
+        assert!(is_for_containers([172, 17, 0, 1].into(), routes));
+        assert!(!is_for_containers([10, 0, 2, 15].into(), routes));
+    }
 }
