@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
 /// Default interval of test restores, ms.
-pub const DRILL_DEFAULT_MS: u64 = 7 * 86_400_000;
+pub const TEST_RESTORE_DEFAULT_MS: u64 = 7 * 86_400_000;
 /// The home itself is backed up after each change of its state, and at least this often, ms.
 pub const HOME_EVERY_MS: u64 = 24 * 3_600_000;
 /// Default pause before a failure that passes automatically is tried again, ms.

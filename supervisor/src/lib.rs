@@ -6,6 +6,7 @@ pub mod api;
 pub mod cli;
 mod clock;
 pub mod daemon;
+pub(crate) mod format;
 pub mod guard;
 pub mod mail_notifications;
 mod membership;
@@ -17,5 +18,4 @@ pub mod sensor;
 mod systemd;
 #[cfg(test)]
 mod testing;
-pub(crate) mod format;
 mod upgrade;

@@ -127,7 +127,7 @@ fn a_home_that_used_the_code_is_shown_with_the_four_words() {
     });
     let (status, out, errors) = words(child);
     assert!(status.success(), "{errors}");
-    assert!(out.contains("Connected to alpes") && out.contains("    cabin lemon orbit tiger\n"), "{out}");
+    assert!(errors.contains("Connected to alpes") && out.contains("    cabin lemon orbit tiger\n"), "{out}");
     // Without a terminal nobody can confirm, so the command for that is printed.
-    assert!(out.contains("`thermidor friend confirm alpes` in both homes"), "{out}");
+    assert!(errors.contains("`thermidor friend confirm alpes` in both homes"), "{errors}");
 }

@@ -64,9 +64,7 @@ pub enum JobError {
          example by a larger `size` of the vault's volume"
     )]
     FilesThere { vault: HomeName },
-    #[error(
-        "there is no room here for a test restore: {0}. Delete what nobody needs on this radiator's disk"
-    )]
+    #[error("there is no room here for a test restore: {0}. Free some space on this radiator's disk")]
     NoRoom(crate::restore::NotEnoughSpace),
     #[error("can't derive a key from the recovery kit")]
     Kit,

@@ -56,7 +56,7 @@ pub enum PairingError {
     #[error("this code is too old: make a new one")]
     Expired,
     /// The other side does not know the code, or somebody is in between.
-    #[error("the codes are not the same, or somebody is in between: make a new one")]
+    #[error("the codes differ, or the connection was intercepted: create a new code")]
     WrongCode,
     /// A frame that is invalid or does not follow the one before.
     #[error("the other side sent an unexpected message: is it a Thermidor home?")]

@@ -102,7 +102,7 @@ pub(super) async fn run(
     let mut ticks =
         interval((orders.patience.silence / 20).clamp(Duration::from_millis(50), Duration::from_secs(5)));
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let (mut kept, mut words, mut last_complaint) = (String::new(), Words::default(), None);
+    let (mut kept, mut words, mut last_complaint) = (String::new(), OutputExcerpt::default(), None);
     let (mut status, mut printed) = (None, 0);
     while status.is_none() || !out.at_end || !err.at_end {
         let (line, is_error) = tokio::select! {
@@ -253,12 +253,12 @@ fn read_counters(pid: u32) -> ProcessCounters {
 
 /// Keeps the first and the last lines.
 #[derive(Default)]
-struct Words {
+struct OutputExcerpt {
     first: Vec<String>,
     last: VecDeque<String>,
 }
 
-impl Words {
+impl OutputExcerpt {
     fn add(&mut self, line: String) {
         if self.first.len() < WORDS_MAX {
             return self.first.push(line);

@@ -70,7 +70,7 @@ fn free_place(waiting: &Waiting, running: &[Placed]) -> Option<Place> {
         return None;
     }
     // Each test restore needs the disk space and the memory of a whole service.
-    if *task == Task::Drill && running.iter().any(|other| other.task == Task::Drill) {
+    if *task == Task::TestRestore && running.iter().any(|other| other.task == Task::TestRestore) {
         return None;
     }
     if *subject == Subject::HomeItself {
@@ -155,11 +155,11 @@ mod tests {
     #[test]
     fn one_restore_is_tested_at_a_time_and_a_test_that_waits_delays_no_backup() {
         let waiting = vec![
-            due("mail@alpes", Task::Drill),
-            due("mail@plaine", Task::Drill),
+            due("mail@alpes", Task::TestRestore),
+            due("mail@plaine", Task::TestRestore),
             due("mail@plaine", Task::Backup),
         ];
         let tasks: Vec<_> = admit(waiting, vec![]).iter().map(|one| one.decision.task).collect();
-        assert_eq!(tasks, [Task::Drill, Task::Backup]);
+        assert_eq!(tasks, [Task::TestRestore, Task::Backup]);
     }
 }

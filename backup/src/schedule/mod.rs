@@ -47,7 +47,7 @@ pub struct BackupSchedule {
     /// Times of the day at which backups may start; empty is the whole day.
     pub windows: Vec<Window>,
     /// How often to make a test restore, in ms; 0 is never.
-    pub drill_every: u64,
+    pub test_restore_every: u64,
     /// The first wait after a failure that passes automatically, in ms; it doubles each time. Also the wait after a
     /// start or wake-up, so that the network and other work come first.
     pub retry: u64,
@@ -62,7 +62,7 @@ pub enum Task {
     /// Read a part of the repository back.
     Prove,
     /// Make a test restore.
-    Drill,
+    TestRestore,
     /// Ask the vault for proofs about random ranges of its packs.
     Ask,
     /// Delete backups, as a person has requested.
@@ -171,10 +171,14 @@ fn next_task(
     if record.proven.is_none_or(|proven| proven < made) {
         return (Task::Prove, made, format!("the last backup of {subject} at {friend} is not proved yet"));
     }
-    if wish.drill_every > 0 {
+    if wish.test_restore_every > 0 {
         let drill = test_restore_due(wish, record, now);
         if drill <= now {
-            return (Task::Drill, drill, format!("it is time to try a restore of {subject} from {friend}"));
+            return (
+                Task::TestRestore,
+                drill,
+                format!("it is time to try a restore of {subject} from {friend}"),
+            );
         }
     }
     if record.head.is_some() {
@@ -194,7 +198,7 @@ fn next_task(
 /// When the next test restore is due, after the last successful one or the last failure.
 fn test_restore_due(wish: &BackupSchedule, record: &BackupRecord, now: u64) -> u64 {
     let drilled = record.drilled.and_then(|drilled| plausible_time(drilled, now));
-    let regular = drilled.map_or(0, |drilled| drilled.saturating_add(wish.drill_every));
+    let regular = drilled.map_or(0, |drilled| drilled.saturating_add(wish.test_restore_every));
     match record.drill.as_ref().and_then(|drill| drill.failure.as_ref()) {
         Some(failure) if failure.at <= now => {
             let wait =

@@ -92,17 +92,17 @@ fn test_restore_text(
     }
     match record.drilled {
         // Without a proved backup there is nothing to restore.
-        None if wish.drill_every == 0 || record.proven.is_none() => None,
+        None if wish.test_restore_every == 0 || record.proven.is_none() => None,
         None => Some((true, format!("no restore from {friend} has been tried yet"))),
-        Some(at) if plausible_time(at, now).is_none() => (wish.drill_every > 0).then(|| {
+        Some(at) if plausible_time(at, now).is_none() => (wish.test_restore_every > 0).then(|| {
             (
                 true,
                 format!("it is unknown when a restore from {friend} was last tried, since a clock was ahead"),
             )
         }),
         Some(at) => {
-            let allowed = wish.drill_every.saturating_mul(2).saturating_add(HOUR);
-            let is_old = wish.drill_every > 0 && now.saturating_sub(at) > allowed;
+            let allowed = wish.test_restore_every.saturating_mul(2).saturating_add(HOUR);
+            let is_old = wish.test_restore_every > 0 && now.saturating_sub(at) > allowed;
             let warning = if is_old { ", which is too long ago" } else { "" };
             Some((is_old, format!("a restore from {friend} was last tried {} ago{warning}", age(at))))
         }

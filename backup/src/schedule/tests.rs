@@ -22,7 +22,7 @@ fn wish(every: u64, friends: &[&str]) -> BackupSchedule {
         friends,
         every,
         windows: Vec::new(),
-        drill_every: 0,
+        test_restore_every: 0,
         retry: RETRY_DEFAULT_MS,
     }
 }
@@ -85,13 +85,13 @@ fn the_first_backup_is_due_at_once_and_each_is_proved() {
 #[test]
 fn test_restores_are_due_periodically() {
     let mut daily = wish(DAY, &["alice"]);
-    daily.drill_every = 7 * DAY;
+    daily.test_restore_every = 7 * DAY;
     let records = records_of(&[("alice", made(NOW))]);
-    assert_eq!(short(&daily, &records, NOW + 1), [one("alice", Task::Drill, 0)]);
+    assert_eq!(short(&daily, &records, NOW + 1), [one("alice", Task::TestRestore, 0)]);
     let drilled = BackupRecord { drilled: Some(NOW), ..made(NOW + 7 * DAY - HOUR) };
     let records = records_of(&[("alice", drilled)]);
     assert_eq!(short(&daily, &records, NOW + 7 * DAY - 1)[0].1, Task::Backup);
-    assert_eq!(short(&daily, &records, NOW + 7 * DAY), [one("alice", Task::Drill, 0)]);
+    assert_eq!(short(&daily, &records, NOW + 7 * DAY), [one("alice", Task::TestRestore, 0)]);
 }
 
 #[test]
@@ -118,7 +118,7 @@ fn a_vault_is_audited_between_backups() {
 #[test]
 fn a_failed_test_restore_is_retried_with_growing_pauses_and_delays_no_backup() {
     let mut hourly = wish(HOUR, &["alice"]);
-    hourly.drill_every = 7 * DAY;
+    hourly.test_restore_every = 7 * DAY;
     let mut record = BackupRecord { drilled: Some(NOW - 8 * DAY), ..made(NOW) };
     let mut waits = Vec::new();
     for _ in 0..8 {
@@ -132,7 +132,7 @@ fn a_failed_test_restore_is_retried_with_growing_pauses_and_delays_no_backup() {
     }
     assert_eq!(waits, [30, 60, 120, 240, 480, 960, 1440, 1440]);
     let later = BackupRecord { made: Some(NOW + DAY), proven: Some(NOW + DAY), ..record.clone() };
-    assert_eq!(short(&hourly, &records_of(&[("alice", later)]), NOW + DAY)[0].1, Task::Drill);
+    assert_eq!(short(&hourly, &records_of(&[("alice", later)]), NOW + DAY)[0].1, Task::TestRestore);
     let well = record.after_test_restore(TestRestore::default(), None, NOW);
     assert_eq!(test_restore_due(&hourly, &well, NOW), NOW + 7 * DAY);
     // A failure in the future: the clock was set back.
@@ -147,7 +147,7 @@ fn failed_and_overdue_test_restores_are_warnings_and_successful_ones_are_shown()
         (stands.untried, stands.text.split("; ").skip(1).collect::<Vec<_>>().join("; "))
     };
     assert_eq!(stands(&daily, &made(NOW), NOW), (false, String::new()), "no test restore is configured");
-    daily.drill_every = 7 * DAY;
+    daily.test_restore_every = 7 * DAY;
     assert_eq!(
         stands(&daily, &BackupRecord::default(), NOW),
         (false, String::new()),
@@ -296,10 +296,10 @@ fn a_clock_that_was_set_back_stops_nothing() {
 #[test]
 fn a_test_restore_made_while_the_clock_was_ahead_is_repeated() {
     let mut daily = wish(DAY, &["alice"]);
-    daily.drill_every = 7 * DAY;
+    daily.test_restore_every = 7 * DAY;
     let record = BackupRecord { drilled: Some(NOW + 400 * DAY), ..made(NOW) };
     let records = records_of(&[("alice", record)]);
-    assert_eq!(short(&daily, &records, NOW + 1), [one("alice", Task::Drill, 0)]);
+    assert_eq!(short(&daily, &records, NOW + 1), [one("alice", Task::TestRestore, 0)]);
     let stands = summarize(&daily, &records, NOW + 1);
     assert!(stands.untried && stands.text.contains("a clock was ahead"), "{}", stands.text);
 }
@@ -361,7 +361,7 @@ fn backups_stay_regular_over_a_month() {
                     *backups.entry(decision.friend.to_string()).or_insert(0u64) += 1;
                 }
                 Task::Prove => record.proven = record.made,
-                Task::Drill | Task::Ask => panic!("no drill is wished, and no head was signed"),
+                Task::TestRestore | Task::Ask => panic!("no drill is wished, and no head was signed"),
                 Task::Forget(_) | Task::Repair => panic!("only a person requests that"),
             }
         }

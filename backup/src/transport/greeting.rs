@@ -36,7 +36,7 @@ pub struct Refused {
 
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-enum First {
+enum Greeting {
     Welcome(Welcome),
     Refused(String),
 }
@@ -50,7 +50,7 @@ async fn send(io: &mut (impl AsyncWrite + Unpin), first: &impl Serialize) -> io:
 
 /// Accepts a friend.
 pub async fn welcome(io: &mut (impl AsyncWrite + Unpin), welcome: Welcome) -> io::Result<()> {
-    send(io, &First::Welcome(welcome)).await
+    send(io, &Greeting::Welcome(welcome)).await
 }
 
 /// Refuses a caller with a reason, sends the claim of a later generation if there is one, and closes the connection.
@@ -60,7 +60,7 @@ pub async fn refuse(
     why: &str,
     word: Option<&SignedStatement>,
 ) -> io::Result<()> {
-    send(io, &First::Refused(why.chars().take(GREETING_MAX / 8).collect())).await?;
+    send(io, &Greeting::Refused(why.chars().take(GREETING_MAX / 8).collect())).await?;
     if let Some(word) = word {
         send(io, word).await?;
     }
@@ -70,8 +70,8 @@ pub async fn refuse(
 /// Reads the vault's greeting.
 pub(super) async fn read_greeting(io: &mut (impl AsyncRead + Unpin)) -> io::Result<Result<Welcome, Refused>> {
     Ok(match serde_json::from_slice(&read_text(io).await?)? {
-        First::Welcome(welcome) => Ok(welcome),
-        First::Refused(why) => {
+        Greeting::Welcome(welcome) => Ok(welcome),
+        Greeting::Refused(why) => {
             // A vault without a claim closes the connection here.
             let word = read_text(io).await.ok().and_then(|text| serde_json::from_slice(&text).ok());
             Err(Refused { why: why.chars().filter(|c| !c.is_control()).collect(), word })

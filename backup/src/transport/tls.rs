@@ -17,7 +17,7 @@ use thermidor_tls::Trust;
 pub(super) fn server(own: &[OwnCertificate], friends: Option<Pins>) -> Result<Arc<ServerConfig>, Error> {
     let protocol = if friends.is_some() { VAULT } else { PAIRING };
     let trust = friends.map(|pins| Arc::new(TrustedPeers::These(pins)) as Arc<dyn Trust>);
-    let mut config = thermidor_tls::server(trust, Arc::new(ShowsExpected::new(own)))?;
+    let mut config = thermidor_tls::server(trust, Arc::new(CertificateResolver::new(own)))?;
     config.alpn_protocols = vec![protocol.to_vec()];
     Ok(Arc::new(config))
 }
@@ -37,15 +37,15 @@ pub(super) fn client(own: Option<&OwnCertificate>, pin: Pin) -> Result<Arc<Clien
 
 /// While a kit is replaced a home has two keys, and each friend expects one of them.
 #[derive(Debug)]
-struct ShowsExpected(Vec<(String, Arc<CertifiedKey>)>);
+struct CertificateResolver(Vec<(String, Arc<CertifiedKey>)>);
 
-impl ShowsExpected {
+impl CertificateResolver {
     fn new(own: &[OwnCertificate]) -> Self {
         Self(own.iter().map(|own| (own.public().name(), own.certified())).collect())
     }
 }
 
-impl ResolvesServerCert for ShowsExpected {
+impl ResolvesServerCert for CertificateResolver {
     fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
         let expected = hello.server_name();
         let meant = self.0.iter().find(|(name, _)| expected == Some(name.as_str()));

@@ -24,29 +24,29 @@ const LIST_PIECE: usize = 64 << 10;
 
 /// The requested bytes of a file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Wanted {
+enum ByteRange {
     All,
     /// From the first offset up to, not including, the second.
     Part(u64, u64),
 }
 
 /// Parses `Range`. Anything but one range of bytes is ignored, as HTTP demands.
-fn wanted(headers: &HeaderMap, size: u64) -> Result<Wanted, Refusal> {
+fn wanted(headers: &HeaderMap, size: u64) -> Result<ByteRange, Refusal> {
     let given = headers.get(header::RANGE).and_then(|v| v.to_str().ok());
     let Some((from, to)) = given.and_then(|v| v.strip_prefix("bytes=")).and_then(|v| v.split_once('-'))
     else {
-        return Ok(Wanted::All);
+        return Ok(ByteRange::All);
     };
     let number = |text: &str| text.trim().parse::<u64>().ok();
     match (number(from), number(to)) {
         (Some(from), _) if from >= size && (to.is_empty() || number(to).is_some()) => {
             Err(Refusal::Range(size))
         }
-        (Some(from), Some(to)) if to >= from => Ok(Wanted::Part(from, to.saturating_add(1).min(size))),
-        (Some(from), None) if to.is_empty() => Ok(Wanted::Part(from, size)),
+        (Some(from), Some(to)) if to >= from => Ok(ByteRange::Part(from, to.saturating_add(1).min(size))),
+        (Some(from), None) if to.is_empty() => Ok(ByteRange::Part(from, size)),
         (None, Some(0)) if from.is_empty() => Err(Refusal::Range(size)),
-        (None, Some(last)) if from.is_empty() => Ok(Wanted::Part(size.saturating_sub(last), size)),
-        _ => Ok(Wanted::All),
+        (None, Some(last)) if from.is_empty() => Ok(ByteRange::Part(size.saturating_sub(last), size)),
+        _ => Ok(ByteRange::All),
     }
 }
 
@@ -72,8 +72,8 @@ pub(super) async fn item(
         return reply.body(Body::default()).map_err(|e| Refusal::Io(io::Error::other(e)));
     }
     let (reply, from, to) = match wanted(headers, found.size)? {
-        Wanted::All => (reply, 0, found.size),
-        Wanted::Part(from, to) => {
+        ByteRange::All => (reply, 0, found.size),
+        ByteRange::Part(from, to) => {
             let range = format!("bytes {from}-{}/{}", to - 1, found.size);
             (reply.status(StatusCode::PARTIAL_CONTENT).header(header::CONTENT_RANGE, range), from, to)
         }
@@ -184,18 +184,18 @@ mod tests {
             headers.insert(header::RANGE, range.parse().unwrap());
             wanted(&headers, 100).map_err(|e| e.status().as_u16())
         };
-        assert_eq!(ask("bytes=0-"), Ok(Wanted::Part(0, 100)));
-        assert_eq!(ask("bytes=10-19"), Ok(Wanted::Part(10, 20)));
-        assert_eq!(ask("bytes=10-1000"), Ok(Wanted::Part(10, 100)));
-        assert_eq!(ask("bytes=99-99"), Ok(Wanted::Part(99, 100)));
-        assert_eq!(ask("bytes=-10"), Ok(Wanted::Part(90, 100)));
-        assert_eq!(ask("bytes=-1000"), Ok(Wanted::Part(0, 100)));
+        assert_eq!(ask("bytes=0-"), Ok(ByteRange::Part(0, 100)));
+        assert_eq!(ask("bytes=10-19"), Ok(ByteRange::Part(10, 20)));
+        assert_eq!(ask("bytes=10-1000"), Ok(ByteRange::Part(10, 100)));
+        assert_eq!(ask("bytes=99-99"), Ok(ByteRange::Part(99, 100)));
+        assert_eq!(ask("bytes=-10"), Ok(ByteRange::Part(90, 100)));
+        assert_eq!(ask("bytes=-1000"), Ok(ByteRange::Part(0, 100)));
         for outside in ["bytes=100-", "bytes=100-200", "bytes=-0"] {
             assert_eq!(ask(outside), Err(416), "{outside}");
         }
         for none in ["bytes=20-10", "bytes=a-b", "bytes=1-2,4-5", "lines=1-2", "bytes=", "bytes=-"] {
-            assert_eq!(ask(none), Ok(Wanted::All), "{none}");
+            assert_eq!(ask(none), Ok(ByteRange::All), "{none}");
         }
-        assert_eq!(wanted(&HeaderMap::new(), 0).unwrap(), Wanted::All);
+        assert_eq!(wanted(&HeaderMap::new(), 0).unwrap(), ByteRange::All);
     }
 }

@@ -227,13 +227,13 @@ impl Vault {
 
     /// Carries out the deletions that are due; returns by friend the lists that are done, or the error. To be called
     /// every few minutes; blocks on the disk.
-    pub fn carry_out_deletions(&self) -> Vec<(HomeName, io::Result<Vec<DeletionList>>)> {
+    pub fn run_due_deletions(&self) -> Vec<(HomeName, io::Result<Vec<DeletionList>>)> {
         let spaces: Vec<_> = {
             let spaces = self.0.spaces.read();
             spaces.values().cloned().collect()
         };
         let uptime = self.uptime();
-        spaces.iter().map(|space| (space.friend.clone(), space.carry_out_deletions(uptime))).collect()
+        spaces.iter().map(|space| (space.friend.clone(), space.run_due_deletions(uptime))).collect()
     }
 
     /// Serves one connection until it ends.

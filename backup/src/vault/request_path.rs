@@ -69,7 +69,7 @@ pub enum Endpoint {
     /// The signed announcement that the home's kit was replaced.
     Kit,
     /// The space that is left.
-    Room,
+    Capacity,
     /// Whether a blob still matches its name.
     Verify,
 }
@@ -106,7 +106,7 @@ fn verb_of(word: &str) -> Option<Endpoint> {
         "generation" => Some(Endpoint::Generation),
         "kit" => Some(Endpoint::Kit),
         "verify" => Some(Endpoint::Verify),
-        "room" => Some(Endpoint::Room),
+        "room" => Some(Endpoint::Capacity),
         _ => None,
     }
 }

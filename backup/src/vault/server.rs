@@ -297,11 +297,11 @@ async fn answer_endpoint(
             let reply = blocking(move || space.verify_blob(&folder, asked)).await?;
             ok(serde_json::to_vec(&reply).map_err(io::Error::from)?)
         }
-        (Endpoint::Room, &Method::GET) => {
+        (Endpoint::Capacity, &Method::GET) => {
             let room = blocking(move || space.capacity()).await?;
             ok(serde_json::to_vec(&room).map_err(io::Error::from)?)
         }
-        (Endpoint::Room, _) => Err(Refusal::Method("GET")),
+        (Endpoint::Capacity, _) => Err(Refusal::Method("GET")),
         (Endpoint::Kit | Endpoint::Challenge | Endpoint::Verify, _) => Err(Refusal::Method("POST")),
         _ => Err(Refusal::Method("GET, POST")),
     }

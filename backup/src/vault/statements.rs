@@ -142,7 +142,7 @@ impl FriendSpace {
             .map_err(StatementError::from)?
             .ok_or(StatementError::Misplaced)?;
         self.state().announced_kit = self.terms().key.map(|by| AnnouncedKit { by, new });
-        tracing::warn!(friend = %self.friend, "new recovery kit announced: compare the words with its person");
+        tracing::warn!(friend = %self.friend, "new recovery kit announced: compare the words with the friend");
         Ok(())
     }
 
@@ -175,7 +175,7 @@ impl FriendSpace {
     }
 
     /// Counts the waiting up to an uptime in ms and carries out what is due; returns the lists that are done.
-    pub fn carry_out_deletions(&self, uptime: u64) -> io::Result<Vec<DeletionList>> {
+    pub fn run_due_deletions(&self, uptime: u64) -> io::Result<Vec<DeletionList>> {
         let _turn = self.turn.lock();
         let keep = self.terms().keep;
         let grown = self.state().waiting.advance(uptime);

@@ -4,7 +4,7 @@
 use super::authorization::{Access, authorize, friend_of_earlier_generation};
 use super::purge::RemovedData;
 use super::status::{AnnouncedStatus, FriendStatus, Status};
-use super::{PAIRING_SOCKET, Present};
+use super::{ActiveConfig, PAIRING_SOCKET};
 use crate::transport::{AcceptedConnection, TransportKey, Welcome, refuse, serve_connections, welcome};
 use crate::vault::{DeletionList, SignedStatement, Vault};
 use parking_lot::{Mutex, MutexGuard};
@@ -32,7 +32,7 @@ const FIRST_MAX: Duration = Duration::from_secs(10);
 
 /// What is known of a friend's connections since the start.
 #[derive(Debug, Clone, Default)]
-struct Visits {
+struct ConnectionStats {
     last: u64,
     now: u32,
     generation: u64,
@@ -40,17 +40,17 @@ struct Visits {
 
 pub(super) struct Listeners {
     vault: Vault,
-    present: watch::Receiver<Option<Arc<Present>>>,
+    present: watch::Receiver<Option<Arc<ActiveConfig>>>,
     run: PathBuf,
-    visits: Mutex<BTreeMap<HomeName, Visits>>,
+    visits: Mutex<BTreeMap<HomeName, ConnectionStats>>,
     left: RemovedData,
     guests: Semaphore,
 }
 
 /// Counts a friend's connection until it is dropped.
-struct Visiting<'a>(&'a Listeners, HomeName);
+struct ConnectionGuard<'a>(&'a Listeners, HomeName);
 
-impl Drop for Visiting<'_> {
+impl Drop for ConnectionGuard<'_> {
     fn drop(&mut self) {
         let mut visits = self.0.visits();
         let visit = visits.entry(self.1.clone()).or_default();
@@ -68,14 +68,14 @@ pub(super) fn bind(path: &Path) -> io::Result<UnixListener> {
 impl Listeners {
     pub(super) fn new(
         vault: Vault,
-        present: watch::Receiver<Option<Arc<Present>>>,
+        present: watch::Receiver<Option<Arc<ActiveConfig>>>,
         left: RemovedData,
         run: PathBuf,
     ) -> Self {
         Self { vault, present, run, visits: Mutex::default(), left, guests: Semaphore::new(GUESTS_MAX) }
     }
 
-    fn visits(&self) -> MutexGuard<'_, BTreeMap<HomeName, Visits>> {
+    fn visits(&self) -> MutexGuard<'_, BTreeMap<HomeName, ConnectionStats>> {
         self.visits.lock()
     }
 
@@ -172,7 +172,7 @@ impl Listeners {
             visit.now += 1;
             visit.last = unix_ms();
         }
-        let _visiting = Visiting(self, friend.clone());
+        let _visiting = ConnectionGuard(self, friend.clone());
         let caller = access.caller();
         let otherwise = present.wait_for(|present| {
             let now = present.as_ref().map(|present| authorize(&present.config, key, generation));

@@ -71,13 +71,13 @@ pub enum ProcessError {
 }
 
 /// The configuration in use, with this home's certificates for it.
-struct Present {
+struct ActiveConfig {
     config: VaultConfig,
     acceptor: Acceptor,
 }
 
 #[derive(Debug, thiserror::Error)]
-enum NotInForce {
+enum ActivateConfigError {
     #[error(transparent)]
     Certificate(#[from] OwnCertificateError),
     #[error("can't set up TLS")]
@@ -137,7 +137,7 @@ pub async fn run(places: ProcessPaths, ending: impl Future<Output = ()>) -> Resu
                 Err(error) => tracing::warn!("the new configuration is ignored: {}", chain(&error)),
             },
             _ = tending.tick() => {
-                carry_out_deletions(&vault).await;
+                run_due_deletions(&vault).await;
                 let gone = present.borrow().as_ref().map(|it| it.config.gone.clone()).unwrap_or_default();
                 if remove_friend_data(&vault, gone).await {
                     left.request_purge();
@@ -155,9 +155,9 @@ fn chain(error: &dyn std::error::Error) -> String {
     causes.fold(error.to_string(), |text, cause| format!("{text}: {cause}"))
 }
 
-async fn carry_out_deletions(vault: &Vault) {
+async fn run_due_deletions(vault: &Vault) {
     let vault = vault.clone();
-    let done = tokio::task::spawn_blocking(move || vault.carry_out_deletions()).await;
+    let done = tokio::task::spawn_blocking(move || vault.run_due_deletions()).await;
     for (friend, done) in done.unwrap_or_default() {
         if let Err(error) = done {
             tracing::warn!(%friend, %error, "can't carry out the due deletions: trying again in 3 minutes");
@@ -170,7 +170,7 @@ async fn carry_out_deletions(vault: &Vault) {
 async fn apply_config(
     vault: &Vault,
     pins: &Pins,
-    present: &watch::Sender<Option<Arc<Present>>>,
+    present: &watch::Sender<Option<Arc<ActiveConfig>>>,
     config: VaultConfig,
 ) {
     let acceptor = match acceptor(&config, pins) {
@@ -200,7 +200,7 @@ async fn apply_config(
         }
     }
     let gone = config.gone.clone();
-    present.send_replace(Some(Arc::new(Present { config, acceptor })));
+    present.send_replace(Some(Arc::new(ActiveConfig { config, acceptor })));
     tracing::info!("the vault uses its new configuration");
     remove_friend_data(vault, gone).await;
 }
@@ -221,8 +221,8 @@ async fn remove_friend_data(vault: &Vault, gone: BTreeSet<HomeName>) -> bool {
     any
 }
 
-fn acceptor(config: &VaultConfig, pins: &Pins) -> Result<Acceptor, NotInForce> {
-    let keys = config.transports().ok_or(NotInForce::Key)?;
+fn acceptor(config: &VaultConfig, pins: &Pins) -> Result<Acceptor, ActivateConfigError> {
+    let keys = config.transports().ok_or(ActivateConfigError::Key)?;
     let own =
         keys.iter().map(|key| OwnCertificate::new(key, config.generation)).collect::<Result<Vec<_>, _>>()?;
     Ok(Acceptor::new(&own, pins.clone(), PATIENCE)?)

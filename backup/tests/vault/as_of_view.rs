@@ -46,8 +46,8 @@ fn as_of(path: &str, time: u64) -> String {
 }
 
 /// The status of bob's deletions.
-fn carry_out_deletions(stage: &VaultFixture) -> Vec<DeletionList> {
-    stage.vault.carry_out_deletions().into_iter().flat_map(|(_, done)| done.unwrap()).collect()
+fn run_due_deletions(stage: &VaultFixture) -> Vec<DeletionList> {
+    stage.vault.run_due_deletions().into_iter().flat_map(|(_, done)| done.unwrap()).collect()
 }
 
 async fn waiting(stage: &VaultFixture) -> Vec<DeletionList> {
@@ -219,17 +219,17 @@ async fn an_announced_deletion_can_be_read_and_is_carried_out_after_its_delay() 
     };
     hidden(&stage).await;
     stage.advance_clock(14 * DAY - Duration::from_secs(1));
-    assert_eq!(carry_out_deletions(&stage), []);
+    assert_eq!(run_due_deletions(&stage), []);
     let stage = stage.reopened(agreed()).await;
     hidden(&stage).await;
     stage.advance_clock(Duration::from_secs(1));
-    let done = carry_out_deletions(&stage);
+    let done = run_due_deletions(&stage);
     assert_eq!(done.iter().map(|list| list.number).collect::<Vec<_>>(), [1]);
     assert_eq!(stage.get(&as_of(&gone, START_MS + 1000)).await.status, 404);
     assert_eq!(waiting(&stage).await, []);
     let usage = stage.vault.usage(&home("bob")).unwrap();
     assert_eq!((usage.used, usage.waiting), (600, 0));
-    assert_eq!(carry_out_deletions(&stage), []);
+    assert_eq!(run_due_deletions(&stage), []);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -240,17 +240,17 @@ async fn a_clock_set_forward_does_not_hasten_deletions() {
     stage.save("data", &random_bytes(2, 600)).await;
     assert_eq!(send_statement(&stage, 1, StatementBody::Delete(vec![named(&gone)])).await.status, 200);
     stage.clock.store(START_MS * 2, std::sync::atomic::Ordering::SeqCst);
-    assert_eq!(carry_out_deletions(&stage), []);
+    assert_eq!(run_due_deletions(&stage), []);
     // Time in which the vault was off does not count either, give or take an hour.
     let hour = Duration::from_secs(3600);
     stage.advance_clock(7 * DAY);
-    assert_eq!(carry_out_deletions(&stage), []);
+    assert_eq!(run_due_deletions(&stage), []);
     let stage = stage.reopened(agreed()).await;
     assert_eq!(stage.vault.deletions(&home("bob"))[0].waited, 7 * DAY.as_millis() as u64);
     stage.advance_clock(7 * DAY - hour);
-    assert_eq!(carry_out_deletions(&stage), []);
+    assert_eq!(run_due_deletions(&stage), []);
     stage.advance_clock(hour);
-    assert_eq!(carry_out_deletions(&stage).len(), 1);
+    assert_eq!(run_due_deletions(&stage).len(), 1);
     assert_eq!(stage.get(&as_of(&gone, START_MS + 1000)).await.status, 404);
 }
 
@@ -272,7 +272,7 @@ async fn a_deletion_interrupted_by_a_crash_is_finished() {
     let usage = stage.vault.usage(&home("bob")).unwrap();
     assert_eq!((usage.used, usage.waiting), (600, 100));
     stage.advance_clock(15 * DAY);
-    assert_eq!(carry_out_deletions(&stage).len(), 1);
+    assert_eq!(run_due_deletions(&stage).len(), 1);
     let usage = stage.vault.usage(&home("bob")).unwrap();
     assert_eq!((usage.used, usage.waiting), (600, 0));
     let stage = stage.reopened(agreed()).await;
@@ -297,7 +297,7 @@ async fn a_deletion_can_be_cancelled_until_it_is_carried_out() {
     let stage = stage.reopened(agreed()).await;
     assert_eq!(send_statement(&stage, 5, StatementBody::Delete(vec![named(&two)])).await.status, 409);
     stage.advance_clock(30 * DAY);
-    assert_eq!(carry_out_deletions(&stage), []);
+    assert_eq!(run_due_deletions(&stage), []);
     assert_eq!(stage.get(&two).await.status, 200);
     // Sending a blob again keeps it as well.
     assert_eq!(
@@ -311,7 +311,7 @@ async fn a_deletion_can_be_cancelled_until_it_is_carried_out() {
     let stage = stage.reopened(agreed()).await;
     assert_eq!(stage.get(&one).await.status, 200);
     stage.advance_clock(30 * DAY);
-    assert_eq!(carry_out_deletions(&stage).len(), 1);
+    assert_eq!(run_due_deletions(&stage).len(), 1);
     assert_eq!(stage.get(&one).await.body, random_bytes(1, 100));
     assert_eq!(stage.vault.usage(&home("bob")).unwrap().used, 700);
 }

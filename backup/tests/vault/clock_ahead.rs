@@ -36,7 +36,7 @@ fn a_backup_made_in_the_future_does_not_stop_the_next_ones() {
         friends: vec![home("alice")],
         every: HOUR,
         windows: vec![],
-        drill_every: 0,
+        test_restore_every: 0,
         retry: 120_000,
     };
     let ahead = BackupRecord { made: Some(NOW + YEAR), proven: Some(NOW + YEAR), ..BackupRecord::default() };

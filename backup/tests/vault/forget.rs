@@ -42,7 +42,7 @@ impl Bob {
 
     fn let_two_weeks_pass(&self) {
         self.stage.advance_clock(Duration::from_secs(14 * 24 * 3600));
-        self.stage.vault.carry_out_deletions().into_iter().for_each(|(_, done)| drop(done.unwrap()));
+        self.stage.vault.run_due_deletions().into_iter().for_each(|(_, done)| drop(done.unwrap()));
     }
 
     pub async fn snapshot_count(&self) -> usize {

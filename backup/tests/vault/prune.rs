@@ -105,7 +105,7 @@ async fn pruning_deletes_only_what_a_signed_list_names() {
     );
 
     stage.advance_clock(Duration::from_secs(15 * 24 * 3600));
-    for (_, done) in stage.vault.carry_out_deletions() {
+    for (_, done) in stage.vault.run_due_deletions() {
         assert_eq!(done.unwrap().len(), 1);
     }
     assert_eq!(stage.vault.usage(&home("bob")).unwrap().waiting, 0);

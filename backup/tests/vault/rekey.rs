@@ -89,7 +89,7 @@ async fn both_kits_open_a_repository_until_the_friend_accepts_the_new_one() {
     let third = bob.back_up(&taken, NOW + 5000).await;
     assert_eq!((third.failure.clone(), third.proven), (None, Some(NOW + 4995)));
     bob.stage.advance_clock(15 * 24 * HOUR);
-    bob.stage.vault.carry_out_deletions();
+    bob.stage.vault.run_due_deletions();
     assert_eq!(keys(&bob).len(), 1);
     assert!(is_wrong(opens(&bob, &old, Some(before)).await), "the old kit no longer opens anything");
     assert_eq!(opens(&bob, &bob.kit, Some(before)).await.unwrap(), 1);

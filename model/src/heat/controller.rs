@@ -2,7 +2,7 @@
 //! output is *all* the heat that the radiator should give now, in watts, whatever produces it. It is negative when the
 //! room is too warm.
 
-use super::estimator::Learned;
+use super::estimator::RoomEstimator;
 
 /// Proportional gain: share of full power per kelvin (Versatile Thermostat uses 0.6 too).
 const GAIN_PER_K: f64 = 0.6;
@@ -40,7 +40,7 @@ pub struct Controller {
     seen_w: f64,
     hold_s: f64,
     integral_w: f64,
-    learned: Learned,
+    learned: RoomEstimator,
     last_demand: Option<LastDemand>,
 }
 
@@ -60,7 +60,7 @@ impl Controller {
             seen_w: 0.0,
             hold_s,
             integral_w: 0.0,
-            learned: Learned::default(),
+            learned: RoomEstimator::default(),
             last_demand: None,
         }
     }
@@ -78,7 +78,7 @@ impl Controller {
         learned.filter(|loss| sane.contains(loss)).unwrap_or(assumed)
     }
 
-    pub fn learned(&self) -> &Learned {
+    pub fn learned(&self) -> &RoomEstimator {
         &self.learned
     }
 

@@ -15,7 +15,7 @@ const DOUBT_MAX: f64 = 1e4;
 
 /// Recursive least squares on `dT/dt = Q/C - (H/C)·(T - T_out)`.
 #[derive(Debug, Clone, PartialEq)]
-pub struct Learned {
+pub struct RoomEstimator {
     /// The unknowns 1/C and H/C, in the units above and hours.
     x: [f64; 2],
     p: [[f64; 2]; 2],
@@ -26,7 +26,7 @@ pub struct Learned {
     above_ks: f64,
 }
 
-impl Default for Learned {
+impl Default for RoomEstimator {
     fn default() -> Self {
         Self {
             x: [0.0; 2],
@@ -40,7 +40,7 @@ impl Default for Learned {
     }
 }
 
-impl Learned {
+impl RoomEstimator {
     /// Adds the last `seconds`: the heat given, the present temperature, and the temperature outdoors.
     pub fn observe(&mut self, temperature_c: f64, outdoor_c: f64, heat_w: f64, seconds: f64) {
         let Some(begun_c) = self.begun_c else {

@@ -5,7 +5,7 @@ mod estimator;
 pub mod simulation;
 
 pub use controller::{Controller, Sample};
-pub use estimator::Learned;
+pub use estimator::RoomEstimator;
 
 use crate::name::RadiatorName;
 use crate::spec::HomeSpec;

@@ -16,7 +16,7 @@ pub enum LocalEffect {
         id: u64,
         op: Op,
     },
-    /// Durably invalidate the seals of the extents to mark, then mark and unmark. Answered by [`LocalEvent::Marked`].
+    /// Durably invalidate the checksums of the extents to mark, then mark and unmark. Answered by [`LocalEvent::Marked`].
     Mark {
         /// Extents to mark, durable before the answer.
         mark: Vec<u64>,
@@ -34,7 +34,7 @@ pub enum LocalEffect {
         /// Contains the position of the previous sync, and the number of this one.
         header: ImageHeader,
     },
-    /// Write the header durably. Answered by [`LocalEvent::HeaderSaved`]. If the header is torn, all seals are durably
+    /// Write the header durably. Answered by [`LocalEvent::HeaderSaved`]. If the header is torn, all checksums are durably
     /// invalidated first.
     SaveHeader {
         header: ImageHeader,
@@ -48,9 +48,9 @@ pub enum LocalEffect {
         id: u64,
         extent: u64,
     },
-    /// Store the hash of an extent that all replicas have in common, until its seal is invalidated. In order with
+    /// Store the hash of an extent that all replicas have in common, until its checksum is invalidated. In order with
     /// `Mark` and `SaveHeader`, durable at any time, without an answer.
-    Seal { extent: u64, hash: [u8; 32] },
+    StoreChecksum { extent: u64, hash: [u8; 32] },
     /// Store the progress of the search for bit rot, durable at any time, without an answer.
     Note(ScrubRecord),
 }
@@ -138,7 +138,7 @@ pub(super) struct LocalImage {
     outstanding: BTreeMap<u64, Op>,
     /// Extents being examined, by id.
     examining: BTreeMap<u64, Op>,
-    seals: Vec<(u64, [u8; 32])>,
+    checksums: Vec<(u64, [u8; 32])>,
     syncs: VecDeque<SyncRequest>,
     syncing: Option<u64>,
     /// Marks of all clean extents should go.
@@ -182,7 +182,7 @@ impl LocalImage {
             queue: VecDeque::new(),
             outstanding: BTreeMap::new(),
             examining: BTreeMap::new(),
-            seals: Vec::new(),
+            checksums: Vec::new(),
             syncs: VecDeque::new(),
             syncing: None,
             sweep: false,
@@ -255,12 +255,12 @@ impl LocalImage {
         self.queue.push_back(Queued { id, op, mark: false, note: false, examine: true });
     }
 
-    /// Seals an extent, unless a change of it is under way or may not be durable everywhere.
-    pub fn seal(&mut self, extent: u64, hash: [u8; 32]) {
+    /// Checksums an extent, unless a change of it is under way or may not be durable everywhere.
+    pub fn store_checksum(&mut self, extent: u64, hash: [u8; 32]) {
         let marking = self.marking.as_ref().is_some_and(|m| m.marks.contains_key(&extent));
         let marked = marking || self.marked.contains_key(&extent) || self.to_mark.contains_key(&extent);
         if !marked && !self.has_unstored_change(extent) && !self.header.torn && !self.header.failed {
-            self.seals.push((extent, hash));
+            self.checksums.push((extent, hash));
         }
     }
 
@@ -387,7 +387,7 @@ impl LocalImage {
         self.drop_queued();
         self.outstanding.clear();
         self.examining.clear();
-        self.seals.clear();
+        self.checksums.clear();
         self.syncing = None;
         self.marking = None;
         self.adopted.clear();
@@ -425,8 +425,10 @@ impl LocalImage {
         let recorded = |past: &ImageHistory| (past.members, past.replicas);
         let unsaved = self.prove_position && recorded(&self.header.past) != recorded(&self.past);
         self.save |= self.sweep && unsaved && self.header_saved();
-        // Seals come before new marks, which may have to invalidate them.
-        out.extend(self.seals.drain(..).map(|(extent, hash)| LocalEffect::Seal { extent, hash }));
+        // Checksums come before new marks, which may have to invalidate them.
+        out.extend(
+            self.checksums.drain(..).map(|(extent, hash)| LocalEffect::StoreChecksum { extent, hash }),
+        );
         // Operations beyond the new end of a shorter device have to end first.
         let over = self.outstanding.is_empty() && self.examining.is_empty();
         // A `Mark` that is under way may remove from the map what was adopted since, so the header waits for it.

@@ -275,7 +275,7 @@ pub enum Frame {
         found: ExtentScan,
     },
     /// Primary to secondary: all replicas have this extent in common, as it is after all earlier frames.
-    Seal { extent: u64, hash: [u8; 32] },
+    StoreChecksum { extent: u64, hash: [u8; 32] },
     /// Primary to secondary: send this extent as it is after all earlier frames.
     Fetch { extent: u64 },
     /// Secondary to primary, answers `Fetch`.

@@ -11,10 +11,10 @@ pub const FINDINGS_MAX: usize = 64;
 /// Most recent repairs that are kept.
 pub const REPAIRS_MAX: usize = 8;
 
-/// Whether an extent still matches its seal: the hash that all replicas agreed on, valid until the next write.
+/// Whether an extent still matches its checksum: the hash that all replicas agreed on, valid until the next write.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub enum Seal {
-    /// No seal: the extent was written since, or never examined.
+pub enum ChecksumState {
+    /// No checksum: the extent was written since, or never examined.
     Absent,
     Whole,
     /// The hash differs although nobody wrote the extent: the data has rotted.
@@ -26,7 +26,7 @@ pub enum Seal {
 pub struct ExtentScan {
     /// BLAKE3; `None`: the disk could not read the extent.
     pub hash: Option<[u8; 32]>,
-    pub seal: Seal,
+    pub checksum: ChecksumState,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -44,12 +44,12 @@ pub enum Verdict {
 
 /// Decides from what all replicas found of an extent at one position of the stream.
 ///
-/// Data under a broken seal is wrong, also on replicas that copied it. Of the rest, data under a whole seal is right;
+/// Data under a broken checksum is wrong, also on replicas that copied it. Of the rest, data under a whole checksum is right;
 /// else what more than half of all replicas have; else what all readable ones have. If the evidence contradicts itself,
 /// nothing is decided.
 pub fn compare_scans(found: &BTreeMap<NodeId, ExtentScan>) -> Verdict {
-    let held = |found: &ExtentScan, seal| found.hash.filter(|_| found.seal == seal);
-    let rotten: BTreeSet<[u8; 32]> = found.values().filter_map(|f| held(f, Seal::Broken)).collect();
+    let held = |found: &ExtentScan, checksum| found.hash.filter(|_| found.checksum == checksum);
+    let rotten: BTreeSet<[u8; 32]> = found.values().filter_map(|f| held(f, ChecksumState::Broken)).collect();
     let trusted: Vec<[u8; 32]> =
         found.values().filter_map(|f| f.hash).filter(|hash| !rotten.contains(hash)).collect();
     let values: BTreeSet<[u8; 32]> = trusted.iter().copied().collect();
@@ -59,7 +59,8 @@ pub fn compare_scans(found: &BTreeMap<NodeId, ExtentScan>) -> Verdict {
     {
         return Verdict::Alike(hash);
     }
-    let sealed = found.values().filter_map(|f| held(f, Seal::Whole)).filter(|hash| !rotten.contains(hash));
+    let sealed =
+        found.values().filter_map(|f| held(f, ChecksumState::Whole)).filter(|hash| !rotten.contains(hash));
     let sealed: BTreeSet<[u8; 32]> = sealed.collect();
     let most = |hash: &&[u8; 32]| trusted.iter().filter(|t| t == hash).count() * 2 > found.len();
     let by_number = values.iter().find(most).copied().or_else(|| only(&values));
@@ -256,19 +257,21 @@ mod tests {
     const B: [u8; 32] = [2; 32];
     const C: [u8; 32] = [3; 32];
 
-    fn all(found: &[(Option<[u8; 32]>, Seal)]) -> BTreeMap<NodeId, ExtentScan> {
+    fn all(found: &[(Option<[u8; 32]>, ChecksumState)]) -> BTreeMap<NodeId, ExtentScan> {
         let found = found.iter().enumerate();
-        found.map(|(at, (hash, seal))| (at as NodeId + 1, ExtentScan { hash: *hash, seal: *seal })).collect()
+        found
+            .map(|(at, (hash, checksum))| (at as NodeId + 1, ExtentScan { hash: *hash, checksum: *checksum }))
+            .collect()
     }
 
-    fn good(found: &[(Option<[u8; 32]>, Seal)]) -> Option<[u8; 32]> {
+    fn good(found: &[(Option<[u8; 32]>, ChecksumState)]) -> Option<[u8; 32]> {
         match compare_scans(&all(found)) {
             Verdict::Wrong { good, .. } => Some(good),
             _ => None,
         }
     }
 
-    use Seal::{Absent, Broken, Whole};
+    use ChecksumState::{Absent, Broken, Whole};
 
     #[test]
     fn matching_copies_agree_and_the_majority_of_three_is_right() {

@@ -6,7 +6,7 @@ use super::fields::{Fields, duration, items, name, text};
 use super::service::choice;
 use super::units::span_minutes;
 use super::yaml_tree::{Key, Node};
-use crate::backup::{BackupMode, DRILL_DEFAULT_MS, RETRY_DEFAULT_MS, RETRY_MAX_MS, Window};
+use crate::backup::{BackupMode, RETRY_DEFAULT_MS, RETRY_MAX_MS, TEST_RESTORE_DEFAULT_MS, Window};
 use crate::name::HomeName;
 
 /// Allowed interval of backups, ms.
@@ -28,7 +28,7 @@ pub(super) fn read(key: &Key, node: &Node, path: &str, findings: &mut Findings) 
         None => Vec::new(),
     };
     let drill_ms = match fields.take("drill") {
-        None => Some(DRILL_DEFAULT_MS),
+        None => Some(TEST_RESTORE_DEFAULT_MS),
         Some(node) if text(node, &fields.at("drill"), findings) == Some("never") => Some(0),
         Some(node) => duration(node, &fields.at("drill"), DRILL_MS, findings),
     };

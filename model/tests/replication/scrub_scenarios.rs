@@ -3,7 +3,7 @@
 use crate::primary_fixture::{EPOCH, PrimaryFixture, SIZE, config, id_of, image, name, write};
 use std::collections::BTreeMap;
 use thermidor_model::NodeId;
-use thermidor_model::replication::scrub::{ExtentScan, Pace, ScrubRecord, Seal};
+use thermidor_model::replication::scrub::{ChecksumState, ExtentScan, Pace, ScrubRecord};
 use thermidor_model::replication::{
     EXTENT_BYTES, FetchedExtent, Frame, Limits, LocalEffect, LocalEvent, Op, OpKind, PrimaryEffect,
     PrimaryEvent, Secondary, SecondaryEffect, SecondaryEvent, WIRE_VERSION,
@@ -16,7 +16,7 @@ const EXTENTS: u64 = SIZE / EXTENT_BYTES;
 const REQUEST: u64 = 1 << 40;
 
 fn found(hash: [u8; 32]) -> ExtentScan {
-    ExtentScan { hash: Some(hash), seal: Seal::Absent }
+    ExtentScan { hash: Some(hash), checksum: ChecksumState::Absent }
 }
 
 fn go_on(bench: &mut PrimaryFixture, record: ScrubRecord) {
@@ -71,9 +71,10 @@ fn answer(bench: &mut PrimaryFixture, extent: u64, all: &[(NodeId, ExtentScan)])
     }
 }
 
-fn seals(bench: &PrimaryFixture, node: NodeId) -> Vec<u64> {
-    let seal = |frame: Frame| if let Frame::Seal { extent, .. } = frame { Some(extent) } else { None };
-    bench.sent(node).into_iter().filter_map(seal).collect()
+fn checksums(bench: &PrimaryFixture, node: NodeId) -> Vec<u64> {
+    let checksum =
+        |frame: Frame| if let Frame::StoreChecksum { extent, .. } = frame { Some(extent) } else { None };
+    bench.sent(node).into_iter().filter_map(checksum).collect()
 }
 
 /// All other extents are equal.
@@ -129,8 +130,10 @@ fn identical_extents_get_checksums_unless_written_meanwhile() {
     for extent in [0, 1] {
         answer(&mut bench, extent, &[(1, found(GOOD)), (2, found(GOOD)), (3, found(GOOD))]);
     }
-    assert_eq!((seals(&bench, 2), seals(&bench, 3)), (vec![0], vec![0]));
-    assert!(bench.effects.contains(&PrimaryEffect::Local(LocalEffect::Seal { extent: 0, hash: GOOD })));
+    assert_eq!((checksums(&bench, 2), checksums(&bench, 3)), (vec![0], vec![0]));
+    assert!(
+        bench.effects.contains(&PrimaryEffect::Local(LocalEffect::StoreChecksum { extent: 0, hash: GOOD }))
+    );
     finish(&mut bench, &[1, 2, 3]);
     let record = bench.active.scrub_record();
     assert!(record.replicas_match() && record.ended_ms > 0 && record.repaired == 0, "{record:?}");
@@ -202,9 +205,10 @@ fn two_different_copies_are_reported_and_not_changed() {
 
 #[test]
 fn of_two_copies_the_unreadable_or_checksum_failing_one_is_repaired() {
-    for bad in
-        [ExtentScan { hash: None, seal: Seal::Absent }, ExtentScan { hash: Some(BAD), seal: Seal::Broken }]
-    {
+    for bad in [
+        ExtentScan { hash: None, checksum: ChecksumState::Absent },
+        ExtentScan { hash: Some(BAD), checksum: ChecksumState::Broken },
+    ] {
         let mut bench = asked(&[1, 2]);
         for _ in 0..2 {
             answer(&mut bench, 2, &[(1, bad), (2, found(GOOD))]);
@@ -377,10 +381,10 @@ fn a_secondary_examines_an_extent_in_stream_order_and_stores_only_valid_checksum
         frame: Frame::Examined { seq: 3, found: found(GOOD) }
     }));
     assert_eq!(local(effects), [LocalEffect::Store { id: later, op: write(3) }]);
-    let (_, effects) = hear(&mut follower, Frame::Seal { extent: 3, hash: GOOD });
+    let (_, effects) = hear(&mut follower, Frame::StoreChecksum { extent: 3, hash: GOOD });
     assert!(local(effects).is_empty(), "its last write may not be durable everywhere");
-    let (_, effects) = hear(&mut follower, Frame::Seal { extent: 4, hash: GOOD });
-    assert_eq!(local(effects), [LocalEffect::Seal { extent: 4, hash: GOOD }]);
+    let (_, effects) = hear(&mut follower, Frame::StoreChecksum { extent: 4, hash: GOOD });
+    assert_eq!(local(effects), [LocalEffect::StoreChecksum { extent: 4, hash: GOOD }]);
     let (_, effects) = hear(&mut follower, Frame::Fetch { extent: 3 });
     assert!(effects.is_empty(), "the write before is not stored");
     let effects = follower.handle(0, SecondaryEvent::Local(LocalEvent::Stored { id: later }));

@@ -2,7 +2,7 @@
 
 use crate::primary_fixture::{EPOCH, PrimaryFixture, config, image};
 use thermidor_model::NodeId;
-use thermidor_model::replication::scrub::{ExtentScan, Pace, ScrubRecord, Seal};
+use thermidor_model::replication::scrub::{ChecksumState, ExtentScan, Pace, ScrubRecord};
 use thermidor_model::replication::{Frame, LocalEffect, LocalEvent, PrimaryEffect, PrimaryEvent};
 
 const HASH: [u8; 32] = [1; 32];
@@ -79,7 +79,7 @@ fn looked_at(others: &[NodeId], found: &[(NodeId, Option<[u8; 32]>)]) -> Primary
         };
         let id = bench.effects.iter().filter_map(looks).next_back().unwrap();
         for (node, hash) in found {
-            let found = ExtentScan { hash: *hash, seal: Seal::Absent };
+            let found = ExtentScan { hash: *hash, checksum: ChecksumState::Absent };
             match node {
                 1 => bench.handle(PrimaryEvent::Local(LocalEvent::Examined { id, found })),
                 node => bench.receive(*node, Frame::Examined { seq: id, found }),

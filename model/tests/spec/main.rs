@@ -1,7 +1,7 @@
 //! Reading home.yaml: what is accepted, refused and explained.
 
 mod difference;
+mod errors;
 mod golden;
 mod home;
 mod schema;
-mod errors;

@@ -7,7 +7,7 @@
 //! thief has none of those keys, so the home refuses the thief from the first step on.
 
 use crate::identity::{
-    self, Authority, HomeKey, Identity, IdentityError, MemberKey, Own, Parts, dir_of, key_of_request,
+    self, Authority, HomeKey, Identity, IdentityError, LocalMember, MemberKey, Parts, dir_of, key_of_request,
     prepared_dir,
 };
 use crate::node::{Node, decode, encode};
@@ -116,7 +116,7 @@ impl Node {
         let mut home_keys = identity.home_keys.clone();
         home_keys.insert(number, HomeKey::generate()?);
         let parts = Parts {
-            own: Own { keys: number, ..identity.own.clone() },
+            own: LocalMember { keys: number, ..identity.own.clone() },
             certificate_pem: authority.issue(&key, &identity.own.home, self.id(), identity.generation)?,
             authority_pem: authority.pem().to_string(),
             authority_key_pem: Some(authority.key_pem().to_string()),
@@ -243,7 +243,7 @@ async fn step(
 async fn obtain(node: &Node, state: &State) -> Result<(), StepError> {
     let _alone = node.0.rekeying.lock().await;
     let number = state.keys.number;
-    let fits = |own: &Own, authority_pem: &str, home_key: Option<&HomeKey>| {
+    let fits = |own: &LocalMember, authority_pem: &str, home_key: Option<&HomeKey>| {
         let key = home_key.is_none_or(|key| key.hash() == state.keys.home_key_hash);
         let has_key = home_key.is_some() || own.role == Role::Witness;
         own.keys == number && authority_pem == state.authority_pem && key && has_key
@@ -253,7 +253,7 @@ async fn obtain(node: &Node, state: &State) -> Result<(), StepError> {
     if !ready {
         let key = node.member_key().await?;
         let share = fetch(node, state, &key).await?;
-        let own = Own { keys: number, ..node.identity().own.clone() };
+        let own = LocalMember { keys: number, ..node.identity().own.clone() };
         if !fits(&own, &share.authority_pem, share.home_keys.get(&number)) {
             return Err(StepError::Failed(
                 "another member sent different keys than the home has agreed on".into(),

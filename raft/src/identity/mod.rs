@@ -44,7 +44,7 @@ use thermidor_model::timing::Timing;
 
 /// What a member knows about itself at its start, before it has reached any other.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub struct Own {
+pub struct LocalMember {
     pub node: NodeId,
     pub home: HomeName,
     pub role: Role,
@@ -57,7 +57,7 @@ pub struct Own {
 }
 
 pub struct Identity {
-    pub own: Own,
+    pub own: LocalMember,
     /// The home's generation when its certificate was issued.
     pub generation: u64,
     /// The authority's certificate, PEM.
@@ -78,7 +78,7 @@ pub struct Identity {
 /// The parts of an identity, as they are stored and sent to a joining machine.
 #[derive(Clone, Serialize, Deserialize)]
 pub(crate) struct Parts {
-    pub(crate) own: Own,
+    pub(crate) own: LocalMember,
     pub(crate) certificate_pem: String,
     pub(crate) authority_pem: String,
     pub(crate) authority_key_pem: Option<String>,
@@ -156,7 +156,7 @@ impl Identity {
         let text = |bytes: Vec<u8>, what| {
             String::from_utf8(bytes).map_err(|e| IdentityError::Damaged(what, e.to_string()))
         };
-        let own: Own =
+        let own: LocalMember =
             codec::decode(&bytes("own")?).map_err(|e| IdentityError::Damaged("own", e.to_string()))?;
         let authority_pem = text(bytes("authority.pem")?, "authority.pem")?;
         let authority_key = optional("authority.key")?.map(|b| text(b, "authority.key")).transpose()?;

@@ -39,7 +39,7 @@ fn an_identity_is_readable_only_by_its_owner() {
     let authority = Authority::generate(&home()).unwrap();
     let key = MemberKey::generate().unwrap();
     let parts = Parts {
-        own: Own {
+        own: LocalMember {
             node: 2,
             home: home(),
             role: Role::Radiator,

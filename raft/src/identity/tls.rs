@@ -29,25 +29,25 @@ pub(super) fn server(
     unknown_too: bool,
 ) -> Result<Arc<ServerConfig>, IdentityError> {
     let trust = Arc::new(TrustsMembers { credentials: credentials.clone(), unknown_too });
-    Ok(Arc::new(thermidor_tls::server(Some(trust), Arc::new(Shows(credentials.clone())))?))
+    Ok(Arc::new(thermidor_tls::server(Some(trust), Arc::new(CertificateResolver(credentials.clone())))?))
 }
 
 pub(super) fn client(credentials: &Arc<Credentials>) -> Result<Arc<ClientConfig>, IdentityError> {
     let trust = Arc::new(TrustsMembers { credentials: credentials.clone(), unknown_too: false });
-    Ok(Arc::new(thermidor_tls::client(trust, Some(Arc::new(Shows(credentials.clone()))))?))
+    Ok(Arc::new(thermidor_tls::client(trust, Some(Arc::new(CertificateResolver(credentials.clone()))))?))
 }
 
 /// Shows the current certificate of this process.
 #[derive(Debug)]
-struct Shows(Arc<Credentials>);
+struct CertificateResolver(Arc<Credentials>);
 
-impl ResolvesServerCert for Shows {
+impl ResolvesServerCert for CertificateResolver {
     fn resolve(&self, _hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
         Some(self.0.own())
     }
 }
 
-impl ResolvesClientCert for Shows {
+impl ResolvesClientCert for CertificateResolver {
     fn resolve(&self, _hints: &[&[u8]], _schemes: &[SignatureScheme]) -> Option<Arc<CertifiedKey>> {
         Some(self.0.own())
     }

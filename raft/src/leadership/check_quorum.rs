@@ -29,14 +29,14 @@ impl Silenced {
 
 /// When a leader is silent.
 #[derive(Clone, Copy)]
-struct Rhythm {
+struct CheckQuorumTiming {
     /// How long a leader goes on without an answer from a majority.
     patience: Duration,
     /// After that it is silent for this long, sends for this long, and so on. Long enough for an election.
     period: Duration,
 }
 
-impl Rhythm {
+impl CheckQuorumTiming {
     fn of(timing: &Timing) -> Self {
         Self {
             patience: Duration::from_millis(timing.election_max_ms * 2),
@@ -59,12 +59,12 @@ impl Rhythm {
 /// Starts the check; it runs until the member stops.
 pub(crate) fn start(raft: Raft, timing: &Timing, stop: CancellationToken) -> Silenced {
     let muted = Silenced::default();
-    let watching = watch(raft, Rhythm::of(timing), muted.clone());
+    let watching = watch(raft, CheckQuorumTiming::of(timing), muted.clone());
     tokio::spawn(stop.run_until_cancelled_owned(watching));
     muted
 }
 
-async fn watch(raft: Raft, rhythm: Rhythm, muted: Silenced) {
+async fn watch(raft: Raft, rhythm: CheckQuorumTiming, muted: Silenced) {
     let metrics = raft.metrics();
     let mut server = raft.server_metrics();
     // The term in which this member leads, and since when.
@@ -124,7 +124,7 @@ mod tests {
 
     #[test]
     fn a_leader_survives_a_short_freeze_and_then_allows_an_election() {
-        let rhythm = Rhythm::of(&Timing::default());
+        let rhythm = CheckQuorumTiming::of(&Timing::default());
         assert_eq!(rhythm.at(ms(0)), (false, ms(600)));
         assert_eq!(rhythm.at(ms(450)), (false, ms(150)), "frozen for 400 ms, and a heartbeat");
         assert_eq!(rhythm.at(ms(600)), (true, ms(750)));
@@ -137,6 +137,6 @@ mod tests {
     fn a_silence_is_longer_than_an_election_takes() {
         let timing = Timing::default();
         // A follower waits for a lease and a random time, which ends at election_max_ms.
-        assert!(Rhythm::of(&timing).period >= ms(timing.election_max_ms * 2));
+        assert!(CheckQuorumTiming::of(&timing).period >= ms(timing.election_max_ms * 2));
     }
 }

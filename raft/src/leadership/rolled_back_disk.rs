@@ -100,7 +100,7 @@ pub(crate) async fn follow(node: Node) {
         if let Some(name) = further {
             refuse_to_lead(&node, &name);
             if let Err(e) = node.raft().shutdown().await {
-                tracing::error!("consensus did not stop in order: {e}");
+                tracing::error!("consensus did not shut down cleanly: {e}");
             }
             return;
         }

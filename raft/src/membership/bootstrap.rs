@@ -1,7 +1,7 @@
 //! `init`: creates a home of one radiator. This makes the identity; the first start of the daemon founds the home.
 
 use crate::codec;
-use crate::identity::{Authority, HomeKey, Identity, IdentityError, MemberKey, Own, Parts, dir_of};
+use crate::identity::{Authority, HomeKey, Identity, IdentityError, LocalMember, MemberKey, Parts, dir_of};
 use crate::node::Node;
 use crate::node::start_error::StartError;
 use openraft::BasicNode;
@@ -36,7 +36,9 @@ pub struct InitOptions {
 /// Why a home was not created.
 #[derive(Debug, thiserror::Error)]
 pub enum InitError {
-    #[error("{0} belongs to a home already: `thermidor status` shows it, `thermidor leave` ends it")]
+    #[error(
+        "{0} belongs to a home already: `thermidor status` shows it, `thermidor leave` removes this machine from it"
+    )]
     Already(PathBuf),
     /// It listens on all addresses, and none was given to reach it at.
     #[error("other radiators need one address to reach this one: name it with --listen IP")]
@@ -51,7 +53,7 @@ pub enum InitError {
 
 /// What the first start proposes.
 #[derive(Serialize, Deserialize)]
-struct Founding {
+struct BootstrapProposal {
     home: HomeName,
     radiator: RadiatorName,
     authority_pem: String,
@@ -80,7 +82,7 @@ pub fn init(options: &InitOptions) -> Result<(), InitError> {
     durable_file::make_dir(data).map_err(|e| InitError::Io(data.clone(), e))?;
     let authority = Authority::generate(home)?;
     let key = MemberKey::generate()?;
-    let founding = Founding {
+    let founding = BootstrapProposal {
         home: home.clone(),
         radiator: radiator.clone(),
         authority_pem: authority.pem().to_string(),
@@ -90,7 +92,7 @@ pub fn init(options: &InitOptions) -> Result<(), InitError> {
     let bytes = codec::encode(&founding).map_err(|e| InitError::Io(path(data), e.into()))?;
     durable_file::write_atomic(&path(data), &bytes).map_err(|e| InitError::Io(path(data), e))?;
     let parts = Parts {
-        own: Own {
+        own: LocalMember {
             node: 1,
             home: home.clone(),
             role: Role::Radiator,
@@ -112,7 +114,7 @@ pub(crate) async fn bootstrap_if_new(node: &Node) -> Result<(), StartError> {
     let file = path(&node.0.data);
     let io = |e| StartError::Io(format!("{} can't be read", file.display()), e);
     let Some(bytes) = durable_file::read_if_there(&file).map_err(io)? else { return Ok(()) };
-    let founding: Founding = codec::decode(&bytes).map_err(|e| io(e.into()))?;
+    let founding: BootstrapProposal = codec::decode(&bytes).map_err(|e| io(e.into()))?;
     let raft_error = |e: &dyn std::error::Error| StartError::Raft(e.to_string());
     if !node.raft().is_initialized().await.map_err(|e| raft_error(&e))? {
         let members = BTreeMap::from([(node.id(), BasicNode::new(node.address()))]);

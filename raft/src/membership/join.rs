@@ -3,7 +3,8 @@
 
 use crate::codec;
 use crate::identity::{
-    Identity, IdentityError, MemberKey, Own, Parts, dir_of, key_of_request, pinned_client, server_name,
+    Identity, IdentityError, LocalMember, MemberKey, Parts, dir_of, key_of_request, pinned_client,
+    server_name,
 };
 use crate::members_file;
 use crate::membership::bootstrap::advertised;
@@ -60,7 +61,9 @@ pub struct JoinOptions {
 /// Why a machine did not join.
 #[derive(Debug, thiserror::Error)]
 pub enum JoinError {
-    #[error("{0} belongs to a home already: `thermidor status` shows it, `thermidor leave` ends it")]
+    #[error(
+        "{0} belongs to a home already: `thermidor status` shows it, `thermidor leave` removes this machine from it"
+    )]
     Already(PathBuf),
     /// It listens on all addresses, and none was given to reach it at.
     #[error("other radiators need one address to reach this one: name it with --listen IP")]
@@ -257,7 +260,7 @@ pub(crate) async fn admit(node: &Node, body: &[u8], deadline: Instant) -> Result
     let home_keys = if request.witness { BTreeMap::new() } else { identity.home_keys.clone() };
     let welcome = Welcome {
         parts: Parts {
-            own: Own {
+            own: LocalMember {
                 node: joined,
                 home: own.home.clone(),
                 role,

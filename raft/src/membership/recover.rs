@@ -1,7 +1,9 @@
 //! `recover`: creates the home again from its export, on an empty machine, when nothing else is left. Like `rescue`
 //! this makes a home of one member in the next generation, but here no existing data can be damaged.
 
-use crate::identity::{Authority, ExportedKeys, Identity, IdentityError, MemberKey, Own, Parts, dir_of};
+use crate::identity::{
+    Authority, ExportedKeys, Identity, IdentityError, LocalMember, MemberKey, Parts, dir_of,
+};
 use crate::membership::rescue::{build_raft, make_only_member, new_dir, raft_dir};
 use crate::storage::state_machine::Stored;
 use std::io;
@@ -69,7 +71,7 @@ pub async fn recover_at(options: RecoverOptions, now: UnixMs) -> Result<State, R
     let recoverer = Recoverer { radiator, address, key: key.hash() };
     let (node, state) = state.recovered(now, &recoverer);
     let generation = state.generation;
-    let own = Own {
+    let own = LocalMember {
         node,
         home: home.clone(),
         role: Role::Radiator,

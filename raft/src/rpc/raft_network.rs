@@ -90,13 +90,13 @@ fn rpc_error(error: &RequestError) -> RPCError<C> {
 /// The member may have a newer log than this one, whose disk may have been rolled back.
 #[derive(Debug, thiserror::Error)]
 #[error("{0} has not answered yet how much of the log it has")]
-struct NotHeard(NodeId);
+struct LogLengthUnknown(NodeId);
 
 impl Peer {
     /// Whether the log may be sent to this member.
     fn may_send(&self) -> Result<(), Unreachable<C>> {
         match self.awaited_members.contains(self.target) {
-            true => Err(Unreachable::new(&NotHeard(self.target))),
+            true => Err(Unreachable::new(&LogLengthUnknown(self.target))),
             false => Ok(()),
         }
     }

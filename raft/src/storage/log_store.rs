@@ -48,7 +48,7 @@ enum Job {
     Close,
 }
 
-struct Kept {
+struct CachedEntry {
     entry: EntryOf<C>,
     /// Encoded length; 0 until the entry is written.
     bytes: usize,
@@ -56,7 +56,7 @@ struct Kept {
 
 #[derive(Default)]
 struct Memory {
-    entries: BTreeMap<u64, Kept>,
+    entries: BTreeMap<u64, CachedEntry>,
     vote: Option<VoteOf<C>>,
     committed: Option<LogIdOf<C>>,
     purged: Option<LogIdOf<C>>,
@@ -152,7 +152,7 @@ fn read_all(database: &Database) -> io::Result<Memory> {
     for row in reading.open_table(ENTRIES).map_err(other)?.iter().map_err(other)? {
         let (index, bytes) = row.map_err(other)?;
         let (entry, bytes) = (codec::decode(bytes.value())?, bytes.value().len());
-        memory.entries.insert(index.value(), Kept { entry, bytes });
+        memory.entries.insert(index.value(), CachedEntry { entry, bytes });
     }
     // The mark is written with whatever comes next, so after a power loss it may be ahead of the entries. One for an entry
     // that is not here says nothing about the others.
@@ -266,7 +266,7 @@ impl RaftLogReader<C> for LogStore {
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> Result<Vec<EntryOf<C>>, io::Error> {
         let memory = self.memory.lock();
         let mut bytes = 0;
-        let fits = |(nth, (_, kept)): &(usize, (&u64, &Kept))| {
+        let fits = |(nth, (_, kept)): &(usize, (&u64, &CachedEntry))| {
             bytes += kept.bytes;
             *nth == 0 || bytes <= SEND_MAX
         };
@@ -314,7 +314,7 @@ impl RaftLogStorage<C> for LogStore {
         I::IntoIter: OptionalSend,
     {
         let added: Vec<EntryOf<C>> = entries.into_iter().collect();
-        let kept = added.iter().map(|entry| (entry.index(), Kept { entry: entry.clone(), bytes: 0 }));
+        let kept = added.iter().map(|entry| (entry.index(), CachedEntry { entry: entry.clone(), bytes: 0 }));
         // Entries must be readable on return; they are durable when `flushed` is called.
         self.memory.lock().entries.extend(kept);
         self.hand_over(Job::Append(added, flushed)).await
@@ -371,7 +371,7 @@ mod tests {
         let lengths = [SEND_MAX / 2, SEND_MAX / 2, 1, SEND_MAX * 2, 1, 1];
         for (index, bytes) in (0..).zip(lengths) {
             let entry = EntryOf::<C>::new_blank(log_id::<C>(1, 1, index));
-            log.memory.lock().entries.insert(index, Kept { entry, bytes });
+            log.memory.lock().entries.insert(index, CachedEntry { entry, bytes });
         }
         let mut sent = Vec::new();
         let mut next = 0;

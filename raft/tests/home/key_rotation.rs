@@ -42,7 +42,7 @@ fn forged(stolen: &Path, claims: NodeId) -> (TempDir, PathBuf) {
     let request = CertificateParams::new(vec!["thermidor.home".to_string()]).unwrap().serialize_request(&key);
     let request = request.unwrap().pem().unwrap();
     let issued = identity.authority().unwrap().issue_for(&request, &identity.own.home, claims, 1).unwrap();
-    let own = thermidor_raft::identity::Own { node: claims, ..identity.own.clone() };
+    let own = thermidor_raft::identity::LocalMember { node: claims, ..identity.own.clone() };
     let place = data.join("identity");
     std::fs::write(place.join("own"), codec::encode(&own).unwrap()).unwrap();
     std::fs::write(place.join("member.pem"), issued).unwrap();

@@ -35,7 +35,7 @@ impl Engine {
     pub async fn has_image(&self, image: &ImageSource) -> Result<bool, EngineError> {
         let client = self.client().await?;
         let name = image.reference();
-        let what = format!("look at image {name}");
+        let what = format!("inspect image {name}");
         match self.call(&what, self.config.limits.ask, client.inspect_image(&name)).await {
             Ok(_) => Ok(true),
             Err(e) if e.is_status(404) => Ok(false),

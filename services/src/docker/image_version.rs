@@ -54,7 +54,7 @@ impl Engine {
     /// Names of an image such as `nextcloud@sha256:...`. The image is given by its name or its id.
     async fn names_with_digests(&self, image: &str) -> Result<Vec<String>, EngineError> {
         let client = self.client().await?;
-        let what = format!("look at image {image}");
+        let what = format!("inspect image {image}");
         let found = self.call(&what, self.config.limits.ask, client.inspect_image(image)).await?;
         Ok(found.repo_digests.unwrap_or_default())
     }

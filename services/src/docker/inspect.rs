@@ -140,7 +140,7 @@ pub(super) struct Listed {
 
 /// The body of an engine's error.
 #[derive(Debug, Deserialize)]
-struct Said {
+struct ErrorBody {
     message: String,
 }
 
@@ -152,7 +152,7 @@ impl Engine {
 
     /// The container of that name, service or not.
     pub(super) async fn inspect_named(&self, name: &str) -> Result<Option<Inspected>, EngineError> {
-        match self.get(&format!("look at {name}"), &format!("/containers/{name}/json")).await {
+        match self.get(&format!("inspect {name}"), &format!("/containers/{name}/json")).await {
             Ok(inspected) => Ok(Some(inspected)),
             Err(e) if e.is_status(404) => Ok(None),
             Err(e) => Err(e),
@@ -212,7 +212,7 @@ fn read<T: DeserializeOwned>(what: &str, answer: &[u8]) -> Result<T, EngineError
     match status.ok_or_else(|| garbled("it has no HTTP status".into()))? {
         200 => serde_json::from_slice(body).map_err(|e| garbled(e.to_string())),
         status => {
-            let why = serde_json::from_slice(body).map(|said: Said| said.message);
+            let why = serde_json::from_slice(body).map(|said: ErrorBody| said.message);
             let why = why.unwrap_or_else(|_| String::from_utf8_lossy(body).trim().to_owned());
             Err(EngineError::Refused { what: what.to_owned(), status, why })
         }
@@ -238,7 +238,7 @@ mod tests {
     use super::*;
 
     fn parse_inspected(body: &str) -> Result<Inspected, EngineError> {
-        read("look at mail", format!("HTTP/1.0 200 OK\r\nServer: x\r\n\r\n{body}").as_bytes())
+        read("inspect mail", format!("HTTP/1.0 200 OK\r\nServer: x\r\n\r\n{body}").as_bytes())
     }
 
     #[test]
@@ -289,10 +289,10 @@ mod tests {
     #[test]
     fn refusals_and_invalid_answers_are_distinguished() {
         let no = b"HTTP/1.0 404 Not Found\r\n\r\n{\"cause\":\"x\",\"message\":\"no such container\"}";
-        let no = read::<Inspected>("look at mail", no).unwrap_err();
-        assert_eq!(no.to_string(), "Docker refused to look at mail: no such container (status 404)");
+        let no = read::<Inspected>("inspect mail", no).unwrap_err();
+        assert_eq!(no.to_string(), "Docker refused to inspect mail: no such container (status 404)");
         for nonsense in ["", "SSH-2.0\r\n\r\n", "HTTP/1.1 200 OK\r\n\r\n{", "HTTP/1.1 200 OK\r\n"] {
-            let error = read::<Inspected>("look at mail", nonsense.as_bytes()).unwrap_err();
+            let error = read::<Inspected>("inspect mail", nonsense.as_bytes()).unwrap_err();
             assert!(matches!(error, EngineError::Garbled { .. }), "{nonsense:?}: {error}");
         }
         assert_eq!(quoted("{\"a\":[\"b=c\"]}"), "%7B%22a%22%3A%5B%22b%3Dc%22%5D%7D");

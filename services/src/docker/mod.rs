@@ -19,8 +19,8 @@ mod lifecycle;
 mod logs_and_stats;
 mod populate_volume;
 mod registries;
-mod test_restore;
 mod subpath;
+mod test_restore;
 
 pub use build_context::pack_context;
 pub use cgroup::{Cgroup, cgroup_of};
@@ -30,7 +30,7 @@ pub use error::EngineError;
 pub use inspect::ignores_sigterm;
 pub use lifecycle::ContainerStatus;
 pub use logs_and_stats::{ContainerEvent, LogLine, Usage};
-pub use test_restore::LABEL_RESTORE_TEST;
+pub use test_restore::LABEL_TEST_RESTORE;
 
 use bollard::{API_DEFAULT_VERSION, Docker};
 use epoch_file::Epochs;

@@ -14,7 +14,7 @@ use std::collections::HashMap;
 use thermidor_model::ServiceName;
 
 /// Label: a restore test, and of which home. It replaces the labels by which services are found.
-pub const LABEL_RESTORE_TEST: &str = "thermidor.trial";
+pub const LABEL_TEST_RESTORE: &str = "thermidor.trial";
 /// Prefix of such containers' names; no service's container has it.
 const PREFIX: &str = "thermidor-trial";
 /// No network but loopback: restored mail may still be queued that was sent long ago.
@@ -32,7 +32,7 @@ impl Engine {
 
     /// Starts a container of this plan without a network. The image must be on this machine, and the plan must name the
     /// test's folders.
-    pub async fn start_restore_test(&self, plan: &ContainerSpec) -> Result<ContainerStatus, EngineError> {
+    pub async fn start_test_restore(&self, plan: &ContainerSpec) -> Result<ContainerStatus, EngineError> {
         let name = self.test_container(&plan.service);
         let client = self.client().await?;
         let limit = self.config.limits.act;
@@ -49,11 +49,11 @@ impl Engine {
         }
         let started = client.start_container(&inspected.id, None::<StartContainerOptions>);
         self.call(&format!("start {name}"), limit, started).await?;
-        self.find_restore_test(&plan.service).await?.ok_or_else(gone)
+        self.find_test_restore(&plan.service).await?.ok_or_else(gone)
     }
 
     /// A service's test container, if there is one on this radiator.
-    pub async fn find_restore_test(
+    pub async fn find_test_restore(
         &self,
         service: &ServiceName,
     ) -> Result<Option<ContainerStatus>, EngineError> {
@@ -62,7 +62,7 @@ impl Engine {
     }
 
     /// The last lines of a test container's log.
-    pub async fn restore_test_logs(
+    pub async fn test_restore_logs(
         &self,
         service: &ServiceName,
         lines: usize,
@@ -81,8 +81,8 @@ impl Engine {
 
     /// Removes all test containers of this home, running or not, including those that a killed daemon left. Returns how
     /// many there were.
-    pub async fn remove_restore_tests(&self) -> Result<usize, EngineError> {
-        let left = self.labelled(LABEL_RESTORE_TEST).await?;
+    pub async fn remove_test_restores(&self) -> Result<usize, EngineError> {
+        let left = self.labelled(LABEL_TEST_RESTORE).await?;
         let client = self.client().await?;
         for container in &left {
             let options = RemoveContainerOptionsBuilder::default().force(true).v(true).build();
@@ -116,7 +116,7 @@ impl Engine {
     }
 
     fn trial_labels(&self) -> HashMap<String, String> {
-        HashMap::from([(LABEL_RESTORE_TEST.to_owned(), self.config.home.clone())])
+        HashMap::from([(LABEL_TEST_RESTORE.to_owned(), self.config.home.clone())])
     }
 
     fn trial_body(&self, plan: &ContainerSpec) -> Result<ContainerCreateBody, EngineError> {
@@ -142,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn a_restore_test_runs_without_network_and_with_limits() {
+    fn a_test_restore_runs_without_network_and_with_limits() {
         let dir = tempfile::tempdir().unwrap();
         let plan = ContainerSpec { memory_max_bytes: Some(64 << 20), ..plan() };
         let body = engine(dir.path()).trial_body(&plan).unwrap();
@@ -156,11 +156,11 @@ mod tests {
     }
 
     #[test]
-    fn restore_tests_are_not_found_among_services() {
+    fn test_restores_are_not_found_among_services() {
         let dir = tempfile::tempdir().unwrap();
         let engine = engine(dir.path());
         let labels = engine.trial_body(&plan()).unwrap().labels.unwrap();
-        assert_eq!(labels[LABEL_RESTORE_TEST], "maison");
+        assert_eq!(labels[LABEL_TEST_RESTORE], "maison");
         for of_services in [LABEL_HOME, LABEL_SERVICE] {
             assert!(!labels.contains_key(of_services), "{of_services}");
         }
@@ -176,9 +176,9 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_unreachable_engine_is_reported_during_a_restore_test() {
+    async fn an_unreachable_engine_is_reported_during_a_test_restore() {
         let dir = tempfile::tempdir().unwrap();
-        let gone = engine(dir.path()).remove_restore_tests().await.unwrap_err();
+        let gone = engine(dir.path()).remove_test_restores().await.unwrap_err();
         assert!(gone.is_temporary() && gone.to_string().contains("can't reach Docker"), "{gone}");
     }
 }

@@ -31,7 +31,7 @@ pub enum AddressStatus {
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-struct Wanted {
+struct DesiredAddress {
     address: Option<Floating>,
     /// The epoch of the lease, while it is held.
     epoch: Option<u64>,
@@ -39,7 +39,7 @@ struct Wanted {
 
 /// The guard's handle to the thread. The thread ends when this is dropped; the address then expires.
 pub struct AddressController {
-    wanted: watch::Sender<Wanted>,
+    wanted: watch::Sender<DesiredAddress>,
     reports: mpsc::Receiver<AddressStatus>,
 }
 
@@ -47,7 +47,7 @@ impl AddressController {
     /// Starts with the address held in that epoch, or not held: then a leftover address is removed. The thread works in
     /// the network namespace of the caller.
     pub fn start(address: Option<Floating>, epoch: Option<u64>) -> io::Result<Self> {
-        let (wanted, follow) = watch::channel(Wanted { address, epoch });
+        let (wanted, follow) = watch::channel(DesiredAddress { address, epoch });
         let (report, reports) = mpsc::channel(REPORTS_MAX);
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         let keeping = move || runtime.block_on(run(follow, report));
@@ -79,7 +79,7 @@ impl AddressController {
     }
 }
 
-async fn run(mut wanted: watch::Receiver<Wanted>, report: mpsc::Sender<AddressStatus>) {
+async fn run(mut wanted: watch::Receiver<DesiredAddress>, report: mpsc::Sender<AddressStatus>) {
     // The address that was added, until its removal is confirmed.
     let mut placed: Option<IpAddr> = None;
     let mut announced: Option<(IpAddr, u64)> = None;
@@ -113,7 +113,7 @@ async fn run(mut wanted: watch::Receiver<Wanted>, report: mpsc::Sender<AddressSt
 }
 
 async fn apply(
-    wanted: &Wanted,
+    wanted: &DesiredAddress,
     placed: &mut Option<IpAddr>,
     announced: &mut Option<(IpAddr, u64)>,
 ) -> Result<AddressStatus, AddressError> {

@@ -200,7 +200,7 @@ impl AttachedDevice {
     }
 
     /// Returns a function that cuts the device off from another thread while this one is busy.
-    pub fn cutter(&self) -> impl Fn(&str) + Send + Sync + 'static {
+    pub fn cut_off_handle(&self) -> impl Fn(&str) + Send + Sync + 'static {
         let (primary, places, minor) = (self.primary.clone(), self.places.clone(), self.minor);
         move |why| cut(&primary, &places, minor, why)
     }

@@ -207,7 +207,7 @@ impl Status {
     }
 
     /// The running resyncs, by replica.
-    fn catch_ups(&self) -> BTreeMap<NodeId, ResyncProgress> {
+    fn resyncs(&self) -> BTreeMap<NodeId, ResyncProgress> {
         let lacks = |(node, view): (&NodeId, &ReplicaView)| Some((*node, view.catch_up?));
         self.replicas.iter().filter(|(_, view)| view.behind_bytes > 0).filter_map(lacks).collect()
     }
@@ -221,7 +221,7 @@ impl Status {
             used_bytes: self.used_bytes,
             // One that is still growing would soon be longer than reported.
             not_grown_bytes: self.short.as_ref().map_or(0, |_| self.size_bytes),
-            catch_ups: self.catch_ups(),
+            catch_ups: self.resyncs(),
             examination: self.examination.clone(),
             unproved: self.unproved,
             torn: self.torn,

@@ -7,7 +7,7 @@ use std::io;
 use std::time::{Duration, Instant};
 use thermidor_model::NodeId;
 use thermidor_model::replication::EXTENT_BYTES;
-use thermidor_model::replication::scrub::{Seal, offset_text};
+use thermidor_model::replication::scrub::{ChecksumState, offset_text};
 
 /// How long the disk is read before the progress is updated.
 const SLICE: Duration = Duration::from_millis(200);
@@ -130,7 +130,7 @@ impl ImageCheck {
             if found.hash.is_none() {
                 image.read_header_again()?;
                 self.add(extent, Loss::Unreadable);
-            } else if found.seal == Seal::Broken {
+            } else if found.checksum == ChecksumState::Broken {
                 self.add(extent, Loss::Changed);
             }
             self.done += 1;
@@ -167,7 +167,7 @@ mod tests {
             let op = Op { kind: OpKind::Write, offset: extent * EXTENT_BYTES, len: 4 };
             image.store(&op, b"data").unwrap();
             image.sync().unwrap();
-            image.seal(extent, &image.examine(extent).hash.unwrap()).unwrap();
+            image.store_checksum(extent, &image.examine(extent).hash.unwrap()).unwrap();
         }
         let whole = read(&image);
         assert!(!whole.has_losses() && whole.losses().is_empty(), "{whole:?}");

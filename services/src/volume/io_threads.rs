@@ -143,7 +143,7 @@ impl Disk {
     }
 
     /// Carries out an effect. Returns the result if it is available at once; otherwise passes it to `answer` later.
-    pub fn carry_out(
+    pub fn execute(
         &self,
         effect: LocalEffect,
         payload: &Bytes,
@@ -197,9 +197,9 @@ impl Disk {
             LocalEffect::Examine { id, extent } => self.queue(SCRUBS, move |image| {
                 answer(LocalEvent::Examined { id, found: image.examine(extent) });
             }),
-            LocalEffect::Seal { extent, hash } => self.queue(MARKS, move |image| {
+            LocalEffect::StoreChecksum { extent, hash } => self.queue(MARKS, move |image| {
                 // Without a checksum, the search for bit rot only has less evidence.
-                if let Err(e) = image.seal(extent, &hash) {
+                if let Err(e) = image.store_checksum(extent, &hash) {
                     tracing::warn!(extent, error = %e, "can't store the checksum of an extent");
                 }
             }),
@@ -264,7 +264,7 @@ impl Drop for Disk {
 mod tests {
     use super::*;
     use std::sync::mpsc::channel;
-    use thermidor_model::replication::scrub::{ExtentScan, Seal};
+    use thermidor_model::replication::scrub::{ChecksumState, ExtentScan};
     use thermidor_model::replication::{ImageHeader, Op, OpKind};
     use thermidor_model::{ReplicaId, VolumeName};
 
@@ -276,7 +276,7 @@ mod tests {
         let disk = Disk::start(Arc::new(image), dir.path().join("scrub")).unwrap();
         let (sender, receiver) = channel();
         let op = Op { kind: OpKind::Write, offset: 0, len: 2 };
-        let store = |op| disk.carry_out(LocalEffect::Store { id: 7, op }, &Bytes::from_static(b"ab"), |_| {});
+        let store = |op| disk.execute(LocalEffect::Store { id: 7, op }, &Bytes::from_static(b"ab"), |_| {});
         assert_eq!(store(op), Some(LocalEvent::Stored { id: 7 }));
         let header = ImageHeader { promised: 4, ..ImageHeader::new(name, ReplicaId(1), 1 << 20) };
         for effect in [
@@ -285,7 +285,7 @@ mod tests {
             LocalEffect::SaveHeader { header, note: vec![] },
         ] {
             let sender = sender.clone();
-            let later = disk.carry_out(effect, &Bytes::new(), move |event| sender.send(event).unwrap());
+            let later = disk.execute(effect, &Bytes::new(), move |event| sender.send(event).unwrap());
             assert_eq!(later, None);
         }
         drop(sender);
@@ -304,12 +304,12 @@ mod tests {
         assert_eq!(receiver.recv().unwrap(), vec![(0, *blake3::hash(&bytes).as_bytes())]);
         let (sender, receiver) = channel();
         let look = LocalEffect::Examine { id: 9, extent: 0 };
-        disk.carry_out(look, &Bytes::new(), move |event| sender.send(event).unwrap());
+        disk.execute(look, &Bytes::new(), move |event| sender.send(event).unwrap());
         let hash = Some(*blake3::hash(&bytes).as_bytes());
-        let found = ExtentScan { hash, seal: Seal::Absent };
+        let found = ExtentScan { hash, checksum: ChecksumState::Absent };
         assert_eq!(receiver.recv().unwrap(), LocalEvent::Examined { id: 9, found });
         let record = ScrubRecord { pass: 3, ..ScrubRecord::default() };
-        disk.carry_out(LocalEffect::Note(record.clone()), &Bytes::new(), |_| {});
+        disk.execute(LocalEffect::Note(record.clone()), &Bytes::new(), |_| {});
         let (sender, receiver) = channel();
         disk.read_extent(0, move |read| sender.send(read.unwrap()).unwrap());
         assert_eq!(receiver.recv().unwrap(), bytes);

@@ -227,7 +227,7 @@ impl Wire {
         let flags = SendFlags::DONTWAIT | SendFlags::NOSIGNAL;
         let flags = if more { flags | SendFlags::MORE } else { flags };
         while tls.wants_write() {
-            match tls.write_tls(&mut AtOnce(&self.socket, flags)) {
+            match tls.write_tls(&mut NonBlockingWriter(&self.socket, flags)) {
                 Ok(_) => {}
                 Err(e) if e.kind() == io::ErrorKind::WouldBlock => return Ok(false),
                 Err(e) => return Err(e),
@@ -449,9 +449,9 @@ fn is_followed(frame: &Frame) -> bool {
 }
 
 /// Sends only what the connection accepts without waiting.
-struct AtOnce<'a>(&'a TcpStream, SendFlags);
+struct NonBlockingWriter<'a>(&'a TcpStream, SendFlags);
 
-impl Write for AtOnce<'_> {
+impl Write for NonBlockingWriter<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         Ok(send(self.0, bytes, self.1)?)
     }

@@ -32,7 +32,7 @@ const SUPERBLOCK: (u64, usize) = (1024, 1024);
 
 /// Why an image cannot grow.
 #[derive(Debug, thiserror::Error)]
-pub enum NotGrown {
+pub enum ImageResizeError {
     #[error(
         "the volume grows by {} MiB and this disk has {} MiB left: free some space, and it continues automatically",
         .more_bytes >> 20,
@@ -55,7 +55,7 @@ pub enum NotGrown {
 #[derive(Debug, thiserror::Error)]
 enum Unfinished {
     #[error(transparent)]
-    Image(#[from] NotGrown),
+    Image(#[from] ImageResizeError),
     #[error("can't notify the kernel that the device has grown")]
     Told(#[source] io::Error),
     #[error(transparent)]
@@ -239,7 +239,7 @@ mod tests {
 
     #[test]
     fn the_error_for_a_lack_of_space_has_both_sizes() {
-        let none = NotGrown::NoRoom { more_bytes: 5 << 30, free_bytes: 3 << 20 };
+        let none = ImageResizeError::NoRoom { more_bytes: 5 << 30, free_bytes: 3 << 20 };
         assert!(none.to_string().contains("grows by 5120 MiB and this disk has 3 MiB left"), "{none}");
     }
 }

@@ -81,7 +81,7 @@ pub(super) struct Process {
     /// Held while the role changes.
     pub(super) steps: tokio::sync::Mutex<()>,
     /// Cuts the attached device off, even while the role is changing.
-    pub(super) cutter: Mutex<Option<Cutter>>,
+    pub(super) cut_off_handle: Mutex<Option<Cutter>>,
     pub(super) quit: Notify,
     /// The mounted snapshots; locked while a command about any snapshot runs.
     pub(super) snapshots: tokio::sync::Mutex<BTreeMap<SnapshotName, MountedSnapshot>>,
@@ -100,7 +100,7 @@ impl Process {
             places,
             state: Mutex::new(RoleState::default()),
             steps: tokio::sync::Mutex::new(()),
-            cutter: Mutex::new(None),
+            cut_off_handle: Mutex::new(None),
             quit: Notify::new(),
             snapshots: tokio::sync::Mutex::default(),
             mounted: Mutex::default(),
@@ -111,7 +111,7 @@ impl Process {
     }
 
     pub(super) fn cut(&self, why: &str) {
-        if let Some(cut) = &*self.cutter.lock() {
+        if let Some(cut) = &*self.cut_off_handle.lock() {
             cut(why);
         }
     }
@@ -240,7 +240,7 @@ impl Process {
             std::mem::replace(&mut state.role, next)
         };
         let why = why.unwrap_or("the volume process is ending").to_string();
-        *self.cutter.lock() = None;
+        *self.cut_off_handle.lock() = None;
         self.trimming.stop();
         match role {
             Role::Secondary(secondary) => blocking(move || secondary.stop()).await,
@@ -249,7 +249,7 @@ impl Process {
                     if let Some(mut attached) = attached
                         && let Err(e) = attached.force_remove(&why)
                     {
-                        tracing::error!(error = %chain(&e), "something of the device is left");
+                        tracing::error!(error = %chain(&e), "can't remove the device completely");
                     }
                     primary.fence(why);
                     primary.stop();
@@ -274,9 +274,9 @@ impl Process {
         let Some(id) = id else { return Ok(()) };
         tracing::info!("the disk has free space again: reopening the image");
         self.close_with_reason(FULL.into()).await;
-        let (image, seals) = (self.places.image(), self.places.image().with_file_name("seals"));
+        let (image, checksums) = (self.places.image(), self.places.image().with_file_name("seals"));
         let forgotten = blocking(move || {
-            direct_read::drop_page_cache(&image).and_then(|()| direct_read::drop_page_cache(&seals))
+            direct_read::drop_page_cache(&image).and_then(|()| direct_read::drop_page_cache(&checksums))
         })
         .await;
         forgotten.map_err(|e| Refused::NoImage(format!("can't drop the image from the page cache: {e}")))?;
@@ -384,7 +384,7 @@ impl Process {
             state.role = Role::Primary { primary: primary.clone(), epoch, attached: None, dialling };
         }
         let fenced = primary.clone();
-        *self.cutter.lock() = Some(Box::new(move |why| fenced.fence(why.to_string())));
+        *self.cut_off_handle.lock() = Some(Box::new(move |why| fenced.fence(why.to_string())));
         self.apply_record();
         self.wait_for_in_sync_members(&primary).await?;
         let attachment = Attachment {
@@ -398,7 +398,7 @@ impl Process {
         };
         let made = blocking(move || AttachedDevice::make(primary, &attachment)).await;
         let attached = made.map_err(|e| Refused::Failed(chain(&e)))?;
-        *self.cutter.lock() = Some(Box::new(attached.cutter()));
+        *self.cut_off_handle.lock() = Some(Box::new(attached.cut_off_handle()));
         if let Err(e) = blocking(move || disk.image().update(|h| h.formatted = true)).await {
             tracing::error!(error = %e, "can't write the header of the image");
         }

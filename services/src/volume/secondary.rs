@@ -263,16 +263,16 @@ impl SecondaryOwner {
     /// Carries out effects, and passes the events that result at once to the state machine.
     fn carry_all_out(&mut self, effects: Vec<SecondaryEffect>, mut events: VecDeque<SecondaryEvent>) {
         for effect in effects {
-            self.carry_out(effect, &mut events);
+            self.execute(effect, &mut events);
         }
         while let Some(event) = events.pop_front() {
             for effect in self.machine.handle(boottime_ns() / 1_000_000, event) {
-                self.carry_out(effect, &mut events);
+                self.execute(effect, &mut events);
             }
         }
     }
 
-    fn carry_out(&mut self, effect: SecondaryEffect, events: &mut VecDeque<SecondaryEvent>) {
+    fn execute(&mut self, effect: SecondaryEffect, events: &mut VecDeque<SecondaryEvent>) {
         match effect {
             SecondaryEffect::Local(local) => {
                 use thermidor_model::replication::LocalEffect::Store;
@@ -282,7 +282,7 @@ impl SecondaryOwner {
                 };
                 let owner_lock = self.owner_lock.clone();
                 let answer = move |event| deliver(&owner_lock, SecondaryEvent::Local(event));
-                let done = self.disk.carry_out(local, &payload.unwrap_or_default(), answer);
+                let done = self.disk.execute(local, &payload.unwrap_or_default(), answer);
                 events.extend(done.map(SecondaryEvent::Local));
             }
             SecondaryEffect::Send { session, frame } => {

@@ -97,7 +97,7 @@ exec perl -MIO::Socket::INET -e '
   }'"#;
 
 #[tokio::test]
-async fn a_restore_test_is_isolated_and_removed_after_its_daemon_was_killed() {
+async fn a_test_restore_is_isolated_and_removed_after_its_daemon_was_killed() {
     let Some(stage) = set("a_restore_test_is_isolated_and_removed_after_its_daemon_was_killed").await else {
         return;
     };
@@ -106,7 +106,7 @@ async fn a_restore_test_is_isolated_and_removed_after_its_daemon_was_killed() {
     let serving = stage.engine.start(&notes, 7).await.unwrap();
     let data = stage.folder("restored");
     let plan = ContainerSpec { mounts: vec![bind(&data, "/data")], ..script("notes", ALONE) };
-    let trial = stage.engine.start_restore_test(&plan).await.unwrap();
+    let trial = stage.engine.start_test_restore(&plan).await.unwrap();
     assert!(trial.running && trial.epoch == 0 && trial.id != serving.id, "{trial:?}");
     assert_eq!(trial.address, None);
 
@@ -124,30 +124,30 @@ async fn a_restore_test_is_isolated_and_removed_after_its_daemon_was_killed() {
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
     assert_eq!(std::fs::read_to_string(data.join("routes")).unwrap().trim(), "1", "no way to anywhere");
-    assert_eq!(stage.engine.restore_test_logs(&notes, 3).await.unwrap(), ["up at last"]);
+    assert_eq!(stage.engine.test_restore_logs(&notes, 3).await.unwrap(), ["up at last"]);
     // A search for the home's services finds one instance, the one that serves.
     assert_eq!(stage.engine.list().await.unwrap(), std::slice::from_ref(&serving));
 
     // The daemon that started it is gone; the next one only knows the home's name.
     let next = Engine::connect(stage.config.clone()).await.unwrap();
-    assert_eq!(next.remove_restore_tests().await.unwrap(), 1);
-    assert_eq!(next.find_restore_test(&notes).await.unwrap(), None);
-    assert_eq!(next.remove_restore_tests().await.unwrap(), 0);
+    assert_eq!(next.remove_test_restores().await.unwrap(), 1);
+    assert_eq!(next.find_test_restore(&notes).await.unwrap(), None);
+    assert_eq!(next.remove_test_restores().await.unwrap(), 0);
     assert_eq!(next.list().await.unwrap(), [serving]);
 }
 
 #[tokio::test]
-async fn a_restore_test_that_ends_at_once_is_reported_with_exit_code_and_output() {
+async fn a_test_restore_that_ends_at_once_is_reported_with_exit_code_and_output() {
     let Some(stage) = set("a_restore_test_that_ends_at_once_is_reported_with_exit_code_and_output").await
     else {
         return;
     };
     let notes = name("notes");
     let text = "echo first; echo 'no such folder' >&2; exit 3";
-    stage.engine.start_restore_test(&script("notes", text)).await.unwrap();
+    stage.engine.start_test_restore(&script("notes", text)).await.unwrap();
     let begun = std::time::Instant::now();
     let ended = loop {
-        let found = stage.engine.find_restore_test(&notes).await.unwrap().unwrap();
+        let found = stage.engine.find_test_restore(&notes).await.unwrap().unwrap();
         if !found.running {
             break found;
         }
@@ -155,7 +155,7 @@ async fn a_restore_test_that_ends_at_once_is_reported_with_exit_code_and_output(
         tokio::time::sleep(Duration::from_millis(50)).await;
     };
     assert_eq!(ended.exit_code, Some(3));
-    let mut words = stage.engine.restore_test_logs(&notes, 5).await.unwrap();
+    let mut words = stage.engine.test_restore_logs(&notes, 5).await.unwrap();
     words.sort();
     assert_eq!(words, ["first", "no such folder"]);
     assert_eq!(stage.engine.list().await.unwrap(), []);

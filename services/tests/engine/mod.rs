@@ -88,7 +88,7 @@ impl Drop for TestEngine {
         let swept = std::thread::spawn(move || {
             let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
             runtime.block_on(async {
-                engine.remove_restore_tests().await.unwrap();
+                engine.remove_test_restores().await.unwrap();
                 for found in engine.list().await.unwrap() {
                     engine.remove(&found.service).await.unwrap();
                 }

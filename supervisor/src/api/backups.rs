@@ -29,7 +29,7 @@ pub struct BackupLine {
     /// When a restore test last succeeded.
     pub drilled_ms: Option<UnixMs>,
     /// The last restore test, successful or not.
-    pub drill: Option<RestoreTestLine>,
+    pub drill: Option<TestRestoreLine>,
     /// When the vault was last asked for random ranges of the stored files.
     pub asked_ms: Option<UnixMs>,
     /// Number of ranges that it was asked for so far.
@@ -53,7 +53,7 @@ pub struct BackupLine {
 
 /// A restore test.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub struct RestoreTestLine {
+pub struct TestRestoreLine {
     pub at_ms: UnixMs,
     /// Restored files, each compared with its checksum.
     pub files: u64,
@@ -72,7 +72,7 @@ pub struct RestoreTestLine {
     pub failures: u32,
 }
 
-impl From<&TestRestore> for RestoreTestLine {
+impl From<&TestRestore> for TestRestoreLine {
     fn from(drill: &TestRestore) -> Self {
         Self {
             at_ms: drill.at,
@@ -104,7 +104,7 @@ impl From<BackupTask> for Task {
         match task {
             BackupTask::Make => Self::Backup,
             BackupTask::Prove => Self::Prove,
-            BackupTask::Drill => Self::Drill,
+            BackupTask::Drill => Self::TestRestore,
         }
     }
 }
@@ -127,7 +127,7 @@ impl BackupLine {
             made_ms: record.made,
             proved_ms: record.proven,
             drilled_ms: record.drilled,
-            drill: record.drill.as_ref().map(RestoreTestLine::from),
+            drill: record.drill.as_ref().map(TestRestoreLine::from),
             asked_ms: asked.map(|asked| asked.at),
             asked_ranges: asked.map_or(0, |asked| asked.ranges),
             kept_ranges: asked.map_or(0, |asked| asked.kept),

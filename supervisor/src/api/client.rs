@@ -32,7 +32,7 @@ fn ask_within(
     let warnings = value.iter().filter_map(|answer| answer.get(COMMAND_WARNINGS)?.as_array()).flatten();
     warnings.filter_map(|words| words.as_str()).for_each(|words| eprintln!("warning: {words}"));
     value.ok_or_else(|| {
-        refusal::noted(paths).unwrap_or_else(|| {
+        refusal::recorded(paths).unwrap_or_else(|| {
             CommandError::new("the daemon closed the connection without an answer")
                 .with_hint("`journalctl -u thermidor` shows why")
         })
@@ -73,7 +73,7 @@ pub fn follow(
                      with `--data`",
                 );
         }
-        if let Some(refused) = refusal::noted(paths) {
+        if let Some(refused) = refusal::recorded(paths) {
             return refused;
         }
         let what = socket.display();
@@ -87,7 +87,7 @@ pub fn follow(
             CommandError::new("the daemon did not answer in time; the home may still carry out the command")
                 .with_hint("`thermidor status` shows what happens")
         }
-        _ => refusal::noted(paths)
+        _ => refusal::recorded(paths)
             .unwrap_or_else(|| CommandError::new(format!("lost the connection to the daemon: {e}"))),
     };
     stream.set_read_timeout(silent_max).map_err(broken)?;

@@ -40,7 +40,7 @@ pub fn reason(paths: &Paths) -> Option<String> {
 }
 
 /// The same as an error.
-pub fn noted(paths: &Paths) -> Option<CommandError> {
+pub fn recorded(paths: &Paths) -> Option<CommandError> {
     reason(paths).as_deref().map(error)
 }
 
@@ -52,12 +52,12 @@ mod tests {
     fn a_refusal_is_known_until_the_daemon_runs_again() {
         let dir = tempfile::tempdir().unwrap();
         let paths = Paths { data: dir.path().into(), run: dir.path().into() };
-        assert_eq!(noted(&paths), None);
+        assert_eq!(recorded(&paths), None);
         note(&paths, "it has left");
-        let refused = noted(&paths).unwrap();
+        let refused = recorded(&paths).unwrap();
         assert_eq!(refused.text, "the home refuses this machine: it has left");
         assert!(refused.hint.unwrap().contains("`thermidor join`"));
         forget(&paths);
-        assert_eq!(noted(&paths), None);
+        assert_eq!(recorded(&paths), None);
     }
 }

@@ -83,7 +83,7 @@ impl ScrubStatus {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use thermidor_model::replication::scrub::{ExtentScan, Finding, Seal};
+    use thermidor_model::replication::scrub::{ChecksumState, ExtentScan, Finding};
     use thermidor_model::testing::{box_volume, serving_home};
 
     #[test]
@@ -102,7 +102,7 @@ mod tests {
         record.compared.remove(&2);
         assert_eq!(ScrubStatus::of(&state, volume, &record).left_out, ["bureau"]);
         record.compared.insert(2);
-        let found = |hash| ExtentScan { hash: Some([hash; 32]), seal: Seal::Absent };
+        let found = |hash| ExtentScan { hash: Some([hash; 32]), checksum: ChecksumState::Absent };
         let finding = Finding::new(0, &[(1, found(1)), (2, found(2))].into(), true);
         record.open.insert(5, finding);
         let checked = ScrubStatus::of(&state, volume, &record);

@@ -242,7 +242,7 @@ fn carry_out(
     if let Some(password) = password.text() {
         set(Some(password.to_string()))?;
     }
-    let Err(refused) = proposal.carry_out(paths) else { return Ok(()) };
+    let Err(refused) = proposal.execute(paths) else { return Ok(()) };
     let with_password = |unknown: CommandError| match password {
         Password::Drawn(drawn) => {
             let user = &login.user;

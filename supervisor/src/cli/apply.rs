@@ -4,8 +4,8 @@ use super::{certificates, text_file};
 use crate::api::status::{HomeStatus, RadiatorLine};
 use crate::api::{CommandError, Reply, Request, client};
 use crate::cli::output::{confirmed, print_bytes};
-use crate::paths::Paths;
 use crate::format::bytes;
+use crate::paths::Paths;
 use clap::Args;
 use std::collections::BTreeMap;
 use std::io::IsTerminal;
@@ -60,7 +60,7 @@ fn apply(paths: &Paths, file: &Path, consent: &Consent) -> Result<(), CommandErr
         return Ok(());
     }
     proposal.confirm(consent)?;
-    proposal.carry_out(paths)?;
+    proposal.execute(paths)?;
     eprintln!("Applied. `thermidor status` shows how the home follows.");
     Ok(())
 }
@@ -163,7 +163,7 @@ impl Proposal {
         Ok(())
     }
 
-    pub fn carry_out(self, paths: &Paths) -> Result<(), CommandError> {
+    pub fn execute(self, paths: &Paths) -> Result<(), CommandError> {
         certificates::seal(paths, &self.keys)?;
         let known = &self.state.contexts;
         let apply = Request::Apply {

@@ -5,8 +5,8 @@ mod change;
 use crate::api::backups::{BackupLine, BackupList, BackupTask, StartedTasks};
 use crate::api::{CommandError, Request, client};
 use crate::cli::output::{Format, Output, local_time, print_line, print_list, table};
-use crate::paths::Paths;
 use crate::format::bytes;
+use crate::paths::Paths;
 use clap::Subcommand;
 use std::io::{IsTerminal, Write};
 use std::time::{Duration, Instant};
@@ -164,7 +164,7 @@ fn order(
                 None => println!("{subject} at {friend}: done"),
             },
             (_, Some(why)) => {
-                println!("{subject} at {friend}: {why}");
+                eprintln!("{subject} at {friend}: {why}");
                 failed.push(format!("{subject} at {friend}"));
             }
         }

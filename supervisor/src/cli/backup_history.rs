@@ -3,8 +3,8 @@
 use crate::api::restores::{BackupHistory, StoredBackupLine};
 use crate::api::{CommandError, Request, client};
 use crate::cli::output::{Format, local_time, print_line, print_list, table};
-use crate::paths::Paths;
 use crate::format::bytes;
+use crate::paths::Paths;
 use thermidor_model::backup::Subject;
 
 pub fn list(paths: &Paths, subject: Subject, format: Format) -> Result<(), CommandError> {

@@ -8,8 +8,8 @@ use crate::api::status::VERSION;
 use crate::api::{CommandError, Request, client};
 use crate::cli::output::{Format, Output, confirmed, local_time, print, print_line, table};
 use crate::clock::unix_ms;
-use crate::paths::Paths;
 use crate::format::bytes;
+use crate::paths::Paths;
 use clap::Subcommand;
 use serde::Serialize;
 use std::io::IsTerminal;
@@ -144,12 +144,12 @@ fn accept(paths: &Paths, code: String, addresses: Vec<String>, yes: bool) -> Res
 
 /// Shows the words, and confirms the friend once the user agrees that both people read the same ones.
 fn compare(paths: &Paths, home: &str, words: &[String; 4], yes: bool) -> Result<(), CommandError> {
-    print_line(&format!("Connected to {home}. The other person must see the same words:"));
+    eprintln!("Connected to {home}. The other person must see the same words:");
     print_line(&format!("    {}", words.join(" ")));
     let later =
         format!("Compare the words by voice, then run `thermidor friend confirm {home}` in both homes.");
     if !yes && !std::io::stdin().is_terminal() {
-        print_line(&later);
+        eprintln!("{later}");
         return Ok(());
     }
     if !yes && !confirmed("Does the other person see the same words?")? {
@@ -252,7 +252,7 @@ fn confirm(paths: &Paths, home: &HomeName, words: Option<&str>, yes: bool) -> Re
          the earlier one is refused.",
         line.generation
     );
-    ask("Did its person tell you so by voice?")?;
+    ask("Has your friend confirmed this, by phone or in person?")?;
     client::ask(paths, &Request::ConfirmGeneration { home: home.clone(), generation })?;
     eprintln!("Confirmed generation {generation} of {home}.");
     Ok(())

@@ -46,7 +46,7 @@ pub fn leave(paths: &Paths, radiator: Option<RadiatorName>, yes: bool) -> Result
 fn refused_by_home(paths: &Paths) -> Option<CommandError> {
     match client::ask_for::<HomeStatus>(paths, &Request::Status) {
         Ok(home) => home.refused.as_deref().map(refusal::error),
-        Err(_) => refusal::noted(paths),
+        Err(_) => refusal::recorded(paths),
     }
 }
 
@@ -91,27 +91,27 @@ pub fn stolen(paths: &Paths, radiator: RadiatorName) -> Result<(), CommandError>
     warn_of_last_copies(paths, &radiator);
     let done: RemovedStolenRadiator =
         client::ask_for(paths, &Request::LeaveStolen { radiator: radiator.clone() })?;
-    println!(
+    eprintln!(
         "{radiator} was removed from the home. The home has a new certificate authority and a new home key."
     );
     match done.sealed_anew {
-        true => println!("The secrets are sealed under the new home key."),
-        false => println!(
+        true => eprintln!("The secrets are sealed under the new home key."),
+        false => eprintln!(
             "The secrets are still sealed under the old home key, until a second radiator has the new one."
         ),
     }
     if !done.waits_for.is_empty() {
         let names = done.waits_for.join(", ");
-        println!("Without the new keys until they are switched on: {names}. `thermidor status` shows them.");
+        eprintln!("Without the new keys until they are switched on: {names}. `thermidor status` shows them.");
     }
-    println!(
+    eprintln!(
         "Join tokens from before are invalid. Mail programs ask once whether to trust the new certificate."
     );
-    println!("The thief can read what is on {radiator}'s disk: its replicas of volumes,");
+    eprintln!("The thief can read what is on {radiator}'s disk: its replicas of volumes,");
     match done.secrets.is_empty() {
-        true => println!("but no secrets, because none are set."),
+        true => eprintln!("but no secrets, because none are set."),
         false => {
-            println!(
+            eprintln!(
                 "and these secrets. Change each where it is used, then here with `thermidor secret set NAME`:"
             );
             done.secrets.iter().for_each(|name| println!("  {name}"));

@@ -62,11 +62,11 @@ pub struct Cli {
     )]
     pub data: PathBuf,
     #[command(subcommand)]
-    verb: Verb,
+    verb: CliCommand,
 }
 
 #[derive(Debug, Subcommand)]
-enum Verb {
+enum CliCommand {
     #[command(flatten)]
     Lab(lab::LabCommand),
     /// Check whether this machine can run a radiator, and print how to fix what is wrong.
@@ -410,74 +410,76 @@ pub fn main(cli: Cli) -> Result<(), CommandError> {
     run(&Paths::of(&cli.data), cli.verb)
 }
 
-fn run(paths: &Paths, verb: Verb) -> Result<(), CommandError> {
+fn run(paths: &Paths, verb: CliCommand) -> Result<(), CommandError> {
     match verb {
-        Verb::Lab(command) => Err(command.hand_over()),
-        Verb::Doctor(output) => doctor::main(paths, output.format),
-        Verb::System { verb } => system::main(paths, &verb),
-        Verb::Upgrade(args) => upgrade::main(paths, &args),
-        Verb::Init(args) => init::init(paths, args),
-        Verb::Invite(args) => invite::invite(paths, &args),
-        Verb::Join(args) => join::join(paths, args),
-        Verb::Leave { radiator: Some(radiator), stolen: true, .. } => leave::stolen(paths, radiator),
-        Verb::Leave { radiator, yes, .. } => leave::leave(paths, radiator, yes),
-        Verb::Rescue { others_are_unplugged } => rescue::rescue(paths, others_are_unplugged),
-        Verb::Resume { kit_was_stolen } => rescue::resume(paths, kit_was_stolen),
-        Verb::Recover(args) => recover::main(paths, &args),
-        Verb::Friend { verb } => friends::main(paths, verb),
-        Verb::Restore(args) => restore::main(paths, args),
-        Verb::Kit { verb } => kit::main(paths, &verb),
-        Verb::Add(args) => add::main(paths, &args),
-        Verb::Apply(args) => apply::main(paths, &args),
-        Verb::HomeYaml => apply::print_declared(paths),
-        Verb::Schema => crate::cli::output::print_json(&thermidor_model::spec::schema()),
-        Verb::Status(output) => show::status(paths, output.format),
-        Verb::Explain { service, output } => show::explain(paths, service, output.format),
-        Verb::Radiator { verb: RadiatorCommand::Ls(output) } => show::radiators(paths, None, output.format),
-        Verb::Radiator { verb: RadiatorCommand::Show { name, output } } => {
+        CliCommand::Lab(command) => Err(command.hand_over()),
+        CliCommand::Doctor(output) => doctor::main(paths, output.format),
+        CliCommand::System { verb } => system::main(paths, &verb),
+        CliCommand::Upgrade(args) => upgrade::main(paths, &args),
+        CliCommand::Init(args) => init::init(paths, args),
+        CliCommand::Invite(args) => invite::invite(paths, &args),
+        CliCommand::Join(args) => join::join(paths, args),
+        CliCommand::Leave { radiator: Some(radiator), stolen: true, .. } => leave::stolen(paths, radiator),
+        CliCommand::Leave { radiator, yes, .. } => leave::leave(paths, radiator, yes),
+        CliCommand::Rescue { others_are_unplugged } => rescue::rescue(paths, others_are_unplugged),
+        CliCommand::Resume { kit_was_stolen } => rescue::resume(paths, kit_was_stolen),
+        CliCommand::Recover(args) => recover::main(paths, &args),
+        CliCommand::Friend { verb } => friends::main(paths, verb),
+        CliCommand::Restore(args) => restore::main(paths, args),
+        CliCommand::Kit { verb } => kit::main(paths, &verb),
+        CliCommand::Add(args) => add::main(paths, &args),
+        CliCommand::Apply(args) => apply::main(paths, &args),
+        CliCommand::HomeYaml => apply::print_declared(paths),
+        CliCommand::Schema => crate::cli::output::print_json(&thermidor_model::spec::schema()),
+        CliCommand::Status(output) => show::status(paths, output.format),
+        CliCommand::Explain { service, output } => show::explain(paths, service, output.format),
+        CliCommand::Radiator { verb: RadiatorCommand::Ls(output) } => {
+            show::radiators(paths, None, output.format)
+        }
+        CliCommand::Radiator { verb: RadiatorCommand::Show { name, output } } => {
             show::radiators(paths, Some(name.as_str()), output.format)
         }
-        Verb::Service { verb: ServiceCommand::Ls(output) } | Verb::Ps(output) => {
+        CliCommand::Service { verb: ServiceCommand::Ls(output) } | CliCommand::Ps(output) => {
             show::services(paths, None, output.format)
         }
-        Verb::Service { verb: ServiceCommand::Show { name, output } } => {
+        CliCommand::Service { verb: ServiceCommand::Show { name, output } } => {
             show::services(paths, Some(name.as_str()), output.format)
         }
-        Verb::Service { verb: ServiceCommand::Stop { name } } => {
+        CliCommand::Service { verb: ServiceCommand::Stop { name } } => {
             service_control::set_stopped(paths, name, true)
         }
-        Verb::Service { verb: ServiceCommand::Start { name } } => {
+        CliCommand::Service { verb: ServiceCommand::Start { name } } => {
             service_control::set_stopped(paths, name, false)
         }
-        Verb::Volume { verb } => volume(paths, verb),
-        Verb::Backup { verb } => backup::main(paths, verb),
-        Verb::Secret { verb } => secret(paths, verb),
-        Verb::Mail { verb } => mail::main(paths, verb),
-        Verb::Logs { service, follow, tail } => show::logs(paths, service, follow, tail),
-        Verb::Events { follow, output } => show::events(paths, follow, output.format),
-        Verb::Top { once, output } => top::main(paths, once, output.format),
-        Verb::Move { service, radiator } => service_control::move_service(paths, service, radiator),
-        Verb::Off { radiator, until, power_off } => {
+        CliCommand::Volume { verb } => volume(paths, verb),
+        CliCommand::Backup { verb } => backup::main(paths, verb),
+        CliCommand::Secret { verb } => secret(paths, verb),
+        CliCommand::Mail { verb } => mail::main(paths, verb),
+        CliCommand::Logs { service, follow, tail } => show::logs(paths, service, follow, tail),
+        CliCommand::Events { follow, output } => show::events(paths, follow, output.format),
+        CliCommand::Top { once, output } => top::main(paths, once, output.format),
+        CliCommand::Move { service, radiator } => service_control::move_service(paths, service, radiator),
+        CliCommand::Off { radiator, until, power_off } => {
             radiator_control::off(paths, radiator, until.as_deref(), power_off)
         }
-        Verb::On { radiator } => radiator_control::on(paths, radiator),
-        Verb::Target { radiator, celsius } => radiator_control::target(paths, radiator, &celsius),
-        Verb::Run(args) => processes::run(paths, args),
-        Verb::Guard => processes::guard(paths),
-        Verb::Ingress { inherit } => processes::ingress(paths, inherit),
-        Verb::InstallPackage { member } => {
+        CliCommand::On { radiator } => radiator_control::on(paths, radiator),
+        CliCommand::Target { radiator, celsius } => radiator_control::target(paths, radiator, &celsius),
+        CliCommand::Run(args) => processes::run(paths, args),
+        CliCommand::Guard => processes::guard(paths),
+        CliCommand::Ingress { inherit } => processes::ingress(paths, inherit),
+        CliCommand::InstallPackage { member } => {
             crate::upgrade::installer::run(paths, &member).map_err(arguments::refused)
         }
-        Verb::VolumeProcess(args) => processes::volume(paths, args),
-        Verb::VaultProcess => processes::vault(),
-        Verb::VolumeWatchdog { arguments } => processes::volume_watchdog(&arguments),
-        Verb::Completions { shell } => {
+        CliCommand::VolumeProcess(args) => processes::volume(paths, args),
+        CliCommand::VaultProcess => processes::vault(),
+        CliCommand::VolumeWatchdog { arguments } => processes::volume_watchdog(&arguments),
+        CliCommand::Completions { shell } => {
             let mut text = Vec::new();
             clap_complete::generate(shell, &mut Cli::command(), "thermidor", &mut text);
             crate::cli::output::print_bytes(&text);
             Ok(())
         }
-        Verb::Man { verb } => manual(&verb),
+        CliCommand::Man { verb } => manual(&verb),
     }
 }
 

@@ -93,7 +93,7 @@ pub fn main(paths: &Paths, args: &RecoverArgs) -> Result<(), CommandError> {
     processes::save_listen_address(paths, listen)?;
     let done = crate::cli::arguments::runtime()?.block_on(recover(paths, wanted))?;
     print_line(&done);
-    print_line(&processes::next_steps(paths, awaited, "run `thermidor invite` for each further machine"));
+    eprintln!("{}", processes::next_steps(paths, awaited, "run `thermidor invite` for each further machine"));
     Ok(())
 }
 

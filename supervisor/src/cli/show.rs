@@ -9,8 +9,8 @@ use crate::cli::output::{
     Format, celsius, local_time, print, print_line, print_list, probe_text, replica_state, table, watts,
 };
 use crate::cli::problems::problems;
-use crate::paths::Paths;
 use crate::format::bytes;
+use crate::paths::Paths;
 use serde::Serialize;
 use thermidor_model::ServiceName;
 

@@ -3,8 +3,8 @@
 use crate::api::status::{SnapshotLine, SnapshotList};
 use crate::api::{CommandError, Request, SnapshotCommand, client};
 use crate::cli::output::{Format, local_time, print_line, print_list, table};
-use crate::paths::Paths;
 use crate::format::bytes;
+use crate::paths::Paths;
 use thermidor_model::{RadiatorName, SnapshotName, VolumeName};
 
 fn ask(
@@ -34,10 +34,11 @@ pub fn take(
     let name = name.map_or_else(name_of_now, Ok)?;
     let list = ask(paths, volume, on, SnapshotCommand::Take { name: name.clone() })?;
     list.warning.iter().for_each(|words| eprintln!("warning: {words}"));
-    print_line(&format!(
+    eprintln!(
         "Took the snapshot {name} of {volume} on {}; `thermidor volume mount-snapshot {volume} {name}` mounts it.",
         where_it_is(&list)
-    ));
+    );
+    print_line(name.as_str());
     Ok(())
 }
 

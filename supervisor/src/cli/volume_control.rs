@@ -4,14 +4,14 @@ use crate::api::status::{HomeStatus, Trimmed};
 use crate::api::{CommandError, Request, client};
 use crate::cli::arguments::refused;
 use crate::cli::output::confirmed;
-use crate::paths::Paths;
 use crate::format::bytes;
+use crate::paths::Paths;
 use thermidor_model::{RadiatorName, VolumeName};
 use thermidor_services::volume::image::header::DATA_OFFSET;
 
 pub fn trim(paths: &Paths, volume: VolumeName) -> Result<(), CommandError> {
     let done: Trimmed = client::ask_for(paths, &Request::Trim { volume: volume.clone() })?;
-    println!(
+    eprintln!(
         "Freed what {volume} does not use: {} take no disk space now, on {} and every other replica.",
         bytes(done.bytes),
         done.radiator

@@ -3,12 +3,12 @@
 //! A group is a module with a function that returns its figures, and is listed in [`GROUPS`].
 
 pub mod consensus;
+pub mod failover;
 pub mod figures;
 pub mod footprint;
 pub mod friends;
 pub mod install;
 pub mod processes;
-pub mod failover;
 pub mod volumes;
 
 use anyhow::{Context, Result, bail, ensure};

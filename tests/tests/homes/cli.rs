@@ -21,8 +21,8 @@ fn out(said: &Output) -> String {
     String::from_utf8_lossy(&said.stdout).into_owned()
 }
 
-/// Runs a command that must fail; returns its exit code and standard error.
-fn refused(radiator: &Radiator, line: &str) -> (Option<i32>, String) {
+/// Runs a command; returns its exit code and standard error.
+fn code_and_stderr(radiator: &Radiator, line: &str) -> (Option<i32>, String) {
     let said = ask(radiator, line);
     (said.status.code(), String::from_utf8_lossy(&said.stderr).into_owned())
 }
@@ -158,12 +158,12 @@ fn refusals_have_their_code_and_name_the_next_command(home: &RecordHome) {
         ("secret rm nope", "thermidor secret ls"),
         ("leave nope --stolen", "thermidor radiator ls"),
     ] {
-        let (code, said) = refused(salon, line);
+        let (code, said) = code_and_stderr(salon, line);
         assert_eq!(code, Some(1), "{line}: {said}");
         assert!(said.contains(words), "{line}: {said}");
     }
     for line in ["frobnicate", "status -o csv", "volume rm", "radiator show Not-A-Name", "leave --stolen"] {
-        let (code, said) = refused(salon, line);
+        let (code, said) = code_and_stderr(salon, line);
         assert_eq!(code, Some(2), "{line}: {said}");
     }
 }
@@ -188,9 +188,14 @@ fn snapshots_are_taken_and_looked_at_from_anywhere(home: &RecordHome, active: &s
     let mount = here.paths().unwrap().volume(SERVICE).join("mnt");
     let draft = |name: &str| std::fs::write(mount.join(name), name).unwrap();
     draft("own");
-    assert!(done("volume snapshot record --name own").contains(&format!("on {active}")));
+    let told = |line: &str| {
+        let (code, text) = code_and_stderr(here, line);
+        assert_eq!(code, Some(0), "{line}: {text}");
+        text
+    };
+    assert!(told("volume snapshot record --name own").contains(&format!("on {active}")));
     draft("far");
-    assert!(done(&format!("volume snapshot record --name far --on {standby}")).contains(standby));
+    assert!(told(&format!("volume snapshot record --name far --on {standby}")).contains(standby));
     assert!(done("volume snapshot record").contains("at-2"));
     let listed = json(home.radiator(standby).unwrap(), "volume snapshots record");
     assert_eq!(listed["items"].as_array().unwrap().len(), 3, "{listed}");
@@ -202,14 +207,14 @@ fn snapshots_are_taken_and_looked_at_from_anywhere(home: &RecordHome, active: &s
         let lines: std::collections::BTreeSet<&str> = log.lines().collect();
         let missing = before.acknowledged.iter().find(|line| !lines.contains(line.as_str()));
         assert_eq!(missing, None, "{name} of {} lines", lines.len());
-        let (code, said) = refused(here, &format!("volume rm-snapshot record {name}"));
+        let (code, said) = code_and_stderr(here, &format!("volume rm-snapshot record {name}"));
         assert!(code == Some(1) && said.contains("unmount it first"), "{said}");
         done(&format!("volume unmount-snapshot record {name}"));
         done(&format!("volume rm-snapshot record {name}"));
     }
     let later: DeliveryReport = writer.stop().unwrap();
     assert!(later.refused.is_empty() && later.acknowledged.len() > 10, "{later:?}");
-    let trimmed = done("volume trim record");
+    let trimmed = told("volume trim record");
     assert!(trimmed.contains("Freed") && trimmed.contains(active), "{trimmed}");
     for (line, words) in [
         ("volume trim nope", "thermidor volume ls"),
@@ -218,10 +223,10 @@ fn snapshots_are_taken_and_looked_at_from_anywhere(home: &RecordHome, active: &s
         ("volume mount-snapshot record own", "thermidor volume snapshots record"),
         ("volume snapshot record --on nope", "thermidor radiator ls"),
     ] {
-        let (code, said) = refused(here, line);
+        let (code, said) = code_and_stderr(here, line);
         assert!(code == Some(1) && said.contains(words), "{line}: {said}");
     }
-    assert_eq!(refused(here, "volume snapshot record --name ../x").0, Some(2));
+    assert_eq!(code_and_stderr(here, "volume snapshot record --name ../x").0, Some(2));
 }
 
 /// Whether this machine allows root to resize a mounted ext4 (CAP_SYS_RESOURCE). Without that only the images grow.
@@ -300,7 +305,7 @@ fn a_service_is_stopped_until_a_person_starts_it(home: &RecordHome) {
     home.home.wait(60, "the service to stop", is_stopped).unwrap();
     let why = out(&ask(salon, "explain record"));
     assert!(why.contains("`thermidor service start record` starts it"), "{why}");
-    let (code, said) = refused(salon, "move record bureau");
+    let (code, said) = code_and_stderr(salon, "move record bureau");
     assert!(code == Some(1) && said.contains("record can't move to bureau: record is stopped"), "{said}");
     assert!(ask(salon, "service start record").status.success());
     home.wait_until_healed().unwrap();
@@ -340,15 +345,15 @@ fn every_verb_does_what_it_says() {
     })
     .unwrap();
     for line in ["status -o json", "volume ls", "radiator show salon", "top --once", "explain record"] {
-        assert_eq!(refused(salon, line).0, Some(3), "{line}");
+        assert_eq!(code_and_stderr(salon, line).0, Some(3), "{line}");
     }
     for line in ["service stop record", "explain record"] {
-        let said = refused(salon, line).1;
+        let said = code_and_stderr(salon, line).1;
         assert!(said.contains("no quorum: no answer from bureau, ballon"), "{line}: {said}");
     }
     let shown: Value = serde_json::from_slice(&ask(salon, "status -o json").stdout).unwrap();
     assert_eq!((&shown["quorum"], &shown["services"][0]["name"]), (&false.into(), &SERVICE.into()));
-    let (code, said) = refused(salon, "doctor");
+    let (code, said) = code_and_stderr(salon, "doctor");
     assert!(code == Some(1) && !said.is_empty(), "{said}");
 }
 
@@ -374,7 +379,7 @@ fn a_removed_volume_goes_from_every_radiator_also_from_one_that_was_away() {
     home.home.wait(60, "the service to be gone", |s| s.services.is_empty()).unwrap();
     let seat = RADIATORS.iter().find(|r| *r != away).unwrap();
     let seat = home.radiator(seat).unwrap();
-    let (code, said) = refused(seat, "volume rm record");
+    let (code, said) = code_and_stderr(seat, "volume rm record");
     assert!(code == Some(1) && said.contains("--yes"), "nobody agreed: {said}");
     assert!(RADIATORS.iter().all(|r| image(&home, r).unwrap()), "a refusal removes nothing");
 

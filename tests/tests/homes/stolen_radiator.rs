@@ -96,8 +96,11 @@ fn a_stolen_radiator_is_out_and_what_is_on_its_disk_opens_nothing() {
         rest.iter().map(of).collect()
     };
     let before = (processes(&home), state(&home, rest[0]).unwrap());
-    let said = home.home.run_here(&["leave", &stolen, "--stolen"]).unwrap();
-    assert!(said.contains("notes/token") && said.contains("sealed under the new home key"), "{said}");
+    let here = home.radiator(home.home.current_radiator()).unwrap();
+    let done = here.thermidor(&["leave", &stolen, "--stolen"], 60).unwrap();
+    let (secrets, said) = (String::from_utf8_lossy(&done.stdout), String::from_utf8_lossy(&done.stderr));
+    assert!(done.status.success() && said.contains("sealed under the new home key"), "{said}");
+    assert!(secrets.contains("notes/token"), "{secrets}");
     std::thread::sleep(Duration::from_secs(2));
     let after = (processes(&home), state(&home, rest[0]).unwrap());
     assert_eq!(before.0, after.0, "no process ended");

@@ -428,9 +428,9 @@ impl Primary {
             && all
             && let Some(examiners) = self.examiners()
         {
-            self.local.seal(extent, hash);
+            self.local.store_checksum(extent, hash);
             for (node, session) in examiners {
-                self.send(node, session, Frame::Seal { extent, hash });
+                self.send(node, session, Frame::StoreChecksum { extent, hash });
             }
         }
         let closed = self.scrub.record.open.remove(&extent).is_some();

@@ -1,7 +1,7 @@
 //! Extents that this disk can't read completely, and that no other replica has. The service continues without the
 //! unreadable part. A replica that receives such an extent lacks that part as well, so it has no better copy.
 
-use super::super::scrub::{ExtentScan, Finding, Seal};
+use super::super::scrub::{ChecksumState, ExtentScan, Finding};
 use super::Primary;
 use crate::name::NodeId;
 use std::collections::{BTreeMap, BTreeSet};
@@ -53,8 +53,9 @@ impl Primary {
         if let Some(lacking) = self.scrub.lost.get(&extent)
             && found.values().any(|found| found.hash.is_none())
         {
-            let unproved =
-                |(node, f): &(&NodeId, &mut ExtentScan)| lacking.contains(node) && f.seal != Seal::Whole;
+            let unproved = |(node, f): &(&NodeId, &mut ExtentScan)| {
+                lacking.contains(node) && f.checksum != ChecksumState::Whole
+            };
             found.iter_mut().filter(unproved).for_each(|(_, found)| found.hash = None);
         }
         found

@@ -357,7 +357,7 @@ impl Secondary {
             }
             Frame::AskHashes { extents } => session.asked.push_back((session.last_handle, extents)),
             Frame::Examine { seq, extent } => self.examine(handle, seq, extent),
-            Frame::Seal { extent, hash } => self.local.seal(extent, hash),
+            Frame::StoreChecksum { extent, hash } => self.local.store_checksum(extent, hash),
             Frame::Fetch { extent } => self.fetch(extent),
             Frame::Progress(record) => self.out.push(SecondaryEffect::Local(LocalEffect::Note(record))),
             other => self.refuse(id, SessionRefusal::Unexpected(kind(&other).into())),
@@ -490,7 +490,7 @@ fn kind(frame: &Frame) -> &'static str {
         Frame::Failed { .. } => "Failed",
         Frame::Examine { .. } => "Examine",
         Frame::Examined { .. } => "Examined",
-        Frame::Seal { .. } => "Seal",
+        Frame::StoreChecksum { .. } => "Seal",
         Frame::Fetch { .. } => "Fetch",
         Frame::Extent { .. } => "Extent",
         Frame::Progress(_) => "Progress",

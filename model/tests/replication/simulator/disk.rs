@@ -3,7 +3,7 @@
 use crate::Chance;
 use std::collections::{BTreeMap, BTreeSet};
 use thermidor_model::NodeId;
-use thermidor_model::replication::scrub::{ExtentScan, ScrubRecord, Seal};
+use thermidor_model::replication::scrub::{ChecksumState, ExtentScan, ScrubRecord};
 use thermidor_model::replication::{EXTENT_BYTES, Image, ImageHeader, Op, OpKind};
 
 /// What the simulator writes at once; four make an extent.
@@ -65,7 +65,7 @@ pub struct Disk {
     stable: Vec<u64>,
     cached: Vec<Vec<u64>>,
     jobs: BTreeMap<u64, Job>,
-    seals: BTreeMap<u64, [u8; 32]>,
+    checksums: BTreeMap<u64, [u8; 32]>,
     /// The last recorded progress of the search for bit rot.
     pub record: ScrubRecord,
     pub bad: bool,
@@ -81,7 +81,7 @@ impl Disk {
             stable: vec![0; count],
             cached: vec![vec![]; count],
             jobs: BTreeMap::new(),
-            seals: BTreeMap::new(),
+            checksums: BTreeMap::new(),
             record: ScrubRecord::default(),
             bad: false,
         }
@@ -168,7 +168,7 @@ impl Disk {
                 }
             }
             Job::Mark { mark, unmark, note, forget } => {
-                self.seals.retain(|extent, _| !mark.contains(extent));
+                self.checksums.retain(|extent, _| !mark.contains(extent));
                 self.marked.extend(mark);
                 self.marked.retain(|extent| !unmark.contains(extent));
                 self.noted.extend(note);
@@ -206,7 +206,7 @@ impl Disk {
 
     fn save(&mut self, header: &ImageHeader) {
         if header.torn {
-            self.seals.clear();
+            self.checksums.clear();
         }
         self.resize(header.size_bytes);
         self.header = header.clone();
@@ -220,25 +220,25 @@ impl Disk {
             self.cached.truncate(had);
             self.stable.resize(count, 0);
             self.cached.resize(count, vec![]);
-            self.seals.retain(|extent, _| extent * EXTENT_BYTES < had as u64 * BLOCK);
+            self.checksums.retain(|extent, _| extent * EXTENT_BYTES < had as u64 * BLOCK);
         }
         self.header.size_bytes = size_bytes;
     }
 
-    /// Seals an extent at once, which keeps the order with marks and headers.
-    pub fn seal(&mut self, extent: u64, hash: [u8; 32]) {
-        self.seals.insert(extent, hash);
+    /// Checksums an extent at once, which keeps the order with marks and headers.
+    pub fn store_checksum(&mut self, extent: u64, hash: [u8; 32]) {
+        self.checksums.insert(extent, hash);
     }
 
     /// The result of examining the disk.
     pub fn examine(&self, extent: u64) -> ExtentScan {
         let hash = self.hash(extent);
-        let seal = match self.seals.get(&extent) {
-            None => Seal::Absent,
-            Some(sealed) if *sealed == hash => Seal::Whole,
-            Some(_) => Seal::Broken,
+        let checksum = match self.checksums.get(&extent) {
+            None => ChecksumState::Absent,
+            Some(sealed) if *sealed == hash => ChecksumState::Whole,
+            Some(_) => ChecksumState::Broken,
         };
-        ExtentScan { hash: Some(hash), seal }
+        ExtentScan { hash: Some(hash), checksum }
     }
 
     /// Changes a block that is only on the disk, not in the page cache; returns its old value.
@@ -271,7 +271,7 @@ impl Disk {
                     self.noted.extend(first);
                 }
                 Job::Mark { mark, unmark, note, forget } => {
-                    self.seals.retain(|extent, _| !mark.contains(extent));
+                    self.checksums.retain(|extent, _| !mark.contains(extent));
                     self.marked.extend(mark.into_iter().filter(|_| dice.permille(500)));
                     self.marked.retain(|extent| !unmark.contains(extent) || dice.permille(500));
                     self.noted.extend(note.into_iter().filter(|_| dice.permille(500)));
@@ -281,7 +281,7 @@ impl Disk {
             }
         }
         if power {
-            self.seals.retain(|_, _| dice.permille(700));
+            self.checksums.retain(|_, _| dice.permille(700));
             for (stable, cached) in self.stable.iter_mut().zip(&mut self.cached) {
                 cached.push(*stable);
                 *stable = dice.pick(cached).unwrap_or_default();

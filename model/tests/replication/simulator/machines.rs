@@ -4,7 +4,7 @@ use crate::simulator::disk::{BLOCK, Disk, Job, blocks};
 use crate::simulator::world::{LIMITS, MS, Machine, SimulatedEvent, World};
 use std::rc::Rc;
 use thermidor_model::NodeId;
-use thermidor_model::replication::scrub::{ExtentScan, Seal};
+use thermidor_model::replication::scrub::{ChecksumState, ExtentScan};
 use thermidor_model::replication::{
     EXTENT_BYTES, Frame, Image, ImageHeader, LocalEffect, LocalEvent, OpKind, Primary, PrimaryEffect,
     PrimaryEvent, Secondary, SecondaryEffect, SecondaryEvent,
@@ -95,7 +95,7 @@ impl World {
             match started {
                 Ok((active, effects)) => {
                     self.node(id).machine = Machine::Active(Box::new(active));
-                    self.takeovers += 1;
+                    self.failovers += 1;
                     self.note(|| format!("{id} is active in epoch {} marks {:?}", view.epoch, image.marked));
                     self.primary_effects(id, effects);
                     self.begin_to_scrub(id);
@@ -269,9 +269,9 @@ impl World {
             LocalEffect::Sync { id, header } => Job::Sync { id, header: Some(header), seen: vec![] },
             LocalEffect::SaveHeader { header, note } => Job::Save { header, note },
             LocalEffect::Examine { id, extent } => Job::Examine { id, extent },
-            LocalEffect::Seal { extent, hash } => {
+            LocalEffect::StoreChecksum { extent, hash } => {
                 if let Some(disk) = &mut self.node(id).disk {
-                    disk.seal(extent, hash);
+                    disk.store_checksum(extent, hash);
                 }
                 return;
             }
@@ -331,7 +331,7 @@ impl World {
             Some(Job::Save { .. }) => LocalEvent::HeaderSaved,
             Some(Job::Examine { id: number, extent }) => {
                 let found = disk.examine(extent);
-                let unread = ExtentScan { hash: None, seal: Seal::Absent };
+                let unread = ExtentScan { hash: None, checksum: ChecksumState::Absent };
                 let found = if self.is_unreadable(id, [extent]) { unread } else { found };
                 LocalEvent::Examined { id: number, found }
             }

@@ -19,7 +19,7 @@ fn number(name: &str) -> Option<u64> {
 #[derive(Debug, Default)]
 struct Sum {
     flushes: u64,
-    takeovers: u64,
+    failovers: u64,
     repaired: u64,
     rotted: u64,
     mended: u64,
@@ -42,7 +42,7 @@ fn run_some(next: &AtomicU64, end: u64, sum: &Mutex<Sum>) {
         let result = result.unwrap_or_else(|_| Err("it panicked".into()));
         let mut sum = sum.lock().unwrap_or_else(PoisonError::into_inner);
         sum.flushes += world.client.flushes;
-        sum.takeovers += world.takeovers;
+        sum.failovers += world.failovers;
         sum.repaired += u64::from(world.repaired);
         let rot = world.rot_outcome();
         sum.rotted += rot.rotted;
@@ -78,10 +78,10 @@ fn whatever_breaks_nothing_flushed_is_lost_and_the_home_heals() {
     if let Some((seed, broken)) = sum.broken {
         panic!("seed {seed}: {broken}\nreplay: SEED={seed} {REPLAY}");
     }
-    let Sum { flushes, takeovers, repaired, rotted, mended, told, copied, harmed, .. } = sum;
+    let Sum { flushes, failovers, repaired, rotted, mended, told, copied, harmed, .. } = sum;
     let seconds = began.elapsed().as_secs();
     println!(
-        "{seeds} seeds: {flushes} flushes, {takeovers} failovers, {repaired} waited for a lost disk; {seconds} s"
+        "{seeds} seeds: {flushes} flushes, {failovers} failovers, {repaired} waited for a lost disk; {seconds} s"
     );
     println!(
         "{rotted} blocks rotted: {copied} were copied before they were found, {mended} extents repaired, {told} told as undecided"
@@ -90,7 +90,7 @@ fn whatever_breaks_nothing_flushed_is_lost_and_the_home_heals() {
     assert!(harmed * 10 > seeds / 4, "only {harmed} disks were exchanged in {seeds} seeds");
     assert!(mended * 20 > rotted && rotted * 2 > seeds / 4, "the search for bit rot does nothing");
     assert!(flushes > seeds * 5, "only {flushes} flushes in {seeds} seeds: the simulator does nothing");
-    assert!(takeovers > seeds * 2, "only {takeovers} failovers in {seeds} seeds");
+    assert!(failovers > seeds * 2, "only {failovers} failovers in {seeds} seeds");
     assert!(repaired * 20 < seeds, "{repaired} of {seeds} runs lost every in-sync disk");
 }
 

@@ -115,7 +115,7 @@ pub struct World {
     /// Whether disks may be replaced.
     pub harms: bool,
     pub harmed: u64,
-    pub takeovers: u64,
+    pub failovers: u64,
     /// Of the largest device in this run.
     pub size_bytes: u64,
     pub rules: Rules,
@@ -159,7 +159,7 @@ impl World {
             disk_errors: 0,
             harms: seed % 4 == 2,
             harmed: 0,
-            takeovers: 0,
+            failovers: 0,
             size_bytes: most_bytes,
             rules,
             rot: Rot::new(seed % 4 == 3),

@@ -12,11 +12,11 @@ use std::io;
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use thermidor_model::ReplicaId;
-use thermidor_model::replication::scrub::Seal;
+use thermidor_model::replication::scrub::ChecksumState;
 
-const SEAL_BYTES: usize = 32;
+const CHECKSUM_BYTES: usize = 32;
 const HASH_BYTES: usize = 24;
-const NONE: [u8; SEAL_BYTES] = [0; SEAL_BYTES];
+const NONE: [u8; CHECKSUM_BYTES] = [0; CHECKSUM_BYTES];
 
 /// The checksums of one image.
 #[derive(Debug)]
@@ -44,46 +44,46 @@ impl Checksums {
         self.file.lock()
     }
 
-    fn seal(&self, extent: u64, len: u64, hash: &[u8; 32]) -> [u8; SEAL_BYTES] {
-        let mut seal = NONE;
-        seal[..HASH_BYTES].copy_from_slice(&hash[..HASH_BYTES]);
+    fn encode(&self, extent: u64, len: u64, hash: &[u8; 32]) -> [u8; CHECKSUM_BYTES] {
+        let mut checksum = NONE;
+        checksum[..HASH_BYTES].copy_from_slice(&hash[..HASH_BYTES]);
         let mut bound = blake3::Hasher::new();
         for number in [self.replica.0, extent, len] {
             bound.update(&number.to_le_bytes());
         }
-        bound.update(&seal[..HASH_BYTES]);
-        seal[HASH_BYTES..].copy_from_slice(&bound.finalize().as_bytes()[..SEAL_BYTES - HASH_BYTES]);
-        seal
+        bound.update(&checksum[..HASH_BYTES]);
+        checksum[HASH_BYTES..].copy_from_slice(&bound.finalize().as_bytes()[..CHECKSUM_BYTES - HASH_BYTES]);
+        checksum
     }
 
-    fn read(file: &File, extent: u64) -> io::Result<[u8; SEAL_BYTES]> {
-        let mut seal = NONE;
-        match file.read_exact_at(&mut seal, extent * SEAL_BYTES as u64) {
+    fn read(file: &File, extent: u64) -> io::Result<[u8; CHECKSUM_BYTES]> {
+        let mut checksum = NONE;
+        match file.read_exact_at(&mut checksum, extent * CHECKSUM_BYTES as u64) {
             Err(e) if e.kind() == io::ErrorKind::UnexpectedEof => Ok(NONE),
-            read => read.map(|()| seal),
+            read => read.map(|()| checksum),
         }
     }
 
     /// Compares an extent's present hash with its stored checksum.
-    pub fn of(&self, extent: u64, len: u64, hash: &[u8; 32]) -> io::Result<Seal> {
+    pub fn of(&self, extent: u64, len: u64, hash: &[u8; 32]) -> io::Result<ChecksumState> {
         let found = match &*self.file() {
             Some(file) => Self::read(file, extent)?,
             None => NONE,
         };
         let mut sealed = [0; 32];
         sealed[..HASH_BYTES].copy_from_slice(&found[..HASH_BYTES]);
-        Ok(if found == NONE || self.seal(extent, len, &sealed) != found {
-            Seal::Absent
+        Ok(if found == NONE || self.encode(extent, len, &sealed) != found {
+            ChecksumState::Absent
         } else if sealed[..HASH_BYTES] == hash[..HASH_BYTES] {
-            Seal::Whole
+            ChecksumState::Whole
         } else {
-            Seal::Broken
+            ChecksumState::Broken
         })
     }
 
     /// Stores the checksum of an extent, not necessarily durably.
     pub fn put(&self, extent: u64, len: u64, hash: &[u8; 32]) -> io::Result<()> {
-        let seal = self.seal(extent, len, hash);
+        let checksum = self.encode(extent, len, hash);
         let mut file = self.file();
         let file = match &mut *file {
             Some(file) => file,
@@ -91,8 +91,8 @@ impl Checksums {
                 OpenOptions::new().read(true).write(true).create_new(true).mode(0o600).open(&self.path)?,
             ),
         };
-        if Self::read(file, extent)? != seal {
-            file.write_all_at(&seal, extent * SEAL_BYTES as u64)?;
+        if Self::read(file, extent)? != checksum {
+            file.write_all_at(&checksum, extent * CHECKSUM_BYTES as u64)?;
         }
         Ok(())
     }
@@ -104,7 +104,7 @@ impl Checksums {
         let mut torn = false;
         for extent in extents {
             if Self::read(file, *extent)? != NONE {
-                file.write_all_at(&NONE, extent * SEAL_BYTES as u64)?;
+                file.write_all_at(&NONE, extent * CHECKSUM_BYTES as u64)?;
                 torn = true;
             }
         }
@@ -115,7 +115,7 @@ impl Checksums {
     pub fn cut(&self, extents: u64) -> io::Result<()> {
         let file = self.file();
         let Some(file) = &*file else { return Ok(()) };
-        let end = extents * SEAL_BYTES as u64;
+        let end = extents * CHECKSUM_BYTES as u64;
         if file.metadata()?.len() <= end {
             return Ok(());
         }
@@ -139,33 +139,33 @@ mod tests {
     fn a_checksum_detects_changes_until_invalidated_and_survives_reopening() {
         let dir = tempfile::tempdir().unwrap();
         let image = dir.path().join("image");
-        let seals = Checksums::beside(&image, ReplicaId(1)).unwrap();
+        let checksums = Checksums::beside(&image, ReplicaId(1)).unwrap();
         let (a, b) = ([1; 32], [2; 32]);
-        assert_eq!(seals.of(9, LEN, &a).unwrap(), Seal::Absent);
-        seals.invalidate(&[9]).unwrap();
-        seals.invalidate_all().unwrap();
+        assert_eq!(checksums.of(9, LEN, &a).unwrap(), ChecksumState::Absent);
+        checksums.invalidate(&[9]).unwrap();
+        checksums.invalidate_all().unwrap();
         assert!(!dir.path().join("seals").exists(), "no file for nothing");
-        seals.put(9, LEN, &a).unwrap();
-        let seals = Checksums::beside(&image, ReplicaId(1)).unwrap();
+        checksums.put(9, LEN, &a).unwrap();
+        let checksums = Checksums::beside(&image, ReplicaId(1)).unwrap();
         assert_eq!(
-            (seals.of(9, LEN, &a).unwrap(), seals.of(9, LEN, &b).unwrap()),
-            (Seal::Whole, Seal::Broken)
+            (checksums.of(9, LEN, &a).unwrap(), checksums.of(9, LEN, &b).unwrap()),
+            (ChecksumState::Whole, ChecksumState::Broken)
         );
-        assert_eq!(seals.of(9, LEN - 1, &b).unwrap(), Seal::Absent, "of another length");
-        seals.put(10, LEN, &a).unwrap();
-        seals.invalidate(&[8, 9]).unwrap();
+        assert_eq!(checksums.of(9, LEN - 1, &b).unwrap(), ChecksumState::Absent, "of another length");
+        checksums.put(10, LEN, &a).unwrap();
+        checksums.invalidate(&[8, 9]).unwrap();
         assert_eq!(
-            (seals.of(9, LEN, &b).unwrap(), seals.of(10, LEN, &a).unwrap()),
-            (Seal::Absent, Seal::Whole)
+            (checksums.of(9, LEN, &b).unwrap(), checksums.of(10, LEN, &a).unwrap()),
+            (ChecksumState::Absent, ChecksumState::Whole)
         );
-        seals.put(3, LEN, &a).unwrap();
-        seals.cut(10).unwrap();
+        checksums.put(3, LEN, &a).unwrap();
+        checksums.cut(10).unwrap();
         assert_eq!(
-            (seals.of(3, LEN, &a).unwrap(), seals.of(10, LEN, &b).unwrap()),
-            (Seal::Whole, Seal::Absent)
+            (checksums.of(3, LEN, &a).unwrap(), checksums.of(10, LEN, &b).unwrap()),
+            (ChecksumState::Whole, ChecksumState::Absent)
         );
-        seals.invalidate_all().unwrap();
-        assert_eq!(seals.of(3, LEN, &b).unwrap(), Seal::Absent);
+        checksums.invalidate_all().unwrap();
+        assert_eq!(checksums.of(3, LEN, &b).unwrap(), ChecksumState::Absent);
     }
 
     #[test]
@@ -174,10 +174,10 @@ mod tests {
         let image = dir.path().join("image");
         Checksums::beside(&image, ReplicaId(1)).unwrap().put(3, LEN, &[1; 32]).unwrap();
         let other = Checksums::beside(&image, ReplicaId(2)).unwrap();
-        assert_eq!(other.of(3, LEN, &[2; 32]).unwrap(), Seal::Absent);
+        assert_eq!(other.of(3, LEN, &[2; 32]).unwrap(), ChecksumState::Absent);
         let file = OpenOptions::new().write(true).open(dir.path().join("seals")).unwrap();
-        file.write_all_at(&[7], 3 * SEAL_BYTES as u64 + 5).unwrap();
+        file.write_all_at(&[7], 3 * CHECKSUM_BYTES as u64 + 5).unwrap();
         let ours = Checksums::beside(&image, ReplicaId(1)).unwrap();
-        assert_eq!(ours.of(3, LEN, &[2; 32]).unwrap(), Seal::Absent);
+        assert_eq!(ours.of(3, LEN, &[2; 32]).unwrap(), ChecksumState::Absent);
     }
 }

@@ -1,6 +1,6 @@
 //! The size of an image: growing it, cutting off leftovers, and finding holes.
 
-use super::super::resize::NotGrown;
+use super::super::resize::ImageResizeError;
 use super::super::snapshot::next_data;
 use super::header::DATA_OFFSET;
 use super::{EXTENT_BYTES, Image, SIZE_MAX_BYTES, direct_read, extents_of};
@@ -46,20 +46,20 @@ impl Image {
             let rest = Op { kind: OpKind::Discard, offset: had_bytes, len: found - end };
             self.snapshots.change_image(&rest, || self.file.set_len(end))?;
         }
-        self.seals.cut(extents_of(had_bytes))?;
+        self.checksums.cut(extents_of(had_bytes))?;
         self.file.set_len(DATA_OFFSET + size_bytes)?;
         self.file.sync_all().map_err(direct_read::sync_error)
     }
 
     /// Checks whether the device may grow to this size: the disk must have room for all of the difference.
-    pub fn check_growth(&self, size_bytes: u64) -> Result<(), NotGrown> {
+    pub fn check_growth(&self, size_bytes: u64) -> Result<(), ImageResizeError> {
         let more_bytes = size_bytes.saturating_sub(self.size_bytes());
         if size_bytes > SIZE_MAX_BYTES {
-            return Err(NotGrown::TooLarge(size_bytes));
+            return Err(ImageResizeError::TooLarge(size_bytes));
         }
         let free_bytes = DiskSpace::of_file(&self.file)?.free;
         if more_bytes > free_bytes {
-            return Err(NotGrown::NoRoom { more_bytes, free_bytes });
+            return Err(ImageResizeError::NoRoom { more_bytes, free_bytes });
         }
         Ok(())
     }
@@ -73,7 +73,7 @@ impl Image {
     }
 
     /// Grows the device if possible. Only while no state machine uses the image.
-    pub fn grow(&self, size_bytes: u64) -> Result<(), NotGrown> {
+    pub fn grow(&self, size_bytes: u64) -> Result<(), ImageResizeError> {
         if size_bytes <= self.size_bytes() {
             return Ok(());
         }

@@ -30,7 +30,7 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use thermidor_host::clock::boottime_ns;
 use thermidor_host::durable_file::sync_dir;
-use thermidor_model::replication::scrub::{ExtentScan, Seal};
+use thermidor_model::replication::scrub::{ChecksumState, ExtentScan};
 use thermidor_model::replication::{self, EXTENT_BYTES, ImageHeader, Op, OpKind, SIZE_MAX_BYTES};
 use thermidor_model::{ReplicaId, VolumeName};
 use unreadable::UnreadableParts;
@@ -90,7 +90,7 @@ pub struct Image {
     marks: Mutex<Bitmap>,
     map: Mutex<Bitmap>,
     platter: DirectFile,
-    seals: Checksums,
+    checksums: Checksums,
     snapshots: Snapshots,
     /// When it was opened, CLOCK_BOOTTIME ms; 0 once it is known to have everything that an in-sync replica has.
     opened_ms: AtomicU64,
@@ -220,7 +220,7 @@ impl Image {
         marks: Bitmap,
         map: Bitmap,
     ) -> Result<Self, ImageError> {
-        let seals = Checksums::beside(path, header.image.replica)
+        let checksums = Checksums::beside(path, header.image.replica)
             .map_err(|source| ImageError::Io { path: path.into(), source })?;
         Ok(Self {
             file,
@@ -231,7 +231,7 @@ impl Image {
             marks: Mutex::new(marks),
             map: Mutex::new(map),
             platter: DirectFile::open(path),
-            seals,
+            checksums,
             snapshots: Snapshots::default(),
             opened_ms: AtomicU64::new((boottime_ns() / 1_000_000).max(1)),
             unread: Mutex::default(),
@@ -344,7 +344,7 @@ impl Image {
     /// Durably adds extents to the activity log; others are removed whenever the disk gets to it. The checksums of the
     /// added extents are invalidated first.
     pub fn mark(&self, mark: &[u64], unmark: &[u64]) -> io::Result<()> {
-        self.seals.invalidate(mark)?;
+        self.checksums.invalidate(mark)?;
         self.change_bits(&self.marks, MARKS_OFFSET, mark, unmark)
     }
 
@@ -438,12 +438,12 @@ impl Image {
             }
         });
         let hash = hash.inspect_err(|e| tracing::warn!(extent, error = %e, "can't read an extent")).ok();
-        let sealed = hash.map(|hash| self.seals.of(extent, length, &hash));
+        let sealed = hash.map(|hash| self.checksums.of(extent, length, &hash));
         // An unreadable checksum proves nothing.
-        let seal = sealed
+        let checksum = sealed
             .transpose()
             .inspect_err(|e| tracing::warn!(extent, error = %e, "can't read the checksum of an extent"));
-        ExtentScan { hash, seal: seal.ok().flatten().unwrap_or(Seal::Absent) }
+        ExtentScan { hash, checksum: checksum.ok().flatten().unwrap_or(ChecksumState::Absent) }
     }
 
     /// Reads a whole extent from the disk, past the page cache.
@@ -453,13 +453,13 @@ impl Image {
     }
 
     /// Stores the checksum of an extent; it is valid until the extent is written.
-    pub fn seal(&self, extent: u64, hash: &[u8; 32]) -> io::Result<()> {
-        self.seals.put(extent, self.place(extent).1, hash)
+    pub fn store_checksum(&self, extent: u64, hash: &[u8; 32]) -> io::Result<()> {
+        self.checksums.put(extent, self.place(extent).1, hash)
     }
 
     /// Durably invalidates all checksums.
     pub fn invalidate_checksums(&self) -> io::Result<()> {
-        self.seals.invalidate_all()
+        self.checksums.invalidate_all()
     }
 
     /// Offset and length of an extent in the device.

@@ -1,6 +1,6 @@
 //! Images on a real disk: identity, marks, sizes, damage.
 
-use super::super::resize::NotGrown;
+use super::super::resize::ImageResizeError;
 use super::*;
 
 const SIZE: u64 = 8 * EXTENT_BYTES;
@@ -66,7 +66,7 @@ fn growing_an_image_keeps_its_data_even_if_interrupted() {
     image.read(&mut back, SIZE - 2).unwrap();
     assert_eq!(&back, b"ab\0\0");
     assert_eq!(image.data_in(SIZE + EXTENT_BYTES, EXTENT_BYTES).unwrap(), None);
-    assert!(matches!(image.grow(SIZE_MAX_BYTES + 1), Err(NotGrown::TooLarge(_))));
+    assert!(matches!(image.grow(SIZE_MAX_BYTES + 1), Err(ImageResizeError::TooLarge(_))));
 }
 
 #[test]
@@ -80,8 +80,8 @@ fn data_beyond_the_end_of_a_shortened_device_does_not_return() {
     image.mark(&[4, 7], &[]).unwrap();
     image.set_dirty(&[4, 7], &[]).unwrap();
     image.store(&write(7 * EXTENT_BYTES, 2), b"ab").unwrap();
-    image.seal(6, &image.hash(6).unwrap()).unwrap();
-    image.seal(3, &image.hash(3).unwrap()).unwrap();
+    image.store_checksum(6, &image.hash(6).unwrap()).unwrap();
+    image.store_checksum(3, &image.hash(3).unwrap()).unwrap();
     resize(&image, 5);
     assert!(image.store(&write(7 * EXTENT_BYTES, 2), b"ab").is_err(), "outside");
     assert_eq!((image.marked(), image.dirty_extents()), (BTreeSet::from([4]), BTreeSet::from([4])));
@@ -93,10 +93,16 @@ fn data_beyond_the_end_of_a_shortened_device_does_not_return() {
     resize(&image, 8);
     assert_eq!((image.marked(), image.dirty_extents()), (BTreeSet::from([4]), BTreeSet::from([4])));
     assert_eq!(image.extent(7).unwrap(), vec![0; EXTENT_BYTES as usize]);
-    assert_eq!((image.examine(6).seal, image.examine(3).seal), (Seal::Absent, Seal::Whole));
+    assert_eq!(
+        (image.examine(6).checksum, image.examine(3).checksum),
+        (ChecksumState::Absent, ChecksumState::Whole)
+    );
     image.file.set_len(DATA_OFFSET + EXTENT_BYTES).unwrap();
     let truncated = image.grow(9 * EXTENT_BYTES).unwrap_err();
-    assert!(matches!(&truncated, NotGrown::Io(e) if e.to_string().contains("truncated")), "{truncated}");
+    assert!(
+        matches!(&truncated, ImageResizeError::Io(e) if e.to_string().contains("truncated")),
+        "{truncated}"
+    );
 }
 
 #[test]
@@ -121,7 +127,7 @@ fn holes_are_hashed_as_zeros_without_reading() {
     let image = Image::open(&path, &name(), ReplicaId(1)).unwrap();
     assert_eq!((image.marked(), image.dirty_extents()), (BTreeSet::from([last]), BTreeSet::from([last])));
     assert_eq!(image.extent(last).unwrap()[..3], *b"ab\0");
-    assert!(matches!(image.grow(SIZE_MAX_BYTES + 1), Err(NotGrown::TooLarge(_))));
+    assert!(matches!(image.grow(SIZE_MAX_BYTES + 1), Err(ImageResizeError::TooLarge(_))));
 }
 
 #[test]
@@ -187,17 +193,17 @@ fn changed_bytes_are_detected_and_a_write_invalidates_the_checksum_first() {
     image.mark(&[1], &[]).unwrap();
     image.store(&write(EXTENT_BYTES, 4), b"data").unwrap();
     let before = image.examine(1);
-    assert_eq!(before.seal, Seal::Absent);
+    assert_eq!(before.checksum, ChecksumState::Absent);
     image.sync().unwrap();
-    image.seal(1, &before.hash.unwrap()).unwrap();
-    assert_eq!(image.examine(1), ExtentScan { seal: Seal::Whole, ..before });
+    image.store_checksum(1, &before.hash.unwrap()).unwrap();
+    assert_eq!(image.examine(1), ExtentScan { checksum: ChecksumState::Whole, ..before });
     let disk = OpenOptions::new().write(true).open(&path).unwrap();
     disk.write_all_at(b"rota", DATA_OFFSET + EXTENT_BYTES).unwrap();
     let rotten = image.examine(1);
-    assert!(rotten.seal == Seal::Broken && rotten.hash != before.hash);
+    assert!(rotten.checksum == ChecksumState::Broken && rotten.hash != before.hash);
     assert_eq!(image.extent_from_disk(1).unwrap()[..4], *b"rota");
     image.mark(&[1], &[]).unwrap();
-    assert_eq!(image.examine(1).seal, Seal::Absent);
+    assert_eq!(image.examine(1).checksum, ChecksumState::Absent);
 }
 
 #[test]

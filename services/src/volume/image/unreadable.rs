@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use thermidor_model::NodeId;
 use thermidor_model::replication::Op;
-use thermidor_model::replication::scrub::Seal;
+use thermidor_model::replication::scrub::ChecksumState;
 
 /// How much is read at once from an extent that cannot be read as a whole, bytes: disks lose at least that much.
 const PIECE_BYTES: usize = 4096;
@@ -181,7 +181,12 @@ impl Image {
         }
         match self.read_whole_or_pieces(extent) {
             (gathered, None) => blake3::hash(&gathered.bytes) != *theirs,
-            (_, Some(_)) if self.seals.of(extent, length, theirs).is_ok_and(|seal| seal == Seal::Whole) => {
+            (_, Some(_))
+                if self
+                    .checksums
+                    .of(extent, length, theirs)
+                    .is_ok_and(|checksum| checksum == ChecksumState::Whole) =>
+            {
                 false
             }
             (_, Some(e)) => {

@@ -108,36 +108,36 @@ pub struct Primary {
     disk: Arc<Disk>,
     right: HeldLease,
     fenced: Arc<AtomicBool>,
-    unanswered: Arc<Unanswered>,
+    unanswered: Arc<InFlightBytes>,
     view: Arc<Mutex<PrimaryView>>,
     thread: Mutex<Option<JoinHandle<()>>>,
 }
 
 /// Counts the bytes of unanswered requests.
 #[derive(Debug, Default)]
-struct Unanswered {
+struct InFlightBytes {
     bytes: Mutex<usize>,
     less: Condvar,
 }
 
-impl Unanswered {
+impl InFlightBytes {
     /// Waits until there is room; a single request always fits.
-    fn take(self: &Arc<Self>, bytes: usize) -> Room {
+    fn take(self: &Arc<Self>, bytes: usize) -> BytePermit {
         let mut held = self.bytes.lock();
         while *held > 0 && *held + bytes > UNANSWERED_MAX_BYTES {
             self.less.wait(&mut held);
         }
         *held += bytes;
-        Room { of: self.clone(), bytes }
+        BytePermit { of: self.clone(), bytes }
     }
 }
 
-struct Room {
-    of: Arc<Unanswered>,
+struct BytePermit {
+    of: Arc<InFlightBytes>,
     bytes: usize,
 }
 
-impl Drop for Room {
+impl Drop for BytePermit {
     fn drop(&mut self) {
         *self.of.bytes.lock() -= self.bytes;
         self.of.less.notify_all();

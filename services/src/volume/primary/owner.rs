@@ -110,7 +110,7 @@ impl PrimaryOwner {
         self.disk.image().allow_incomplete(self.machine.incomplete_extents());
         let mut events = VecDeque::new();
         for effect in effects {
-            self.carry_out(effect, &mut events);
+            self.execute(effect, &mut events);
         }
         self.handle(events);
         self.update_view();
@@ -224,12 +224,12 @@ impl PrimaryOwner {
         let mut events: VecDeque<PrimaryEvent> = events.into_iter().collect();
         while let Some(event) = events.pop_front() {
             for effect in self.machine.handle(boottime_ns() / 1_000_000, event) {
-                self.carry_out(effect, &mut events);
+                self.execute(effect, &mut events);
             }
         }
     }
 
-    fn carry_out(&mut self, effect: PrimaryEffect, events: &mut VecDeque<PrimaryEvent>) {
+    fn execute(&mut self, effect: PrimaryEffect, events: &mut VecDeque<PrimaryEvent>) {
         match effect {
             PrimaryEffect::Local(local) => self.local(local, events),
             PrimaryEffect::Number { request, seq } => {
@@ -280,7 +280,7 @@ impl PrimaryOwner {
         }
         let owner_lock = self.owner_lock.clone();
         let answer = move |event| deliver(&owner_lock, PrimaryInput::Event(PrimaryEvent::Local(event)));
-        events.extend(self.disk.carry_out(local, &payload, answer).map(PrimaryEvent::Local));
+        events.extend(self.disk.execute(local, &payload, answer).map(PrimaryEvent::Local));
     }
 
     fn send(&mut self, replica: NodeId, session: u64, frame: Frame, events: &mut VecDeque<PrimaryEvent>) {

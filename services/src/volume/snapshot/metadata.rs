@@ -82,6 +82,6 @@ impl SnapshotMetadata {
 }
 
 /// The id of the current boot; it changes with every restart.
-pub fn boot() -> io::Result<String> {
+pub fn boot_id() -> io::Result<String> {
     Ok(std::fs::read_to_string("/proc/sys/kernel/random/boot_id")?.trim().to_string())
 }

@@ -16,7 +16,7 @@ pub use metadata::{SnapshotMethod, folder};
 
 use crate::volume::image::header::DATA_OFFSET;
 use copy_on_write::{CopiedBlocks, usable_space};
-use metadata::{METADATA_VERSION, SnapshotMetadata, boot};
+use metadata::{METADATA_VERSION, SnapshotMetadata, boot_id};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -369,7 +369,7 @@ impl Snapshots {
             name: name.clone(),
             taken_ms: unix_ms(),
             way: SnapshotMethod::Reflink,
-            boot: boot()?,
+            boot: boot_id()?,
             replica: of.replica,
             size_bytes: of.size_bytes,
             epoch: of.epoch,
@@ -467,7 +467,7 @@ fn load_one(dir: &Path, about: SnapshotMetadata, of: &Origin) -> io::Result<Snap
         }
         SnapshotMethod::CopyOnWrite => {
             let kept = CopiedBlocks::open(&path, &dir.join("map"), size_bytes, about.kept_max_bytes)?;
-            let why = if about.boot != boot()? {
+            let why = if about.boot != boot_id()? {
                 Some("the machine was restarted, which ends copy-on-write snapshots")
             } else if about.replica != of.replica || size_bytes > of.size_bytes {
                 Some("the replica was replaced")

@@ -177,7 +177,7 @@ fn answer(
     }
     let missing = || {
         CommandError { exit: 2, ..CommandError::new(format!("{flag} is missing; nothing was changed")) }
-            .with_hint("without a terminal nobody can be asked: `thermidor add --help` lists all flags")
+            .with_hint("without a terminal, pass it as a flag: `thermidor add --help` lists them")
     };
     let stdin = std::io::stdin();
     if !stdin.is_terminal() {

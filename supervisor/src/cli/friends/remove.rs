@@ -4,13 +4,13 @@ use super::{friends, time};
 use crate::api::friends::{FriendLine, FriendList, RemovedFriendLine};
 use crate::api::{CommandError, Request, client};
 use crate::cli::output::{confirmed, local_time};
-use crate::paths::Paths;
 use crate::format::bytes;
+use crate::paths::Paths;
 use thermidor_model::name::HomeName;
 
 pub(super) fn main(paths: &Paths, home: &HomeName, delete_data: bool, yes: bool) -> Result<(), CommandError> {
     let list = friends(paths, true)?;
-    let parting = Parting::of(&list, home, delete_data)?;
+    let parting = RemovalTarget::of(&list, home, delete_data)?;
     if !yes {
         for line in parting.lost(list.vault_trouble.as_deref()) {
             eprintln!("{line}");
@@ -38,14 +38,14 @@ pub(super) fn row(line: &RemovedFriendLine) -> [String; 7] {
 }
 
 /// What is removed.
-enum Parting<'a> {
+enum RemovalTarget<'a> {
     /// The friend and, if true, also its backups here.
     Friend(&'a FriendLine, bool),
     /// The backups of a friend that was removed before.
     Left(&'a RemovedFriendLine),
 }
 
-impl<'a> Parting<'a> {
+impl<'a> RemovalTarget<'a> {
     fn of(list: &'a FriendList, home: &HomeName, delete_data: bool) -> Result<Self, CommandError> {
         if let Some(line) = list.items.iter().find(|line| line.home == home.as_str()) {
             return Ok(Self::Friend(line, delete_data));
@@ -176,7 +176,7 @@ mod tests {
     #[test]
     fn what_happens_to_a_friends_backups_is_shown_before_and_after() {
         let list = list();
-        let kept = Parting::of(&list, &home("alice"), false).unwrap();
+        let kept = RemovalTarget::of(&list, &home("alice"), false).unwrap();
         let lost = kept.lost(None).join("\n");
         assert!(
             lost.contains("alice has 3.0 GiB of backups here") && lost.contains("stay on this home's disks"),
@@ -187,7 +187,7 @@ mod tests {
             "{}",
             kept.done()
         );
-        let deleted = Parting::of(&list, &home("alice"), true).unwrap();
+        let deleted = RemovalTarget::of(&list, &home("alice"), true).unwrap();
         let lost = deleted.lost(None).join("\n");
         assert!(lost.contains("alice has 3.0 GiB of backups") && lost.contains("deleted for good"), "{lost}");
         assert_eq!(deleted.question(), "Remove this friend and delete its backups here?");
@@ -200,13 +200,13 @@ mod tests {
     #[test]
     fn of_a_friend_that_was_removed_before_only_the_backups_can_be_deleted() {
         let list = list();
-        let why = Parting::of(&list, &home("bob"), false).err().unwrap();
+        let why = RemovalTarget::of(&list, &home("bob"), false).err().unwrap();
         assert!(why.text.contains("(2.0 GiB)"), "{why}");
         assert!(why.hint.as_ref().unwrap().contains("friend rm bob --delete-data"), "{why:?}");
-        let left = Parting::of(&list, &home("bob"), true).unwrap();
+        let left = RemovalTarget::of(&list, &home("bob"), true).unwrap();
         assert_eq!(left.lost(None), ["The backups of bob here (2.0 GiB) are deleted for good."]);
         assert!(left.done().starts_with("The vault is deleting the backups of bob"), "{}", left.done());
-        let why = Parting::of(&list, &home("dora"), true).err().unwrap().text;
+        let why = RemovalTarget::of(&list, &home("dora"), true).err().unwrap().text;
         assert!(why.contains("dora is not a friend"), "{why}");
         let rows: Vec<_> = list.left.iter().map(row).collect();
         assert!(rows[0][1].contains("friend rm bob --delete-data") && rows[0][3] == "2.0 GiB", "{rows:?}");

@@ -54,7 +54,11 @@ async fn remove_containers(config: EngineConfig) -> Result<(), EngineError> {
     let engine = &Engine::new(config)?;
     let services: Vec<_> = engine.list().await?.into_iter().map(|container| container.service).collect();
     let remove = |service| async move {
-        engine.stop(service, GRACE).await?;
+        // A slow engine may not have noticed yet that the guard has ended the container.
+        match engine.stop(service, GRACE).await {
+            Err(e) if e.is_temporary() => engine.stop(service, GRACE).await?,
+            stopped => stopped?,
+        }
         engine.remove_unless_it_has_data(service).await
     };
     futures::future::try_join_all(services.iter().map(remove)).await.map(drop)

@@ -50,7 +50,7 @@ impl BackupRequest {
     fn order(self) -> Option<(JobKey, Task)> {
         match self {
             Self::Running => None,
-            Self::Do { subject, friend, drill: true, .. } => Some(((subject, friend), Task::Drill)),
+            Self::Do { subject, friend, drill: true, .. } => Some(((subject, friend), Task::TestRestore)),
             Self::Do { subject, friend, prove: true, .. } => Some(((subject, friend), Task::Prove)),
             Self::Do { subject, friend, .. } => Some(((subject, friend), Task::Backup)),
             Self::Change { subject, friend, forget } => {
@@ -189,7 +189,7 @@ pub async fn start_backups(
     let mut ordered = StartedTasks { pairs: Vec::new() };
     for (subject, friend) in pairs {
         let able = backup_candidates(state, &subject, leader, &BTreeSet::new());
-        let (prove, drill) = (task != Task::Backup, task == Task::Drill);
+        let (prove, drill) = (task != Task::Backup, task == Task::TestRestore);
         let asked = BackupRequest::Do { subject: subject.clone(), friend: friend.clone(), prove, drill };
         let doing = begun_by_one(node, state, &able, &asked).await.map_err(|why| match why {
             Some(why) => CommandError::new(why),

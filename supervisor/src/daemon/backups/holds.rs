@@ -264,7 +264,10 @@ impl Holds {
         let state = self.node.state().borrow().clone();
         let replicated = state.volumes_of(service).filter(|(_, volume)| !volume.driver.is_folder());
         let written = try_join_all(replicated.map(|(name, _)| write_back::here(&self.paths, name)));
-        timeout(WRITE_OUT_MAX, written).await.context("its volumes are too slow")?.context("writing its volumes out")?;
+        timeout(WRITE_OUT_MAX, written)
+            .await
+            .context("its volumes are too slow")?
+            .context("writing its volumes out")?;
         Ok(())
     }
 

@@ -8,9 +8,9 @@ mod due;
 mod folder_copy;
 mod holds;
 pub(crate) mod queue;
-mod test_restore;
 mod source;
 mod stage;
+mod test_restore;
 mod wanted;
 mod worker;
 

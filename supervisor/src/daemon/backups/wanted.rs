@@ -44,7 +44,7 @@ pub fn wanted_backups(state: &State) -> Vec<BackupSchedule> {
             friends,
             every: spec.every_ms,
             windows: spec.windows.clone(),
-            drill_every: spec.drill_ms,
+            test_restore_every: spec.drill_ms,
             retry: spec.retry_ms,
         });
     }
@@ -60,7 +60,7 @@ pub fn wanted_backups(state: &State) -> Vec<BackupSchedule> {
             friends: vec![friend.clone()],
             every: if is_same { HOME_EVERY_MS } else { SOON },
             windows: Vec::new(),
-            drill_every: 0,
+            test_restore_every: 0,
             retry,
         });
     }
@@ -127,7 +127,14 @@ pub fn service_backers(state: &State, service: &ServiceName) -> Vec<NodeId> {
     if state.volumes_of(service).any(|(_, volume)| is_folder(volume)) {
         return active.into_iter().collect();
     }
-    let is_on = |node: &NodeId| state.members.get(node).is_some_and(|m| m.off.is_none());
+    // A test restore runs the service, so those that may not run it come last too.
+    let place = state.spec().and_then(|spec| spec.services.get(service)).map(|spec| &spec.place);
+    let is_on = |node: &NodeId| {
+        state
+            .members
+            .get(node)
+            .is_some_and(|m| m.off.is_none() && place.is_none_or(|place| place.allows(&m.name)))
+    };
     let standbys = state.members_with_data(service).into_iter().filter(|node| Some(*node) != active);
     let (on, off): (Vec<NodeId>, Vec<NodeId>) = standbys.partition(is_on);
     on.into_iter().chain(active).chain(off).collect()

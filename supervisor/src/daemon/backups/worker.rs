@@ -6,7 +6,7 @@ use super::queue::{BackupQueue, RunningTask};
 use super::source::BackupSource;
 use super::stage::BackupStage;
 use super::wanted::{content_hash, wanted_backups};
-use super::{Backups, changes, restore_test};
+use super::{Backups, changes, test_restore};
 use crate::clock::{timestamp, unix_ms, within};
 use crate::daemon::friends::vault_connection::{VaultConnection, connect_to_vault};
 use std::time::{Duration, Instant};
@@ -239,7 +239,7 @@ impl JobContext<'_> {
         let (backups, state) = (self.backups, self.state);
         match (self.source, pair.task) {
             (Some(source), _) => self.sent(pair, round, source, was).await,
-            (None, Task::Drill) => test_restore::run(backups, state, round, door, was).await,
+            (None, Task::TestRestore) => test_restore::run(backups, state, round, door, was).await,
             (None, Task::Ask) => round.audit(was, unix_ms).await,
             (None, Task::Forget(Forget::Everything)) if is_wanted(&wanted_backups(state), &pair.key()) => {
                 failed(
@@ -341,7 +341,7 @@ impl JobContext<'_> {
                 return failed(was, FailureEnds::ByAPerson, why);
             }
         };
-        if work.task == Task::Drill {
+        if work.task == Task::TestRestore {
             return record;
         }
         // restic reports only that the vault is unreachable; the connection knows why.
@@ -386,7 +386,7 @@ fn lost_at(state: &State, subject: &Subject) -> Option<UnixMs> {
 /// not reached is a failure of both.
 fn came_to<'a>(task: Task, was: &BackupRecord, record: &'a BackupRecord) -> Option<&'a BackupFailure> {
     match task {
-        Task::Drill if record.failure == was.failure => record.drill.as_ref()?.failure.as_ref(),
+        Task::TestRestore if record.failure == was.failure => record.drill.as_ref()?.failure.as_ref(),
         _ => record.failure.as_ref(),
     }
 }
@@ -401,13 +401,13 @@ mod tests {
     fn a_failed_backup_is_no_failure_of_the_test_restore() {
         let was = failed(&BackupRecord::default(), FailureEnds::ByAPerson, "the vault is full".into());
         let well = was.after_test_restore(Default::default(), None, 1);
-        assert_eq!(came_to(Task::Drill, &was, &well), None);
+        assert_eq!(came_to(Task::TestRestore, &was, &well), None);
         assert_eq!(came_to(Task::Backup, &was, &well).unwrap().why, "the vault is full");
         let short =
             was.after_test_restore(Default::default(), Some((FailureEnds::ByAPerson, "3 of 57".into())), 1);
-        assert_eq!(came_to(Task::Drill, &was, &short).unwrap().why, "3 of 57");
+        assert_eq!(came_to(Task::TestRestore, &was, &short).unwrap().why, "3 of 57");
         let away = failed(&was, FailureEnds::ByItself, "nobody answers".into());
-        assert_eq!(came_to(Task::Drill, &was, &away).unwrap().why, "nobody answers");
+        assert_eq!(came_to(Task::TestRestore, &was, &away).unwrap().why, "nobody answers");
     }
 
     #[test]

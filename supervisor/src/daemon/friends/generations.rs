@@ -187,7 +187,7 @@ async fn leave_word(
         let mut client = VaultClient::handshake(to.stream, home, vault, None, PATIENCE).await?;
         if client.generation_claim().await?.as_ref() != Some(&word) {
             client.send_generation_claim(&word).await?;
-            info!(friend = %between.vault, generation, "left the statement about this generation there");
+            info!(friend = %between.vault, generation, "sent this home's generation claim to the friend");
         }
         Ok::<_, VaultClientError>(())
     };

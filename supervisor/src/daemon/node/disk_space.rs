@@ -2,8 +2,8 @@
 //! the log's reserve once there is enough again.
 
 use super::observed::SharedObserved;
-use crate::daemon::volumes::former_images;
 use super::volume_space;
+use crate::daemon::volumes::former_images;
 use crate::paths::Paths;
 use std::collections::BTreeMap;
 use std::io;

@@ -56,7 +56,7 @@ async fn refresh_in_sync_set(
 }
 
 /// Carries out a step; after an error the next step starts from what is here then.
-pub async fn carry_out(
+pub async fn execute(
     containers: &Containers,
     volumes: &Volumes,
     service: &ServiceName,

@@ -93,7 +93,7 @@ pub async fn run(containers: Containers, volumes: Volumes) {
             let (containers, volumes, done) = (containers.clone(), volumes.clone(), done.clone());
             tokio::spawn(async move {
                 let well = tokio::select! {
-                    well = executor::carry_out(&containers, &volumes, &service, &step) => well,
+                    well = executor::execute(&containers, &volumes, &service, &step) => well,
                     () = given_up.notified() => Ok(()),
                 };
                 note_step(&containers.shared, &service, &step, well.as_ref().err());

@@ -77,6 +77,7 @@ impl MailHome {
             VaultClient::handshake(stream, home.clone(), vault.clone(), None, Duration::from_secs(60));
         let says = StatementBody::Delete(vec![(BlobKind::Snapshots, BlobName::read(id).unwrap())]);
         let list = Statement {
+            scope: None,
             version: VERSION,
             home,
             vault,

@@ -492,7 +492,7 @@ async fn no_service_starts_on_files_that_are_half_moved() {
     let context = Context::new(options, node).unwrap();
     let started = tokio::time::timeout(
         PATIENCE,
-        executor::carry_out(&context.containers, &context.volumes, &service, &start),
+        executor::execute(&context.containers, &context.volumes, &service, &start),
     );
     assert!(!matches!(started.await, Ok(Ok(()))));
     assert_eq!((home.read("a").as_deref(), home.read("b")), (Some("restored"), None));

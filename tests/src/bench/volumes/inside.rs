@@ -3,7 +3,7 @@
 
 use super::report::{Measure, Report, Storage};
 use super::sides::Sides;
-use super::{fio, load, postfix, takeover};
+use super::{failover, fio, load, postfix};
 use crate::bench::footprint::usage::{TICKS, field, ticks};
 use crate::bench::setting;
 use anyhow::{Context, Result, ensure};
@@ -66,7 +66,7 @@ pub fn run(orders: &Orders) -> Result<()> {
     }
     report.rss_mib = sides.home.pids().into_iter().map(most_memory).collect::<Result<_>>()?;
     let mount = sides.dir(Storage::Volume);
-    report.takeovers = failover::run(&mut sides.home, mount, setting("THERMIDOR_BENCH_RUNS", RUNS)?, &say)?;
+    report.failovers = failover::run(&mut sides.home, mount, setting("THERMIDOR_BENCH_RUNS", RUNS)?, &say)?;
     let text = serde_json::to_vec(&report)?;
     fs::write(&orders.report, text).with_context(|| format!("write {}", orders.report.display()))
 }

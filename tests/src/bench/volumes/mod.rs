@@ -2,6 +2,7 @@
 //! loop file. Workloads are synced writes, mail, small files, sequential access and real Postfix. Also the time of a
 //! failover.
 
+mod failover;
 mod fio;
 mod gluster;
 mod home;
@@ -11,7 +12,6 @@ mod postfix;
 mod raft;
 mod report;
 mod sides;
-mod failover;
 mod tls;
 
 use super::figures::{Bound, Figure, quantile};
@@ -125,7 +125,7 @@ fn figures(report: &Report) -> Result<Vec<Figure>> {
         ensure!(!samples.is_empty(), "{name} was not measured");
         Ok(Figure::new(name, unit, quantile(samples, share), samples.to_vec()))
     };
-    figures.push(alone("volume_takeover_p50", "s", &report.takeovers, 0.5)?.with_goal(Bound::AtMost(0.3)));
+    figures.push(alone("volume_takeover_p50", "s", &report.failovers, 0.5)?.with_goal(Bound::AtMost(0.3)));
     figures.push(alone("volume_process_rss", "MiB", &report.rss_mib, 1.0)?.with_goal(Bound::AtMost(64.0)));
     figures.push(alone("volume_cpu_per_gb", "s", &report.cpu_s_per_gb, 0.5)?);
     Ok(figures)
@@ -182,7 +182,7 @@ mod tests {
 
     fn report() -> Report {
         let mut report = Report {
-            takeovers: vec![0.2, 0.3, 0.4],
+            failovers: vec![0.2, 0.3, 0.4],
             rss_mib: vec![20.0, 70.0, 30.0],
             cpu_s_per_gb: vec![9.0],
             round_trip_ms: vec![0.1],

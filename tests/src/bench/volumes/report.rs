@@ -76,7 +76,7 @@ pub struct Report {
     /// All samples, one for each round.
     pub samples: BTreeMap<Measure, BTreeMap<Storage, Vec<f64>>>,
     /// Times from the promotion of the next radiator until the volume is mounted there, s.
-    pub takeovers: Vec<f64>,
+    pub failovers: Vec<f64>,
     /// Peak memory of each volume process, MiB.
     pub rss_mib: Vec<f64>,
     /// Processor time of all three volume processes per GB of sequential writes, s.

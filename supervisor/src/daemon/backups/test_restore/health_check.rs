@@ -1,6 +1,6 @@
 //! Watches a service during a test restore: whether it keeps running, whether it works, and what its mailboxes show.
 
-use super::RestoreTestError;
+use super::TestRestoreError;
 use rustls::pki_types::ServerName;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -107,7 +107,7 @@ impl<'a> TestedService<'a> {
         service: &'a ServiceName,
         started: &ContainerStatus,
         began: Instant,
-    ) -> Result<Self, RestoreTestError> {
+    ) -> Result<Self, TestRestoreError> {
         let took = began.elapsed();
         let Some(pid) = started.pid else { return Err(ended(engine, service, started).await) };
         let inside = ContainerNetns::of(pid);
@@ -117,20 +117,20 @@ impl<'a> TestedService<'a> {
         }
         // Another process may have the id by now: the network is the container's if the container still has the id.
         let now =
-            engine.find_restore_test(service).await.map_err(|e| RestoreTestError::for_now(e.to_string()))?;
+            engine.find_test_restore(service).await.map_err(|e| TestRestoreError::for_now(e.to_string()))?;
         let now = now.ok_or_else(|| gone(service))?;
         if now.pid != Some(pid) {
             return Err(ended(engine, service, &now).await);
         }
         let inside = inside
-            .map_err(|e| RestoreTestError::for_now(format!("the network of the restored {service}: {e}")))?;
+            .map_err(|e| TestRestoreError::for_now(format!("the network of the restored {service}: {e}")))?;
         Ok(Self { engine, service, inside, began, started: took })
     }
 
     /// Waits until the service works; returns how long after its start that was.
-    pub async fn wait(&self, knock: &ServiceCheck) -> Result<Duration, RestoreTestError> {
+    pub async fn wait(&self, knock: &ServiceCheck) -> Result<Duration, TestRestoreError> {
         loop {
-            let says = match self.engine.find_restore_test(self.service).await {
+            let says = match self.engine.find_test_restore(self.service).await {
                 Ok(None) => return Err(gone(self.service)),
                 Ok(Some(found)) if !found.running => {
                     return Err(ended(self.engine, self.service, &found).await);
@@ -144,10 +144,10 @@ impl<'a> TestedService<'a> {
                 CheckResult::Well if matches!(knock, ServiceCheck::Steady) => return Ok(self.started),
                 CheckResult::Well => return Ok(waited),
                 CheckResult::Never(why) => {
-                    return Err(RestoreTestError::for_a_person(self.not_up(waited, &why)));
+                    return Err(TestRestoreError::for_a_person(self.not_up(waited, &why)));
                 }
                 CheckResult::NotYet(why) if waited > knock.patience() => {
-                    return Err(RestoreTestError::for_a_person(self.not_up(waited, &why)));
+                    return Err(TestRestoreError::for_a_person(self.not_up(waited, &why)));
                 }
                 CheckResult::NotYet(_) => tokio::time::sleep(LOOK).await,
             }
@@ -194,7 +194,7 @@ impl<'a> TestedService<'a> {
         knock: &ServiceCheck,
         accounts: impl Iterator<Item = &String>,
         password: &str,
-    ) -> Result<BTreeMap<String, u64>, RestoreTestError> {
+    ) -> Result<BTreeMap<String, u64>, TestRestoreError> {
         let mut shown = BTreeMap::new();
         for account in accounts {
             let count = self.count_one(knock, account, password).await?;
@@ -208,7 +208,7 @@ impl<'a> TestedService<'a> {
         knock: &ServiceCheck,
         account: &str,
         password: &str,
-    ) -> Result<u64, RestoreTestError> {
+    ) -> Result<u64, TestRestoreError> {
         let mut why = String::new();
         for _ in 0..COUNTS {
             let counting = async {
@@ -225,14 +225,14 @@ impl<'a> TestedService<'a> {
         }
         let found = self
             .engine
-            .find_restore_test(self.service)
+            .find_test_restore(self.service)
             .await
-            .map_err(|e| RestoreTestError::for_now(e.to_string()))?;
+            .map_err(|e| TestRestoreError::for_now(e.to_string()))?;
         match found {
             None => Err(gone(self.service)),
             Some(found) if !found.running => Err(ended(self.engine, self.service, &found).await),
             Some(_) => {
-                Err(RestoreTestError::for_a_person(format!("can't count the messages of {account}: {why}")))
+                Err(TestRestoreError::for_a_person(format!("can't count the messages of {account}: {why}")))
             }
         }
     }
@@ -248,17 +248,17 @@ fn healthy(said: Option<bool>, is_late: bool) -> CheckResult {
     }
 }
 
-fn gone(service: &ServiceName) -> RestoreTestError {
-    RestoreTestError::for_now(format!("the container of the restored {service} was removed"))
+fn gone(service: &ServiceName) -> TestRestoreError {
+    TestRestoreError::for_now(format!("the container of the restored {service} was removed"))
 }
 
 /// The error for a service that ended: how, and its last output.
-async fn ended(engine: &Engine, service: &ServiceName, found: &ContainerStatus) -> RestoreTestError {
-    let words = match engine.restore_test_logs(service, WORDS).await {
+async fn ended(engine: &Engine, service: &ServiceName, found: &ContainerStatus) -> TestRestoreError {
+    let words = match engine.test_restore_logs(service, WORDS).await {
         Ok(words) => words,
         Err(e) => vec![e.to_string()],
     };
-    RestoreTestError::for_a_person(format!("the restored {service} {}", last_words(found, &words)))
+    TestRestoreError::for_a_person(format!("the restored {service} {}", last_words(found, &words)))
 }
 
 fn last_words(found: &ContainerStatus, words: &[String]) -> String {

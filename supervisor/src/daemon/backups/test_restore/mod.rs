@@ -32,12 +32,12 @@ const TELL_MAX: Duration = Duration::from_secs(10);
 
 /// Why a test restore failed.
 #[derive(Debug, PartialEq, Eq)]
-struct RestoreTestError {
+struct TestRestoreError {
     passes: FailureEnds,
     why: String,
 }
 
-impl RestoreTestError {
+impl TestRestoreError {
     /// A failure that may pass automatically.
     fn for_now(why: impl Into<String>) -> Self {
         Self { passes: FailureEnds::ByItself, why: why.into() }
@@ -60,7 +60,7 @@ pub async fn run(
     let mut drill = TestRestore::default();
     let done = match Sandbox::make(backups, &round.subject, &round.vault).await {
         Ok(scratch) => {
-            let trial = Trial { backups, state, round, door, scratch: &scratch };
+            let trial = RunningTestRestore { backups, state, round, door, scratch: &scratch };
             let done = trial.carry_out(was, &mut drill).await;
             scratch.clear(&backups.queue).await;
             done
@@ -94,7 +94,7 @@ fn told(subject: &Subject, friend: &HomeName, was: &BackupRecord, record: &Backu
 }
 
 /// A test restore in progress.
-struct Trial<'a> {
+struct RunningTestRestore<'a> {
     backups: &'a Backups,
     state: &'a State,
     round: &'a VaultJob<'a>,
@@ -102,14 +102,14 @@ struct Trial<'a> {
     scratch: &'a Sandbox,
 }
 
-impl Trial<'_> {
-    async fn carry_out(&self, was: &BackupRecord, drill: &mut TestRestore) -> Result<(), RestoreTestError> {
+impl RunningTestRestore<'_> {
+    async fn carry_out(&self, was: &BackupRecord, drill: &mut TestRestore) -> Result<(), TestRestoreError> {
         let Subject::Service(service) = &self.round.subject else {
             return self.restore(was, drill).await;
         };
         let spec = self.state.spec().and_then(|spec| spec.services.get(service));
         let spec = spec.ok_or_else(|| {
-            RestoreTestError::for_now(format!("{service} is no longer declared in home.yaml"))
+            TestRestoreError::for_now(format!("{service} is no longer declared in home.yaml"))
         })?;
         // Before the restore: without the image it would be for nothing.
         let plan = self.plan(service, spec)?;
@@ -120,18 +120,18 @@ impl Trial<'_> {
                 let boxes = self.boxes(spec).await?;
                 drill.message_files = Some(boxes.message_count());
                 let config = self.backups.specs.mail_config(self.state, service, settings);
-                let config = config.map_err(|e| RestoreTestError::for_a_person(format!("{e:#}")))?;
+                let config = config.map_err(|e| TestRestoreError::for_a_person(format!("{e:#}")))?;
                 let (config, password) =
-                    boxes.with_test_password(config).map_err(RestoreTestError::for_a_person)?;
+                    boxes.with_test_password(config).map_err(TestRestoreError::for_a_person)?;
                 mail::write_config(&self.scratch.config(), &config)
-                    .map_err(|e| RestoreTestError::for_a_person(e.to_string()))?;
+                    .map_err(|e| TestRestoreError::for_a_person(e.to_string()))?;
                 let authority = mail_authority(self.state, settings);
                 let knock = ServiceCheck::imap(&settings.hostname, &authority)
-                    .map_err(RestoreTestError::for_a_person)?;
+                    .map_err(TestRestoreError::for_a_person)?;
                 let watch = self.start(service, &plan, &knock, drill).await?;
                 let shown = watch.count(&knock, config.accounts.keys(), &password).await?;
                 drill.by_imap = Some(shown.values().sum());
-                boxes.check_shown(&shown).map_err(RestoreTestError::for_a_person)
+                boxes.check_shown(&shown).map_err(TestRestoreError::for_a_person)
             }
             Some(RecipeSpec::Vault(settings)) => {
                 let written = self.backups.specs.write_vault_config(
@@ -140,7 +140,7 @@ impl Trial<'_> {
                     settings,
                     &self.scratch.config(),
                 );
-                written.map_err(|e| RestoreTestError::for_a_person(format!("{e:#}")))?;
+                written.map_err(|e| TestRestoreError::for_a_person(format!("{e:#}")))?;
                 self.start(service, &plan, &ServiceCheck::of(spec), drill).await.map(drop)
             }
             Some(RecipeSpec::Yacy(_)) | None => {
@@ -150,7 +150,7 @@ impl Trial<'_> {
     }
 
     /// The service's usual container, but on the restored volumes and with configuration files of its own.
-    fn plan(&self, service: &ServiceName, spec: &ServiceSpec) -> Result<ContainerSpec, RestoreTestError> {
+    fn plan(&self, service: &ServiceName, spec: &ServiceSpec) -> Result<ContainerSpec, TestRestoreError> {
         let place = |volume: &VolumeName| {
             let folder = self.scratch.volume(volume);
             (volume.clone(), VolumePlace { folder, mountpoint: None })
@@ -160,44 +160,44 @@ impl Trial<'_> {
         let planned =
             self.backups.specs.plan_on(self.state, service, spec, &volumes, [&folders[0], &folders[1]]);
         planned.map_err(|e| {
-            RestoreTestError::for_a_person(format!("can't configure the container of {service}: {e:#}"))
+            TestRestoreError::for_a_person(format!("can't configure the container of {service}: {e:#}"))
         })
     }
 
-    fn no_image(&self, service: &ServiceName, error: &EngineError) -> RestoreTestError {
+    fn no_image(&self, service: &ServiceName, error: &EngineError) -> TestRestoreError {
         let here = self.state.name_of(self.backups.node.id());
-        RestoreTestError::for_now(format!("{here} can't get the image of {service}: {error}"))
+        TestRestoreError::for_now(format!("{here} can't get the image of {service}: {error}"))
     }
 
-    async fn restore(&self, was: &BackupRecord, drill: &mut TestRestore) -> Result<(), RestoreTestError> {
+    async fn restore(&self, was: &BackupRecord, drill: &mut TestRestore) -> Result<(), TestRestoreError> {
         let target = self.scratch.restored();
         let free = free_for_test_restore(self.scratch.dir())
-            .map_err(|e| RestoreTestError::for_now(format!("{}: {e}", self.scratch.dir().display())))?;
+            .map_err(|e| TestRestoreError::for_now(format!("{}: {e}", self.scratch.dir().display())))?;
         let restored = self.round.test_restore(&target, free, was).await.map_err(|e| self.blame(&e))?;
         (drill.files, drill.bytes) = (restored.files, restored.bytes);
         Ok(())
     }
 
     /// restic reports only that the vault is unreachable; the connection knows why.
-    fn blame(&self, error: &JobError) -> RestoreTestError {
+    fn blame(&self, error: &JobError) -> TestRestoreError {
         let why = match error.passes() {
             FailureEnds::ByItself => self.door.last_error(),
             FailureEnds::ByAPerson => None,
         };
-        RestoreTestError { passes: error.passes(), why: why.unwrap_or_else(|| error.to_string()) }
+        TestRestoreError { passes: error.passes(), why: why.unwrap_or_else(|| error.to_string()) }
     }
 
     /// Counts the restored mailboxes.
-    async fn boxes(&self, spec: &ServiceSpec) -> Result<RestoredMailboxes, RestoreTestError> {
+    async fn boxes(&self, spec: &ServiceSpec) -> Result<RestoredMailboxes, TestRestoreError> {
         let mount = spec.volumes.iter().find(|mount| mount.path.trim_end_matches('/') == mail::DATA);
         let mount = mount.ok_or_else(|| {
-            RestoreTestError::for_a_person(format!("no volume is mounted at {}", mail::DATA))
+            TestRestoreError::for_a_person(format!("no volume is mounted at {}", mail::DATA))
         })?;
         let dir = self.scratch.volume(&mount.volume).join(mail::BOXES);
         let found = tokio::task::spawn_blocking(move || RestoredMailboxes::find(&dir)).await;
         let found = found.map_err(std::io::Error::other).and_then(|found| found);
         found.map_err(|e| {
-            RestoreTestError::for_a_person(format!("can't count the mailboxes in {}: {e}", mount.volume))
+            TestRestoreError::for_a_person(format!("can't count the mailboxes in {}: {e}", mount.volume))
         })
     }
 
@@ -208,22 +208,22 @@ impl Trial<'_> {
         plan: &ContainerSpec,
         knock: &ServiceCheck,
         drill: &mut TestRestore,
-    ) -> Result<TestedService<'a>, RestoreTestError> {
+    ) -> Result<TestedService<'a>, TestRestoreError> {
         let restored = self.scratch.restored();
         for mount in plan.mounts.iter().filter(|mount| mount.host.starts_with(&restored)) {
             // A volume that was declared after the backup is not in it, and starts empty.
             std::fs::create_dir_all(&mount.host)
-                .map_err(|e| RestoreTestError::for_now(format!("{}: {e}", mount.host.display())))?;
+                .map_err(|e| TestRestoreError::for_now(format!("{}: {e}", mount.host.display())))?;
         }
         let began = Instant::now();
         let engine = &self.backups.engine;
-        let started = engine.start_restore_test(plan).await;
+        let started = engine.start_test_restore(plan).await;
         let started = started.map_err(|e| {
             let why = format!("the restored {service} can't be started: {e}");
             if e.is_temporary() {
-                RestoreTestError::for_now(why)
+                TestRestoreError::for_now(why)
             } else {
-                RestoreTestError::for_a_person(why)
+                TestRestoreError::for_a_person(why)
             }
         })?;
         let watch = TestedService::watch(engine, service, &started, began).await?;

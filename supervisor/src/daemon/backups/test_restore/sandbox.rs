@@ -2,7 +2,7 @@
 //! first, because the folder is mounted into it: at the end, when the test is dropped half-way, and by the next daemon
 //! if this one was killed.
 
-use super::RestoreTestError;
+use super::TestRestoreError;
 use crate::daemon::backups::Backups;
 use crate::daemon::backups::queue::BackupQueue;
 use std::path::{Path, PathBuf};
@@ -40,7 +40,7 @@ impl Sandbox {
         backups: &Backups,
         subject: &Subject,
         friend: &HomeName,
-    ) -> Result<Self, RestoreTestError> {
+    ) -> Result<Self, TestRestoreError> {
         let place = place(&backups.paths.data);
         let engine = match subject {
             Subject::HomeItself => None,
@@ -48,7 +48,7 @@ impl Sandbox {
                 let cleared = clear(Some(&backups.engine), &place).await;
                 let here = backups.node.state().borrow().name_of(backups.node.id());
                 cleared.map_err(|e| {
-                    RestoreTestError::for_now(format!(
+                    TestRestoreError::for_now(format!(
                         "{here} can't start {service} for a test restore: {e:#}"
                     ))
                 })?;
@@ -59,7 +59,7 @@ impl Sandbox {
         let scratch = Self { engine, dir: place.join(format!("{subject}-{friend}")), is_clear: false };
         for folder in [scratch.dir(), &scratch.config(), &scratch.run()] {
             make_private(folder)
-                .map_err(|e| RestoreTestError::for_now(format!("{}: {e}", folder.display())))?;
+                .map_err(|e| TestRestoreError::for_now(format!("{}: {e}", folder.display())))?;
         }
         Ok(scratch)
     }
@@ -129,7 +129,7 @@ fn clear_now(engine: Option<&Engine>, dir: &Path) -> anyhow::Result<()> {
 /// Removes every test container, of which there is at most one, then the folder.
 async fn clear(engine: Option<&Engine>, dir: &Path) -> anyhow::Result<()> {
     if let Some(engine) = engine {
-        let left = engine.remove_restore_tests().await?;
+        let left = engine.remove_test_restores().await?;
         tracing::debug!(left, "removed the containers of test restores");
     }
     let dir = dir.to_owned();
@@ -153,7 +153,7 @@ fn remove(dir: &Path) -> anyhow::Result<()> {
 pub async fn remove_leftovers(backups: &Backups) {
     let (swept, is_testing_restore) = {
         let inner = backups.queue.lock();
-        let is_test_restore = |task| task == thermidor_backup::schedule::Task::Drill;
+        let is_test_restore = |task| task == thermidor_backup::schedule::Task::TestRestore;
         (inner.swept, inner.running.values().any(|running| is_test_restore(running.task)))
     };
     if swept || is_testing_restore {
