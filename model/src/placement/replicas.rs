@@ -206,21 +206,6 @@ impl Here<'_> {
         member.is_some_and(|m| self.view.forbidden(self.spec, m).is_none())
     }
 
-    /// Whether a radiator may keep a replica although the service may not run there: `place: only` leaves it out.
-    fn is_spare(&self, node: NodeId) -> bool {
-        let Some(member) = self.view.state.members.get(&node) else { return false };
-        self.view.spec.radiators.contains_key(&member.name)
-            && !self.spec.place.never.contains(&member.name)
-            && !self.is_allowed(node)
-            && !self.volume.driver.is_folder()
-    }
-
-    /// How many replicas go to spare radiators: those for which too few may run the service.
-    fn spares_wanted(&self) -> usize {
-        let allowed = self.view.radiators().filter(|(id, _)| self.is_allowed(*id)).count();
-        (self.volume.replicas_wanted as usize).saturating_sub(allowed)
-    }
-
     /// Whether a replica can count towards `replicas_wanted`.
     fn is_counted(&self, node: NodeId) -> bool {
         // Its image stays, because it may have later writes. But it can't become a replica that counts.
@@ -235,31 +220,21 @@ impl Here<'_> {
             || view.silence_ms(node) <= view.state.timing.forget_after_ms.max(1)
             || (fresh && !view.observed.silent_ms.contains_key(&node));
         // A folder stays where it is. A replica on a radiator that the service must leave needs a successor first.
-        is_there
-            && (self.is_allowed(node) || self.is_spare(node) || (is_active && self.volume.driver.is_folder()))
+        is_there && (self.is_allowed(node) || (is_active && self.volume.driver.is_folder()))
     }
 
-    /// The replicas that count: first those where the service may run, then as many on spare radiators as are wanted,
-    /// those in sync first.
     fn counted(&self) -> Vec<NodeId> {
-        let all = self.volume.replicas.keys().copied().filter(|n| self.is_counted(*n));
-        let (mut spare, mut counted): (Vec<NodeId>, Vec<NodeId>) = all.partition(|n| self.is_spare(*n));
-        spare.sort_by_key(|n| !self.volume.in_sync.contains(n));
-        counted.extend(spare.into_iter().take(self.spares_wanted()));
-        counted
+        self.volume.replicas.keys().copied().filter(|n| self.is_counted(*n)).collect()
     }
 
     fn lacks_replicas(&self) -> bool {
         self.counted().len() < self.volume.replicas_wanted as usize
     }
 
-    /// Whether a radiator may get a replica, as far as people decide that. The service starts where the first one is.
+    /// Whether a radiator may get a replica, as far as people decide that.
     fn may_hold(&self, node: NodeId) -> bool {
         let member = self.view.state.members.get(&node);
-        let spares = self.counted().into_iter().filter(|n| self.is_spare(*n)).count();
-        let takes_spare = !self.volume.replicas.is_empty() && spares < self.spares_wanted();
-        (self.is_allowed(node) || (takes_spare && self.is_spare(node)))
-            && !member.and_then(|m| m.off).is_some_and(|off| off.power_off)
+        self.is_allowed(node) && !member.and_then(|m| m.off).is_some_and(|off| off.power_off)
     }
 
     fn add_missing(&self) -> Option<Command> {
@@ -278,7 +253,7 @@ impl Here<'_> {
 
     /// Radiators that could take a replica, the best first. The first replica is in sync automatically, so the service
     /// starts there: it goes where the service is wanted most, and where its other volumes are. Further replicas go to
-    /// radiators that may run the service, that are on, and to those with the fewest replicas.
+    /// radiators that are on, and to those with the fewest replicas.
     fn candidates(&self, first: bool) -> Vec<NodeId> {
         let view = self.view;
         let mut able: Vec<NodeId> = view
@@ -306,7 +281,7 @@ impl Here<'_> {
             able.retain(|n| !alone(*n));
             able.sort_by_key(|n| (elsewhere(*n), unready(*n), rank(view, self.service(), self.spec, *n)));
         } else {
-            able.sort_by_key(|n| (self.is_spare(*n), is_off(*n), alone(*n), held(*n), *n));
+            able.sort_by_key(|n| (is_off(*n), alone(*n), held(*n), *n));
         }
         able
     }

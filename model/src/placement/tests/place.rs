@@ -31,18 +31,17 @@ fn holders(home: &Home) -> Vec<NodeId> {
 }
 
 #[test]
-fn only_limits_where_a_service_runs_and_never_also_where_its_data_is() {
+fn place_limits_where_a_service_runs_and_where_its_data_is() {
     let outcome = |only, never, replicas| {
         let home = running(placed(only, never, replicas));
         assert!(home.state.volumes[&maildir()].in_sync.iter().eq(&holders(&home)));
         assert_eq!(home.commands(), []);
         (home.active().unwrap(), holders(&home))
     };
-    assert_eq!(outcome(&["cave"], &[], 3), (CAVE, vec![SALON, BUREAU, CAVE]));
-    assert_eq!(outcome(&["cave"], &[], 2), (CAVE, vec![SALON, CAVE]));
+    assert_eq!(outcome(&["cave"], &[], 3), (CAVE, vec![CAVE]));
     assert_eq!(outcome(&["cave"], &[], 1), (CAVE, vec![CAVE]));
     assert_eq!(outcome(&["salon", "cave"], &[], 2), (SALON, vec![SALON, CAVE]));
-    assert_eq!(outcome(&["cave"], &["salon"], 3), (CAVE, vec![BUREAU, CAVE]));
+    assert_eq!(outcome(&[], &["bureau"], 3), (SALON, vec![SALON, CAVE]));
 }
 
 #[test]
@@ -71,7 +70,8 @@ fn a_replica_that_replaces_another_is_not_removed_during_its_resync() {
 #[test]
 fn the_full_disk_of_the_only_allowed_radiator_stays_in_sync() {
     let drops = |disk_full| {
-        let mut home = running(placed(&["salon"], &[], 3));
+        let mut home = running(placed(&[], &[], 3));
+        home.declare(placed(&["salon"], &[], 3));
         let epoch_was = home.state.services[&mail()].epoch;
         home.apply(Command::Stop { service: mail(), epoch_was, next: None, reason: "full".into() });
         home.apply(Command::Stopped { service: mail(), epoch_was, node: SALON });
