@@ -92,7 +92,17 @@ impl VaultJob<'_> {
                 damaged.push((kind, name));
             }
         }
-        Ok(damaged)
+        // A disk may have failed only for a while. What the vault calls intact by now counts once it was fetched.
+        let mut lasting = Vec::new();
+        for (kind, name) in damaged {
+            let has_returned = client.verify_blob(&folder, kind, name).await? == Some(true)
+                && !is_doubtful(name)
+                && client.is_blob_intact(&folder, kind, name).await?;
+            if !has_returned {
+                lasting.push((kind, name));
+            }
+        }
+        Ok(lasting)
     }
 
     /// Records the packs that the vault itself finds damaged as doubtful. Otherwise the next proof, which reads other

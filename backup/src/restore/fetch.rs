@@ -40,6 +40,9 @@ impl Contents {
                 Fetch::new(session.another(), open_target(&target).map_err(failed)?, &progress, batch);
             walk(session, &selection, &mut fetch)?;
             fetch.finish_batch()?;
+            for file in &fetch.damage.files {
+                mark_damaged(&fetch.target, file).map_err(|e| ResticError::of_file(file, e))?;
+            }
             let Some((file, why)) = fetch.damage.first else { return Ok(()) };
             let (pieces, file) = (fetch.damage.pieces, file.display());
             Err(ResticError::Damaged(format!(
@@ -47,6 +50,26 @@ impl Contents {
             )))
         };
         self.reader.on_own_thread(work).await
+    }
+}
+
+/// A file with zeros in the place of lost pieces must not pass for a whole one. The mode marks its other names too.
+fn mark_damaged(target: &OpenFolder, file: &Path) -> io::Result<()> {
+    let (above, name) = split(file);
+    let above = target.existing_folder(above)?;
+    above.file(name, false)?.set_permissions(Permissions::from_mode(0o000))?;
+    let mut marked = name.to_owned();
+    marked.push(".damaged");
+    let renamed = rustix::fs::renameat_with(
+        CWD,
+        above.entry(name),
+        CWD,
+        above.entry(&marked),
+        rustix::fs::RenameFlags::NOREPLACE,
+    );
+    match renamed {
+        Err(rustix::io::Errno::EXIST | rustix::io::Errno::NAMETOOLONG) => Ok(()),
+        renamed => Ok(renamed?),
     }
 }
 

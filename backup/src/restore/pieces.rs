@@ -54,6 +54,7 @@ pub(super) struct Damage {
     pub pieces: u64,
     /// The first such file, and what is wrong.
     pub first: Option<(Arc<Path>, String)>,
+    pub files: std::collections::BTreeSet<Arc<Path>>,
 }
 
 /// The pieces that are missing, by blob. Each blob has the number of its first use.
@@ -142,6 +143,7 @@ impl Downloads<'_> {
                 Err(ResticError::Damaged(why)) => {
                     let (pieces, mut damage) = (&self.missing.by_blob[blob].1, self.damage.lock());
                     damage.pieces += pieces.len() as u64;
+                    damage.files.extend(pieces.iter().map(|piece| piece.file.clone()));
                     damage.first.get_or_insert((pieces[0].file.clone(), why));
                 }
                 content => self.write(blob, &content?)?,

@@ -174,6 +174,8 @@ async fn every_kind_of_file_comes_back_and_links_and_holes_take_no_space() {
     fs::remove_dir_all(&it.target).unwrap();
     let failed = it.fetch(&contents, &Arc::default()).await.unwrap_err().to_string();
     assert!(failed.contains("damaged: 1 of the pieces") && failed.contains("d/link-0"), "{failed}");
+    assert!(!at("d/link-0").exists());
+    assert_eq!(at("d/link-0.damaged").metadata().unwrap().permissions().mode() & 0o777, 0);
     assert_eq!(fs::read(at("d/text")).unwrap(), fs::read(it.source.join("d/text")).unwrap());
 }
 

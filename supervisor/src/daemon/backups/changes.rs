@@ -76,6 +76,14 @@ fn pairs_to_change(state: &State, asked: &ChangeRequest) -> Result<Vec<JobKey>, 
         return Err(CommandError::new(format!("{subject} is being restored from its backups"))
             .with_hint("`thermidor status` shows the restore; run the command again afterwards"));
     }
+    let is_unrestored =
+        matches!(subject, Subject::Service(service) if state.unrestored_since(service).is_some());
+    if is_unrestored && matches!(asked.change, BackupChange::Repair) {
+        return Err(CommandError::new(format!(
+            "{subject} was never restored after the home's recovery, and a repair would delete its damaged backups"
+        ))
+        .with_hint(format!("restore it first; `thermidor restore {subject} --to FOLDER` saves what is intact")));
+    }
     let pairs: Vec<JobKey> = match &asked.at {
         // Also without a record: a friend keeps what it had before the homes were paired again.
         Some(friend) => vec![(subject.clone(), friend.clone())],

@@ -114,6 +114,15 @@ impl BackupJob {
         if !self.task.needs_source() {
             return Ok((restic, None));
         }
+        // A service is not held for friends who are all away.
+        if let (Subject::Service(service), Some(spec)) = (&self.subject, state.spec())
+            && spec.backup_mode(service) != thermidor_model::backup::BackupMode::Running
+        {
+            let doors = self.pairs.iter().map(|pair| Box::pin(connect_to_vault(&backups.node, &pair.friend)));
+            if !self.pairs.is_empty() {
+                futures::future::select_ok(doors).await?;
+            }
+        }
         Ok((restic, Some(BackupSource::take(backups, state, &self.subject).await?)))
     }
 }
