@@ -17,10 +17,14 @@ impl State {
             return;
         }
         for (name, volume) in &self.volumes {
-            let Some(id) = volume.replicas.get(&node) else { continue };
-            if volume.driver.is_folder() || volume.passed_over.contains_key(&node) {
+            // With this member goes the record that the volume may have lost writes, which listed images may have.
+            if volume.passed_over.contains_key(&node) {
+                self.former_replicas.remove(name);
                 continue;
             }
+            let Some(id) = volume.replicas.get(&node).filter(|_| !volume.driver.is_folder()) else {
+                continue;
+            };
             let listed = self.former_replicas.entry(name.clone()).or_default();
             listed.push(*id);
             listed.drain(..listed.len().saturating_sub(FORMER_MAX));
@@ -87,6 +91,11 @@ mod tests {
         assert!(!is_expendable(&state), "the volume may have lost writes");
         promote(&mut state, 1);
         assert!(!is_expendable(&state), "a person has given them up");
+
+        let mut state = without_cave();
+        drop_from_set(&mut state, 2, Some(Position::default()));
+        done(&mut state, Command::Leave { node: 2 });
+        assert!(!is_expendable(&state), "it may now be the only one with those writes");
     }
 
     #[test]

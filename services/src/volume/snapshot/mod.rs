@@ -212,8 +212,13 @@ impl Snapshot {
         if let Some(why) = self.lost() {
             return self.free_space(why);
         }
-        // One from the far future was taken while the clock was ahead, and would otherwise stay for years.
-        if now_ms.abs_diff(self.about.taken_ms) > AGE_MAX.as_millis() as u64 {
+        // One from the far future was taken while the clock was ahead, and would otherwise stay for years. But one that
+        // shares its blocks outlives a restart, after which it is the clock that may be behind.
+        let age_ms = match self.bytes {
+            Bytes::Shared(_) => now_ms.saturating_sub(self.about.taken_ms),
+            _ => now_ms.abs_diff(self.about.taken_ms),
+        };
+        if age_ms > AGE_MAX.as_millis() as u64 {
             return self.give_up(&format!("it was older than {} hours", AGE_MAX.as_secs() / 3600));
         }
         let file = match &self.bytes {
