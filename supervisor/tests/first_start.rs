@@ -201,6 +201,7 @@ fn a_machine_keeps_its_identity_until_it_has_left_and_a_good_token_has_given_it_
     }
     let token = once_it_works(salon, &["invite"]);
     assert!(run(cave, &["join", &token]).contains("belongs to a home already"));
+    assert!(run(cave, &["join", &token, "--start-over"]).contains("belongs to a home already"));
     assert!(run(salon, &["init", "alpes", "--start-over"]).contains("has other members"));
 
     // It is removed while it is off, and does not know that.
@@ -221,4 +222,16 @@ fn a_machine_keeps_its_identity_until_it_has_left_and_a_good_token_has_given_it_
     let text = said(with_restarts(salon, &mut salons, &["init", "alpes", "--start-over"]));
     assert!(text.lines().last().unwrap().starts_with("✓ alpes answers at"), "{text}");
     assert!(text.contains("with salon as its first") && salon.join("data/former.1/raft").exists(), "{text}");
+
+    // `init` was typed on a machine that was meant to join.
+    let third = tempfile::tempdir().unwrap();
+    let bureau = third.path();
+    run(bureau, &["init", "maison", "--radiator", "bureau", "--listen", "127.0.0.1:0"]);
+    let token = once_it_works(salon, &["invite"]);
+    assert!(run(bureau, &["join", &token]).contains("`thermidor join --start-over`"));
+    let text = run(bureau, &["join", &token, "--start-over"]);
+    assert!(
+        text.contains("bureau has joined the home alpes") && bureau.join("data/former.1").exists(),
+        "{text}"
+    );
 }

@@ -110,9 +110,11 @@ pub fn warning(state: &State, observed: &Observed) -> Option<String> {
         }
         (1, _, _) => {
             let voter = voters.iter().next().map(|n| state.name_of(*n)).unwrap_or_default();
-            format!(
-                "one more loss stops the home: add a witness (`thermidor join --witness`); only {voter} votes"
-            )
+            let missing = match state.members.values().any(|member| member.role == Role::Witness) {
+                true => "a second radiator (`thermidor invite`)",
+                false => "a witness (`thermidor join --witness`)",
+            };
+            format!("one more loss stops the home: add {missing}; only {voter} votes")
         }
         (_, _, true) => "one more loss stops the home: add a witness (`thermidor join --witness`)".into(),
         _ => format!("one more loss stops the home: {} is unreachable", silent.join(", ")),

@@ -213,7 +213,8 @@ impl Node {
     ) -> Result<(), MembershipError> {
         if voters.contains(&node) {
             return Err(MembershipError::Refused(format!(
-                "member {node} can't leave the home and stay a voter"
+                "{} can't leave, because no other radiator that answers can take its vote: see `thermidor status`",
+                self.state().borrow().name_of(node)
             )));
         }
         let mut rehearsal = self.state().borrow().as_ref().clone();

@@ -12,10 +12,14 @@ use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 use thermidor_model::state::Role;
 use thermidor_model::{RadiatorName, State};
-use thermidor_raft::{Identity, JoinError, JoinOptions, Standing, Token, join_on_own_port, standing};
+use thermidor_raft::{
+    Identity, JoinError, JoinOptions, Standing, Token, join_on_own_port, last_known_members, standing,
+};
 
 /// How long a new member may take to hear of the home's state.
 const STATE_MAX: Duration = Duration::from_secs(10);
+
+const START_OVER: &str = "`thermidor join --start-over` gives that home up, and keeps its data aside";
 
 #[derive(Debug, Args)]
 pub struct JoinArgs {
@@ -32,22 +36,25 @@ pub struct JoinArgs {
     /// --witness` implies this.
     #[arg(long)]
     witness: bool,
+    /// Give up this machine's present home, if it is the only member or reaches no majority. Its data are kept aside.
+    #[arg(long)]
+    start_over: bool,
 }
 
 pub fn join(paths: &Paths, args: JoinArgs) -> Result<(), CommandError> {
     let earlier = EarlierHome::of(paths)?;
     let is_member = earlier.as_ref().is_some_and(|earlier| earlier.standing == OwnStanding::Member);
-    if is_member && args.token.is_none() {
+    let starts_over = args.start_over && (!is_member || is_alone(paths));
+    if is_member && !starts_over && args.token.is_none() {
         return Err(already(paths));
     }
     let radiator = choose_name(args.radiator, earlier.as_ref())?;
     let earlier_listen = earlier.as_ref().and_then(|earlier| earlier.listen);
     let listen = choose_address(args.listen.as_deref(), earlier_listen)?;
-    let token =
-        args.token.map_or_else(join_code::token, Ok).and_then(|text| text.parse::<Token>().map_err(refused));
+    let token = args.token.map_or_else(join_code::token, Ok).and_then(|text| parse_token(&text));
     let token = match &earlier {
-        Some(earlier) => token_for_refused_machine(paths, earlier, token)?,
-        None => token?,
+        Some(earlier) if !starts_over => token_for_refused_machine(paths, earlier, token)?,
+        _ => token?,
     };
     let witness = args.witness || token.role == Role::Witness;
     try_address(listen, earlier_listen)?;
@@ -77,8 +84,21 @@ pub fn join(paths: &Paths, args: JoinArgs) -> Result<(), CommandError> {
     Ok(())
 }
 
+fn parse_token(text: &str) -> Result<Token, CommandError> {
+    let is_code = text.chars().all(|c| c.is_ascii_digit() || c == '-');
+    text.parse().map_err(|e| match is_code {
+        true => refused(e).with_hint("if this is a code, run `thermidor join` alone: it asks for one"),
+        false => refused(e),
+    })
+}
+
 fn already(paths: &Paths) -> CommandError {
-    refused(JoinError::Already(paths.data.clone()))
+    let already = refused(JoinError::Already(paths.data.clone()));
+    if is_alone(paths) { already.with_hint(START_OVER) } else { already }
+}
+
+fn is_alone(paths: &Paths) -> bool {
+    last_known_members(&paths.data).is_ok_and(|members| members.len() <= 1)
 }
 
 /// Passes the token on if this machine's identity no longer counts. The machine may not know that yet, or be wrong about
@@ -101,6 +121,9 @@ fn token_for_refused_machine(
         (Err(e), OwnStanding::Unknown) => {
             return Err(already(paths)
                 .with_hint(format!("the home could not be asked whether that is still so: {e}")));
+        }
+        (Ok((Standing::Unknown, _)), OwnStanding::Unknown) => {
+            return Err(already(paths).with_hint(START_OVER));
         }
         _ => return Err(already(paths)),
     };

@@ -34,7 +34,8 @@ pub fn leave(paths: &Paths, radiator: Option<RadiatorName>, yes: bool) -> Result
     let left = client::ask(paths, &Request::Leave { radiator: radiator.clone() });
     left.map_err(|refused| match refused.text.contains("is the last member") {
         true => refused.with_hint(
-            "`thermidor init HOME --start-over` creates a new home on this machine, and keeps the old data aside",
+            "`thermidor init HOME --start-over` creates a new home on this machine, and `thermidor join --start-over` joins \
+             another one. Both keep the old data aside",
         ),
         false => refused,
     })?;

@@ -105,7 +105,7 @@ impl Upgrades {
         // A package runs as root.
         ensure!(
             from == self.node.id() || role == Some(Role::Radiator),
-            "only a radiator may upgrade other members"
+            "a witness upgrades only itself: run this on a radiator"
         );
         let end = body.iter().position(|byte| *byte == b'\n').context("the request is incomplete")?;
         let (paths, part) = (self.paths.clone(), body.slice(end + 1..));

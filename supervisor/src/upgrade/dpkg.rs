@@ -61,7 +61,9 @@ impl PackageFile {
             bail!("it has no name, version or architecture");
         };
         ensure!(name == NAME, "it is the package {name}");
-        run(Command::new("dpkg-deb").arg("--contents").arg(path))?;
+        run(Command::new("dpkg-deb").arg("--contents").arg(path)).map_err(|_| {
+            anyhow::anyhow!("it is incomplete or damaged (`dpkg-deb --contents` fails); copy it again")
+        })?;
         Ok(Self {
             path: path.clone(),
             version: version.into(),

@@ -120,7 +120,7 @@ fn become_friends(home: &Home) -> Result<()> {
     let typo = home.expect_refusal_on(chalet, &["friend", "accept", "abandon-abilty-able", &address])?;
     ensure!(typo.contains("word 2, `abilty`"), "{typo}");
     let wrong = home.expect_refusal_on(chalet, &["friend", "accept", &void, &address])?;
-    ensure!(wrong.contains("the codes are not the same"), "{wrong}");
+    ensure!(wrong.contains("the codes differ"), "{wrong}");
     let burnt = home.expect_refusal_on(chalet, &["friend", "accept", &code, &address])?;
     ensure!(burnt.contains("this code has been used"), "{burnt}");
     ensure!(
