@@ -17,6 +17,7 @@ pub mod placement;
 pub mod reconcile;
 pub mod replication;
 pub mod restore;
+pub mod restore_part;
 pub mod spec;
 pub mod state;
 pub mod superseded;

@@ -1,10 +1,6 @@
 //! Restores from friends, as part of the home's state: what was asked for, and the stage of each. The radiator on which
 //! the service is active copies and swaps the files; after a failover the next active continues at the same stage.
 
-mod part;
-
-pub use part::{MAILDIR, mail_folder};
-
 use crate::name::{HomeName, ServiceName, UnixMs};
 use crate::spec::RecipeSpec;
 use crate::state::{Event, State};

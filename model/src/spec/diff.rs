@@ -168,7 +168,7 @@ pub fn difference(old: Option<&HomeSpec>, new: &HomeSpec, state: &State) -> Diff
     notify(old, new, &mut out);
     overrides(new, state, &mut out);
     out.refusals.extend(unknown_subpath(new, state));
-    out.refusals.extend(super::sensor_login::unknown_to_a_member(new, state));
+    out.refusals.extend(super::radiator::unknown_to_a_member(new, state));
     out.refusals.extend(hidden_files(old, new, state));
     out.refusals.extend(state.interrupted_restores(new));
     out.refusals.extend(state.services_without_complete_radiator(new));

@@ -17,7 +17,6 @@ mod radiator;
 mod recipe;
 mod schema;
 mod secrets;
-mod sensor_login;
 mod service;
 mod suggest;
 mod units;

@@ -1,12 +1,18 @@
 //! One entry of `radiators:`.
 
 use super::diagnostics::{Findings, Place};
+use super::environment::secret_name;
 use super::fields::{Fields, duration, non_empty_text, number, temperature, text};
 use super::service::{argv, choice};
 use super::units::{clock_text, span_minutes};
 use super::yaml_tree::{Key, Node, Value};
-use super::{ComfortSpan, ComfortSpec, Heats, RadiatorSpec, SensorSpec};
+use super::{ComfortSpan, ComfortSpec, EnvValue, Heats, HomeSpec, RadiatorSpec, SecretName, SensorSpec};
+use crate::state::State;
+use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
+
+/// From this feature level on, every member keeps `token:` and `headers:` of a sensor.
+const LOGINS_ARE_KNOWN: u32 = 3;
 
 /// Allowed targets of a room, °C: from frost protection to a hot bathroom.
 const ROOM_C: RangeInclusive<f64> = 5.0..=30.0;
@@ -140,7 +146,7 @@ fn one_sensor(key: &Key, node: &Node, path: &str, findings: &mut Findings) -> Op
             let url = url.and_then(|n| http_url(n, &fields.at("url"), findings));
             let inner = fields.take("path").map_or(Some(""), |n| text(n, &fields.at("path"), findings));
             let stale_s = stale(&mut fields, ASKED_STALE_S, findings);
-            let (token, headers) = super::sensor_login::read(&mut fields, findings);
+            let (token, headers) = http_login(&mut fields, findings);
             fields.finish(&["url", "path", "stale", "token", "headers"], findings);
             Some(SensorSpec::Http { url: url?, path: inner?.to_string(), stale_s: stale_s?, token, headers })
         }
@@ -170,6 +176,84 @@ fn one_sensor(key: &Key, node: &Node, path: &str, findings: &mut Findings) -> Op
         }
         _ => simulated(key, node, &path, findings),
     }
+}
+
+/// Reads `token:` and `headers:` of an HTTP sensor. What is wrong is reported and left out.
+fn http_login(
+    fields: &mut Fields<'_>,
+    findings: &mut Findings,
+) -> (Option<SecretName>, BTreeMap<String, EnvValue>) {
+    let token_node = fields.take("token");
+    let token = token_node.and_then(|node| secret(node, &fields.at("token"), findings));
+    let path = fields.at("headers");
+    let given =
+        fields.take_entry("headers").and_then(|(key, node)| Fields::of(node, key.place, &path, findings));
+    let mut headers = BTreeMap::new();
+    for (key, node) in given.map_or_else(Vec::new, |mut given| given.take_all()) {
+        let (name, at) = (&key.text, format!("{path}.{}", key.text));
+        let is_login = name.eq_ignore_ascii_case("authorization");
+        if name.is_empty() || !name.chars().all(|c| c.is_ascii_alphanumeric() || matches!(c, '-' | '_')) {
+            findings
+                .error(key.place, format!("`{path}`: `{name}` is not a valid name of a header"))
+                .help("use letters, digits and -, as in `X-Api-Key`");
+        } else if let (true, Some(token)) = (is_login, token_node) {
+            findings
+                .error(key.place, format!("`{}` has both `token` and the header `{name}`", fields.path))
+                .also(token.place, "the token is here")
+                .help("keep one of them");
+        } else {
+            headers.extend(header(node, &at, is_login, findings).map(|value| (name.clone(), value)));
+        }
+    }
+    (token, headers)
+}
+
+fn header(node: &Node, path: &str, is_login: bool, findings: &mut Findings) -> Option<EnvValue> {
+    let given = text(node, path, findings)?;
+    if is_login || given.starts_with("secret:") {
+        return secret(node, path, findings).map(EnvValue::Secret);
+    }
+    if given.contains(char::is_control) {
+        findings.error(node.place, format!("`{path}` must be a single line"));
+        return None;
+    }
+    Some(EnvValue::Plain(given.to_string()))
+}
+
+/// A value that must be given as `secret:NAME`.
+fn secret(node: &Node, path: &str, findings: &mut Findings) -> Option<SecretName> {
+    let given = text(node, path, findings)?;
+    if given.starts_with("secret:") {
+        return secret_name(given, node.place, findings);
+    }
+    findings.conceal(node.place);
+    findings.error(node.place, format!("`{path}` must not be in the file")).help(
+        "run `thermidor secret set sensor` and write `secret:sensor`; `token: secret:sensor` sends it after `Bearer`",
+    );
+    None
+}
+
+/// The secrets to which a sensor refers, each with its key.
+pub(super) fn sensor_secrets(sensor: &SensorSpec) -> Vec<(String, &SecretName)> {
+    let SensorSpec::Http { token, headers, .. } = sensor else { return Vec::new() };
+    let of_headers = headers.iter().filter_map(|(name, value)| match value {
+        EnvValue::Secret(secret) => Some((format!("http.headers.{name}"), secret)),
+        EnvValue::Plain(_) => None,
+    });
+    token.iter().map(|secret| ("http.token".to_string(), secret)).chain(of_headers).collect()
+}
+
+/// Why `token:` and `headers:` can't be used yet, during an upgrade.
+pub(super) fn unknown_to_a_member(new: &HomeSpec, state: &State) -> Option<String> {
+    let (name, _) = new.radiators.iter().find(|(_, radiator)| {
+        matches!(&radiator.sensor, Some(SensorSpec::Http { token, headers, .. }) if token.is_some() || !headers.is_empty())
+    })?;
+    (state.home.is_some() && state.feature_level < LOGINS_ARE_KNOWN).then(|| {
+        format!(
+            "`radiators.{name}.sensor`: a radiator with an older version does not know `token` and `headers`: upgrade \
+             those that `thermidor status` names"
+        )
+    })
 }
 
 fn stale(fields: &mut Fields<'_>, default_s: u64, findings: &mut Findings) -> Option<u64> {

@@ -15,7 +15,7 @@ impl HomeSpec {
         let of_notify = of_notify.map(|secret| ("notify.smtp.password".to_string(), secret));
         let of_sensors = self.radiators.iter().flat_map(|(name, radiator)| {
             let at = move |(key, secret)| (format!("radiators.{name}.sensor.{key}"), secret);
-            radiator.sensor.iter().flat_map(super::sensor_login::secrets).map(at)
+            radiator.sensor.iter().flat_map(super::radiator::sensor_secrets).map(at)
         });
         let mut used: BTreeMap<&str, Vec<String>> = BTreeMap::new();
         for (path, secret) in of_services.chain(of_notify).chain(of_sensors) {

@@ -17,7 +17,7 @@ pub const DATA: &str = thermidor_model::restore::MAIL_DATA;
 /// Its folder with the mailboxes: one folder per account.
 pub const BOXES: &str = thermidor_model::restore::MAIL_BOXES;
 /// The Maildir in each account's folder.
-pub const MAILDIR: &str = thermidor_model::restore::MAILDIR;
+pub const MAILDIR: &str = thermidor_model::restore_part::MAILDIR;
 /// Mountpoint in the container of the daemon's files.
 pub const CONFIG: &str = "/etc/thermidor";
 /// Ports of the container. Each has a twin, 10000 higher, which requires a PROXY header and accepts only connections of

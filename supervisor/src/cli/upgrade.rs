@@ -11,7 +11,7 @@ use crate::api::upgrade::{InstallationStage, Software, UpgradeStep};
 use crate::api::{CommandError, Request, client};
 use crate::paths::Paths;
 use crate::upgrade::dpkg::{self, PackageFile};
-use crate::upgrade::health::Health;
+use crate::upgrade::health::MemberHealth;
 use crate::upgrade::record;
 use clap::Args;
 use std::io::IsTerminal;
@@ -247,7 +247,7 @@ impl UpgradedMember<'_> {
 
     fn restart_outdated(&self) -> Result<(), CommandError> {
         let (name, began) = (self.name.as_str(), Instant::now());
-        let before = Health::of(
+        let before = MemberHealth::of(
             &self.ask(UpgradeStep::Inspect)?,
             &client::ask_for(self.paths, &Request::Status)?,
             name,

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 
 /// What works, as one member sees it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Health {
+pub struct MemberHealth {
     quorum: bool,
     /// Whether the leader gets this member's reports.
     reports: bool,
@@ -20,7 +20,7 @@ pub struct Health {
     services: BTreeSet<String>,
 }
 
-impl Health {
+impl MemberHealth {
     pub fn of(software: &Software, home: &HomeStatus, member: &str) -> Self {
         let works = |state: &str| state != "not heard" && !state.starts_with("failed");
         let replicas = home.volumes.iter().filter(|volume| {
@@ -95,8 +95,9 @@ mod tests {
         let mut home = healthy();
         change(&mut home);
         let software = Software::default();
-        let since =
-            |then: &HomeStatus| Health::of(&software, then, "salon").regression(&software, &home, "salon");
+        let since = |then: &HomeStatus| {
+            MemberHealth::of(&software, then, "salon").regression(&software, &home, "salon")
+        };
         assert_eq!(since(&home), None, "it was like that before");
         since(&healthy())
     }
@@ -105,7 +106,8 @@ mod tests {
     fn a_guard_that_does_not_start_counts_also_without_services() {
         let (home, with_guard) =
             (healthy(), Software { processes: [("guard".into(), 7)].into(), ..Software::default() });
-        let problem = Health::of(&with_guard, &home, "cave").regression(&Software::default(), &home, "cave");
+        let problem =
+            MemberHealth::of(&with_guard, &home, "cave").regression(&Software::default(), &home, "cave");
         assert_eq!(problem.unwrap(), "its guard does not run");
     }
 
@@ -113,8 +115,8 @@ mod tests {
     fn a_service_that_ran_only_now_and_then_does_not_count() {
         let (software, mut crashed) = (Software::default(), healthy());
         crashed.services[0].state = "starts".into();
-        let before =
-            Health::of(&software, &healthy(), "salon").merged(&Health::of(&software, &crashed, "salon"));
+        let before = MemberHealth::of(&software, &healthy(), "salon")
+            .merged(&MemberHealth::of(&software, &crashed, "salon"));
         assert_eq!(before.regression(&software, &crashed, "salon"), None);
     }
 

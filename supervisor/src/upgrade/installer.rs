@@ -2,7 +2,7 @@
 //! daemon, so it can put that back whatever the new one does, and whether or not the command still waits.
 
 use super::dpkg;
-use super::health::{Health, bytes_behind};
+use super::health::{MemberHealth, bytes_behind};
 use super::record::{self, InstallationRecord};
 use crate::api::status::HomeStatus;
 use crate::api::upgrade::{InstallationStage, Software, UpgradeStep};
@@ -80,7 +80,7 @@ impl Installer<'_> {
     }
 
     /// Keeps what is needed to go back, and returns what works before anything is changed.
-    fn prepare(&mut self) -> Result<Health> {
+    fn prepare(&mut self) -> Result<MemberHealth> {
         if let Some(before) = &self.record.before {
             return Ok(before.clone());
         }
@@ -96,11 +96,11 @@ impl Installer<'_> {
     }
 
     /// From several samples, because a home is seldom at rest.
-    fn present_health(&self) -> Result<Health> {
+    fn present_health(&self) -> Result<MemberHealth> {
         let mut samples = Vec::new();
         for _ in 0..SAMPLES {
             let (software, home) = self.observe()?;
-            samples.push((home.quorum, Health::of(&software, &home, self.member)));
+            samples.push((home.quorum, MemberHealth::of(&software, &home, self.member)));
             std::thread::sleep(CHECK_EVERY);
         }
         // A member with an old version may be unable to follow the home, and see no quorum at all.
@@ -110,7 +110,7 @@ impl Installer<'_> {
         samples.reduce(|all, next| all.merged(&next)).context("its health is unknown")
     }
 
-    fn install(&self, before: &Health) -> Result<()> {
+    fn install(&self, before: &MemberHealth) -> Result<()> {
         dpkg::install(&record::new_package(self.paths)).context("apt can't install it")?;
         self.wait_until_healthy(before)
     }
@@ -133,7 +133,7 @@ impl Installer<'_> {
 
     /// Restarts what runs a replaced program, one process at a time, and waits until the member stays healthy. A new
     /// version gets a further process only while all else works; the previous one gets all, since any may be the fault.
-    fn wait_until_healthy(&self, before: &Health) -> Result<()> {
+    fn wait_until_healthy(&self, before: &MemberHealth) -> Result<()> {
         let patience = Duration::from_secs(self.record.patience_s);
         let (mut progress, mut behind, mut outdated) = (Instant::now(), None, usize::MAX);
         let mut healthy: Option<(BTreeMap<String, i32>, Instant)> = None;

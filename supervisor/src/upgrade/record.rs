@@ -1,6 +1,6 @@
 //! The files of an installation, in `DATA/upgrade`. They let it go on after a power cut.
 
-use super::health::Health;
+use super::health::MemberHealth;
 use crate::api::upgrade::Installation;
 use crate::paths::Paths;
 use anyhow::{Context as _, Result};
@@ -19,7 +19,7 @@ pub struct InstallationRecord {
     /// The highest feature level that the previous version understands.
     pub feature_level: u32,
     /// What worked before; `None`: nothing was changed yet.
-    pub before: Option<Health>,
+    pub before: Option<MemberHealth>,
     /// Whether the home has an event about its result.
     pub reported: bool,
 }

@@ -85,7 +85,8 @@ fn the_full_disk_of_the_only_allowed_radiator_stays_in_sync() {
 
 #[test]
 fn a_service_that_may_run_nowhere_else_stops_only_for_a_power_off() {
-    let mut home = running(placed(&["salon"], &[], 3));
+    let mut home = running(placed(&[], &[], 3));
+    home.declare(placed(&["salon"], &[], 3));
     let warnings = |home: &Home, node, power_off| confined_services(&home.state, home.now(), node, power_off);
     assert!(warnings(&home, SALON, false)[0].starts_with("mail goes on running on salon"));
     assert!(warnings(&home, SALON, true)[0].starts_with("mail stops until salon is on again"));

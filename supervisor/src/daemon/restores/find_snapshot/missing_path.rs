@@ -2,7 +2,7 @@
 
 use super::{ALL_VOLUMES, SnapshotOffer};
 use thermidor_backup::vault::BlobName;
-use thermidor_model::restore::{MAILDIR, mail_folder};
+use thermidor_model::restore_part::{MAILDIR, mail_folder};
 use thermidor_model::spec::PROBE_ACCOUNT;
 use thermidor_model::{ServiceName, State};
 
