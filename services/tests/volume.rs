@@ -190,7 +190,7 @@ fn a_session_ends_when_its_member_is_refused() {
     if skip("a_session_ends_when_its_member_is_refused") {
         return;
     }
-    let home = Home::new(120, 3, SIZE);
+    let home = Home::new(191, 3, SIZE);
     let mount = home.attach(1).unwrap();
     home.until_in_sync(&[1, 2, 3]);
     deliver(&mount, 0..5).unwrap();

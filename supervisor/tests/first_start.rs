@@ -229,7 +229,7 @@ fn a_machine_keeps_its_identity_until_it_has_left_and_a_good_token_has_given_it_
     run(bureau, &["init", "maison", "--radiator", "bureau", "--listen", "127.0.0.1:0"]);
     let token = once_it_works(salon, &["invite"]);
     assert!(run(bureau, &["join", &token]).contains("`thermidor join --start-over`"));
-    let text = run(bureau, &["join", &token, "--start-over"]);
+    let text = run(bureau, &["join", &token, "--start-over", "--radiator", "bureau"]);
     assert!(
         text.contains("bureau has joined the home alpes") && bureau.join("data/former.1").exists(),
         "{text}"

@@ -493,11 +493,11 @@ async fn misbehaving_child_processes_are_ended_too() {
     assert_eq!(restic.snapshots(&repository(at)).await.unwrap(), []);
     // One that could not read some files, and one of a very old version.
     let summary = r#"{"message_type":"summary","data_added":1,"total_files_processed":1,"total_bytes_processed":1,"snapshot_id":"c172cae9"}"#;
-    let error = r#"{"message_type":"error","error":{"Op":"open"},"during":"archival","item":"/gone"}"#;
+    let error = r#"{"message_type":"error","error":{"Op":"open"},"during":"archival","item":"/etc/passwd"}"#;
     hasty.program = program(dir.path(), &format!("echo '{error}' >&2; echo '{summary}'; exit 3"));
     let restic = Restic::find(hasty.clone()).await.unwrap();
     let why = blame(backup(&restic, &repository(at), dir.path()).await);
-    assert!(why.contains("c172cae9 is incomplete: 1 files") && why.contains("/gone"), "{why}");
+    assert!(why.contains("c172cae9 is incomplete: 1 files") && why.contains("/etc/passwd"), "{why}");
     std::fs::write(&hasty.program, "#!/bin/sh\necho restic 0.13.1 compiled with go").unwrap();
     let why = blame(Restic::find(hasty).await);
     assert!(why.contains("0.13 is too old"), "{why}");

@@ -36,7 +36,8 @@ use tokio::net::{UnixListener, UnixStream};
 use tokio::task::JoinHandle;
 
 const ROLE: &str = "THERMIDOR_VOLUME_TEST";
-const PORT: u16 = 47_113;
+/// Test programs run side by side, so each has a port of its own from here on, below those that clients get.
+const FIRST_PORT: u16 = 27_000;
 pub const PATIENCE: Duration = Duration::from_secs(60);
 
 pub fn volume() -> VolumeName {
@@ -256,7 +257,7 @@ impl Home {
             replicas_wanted: replicas as u32,
             durability: 1,
             on_degraded: OnDegraded::Continue,
-            port: PORT,
+            port: FIRST_PORT + (std::process::id() % 4000) as u16,
             epoch: 0,
             active: None,
             replicas: BTreeMap::new(),

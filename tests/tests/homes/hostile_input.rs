@@ -161,7 +161,7 @@ fn malformed_input_and_silent_connections_on_every_port_stop_nothing_and_cost_li
     for (process, peak_kib) in &before {
         let now_kib = after.get(process).unwrap_or_else(|| panic!("{process:?} ended"));
         println!("{}: {} MiB at most, {} before", process.0, now_kib >> 10, peak_kib >> 10);
-        assert!(now_kib - peak_kib < MEMORY_MAX_KIB, "{process:?} grew from {peak_kib} to {now_kib} KiB");
+        assert!(*now_kib < peak_kib + MEMORY_MAX_KIB, "{process:?} grew from {peak_kib} to {now_kib} KiB");
     }
     assert_eq!(
         state(&home).services.values().map(|s| s.epoch).collect::<Vec<_>>(),
