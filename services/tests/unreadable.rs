@@ -129,6 +129,9 @@ impl Ageing {
 
     fn mount(&self, disk: &Path) -> bool {
         run("mount", &["-o".as_ref(), "loop".as_ref(), self.device().as_ref(), disk.as_ref()]);
+        // Or the page cache below this disk would return a write that the disk has refused.
+        let direct = r#"losetup --direct-io=on "$(findmnt -no SOURCE "$0")""#;
+        run("sh", &["-c".as_ref(), direct.as_ref(), disk.as_ref()]);
         true
     }
 
