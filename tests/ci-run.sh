@@ -1,0 +1,33 @@
+#!/usr/bin/env bash
+# Runs .ci/run with stand-ins for `make` and `rustc`: on a machine that has kept nothing, on one that has, and with tests
+# or a demo that fail.
+set -euo pipefail
+cd "$(dirname "$0")/.."
+dir=$(mktemp -d)
+trap 'rm -rf "$dir"' EXIT
+mkdir -p "$dir/cargo/bin" "$dir/tree/.ci"
+cp .ci/run "$dir/tree/.ci/"
+cp Cargo.lock Cargo.toml "$dir/tree/"
+cat >"$dir/cargo/bin/make" <<'END'
+#!/bin/sh
+echo "make $1: $(ls target/debug/deps 2>/dev/null | xargs)"
+mkdir -p target/debug/deps target/debug/build target/debug/.fingerprint
+touch target/debug/deps/libserde.rlib target/debug/deps/libthermidor.rlib
+[ "$1" != "$FAILING" ]
+END
+printf '#!/bin/sh\necho rustc\n' >"$dir/cargo/bin/rustc"
+chmod +x "$dir"/cargo/bin/*
+
+expect() { # the target that fails, the exit status, what `make test` finds built
+  local said status=0
+  rm -rf "$dir/tree/target"
+  said=$(FAILING=$1 CARGO_HOME=$dir/cargo XDG_CACHE_HOME=$dir/cache bash "$dir/tree/.ci/run" 2>&1) || status=$?
+  if [ "$status" -ne "$2" ] || ! grep -qx "make test: $3" <<<"$said" || ! grep -q '^make demo' <<<"$said"; then
+    echo ".ci/run exited with $status where $1 fails, and printed: $said"
+    exit 1
+  fi
+}
+expect nothing 0 ''
+expect nothing 0 libserde.rlib
+expect test 1 libserde.rlib
+expect demo 1 libserde.rlib
