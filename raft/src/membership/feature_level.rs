@@ -1,5 +1,6 @@
 //! Raises the home's feature level. During an upgrade the members run different versions of this program. What a new
-//! version adds to commands and to the state is used only once every member that takes part understands it.
+//! version adds to commands and to the state is used only once every member understands it. One that is off counts too:
+//! it must be able to follow the home when it returns, or it could not be upgraded from another machine.
 
 use crate::node::{Node, decode, encode};
 use crate::rpc::connection::{Lane, RequestError};
@@ -8,7 +9,6 @@ use futures::future::join_all;
 use openraft::async_runtime::watch::WatchReceiver;
 use std::collections::BTreeSet;
 use std::time::Duration;
-use thermidor_host::clock::boottime_ns;
 use thermidor_host::durable_file::read_if_there;
 use thermidor_model::{NodeId, Outcome};
 use tokio::time::{Instant, timeout};
@@ -45,9 +45,7 @@ pub(crate) async fn follow(node: Node) {
     loop {
         if leadership.borrow_and_update().is_me {
             let older = ask(&node, &mut up_to_date).await;
-            if older.is_empty() && others_are_gone(&node, &up_to_date) {
-                raise(&node, &up_to_date).await;
-            }
+            raise(&node, &up_to_date).await;
             node.0.older.send_replace(older);
         } else {
             up_to_date.clear();
@@ -81,24 +79,14 @@ async fn ask(node: &Node, up_to_date: &mut BTreeSet<NodeId>) -> BTreeSet<NodeId>
     older
 }
 
-/// Whether every member that is not up to date has been silent for so long that the home counts it as gone. One that
-/// returns with an old program would have to be upgraded before it can follow the home again.
-fn others_are_gone(node: &Node, up_to_date: &BTreeSet<NodeId>) -> bool {
-    let state = node.state().borrow().clone();
-    let (silent_ms, since_ns) = (node.silent_ms(), node.leadership().borrow().since_boottime_ns);
-    let leading_ms = boottime_ns().saturating_sub(since_ns) / 1_000_000;
-    let mut others = state.members.keys().filter(|id| !up_to_date.contains(id));
-    others.all(|id| silent_ms.get(id).copied().unwrap_or(leading_ms) > state.timing.forget_after_ms)
-}
-
-/// Raises the level if every voter understands it.
+/// Raises the level if every member understands it.
 async fn raise(node: &Node, up_to_date: &BTreeSet<NodeId>) {
     let level = node.feature_level();
     // The index first: if entries are applied in between, the command is refused, and this is tried again.
     let after = node.raft().metrics().borrow_watched().last_applied.map_or(0, |id| id.index);
     let state = node.state().borrow().clone();
-    let every_voter_is = node.leadership().borrow().voters.is_subset(up_to_date);
-    if state.feature_level >= level || state.home.is_none() || !every_voter_is || offered(node) < level {
+    let all_do = state.members.keys().all(|id| up_to_date.contains(id));
+    if state.feature_level >= level || state.home.is_none() || !all_do || offered(node) < level {
         return;
     }
     let command = state.feature_level_raised(level, after);

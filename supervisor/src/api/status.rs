@@ -300,8 +300,8 @@ fn outlived_line(known: &NewerGeneration) -> NewerGenerationLine {
 fn older_words(state: &State, leader: &LeaderView) -> Option<String> {
     let names: Vec<String> = leader.older.iter().map(|node| state.name_of(*node)).collect();
     let Some((last, first)) = names.split_last() else {
-        let words = "the home still works like an older version of thermidor: use new keys of home.yaml once every \
-                     radiator runs the new one";
+        let words = "the home still works like an older version of thermidor, until every member has been on with the \
+                     new one: `thermidor upgrade` shows who is missing, and `thermidor leave` removes one that is gone";
         return (state.home.is_some() && state.feature_level < FEATURE_LEVEL).then(|| words.into());
     };
     let (names, run) = match first {

@@ -191,6 +191,21 @@ pub async fn leader<'a>(among: &[&'a Node]) -> &'a Node {
     }
 }
 
+/// Has one of these members lead. A handover may fail, as when that one has only just started: another is elected then.
+pub async fn make_leader(next: &Node, among: &[&Node]) {
+    let until = deadline();
+    loop {
+        let leads = leader(among).await;
+        if leads.id() == next.id() {
+            return;
+        }
+        if let Err(e) = leads.transfer_leader(next.id(), until).await {
+            assert!(Instant::now() < until, "no handover to {}: {e}", next.id());
+            tokio::time::sleep(Duration::from_millis(50)).await;
+        }
+    }
+}
+
 pub async fn done(node: &Node, command: Command) -> Outcome {
     let outcome = node.propose(command, deadline()).await.expect("an outcome");
     assert!(!matches!(outcome, Outcome::Refused(_)), "{outcome:?}");
