@@ -200,6 +200,27 @@ upgrade_to_a_broken_version() {
   is_whole
 }
 
+broken_version_is_on_trial() {
+  setsid thermidor upgrade /media/packages/broken.deb --timeout 100s </dev/null >/dev/null 2>&1 &
+  soon version_is 1.5
+}
+version_is() { [ "$(dpkg-query --show --showformat='${Version} ${db:Status-Status}' thermidor)" = "$1 installed" ]; }
+
+put_back_after_a_power_cut() {
+  soon grep 'it runs 1.0 again' /var/lib/thermidor/upgrade/log
+  version_is 1.0
+  is_whole
+  [ -z "$(find /etc/systemd /var/lib/thermidor/upgrade -name 'thermidor-installer*' -o -name '*.deb' -o -name thermidor)" ]
+}
+
+cut_the_power() { # what the next start goes on with
+  echo "$1" >state
+  sync state saved /etc/systemd/network/lan.network .
+  result
+  echo b >/proc/sysrq-trigger
+  sleep infinity
+}
+
 upgrade_by_apt() {
   local daemon volume container
   daemon=$(main_process thermidor)
@@ -276,6 +297,11 @@ case "$(cat state 2>/dev/null)" in
     test_that services_go_on_while_the_units_restart restart_the_units
     test_that services_return_with_the_engine restart_the_engine
     test_that a_broken_version_is_put_back upgrade_to_a_broken_version
+    test_that a_broken_version_is_tried_again broken_version_is_on_trial
+    cut_the_power trial
+    ;;
+  trial)
+    test_that a_broken_version_is_put_back_after_a_power_cut put_back_after_a_power_cut
     test_that apt_restarts_only_the_daemon upgrade_by_apt
     test_that an_upgrade_by_command_reaches_every_process upgrade_by_command
     result
@@ -288,11 +314,7 @@ case "$(cat state 2>/dev/null)" in
     test_that nothing_hung_at_the_reboot nothing_hung
     # At the next start the address comes late.
     sed -i /Address/d /etc/systemd/network/lan.network
-    echo cut >state
-    sync state saved /etc/systemd/network/lan.network
-    result
-    echo b >/proc/sysrq-trigger
-    sleep infinity
+    cut_the_power cut
     ;;
   cut)
     test_that the_daemon_waits_for_its_address waits_for_its_address

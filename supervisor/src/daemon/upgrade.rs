@@ -11,9 +11,11 @@ use crate::replaced_program::{
 };
 use crate::systemd;
 use crate::upgrade::dpkg::{self, PackageFile};
+use crate::upgrade::installer;
 use crate::upgrade::record::{self, InstallationRecord};
 use anyhow::{Context as _, Result, bail, ensure};
 use bytes::Bytes;
+use rustix::fs::{Access, access};
 use rustix::process::{Pid, Signal, getpid, kill_process};
 use serde_json::Value;
 use std::fs::{File, OpenOptions};
@@ -25,11 +27,14 @@ use thermidor_host::disk_space::DiskSpace;
 use thermidor_host::durable_file::{make_dir, remove_if_there, sync_dir};
 use thermidor_model::state::{FEATURE_LEVEL, Phase, Role, Weight};
 use thermidor_model::{Command, NodeId, RadiatorName, ServiceName};
-use thermidor_raft::{CallError, FEATURE_LEVEL_LIMIT_FILE, Node};
+use thermidor_raft::{CallError, Node};
 use tokio::task::spawn_blocking;
 
 /// The name of the request between members. Its body is an [`UpgradeStep`] on one line, then the bytes of a part.
 pub const KIND: &str = "upgrade";
+
+/// How released versions refuse a request that they do not know.
+const UNKNOWN_REQUEST: [&str; 2] = ["does not know the request", "nothing here answers"];
 
 /// How much of a package is sent at once, bytes.
 const PART_BYTES: usize = 512 << 10;
@@ -78,9 +83,11 @@ pub async fn forward(
     }
     match node.call(to, KIND, body.into(), ANSWER_MAX).await {
         Ok(answer) => serde_json::from_slice(&answer).map_err(|e| CommandError::new(e.to_string())),
-        Err(CallError::Failed(why)) if why.contains("does not know the request") => Err(CommandError::new(
-            "its version does not have `thermidor upgrade` yet: install the package there with apt, this one time",
-        )),
+        Err(CallError::Failed(why)) if UNKNOWN_REQUEST.iter().any(|words| why.contains(words)) => {
+            Err(CommandError::new(
+                "its version does not have `thermidor upgrade` yet: install the package there with apt, this one time",
+            ))
+        }
         Err(CallError::Unreachable(_) | CallError::Lost(_)) => Err(CommandError::new(NO_ANSWER)),
         Err(e) => Err(CommandError::new(e.to_string())),
     }
@@ -199,7 +206,10 @@ impl Upgrades {
     async fn start_installer(&self) -> Result<()> {
         let log = OpenOptions::new().create(true).append(true).open(record::log(&self.paths))?;
         let mut words = systemd::in_own_unit("installer", "Thermidor, installing a package", &[]).await;
-        words.extend([this_program()?.into(), "install-package".into(), self.name().into()]);
+        // After a power cut this program is the one on trial. A data folder may be mounted with `noexec`.
+        let kept = record::previous_program(&self.paths);
+        let program = if access(&kept, Access::EXEC_OK).is_ok() { kept } else { this_program()? };
+        words.extend([program.into(), "install-package".into(), self.name().into()]);
         let mut command = tokio::process::Command::new(&words[0]);
         command.args(&words[1..]).arg("--data").arg(&self.paths.data).env_remove("NOTIFY_SOCKET");
         command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
@@ -214,7 +224,7 @@ impl Upgrades {
         match InstallationRecord::read(&self.paths)? {
             Some(record) if !record.installation.is_over() => self.start_installer().await,
             _ => {
-                remove_if_there(&self.paths.data.join(FEATURE_LEVEL_LIMIT_FILE))?;
+                installer::clean_up(&self.paths)?;
                 self.report().await
             }
         }
@@ -279,6 +289,7 @@ fn record_installation(paths: &Paths, hash: &str, patience_s: u64) -> Result<()>
     File::open(&package.path)?.sync_all()?;
     sync_dir(&paths.data)?;
     remove_if_there(&record::log(paths))?;
+    installer::clean_up(paths)?;
     let stage = InstallationStage::Installing;
     let installation = Installation { version: package.version, previous: installed.version, stage };
     InstallationRecord {

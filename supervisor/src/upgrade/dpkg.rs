@@ -17,7 +17,7 @@ pub const PROGRAM: &str = "/usr/bin/thermidor";
 /// How long apt or dpkg may run, with the wait for another one: the package's scripts wait for the daemon.
 const RUN_MAX: &str = "15m";
 
-/// How long the previous version waits for another dpkg, such as that of unattended upgrades.
+/// How long dpkg waits for another one, such as that of unattended upgrades.
 const LOCKED_MAX: Duration = Duration::from_secs(3600);
 
 /// A file with a package of this program.
@@ -111,18 +111,23 @@ pub fn install(package: &Path) -> Result<()> {
     run(apt.arg(package)).map(|output| tracing::info!("{output}"))
 }
 
-/// Installs the package that was there before. Unlike apt, dpkg does that after an interrupted run too.
+/// Installs a package whose dependencies are there. Unlike apt, dpkg does that after an interrupted run too.
 pub fn reinstall(package: &Path) -> Result<()> {
     let began = Instant::now();
     loop {
         let mut dpkg = Command::new("timeout");
         match run(dpkg.args(["--kill-after=10", RUN_MAX, "dpkg", "--install"]).arg(package)) {
-            Err(e) if e.to_string().contains("locked by another process") && began.elapsed() < LOCKED_MAX => {
+            Err(e) if is_locked_out(&e) && began.elapsed() < LOCKED_MAX => {
                 std::thread::sleep(Duration::from_secs(2));
             }
             done => return done.map(|output| tracing::info!("{output}")),
         }
     }
+}
+
+/// Whether dpkg failed because another program has its lock. Its exit code does not say that.
+fn is_locked_out(error: &anyhow::Error) -> bool {
+    error.to_string().contains(" locked by ")
 }
 
 /// Makes a package of the installed files: apt keeps no copy of a package that was installed from a file.
@@ -190,6 +195,20 @@ mod tests {
         assert!(PackageFile::read(&file).is_err());
         let other = PackageFile::read(&package(folder.path(), "restic")).unwrap_err();
         assert_eq!(other.to_string(), "it is the package restic");
+    }
+
+    #[test]
+    fn a_lock_of_another_program_is_known_in_the_words_of_debian_12_and_13() {
+        let database = tempfile::tempdir().unwrap();
+        let lock = File::create(database.path().join("lock-frontend")).unwrap();
+        rustix::fs::fcntl_lock(&lock, rustix::fs::FlockOperation::NonBlockingLockExclusive).unwrap();
+        let mut dpkg = Command::new("dpkg");
+        dpkg.arg("--admindir").arg(database.path()).args(["--force-not-root", "--force-bad-path"]);
+        let here = run(dpkg.args(["--log=/dev/null", "--configure", "--pending"])).unwrap_err();
+        assert!(is_locked_out(&here), "{here}");
+        let trixie = "dpkg: error: dpkg frontend lock was locked by /usr/bin/python3.13 process with pid 7";
+        assert!(is_locked_out(&anyhow::anyhow!(trixie)));
+        assert!(!is_locked_out(&anyhow::anyhow!("dpkg: error: cannot access archive")));
     }
 
     #[test]

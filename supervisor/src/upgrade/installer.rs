@@ -1,17 +1,19 @@
 //! The process that installs a package and watches the new version. It runs the previous program, apart from the
 //! daemon, so it can put that back whatever the new one does, and whether or not the command still waits.
 
-use super::dpkg;
 use super::health::{MemberHealth, bytes_behind};
 use super::record::{self, InstallationRecord};
+use super::{boot_unit, dpkg};
 use crate::api::status::HomeStatus;
 use crate::api::upgrade::{InstallationStage, Software, UpgradeStep};
 use crate::api::{CommandError, Request, client};
 use crate::paths::Paths;
-use anyhow::{Context as _, Result, bail};
+use anyhow::{Context as _, Result, bail, ensure};
 use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::path::Path;
 use std::time::{Duration, Instant};
-use thermidor_host::durable_file::{remove_if_there, write_atomic};
+use thermidor_host::durable_file::{remove_if_there, sync_dir, write_atomic};
 use thermidor_raft::FEATURE_LEVEL_LIMIT_FILE;
 use tracing::{info, warn};
 
@@ -33,11 +35,15 @@ struct Installer<'a> {
 pub fn run(paths: &Paths, member: &str) -> Result<()> {
     // It must not take the processor from the daemon, whose priority it has inherited.
     rustix::process::setpriority_process(None, 0).context("can't lower this process's priority")?;
-    rustix::process::setsid().context("can't leave the daemon's session")?;
+    // At boot systemd has started it, in a session of its own.
+    if rustix::process::getsid(None)? != rustix::process::getpid() {
+        rustix::process::setsid().context("can't leave the daemon's session")?;
+    }
+    paths.create().with_context(|| paths.data.display().to_string())?;
     let _alone = record::lock(paths).context("can't lock the installer's file")?;
     let Some(record) = InstallationRecord::read(paths)?.filter(|record| !record.installation.is_over())
     else {
-        return Ok(());
+        return clean_up(paths);
     };
     let mut installer = Installer { paths, member, record };
     while !installer.record.installation.is_over() {
@@ -48,15 +54,27 @@ pub fn run(paths: &Paths, member: &str) -> Result<()> {
             warn!("{e:#}");
         }
     }
-    remove_if_there(&paths.data.join(FEATURE_LEVEL_LIMIT_FILE))?;
+    // That makes room for the result. All else stays until the result is on the disk.
     remove_if_there(&record::new_package(paths))?;
-    if !matches!(installer.record.installation.stage, InstallationStage::Failed { .. }) {
-        remove_if_there(&record::previous_package(paths))?;
-    }
     installer.record.write(paths)?;
+    clean_up(paths)?;
     installer
         .ask::<serde_json::Value>(UpgradeStep::Report)
         .context("the daemon will report the result later")?;
+    Ok(())
+}
+
+/// Removes what only an installation needs that is not over. The previous package stays if it could not be put back.
+pub fn clean_up(paths: &Paths) -> Result<()> {
+    remove_if_there(&paths.data.join(FEATURE_LEVEL_LIMIT_FILE))?;
+    let stage = InstallationRecord::read(paths)?.map(|record| record.installation.stage);
+    if !matches!(stage, Some(InstallationStage::Failed { .. })) {
+        remove_if_there(&record::previous_package(paths))?;
+    }
+    if record::previous_program(paths).exists() {
+        boot_unit::remove(Path::new(boot_unit::UNIT_DIR)).context("can't remove the installer's unit")?;
+        remove_if_there(&record::previous_program(paths))?;
+    }
     Ok(())
 }
 
@@ -64,13 +82,19 @@ impl Installer<'_> {
     fn next_stage(&mut self) -> InstallationStage {
         let words = |e: anyhow::Error| format!("{e:#}");
         match self.record.installation.stage.clone() {
-            InstallationStage::Installing => match self.prepare() {
-                Err(e) => InstallationStage::RolledBack { why: words(e) },
-                Ok(before) => match self.install(&before) {
+            InstallationStage::Installing => {
+                let installed = match self.record.before.clone() {
+                    Some(before) => self.resume(&before),
+                    None => match self.prepare() {
+                        Ok(before) => self.install(&before),
+                        Err(e) => return InstallationStage::RolledBack { why: words(e) },
+                    },
+                };
+                match installed {
                     Ok(()) => InstallationStage::Done,
                     Err(e) => InstallationStage::RollingBack { why: words(e) },
-                },
-            },
+                }
+            }
             InstallationStage::RollingBack { why } => match self.roll_back() {
                 Ok(()) => InstallationStage::RolledBack { why },
                 Err(e) => InstallationStage::Failed { why, rollback: words(e) },
@@ -81,11 +105,9 @@ impl Installer<'_> {
 
     /// Keeps what is needed to go back, and returns what works before anything is changed.
     fn prepare(&mut self) -> Result<MemberHealth> {
-        if let Some(before) = &self.record.before {
-            return Ok(before.clone());
-        }
         dpkg::repack(&record::previous_package(self.paths))
             .context("can't keep a copy of the installed version")?;
+        self.keep_program().context("can't prepare for a power cut")?;
         let limit = self.paths.data.join(FEATURE_LEVEL_LIMIT_FILE);
         write_atomic(&limit, self.record.feature_level.to_string().as_bytes())
             .with_context(|| format!("can't write {}", limit.display()))?;
@@ -93,6 +115,20 @@ impl Installer<'_> {
         self.record.before = Some(before.clone());
         self.record.write(self.paths)?;
         Ok(before)
+    }
+
+    /// Lets this program go on at the next boot, whatever is installed then.
+    fn keep_program(&self) -> std::io::Result<()> {
+        let kept = record::previous_program(self.paths);
+        let part = kept.with_extension("part");
+        fs::copy("/proc/self/exe", &part)?;
+        File::open(&part)?.sync_all()?;
+        fs::rename(part, kept)?;
+        sync_dir(&record::folder(self.paths))?;
+        match Path::new("/run/systemd/system").exists() {
+            true => boot_unit::add(Path::new(boot_unit::UNIT_DIR), self.paths, self.member),
+            false => Ok(()),
+        }
     }
 
     /// From several samples, because a home is seldom at rest.
@@ -115,6 +151,14 @@ impl Installer<'_> {
         self.wait_until_healthy(before)
     }
 
+    /// Goes on after a power cut, which may have interrupted dpkg.
+    fn resume(&self, before: &MemberHealth) -> Result<()> {
+        // Somebody may have put the previous version back by hand.
+        ensure!(!self.is_untouched(), "its installation was interrupted");
+        dpkg::reinstall(&record::new_package(self.paths)).context("dpkg can't install it")?;
+        self.wait_until_healthy(before)
+    }
+
     fn roll_back(&self) -> Result<()> {
         let before = self.record.before.as_ref().context("nothing was kept of the previous version")?;
         if !self.is_untouched() {
@@ -123,7 +167,7 @@ impl Installer<'_> {
         self.wait_until_healthy(before)
     }
 
-    /// Whether apt has refused before it changed anything: this is still the previous program.
+    /// Whether the previous version is installed, as when apt has refused before it changed anything.
     fn is_untouched(&self) -> bool {
         let previous = &self.record.installation.previous;
         let is_previous = dpkg::installed()

@@ -36,6 +36,11 @@ pub fn previous_package(paths: &Paths) -> PathBuf {
     folder(paths).join("previous.deb")
 }
 
+/// A copy of the program that began the installation, which ends it too.
+pub fn previous_program(paths: &Paths) -> PathBuf {
+    folder(paths).join("thermidor")
+}
+
 /// What the installer, apt and dpkg printed.
 pub fn log(paths: &Paths) -> PathBuf {
     folder(paths).join("log")
