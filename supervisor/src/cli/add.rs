@@ -78,7 +78,7 @@ pub fn main(paths: &Paths, args: &AddArgs) -> Result<(), CommandError> {
     proposal.show(Some(&new_service.login.secret));
     if args.consent.dry_run {
         print!("{}", if is_new { whole(file, &text) } else { parts(file, &additions) });
-        return Ok(());
+        return proposal.ensure_not_refused();
     }
     let (new, _) = apply::validate(file, &text)?;
     preflight::print(paths, &home, new.services.get(&new_service.service));

@@ -57,7 +57,7 @@ fn apply(paths: &Paths, file: &Path, consent: &Consent) -> Result<(), CommandErr
     let proposal = Proposal::of(paths, file, read(file)?, consent.keep_overrides)?;
     proposal.show(None);
     if proposal.difference.is_empty() || consent.dry_run {
-        return Ok(());
+        return proposal.ensure_not_refused();
     }
     proposal.confirm(consent)?;
     proposal.execute(paths)?;
@@ -152,11 +152,16 @@ impl Proposal {
         new.filter_map(words).collect()
     }
 
+    pub fn ensure_not_refused(&self) -> Result<(), CommandError> {
+        match self.difference.refusals.is_empty() {
+            true => Ok(()),
+            false => Err(CommandError::new("the home refuses this home.yaml; nothing was changed")),
+        }
+    }
+
     /// Fails if it can't be applied, or if a person does not agree.
     pub fn confirm(&self, consent: &Consent) -> Result<(), CommandError> {
-        if !self.difference.refusals.is_empty() {
-            return Err(CommandError::new("the home refuses this home.yaml; nothing was changed"));
-        }
+        self.ensure_not_refused()?;
         if !consent.yes && !agreed(!self.difference.needs_consent())? {
             return Err(CommandError::new("nothing was changed"));
         }
