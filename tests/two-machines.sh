@@ -7,6 +7,11 @@ program=$(realpath "$1")
 cd "$(dirname "$0")/.."
 files=$PWD/target/machines
 tests/packages.sh "$program" "$files/packages"
+# The machines have an engine and restic already, for they have no internet. A bare one gets them with the package.
+planned=$(apt-get install --simulate -o Dir::State::status=/dev/null -o APT::Install-Recommends=true "$files/packages/1.deb")
+for needed in docker.io restic; do
+  grep -q "^Inst $needed " <<<"$planned" || { echo "apt would not install $needed"; exit 1; }
+done
 # shellcheck disable=SC2016
 "$program" lab-run -- sh -c 'docker save --output "$1" $(docker images --format "{{.Repository}}:{{.Tag}}" "*/mail")' \
   sh "$files/mail.tar"
