@@ -1,5 +1,5 @@
-//! A home is upgraded from a released version, one radiator after another, while a client writes. Between two upgrades
-//! the service moves and a radiator loses its power, so every pair of versions works together. `make test TIER=upgrade`
+//! A home is upgraded from a released version, one radiator after another, while mail arrives and a client writes.
+//! Between two upgrades the services move and a radiator loses its power, so every pair of versions works together. `make test TIER=upgrade`
 //! builds the released program.
 
 #![forbid(unsafe_code)]
@@ -7,15 +7,37 @@
 use anyhow::{Context, Result, ensure};
 use std::fs;
 use std::path::PathBuf;
+use std::process::Command;
 use std::time::Duration;
-use thermidor_lab::Lab;
-use thermidor_lab::command::{LabError, until};
+use thermidor_lab::command::{LabError, output, until};
 use thermidor_lab::home::Home;
+use thermidor_lab::images::{BuildSource, Image};
+use thermidor_lab::{Lab, Options, home_images};
+use thermidor_services::docker::ImageSource;
+use thermidor_services::recipe::image_context::{Asset, image};
+use thermidor_tests::homes::mail_clients::{MAIL_SERVICE, MAIL_VOLUME, MailClients, set_password};
+use thermidor_tests::homes::packaged::outdated;
 use thermidor_tests::homes::three_radiators::{RADIATORS, RecordHome, SERVICE};
 use thermidor_tests::options;
 
 /// The environment variable with the path of the released `thermidor`.
 const RELEASED: &str = "THERMIDOR_RELEASED";
+
+/// The environment variable with its commit.
+const COMMIT: &str = "THERMIDOR_RELEASED_COMMIT";
+
+/// The mail image of the released version. A lab's radiators can't build it themselves, for they have no internet.
+fn released_mail_image() -> Result<Image> {
+    let commit = std::env::var(COMMIT).context("run `make test TIER=upgrade`")?;
+    let asset = |path: &'static str| -> Result<Asset> {
+        let text = output(Command::new("git").arg("show").arg(format!("{commit}:services/mail/{path}")))?;
+        Ok(Asset { path, bytes: text.into_bytes().leak(), executable: path == "entrypoint" })
+    };
+    let files = ["Dockerfile", "main.cf", "master.cf", "dovecot.conf", "entrypoint"].map(asset);
+    let source = image("mail", &files.into_iter().collect::<Result<Vec<_>>>()?);
+    let ImageSource::Build { context, .. } = &source else { anyhow::bail!("mail is not built") };
+    Ok(Image { tag: source.reference(), context: BuildSource::Packed(context.to_vec()) })
+}
 
 struct Upgrade {
     home: RecordHome,
@@ -26,8 +48,14 @@ impl Upgrade {
     /// A home of the released version.
     fn from_released(test: &str) -> Result<Self> {
         let old = PathBuf::from(std::env::var_os(RELEASED).context("run `make test TIER=upgrade`")?);
-        let home = RecordHome::form_on(test, &|options| options.binary.clone_from(&old), &[])?;
-        Ok(Self { home, new: options(&[])?.binary })
+        let new = options(&[home_images(), vec![released_mail_image()?]].concat())?;
+        let released = |options: &mut Options| *options = Options { binary: old.clone(), ..new.clone() };
+        let home = RecordHome::form_on(test, &released, &[])?;
+        set_password(&home.home)?;
+        home.declare_with(MAIL_SERVICE, MAIL_VOLUME)?;
+        home.home.wait(180, "mail to run", |s| s.runs_on("mail").is_some())?;
+        home.wait_until_healed()?;
+        Ok(Self { home, new: new.binary })
     }
 
     /// Installs the new version on a radiator, and restarts its daemon as the package does. All other processes go on.
@@ -58,12 +86,15 @@ impl Upgrade {
     }
 
     fn move_to(&mut self, name: &str) -> Result<()> {
-        if self.home.active()? == name {
-            return Ok(());
-        }
         self.home.audit_during(|home| {
-            home.home.run_here(&["move", SERVICE, name])?;
-            home.home.wait(60, "the move", |s| s.runs_on(SERVICE) == Some(name)).map(drop)
+            for service in [SERVICE, "mail"] {
+                let status = home.home.wait(120, "the service to run", |s| s.runs_on(service).is_some())?;
+                if status.runs_on(service) != Some(name) {
+                    home.home.run_here(&["move", service, name])?;
+                    home.home.wait(60, "the move", |s| s.runs_on(service) == Some(name))?;
+                }
+            }
+            Ok(())
         })?;
         Ok(())
     }
@@ -71,6 +102,7 @@ impl Upgrade {
     fn in_order(test: &str, order: [usize; 3]) -> Result<()> {
         let mut home = Self::from_released(test)?;
         let [first, second, third] = order.map(|place| RADIATORS[place]);
+        let clients = MailClients::start(&home.home.home.lab)?;
         home.upgrade(first)?;
         home.restart(first)?;
         home.move_to(first)?;
@@ -91,6 +123,11 @@ impl Upgrade {
         let status = home.home.wait_until_healed()?;
         let older = status.warnings.iter().find(|warning| warning.contains("older version"));
         ensure!(older.is_none(), "{older:?}");
+        home.home.home.wait(120, "mail to run", |s| s.runs_on("mail").is_some())?;
+        // A radiator without power takes no connection, so only messages count here.
+        let mail = clients.stop(&home.home.home.lab)?;
+        ensure!(mail.messages > 20 && mail.lost == 0, "{mail:?}");
+        println!("{} messages, none lost", mail.messages);
         home.home.check_replicas()
     }
 }
@@ -118,6 +155,42 @@ fn guard_and_ingress_restart_automatically_with_a_replaced_program() {
     fs::remove_file(&program).unwrap();
     taken.unwrap();
     assert_eq!(daemon, before[2], "whoever installs it restarts the daemon");
+}
+
+#[test]
+fn processes_that_are_in_use_take_a_replaced_program_at_night() {
+    let folder = tempfile::tempdir_in(options(&[]).unwrap().base).unwrap();
+    let (program, new) = (folder.path().join("thermidor"), folder.path().join("new"));
+    for copy in [&program, &new] {
+        fs::copy(options(&[]).unwrap().binary, copy).unwrap();
+    }
+    let own = |options: &mut Options| (options.binary, options.own_clocks) = (program.clone(), true);
+    let mut home = RecordHome::form_on("night", &own, &[]).unwrap();
+    let active = home.active().unwrap();
+    let a_day_passes = |home: &RecordHome| -> Result<()> {
+        let lab = &home.home.lab;
+        let set_clocks = |hour: i8, minute: i8| -> Result<()> {
+            let now = jiff::Zoned::now();
+            let then = now.tomorrow()?.with().hour(hour).minute(minute).build()?;
+            let ahead_s = then.timestamp().as_second() - now.timestamp().as_second();
+            Ok(lab.radiators().iter().try_for_each(|radiator| radiator.set_clock(ahead_s))?)
+        };
+        set_clocks(1, 0)?;
+        fs::rename(&new, &program)?;
+        for radiator in lab.radiators() {
+            radiator.unit("run", |unit| unit.down())??;
+            radiator.unit("run", |unit| unit.up())?;
+            home.wait_until_healed()?;
+        }
+        // Each process looks every ten seconds.
+        std::thread::sleep(Duration::from_secs(25));
+        let in_use = ["guard", "volume-process"].map(|verb| format!("{active} {verb}"));
+        ensure!(in_use.iter().all(|process| outdated(lab).contains(process)), "{:?}", outdated(lab));
+        set_clocks(3, 31)?;
+        let all_new = || Ok(outdated(lab).is_empty().then_some(()));
+        Ok(until(Duration::from_secs(300), "every process to take the new program", all_new)?)
+    };
+    home.audit_during(a_day_passes).unwrap();
 }
 
 macro_rules! orders {

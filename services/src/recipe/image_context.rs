@@ -4,14 +4,16 @@ use crate::docker::ImageSource;
 use bytes::Bytes;
 use std::collections::BTreeMap;
 
-pub(super) struct Asset {
+/// A file of an image.
+#[derive(Debug)]
+pub struct Asset {
     pub path: &'static str,
     pub bytes: &'static [u8],
     pub executable: bool,
 }
 
 /// An image that is built from these files, including its `Dockerfile`.
-pub(super) fn image(name: &str, assets: &[Asset]) -> ImageSource {
+pub fn image(name: &str, assets: &[Asset]) -> ImageSource {
     let context = pack(assets);
     ImageSource::Build {
         name: name.to_owned(),

@@ -2,7 +2,7 @@
 
 pub mod certificate;
 mod compose;
-mod image_context;
+pub mod image_context;
 pub mod mail;
 mod mail_config;
 pub mod vault;

@@ -1,6 +1,7 @@
 //! Homes that several tests begin with.
 
 pub mod friends;
+pub mod mail_clients;
 pub mod packaged;
 pub mod recovery;
 pub mod three_radiators;

@@ -5,7 +5,7 @@ use anyhow::{Context, Result, ensure};
 use rustix::process::Signal;
 use std::time::Duration;
 use thermidor_lab::command::until;
-use thermidor_lab::home::Status;
+use thermidor_lab::home::{Member, Status};
 use thermidor_lab::radiator::ENGINE;
 use thermidor_tests::homes::three_radiators::{RADIATORS, RecordHome, SERVICE};
 
@@ -178,7 +178,17 @@ fn a_full_disk_is_reported_loses_nothing_and_heals_when_there_is_space() {
         println!("{:?}", member.troubles);
         // The home's log uses its reserved space, so the radiator still answers and votes.
         ensure!(member.state == "on", "it fell silent: {member:?}");
-        std::thread::sleep(Duration::from_secs(5));
+        // Every process starts while the disk is full.
+        radiator.fill_disk()?;
+        radiator.run("sh", &["-c", "sync $THERMIDOR_DATA/ballast"])?;
+        radiator.power_off()?;
+        home.home.wait(60, "its silence", |s| s.member(&active).is_some_and(|m| m.state != "on"))?;
+        radiator.power_on()?;
+        home.home.wait(60, "its report of the full disk after a start", |s| {
+            let is_full =
+                |m: &Member| m.state == "on" && m.troubles.iter().any(|t| t.contains("the disk is full"));
+            s.member(&active).is_some_and(is_full)
+        })?;
         radiator.free_disk()?;
         home.home.wait(60, "all troubles to end", |s| s.radiators.iter().all(|m| m.troubles.is_empty()))?;
         Ok(())
