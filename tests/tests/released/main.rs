@@ -32,6 +32,11 @@ fn version_38293a3_opens_whole() {
     opens_whole("38293a3").unwrap();
 }
 
+#[test]
+fn version_8904504_opens_whole() {
+    opens_whole("8904504").unwrap();
+}
+
 /// The JSON output of a version, by command.
 type Answers = BTreeMap<String, Value>;
 
