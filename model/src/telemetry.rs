@@ -122,8 +122,8 @@ pub struct ReplicaReport {
     #[serde(default)]
     pub examination: Option<crate::replication::scrub::ScrubRecord>,
     /// On the primary: resyncs of other replicas.
-    #[serde(default)]
-    pub catch_ups: BTreeMap<NodeId, ResyncProgress>,
+    #[serde(default, rename = "catch_ups")]
+    pub resyncs: BTreeMap<NodeId, ResyncProgress>,
     /// Its image was opened and has not been primary or secondary since: the disk may have an old state.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub unproved: bool,
@@ -162,8 +162,8 @@ pub struct ResyncProgress {
 pub enum ReplicaState {
     Active,
     Following,
-    /// Resync.
-    CatchingUp,
+    #[serde(rename = "CatchingUp")]
+    Resyncing,
     /// No primary is connected.
     Waiting,
     /// Its process does not answer, or the image is missing, foreign or failed; and why.

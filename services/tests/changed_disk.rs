@@ -166,7 +166,7 @@ fn a_damaged_volume_is_never_formatted_at_a_failover() {
     // It may refuse, or repair the block from radiator 1, but must not start with an empty volume.
     if let Ok(mount) = home.attach(2) {
         let left: Vec<_> = std::fs::read_dir(&mount).unwrap().map(|e| e.unwrap().file_name()).collect();
-        assert!(left.len() > 5, "radiator 2 took over with an empty file system: {left:?}");
+        assert!(left.len() > 5, "the failover to radiator 2 found an empty file system: {left:?}");
         has_all(&mount, 0..5);
     }
 }

@@ -297,8 +297,8 @@ impl Drop for Hanging<'_> {
 }
 
 #[test]
-fn a_replica_whose_disk_hangs_is_dropped_and_catches_up_once_it_answers() {
-    if skip("a_replica_whose_disk_hangs_is_dropped_and_catches_up_once_it_answers") {
+fn a_replica_whose_disk_hangs_is_dropped_and_resyncs_once_it_answers() {
+    if skip("a_replica_whose_disk_hangs_is_dropped_and_resyncs_once_it_answers") {
         return;
     }
     let home = Home::over(150, 3, SIZE, |node, root, disk| node == 2 && own_disk(root, disk));

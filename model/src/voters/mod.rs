@@ -106,7 +106,7 @@ pub fn warning(state: &State, observed: &Observed) -> Option<String> {
         .collect();
     Some(match (voters.len(), state.members.len(), silent.is_empty()) {
         (1, 1, _) => {
-            "this home has one radiator, and nothing takes over if it fails: add another with `thermidor invite`".into()
+            "this home has one radiator, so there is no failover: add another with `thermidor invite`".into()
         }
         (1, _, _) => {
             let voter = voters.iter().next().map(|n| state.name_of(*n)).unwrap_or_default();

@@ -15,7 +15,7 @@ fn report(node: NodeId, replica: Option<(ReplicaState, bool)>) -> (NodeId, Repor
         used_bytes: 1 << 20,
         not_grown_bytes: 0,
         examination: None,
-        catch_ups: Default::default(),
+        resyncs: Default::default(),
         unproved,
         torn: false,
         disk_full: false,

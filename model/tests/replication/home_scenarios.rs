@@ -61,7 +61,7 @@ fn three_replicas_rebooted_after_power_loss_with_different_unflushed_tails_becom
         differed += u32::from(tails[0] != tails[1] || tails[1] != tails[2]);
         home.activate(to);
         let chosen = tails[to as usize - 1];
-        assert_eq!(home.heal(), Ok(()), "{tails:?}, {to} takes over");
+        assert_eq!(home.heal(), Ok(()), "{tails:?}, failover to {to}");
         for id in 1..=3 {
             assert_eq!([home.disk(id).read(0), home.disk(id).read(4)], chosen, "as {to} found it");
         }
@@ -139,8 +139,8 @@ fn after_a_promotion_the_newer_replica_is_set_aside() {
     let newer = home.disk(1).read(1);
     assert_eq!(home.flushes(), 2);
     // Nothing happens automatically: 2 is not in the set.
-    let take_over = home.activation_of(2);
-    assert!(matches!(home.apply(take_over), Outcome::Refused(_)));
+    let failover = home.activation_of(2);
+    assert!(matches!(home.apply(failover), Outcome::Refused(_)));
     let epoch_was = home.epoch_of_service();
     home.apply(Command::Stop { service: mail(), epoch_was, next: None, reason: String::new() });
     home.apply(Command::Stopped { service: mail(), epoch_was, node: 1 });

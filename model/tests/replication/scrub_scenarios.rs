@@ -292,7 +292,7 @@ fn scrubbing_yields_to_writers_for_a_limited_time_and_never_starts_during_a_resy
         bench.acknowledge(2);
         bench.receive(3, Frame::Ack { frames: 0, durable: 0 });
     }
-    assert!(looks(&bench).is_empty(), "3 catches up");
+    assert!(looks(&bench).is_empty(), "3 resyncs");
 }
 
 #[test]

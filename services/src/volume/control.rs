@@ -183,8 +183,8 @@ pub struct ReplicaView {
     /// Bytes that still have to be compared or copied.
     pub behind_bytes: u64,
     /// Its resync in this session.
-    #[serde(default)]
-    pub catch_up: Option<ResyncProgress>,
+    #[serde(default, rename = "catch_up")]
+    pub resync: Option<ResyncProgress>,
 }
 
 impl Status {
@@ -208,7 +208,7 @@ impl Status {
 
     /// The running resyncs, by replica.
     fn resyncs(&self) -> BTreeMap<NodeId, ResyncProgress> {
-        let lacks = |(node, view): (&NodeId, &ReplicaView)| Some((*node, view.catch_up?));
+        let lacks = |(node, view): (&NodeId, &ReplicaView)| Some((*node, view.resync?));
         self.replicas.iter().filter(|(_, view)| view.behind_bytes > 0).filter_map(lacks).collect()
     }
 
@@ -221,7 +221,7 @@ impl Status {
             used_bytes: self.used_bytes,
             // One that is still growing would soon be longer than reported.
             not_grown_bytes: self.short.as_ref().map_or(0, |_| self.size_bytes),
-            catch_ups: self.resyncs(),
+            resyncs: self.resyncs(),
             examination: self.examination.clone(),
             unproved: self.unproved,
             torn: self.torn,

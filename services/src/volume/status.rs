@@ -47,7 +47,7 @@ impl Process {
                         ReplicaState::Failed(OUTDATED.into())
                     }
                     _ if view.failed.is_some() => ReplicaState::Failed(view.failed.unwrap_or_default()),
-                    _ if view.connected && view.torn => ReplicaState::CatchingUp,
+                    _ if view.connected && view.torn => ReplicaState::Resyncing,
                     _ if view.connected => ReplicaState::Following,
                     _ => ReplicaState::Waiting,
                 };
@@ -65,7 +65,7 @@ impl Process {
                     let behind_bytes = progress.extents_left * EXTENT_BYTES;
                     status.behind_bytes = status.behind_bytes.max(behind_bytes);
                     let (connected, counted) = (progress.connected, progress.counted);
-                    let catch_up = progress.grade.map(|grade| ResyncProgress {
+                    let resync = progress.grade.map(|grade| ResyncProgress {
                         grade,
                         extents_done: progress.extents_total.saturating_sub(progress.extents_left),
                         extents_total: progress.extents_total,
@@ -73,7 +73,7 @@ impl Process {
                         bytes_per_s: progress.bytes_per_s,
                         seconds_left: progress.seconds_left,
                     });
-                    let view = ReplicaView { connected, counted, behind_bytes, catch_up };
+                    let view = ReplicaView { connected, counted, behind_bytes, resync };
                     status.replicas.insert(node, view);
                 }
             }

@@ -29,7 +29,7 @@ fn differing(home: &Home, one: u64, other: u64) -> u64 {
 
 /// How the primary resyncs a replica in their current session.
 fn resync_progress(home: &Home, active: u64, replica: u64) -> ResyncProgress {
-    home.status(active).replicas[&replica].catch_up.unwrap()
+    home.status(active).replicas[&replica].resync.unwrap()
 }
 
 #[test]

@@ -160,8 +160,8 @@ pub struct ReplicaLine {
     /// Space that it uses on disk, bytes.
     pub used_bytes: u64,
     /// The progress of its resync, while one runs.
-    #[serde(default)]
-    pub catch_up: Option<ResyncProgress>,
+    #[serde(default, rename = "catch_up")]
+    pub resync: Option<ResyncProgress>,
 }
 
 /// The result of `volume trim`.
@@ -472,13 +472,13 @@ fn volume_line(state: &State, leader: Option<&LeaderView>, name: &str, volume: &
                 None => "not heard".into(),
                 Some(ReplicaState::Active) => "active".into(),
                 Some(ReplicaState::Following) => "following".into(),
-                Some(ReplicaState::CatchingUp) => "catching up".into(),
+                Some(ReplicaState::Resyncing) => "catching up".into(),
                 Some(ReplicaState::Waiting) => "waiting".into(),
                 Some(ReplicaState::Failed(why)) => format!("failed: {why}"),
             },
             behind_bytes: report.map_or(0, |r| r.behind_bytes),
             used_bytes: report.map_or(0, |r| r.used_bytes),
-            catch_up: served.and_then(|r| r.catch_ups.get(node)).copied(),
+            resync: served.and_then(|r| r.resyncs.get(node)).copied(),
         }
     });
     let report = volume.active.and_then(|node| leader?.reports.get(&node)?.replicas.get(name));

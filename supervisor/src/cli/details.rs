@@ -98,9 +98,9 @@ pub fn volume(v: &VolumeLine) -> String {
         let sync = if r.in_sync { "in sync" } else { "NOT in sync" };
         let behind =
             if r.behind_bytes > 0 { format!(", {} behind", bytes(r.behind_bytes)) } else { String::new() };
-        let catch_up = r.catch_up.as_ref().map(|c| format!(", {}", resync_text(c))).unwrap_or_default();
+        let resync = r.resync.as_ref().map(|c| format!(", {}", resync_text(c))).unwrap_or_default();
         let state = replica_state(&r.state);
-        format!("{}: {sync}, {state}{behind}{catch_up}, {} on disk", r.radiator, bytes(r.used_bytes))
+        format!("{}: {sync}, {state}{behind}{resync}, {} on disk", r.radiator, bytes(r.used_bytes))
     };
     let replicas: Vec<String> = v.replicas.iter().map(replica).collect();
     let size = match v.not_grown_bytes {

@@ -374,7 +374,7 @@ mod tests {
             used_bytes: 0,
             not_grown_bytes: 0,
             examination: None,
-            catch_ups: BTreeMap::new(),
+            resyncs: BTreeMap::new(),
             unproved: true,
             torn,
             disk_full: false,

@@ -165,7 +165,7 @@ impl MailHome {
 }
 
 /// Runs a `thermidor` command on a radiator, and again while it is refused: the home may be electing a leader, or the
-/// replicas may be catching up.
+/// replicas may be resyncing.
 fn run_until_accepted(radiator: &Radiator, args: &[&str]) -> Result<()> {
     let began = Instant::now();
     loop {

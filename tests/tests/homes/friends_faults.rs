@@ -48,11 +48,11 @@ fn away(homes: &FriendHomes) -> Result<()> {
     ensure!(status.contains("plaine has failed for") && status.contains(&address), "{status}");
 
     homes.home.lab.heal()?;
-    let caught_up = homes.wait_for("an automatic backup to plaine", || {
+    let line = homes.wait_for("an automatic backup to plaine", || {
         let line = homes.backup_line("plaine")?;
         Ok(Some(line).filter(|line| line.state == "proved" && line.made_ms > before[1]))
     })?;
-    ensure!(caught_up.failure.is_none() && caught_up.failures == 0, "{caught_up:?}");
+    ensure!(line.failure.is_none() && line.failures == 0, "{line:?}");
     homes.set_backup_interval(LONG_INTERVAL)
 }
 

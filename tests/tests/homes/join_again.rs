@@ -17,8 +17,7 @@ const FILLED: u64 = 48;
 fn extents_copied(home: &RecordHome, active: &str) -> Result<u64> {
     let control = VolumeControl::new(&home.radiator(active)?.paths()?.run, SERVICE.parse()?);
     let status = tokio::runtime::Runtime::new()?.block_on(control.status())?;
-    let resync =
-        status.replicas.values().next_back().and_then(|newest| newest.catch_up).context("a resync")?;
+    let resync = status.replicas.values().next_back().and_then(|newest| newest.resync).context("a resync")?;
     ensure!(resync.grade == ResyncMode::Compare, "{resync:?}");
     Ok(resync.extents_copied)
 }

@@ -24,7 +24,7 @@ fn a_vault_that_fails_over_during_an_upload_has_everything_acknowledged_and_gets
     let (acknowledged, before) = cut_off(&homes).context("the vault loses its power").unwrap();
     homes.wait_for_failover("alpes").unwrap();
     goes_on(&homes, &acknowledged, before).context("the backup goes on").unwrap();
-    restored(&homes).context("a restore from the one that took over").unwrap();
+    restored(&homes).context("a restore after the failover").unwrap();
     comes_back(&mut homes, &acknowledged).context("the first radiator has power again").unwrap();
 }
 
@@ -59,7 +59,7 @@ fn goes_on(homes: &FriendHomes, acknowledged: &BTreeSet<String>, before: Option<
         "lost: {:?}",
         acknowledged.difference(&there).collect::<Vec<_>>()
     );
-    let line = homes.wait_for("a proved backup at the vault that took over", || {
+    let line = homes.wait_for("a proved backup after the failover", || {
         let line = homes.backup_line("alpes")?;
         Ok(Some(line).filter(|line| line.made_ms > before && line.proved_ms == line.made_ms))
     })?;

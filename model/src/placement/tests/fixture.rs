@@ -267,7 +267,7 @@ impl Home {
                             behind_bytes: 0,
                             used_bytes: used(name),
                             not_grown_bytes: 0,
-                            catch_ups: BTreeMap::new(),
+                            resyncs: BTreeMap::new(),
                             examination: None,
                             unproved: false,
                             torn: false,

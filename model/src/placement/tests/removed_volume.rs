@@ -26,6 +26,6 @@ fn a_volume_removed_from_a_service_does_not_block_its_failover() {
     home.observe();
     home.observed.silent_ms.insert(SALON, 5_000);
     home.observed.leases.insert(mail(), LeaseState::Ended);
-    let taken_over = home.commands().iter().any(|c| matches!(c, Command::Activate { .. }));
-    assert!(taken_over, "its own volume is in sync in bureau and cave, but: {}", home.sentence());
+    let failed_over = home.commands().iter().any(|c| matches!(c, Command::Activate { .. }));
+    assert!(failed_over, "its own volume is in sync in bureau and cave, but: {}", home.sentence());
 }

@@ -188,7 +188,7 @@ fn identities_differ_by_volume_member_and_version() {
 fn a_failover_moves_the_address_with_the_main_service() {
     let mut home = Home::running_in(SALON);
     assert_eq!(home.state.address.holder, Some(SALON));
-    // The living radiator with the lowest number is not the one that takes over the service.
+    // The living radiator with the lowest number is not the one to which the service fails over.
     home.unplug_salon();
     home.observed.address_lease = LeaseState::Ended;
     let to = home.commands().into_iter().find_map(|c| match c {

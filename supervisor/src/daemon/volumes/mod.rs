@@ -220,7 +220,7 @@ impl Volumes {
                 behind_bytes: 0,
                 used_bytes: 0,
                 not_grown_bytes: 0,
-                catch_ups: Default::default(),
+                resyncs: Default::default(),
                 examination: None,
                 unproved: false,
                 torn: false,
