@@ -119,8 +119,8 @@ pub struct ReplicaReport {
     #[serde(default)]
     pub not_grown_bytes: u64,
     /// On the primary: progress and findings of the search for bit rot.
-    #[serde(default)]
-    pub examination: Option<crate::replication::scrub::ScrubRecord>,
+    #[serde(default, rename = "examination")]
+    pub scrub: Option<crate::replication::scrub::ScrubRecord>,
     /// On the primary: resyncs of other replicas.
     #[serde(default, rename = "catch_ups")]
     pub resyncs: BTreeMap<NodeId, ResyncProgress>,

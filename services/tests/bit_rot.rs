@@ -66,19 +66,19 @@ fn flip(home: &Home, node: NodeId, at: u64) {
     image.sync_all().unwrap();
 }
 
-fn examination(home: &Home, node: NodeId) -> ScrubRecord {
-    home.until("the search has begun", || home.status(node).examination.is_some());
-    home.status(node).examination.unwrap()
+fn scrub_record(home: &Home, node: NodeId) -> ScrubRecord {
+    home.until("the search has begun", || home.status(node).scrub.is_some());
+    home.status(node).scrub.unwrap()
 }
 
 /// Compares all replicas and waits for the result.
 fn check(home: &Home, node: NodeId) -> ScrubRecord {
     let pass = home.wait(home.radiators[&node].control.check()).unwrap();
     home.until("the comparison ends", || {
-        let now = examination(home, node);
+        let now = scrub_record(home, node);
         now.pass > pass || now.pass == pass && !now.running
     });
-    let record = examination(home, node);
+    let record = scrub_record(home, node);
     println!("compared: {record:?}");
     record
 }
@@ -216,15 +216,15 @@ fn the_background_scrub_finds_bit_rot_and_the_next_primary_continues_it() {
     let mount = home.attach(1).unwrap();
     home.until_in_sync(&[1, 2, 3]);
     write_marked(&mount, "large");
-    home.until("some of it was looked at", || examination(&home, 1).next >= 5);
+    home.until("some of it was looked at", || scrub_record(&home, 1).next >= 5);
     home.detach(1).unwrap();
     let mount = home.attach(3).unwrap();
-    let record = examination(&home, 3);
+    let record = scrub_record(&home, 3);
     assert!(record.next >= 4 && record.pass == 1 && record.running, "it began anew: {record:?}");
     write_marked(&mount, "later");
     // It ends, and the next requested search starts from the beginning.
-    home.until("the pass ends", || !examination(&home, 3).running);
-    assert!(examination(&home, 3).replicas_match());
+    home.until("the pass ends", || !scrub_record(&home, 3).running);
+    assert!(scrub_record(&home, 3).replicas_match());
     home.detach(3).unwrap();
     drop(home);
 
@@ -233,8 +233,8 @@ fn the_background_scrub_finds_bit_rot_and_the_next_primary_continues_it() {
     home.until_in_sync(&[1, 2, 3]);
     write_marked(&mount, "large");
     flip(&home, 3, place_of(&home, 3, "large") + 77);
-    home.until("it is found and repaired unasked", || examination(&home, 1).repaired_ever == 1);
-    assert_eq!(examination(&home, 1).repairs[0].wrong, [3]);
+    home.until("it is found and repaired unasked", || scrub_record(&home, 1).repaired_ever == 1);
+    assert_eq!(scrub_record(&home, 1).repairs[0].wrong, [3]);
     std::thread::sleep(Duration::from_millis(100));
     home.detach(1).unwrap();
     all_alike(&home);

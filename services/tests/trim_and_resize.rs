@@ -469,7 +469,7 @@ fn when_a_volume_grows_snapshots_keep_their_size_and_scrubs_reach_the_new_end() 
     let check = || {
         let control = &home.radiators[&1].control;
         let pass = home.wait(control.check()).unwrap();
-        let now = || home.status(1).examination.unwrap();
+        let now = || home.status(1).scrub.unwrap();
         home.until("the comparison ends", || now().pass > pass || now().pass == pass && !now().running);
         now()
     };

@@ -175,8 +175,8 @@ const MIDDLE: usize = 3 * MIB as usize / 2;
 fn costs_one_place(home: &Home, film: &Path) {
     rustix::fs::fadvise(File::open(film).unwrap(), 0, None, rustix::fs::Advice::DontNeed).unwrap();
     assert!(std::fs::read(film).is_err(), "it was read from a sector that can't be read");
-    home.until("it is told", || home.status(1).examination.is_some_and(|e| !e.open.is_empty()));
-    let open = home.status(1).examination.unwrap().open;
+    home.until("it is told", || home.status(1).scrub.is_some_and(|e| !e.open.is_empty()));
+    let open = home.status(1).scrub.unwrap().open;
     let words: Vec<_> =
         open.iter().map(|(extent, f)| f.describe(*extent, |node| format!("r{node}"))).collect();
     println!("{words:?}");

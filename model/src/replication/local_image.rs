@@ -41,9 +41,9 @@ pub enum LocalEffect {
         /// Extents to add to the map, durable before the header.
         note: Vec<u64>,
     },
-    /// Read an extent from the disk, not from the page cache. Answered by [`LocalEvent::Examined`], also after a disk
+    /// Read an extent from the disk, not from the page cache. Answered by [`LocalEvent::Scrubbed`], also after a disk
     /// error. Until then no `Store` that touches the extent is outstanding.
-    Examine {
+    Scrub {
         /// Returned in the answer.
         id: u64,
         extent: u64,
@@ -69,8 +69,8 @@ pub enum LocalEvent {
     },
     /// The `SaveHeader` is durable.
     HeaderSaved,
-    /// The `Examine` is done.
-    Examined {
+    /// The `Scrub` is done.
+    Scrubbed {
         id: u64,
         found: ExtentScan,
     },
@@ -94,7 +94,7 @@ struct Queued {
     mark: bool,
     note: bool,
     /// Only read the extent.
-    examine: bool,
+    scrub: bool,
 }
 
 /// A `Mark` that is not answered yet.
@@ -136,8 +136,8 @@ pub(super) struct LocalImage {
     looked: u64,
     queue: VecDeque<Queued>,
     outstanding: BTreeMap<u64, Op>,
-    /// Extents being examined, by id.
-    examining: BTreeMap<u64, Op>,
+    /// Extents being scrubbed, by id.
+    scrubbing: BTreeMap<u64, Op>,
     checksums: Vec<(u64, [u8; 32])>,
     syncs: VecDeque<SyncRequest>,
     syncing: Option<u64>,
@@ -181,7 +181,7 @@ impl LocalImage {
             looked: 0,
             queue: VecDeque::new(),
             outstanding: BTreeMap::new(),
-            examining: BTreeMap::new(),
+            scrubbing: BTreeMap::new(),
             checksums: Vec::new(),
             syncs: VecDeque::new(),
             syncing: None,
@@ -207,7 +207,7 @@ impl LocalImage {
                 self.to_note.insert(extent, seq);
             }
         }
-        self.queue.push_back(Queued { id, op, mark, note, examine: false });
+        self.queue.push_back(Queued { id, op, mark, note, scrub: false });
     }
 
     /// The image is equal to the primary's at `seq`: with the next header its map belongs to that line, and contains
@@ -249,10 +249,10 @@ impl LocalImage {
         self.renumber_marks(true, UNKNOWN);
     }
 
-    /// Queues the examination of an extent, between the changes before and after it.
-    pub fn examine(&mut self, id: u64, extent: u64) {
+    /// Queues the scrub of an extent, between the changes before and after it.
+    pub fn scrub_extent(&mut self, id: u64, extent: u64) {
         let op = Op { kind: OpKind::Zero, offset: extent * EXTENT_BYTES, len: EXTENT_BYTES };
-        self.queue.push_back(Queued { id, op, mark: false, note: false, examine: true });
+        self.queue.push_back(Queued { id, op, mark: false, note: false, scrub: true });
     }
 
     /// Checksums an extent, unless a change of it is under way or may not be durable everywhere.
@@ -365,8 +365,8 @@ impl LocalImage {
                 self.saving = false;
                 self.past = self.past_to_be.1.take().unwrap_or(self.past);
             }
-            LocalEvent::Examined { id, .. } => {
-                self.examining.remove(id);
+            LocalEvent::Scrubbed { id, .. } => {
+                self.scrubbing.remove(id);
             }
             LocalEvent::Synced { .. } | LocalEvent::Full { .. } | LocalEvent::Failed { .. } => {}
         }
@@ -386,7 +386,7 @@ impl LocalImage {
     pub fn abandon(&mut self) {
         self.drop_queued();
         self.outstanding.clear();
-        self.examining.clear();
+        self.scrubbing.clear();
         self.checksums.clear();
         self.syncing = None;
         self.marking = None;
@@ -430,7 +430,7 @@ impl LocalImage {
             self.checksums.drain(..).map(|(extent, hash)| LocalEffect::StoreChecksum { extent, hash }),
         );
         // Operations beyond the new end of a shorter device have to end first.
-        let over = self.outstanding.is_empty() && self.examining.is_empty();
+        let over = self.outstanding.is_empty() && self.scrubbing.is_empty();
         // A `Mark` that is under way may remove from the map what was adopted since, so the header waits for it.
         let forgets = self.adopt_after_removals && self.marking.is_some() && !self.adopted.is_empty();
         if self.save && !self.saving && !forgets && (over || !self.shrink) {
@@ -442,10 +442,10 @@ impl LocalImage {
         }
         self.update_marks(out);
         while self.header_saved() && self.can_start_first() {
-            let Some(Queued { id, op, examine, .. }) = self.queue.pop_front() else { break };
-            if examine {
-                self.examining.insert(id, op);
-                out.push(LocalEffect::Examine { id, extent: op.offset / EXTENT_BYTES });
+            let Some(Queued { id, op, scrub, .. }) = self.queue.pop_front() else { break };
+            if scrub {
+                self.scrubbing.insert(id, op);
+                out.push(LocalEffect::Scrub { id, extent: op.offset / EXTENT_BYTES });
                 continue;
             }
             self.outstanding.insert(id, op);
@@ -499,7 +499,7 @@ impl LocalImage {
         self.queue.front().is_some_and(|q| {
             let marked = !q.mark || q.op.extents().all(|x| self.marked.contains_key(&x));
             let noted = !q.note || q.op.extents().all(|x| self.noted.contains_key(&x));
-            let mut begun = self.outstanding.values().chain(self.examining.values().filter(|_| !q.examine));
+            let mut begun = self.outstanding.values().chain(self.scrubbing.values().filter(|_| !q.scrub));
             marked && noted && !begun.any(|op| op.overlaps(&q.op))
         })
     }

@@ -266,11 +266,13 @@ pub enum Frame {
     Ping,
     /// Secondary to primary: its disk failed.
     Failed { error: String },
-    /// Primary to secondary: examine this extent as it is after all earlier frames and before all later ones.
-    Examine { seq: u64, extent: u64 },
-    /// Secondary to primary, answers `Examine`.
-    Examined {
-        /// The number of the `Examine`.
+    /// Primary to secondary: scrub this extent as it is after all earlier frames and before all later ones.
+    #[serde(rename = "Examine")]
+    Scrub { seq: u64, extent: u64 },
+    /// Secondary to primary, answers `Scrub`.
+    #[serde(rename = "Examined")]
+    Scrubbed {
+        /// The number of the `Scrub`.
         seq: u64,
         found: ExtentScan,
     },

@@ -142,7 +142,7 @@ pub struct Rules {
     pub take_map: bool,
     /// An extent stays in the map until every replica has it, including unreachable ones. Off: only members of the set.
     pub note_for_all: bool,
-    /// A replica examines an extent at its place in the stream, not at once.
+    /// A replica scrubs an extent at its place in the stream, not at once.
     pub look_in_order: bool,
     /// No write to an extent begins while it is repaired.
     pub hold_repaired: bool,

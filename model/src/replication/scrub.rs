@@ -14,7 +14,7 @@ pub const REPAIRS_MAX: usize = 8;
 /// Whether an extent still matches its checksum: the hash that all replicas agreed on, valid until the next write.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum ChecksumState {
-    /// No checksum: the extent was written since, or never examined.
+    /// No checksum: the extent was written since, or never scrubbed.
     Absent,
     Whole,
     /// The hash differs although nobody wrote the extent: the data has rotted.
@@ -83,9 +83,9 @@ pub struct Pace {
     pub extent_every_ms: u64,
     /// After a write the device counts as busy for so long, ms.
     pub quiet_ms: u64,
-    /// While the device is busy, one extent is examined at this interval all the same, ms.
+    /// While the device is busy, one extent is scrubbed at this interval all the same, ms.
     pub patience_ms: u64,
-    /// Extents examined in parallel in a pass that a person asked for.
+    /// Extents scrubbed in parallel in a pass that a person asked for.
     pub at_once: usize,
     /// Progress is recorded after so many extents ...
     pub note_extents: u64,
@@ -201,7 +201,7 @@ pub struct ScrubRecord {
     pub running: bool,
     /// A person asked for this pass: it runs at full speed.
     pub asked: bool,
-    /// The next extent to examine.
+    /// The next extent to scrub.
     pub next: u64,
     /// Number of extents of the volume.
     pub extents: u64,

@@ -14,7 +14,7 @@ fn report(node: NodeId, replica: Option<(ReplicaState, bool)>) -> (NodeId, Repor
         behind_bytes: 0,
         used_bytes: 1 << 20,
         not_grown_bytes: 0,
-        examination: None,
+        scrub: None,
         resyncs: Default::default(),
         unproved,
         torn: false,

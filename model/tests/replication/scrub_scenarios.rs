@@ -47,10 +47,10 @@ fn acknowledge(bench: &mut PrimaryFixture, members: &[NodeId]) {
     }
 }
 
-/// The examinations of this radiator's disk: number and extent.
+/// The scrubs of this radiator's disk: number and extent.
 fn looks(bench: &PrimaryFixture) -> Vec<(u64, u64)> {
     let look = |effect: &PrimaryEffect| match effect {
-        PrimaryEffect::Local(LocalEffect::Examine { id, extent }) => Some((*id, *extent)),
+        PrimaryEffect::Local(LocalEffect::Scrub { id, extent }) => Some((*id, *extent)),
         _ => None,
     };
     bench.effects.iter().filter_map(look).collect()
@@ -60,13 +60,13 @@ fn last_look(bench: &PrimaryFixture, extent: u64) -> u64 {
     looks(bench).into_iter().rfind(|(_, x)| *x == extent).unwrap().0
 }
 
-/// Every member answers the last examination of an extent.
+/// Every member answers the last scrub of an extent.
 fn answer(bench: &mut PrimaryFixture, extent: u64, all: &[(NodeId, ExtentScan)]) {
     let id = last_look(bench, extent);
     for (node, found) in all {
         match node {
-            1 => bench.handle(PrimaryEvent::Local(LocalEvent::Examined { id, found: *found })),
-            node => bench.receive(*node, Frame::Examined { seq: id, found: *found }),
+            1 => bench.handle(PrimaryEvent::Local(LocalEvent::Scrubbed { id, found: *found })),
+            node => bench.receive(*node, Frame::Scrubbed { seq: id, found: *found }),
         }
     }
 }
@@ -107,7 +107,7 @@ fn whole_extent(extent: u64) -> Op {
 }
 
 #[test]
-fn all_members_examine_an_extent_at_the_same_point_of_the_stream() {
+fn all_members_scrub_an_extent_at_the_same_point_of_the_stream() {
     let mut bench = asked(&[1, 2, 3]);
     assert_eq!(looks(&bench).len(), Pace::default().at_once);
     let (seq, extent) = looks(&bench)[0];
@@ -115,11 +115,11 @@ fn all_members_examine_an_extent_at_the_same_point_of_the_stream() {
     for node in [2, 3] {
         let sent = bench.sent(node);
         let at = |wanted: &dyn Fn(&Frame) -> bool| sent.iter().position(wanted).unwrap();
-        let look = at(&|f| *f == Frame::Examine { seq, extent });
+        let look = at(&|f| *f == Frame::Scrub { seq, extent });
         assert!(look < at(&|f| matches!(f, Frame::Op { op, .. } if *op == write(extent))));
     }
     assert!(stores(&bench).is_empty(), "not before it was looked at here too");
-    bench.handle(PrimaryEvent::Local(LocalEvent::Examined { id: seq, found: found(GOOD) }));
+    bench.handle(PrimaryEvent::Local(LocalEvent::Scrubbed { id: seq, found: found(GOOD) }));
     assert_eq!(stores(&bench), [write(extent)]);
 }
 
@@ -141,7 +141,7 @@ fn identical_extents_get_checksums_unless_written_meanwhile() {
 }
 
 #[test]
-fn a_wrong_copy_is_examined_again_while_writes_wait_and_then_overwritten() {
+fn a_wrong_copy_is_scrubbed_again_while_writes_wait_and_then_overwritten() {
     let mut bench = asked(&[1, 2, 3]);
     let wrong = [(1, found(GOOD)), (2, found(BAD)), (3, found(GOOD))];
     answer(&mut bench, 2, &wrong);
@@ -246,7 +246,7 @@ fn a_member_lost_during_a_repair_delays_writes_only_briefly() {
     let during = bench.write(2);
     assert!(bench.replies(during).is_empty());
     bench.close(3);
-    bench.handle(PrimaryEvent::Local(LocalEvent::Examined { id: last_look(&bench, 2), found: found(GOOD) }));
+    bench.handle(PrimaryEvent::Local(LocalEvent::Scrubbed { id: last_look(&bench, 2), found: found(GOOD) }));
     bench.wait(1);
     assert_eq!(bench.replies(during), [true]);
 }
@@ -327,14 +327,14 @@ fn detaching_does_not_wait_for_a_scrub() {
     bench.handle(PrimaryEvent::Detach);
     bench.wait(1);
     assert!(stores(&bench).is_empty(), "the look comes first");
-    bench.handle(PrimaryEvent::Local(LocalEvent::Examined { id: last_look(&bench, 2), found: found(GOOD) }));
+    bench.handle(PrimaryEvent::Local(LocalEvent::Scrubbed { id: last_look(&bench, 2), found: found(GOOD) }));
     for _ in 0..3 {
         acknowledge(&mut bench, &[1, 2, 3]);
         bench.wait(1);
     }
     assert_eq!(bench.replies(during), [true]);
     for id in looks(&bench).into_iter().map(|(id, _)| id) {
-        bench.handle(PrimaryEvent::Local(LocalEvent::Examined { id, found: found(GOOD) }));
+        bench.handle(PrimaryEvent::Local(LocalEvent::Scrubbed { id, found: found(GOOD) }));
     }
     acknowledge(&mut bench, &[1, 2, 3]);
     assert!(bench.effects.contains(&PrimaryEffect::Detached));
@@ -343,7 +343,7 @@ fn detaching_does_not_wait_for_a_scrub() {
 }
 
 #[test]
-fn a_secondary_examines_an_extent_in_stream_order_and_stores_only_valid_checksums() {
+fn a_secondary_scrubs_an_extent_in_stream_order_and_stores_only_valid_checksums() {
     let mut follower = Secondary::start(image(2, &[]), Limits::default());
     let mut handle = 0;
     let mut hear = |follower: &mut Secondary, frame: Frame| {
@@ -368,17 +368,17 @@ fn a_secondary_examines_an_extent_in_stream_order_and_stores_only_valid_checksum
     follower.handle(0, SecondaryEvent::Local(LocalEvent::HeaderSaved));
     hear(&mut follower, Frame::Begin { torn: false });
     let (store, _) = hear(&mut follower, Frame::Op { seq: 2, op: write(3) });
-    let (look, effects) = hear(&mut follower, Frame::Examine { seq: 3, extent: 3 });
+    let (look, effects) = hear(&mut follower, Frame::Scrub { seq: 3, extent: 3 });
     assert!(local(effects).is_empty(), "the write before is not stored");
     let (later, _) = hear(&mut follower, Frame::Op { seq: 4, op: write(3) });
     follower.handle(0, SecondaryEvent::Local(LocalEvent::Marked));
     let effects = follower.handle(0, SecondaryEvent::Local(LocalEvent::Stored { id: store }));
-    assert_eq!(local(effects), [LocalEffect::Examine { id: look, extent: 3 }]);
+    assert_eq!(local(effects), [LocalEffect::Scrub { id: look, extent: 3 }]);
     let effects =
-        follower.handle(0, SecondaryEvent::Local(LocalEvent::Examined { id: look, found: found(GOOD) }));
+        follower.handle(0, SecondaryEvent::Local(LocalEvent::Scrubbed { id: look, found: found(GOOD) }));
     assert!(effects.contains(&SecondaryEffect::Send {
         session: 1,
-        frame: Frame::Examined { seq: 3, found: found(GOOD) }
+        frame: Frame::Scrubbed { seq: 3, found: found(GOOD) }
     }));
     assert_eq!(local(effects), [LocalEffect::Store { id: later, op: write(3) }]);
     let (_, effects) = hear(&mut follower, Frame::StoreChecksum { extent: 3, hash: GOOD });
@@ -396,7 +396,7 @@ fn a_secondary_examines_an_extent_in_stream_order_and_stores_only_valid_checksum
 fn scrub_frames_survive_their_encoding() {
     let open: BTreeMap<_, _> = asked(&[1]).active.scrub_record().open.clone();
     let frames = [
-        Frame::Examined { seq: 7, found: found(GOOD) },
+        Frame::Scrubbed { seq: 7, found: found(GOOD) },
         Frame::Extent { extent: 7, len: 5, hole: false },
         Frame::Progress(ScrubRecord { pass: 3, open, ..ScrubRecord::default() }),
     ];

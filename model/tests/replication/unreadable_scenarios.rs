@@ -74,15 +74,15 @@ fn looked_at(others: &[NodeId], found: &[(NodeId, Option<[u8; 32]>)]) -> Primary
     }
     for _ in 0..2 {
         let looks = |effect: &PrimaryEffect| match effect {
-            PrimaryEffect::Local(LocalEffect::Examine { id, extent: 2 }) => Some(*id),
+            PrimaryEffect::Local(LocalEffect::Scrub { id, extent: 2 }) => Some(*id),
             _ => None,
         };
         let id = bench.effects.iter().filter_map(looks).next_back().unwrap();
         for (node, hash) in found {
             let found = ExtentScan { hash: *hash, checksum: ChecksumState::Absent };
             match node {
-                1 => bench.handle(PrimaryEvent::Local(LocalEvent::Examined { id, found })),
-                node => bench.receive(*node, Frame::Examined { seq: id, found }),
+                1 => bench.handle(PrimaryEvent::Local(LocalEvent::Scrubbed { id, found })),
+                node => bench.receive(*node, Frame::Scrubbed { seq: id, found }),
             }
         }
     }

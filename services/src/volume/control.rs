@@ -155,8 +155,8 @@ pub struct Status {
     #[serde(default)]
     pub snapshots: Vec<SnapshotView>,
     /// On the primary: progress and findings of the search for bit rot.
-    #[serde(default)]
-    pub examination: Option<ScrubRecord>,
+    #[serde(default, rename = "examination")]
+    pub scrub: Option<ScrubRecord>,
     /// Why the image is smaller than the volume should be.
     #[serde(default)]
     pub short: Option<String>,
@@ -198,7 +198,7 @@ impl Status {
             (s.pid, s.state.clone(), s.epoch, s.mounted.clone(), s.set_version, s.unproved, words)
         };
         let found = |s: &Self| {
-            s.examination.as_ref().map(|e| (e.pass, e.running, e.asked, e.repaired_ever, e.open.clone()))
+            s.scrub.as_ref().map(|e| (e.pass, e.running, e.asked, e.repaired_ever, e.open.clone()))
         };
         words(self) == words(other)
             && self.in_sync == other.in_sync
@@ -222,7 +222,7 @@ impl Status {
             // One that is still growing would soon be longer than reported.
             not_grown_bytes: self.short.as_ref().map_or(0, |_| self.size_bytes),
             resyncs: self.resyncs(),
-            examination: self.examination.clone(),
+            scrub: self.scrub.clone(),
             unproved: self.unproved,
             torn: self.torn,
             disk_full: self.disk_full,

@@ -126,7 +126,7 @@ impl ImageCheck {
         let began = Instant::now();
         while self.done < self.of && began.elapsed() < SLICE {
             let extent = self.done;
-            let found = image.examine(extent);
+            let found = image.scrub_extent(extent);
             if found.hash.is_none() {
                 image.read_header_again()?;
                 self.add(extent, Loss::Unreadable);
@@ -167,7 +167,7 @@ mod tests {
             let op = Op { kind: OpKind::Write, offset: extent * EXTENT_BYTES, len: 4 };
             image.store(&op, b"data").unwrap();
             image.sync().unwrap();
-            image.store_checksum(extent, &image.examine(extent).hash.unwrap()).unwrap();
+            image.store_checksum(extent, &image.scrub_extent(extent).hash.unwrap()).unwrap();
         }
         let whole = read(&image);
         assert!(!whole.has_losses() && whole.losses().is_empty(), "{whole:?}");

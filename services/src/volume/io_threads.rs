@@ -194,8 +194,8 @@ impl Disk {
                     answer(finish(done, LocalEvent::HeaderSaved));
                 });
             }
-            LocalEffect::Examine { id, extent } => self.queue(SCRUBS, move |image| {
-                answer(LocalEvent::Examined { id, found: image.examine(extent) });
+            LocalEffect::Scrub { id, extent } => self.queue(SCRUBS, move |image| {
+                answer(LocalEvent::Scrubbed { id, found: image.scrub_extent(extent) });
             }),
             LocalEffect::StoreChecksum { extent, hash } => self.queue(MARKS, move |image| {
                 // Without a checksum, the search for bit rot only has less evidence.
@@ -303,11 +303,11 @@ mod tests {
         bytes[..2].copy_from_slice(b"ab");
         assert_eq!(receiver.recv().unwrap(), vec![(0, *blake3::hash(&bytes).as_bytes())]);
         let (sender, receiver) = channel();
-        let look = LocalEffect::Examine { id: 9, extent: 0 };
+        let look = LocalEffect::Scrub { id: 9, extent: 0 };
         disk.execute(look, &Bytes::new(), move |event| sender.send(event).unwrap());
         let hash = Some(*blake3::hash(&bytes).as_bytes());
         let found = ExtentScan { hash, checksum: ChecksumState::Absent };
-        assert_eq!(receiver.recv().unwrap(), LocalEvent::Examined { id: 9, found });
+        assert_eq!(receiver.recv().unwrap(), LocalEvent::Scrubbed { id: 9, found });
         let record = ScrubRecord { pass: 3, ..ScrubRecord::default() };
         disk.execute(LocalEffect::Note(record.clone()), &Bytes::new(), |_| {});
         let (sender, receiver) = channel();

@@ -47,7 +47,7 @@ impl Process {
             _ => return Err(Refused::NotActive("the volume is not attached on this radiator".into())),
         };
         let begun = |view: &super::primary::PrimaryView| {
-            view.examination.as_ref().map_or((0, false), |e| (e.pass, e.running && e.asked))
+            view.scrub.as_ref().map_or((0, false), |e| (e.pass, e.running && e.asked))
         };
         let (before, goes_on) = begun(&primary.view());
         if goes_on {

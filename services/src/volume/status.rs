@@ -28,7 +28,7 @@ impl Process {
             in_sync: state.configured.as_ref().map_or_else(Default::default, |c| c.record.in_sync.clone()),
             fenced: state.fenced.clone(),
             snapshots: vec![],
-            examination: None,
+            scrub: None,
             short: None,
             unproved: image.is_some_and(|i| !i.is_known_current()),
             torn: image.is_some_and(|i| i.header().image.torn),
@@ -60,7 +60,7 @@ impl Process {
                 let view = primary.view();
                 status.fenced = view.fenced;
                 status.in_sync = view.in_sync;
-                status.examination = view.examination;
+                status.scrub = view.scrub;
                 for (node, progress) in view.progress {
                     let behind_bytes = progress.extents_left * EXTENT_BYTES;
                     status.behind_bytes = status.behind_bytes.max(behind_bytes);

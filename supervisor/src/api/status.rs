@@ -482,7 +482,7 @@ fn volume_line(state: &State, leader: Option<&LeaderView>, name: &str, volume: &
         }
     });
     let report = volume.active.and_then(|node| leader?.reports.get(&node)?.replicas.get(name));
-    let examination = report.and_then(|r| r.examination.as_ref());
+    let scrub = report.and_then(|r| r.scrub.as_ref());
     let in_sync = volume.in_sync.len() as u32;
     let state_word = match in_sync {
         0 => "new",
@@ -502,7 +502,7 @@ fn volume_line(state: &State, leader: Option<&LeaderView>, name: &str, volume: &
         durability: volume.durability,
         active: volume.active.map(|n| state.name_of(n)),
         replicas: replicas.collect(),
-        check: examination.map(|record| ScrubStatus::of(state, volume, record)),
+        check: scrub.map(|record| ScrubStatus::of(state, volume, record)),
     }
 }
 

@@ -373,7 +373,7 @@ mod tests {
             behind_bytes: 0,
             used_bytes: 0,
             not_grown_bytes: 0,
-            examination: None,
+            scrub: None,
             resyncs: BTreeMap::new(),
             unproved: true,
             torn,

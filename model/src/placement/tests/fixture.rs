@@ -268,7 +268,7 @@ impl Home {
                             used_bytes: used(name),
                             not_grown_bytes: 0,
                             resyncs: BTreeMap::new(),
-                            examination: None,
+                            scrub: None,
                             unproved: false,
                             torn: false,
                             disk_full: false,

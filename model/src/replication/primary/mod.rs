@@ -304,9 +304,9 @@ impl Primary {
             PrimaryEvent::Local(LocalEvent::Full { error } | LocalEvent::Failed { error }) => {
                 self.disk_failed(error)
             }
-            PrimaryEvent::Local(LocalEvent::Examined { id, found }) => {
-                self.answered_locally(&LocalEvent::Examined { id, found });
-                self.examined(self.me, id, found);
+            PrimaryEvent::Local(LocalEvent::Scrubbed { id, found }) => {
+                self.answered_locally(&LocalEvent::Scrubbed { id, found });
+                self.extent_scrubbed(self.me, id, found);
             }
             PrimaryEvent::Local(event) => self.answered_locally(&event),
             PrimaryEvent::Connected { replica, session } => self.connected(replica, session),

@@ -118,7 +118,7 @@ impl Primary {
                     self.out.push(PrimaryEffect::Compare { replica: node, session, hashes });
                 }
             }
-            Frame::Examined { seq, found } => self.examined(node, seq, found),
+            Frame::Scrubbed { seq, found } => self.extent_scrubbed(node, seq, found),
             // Its bytes come as `Fetched`.
             Frame::Extent { .. } => {}
             Frame::Refused(SessionRefusal::OldEpoch(epoch)) if epoch > self.config.epoch => {

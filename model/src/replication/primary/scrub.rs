@@ -1,5 +1,5 @@
-//! The search for bit rot. Every member examines an extent at the same place in the stream. If they differ, the extent
-//! is examined again while writes to it wait, and wrong data is overwritten with a numbered operation like any other.
+//! The search for bit rot. Every member scrubs an extent at the same place in the stream. If they differ, the extent
+//! is scrubbed again while writes to it wait, and wrong data is overwritten with a numbered operation like any other.
 
 use super::super::local_image::LocalEffect;
 use super::super::messages::{EXTENT_BYTES, Frame, Op, OpKind};
@@ -12,12 +12,12 @@ use std::collections::{BTreeMap, BTreeSet};
 const TRIES: u32 = 4;
 /// A pass waits at most so long for marks to go, ms.
 const TIDY_MAX_MS: u64 = 1_000;
-/// An examination without a result after so long has failed, ms: a disk may retry a bad sector for half a minute.
+/// A scrub of an extent without a result after so long has failed, ms: a disk may retry a bad sector for half a minute.
 const LOOK_MAX_MS: u64 = 60_000;
 
-/// The examination of one extent by all members.
+/// The scrub of one extent by all members.
 #[derive(Debug, Clone, Hash)]
-struct Examination {
+struct ExtentScrub {
     seq: u64,
     since_ms: u64,
     /// Replicas without an answer yet, and their session; 0 for this radiator.
@@ -35,7 +35,7 @@ struct PendingRepair {
     since_ms: u64,
 }
 
-/// An extent to examine again.
+/// An extent to scrub again.
 #[derive(Debug, Clone, Default, Hash)]
 struct Suspect {
     /// How often the replicas differed.
@@ -63,15 +63,15 @@ pub(super) struct Scrub {
     pub record: ScrubRecord,
     /// Wall clock at boot, Unix ms.
     booted_ms: u64,
-    examinations: BTreeMap<u64, Examination>,
+    in_flight: BTreeMap<u64, ExtentScrub>,
     suspects: BTreeMap<u64, Suspect>,
-    /// The suspect that is being examined: no write to it begins.
+    /// The suspect that is being scrubbed: no write to it begins.
     held: Option<u64>,
     hold: bool,
     repairing: Option<PendingRepair>,
     /// Extents that no replica has completely, and the replicas that lack the unreadable part.
     pub lost: BTreeMap<u64, BTreeSet<NodeId>>,
-    /// When the last examination began.
+    /// When the last scrub began.
     looked_ms: u64,
     /// The device's last write, and when the search noticed it.
     changed: (u64, u64),
@@ -81,9 +81,9 @@ pub(super) struct Scrub {
 }
 
 impl Scrub {
-    /// Every extent before this one was examined.
-    fn examined_up_to(&self) -> u64 {
-        let under_way = self.examinations.keys().chain(self.suspects.keys()).copied();
+    /// Every extent before this one was scrubbed.
+    fn scrubbed_up_to(&self) -> u64 {
+        let under_way = self.in_flight.keys().chain(self.suspects.keys()).copied();
         under_way.fold(self.record.next, u64::min)
     }
 
@@ -109,13 +109,13 @@ impl Primary {
         self.scrub.noted = (self.now_ms, self.scrub.record.next);
     }
 
-    /// The device has grown, and so has the pass. The extent at the old end may be longer now, so examinations and
+    /// The device has grown, and so has the pass. The extent at the old end may be longer now, so scrubs and
     /// repairs of it begin again: they could mix two lengths.
     pub(super) fn extend_scrub(&mut self, at_the_end: u64) {
         self.scrub.record.extents = self.extents();
         let repairing = self.scrub.repairing.take_if(|repairing| repairing.extent == at_the_end);
-        if self.scrub.examinations.remove(&at_the_end).is_some() || repairing.is_some() {
-            self.retry_examination(at_the_end, false, &BTreeMap::new());
+        if self.scrub.in_flight.remove(&at_the_end).is_some() || repairing.is_some() {
+            self.retry_scrub(at_the_end, false, &BTreeMap::new());
         }
     }
 
@@ -147,7 +147,7 @@ impl Primary {
     pub(super) fn note_progress(&mut self) {
         self.scrub.noted = (self.now_ms, self.scrub.record.next);
         let mut record = self.scrub.record.clone();
-        record.next = self.scrub.examined_up_to();
+        record.next = self.scrub.scrubbed_up_to();
         self.out.push(PrimaryEffect::Local(LocalEffect::Note(record.clone())));
         let to = self.peers.iter().filter(|(_, peer)| peer.stream.is_some());
         let to: Vec<_> = to.filter_map(|(node, peer)| Some((*node, peer.session?))).collect();
@@ -157,8 +157,8 @@ impl Primary {
     }
 
     /// The other members, if each of them has everything so far or is about to, and no replica is being resynced.
-    fn examiners(&self) -> Option<BTreeMap<NodeId, u64>> {
-        let mut examiners = BTreeMap::new();
+    fn scrub_members(&self) -> Option<BTreeMap<NodeId, u64>> {
+        let mut scrub_members = BTreeMap::new();
         for (node, peer) in &self.peers {
             let whole = peer.stream.as_ref().is_none_or(|s| s.is_complete());
             let member = self.is_member(*node);
@@ -167,10 +167,10 @@ impl Primary {
             }
             if member {
                 let settle = peer.stream.as_ref()?.settle?;
-                examiners.insert(*node, peer.session.filter(|_| peer.durable >= settle)?);
+                scrub_members.insert(*node, peer.session.filter(|_| peer.durable >= settle)?);
             }
         }
-        Some(examiners)
+        Some(scrub_members)
     }
 
     /// Does everything that can be done now.
@@ -182,7 +182,7 @@ impl Primary {
         if self.detaching {
             return self.pause_scrub();
         }
-        self.drop_stuck_examinations();
+        self.drop_stuck_scrubs();
         let (record, now_ms) = (&self.scrub.record, self.wall_ms());
         // A beginning in the future means that a clock was wrong.
         let due = record.pass == 0
@@ -194,14 +194,14 @@ impl Primary {
         if !self.scrub.record.running {
             return;
         }
-        if let Some(examiners) = self.examiners()
+        if let Some(scrub_members) = self.scrub_members()
             && self.clear_marks_first()
         {
-            self.examine_suspect(&examiners);
-            while self.may_examine(&pace) {
+            self.scrub_suspect(&scrub_members);
+            while self.may_scrub(&pace) {
                 let extent = self.scrub.record.next;
                 self.scrub.record.next += 1;
-                self.start_examination(extent, &examiners);
+                self.start_scrub(extent, &scrub_members);
             }
         }
         self.end_pass_or_save_progress(&pace);
@@ -209,27 +209,27 @@ impl Primary {
 
     /// Records where the next primary has to continue.
     fn pause_scrub(&mut self) {
-        let next = self.scrub.examined_up_to();
+        let next = self.scrub.scrubbed_up_to();
         if self.scrub.pace.take().is_some() && self.scrub.record.running {
             self.scrub.record.next = next;
-            self.scrub.examinations.clear();
+            self.scrub.in_flight.clear();
             self.scrub.suspects.clear();
             (self.scrub.held, self.scrub.repairing) = (None, None);
             self.note_progress();
         }
     }
 
-    fn may_examine(&self, pace: &Pace) -> bool {
+    fn may_scrub(&self, pace: &Pace) -> bool {
         let (scrub, now) = (&self.scrub, self.now_ms);
         if scrub.record.next >= scrub.record.extents || scrub.held.is_some() {
             return false;
         }
         if scrub.record.asked {
-            return scrub.examinations.len() < pace.at_once;
+            return scrub.in_flight.len() < pace.at_once;
         }
         let busy =
             now < scrub.changed.1 + pace.quiet_ms || !self.waiting.is_empty() || !self.flushes.is_empty();
-        scrub.examinations.is_empty()
+        scrub.in_flight.is_empty()
             && now >= scrub.looked_ms + if busy { pace.patience_ms } else { pace.extent_every_ms }
     }
 
@@ -258,36 +258,36 @@ impl Primary {
         self.scrub.mark_cleanup.is_none()
     }
 
-    /// Has every member examine the extent when its stream reaches this number.
-    fn start_examination(&mut self, extent: u64, examiners: &BTreeMap<NodeId, u64>) {
+    /// Has every member scrub the extent when its stream reaches this number.
+    fn start_scrub(&mut self, extent: u64, scrub_members: &BTreeMap<NodeId, u64>) {
         self.seq += 1;
         let seq = self.seq;
-        let mut awaited = examiners.clone();
+        let mut awaited = scrub_members.clone();
         awaited.insert(self.me, 0);
         self.scrub.record.compared.retain(|node| awaited.contains_key(node));
         self.scrub.looked_ms = self.now_ms;
         self.scrub
-            .examinations
-            .insert(extent, Examination { seq, since_ms: self.now_ms, awaited, found: BTreeMap::new() });
-        self.local.examine(seq, extent);
-        for (node, session) in examiners {
-            self.send(*node, *session, Frame::Examine { seq, extent });
+            .in_flight
+            .insert(extent, ExtentScrub { seq, since_ms: self.now_ms, awaited, found: BTreeMap::new() });
+        self.local.scrub_extent(seq, extent);
+        for (node, session) in scrub_members {
+            self.send(*node, *session, Frame::Scrub { seq, extent });
         }
     }
 
-    fn examine_suspect(&mut self, examiners: &BTreeMap<NodeId, u64>) {
+    fn scrub_suspect(&mut self, scrub_members: &BTreeMap<NodeId, u64>) {
         if self.scrub.held.is_some() {
             return;
         }
-        let free = |extent: &&u64| !self.scrub.examinations.contains_key(extent);
+        let free = |extent: &&u64| !self.scrub.in_flight.contains_key(extent);
         if let Some(extent) = self.scrub.suspects.keys().find(free).copied() {
             self.scrub.held = Some(extent);
-            self.start_examination(extent, examiners);
+            self.start_scrub(extent, scrub_members);
         }
     }
 
-    /// Drops examinations and repairs that lost a replica or take too long, and begins them again later.
-    fn drop_stuck_examinations(&mut self) {
+    /// Drops scrubs and repairs that lost a replica or take too long, and begins them again later.
+    fn drop_stuck_scrubs(&mut self) {
         let (now, held, me) = (self.now_ms, self.scrub.held, self.me);
         let peers = &self.peers;
         let gone = |node: &NodeId, session: u64| {
@@ -298,30 +298,25 @@ impl Primary {
         let late = |extent: u64, since: u64| {
             now >= since + if held == Some(extent) { most } else { LOOK_MAX_MS.max(most) }
         };
-        let lost = |(extent, look): &(&u64, &Examination)| {
+        let lost = |(extent, look): &(&u64, &ExtentScrub)| {
             look.awaited.iter().any(|(node, session)| gone(node, *session)) || late(**extent, look.since_ms)
         };
-        let lost: Vec<(u64, bool)> = self
-            .scrub
-            .examinations
-            .iter()
-            .filter(lost)
-            .map(|(x, look)| (*x, late(*x, look.since_ms)))
-            .collect();
+        let lost: Vec<(u64, bool)> =
+            self.scrub.in_flight.iter().filter(lost).map(|(x, look)| (*x, late(*x, look.since_ms))).collect();
         let repairing =
             self.scrub.repairing.take_if(|m| gone(&m.from, m.session) || late(m.extent, m.since_ms));
         for (extent, timed_out) in lost {
-            if let Some(look) = self.scrub.examinations.remove(&extent) {
-                self.retry_examination(extent, timed_out, &look.found);
+            if let Some(look) = self.scrub.in_flight.remove(&extent) {
+                self.retry_scrub(extent, timed_out, &look.found);
             }
         }
         if let Some(PendingRepair { extent, .. }) = repairing {
-            self.retry_examination(extent, true, &BTreeMap::new());
+            self.retry_scrub(extent, true, &BTreeMap::new());
         }
     }
 
-    /// Examines the extent again. `failed`: this counts as a failed try.
-    fn retry_examination(&mut self, extent: u64, failed: bool, found: &BTreeMap<NodeId, ExtentScan>) {
+    /// Scrubs the extent again. `failed`: this counts as a failed try.
+    fn retry_scrub(&mut self, extent: u64, failed: bool, found: &BTreeMap<NodeId, ExtentScan>) {
         self.scrub.held = self.scrub.held.filter(|held| *held != extent);
         let suspect = self.scrub.suspects.entry(extent).or_default();
         suspect.tries += u32::from(failed);
@@ -338,21 +333,21 @@ impl Primary {
         self.note_progress();
     }
 
-    pub(super) fn examined(&mut self, node: NodeId, seq: u64, found: ExtentScan) {
-        let mut examinations = self.scrub.examinations.iter_mut();
-        let Some((extent, look)) = examinations.find(|(_, look)| look.seq == seq) else { return };
+    pub(super) fn extent_scrubbed(&mut self, node: NodeId, seq: u64, found: ExtentScan) {
+        let mut in_flight = self.scrub.in_flight.iter_mut();
+        let Some((extent, look)) = in_flight.find(|(_, look)| look.seq == seq) else { return };
         let extent = *extent;
         if look.awaited.remove(&node).is_some() {
             look.found.insert(node, found);
         }
         if look.awaited.is_empty()
-            && let Some(look) = self.scrub.examinations.remove(&extent)
+            && let Some(look) = self.scrub.in_flight.remove(&extent)
         {
             self.evaluate(extent, look);
         }
     }
 
-    fn evaluate(&mut self, extent: u64, look: Examination) {
+    fn evaluate(&mut self, extent: u64, look: ExtentScrub) {
         let verdict = compare_scans(&self.evidence(extent, &look.found));
         if let Verdict::Alike(hash) = verdict {
             return self.seal_matching(extent, look.seq, hash);
@@ -392,7 +387,7 @@ impl Primary {
                 self.scrub.repairing = Some(PendingRepair { extent, good, from: node, session, since_ms });
                 self.send(node, session, Frame::Fetch { extent });
             }
-            _ => self.retry_examination(extent, true, &BTreeMap::new()),
+            _ => self.retry_scrub(extent, true, &BTreeMap::new()),
         }
     }
 
@@ -412,7 +407,7 @@ impl Primary {
             other => {
                 self.out.push(PrimaryEffect::Reply { request, ok: false });
                 if other.is_some() {
-                    self.retry_examination(extent, true, &BTreeMap::new());
+                    self.retry_scrub(extent, true, &BTreeMap::new());
                 }
             }
         }
@@ -422,14 +417,14 @@ impl Primary {
         self.scrub.held = self.scrub.held.filter(|held| *held != extent);
         let unchanged = self.last_change.get(&extent).is_none_or(|last| *last <= seq);
         // While a replica is missing, rotten data could be sealed here, and the replica would return without being
-        // examined.
+        // scrubbed.
         let all = self.config.replicas.keys().all(|node| self.config.in_sync.contains(node));
         if unchanged
             && all
-            && let Some(examiners) = self.examiners()
+            && let Some(scrub_members) = self.scrub_members()
         {
             self.local.store_checksum(extent, hash);
-            for (node, session) in examiners {
+            for (node, session) in scrub_members {
                 self.send(node, session, Frame::StoreChecksum { extent, hash });
             }
         }
@@ -439,7 +434,7 @@ impl Primary {
         if let Some(Suspect { at_ms, wrong, .. }) = &suspect {
             let wrong = wrong.iter().copied().collect();
             self.scrub.record.note_repair(Repair { at_ms: *at_ms, extent, wrong });
-            // Its mark has to go before it is examined once more, to be sealed.
+            // Its mark has to go before it is scrubbed once more, to be sealed.
             self.scrub.mark_cleanup =
                 Some(MarkCleanup { since_ms: self.now_ms, flush: None, is_announced: false });
             self.scrub.suspects.insert(extent, Suspect::default());
@@ -452,7 +447,7 @@ impl Primary {
     fn end_pass_or_save_progress(&mut self, pace: &Pace) {
         let (scrub, record) = (&self.scrub, &self.scrub.record);
         let under_way =
-            !scrub.examinations.is_empty() || !scrub.suspects.is_empty() || scrub.repairing.is_some();
+            !scrub.in_flight.is_empty() || !scrub.suspects.is_empty() || scrub.repairing.is_some();
         if record.next >= record.extents && !under_way {
             let ended_ms = self.wall_ms();
             let record = &mut self.scrub.record;

@@ -88,8 +88,8 @@ struct Session {
     /// The flush after which everything is durable everywhere: once it is durable here too, no mark is needed.
     sweep_at: u64,
     asked: VecDeque<(u64, Vec<u64>)>,
-    /// Examinations under way: their number, by handle.
-    examining: std::collections::BTreeMap<u64, u64>,
+    /// Scrubs under way: their number, by handle.
+    scrubbing: std::collections::BTreeMap<u64, u64>,
     /// Extents to send once everything before them is stored.
     fetches: VecDeque<(u64, u64)>,
     last_handle: u64,
@@ -308,7 +308,7 @@ impl Secondary {
             map: None,
             sweep_at: 0,
             asked: VecDeque::new(),
-            examining: std::collections::BTreeMap::new(),
+            scrubbing: std::collections::BTreeMap::new(),
             fetches: VecDeque::new(),
             last_handle: 0,
         });
@@ -356,7 +356,7 @@ impl Secondary {
                 self.local.sync(seq);
             }
             Frame::AskHashes { extents } => session.asked.push_back((session.last_handle, extents)),
-            Frame::Examine { seq, extent } => self.examine(handle, seq, extent),
+            Frame::Scrub { seq, extent } => self.scrub_extent(handle, seq, extent),
             Frame::StoreChecksum { extent, hash } => self.local.store_checksum(extent, hash),
             Frame::Fetch { extent } => self.fetch(extent),
             Frame::Progress(record) => self.out.push(SecondaryEffect::Local(LocalEffect::Note(record))),
@@ -378,8 +378,8 @@ impl Secondary {
 
     fn answered(&mut self, event: &LocalEvent) {
         let synced = self.local.answered(event);
-        if let LocalEvent::Examined { id, found } = event {
-            return self.examined(*id, *found);
+        if let LocalEvent::Scrubbed { id, found } = event {
+            return self.extent_scrubbed(*id, *found);
         }
         let Some(session) = &mut self.session else { return };
         if let LocalEvent::Stored { id } = event {
@@ -488,8 +488,8 @@ fn kind(frame: &Frame) -> &'static str {
         Frame::Ack { .. } => "Ack",
         Frame::Ping => "Ping",
         Frame::Failed { .. } => "Failed",
-        Frame::Examine { .. } => "Examine",
-        Frame::Examined { .. } => "Examined",
+        Frame::Scrub { .. } => "Scrub",
+        Frame::Scrubbed { .. } => "Scrubbed",
         Frame::StoreChecksum { .. } => "Seal",
         Frame::Fetch { .. } => "Fetch",
         Frame::Extent { .. } => "Extent",

@@ -1,4 +1,4 @@
-//! The secondary's part in the search for bit rot: examines an extent at its place in the stream, and sends an extent
+//! The secondary's part in the search for bit rot: scrubs an extent at its place in the stream, and sends an extent
 //! that another replica lacks.
 
 use super::super::local_image::LocalEffect;
@@ -7,25 +7,25 @@ use super::super::scrub::ExtentScan;
 use super::{Secondary, SecondaryEffect};
 
 impl Secondary {
-    pub(super) fn examine(&mut self, handle: u64, seq: u64, extent: u64) {
+    pub(super) fn scrub_extent(&mut self, handle: u64, seq: u64, extent: u64) {
         if !self.within(extent) {
             return;
         }
         let Some(session) = &mut self.session else { return };
-        session.examining.insert(handle, seq);
+        session.scrubbing.insert(handle, seq);
         if self.rules.look_in_order {
-            self.local.examine(handle, extent);
+            self.local.scrub_extent(handle, extent);
         } else {
-            self.out.push(SecondaryEffect::Local(LocalEffect::Examine { id: handle, extent }));
+            self.out.push(SecondaryEffect::Local(LocalEffect::Scrub { id: handle, extent }));
         }
     }
 
-    pub(super) fn examined(&mut self, handle: u64, found: ExtentScan) {
+    pub(super) fn extent_scrubbed(&mut self, handle: u64, found: ExtentScan) {
         let Some(session) = &mut self.session else { return };
         // It belongs to an earlier session, and nobody waits for the result.
-        let Some(seq) = session.examining.remove(&handle) else { return };
+        let Some(seq) = session.scrubbing.remove(&handle) else { return };
         let id = session.id;
-        self.send(id, Frame::Examined { seq, found });
+        self.send(id, Frame::Scrubbed { seq, found });
     }
 
     pub(super) fn fetch(&mut self, extent: u64) {

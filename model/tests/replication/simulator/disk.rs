@@ -47,7 +47,7 @@ pub enum Job {
         session: u64,
         hashes: Hashes,
     },
-    Examine {
+    Scrub {
         id: u64,
         extent: u64,
     },
@@ -183,7 +183,7 @@ impl Disk {
                 self.noted.extend(note);
                 self.save(header);
             }
-            Job::Hash { .. } | Job::Compare { .. } | Job::Examine { .. } | Job::Read { .. } => {}
+            Job::Hash { .. } | Job::Compare { .. } | Job::Scrub { .. } | Job::Read { .. } => {}
         }
         Some(job)
     }
@@ -230,8 +230,8 @@ impl Disk {
         self.checksums.insert(extent, hash);
     }
 
-    /// The result of examining the disk.
-    pub fn examine(&self, extent: u64) -> ExtentScan {
+    /// The result of scrubbing the disk.
+    pub fn scrub_extent(&self, extent: u64) -> ExtentScan {
         let hash = self.hash(extent);
         let checksum = match self.checksums.get(&extent) {
             None => ChecksumState::Absent,

@@ -268,7 +268,7 @@ impl World {
             LocalEffect::Mark { mark, unmark, note, forget } => Job::Mark { mark, unmark, note, forget },
             LocalEffect::Sync { id, header } => Job::Sync { id, header: Some(header), seen: vec![] },
             LocalEffect::SaveHeader { header, note } => Job::Save { header, note },
-            LocalEffect::Examine { id, extent } => Job::Examine { id, extent },
+            LocalEffect::Scrub { id, extent } => Job::Scrub { id, extent },
             LocalEffect::StoreChecksum { extent, hash } => {
                 if let Some(disk) = &mut self.node(id).disk {
                     disk.store_checksum(extent, hash);
@@ -329,11 +329,11 @@ impl World {
             Some(Job::Sync { id, .. }) => LocalEvent::Synced { id },
             Some(Job::Mark { .. }) => LocalEvent::Marked,
             Some(Job::Save { .. }) => LocalEvent::HeaderSaved,
-            Some(Job::Examine { id: number, extent }) => {
-                let found = disk.examine(extent);
+            Some(Job::Scrub { id: number, extent }) => {
+                let found = disk.scrub_extent(extent);
                 let unread = ExtentScan { hash: None, checksum: ChecksumState::Absent };
                 let found = if self.is_unreadable(id, [extent]) { unread } else { found };
-                LocalEvent::Examined { id: number, found }
+                LocalEvent::Scrubbed { id: number, found }
             }
             Some(Job::Read { extent }) => {
                 let tags = disk.extent(extent);

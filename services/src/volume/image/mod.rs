@@ -427,7 +427,7 @@ impl Image {
     }
 
     /// Hashes an extent as it is on the disk and compares it with its stored checksum.
-    pub fn examine(&self, extent: u64) -> ExtentScan {
+    pub fn scrub_extent(&self, extent: u64) -> ExtentScan {
         let (at, length) = self.place(extent);
         let hash = self.hash_of_hole(at, length).and_then(|hole| match hole {
             // A hole has no data that could rot.

@@ -94,7 +94,7 @@ fn data_beyond_the_end_of_a_shortened_device_does_not_return() {
     assert_eq!((image.marked(), image.dirty_extents()), (BTreeSet::from([4]), BTreeSet::from([4])));
     assert_eq!(image.extent(7).unwrap(), vec![0; EXTENT_BYTES as usize]);
     assert_eq!(
-        (image.examine(6).checksum, image.examine(3).checksum),
+        (image.scrub_extent(6).checksum, image.scrub_extent(3).checksum),
         (ChecksumState::Absent, ChecksumState::Whole)
     );
     image.file.set_len(DATA_OFFSET + EXTENT_BYTES).unwrap();
@@ -116,7 +116,7 @@ fn holes_are_hashed_as_zeros_without_reading() {
     // Ten thousand of them.
     for extent in (0..last).step_by(375).chain([last]) {
         assert_eq!(image.hash(extent).unwrap(), zeros);
-        assert_eq!(image.examine(extent).hash, Some(zeros));
+        assert_eq!(image.scrub_extent(extent).hash, Some(zeros));
     }
     assert!(began.elapsed().as_secs() < 5, "20 GiB were read: {:?}", began.elapsed());
     image.store(&write(last * EXTENT_BYTES, 2), b"ab").unwrap();
@@ -192,18 +192,18 @@ fn changed_bytes_are_detected_and_a_write_invalidates_the_checksum_first() {
     let (path, image) = made(&dir);
     image.mark(&[1], &[]).unwrap();
     image.store(&write(EXTENT_BYTES, 4), b"data").unwrap();
-    let before = image.examine(1);
+    let before = image.scrub_extent(1);
     assert_eq!(before.checksum, ChecksumState::Absent);
     image.sync().unwrap();
     image.store_checksum(1, &before.hash.unwrap()).unwrap();
-    assert_eq!(image.examine(1), ExtentScan { checksum: ChecksumState::Whole, ..before });
+    assert_eq!(image.scrub_extent(1), ExtentScan { checksum: ChecksumState::Whole, ..before });
     let disk = OpenOptions::new().write(true).open(&path).unwrap();
     disk.write_all_at(b"rota", DATA_OFFSET + EXTENT_BYTES).unwrap();
-    let rotten = image.examine(1);
+    let rotten = image.scrub_extent(1);
     assert!(rotten.checksum == ChecksumState::Broken && rotten.hash != before.hash);
     assert_eq!(image.extent_from_disk(1).unwrap()[..4], *b"rota");
     image.mark(&[1], &[]).unwrap();
-    assert_eq!(image.examine(1).checksum, ChecksumState::Absent);
+    assert_eq!(image.scrub_extent(1).checksum, ChecksumState::Absent);
 }
 
 #[test]

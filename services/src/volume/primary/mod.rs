@@ -96,7 +96,7 @@ pub struct PrimaryView {
     /// Members that have not connected yet may have later writes than the local image.
     pub in_doubt: bool,
     /// Progress of the search for bit rot.
-    pub examination: Option<ScrubRecord>,
+    pub scrub: Option<ScrubRecord>,
     /// Counts the owner's ticks; if it stops, the owner is stuck.
     pub beats: u64,
 }

@@ -333,9 +333,9 @@ impl PrimaryOwner {
         view.in_doubt = self.machine.in_doubt();
         view.progress = self.machine.progress();
         view.in_sync.clone_from(self.machine.in_sync());
-        let examination = self.machine.scrub_record();
-        if view.examination.as_ref() != Some(examination) {
-            view.examination = Some(examination.clone());
+        let scrub = self.machine.scrub_record();
+        if view.scrub.as_ref() != Some(scrub) {
+            view.scrub = Some(scrub.clone());
         }
         view.beats += 1;
     }

@@ -64,7 +64,7 @@ async fn record_findings(
     let found: Vec<(VolumeName, ScrubRecord)> = {
         let found = shared.lock();
         let here = found.replicas.iter().filter(|(_, r)| r.state == ReplicaState::Active);
-        here.filter_map(|(volume, r)| Some((volume.clone(), r.examination.clone()?))).collect()
+        here.filter_map(|(volume, r)| Some((volume.clone(), r.scrub.clone()?))).collect()
     };
     for (volume, record) in found {
         for text in sentences(&state, &volume, &record) {
