@@ -243,15 +243,15 @@ impl BackupRecord {
     /// The record after a test restore. `failed`: why the restore counts as failed, and when that ends.
     pub fn after_test_restore(
         &self,
-        mut drill: TestRestore,
+        mut test_restore: TestRestore,
         failed: Option<(FailureEnds, String)>,
         now: UnixMs,
     ) -> Self {
-        drill.at = now;
-        let before = self.drill.as_ref().and_then(|drill| drill.failure.as_ref());
-        drill.failure = failed.map(|(passes, why)| BackupFailure::next(before, now, passes, why));
-        let drilled = if drill.failure.is_none() { Some(now) } else { self.drilled };
-        Self { drilled, drill: Some(drill), ..self.clone() }
+        test_restore.at = now;
+        let before = self.drill.as_ref().and_then(|test_restore| test_restore.failure.as_ref());
+        test_restore.failure = failed.map(|(passes, why)| BackupFailure::next(before, now, passes, why));
+        let drilled = if test_restore.failure.is_none() { Some(now) } else { self.drilled };
+        Self { drilled, drill: Some(test_restore), ..self.clone() }
     }
 }
 
@@ -291,12 +291,16 @@ mod tests {
 
     #[test]
     fn a_test_restore_shows_both_message_counts_if_they_differ() {
-        let mut drill = TestRestore { files: 214, bytes: 3 << 20, ..TestRestore::default() };
-        assert_eq!(drill.to_string(), "214 files, 3 MiB");
-        (drill.message_files, drill.by_imap, drill.started_ms) = (Some(57), Some(57), Some(2140));
-        assert_eq!(drill.to_string(), "214 files, 3 MiB, 57 messages by IMAP, the service started in 2.1 s");
-        drill.by_imap = Some(3);
-        assert!(drill.to_string().contains("3 messages by IMAP, 57 message files"), "{drill}");
+        let mut test_restore = TestRestore { files: 214, bytes: 3 << 20, ..TestRestore::default() };
+        assert_eq!(test_restore.to_string(), "214 files, 3 MiB");
+        (test_restore.message_files, test_restore.by_imap, test_restore.started_ms) =
+            (Some(57), Some(57), Some(2140));
+        assert_eq!(
+            test_restore.to_string(),
+            "214 files, 3 MiB, 57 messages by IMAP, the service started in 2.1 s"
+        );
+        test_restore.by_imap = Some(3);
+        assert!(test_restore.to_string().contains("3 messages by IMAP, 57 message files"), "{test_restore}");
     }
 
     #[test]

@@ -172,11 +172,11 @@ fn next_task(
         return (Task::Prove, made, format!("the last backup of {subject} at {friend} is not proved yet"));
     }
     if wish.test_restore_every > 0 {
-        let drill = test_restore_due(wish, record, now);
-        if drill <= now {
+        let test_due = test_restore_due(wish, record, now);
+        if test_due <= now {
             return (
                 Task::TestRestore,
-                drill,
+                test_due,
                 format!("it is time to try a restore of {subject} from {friend}"),
             );
         }
@@ -199,7 +199,7 @@ fn next_task(
 fn test_restore_due(wish: &BackupSchedule, record: &BackupRecord, now: u64) -> u64 {
     let drilled = record.drilled.and_then(|drilled| plausible_time(drilled, now));
     let regular = drilled.map_or(0, |drilled| drilled.saturating_add(wish.test_restore_every));
-    match record.drill.as_ref().and_then(|drill| drill.failure.as_ref()) {
+    match record.drill.as_ref().and_then(|test_restore| test_restore.failure.as_ref()) {
         Some(failure) if failure.at <= now => {
             let wait =
                 TEST_RESTORE_BACK_OFF.saturating_mul(1 << failure.count.saturating_sub(1).min(16)).min(DAY);

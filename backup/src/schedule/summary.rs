@@ -79,7 +79,7 @@ fn test_restore_text(
     now: u64,
 ) -> Option<(bool, String)> {
     let age = |at: u64| duration_text(now.saturating_sub(at));
-    let failure = record.drill.as_ref().and_then(|drill| drill.failure.as_ref());
+    let failure = record.drill.as_ref().and_then(|test_restore| test_restore.failure.as_ref());
     if let Some(failure) = failure {
         let again = format!("`thermidor backup check {} --from {friend} --drill` tries again", wish.subject);
         let words = format!(

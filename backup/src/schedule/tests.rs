@@ -361,7 +361,7 @@ fn backups_stay_regular_over_a_month() {
                     *backups.entry(decision.friend.to_string()).or_insert(0u64) += 1;
                 }
                 Task::Prove => record.proven = record.made,
-                Task::TestRestore | Task::Ask => panic!("no drill is wished, and no head was signed"),
+                Task::TestRestore | Task::Ask => panic!("no test restore is wanted, and no head was signed"),
                 Task::Forget(_) | Task::Repair => panic!("only a person requests that"),
             }
         }

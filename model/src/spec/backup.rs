@@ -12,7 +12,7 @@ use crate::name::HomeName;
 /// Allowed interval of backups, ms.
 const EVERY_MS: std::ops::RangeInclusive<u64> = 60_000..=31 * 86_400_000;
 /// Allowed interval of test restores, ms.
-const DRILL_MS: std::ops::RangeInclusive<u64> = 60_000..=366 * 86_400_000;
+const TEST_RESTORE_MS: std::ops::RangeInclusive<u64> = 60_000..=366 * 86_400_000;
 /// Allowed pause before a failed backup is tried again, ms.
 const RETRY_MS: std::ops::RangeInclusive<u64> = 1_000..=RETRY_MAX_MS;
 
@@ -30,7 +30,7 @@ pub(super) fn read(key: &Key, node: &Node, path: &str, findings: &mut Findings) 
     let drill_ms = match fields.take("drill") {
         None => Some(TEST_RESTORE_DEFAULT_MS),
         Some(node) if text(node, &fields.at("drill"), findings) == Some("never") => Some(0),
-        Some(node) => duration(node, &fields.at("drill"), DRILL_MS, findings),
+        Some(node) => duration(node, &fields.at("drill"), TEST_RESTORE_MS, findings),
     };
     let retry_ms = match fields.take("retry") {
         None => Some(RETRY_DEFAULT_MS),

@@ -73,17 +73,17 @@ pub struct TestRestoreLine {
 }
 
 impl From<&TestRestore> for TestRestoreLine {
-    fn from(drill: &TestRestore) -> Self {
+    fn from(test_restore: &TestRestore) -> Self {
         Self {
-            at_ms: drill.at,
-            files: drill.files,
-            bytes: drill.bytes,
-            message_files: drill.message_files,
-            by_imap: drill.by_imap,
-            started_ms: drill.started_ms,
-            text: drill.to_string(),
-            failure: drill.failure.as_ref().map(|f| f.why.clone()),
-            failures: drill.failure.as_ref().map_or(0, |f| f.count),
+            at_ms: test_restore.at,
+            files: test_restore.files,
+            bytes: test_restore.bytes,
+            message_files: test_restore.message_files,
+            by_imap: test_restore.by_imap,
+            started_ms: test_restore.started_ms,
+            text: test_restore.to_string(),
+            failure: test_restore.failure.as_ref().map(|f| f.why.clone()),
+            failures: test_restore.failure.as_ref().map_or(0, |f| f.count),
         }
     }
 }

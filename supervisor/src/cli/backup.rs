@@ -97,12 +97,16 @@ fn row(line: &BackupLine) -> [String; 7] {
 /// The result of the last restore test.
 fn tried(line: &BackupLine) -> String {
     match &line.drill {
-        Some(drill) if drill.failure.is_some() => {
-            format!("failed {}: {}", local_time(drill.at_ms), drill.failure.as_deref().unwrap_or_default())
+        Some(test_restore) if test_restore.failure.is_some() => {
+            format!(
+                "failed {}: {}",
+                local_time(test_restore.at_ms),
+                test_restore.failure.as_deref().unwrap_or_default()
+            )
         }
-        Some(drill) => match drill.by_imap {
-            Some(shown) => format!("{}, {shown} messages", local_time(drill.at_ms)),
-            None => local_time(drill.at_ms),
+        Some(test_restore) => match test_restore.by_imap {
+            Some(shown) => format!("{}, {shown} messages", local_time(test_restore.at_ms)),
+            None => local_time(test_restore.at_ms),
         },
         None => line.drilled_ms.map_or("-".into(), local_time),
     }
@@ -160,7 +164,7 @@ fn order(
     for (subject, friend, at_ms) in &ordered.pairs {
         match wait(paths, subject, friend, *at_ms, false)? {
             (line, None) => match line.drill.filter(|d| task == BackupTask::Drill && d.at_ms >= *at_ms) {
-                Some(drill) => println!("{subject} at {friend}: done: {}", drill.text),
+                Some(test_restore) => println!("{subject} at {friend}: done: {}", test_restore.text),
                 None => println!("{subject} at {friend}: done"),
             },
             (_, Some(why)) => {

@@ -57,18 +57,18 @@ pub async fn run(
     door: &VaultConnection,
     was: &BackupRecord,
 ) -> BackupRecord {
-    let mut drill = TestRestore::default();
+    let mut test_restore = TestRestore::default();
     let done = match Sandbox::make(backups, &round.subject, &round.vault).await {
         Ok(scratch) => {
             let trial = RunningTestRestore { backups, state, round, door, scratch: &scratch };
-            let done = trial.carry_out(was, &mut drill).await;
+            let done = trial.carry_out(was, &mut test_restore).await;
             scratch.clear(&backups.queue).await;
             done
         }
         Err(failed) => Err(failed),
     };
     let record =
-        was.after_test_restore(drill, done.err().map(|failed| (failed.passes, failed.why)), unix_ms());
+        was.after_test_restore(test_restore, done.err().map(|failed| (failed.passes, failed.why)), unix_ms());
     let (weight, text) = told(&round.subject, &round.vault, was, &record);
     let key = format!("drill/{}/{}", round.subject, round.vault);
     if let Err(e) = backups.node.propose(Command::Tell { weight, key, text }, within(TELL_MAX)).await {
@@ -79,7 +79,8 @@ pub async fn run(
 
 /// The event. The first failure that a person has to look into is mailed, and so is its end.
 fn told(subject: &Subject, friend: &HomeName, was: &BackupRecord, record: &BackupRecord) -> (Weight, String) {
-    let failure = |record: &BackupRecord| record.drill.as_ref().and_then(|drill| drill.failure.clone());
+    let failure =
+        |record: &BackupRecord| record.drill.as_ref().and_then(|test_restore| test_restore.failure.clone());
     let needs =
         |record: &BackupRecord| failure(record).filter(|f| f.passes == FailureEnds::ByAPerson).is_some();
     let weight = if needs(was) != needs(record) { Weight::Mail } else { Weight::Note };
@@ -103,9 +104,13 @@ struct RunningTestRestore<'a> {
 }
 
 impl RunningTestRestore<'_> {
-    async fn carry_out(&self, was: &BackupRecord, drill: &mut TestRestore) -> Result<(), TestRestoreError> {
+    async fn carry_out(
+        &self,
+        was: &BackupRecord,
+        test_restore: &mut TestRestore,
+    ) -> Result<(), TestRestoreError> {
         let Subject::Service(service) = &self.round.subject else {
-            return self.restore(was, drill).await;
+            return self.restore(was, test_restore).await;
         };
         let spec = self.state.spec().and_then(|spec| spec.services.get(service));
         let spec = spec.ok_or_else(|| {
@@ -114,11 +119,11 @@ impl RunningTestRestore<'_> {
         // Before the restore: without the image it would be for nothing.
         let plan = self.plan(service, spec)?;
         self.backups.engine.ensure_image(&plan.image).await.map_err(|e| self.no_image(service, &e))?;
-        self.restore(was, drill).await?;
+        self.restore(was, test_restore).await?;
         match &spec.recipe {
             Some(RecipeSpec::Mail(settings)) => {
                 let boxes = self.boxes(spec).await?;
-                drill.message_files = Some(boxes.message_count());
+                test_restore.message_files = Some(boxes.message_count());
                 let config = self.backups.specs.mail_config(self.state, service, settings);
                 let config = config.map_err(|e| TestRestoreError::for_a_person(format!("{e:#}")))?;
                 let (config, password) =
@@ -128,9 +133,9 @@ impl RunningTestRestore<'_> {
                 let authority = mail_authority(self.state, settings);
                 let knock = ServiceCheck::imap(&settings.hostname, &authority)
                     .map_err(TestRestoreError::for_a_person)?;
-                let watch = self.start(service, &plan, &knock, drill).await?;
+                let watch = self.start(service, &plan, &knock, test_restore).await?;
                 let shown = watch.count(&knock, config.accounts.keys(), &password).await?;
-                drill.by_imap = Some(shown.values().sum());
+                test_restore.by_imap = Some(shown.values().sum());
                 boxes.check_shown(&shown).map_err(TestRestoreError::for_a_person)
             }
             Some(RecipeSpec::Vault(settings)) => {
@@ -141,10 +146,10 @@ impl RunningTestRestore<'_> {
                     &self.scratch.config(),
                 );
                 written.map_err(|e| TestRestoreError::for_a_person(format!("{e:#}")))?;
-                self.start(service, &plan, &ServiceCheck::of(spec), drill).await.map(drop)
+                self.start(service, &plan, &ServiceCheck::of(spec), test_restore).await.map(drop)
             }
             Some(RecipeSpec::Yacy(_)) | None => {
-                self.start(service, &plan, &ServiceCheck::of(spec), drill).await.map(drop)
+                self.start(service, &plan, &ServiceCheck::of(spec), test_restore).await.map(drop)
             }
         }
     }
@@ -169,12 +174,16 @@ impl RunningTestRestore<'_> {
         TestRestoreError::for_now(format!("{here} can't get the image of {service}: {error}"))
     }
 
-    async fn restore(&self, was: &BackupRecord, drill: &mut TestRestore) -> Result<(), TestRestoreError> {
+    async fn restore(
+        &self,
+        was: &BackupRecord,
+        test_restore: &mut TestRestore,
+    ) -> Result<(), TestRestoreError> {
         let target = self.scratch.restored();
         let free = free_for_test_restore(self.scratch.dir())
             .map_err(|e| TestRestoreError::for_now(format!("{}: {e}", self.scratch.dir().display())))?;
         let restored = self.round.test_restore(&target, free, was).await.map_err(|e| self.blame(&e))?;
-        (drill.files, drill.bytes) = (restored.files, restored.bytes);
+        (test_restore.files, test_restore.bytes) = (restored.files, restored.bytes);
         Ok(())
     }
 
@@ -207,7 +216,7 @@ impl RunningTestRestore<'_> {
         service: &'a ServiceName,
         plan: &ContainerSpec,
         knock: &ServiceCheck,
-        drill: &mut TestRestore,
+        test_restore: &mut TestRestore,
     ) -> Result<TestedService<'a>, TestRestoreError> {
         let restored = self.scratch.restored();
         for mount in plan.mounts.iter().filter(|mount| mount.host.starts_with(&restored)) {
@@ -228,7 +237,7 @@ impl RunningTestRestore<'_> {
         })?;
         let watch = TestedService::watch(engine, service, &started, began).await?;
         let took = watch.wait(knock).await?;
-        drill.started_ms = Some(u64::try_from(took.as_millis()).unwrap_or(u64::MAX));
+        test_restore.started_ms = Some(u64::try_from(took.as_millis()).unwrap_or(u64::MAX));
         Ok(watch)
     }
 }
