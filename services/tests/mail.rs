@@ -40,7 +40,7 @@ async fn mail_sent_by_smtp_arrives_by_imap_also_with_alias_and_detail() {
     }
     let mut sender = Sender::connect(SocketAddr::new(ip, 25), None).await.unwrap();
     let nobody = sender.recipient("nobody@example.org").await;
-    assert!(nobody.starts_with("550 5.1.1"), "refused at the door, not bounced later: {nobody}");
+    assert!(nobody.starts_with("550 5.1.1"), "refused during the SMTP session, not bounced later: {nobody}");
 }
 
 #[tokio::test]
@@ -225,16 +225,17 @@ async fn one_host_can_use_only_half_of_the_connections() {
     let Some(stage) = TestEngine::set("one_host_can_use_only_half_of_the_connections").await else { return };
     let paper = paper();
     let ip = serve(&stage, &household(&paper)).await;
-    let door = SocketAddr::new(ip, 10025);
+    let smtp_address = SocketAddr::new(ip, 10025);
     let greedy = header([192, 0, 2, 9]);
     let mut held = vec![];
     for _ in 0..100 {
-        held.extend(Sender::connect(door, Some(&greedy)).await);
+        held.extend(Sender::connect(smtp_address, Some(&greedy)).await);
     }
     assert!(held.len() >= 20, "a mail server that has much to deliver: {}", held.len());
     let mut others = vec![];
     for host in 10..20 {
-        others.push(Sender::connect(door, Some(&header([192, 0, 2, host]))).await.expect("a greeting"));
+        others
+            .push(Sender::connect(smtp_address, Some(&header([192, 0, 2, host]))).await.expect("a greeting"));
     }
 }
 

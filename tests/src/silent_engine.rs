@@ -71,7 +71,7 @@ impl Drop for EngineProxy {
             // it.
             let back = fs::rename(&self.engine, &self.socket);
             if !thread::panicking() {
-                joined.expect("the door's thread");
+                joined.expect("the proxy's thread");
                 back.expect("the engine's socket back in its place");
             }
         }

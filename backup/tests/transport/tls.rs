@@ -201,7 +201,7 @@ async fn a_forwarder_connects_to_the_vault_reports_errors_and_closes_when_droppe
         }
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
-    panic!("the door is open still");
+    panic!("the port is still open");
 }
 
 #[tokio::test]

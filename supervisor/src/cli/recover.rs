@@ -231,7 +231,7 @@ impl Answers {
 struct ExportOffer {
     vault: HomeName,
     home: HomeName,
-    door: VaultConnection,
+    connection: VaultConnection,
     snapshot: Snapshot,
     /// The later of this machine's clock and the friend's: the clock of a bare machine may be behind.
     now: UnixMs,
@@ -333,10 +333,10 @@ impl ExportSearch<'_> {
         restic: &Restic,
         addresses: &[String],
     ) -> Result<(HomeName, HomeName, Vec<ExportOffer>), String> {
-        let door = KitConnector(self.kit).open(addresses).await.map_err(|e| not_let_in(&e))?;
-        let (vault, home) = (door.vault.clone(), door.home.clone());
-        let repository = self.repository(&door)?;
-        let blamed = |why: &dyn std::fmt::Display| door.last_error().unwrap_or_else(|| why.to_string());
+        let connection = KitConnector(self.kit).open(addresses).await.map_err(|e| not_let_in(&e))?;
+        let (vault, home) = (connection.vault.clone(), connection.home.clone());
+        let repository = self.repository(&connection)?;
+        let blamed = |why: &dyn std::fmt::Display| connection.last_error().unwrap_or_else(|| why.to_string());
         let mut snapshots = match restic.snapshots(&repository).await {
             Err(ResticError::Missing) => Vec::new(),
             snapshots => snapshots.map_err(|e| blamed(&e))?,
@@ -348,7 +348,8 @@ impl ExportSearch<'_> {
             return Ok((vault, home, Vec::new()));
         }
         eprintln!("{vault} has a backup of {home} from {}.", snapshots[0].time);
-        let friends = VaultClient::clock_at(door.local_address(), &home, &vault).await.unwrap_or_default();
+        let friends =
+            VaultClient::clock_at(connection.local_address(), &home, &vault).await.unwrap_or_default();
         // A snapshot from the future was made by a clock that was ahead.
         let newest =
             snapshots.iter().find(|s| !s.is_ahead(unix_ms().max(friends))).map(|s| s.time.as_millisecond());
@@ -357,7 +358,7 @@ impl ExportSearch<'_> {
         let offer = |snapshot| ExportOffer {
             vault: vault.clone(),
             home: home.clone(),
-            door: door.clone(),
+            connection: connection.clone(),
             snapshot,
             now,
         };
@@ -365,13 +366,13 @@ impl ExportSearch<'_> {
         Ok((vault.clone(), home.clone(), offers))
     }
 
-    fn repository(&self, door: &VaultConnection) -> Result<Repository, String> {
+    fn repository(&self, connection: &VaultConnection) -> Result<Repository, String> {
         let folder =
             Folder::new(FOLDER).ok_or_else(|| format!("invalid name of a vault's folder: {FOLDER}"))?;
-        let key = self.kit.repository(&door.vault).map_err(|e| e.to_string())?;
+        let key = self.kit.repository(&connection.vault).map_err(|e| e.to_string())?;
         Ok(Repository {
-            at: door.local_address(),
-            home: door.home.clone(),
+            at: connection.local_address(),
+            home: connection.home.clone(),
             folder,
             password: None,
             key,
@@ -384,8 +385,9 @@ impl ExportSearch<'_> {
         thermidor_backup::home_export::make_private(&target).map_err(|e| e.to_string())?;
         let restore =
             Restore { snapshot: offer.snapshot.id.clone(), target: target.clone(), only: None, verify: true };
-        let blamed = |why: &dyn std::fmt::Display| offer.door.last_error().unwrap_or_else(|| why.to_string());
-        restic.restore(&self.repository(&offer.door)?, &restore).await.map_err(|e| blamed(&e))?;
+        let blamed =
+            |why: &dyn std::fmt::Display| offer.connection.last_error().unwrap_or_else(|| why.to_string());
+        restic.restore(&self.repository(&offer.connection)?, &restore).await.map_err(|e| blamed(&e))?;
         let home = HomeExport::read_from(&target, self.kit).map_err(|e| chain(&e))?;
         if home.state.home.as_ref() != Some(&offer.home) {
             return Err("it belongs to another home".into());

@@ -131,22 +131,24 @@ fn malformed_input_and_silent_connections_on_every_port_stop_nothing_and_cost_li
     let assault = |home: &RecordHome| -> Result<()> {
         for name in RADIATORS {
             let radiator = home.radiator(name)?;
-            let (doors, local) = (ports(radiator)?, sockets(radiator)?);
-            println!("{name} listens at {doors:?} and {local:?}");
+            let (addresses, local) = (ports(radiator)?, sockets(radiator)?);
+            println!("{name} listens at {addresses:?} and {local:?}");
             ensure!(
-                [7000, 7470, 7471].iter().all(|port| doors.iter().any(|d| d.port() == *port)),
-                "{doors:?}"
+                [7000, 7470, 7471].iter().all(|port| addresses.iter().any(|at| at.port() == *port)),
+                "{addresses:?}"
             );
             ensure!(
-                doors.len() >= 4 && local.len() == 3,
-                "a volume's port and three sockets: {doors:?}, {local:?}"
+                addresses.len() >= 4 && local.len() == 3,
+                "a volume's port and three sockets: {addresses:?}, {local:?}"
             );
             let mut held = Vec::new();
-            for door in doors {
+            for address in addresses {
                 held.extend(
-                    home.home.lab.as_client(|| malformed_input::open_silent_connections(door, SILENT))??,
+                    home.home
+                        .lab
+                        .as_client(|| malformed_input::open_silent_connections(address, SILENT))??,
                 );
-                home.home.lab.as_client(|| malformed_input::send_malformed(door))??;
+                home.home.lab.as_client(|| malformed_input::send_malformed(address))??;
             }
             for path in &local {
                 malformed_input::send_malformed_local(path)?;

@@ -124,9 +124,10 @@ fn a_lease_lost_between_start_and_registration_ends_the_container() {
         let limit = Duration::from_secs(30);
         let fault = |home: &RecordHome| {
             let radiator = home.radiator(&active)?;
-            let door = EngineProxy::start(radiator)?;
+            let proxy = EngineProxy::start(radiator)?;
             kill(&container(radiator))?;
-            let started = || Ok((door.start_requests() > 0 && !container(radiator).is_empty()).then_some(()));
+            let started =
+                || Ok((proxy.start_requests() > 0 && !container(radiator).is_empty()).then_some(()));
             until(limit, "the container to be started again", started)?;
             let known = std::fs::read_to_string(radiator.paths()?.run.join(REGISTRY_FILE))?;
             ensure!(
@@ -141,10 +142,10 @@ fn a_lease_lost_between_start_and_registration_ends_the_container() {
             println!(
                 "ended {} ms after the cut, {} starts unanswered",
                 cut.elapsed().as_millis(),
-                door.start_requests()
+                proxy.start_requests()
             );
             ensure!(radiator.unit("run", |u| u.signal(Signal::CONT))?, "the daemon is gone");
-            drop(door);
+            drop(proxy);
             home.home.lab.heal()?;
             killed.context("its lease is lost")
         };

@@ -33,17 +33,17 @@ fn shows(data: &Path) -> Result<Arc<ClientConfig>> {
 }
 
 /// Whether a server accepts our certificate.
-fn is_taken(config: &Arc<ClientConfig>, door: SocketAddr) -> Result<bool> {
+fn is_taken(config: &Arc<ClientConfig>, address: SocketAddr) -> Result<bool> {
     let name = ServerName::try_from(thermidor_raft::identity::SERVER_NAME)?;
-    let stream = TcpStream::connect_timeout(&door, Duration::from_secs(2))?;
+    let stream = TcpStream::connect_timeout(&address, Duration::from_secs(2))?;
     stream.set_read_timeout(Some(TAKEN_AFTER))?;
     let mut tls = StreamOwned::new(ClientConnection::new(config.clone(), name)?, stream);
     match tls.read(&mut [0; 1]) {
         Err(e) if matches!(e.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut) => Ok(true),
         Ok(0) => Ok(false),
-        Ok(_) => anyhow::bail!("{door} sent data first"),
+        Ok(_) => anyhow::bail!("{address} sent data first"),
         Err(e) => {
-            println!("{door}: {e}");
+            println!("{address}: {e}");
             Ok(false)
         }
     }
@@ -77,9 +77,9 @@ fn a_stolen_radiator_is_out_and_what_is_on_its_disk_opens_nothing() {
     let rest: Vec<&str> = RADIATORS.into_iter().filter(|name| *name != stolen).collect();
     let volume = state(&home, rest[0]).unwrap().volumes.values().next().unwrap().port;
     let thief = copied(&home, &stolen).unwrap();
-    let doors = [HOME_PORT, TUNNEL_PORT, volume];
+    let ports = [HOME_PORT, TUNNEL_PORT, volume];
     // The volume's port is not tried: it would take the thief for the active radiator and end that one's session.
-    let taken = taken_at(&home, thief.path(), rest[0], &doors[..2]).unwrap();
+    let taken = taken_at(&home, thief.path(), rest[0], &ports[..2]).unwrap();
     assert_eq!(taken, [true; 2], "a member is let in");
 
     let writer = home.writer(&home.service_address(), "theft").unwrap();
@@ -108,10 +108,10 @@ fn a_stolen_radiator_is_out_and_what_is_on_its_disk_opens_nothing() {
     assert_eq!(epochs(&before.1), epochs(&after.1), "there is no failover");
     assert_ne!(before.1.authority_pem, after.1.authority_pem);
     for (name, other) in [(rest[0], rest[1]), (rest[1], rest[0])] {
-        let taken = taken_at(&home, thief.path(), name, &doors).unwrap();
+        let taken = taken_at(&home, thief.path(), name, &ports).unwrap();
         assert!(!taken.contains(&true), "the thief is let in by {name}: {taken:?}");
         let member = copied(&home, other).unwrap();
-        let taken = taken_at(&home, member.path(), name, &doors[..2]).unwrap();
+        let taken = taken_at(&home, member.path(), name, &ports[..2]).unwrap();
         assert_eq!(taken, [true; 2], "{other} is let in by {name}");
     }
 

@@ -144,11 +144,11 @@ fn deliver(home: &Home) -> Result<u64> {
         run(home, &format!("echo '{password}' | '{thermidor}' mail account add {account}"))?;
     }
     let salon = home.lab.radiator(SALON)?.address();
-    let door = |port: u16| SocketAddr::from((salon, port));
+    let at_port = |port: u16| SocketAddr::from((salon, port));
     let send = |prefix: &str, count: u64, to: &[&str]| -> Result<DeliveryReport, _> {
-        let (to_door, count) = (door(25).to_string(), count.to_string());
+        let (smtp_address, count) = (at_port(25).to_string(), count.to_string());
         let addresses: Vec<String> = to.iter().map(|account| format!("{account}@maison.example")).collect();
-        let mut args = vec!["smtp", "--to", &to_door, "--prefix", prefix, "--count", &count];
+        let mut args = vec!["smtp", "--to", &smtp_address, "--prefix", prefix, "--count", &count];
         args.extend(addresses.iter().flat_map(|address| ["--rcpt", address]));
         ClientProcess::start(&home.lab, &args, &[])?.report()
     };
@@ -171,7 +171,7 @@ fn deliver(home: &Home) -> Result<u64> {
     let kept = home.lab.as_client(|| -> Result<(), String> {
         let told = |e| format!("{e:?}");
         let user = format!("{account}@maison.example");
-        let mut imap = Imap::open(door(993), &user, password).map_err(told)?;
+        let mut imap = Imap::open(at_port(993), &user, password).map_err(told)?;
         imap.ask("CREATE \"Vieux papiers\"").map_err(told)?;
         for n in 0..3 {
             imap.append("\"Vieux papiers\"", &BTreeSet::new(), &format!("kept-{n}")).map_err(told)?;

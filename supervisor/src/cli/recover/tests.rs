@@ -47,9 +47,9 @@ fn home(dir: &Path) -> HomeExport {
 /// Backs the home up at a friend, sealed with the kit `sealed_by`.
 async fn keep(dir: &Path, kit: &Kit, at: &Friend, home: &HomeExport, sealed_by: &Kit) {
     let own = OwnCertificate::new(&kit.transport().unwrap(), 3).unwrap();
-    let door = Forwarder::open(vec![at.address.clone()], own, Pin::Anybody, PATIENCE).await.unwrap();
+    let forwarder = Forwarder::open(vec![at.address.clone()], own, Pin::Anybody, PATIENCE).await.unwrap();
     let repository = Repository {
-        at: door.at(),
+        at: forwarder.at(),
         home: HomeName::new("maison").unwrap(),
         folder: Folder::new(FOLDER).unwrap(),
         password: None,

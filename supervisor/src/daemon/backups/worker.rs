@@ -118,9 +118,10 @@ impl BackupJob {
         if let (Subject::Service(service), Some(spec)) = (&self.subject, state.spec())
             && spec.backup_mode(service) != thermidor_model::backup::BackupMode::Running
         {
-            let doors = self.pairs.iter().map(|pair| Box::pin(connect_to_vault(&backups.node, &pair.friend)));
+            let attempts =
+                self.pairs.iter().map(|pair| Box::pin(connect_to_vault(&backups.node, &pair.friend)));
             if !self.pairs.is_empty() {
-                futures::future::select_ok(doors).await?;
+                futures::future::select_ok(attempts).await?;
             }
         }
         Ok((restic, Some(BackupSource::take(backups, state, &self.subject).await?)))
@@ -242,13 +243,13 @@ impl JobContext<'_> {
         &self,
         pair: &PairTask,
         round: &VaultJob<'_>,
-        door: &VaultConnection,
+        connection: &VaultConnection,
         was: &BackupRecord,
     ) -> BackupRecord {
         let (backups, state) = (self.backups, self.state);
         match (self.source, pair.task) {
             (Some(source), _) => self.sent(pair, round, source, was).await,
-            (None, Task::TestRestore) => test_restore::run(backups, state, round, door, was).await,
+            (None, Task::TestRestore) => test_restore::run(backups, state, round, connection, was).await,
             (None, Task::Ask) => round.audit(was, unix_ms).await,
             (None, Task::Forget(Forget::Everything)) if is_wanted(&wanted_backups(state), &pair.key()) => {
                 failed(
@@ -313,8 +314,8 @@ impl JobContext<'_> {
     async fn at(&self, work: &PairTask, was: &BackupRecord) -> BackupRecord {
         let (backups, state, friend) = (self.backups, self.state, &work.friend);
         let Some(home) = state.home.clone() else { return was.clone() };
-        let door = match connect_to_vault(&backups.node, friend).await {
-            Ok(door) => door,
+        let connection = match connect_to_vault(&backups.node, friend).await {
+            Ok(connection) => connection,
             Err(e) => {
                 // This home may have been recovered elsewhere: then the friend has a signed statement about it.
                 if e.downcast_ref::<DialError>().is_some_and(|e| e.refusal().is_some()) {
@@ -323,7 +324,7 @@ impl JobContext<'_> {
                 return failed(was, passes_of(&e), format!("{e:#}"));
             }
         };
-        if (work.task.needs_source() || matches!(work.task, Task::Forget(_))) && door.read_only {
+        if (work.task.needs_source() || matches!(work.task, Task::Forget(_))) && connection.read_only {
             let why = format!(
                 "{friend} accepts no backup until somebody there confirms generation {} of this home: \
                  run `thermidor friend confirm {home}` there",
@@ -333,8 +334,8 @@ impl JobContext<'_> {
         }
         let round = VaultJob {
             restic: self.restic,
-            at: door.local_address(),
-            kit: &door.kit,
+            at: connection.local_address(),
+            kit: &connection.kit,
             home,
             generation: state.generation,
             vault: friend.clone(),
@@ -343,9 +344,9 @@ impl JobContext<'_> {
             challenges: super::challenge_file(&backups.paths.data, &work.folder, friend),
         };
         let mut record = tokio::select! {
-            record = self.carried_out(work, &round, &door, was) => record,
+            record = self.carried_out(work, &round, &connection, was) => record,
             // restic would retry for minutes, although that cannot help.
-            why = door.wait_for_refusal() => {
+            why = connection.wait_for_refusal() => {
                 backups.refused.notify_one();
                 return failed(was, FailureEnds::ByAPerson, why);
             }
@@ -354,7 +355,7 @@ impl JobContext<'_> {
             return record;
         }
         // restic reports only that the vault is unreachable; the connection knows why.
-        if let (Some(failure), Some(trouble)) = (&mut record.failure, door.last_error())
+        if let (Some(failure), Some(trouble)) = (&mut record.failure, connection.last_error())
             && failure.passes == FailureEnds::ByItself
         {
             failure.why = trouble;
@@ -428,12 +429,16 @@ mod tests {
 
     #[test]
     fn an_unreachable_friend_is_retried_and_a_refusal_needs_a_person() {
-        let door = |failed: ConnectError| anyhow::Error::from(DialError(vec![("alice".into(), failed)]));
+        let dial_error =
+            |failed: ConnectError| anyhow::Error::from(DialError(vec![("alice".into(), failed)]));
         let refused = io::Error::from(io::ErrorKind::ConnectionRefused);
-        assert_eq!(passes_of(&door(ConnectError::Unreachable(refused))), FailureEnds::ByItself);
-        assert_eq!(passes_of(&door(ConnectError::Silent(Duration::from_secs(1)))), FailureEnds::ByItself);
-        assert_eq!(passes_of(&door(ConnectError::NotKnown)), FailureEnds::ByItself);
-        assert_eq!(passes_of(&door(ConnectError::Stranger)), FailureEnds::ByAPerson);
+        assert_eq!(passes_of(&dial_error(ConnectError::Unreachable(refused))), FailureEnds::ByItself);
+        assert_eq!(
+            passes_of(&dial_error(ConnectError::Silent(Duration::from_secs(1)))),
+            FailureEnds::ByItself
+        );
+        assert_eq!(passes_of(&dial_error(ConnectError::NotKnown)), FailureEnds::ByItself);
+        assert_eq!(passes_of(&dial_error(ConnectError::Stranger)), FailureEnds::ByAPerson);
         assert_eq!(passes_of(&anyhow::anyhow!("the home has no recovery kit")), FailureEnds::ByItself);
     }
 }

@@ -92,7 +92,11 @@ pub async fn connect_with_kit(
     let known = state.friends.get(friend).filter(|known| known.is_confirmed());
     let known =
         known.with_context(|| format!("{friend} is not a friend: `thermidor friend ls` lists them"))?;
-    let door = open(&known.identity.addresses, kit, state.generation, pinned_key(known)).await?;
-    anyhow::ensure!(door.vault == *friend, "the vault of {friend} now calls itself {}", door.vault);
-    Ok(door)
+    let connection = open(&known.identity.addresses, kit, state.generation, pinned_key(known)).await?;
+    anyhow::ensure!(
+        connection.vault == *friend,
+        "the vault of {friend} now calls itself {}",
+        connection.vault
+    );
+    Ok(connection)
 }

@@ -227,7 +227,7 @@ impl Probes {
                 Err(e) => Probed { healthy: None, legs: vec![], trouble: format!("{e:#}") },
             },
             Some(RecipeSpec::Yacy(_)) => match client_address(state, own, spec, &[yacy::HTTP]) {
-                Some(door) => yacy::probe(door.port()).run(service, door.ip(), &self.engine).await,
+                Some(address) => yacy::probe(address.port()).run(service, address.ip(), &self.engine).await,
                 None => Probed { healthy: None, legs: vec![], trouble: "its port is not published".into() },
             },
             Some(RecipeSpec::Vault(settings)) => self.probe_vault(state, service, spec, settings).await,

@@ -16,7 +16,7 @@ use thermidor_model::state::State;
 use thermidor_services::probe::{Leg, Probed};
 
 /// How long the vault may take to answer: longer than connections are parked during a move.
-const DOOR_MAX: Duration = Duration::from_secs(12);
+const CONNECT_MAX: Duration = Duration::from_secs(12);
 
 impl Probes {
     /// Connects to the vault as a friend does. Without a recovery kit there is no probe, because the vault does not
@@ -38,13 +38,13 @@ impl Probes {
             Ok(key) => key,
             Err(e) => return unknown(format!("{e:#}")),
         };
-        let Some(door) = client_address(state, self.node.address().ip(), spec, &[VAULT_PORT]) else {
+        let Some(address) = client_address(state, self.node.address().ip(), spec, &[VAULT_PORT]) else {
             return unknown(format!("its port {VAULT_PORT} is not published"));
         };
         let begun = Instant::now();
         let mut legs = Vec::new();
         let looked = async {
-            knock(door, &key, state.generation, DOOR_MAX).await?;
+            knock(address, &key, state.generation, CONNECT_MAX).await?;
             legs.push(Leg { name: "connect", took: begun.elapsed() });
             let status = vault_status_of(&self.paths, service).await?;
             all_open(state, service, settings, &status)
@@ -57,13 +57,13 @@ impl Probes {
 /// Checks that the other side holds this home's key and behaves like a vault: it recognizes its own home and gives it
 /// no access.
 async fn knock(
-    door: SocketAddr,
+    address: SocketAddr,
     key: &TransportKeyPair,
     generation: u64,
     patience: Duration,
 ) -> Result<(), String> {
     let own = OwnCertificate::new(key, generation).map_err(|e| e.to_string())?;
-    match dial_vault(&[door.to_string()], &own, Pin::Key(key.public()), patience).await {
+    match dial_vault(&[address.to_string()], &own, Pin::Key(key.public()), patience).await {
         Ok(_) => Ok(()),
         Err(DialError(failed)) if failed.iter().any(|(_, why)| is_vaults_own(why)) => Ok(()),
         Err(why) => Err(format!("no friend can connect: {why}")),
@@ -108,13 +108,13 @@ mod tests {
     #[tokio::test(flavor = "multi_thread")]
     async fn a_vault_answers_its_own_home_and_one_that_is_silent_gone_or_unknown_is_reported() {
         let lender = Lender::new("alpes", &Kit::generate().unwrap(), 1).await;
-        let door: SocketAddr = lender.address.parse().unwrap();
-        assert_eq!(knock(door, &lender.own, 1, DOOR_MAX).await, Ok(()));
+        let address: SocketAddr = lender.address.parse().unwrap();
+        assert_eq!(knock(address, &lender.own, 1, CONNECT_MAX).await, Ok(()));
         let other = Kit::generate().unwrap().transport().unwrap();
-        let stranger = knock(door, &other, 1, DOOR_MAX).await.unwrap_err();
+        let stranger = knock(address, &other, 1, CONNECT_MAX).await.unwrap_err();
         assert!(stranger.contains("answers with another key"), "{stranger}");
 
-        let nobody = knock(([127, 0, 0, 1], free_port()).into(), &lender.own, 1, DOOR_MAX).await;
+        let nobody = knock(([127, 0, 0, 1], free_port()).into(), &lender.own, 1, CONNECT_MAX).await;
         assert!(nobody.unwrap_err().contains("can't be reached"));
         // The kernel accepts the connections, but nothing reads from them.
         let frozen = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();

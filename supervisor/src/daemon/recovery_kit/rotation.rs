@@ -168,9 +168,9 @@ impl Change<'_> {
         if subjects.is_empty() {
             return Ok(());
         }
-        let door = connect_with_kit(self.state, friend, shown).await?;
+        let connection = connect_with_kit(self.state, friend, shown).await?;
         for subject in subjects {
-            if self.round(&door, friend, &subject).add_password(self.before).await? {
+            if self.round(&connection, friend, &subject).add_password(self.before).await? {
                 info!(%friend, %subject, "the new recovery kit opens the backups there");
                 admitted.insert((friend.clone(), subject, self.key));
             }
@@ -180,9 +180,9 @@ impl Change<'_> {
 
     /// Finishes the change at a friend that has confirmed the new kit. If this is interrupted, all of it is done again.
     async fn hand_over(&self, friend: &HomeName) -> anyhow::Result<()> {
-        let door = connect_with_kit(self.state, friend, self.new).await?;
+        let connection = connect_with_kit(self.state, friend, self.new).await?;
         for subject in subjects_at(self.state, friend) {
-            let round = self.round(&door, friend, &subject);
+            let round = self.round(&connection, friend, &subject);
             if !round.add_password(self.before).await? {
                 continue;
             }
@@ -211,11 +211,16 @@ impl Change<'_> {
         Ok(())
     }
 
-    fn round<'a>(&'a self, door: &VaultConnection, friend: &HomeName, subject: &Subject) -> VaultJob<'a> {
+    fn round<'a>(
+        &'a self,
+        connection: &VaultConnection,
+        friend: &HomeName,
+        subject: &Subject,
+    ) -> VaultJob<'a> {
         let folder = self.state.backup_folder(subject);
         VaultJob {
             restic: self.restic,
-            at: door.local_address(),
+            at: connection.local_address(),
             kit: self.new,
             home: self.home.clone(),
             generation: self.state.generation,

@@ -150,8 +150,8 @@ impl Restores {
         purpose: ReadPurpose,
     ) -> anyhow::Result<Option<SnapshotOffer>> {
         let (subject, data) = (&Subject::Service(service.clone()), &self.paths.data);
-        let door = &connect_to_vault(&self.node, friend).await?;
-        let place = BackupPlace { state, subject, door, purpose, data };
+        let connection = &connect_to_vault(&self.node, friend).await?;
+        let place = BackupPlace { state, subject, connection, purpose, data };
         let backups = match wish.as_of_s {
             Some(time_s) => place.made_until(time_s).await?,
             None => place.present().await?,

@@ -37,7 +37,7 @@ pub(super) enum ReadPurpose {
 pub(super) struct BackupPlace<'a> {
     pub state: &'a State,
     pub subject: &'a Subject,
-    pub door: &'a VaultConnection,
+    pub connection: &'a VaultConnection,
     pub purpose: ReadPurpose,
     /// This radiator's data folder.
     pub data: &'a Path,
@@ -53,7 +53,7 @@ pub(super) struct FriendBackups {
     /// Folder for what is known about this repository, whatever the purpose.
     pub cache: PathBuf,
     repository: Repository,
-    door: VaultConnection,
+    connection: VaultConnection,
     restic: Restic,
     contents: OnceCell<Contents>,
 }
@@ -91,28 +91,28 @@ impl BackupPlace<'_> {
             Ok(None) => present,
             // Another attempt may find the later backup.
             Err(e)
-                if self.door.last_error().is_some()
+                if self.connection.last_error().is_some()
                     || matches!(e.downcast_ref(), Some(ResticError::Unreachable(_))) =>
             {
                 Err(e)
             }
             Err(e) => {
-                tracing::info!(friend = %self.door.vault, "its view of the past can't be used: {e:#}");
+                tracing::info!(friend = %self.connection.vault, "its view of the past can't be used: {e:#}");
                 present
             }
         }
     }
 
     async fn view(&self, as_of: Option<u64>) -> anyhow::Result<FriendBackups> {
-        let Self { state, subject, door, purpose, data } = *self;
-        let (friend, folder) = (&door.vault, state.backup_folder(subject));
+        let Self { state, subject, connection, purpose, data } = *self;
+        let (friend, folder) = (&connection.vault, state.backup_folder(subject));
         let repository = Repository {
-            at: door.local_address(),
-            home: door.home.clone(),
+            at: connection.local_address(),
+            home: connection.home.clone(),
             folder: Folder::new(folder)
                 .with_context(|| format!("{subject} is not a valid folder name in a vault"))?,
             password: None,
-            key: door.kit.repository(friend)?,
+            key: connection.kit.repository(friend)?,
             as_of,
         };
         let cache_for = |name: &str| data.join("restore").join(format!("{name}-{subject}-{friend}"));
@@ -125,34 +125,35 @@ impl BackupPlace<'_> {
         let restic = Restic::find(ResticSettings::new(cache)).await?;
         let snapshots = match restic.snapshots(&repository).await {
             Err(ResticError::Missing) => Vec::new(),
-            snapshots => snapshots.map_err(|e| blame(door, e))?,
+            snapshots => snapshots.map_err(|e| blame(connection, e))?,
         };
         let (partial, clock) =
             if snapshots.is_empty() { Default::default() } else { self.unsigned(&repository.folder).await? };
         // The friend's clock or this one may be behind, hardly both.
         let now = unix_ms().max(clock);
-        let (cache, door, contents) = (cache_for("contents"), door.clone(), OnceCell::new());
-        Ok(FriendBackups { snapshots, partial, now, cache, repository, door, restic, contents })
+        let (cache, connection, contents) = (cache_for("contents"), connection.clone(), OnceCell::new());
+        Ok(FriendBackups { snapshots, partial, now, cache, repository, connection, restic, contents })
     }
 
     /// The snapshots that the home has not signed as complete, and the friend's time.
     async fn unsigned(&self, folder: &Folder) -> anyhow::Result<(BTreeSet<BlobName>, UnixMs)> {
-        let Self { state, subject, door, .. } = *self;
-        let stream = TcpStream::connect(door.local_address())
+        let Self { state, subject, connection, .. } = *self;
+        let stream = TcpStream::connect(connection.local_address())
             .await
             .context("connecting to the forwarder on this machine")?;
         let mut client =
-            VaultClient::handshake(stream, door.home.clone(), door.vault.clone(), None, PATIENCE).await?;
-        let mut partial = match client.unsigned_snapshots(folder, &door.kit.signer()?.public()).await {
+            VaultClient::handshake(stream, connection.home.clone(), connection.vault.clone(), None, PATIENCE)
+                .await?;
+        let mut partial = match client.unsigned_snapshots(folder, &connection.kit.signer()?.public()).await {
             // What restic reads is authenticated anyway, so an invalid list is no reason to give up.
             Err(e) if e.is_from_vault() => {
-                tracing::warn!(%subject, friend = %door.vault, "can't tell which snapshots lack files: {e}");
+                tracing::warn!(%subject, friend = %connection.vault, "can't tell which snapshots lack files: {e}");
                 BTreeSet::new()
             }
             unsigned => unsigned?,
         };
         // The snapshot that the home recorded last is complete, even if the list does not say so yet.
-        let known = state.backups.get(subject).and_then(|records| records.get(&door.vault));
+        let known = state.backups.get(subject).and_then(|records| records.get(&connection.vault));
         let noted = known.and_then(|record| record.snapshot.as_deref());
         partial.retain(|name| noted.is_none_or(|noted| !name.to_string().starts_with(noted)));
         Ok((partial, client.clock().unwrap_or_default()))
@@ -176,7 +177,7 @@ impl FriendBackups {
 
     /// An error of reading, with the connection's reason for it.
     pub fn blame(&self, error: ResticError) -> anyhow::Error {
-        blame(&self.door, error)
+        blame(&self.connection, error)
     }
 }
 
@@ -187,7 +188,7 @@ pub(super) fn tree_of(snapshot: &Snapshot) -> anyhow::Result<BlobName> {
 
 /// restic reports only that the vault is unreachable; the connection knows why. That does not apply to other errors,
 /// such as a full disk.
-fn blame(door: &VaultConnection, error: ResticError) -> anyhow::Error {
-    let trouble = if passes(&error) == FailureEnds::ByItself { door.last_error() } else { None };
+fn blame(connection: &VaultConnection, error: ResticError) -> anyhow::Error {
+    let trouble = if passes(&error) == FailureEnds::ByItself { connection.last_error() } else { None };
     trouble.map_or_else(|| error.into(), anyhow::Error::msg)
 }

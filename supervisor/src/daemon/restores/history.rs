@@ -63,9 +63,9 @@ impl Restores {
         subject: &Subject,
         friend: &HomeName,
     ) -> anyhow::Result<BackupHistory> {
-        let (door, data) = (&connect_to_vault(&self.node, friend).await?, &self.paths.data);
+        let (connection, data) = (&connect_to_vault(&self.node, friend).await?, &self.paths.data);
         let backups =
-            BackupPlace { state, subject, door, purpose: ReadPurpose::Answer, data }.present().await?;
+            BackupPlace { state, subject, connection, purpose: ReadPurpose::Answer, data }.present().await?;
         // A file that can't be parsed only costs the time to count again.
         let stored =
             read_if_there(&backups.cache.join(COUNTS))?.and_then(|json| serde_json::from_slice(&json).ok());

@@ -70,9 +70,9 @@ impl MailHome {
 
     /// Has the friend delete a snapshot, as a thief with the home's key could.
     async fn delete_snapshot(&self, friend: &Friend, id: &str) {
-        let door = connect_to_vault(&self.node, &friend.name).await.unwrap();
-        let (home, vault) = (door.home.clone(), door.vault.clone());
-        let stream = tokio::net::TcpStream::connect(door.local_address()).await.unwrap();
+        let connection = connect_to_vault(&self.node, &friend.name).await.unwrap();
+        let (home, vault) = (connection.home.clone(), connection.vault.clone());
+        let stream = tokio::net::TcpStream::connect(connection.local_address()).await.unwrap();
         let client =
             VaultClient::handshake(stream, home.clone(), vault.clone(), None, Duration::from_secs(60));
         let says = StatementBody::Delete(vec![(BlobKind::Snapshots, BlobName::read(id).unwrap())]);
@@ -86,7 +86,7 @@ impl MailHome {
             folder: "mail".into(),
             says,
         };
-        client.await.unwrap().announce(&door.kit.signer().unwrap().sign(&list).unwrap()).await.unwrap();
+        client.await.unwrap().announce(&connection.kit.signer().unwrap().sign(&list).unwrap()).await.unwrap();
     }
 
     async fn refusal(&self, wish: RestoreOptions) -> String {

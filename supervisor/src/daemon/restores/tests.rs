@@ -104,10 +104,10 @@ impl MailHome {
     }
 
     async fn back_up_with(&self, friend: &Friend, volume: &str, settings: ResticSettings) -> String {
-        let door = connect_to_vault(&self.node, &friend.name).await.unwrap();
+        let connection = connect_to_vault(&self.node, &friend.name).await.unwrap();
         let repository = Repository {
-            at: door.local_address(),
-            home: door.home.clone(),
+            at: connection.local_address(),
+            home: connection.home.clone(),
             folder: Folder::new("mail").unwrap(),
             password: None,
             key: kit(&self.node).unwrap().unwrap().repository(&friend.name).unwrap(),
@@ -122,7 +122,7 @@ impl MailHome {
         std::fs::create_dir(stage.join("volumes")).unwrap();
         let (from, to) = (self.root(), stage.join("volumes").join(volume));
         assert!(std::process::Command::new("cp").arg("-a").args([from, to]).status().unwrap().success());
-        let source = Source { dir: stage, home: door.home.clone(), tag: "mail".into(), parent: None };
+        let source = Source { dir: stage, home: connection.home.clone(), tag: "mail".into(), parent: None };
         restic.backup(&repository, &source, &Default::default()).await.unwrap().snapshot.to_string()
     }
 

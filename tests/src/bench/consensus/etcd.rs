@@ -168,11 +168,11 @@ impl Etcd {
     pub async fn connect(&self, count: usize) -> Result<Vec<Arc<EtcdConnection>>> {
         let (leader, _, _) = self.roles()?;
         let tls = self.tls.client()?;
-        let mut doors = Vec::new();
+        let mut connections = Vec::new();
         for _ in 0..count {
-            doors.push(Arc::new(EtcdConnection::open(leader, tls.clone()).await?));
+            connections.push(Arc::new(EtcdConnection::open(leader, tls.clone()).await?));
         }
-        Ok(doors)
+        Ok(connections)
     }
 
     /// Opens a connection to a member that is not the leader.

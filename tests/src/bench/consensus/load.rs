@@ -47,19 +47,19 @@ pub struct Measured {
 /// Runs the callers for this time, after a warm-up that is not counted. They share keys and connections evenly. A
 /// failed put ends the run, since none may fail here.
 pub async fn run<D: StoreClient>(
-    doors: &[Arc<D>],
+    connections: &[Arc<D>],
     callers: usize,
     first: u64,
     warm_up: Duration,
     time: Duration,
 ) -> Result<Measured> {
-    ensure!(!doors.is_empty() && callers > 0, "there are no callers or connections");
+    ensure!(!connections.is_empty() && callers > 0, "there are no callers or connections");
     let begin = Instant::now() + warm_up;
     let end = begin + time;
     let tasks: Vec<_> = (0..callers)
         .map(|caller| {
-            let door = doors[caller % doors.len()].clone();
-            tokio::spawn(call(door, caller, first, begin, end))
+            let connection = connections[caller % connections.len()].clone();
+            tokio::spawn(call(connection, caller, first, begin, end))
         })
         .collect();
     let mut measured = Measured { latencies_ms: Vec::new(), per_second: 0.0, last: LastValues::new() };
@@ -74,7 +74,7 @@ pub async fn run<D: StoreClient>(
 
 /// One caller. A put counts if it was acknowledged within the time.
 async fn call<D: StoreClient>(
-    door: Arc<D>,
+    connection: Arc<D>,
     caller: usize,
     first: u64,
     begin: Instant,
@@ -86,7 +86,7 @@ async fn call<D: StoreClient>(
     loop {
         let sent = Instant::now();
         let value = value(number);
-        door.put(key.clone(), value).await?;
+        connection.put(key.clone(), value).await?;
         let answered = Instant::now();
         if answered >= begin && answered < end {
             latencies.push(answered.duration_since(sent).as_secs_f64() * 1000.0);

@@ -30,10 +30,10 @@ struct Tally {
 
 /// Kills the leader during puts and starts it again; returns the acknowledged puts that are missing.
 pub async fn kill_the_leader(ground: &BenchEnvironment, home: &mut RaftHome) -> Result<Vec<String>> {
-    let doors = home.connect(CONNECTIONS)?;
+    let connections = home.connect(CONNECTIONS)?;
     let end = Instant::now() + TIME;
     let tasks: Vec<_> = (0..CALLERS)
-        .map(|caller| tokio::spawn(call(doors[caller % doors.len()].clone(), caller, end)))
+        .map(|caller| tokio::spawn(call(connections[caller % connections.len()].clone(), caller, end)))
         .collect();
     tokio::time::sleep(BEFORE).await;
     let leader = home.leader()?;
@@ -63,14 +63,14 @@ pub async fn kill_the_leader(ground: &BenchEnvironment, home: &mut RaftHome) -> 
     Ok(lost)
 }
 
-async fn call(door: Arc<HomeConnection>, caller: usize, end: Instant) -> Result<Tally> {
+async fn call(connection: Arc<HomeConnection>, caller: usize, end: Instant) -> Result<Tally> {
     let mut account = Tally::default();
     let mut last = Instant::now();
     let mut number = (caller as u64) << 32;
     while Instant::now() < end {
         number += 1;
         let (key, value) = (format!("lost/{number}"), value(number));
-        match door.propose(key.clone(), &value).await {
+        match connection.propose(key.clone(), &value).await {
             Ok(Outcome::Done) => {
                 account.longest_gap = account.longest_gap.max(last.elapsed());
                 last = Instant::now();

@@ -87,8 +87,8 @@ fn measure(ground: &BenchEnvironment) -> Result<Vec<Figure>> {
 
 /// Runs one load on the home, and reads the values from both followers.
 async fn in_home(home: &mut RaftHome, callers: usize, connections: usize, first: u64) -> Result<Measured> {
-    let doors = home.connect(connections)?;
-    let measured = load::run(&doors, callers, first, WARM_UP, TIME).await?;
+    let clients = home.connect(connections)?;
+    let measured = load::run(&clients, callers, first, WARM_UP, TIME).await?;
     home.check_running()?;
     let leader = home.leader()?;
     for index in (0..home::MEMBERS.len()).filter(|index| *index != leader) {
@@ -100,8 +100,8 @@ async fn in_home(home: &mut RaftHome, callers: usize, connections: usize, first:
 
 /// Runs one load on etcd, and reads the values from a follower.
 async fn in_etcd(etcd: &mut Etcd, callers: usize, connections: usize, first: u64) -> Result<Measured> {
-    let doors = etcd.connect(connections).await?;
-    let measured = load::run(&doors, callers, first, WARM_UP, TIME).await?;
+    let clients = etcd.connect(connections).await?;
+    let measured = load::run(&clients, callers, first, WARM_UP, TIME).await?;
     etcd.check_running()?;
     let other = etcd.connect_to_follower().await?;
     for (key, values) in &measured.last {

@@ -18,15 +18,15 @@ const BYTES: usize = 16 << 20;
 
 /// Runs all uploads and returns the vault's peak memory, MiB.
 pub async fn peak_memory(vault: &Vault) -> Result<f64> {
-    let door = vault.door().await?;
-    let answer = post(door.at(), "/bob/mail/?create=true", &[]).await?;
+    let forwarder = vault.forwarder().await?;
+    let answer = post(forwarder.at(), "/bob/mail/?create=true", &[]).await?;
     ensure!(answer.starts_with("HTTP/1.1 200"), "no repository: {answer}");
     let mut content = vec![0; BYTES];
     StdRng::seed_from_u64(1789).fill(&mut content[..]);
     let content = Arc::new(content);
     let mut uploads = JoinSet::new();
     for number in 0..UPLOADS {
-        let (at, content) = (door.at(), content.clone());
+        let (at, content) = (forwarder.at(), content.clone());
         uploads.spawn(async move {
             // The first bytes differ, since the vault stores equal contents only once.
             let first = number.to_le_bytes();

@@ -84,7 +84,7 @@ impl Vault {
     }
 
     /// A port on loopback that forwards to the vault over TLS.
-    pub async fn door(&self) -> Result<Forwarder> {
+    pub async fn forwarder(&self) -> Result<Forwarder> {
         let own = OwnCertificate::new(&key(2)?, 1)?;
         let pin = Pin::Key(key(1)?.public());
         Ok(Forwarder::open(vec![self.at.to_string()], own, pin, OPEN).await?)
@@ -115,15 +115,15 @@ fn opens(at: SocketAddr) -> Result<()> {
 
 /// Measures a backup into a new repository and a restore, and checks the number of restored messages.
 pub async fn measure(side: Side, place: &Path, source: &Path, messages: u64) -> Result<Timings> {
-    let (mut servers, mut door, mut watch) = (Vec::new(), None, None);
+    let (mut servers, mut forwarder, mut watch) = (Vec::new(), None, None);
     let repository = match side {
         Side::Folder => place.join("repository").display().to_string(),
         Side::Vault => {
             let vault = Vault::start(place)?;
-            let open = vault.door().await?;
+            let open = vault.forwarder().await?;
             let url = format!("rest:http://{}/bob/mail/", open.at());
             watch = Some(SamplingProxy::begin(&at_the_friends(open.at())?, ChallengeStore::default()).await?);
-            (servers, door) = (vec![vault.process], Some(open));
+            (servers, forwarder) = (vec![vault.process], Some(open));
             url
         }
         Side::Rclone => {
@@ -146,7 +146,7 @@ pub async fn measure(side: Side, place: &Path, source: &Path, messages: u64) -> 
             "no challenge was drawn of what was backed up"
         );
     }
-    drop(door);
+    drop(forwarder);
     for mut server in servers {
         server.check_running()?;
     }

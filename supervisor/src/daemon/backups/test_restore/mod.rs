@@ -54,13 +54,13 @@ pub async fn run(
     backups: &Backups,
     state: &State,
     round: &VaultJob<'_>,
-    door: &VaultConnection,
+    connection: &VaultConnection,
     was: &BackupRecord,
 ) -> BackupRecord {
     let mut test_restore = TestRestore::default();
     let done = match Sandbox::make(backups, &round.subject, &round.vault).await {
         Ok(scratch) => {
-            let trial = RunningTestRestore { backups, state, round, door, scratch: &scratch };
+            let trial = RunningTestRestore { backups, state, round, connection, scratch: &scratch };
             let done = trial.carry_out(was, &mut test_restore).await;
             scratch.clear(&backups.queue).await;
             done
@@ -99,7 +99,7 @@ struct RunningTestRestore<'a> {
     backups: &'a Backups,
     state: &'a State,
     round: &'a VaultJob<'a>,
-    door: &'a VaultConnection,
+    connection: &'a VaultConnection,
     scratch: &'a Sandbox,
 }
 
@@ -190,7 +190,7 @@ impl RunningTestRestore<'_> {
     /// restic reports only that the vault is unreachable; the connection knows why.
     fn blame(&self, error: &JobError) -> TestRestoreError {
         let why = match error.passes() {
-            FailureEnds::ByItself => self.door.last_error(),
+            FailureEnds::ByItself => self.connection.last_error(),
             FailureEnds::ByAPerson => None,
         };
         TestRestoreError { passes: error.passes(), why: why.unwrap_or_else(|| error.to_string()) }

@@ -37,12 +37,12 @@ impl KitHome {
 
     /// Backs mail up with the kit that the friend knows.
     async fn back_up(&self, lender: &Lender, source: &Path) -> BackupRecord {
-        let door = connect_to_vault(&self.node, &lender.name).await.unwrap();
+        let connection = connect_to_vault(&self.node, &lender.name).await.unwrap();
         let (restic, subject) = (self.queue.restic(&self.paths).await.unwrap(), Subject::Service(mail()));
         let round = VaultJob {
             restic,
-            at: door.local_address(),
-            kit: &door.kit,
+            at: connection.local_address(),
+            kit: &connection.kit,
             home: HomeName::new("maison").unwrap(),
             generation: 1,
             vault: lender.name.clone(),
@@ -60,10 +60,10 @@ impl KitHome {
     /// Whether `kit` opens mail's repository, on a connection authenticated with the kit `shown`.
     async fn opens(&self, lender: &Lender, shown: &Kit, kit: &Kit) -> bool {
         let state = self.state();
-        let door = connect_with_kit(&state, &lender.name, shown).await.unwrap();
+        let connection = connect_with_kit(&state, &lender.name, shown).await.unwrap();
         let repository = thermidor_backup::restic::Repository {
-            at: door.local_address(),
-            home: door.home.clone(),
+            at: connection.local_address(),
+            home: connection.home.clone(),
             folder: thermidor_backup::vault::Folder::new("mail").unwrap(),
             password: None,
             key: kit.repository(&lender.name).unwrap(),
