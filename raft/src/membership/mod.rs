@@ -2,6 +2,7 @@
 
 pub mod bootstrap;
 pub(crate) mod feature_level;
+pub(crate) mod identity_status;
 pub(crate) mod invitation;
 pub(crate) mod join;
 pub mod join_code;
@@ -15,5 +16,4 @@ pub(crate) mod own_status;
 pub(crate) mod peer_check;
 pub mod recover;
 pub mod rescue;
-pub(crate) mod standing;
 pub(crate) mod voters;

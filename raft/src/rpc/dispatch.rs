@@ -2,7 +2,7 @@
 
 use crate::identity::{Credentials, PeerCertificate, key_rotation, vouching};
 use crate::leadership::rolled_back_disk;
-use crate::membership::{feature_level, join, join_code, peer_check, standing};
+use crate::membership::{feature_level, identity_status, join, join_code, peer_check};
 use crate::node::{Node, decode, encode};
 use crate::rpc::call_error::CallError;
 use crate::rpc::connection::RequestError;
@@ -44,7 +44,7 @@ enum Admission {
 /// in our state joined while this member was away: its certificate proves that, and it may even lead.
 fn admit(asker: &Requester, verb: &str, ours: u64, state: &State, credentials: &Credentials) -> Admission {
     let shown = match asker {
-        Requester::Stranger if [join::VERB, join_code::VERB, standing::VERB].contains(&verb) => {
+        Requester::Stranger if [join::VERB, join_code::VERB, identity_status::VERB].contains(&verb) => {
             return Admission::Newcomer;
         }
         Requester::Stranger => return Admission::Unknown,
@@ -87,7 +87,7 @@ pub(crate) async fn serve(
         Admission::Newcomer if verb == join_code::VERB => {
             return join_code::answer(node, &body).map(Bytes::from);
         }
-        Admission::Newcomer if verb == standing::VERB => return standing::answer(node, &body),
+        Admission::Newcomer if verb == identity_status::VERB => return identity_status::answer(node, &body),
         Admission::Newcomer => return join::admit(node, &body, deadline).await,
         Admission::WeAreOld(generation) => {
             node.pool().note_generation(generation);
