@@ -178,7 +178,7 @@ async fn a_new_leader_learns_since_when_the_old_one_can_have_proven_nothing() {
             let mut proven_ns = 0;
             loop {
                 let asked_ns = thermidor_host::clock::boottime_ns();
-                match old.barrier().await {
+                match old.read_index().await.map(drop) {
                     Ok(()) => proven_ns = asked_ns,
                     Err(_) => return proven_ns,
                 }
@@ -206,7 +206,7 @@ async fn without_a_quorum_commands_fail_with_the_reason() {
     let soon = Instant::now() + Duration::from_secs(3);
     let error = last.node.propose(event("alone"), soon).await.unwrap_err();
     assert!(matches!(error, ProposeError::NoLeader(_) | ProposeError::Unknown(_)), "{error}");
-    assert!(last.node.barrier().await.is_err());
+    assert!(last.node.read_index().await.is_err());
     assert!(!events(&state(&last.node)).contains("alone"));
     last.node.shutdown().await;
 }
@@ -241,7 +241,7 @@ async fn leadership_is_handed_over_without_an_election_and_without_a_failed_writ
     let before_any_election = Instant::now() + Duration::from_millis(4_500);
     old.transfer_leader(to.id(), before_any_election).await.unwrap();
     eventually("it leads", || to.leadership().borrow().is_me).await;
-    to.barrier().await.unwrap();
+    to.read_index().await.unwrap();
     let leadership = to.leadership().borrow().clone();
     assert_eq!((leadership.term, leadership.by_election), (term + 1, false));
     stop.store(true, Ordering::Relaxed);

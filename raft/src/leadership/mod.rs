@@ -25,7 +25,7 @@ pub struct Leadership {
     /// The leader, if one is known.
     pub leader: Option<NodeId>,
     /// This member leads, and a quorum has acknowledged it at least once. Another may have been elected meanwhile: only
-    /// `Node::barrier` proves that this one still leads.
+    /// `Node::read_index` proves that this one still leads.
     pub is_me: bool,
     /// CLOCK_BOOTTIME, ns, at which `is_me` became true; 0 while it is not.
     pub since_boottime_ns: u64,

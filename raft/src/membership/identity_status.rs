@@ -13,14 +13,14 @@ use thermidor_model::NodeId;
 pub(crate) const VERB: &str = "home/standing";
 
 #[derive(Serialize, Deserialize)]
-struct StandingRequest {
+struct IdentityRequest {
     node: NodeId,
     /// BLAKE3 of its public key, hex.
     key: String,
 }
 
 #[derive(Serialize, Deserialize)]
-struct StandingAnswer {
+struct IdentityAnswer {
     generation: u64,
     /// The home has a member with this number and this key.
     is_member: bool,
@@ -30,42 +30,42 @@ struct StandingAnswer {
 
 /// What a home says about a machine's identity.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Standing {
+pub enum IdentityStatus {
     Member,
     Refused(Refusal),
     /// It is another home, or can't tell.
     Unknown,
 }
 
-impl StandingAnswer {
+impl IdentityAnswer {
     /// Numbers and generations of another home mean nothing for this identity.
-    fn standing(&self, own_generation: u64, is_own_home: bool) -> Standing {
+    fn status(&self, own_generation: u64, is_own_home: bool) -> IdentityStatus {
         match self.generation {
-            generation if generation == own_generation && self.is_member => Standing::Member,
-            generation if !is_own_home || generation < own_generation => Standing::Unknown,
-            generation if generation > own_generation => Standing::Refused(Refusal::Outdated),
-            _ if self.has_left => Standing::Refused(Refusal::Left),
-            _ => Standing::Unknown,
+            generation if generation == own_generation && self.is_member => IdentityStatus::Member,
+            generation if !is_own_home || generation < own_generation => IdentityStatus::Unknown,
+            generation if generation > own_generation => IdentityStatus::Refused(Refusal::Outdated),
+            _ if self.has_left => IdentityStatus::Refused(Refusal::Left),
+            _ => IdentityStatus::Unknown,
         }
     }
 }
 
 /// Asks the home of a token about this identity. The token is not used up, and its secret is not sent.
-pub async fn standing(identity: &Identity, token: &Token) -> Result<Standing, JoinError> {
-    let request = StandingRequest { node: identity.node(), key: identity.member_key.clone() };
-    match ask_anyone::<StandingAnswer>(token, VERB, &request).await {
-        Ok(answer) => Ok(answer.standing(identity.generation, token.fingerprint == identity.fingerprint())),
+pub async fn identity_status(identity: &Identity, token: &Token) -> Result<IdentityStatus, JoinError> {
+    let request = IdentityRequest { node: identity.node(), key: identity.member_key.clone() };
+    match ask_anyone::<IdentityAnswer>(token, VERB, &request).await {
+        Ok(answer) => Ok(answer.status(identity.generation, token.fingerprint == identity.fingerprint())),
         // A member of an earlier version.
-        Err(JoinError::Refused(_)) => Ok(Standing::Unknown),
+        Err(JoinError::Refused(_)) => Ok(IdentityStatus::Unknown),
         Err(e) => Err(e),
     }
 }
 
 pub(crate) fn answer(node: &Node, body: &[u8]) -> Result<Bytes, RequestError> {
-    let asked: StandingRequest = decode(body)?;
+    let asked: IdentityRequest = decode(body)?;
     let state = node.state().borrow().clone();
     let is_listed = state.members.contains_key(&asked.node);
-    encode(&StandingAnswer {
+    encode(&IdentityAnswer {
         generation: node.identity().generation,
         is_member: is_listed && state.keys.members.get(&asked.node) == Some(&asked.key),
         has_left: !is_listed && asked.node < state.next_node,
@@ -78,15 +78,23 @@ mod tests {
 
     #[test]
     fn only_its_own_home_can_refuse_a_machine_and_no_earlier_generation_of_it() {
-        let standing = |generation, is_member, has_left, is_own_home| {
-            StandingAnswer { generation, is_member, has_left }.standing(2, is_own_home)
+        let status = |generation, is_member, has_left, is_own_home| {
+            IdentityAnswer { generation, is_member, has_left }.status(2, is_own_home)
         };
-        assert_eq!(standing(2, true, false, true), Standing::Member);
-        assert_eq!(standing(2, true, false, false), Standing::Member, "it was off while keys were replaced");
-        assert_eq!(standing(2, false, true, true), Standing::Refused(Refusal::Left));
-        assert_eq!(standing(3, true, false, true), Standing::Refused(Refusal::Outdated));
-        assert_eq!(standing(2, false, false, true), Standing::Unknown, "that member has not heard of it yet");
-        assert_eq!(standing(1, false, true, true), Standing::Unknown);
-        assert_eq!(standing(3, false, true, false), Standing::Unknown);
+        assert_eq!(status(2, true, false, true), IdentityStatus::Member);
+        assert_eq!(
+            status(2, true, false, false),
+            IdentityStatus::Member,
+            "it was off while keys were replaced"
+        );
+        assert_eq!(status(2, false, true, true), IdentityStatus::Refused(Refusal::Left));
+        assert_eq!(status(3, true, false, true), IdentityStatus::Refused(Refusal::Outdated));
+        assert_eq!(
+            status(2, false, false, true),
+            IdentityStatus::Unknown,
+            "that member has not heard of it yet"
+        );
+        assert_eq!(status(1, false, true, true), IdentityStatus::Unknown);
+        assert_eq!(status(3, false, true, false), IdentityStatus::Unknown);
     }
 }

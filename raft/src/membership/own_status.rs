@@ -14,10 +14,10 @@ pub(crate) async fn watch(node: Node) {
             let state = state.borrow_and_update();
             state.next_node > node.id() && !state.members.contains_key(&node.id())
         };
-        node.0.standing.send_if_modified(|standing| {
-            let now = MemberStatus { seen_generation: highest, expelled: is_expelled || gone, ..*standing };
-            let changed = now != *standing;
-            *standing = now;
+        node.0.member_status.send_if_modified(|status| {
+            let now = MemberStatus { seen_generation: highest, expelled: is_expelled || gone, ..*status };
+            let changed = now != *status;
+            *status = now;
             changed
         });
         let change = async {

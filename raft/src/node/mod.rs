@@ -103,13 +103,13 @@ pub(crate) struct Inner {
     pub(crate) quiet: Mutex<PreviousLeaders>,
     state: watch::Receiver<Arc<State>>,
     pub(crate) leadership: watch::Receiver<Leadership>,
-    pub(crate) standing: watch::Sender<MemberStatus>,
+    pub(crate) member_status: watch::Sender<MemberStatus>,
     pub(crate) reverted: watch::Sender<Option<String>>,
     feature_level: u32,
     /// On the leader: members that run an older version of this program.
     pub(crate) older: watch::Sender<BTreeSet<NodeId>>,
     pub(crate) awaited_members: AwaitedMembers,
-    barriers: ReadIndexRounds,
+    read_index_rounds: ReadIndexRounds,
     changing: tokio::sync::Mutex<()>,
     /// Proposals in progress hold it shared; a transfer of leadership takes it exclusively.
     proposing: tokio::sync::RwLock<()>,
@@ -145,11 +145,6 @@ impl Node {
 
     pub(crate) fn is_stopped(&self) -> bool {
         self.0.stop.is_cancelled()
-    }
-
-    /// Proves that this member leads, and returns the index of the last log entry that the home had agreed on by then.
-    pub(crate) async fn read_index(&self) -> Result<u64, CallError> {
-        self.0.barriers.read_index().await
     }
 
     /// The members that are not sent the log yet.
@@ -209,7 +204,7 @@ impl Node {
 
     /// Whether this member still belongs to its home; the receiver is notified of changes.
     pub fn member_status(&self) -> watch::Receiver<MemberStatus> {
-        self.0.standing.subscribe()
+        self.0.member_status.subscribe()
     }
 
     /// Why other members refuse this one, if one of them did. That may be a member which knows less than the home does,
@@ -218,25 +213,25 @@ impl Node {
         // What was just answered is not published in the status yet.
         let seen_generation = *self.pool().generation().borrow();
         let is_expelled = *self.pool().expelled().borrow();
-        let status = *self.0.standing.borrow();
+        let status = *self.0.member_status.borrow();
         let now = MemberStatus { seen_generation, expelled: is_expelled || status.expelled, ..status };
         now.refusal().or_else(|| self.pool().was_refused_lately().then_some(Refusal::Unknown))
     }
 
     /// Proves that this member leads *now*, by a quorum round that begins after the call. Concurrent callers share
-    /// rounds.
-    pub async fn barrier(&self) -> Result<(), CallError> {
-        self.read_index().await.map(drop)
+    /// rounds. Returns the index of the last log entry that the home had agreed on by then.
+    pub async fn read_index(&self) -> Result<u64, CallError> {
+        self.0.read_index_rounds.read_index().await
     }
 
-    /// The same for a caller that can wait for the next heartbeat, which saves the round.
-    pub async fn barrier_by_heartbeat(&self) -> Result<(), CallError> {
+    /// The same proof, without the index, for a caller that can wait for the next heartbeat, which saves the round.
+    pub async fn read_index_by_heartbeat(&self) -> Result<(), CallError> {
         let wait = Duration::from_millis(self.identity().own.timing.heartbeat_ms * 2);
         let alone = self.0.leadership.borrow().voters.len() == 1;
         if !alone && heartbeat_proves(self.raft(), wait).await {
             return Ok(());
         }
-        self.barrier().await
+        self.read_index().await.map(drop)
     }
 
     /// On the leader: milliseconds since each other member last acknowledged it. A member that has not done so since

@@ -113,12 +113,12 @@ impl Node {
             handed,
             taken,
             quiet: Mutex::default(),
-            standing: watch::Sender::new(belongs),
+            member_status: watch::Sender::new(belongs),
             reverted: watch::Sender::new(None),
             feature_level,
             older: watch::Sender::default(),
             awaited_members,
-            barriers: ReadIndexRounds::start(
+            read_index_rounds: ReadIndexRounds::start(
                 raft.clone(),
                 check_quorum::start(raft.clone(), &timing, stop.clone()),
                 stop.clone(),

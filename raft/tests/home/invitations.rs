@@ -3,7 +3,7 @@
 use crate::harness::*;
 use thermidor_model::state::Role;
 use thermidor_model::{Command, Outcome};
-use thermidor_raft::{HomeClient, Identity, Refusal, Standing, last_known_name, standing};
+use thermidor_raft::{HomeClient, Identity, IdentityStatus, Refusal, identity_status, last_known_name};
 
 fn is_refused_to_witness(outcome: Outcome) -> bool {
     matches!(outcome, Outcome::Refused(why) if why.to_string().contains("a witness only votes"))
@@ -58,14 +58,14 @@ async fn a_home_tells_a_machine_whether_it_is_still_a_member() {
     let home = new_home(None).await;
     let bureau = add(&home.node, "bureau", false, None).await;
     let (identity, token) = (bureau.node.identity(), home.node.invite(PATIENCE).await.unwrap());
-    assert_eq!(standing(&identity, &token).await.unwrap(), Standing::Member);
+    assert_eq!(identity_status(&identity, &token).await.unwrap(), IdentityStatus::Member);
     eventually("its address is known", || state(&home.node).members[&2].address == bureau.node.address())
         .await;
     let peers = bureau.node.check_peers(&[bureau.node.address().port()]).await;
     assert!(matches!(&peers[..], [salon] if salon.node == 1 && salon.blocked_here.is_empty()), "{peers:?}");
 
     home.node.leave(2, [1].into(), deadline()).await.unwrap();
-    assert_eq!(standing(&identity, &token).await.unwrap(), Standing::Refused(Refusal::Left));
+    assert_eq!(identity_status(&identity, &token).await.unwrap(), IdentityStatus::Refused(Refusal::Left));
     assert_eq!(last_known_name(&bureau.data()).unwrap(), Some(name("bureau")));
     assert_eq!(state(&home.node).tokens.len(), 1, "asking uses no invitation up");
     shut_all(vec![home, bureau]).await;

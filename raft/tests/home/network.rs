@@ -47,15 +47,15 @@ async fn members_call_one_another_and_the_leader() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn concurrent_barriers_succeed_only_on_the_leader() {
+async fn concurrent_read_index_calls_succeed_only_on_the_leader() {
     let machines = three(None).await;
     let nodes: Vec<&Node> = machines.iter().map(|m| &m.node).collect();
     let lead = leader(&nodes).await;
-    let many = (0..500).map(|_| lead.barrier());
+    let many = (0..500).map(|_| lead.read_index());
     assert!(futures::future::join_all(many).await.iter().all(Result::is_ok));
     for node in nodes.iter().filter(|n| n.id() != lead.id()) {
-        assert_eq!(node.barrier().await, Err(CallError::NotLeader(Some(lead.id()))));
-        assert_eq!(node.barrier_by_heartbeat().await, Err(CallError::NotLeader(Some(lead.id()))));
+        assert_eq!(node.read_index().await, Err(CallError::NotLeader(Some(lead.id()))));
+        assert_eq!(node.read_index_by_heartbeat().await, Err(CallError::NotLeader(Some(lead.id()))));
     }
     shut_all(machines).await;
 }
@@ -66,13 +66,13 @@ async fn a_heartbeat_confirms_leadership_only_while_others_answer() {
     let nodes: Vec<&Node> = machines.iter().map(|m| &m.node).collect();
     let lead = leader(&nodes).await.clone();
     for _ in 0..20 {
-        assert_eq!(lead.barrier_by_heartbeat().await, Ok(()));
+        assert_eq!(lead.read_index_by_heartbeat().await, Ok(()));
     }
     let (last, others): (Vec<Machine>, Vec<Machine>) =
         machines.into_iter().partition(|m| m.node.id() == lead.id());
     shut_all(others).await;
     // Earlier acknowledgements do not count, even very recent ones.
-    assert!(lead.barrier_by_heartbeat().await.is_err());
+    assert!(lead.read_index_by_heartbeat().await.is_err());
     shut_all(last).await;
 }
 

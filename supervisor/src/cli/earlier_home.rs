@@ -15,7 +15,7 @@ use thermidor_raft::{Identity, last_known_name};
 
 /// What this machine knows about its place in the home that it has.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum OwnStanding {
+pub enum LocalMembership {
     /// A majority of its home answers it.
     Member,
     /// With the reason.
@@ -26,7 +26,7 @@ pub enum OwnStanding {
 
 /// The membership that a machine has before the command.
 pub struct EarlierHome {
-    pub standing: OwnStanding,
+    pub membership: LocalMembership,
     pub listen: Option<SocketAddr>,
     name: Option<RadiatorName>,
 }
@@ -38,23 +38,23 @@ impl EarlierHome {
         if !Identity::exists(&paths.data) {
             return Ok(None);
         }
-        let standing = match client::ask_for::<HomeStatus>(paths, &Request::Status) {
-            Ok(HomeStatus { refused: Some(why), .. }) => OwnStanding::Refused(why),
+        let membership = match client::ask_for::<HomeStatus>(paths, &Request::Status) {
+            Ok(HomeStatus { refused: Some(why), .. }) => LocalMembership::Refused(why),
             Ok(home) if home.outlived.as_ref().is_some_and(|newer| newer.stands_down) => {
-                OwnStanding::Refused(thermidor_raft::Refusal::Outdated.to_string())
+                LocalMembership::Refused(thermidor_raft::Refusal::Outdated.to_string())
             }
-            Ok(home) if home.quorum => OwnStanding::Member,
-            Ok(_) => OwnStanding::Unknown,
-            Err(_) => refusal::reason(paths).map_or(OwnStanding::Unknown, OwnStanding::Refused),
+            Ok(home) if home.quorum => LocalMembership::Member,
+            Ok(_) => LocalMembership::Unknown,
+            Err(_) => refusal::reason(paths).map_or(LocalMembership::Unknown, LocalMembership::Refused),
         };
         // What is damaged here is no reason to refuse a new beginning: there are defaults.
         let usual = || Some((Identity::load(&paths.data).ok()?.own.advertise_ip, HOME_PORT).into());
         let name = last_known_name(&paths.data).ok().flatten();
-        Ok(Some(Self { standing, listen: saved_address(paths).or_else(usual), name }))
+        Ok(Some(Self { membership, listen: saved_address(paths).or_else(usual), name }))
     }
 
     pub fn is_refused(&self) -> bool {
-        matches!(self.standing, OwnStanding::Refused(_))
+        matches!(self.membership, LocalMembership::Refused(_))
     }
 }
 

@@ -12,7 +12,9 @@ use std::time::{Duration, Instant};
 use thermidor_model::RadiatorName;
 use thermidor_model::name::HomeName;
 use thermidor_model::timing::Timing;
-use thermidor_raft::{Identity, InitError, InitOptions, Standing, Token, last_known_members, standing};
+use thermidor_raft::{
+    Identity, IdentityStatus, InitError, InitOptions, Token, identity_status, last_known_members,
+};
 
 /// How long the invitation that `init` prints is valid, s.
 const INVITATION_S: u64 = 3600;
@@ -125,9 +127,9 @@ fn invite_the_next(paths: &Paths) {
 /// Connects to the home as a machine with this token would.
 fn tried_address(paths: &Paths, token: &str) -> anyhow::Result<String> {
     let token: Token = token.parse()?;
-    let answer = runtime()?.block_on(standing(&Identity::load(&paths.data)?, &token))?;
+    let answer = runtime()?.block_on(identity_status(&Identity::load(&paths.data)?, &token))?;
     match (answer, token.addresses.first()) {
-        (Standing::Member, Some(address)) => Ok(format!("{} answers at {address}", token.home)),
+        (IdentityStatus::Member, Some(address)) => Ok(format!("{} answers at {address}", token.home)),
         _ => anyhow::bail!("what listens there does not know this radiator"),
     }
 }

@@ -3,7 +3,7 @@
 use crate::api::{CommandError, Request, client};
 use crate::cli::arguments::{refused, runtime};
 use crate::cli::checks::{self, clock, firewall, print_obstacle, print_step};
-use crate::cli::earlier_home::{EarlierHome, OwnStanding, choose_name, take_identity};
+use crate::cli::earlier_home::{EarlierHome, LocalMembership, choose_name, take_identity};
 use crate::cli::listen_address::{choose_address, is_own_port, print_ports, try_address};
 use crate::cli::{join_code, processes};
 use crate::paths::Paths;
@@ -13,7 +13,8 @@ use std::time::{Duration, Instant};
 use thermidor_model::state::Role;
 use thermidor_model::{RadiatorName, State};
 use thermidor_raft::{
-    Identity, JoinError, JoinOptions, Standing, Token, join_on_own_port, last_known_members, standing,
+    Identity, IdentityStatus, JoinError, JoinOptions, Token, identity_status, join_on_own_port,
+    last_known_members,
 };
 
 /// How long a new member may take to hear of the home's state.
@@ -43,7 +44,7 @@ pub struct JoinArgs {
 
 pub fn join(paths: &Paths, args: JoinArgs) -> Result<(), CommandError> {
     let earlier = EarlierHome::of(paths)?;
-    let is_member = earlier.as_ref().is_some_and(|earlier| earlier.standing == OwnStanding::Member);
+    let is_member = earlier.as_ref().is_some_and(|earlier| earlier.membership == LocalMembership::Member);
     let starts_over = args.start_over && (!is_member || is_alone(paths));
     if is_member && !starts_over && args.token.is_none() {
         return Err(already(paths));
@@ -110,19 +111,19 @@ fn token_for_refused_machine(
 ) -> Result<Token, CommandError> {
     let asked = token.and_then(|token| {
         // An identity that can't be read counts for nobody.
-        let Ok(identity) = Identity::load(&paths.data) else { return Ok((Standing::Unknown, token)) };
-        let answer = runtime()?.block_on(standing(&identity, &token));
+        let Ok(identity) = Identity::load(&paths.data) else { return Ok((IdentityStatus::Unknown, token)) };
+        let answer = runtime()?.block_on(identity_status(&identity, &token));
         Ok((answer.map_err(|e| not_joined(e, &token))?, token))
     });
-    let (why, token) = match (asked, &earlier.standing) {
-        (Ok((Standing::Refused(why), token)), _) => (why.to_string(), token),
-        (Ok((Standing::Unknown, token)), OwnStanding::Refused(why)) => (why.clone(), token),
-        (Err(e), OwnStanding::Refused(_)) => return Err(e),
-        (Err(e), OwnStanding::Unknown) => {
+    let (why, token) = match (asked, &earlier.membership) {
+        (Ok((IdentityStatus::Refused(why), token)), _) => (why.to_string(), token),
+        (Ok((IdentityStatus::Unknown, token)), LocalMembership::Refused(why)) => (why.clone(), token),
+        (Err(e), LocalMembership::Refused(_)) => return Err(e),
+        (Err(e), LocalMembership::Unknown) => {
             return Err(already(paths)
                 .with_hint(format!("the home could not be asked whether that is still so: {e}")));
         }
-        (Ok((Standing::Unknown, _)), OwnStanding::Unknown) => {
+        (Ok((IdentityStatus::Unknown, _)), LocalMembership::Unknown) => {
             return Err(already(paths).with_hint(START_OVER));
         }
         _ => return Err(already(paths)),

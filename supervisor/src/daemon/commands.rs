@@ -58,8 +58,8 @@ async fn execute(context: &Context, request: Request) -> Result<Value, CommandEr
                 let voters = node.leadership().borrow().voters.len();
                 home.add_unreachable(&state, voters, &node.unreachable_voters());
             }
-            let (standings, warnings) = backups::backup_statuses(&state);
-            home.backups = standings;
+            let (statuses, warnings) = backups::backup_statuses(&state);
+            home.backups = statuses;
             home.warnings.extend(warnings);
             home.warnings.extend(node.address_missing());
             home.warnings.extend(node.rolled_back_disk_warning());

@@ -158,14 +158,14 @@ async fn stop_signal() {
 /// higher generation.
 async fn must_end(node: &Node, paths: &Paths) -> String {
     let mut leadership = node.leadership();
-    let mut standing = node.member_status();
+    let mut member_status = node.member_status();
     loop {
         if let Some(why) = leadership.borrow_and_update().failed.clone() {
             return node
                 .rolled_back_disk_warning()
                 .unwrap_or_else(|| format!("consensus failed on this member: {why}"));
         }
-        let now = *standing.borrow_and_update();
+        let now = *member_status.borrow_and_update();
         if let Some(why) = now.refusal() {
             warn!(?now, "this member no longer belongs to its home");
             refusal::note(paths, &why.to_string());
@@ -175,7 +175,7 @@ async fn must_end(node: &Node, paths: &Paths) -> String {
         }
         tokio::select! {
             _ = leadership.changed() => {}
-            _ = standing.changed() => {}
+            _ = member_status.changed() => {}
         }
     }
 }

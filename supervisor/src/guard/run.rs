@@ -347,14 +347,14 @@ impl Guard {
         let mut lost = Vec::new();
         for (service, registered) in &self.registry.services {
             let right = LeaseScope::Service(service.clone());
-            let standing = self.holder.status(&right, now);
-            let served = matches!(standing, LeaseStatus::Held { epoch, .. } if epoch >= registered.epoch);
+            let lease_status = self.holder.status(&right, now);
+            let served = matches!(lease_status, LeaseStatus::Held { epoch, .. } if epoch >= registered.epoch);
             if self.killing.contains(service) || served {
                 continue;
             }
-            let fencing = matches!(standing, LeaseStatus::Fencing { .. });
+            let fencing = matches!(lease_status, LeaseStatus::Fencing { .. });
             if fencing || !registered.place.is_empty().unwrap_or(false) {
-                let epoch = over_when_empty(standing, registered.epoch);
+                let epoch = over_when_empty(lease_status, registered.epoch);
                 lost.push((service.clone(), epoch, registered.place.clone()));
             }
         }
@@ -514,8 +514,8 @@ fn chain(error: &dyn std::error::Error) -> String {
 
 /// The epoch that is over once nothing runs any longer in a place registered for `registered`: also the one that is
 /// being fenced, in which perhaps nothing was ever started.
-fn over_when_empty(standing: LeaseStatus, registered: u64) -> u64 {
-    match standing {
+fn over_when_empty(lease_status: LeaseStatus, registered: u64) -> u64 {
+    match lease_status {
         LeaseStatus::Fencing { epoch } => epoch.max(registered),
         LeaseStatus::Held { .. } | LeaseStatus::None => registered,
     }

@@ -182,7 +182,7 @@ pub async fn leader<'a>(among: &[&'a Node]) -> &'a Node {
     let until = deadline();
     loop {
         for node in among {
-            if node.leadership().borrow().is_me && node.barrier().await.is_ok() {
+            if node.leadership().borrow().is_me && node.read_index().await.is_ok() {
                 return node;
             }
         }

@@ -293,10 +293,10 @@ fn wanted(
 /// The state of each wanted backup, for `status`, and warnings about friends that cannot take one yet.
 pub fn backup_statuses(state: &State) -> (Vec<ServiceBackupStatus>, Vec<String>) {
     let (known, now) = (records(state), unix_ms());
-    let standings: Vec<_> =
+    let statuses: Vec<_> =
         wanted_backups(state).iter().map(|wish| ServiceBackupStatus::of(wish, &known, now)).collect();
     let mut warnings: Vec<String> =
-        standings.iter().filter(|s| s.is_warning()).map(|s| format!("backup: {}", s.text)).collect();
+        statuses.iter().filter(|s| s.is_warning()).map(|s| format!("backup: {}", s.text)).collect();
     for (service, spec) in declared(state) {
         for friend in &spec.to {
             match state.friends.get(friend) {
@@ -318,5 +318,5 @@ pub fn backup_statuses(state: &State) -> (Vec<ServiceBackupStatus>, Vec<String>)
     warnings.extend(super::changes::ways_to_room(state));
     warnings.extend(state.spec().into_iter().flat_map(|spec| spec.lending_warnings(state)));
     warnings.dedup();
-    (standings, warnings)
+    (statuses, warnings)
 }

@@ -289,8 +289,8 @@ pub(super) mod tests {
         let mut warned = |passes| {
             let known = [(home("alice"), record(passes))].into();
             state.backups.insert(Subject::Service(mail()), known);
-            let (standings, warnings) = backup_statuses(&state);
-            assert!(!standings[0].late, "{standings:?}");
+            let (statuses, warnings) = backup_statuses(&state);
+            assert!(!statuses[0].late, "{statuses:?}");
             warnings.iter().any(|w| w.contains("alice has failed") && w.contains("it has lost something"))
         };
         assert!(warned(FailureEnds::ByAPerson));

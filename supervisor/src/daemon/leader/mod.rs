@@ -139,8 +139,8 @@ impl Leader {
         };
         // A new service waits for its first lease; a renewal is one of several under way.
         let proven = match only_renews {
-            true => self.node.barrier_by_heartbeat().await,
-            false => self.node.barrier().await,
+            true => self.node.read_index_by_heartbeat().await,
+            false => self.node.read_index().await.map(drop),
         };
         let ms = boottime_ns().saturating_sub(received_ns) / 1_000_000;
         if ms > SLOW_PROOF_MS || proven.is_err() {
