@@ -80,9 +80,9 @@ struct Sealed {
 
 /// The home keys by number. If a damaged file has a number twice, one of the two keys would be lost.
 fn each_once<'de, D: Deserializer<'de>>(deserializer: D) -> Result<BTreeMap<u64, Sealed>, D::Error> {
-    struct Keys;
+    struct HomeKeysVisitor;
 
-    impl<'de> Visitor<'de> for Keys {
+    impl<'de> Visitor<'de> for HomeKeysVisitor {
         type Value = BTreeMap<u64, Sealed>;
 
         fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -100,7 +100,7 @@ fn each_once<'de, D: Deserializer<'de>>(deserializer: D) -> Result<BTreeMap<u64,
         }
     }
 
-    deserializer.deserialize_map(Keys)
+    deserializer.deserialize_map(HomeKeysVisitor)
 }
 
 /// The additional data of an encrypted key: its name, and the hash of the state.

@@ -137,15 +137,19 @@ fn no_folder_or_file_has_a_meaningless_name() {
     assert_eq!(hidden, Vec::<PathBuf>::new());
 }
 
-/// The name of the type that a line defines at the top level of its file.
+/// The name of the type that a line defines, also inside a function or a module.
 fn defined_type(line: &str) -> Option<&str> {
+    let is_nested = line.starts_with(' ');
+    let line = line.trim_start();
     let line = match line.strip_prefix("pub") {
         Some(rest) if rest.starts_with('(') => rest.split_once(") ")?.1,
         Some(rest) => rest.trim_start(),
         None => line,
     };
     let kinds = ["struct ", "enum ", "trait ", "type ", "union "];
-    let rest = kinds.iter().find_map(|kind| line.strip_prefix(kind))?;
+    // An indented `type` is usually an associated type, whose name the trait chooses.
+    let mut kinds = kinds.iter().filter(|kind| !is_nested || **kind != "type ");
+    let rest = kinds.find_map(|kind| line.strip_prefix(kind))?;
     rest.split(|c: char| !c.is_alphanumeric() && c != '_').next()
 }
 

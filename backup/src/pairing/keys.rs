@@ -43,9 +43,9 @@ impl KeyType for Length {
 }
 
 /// The shared secret. Each message is encrypted with a key of its own, which is used once.
-pub(super) struct Keys(Prk);
+pub(super) struct PairingKeys(Prk);
 
-impl Keys {
+impl PairingKeys {
     /// From the result of the key exchange, which depends on every message in it.
     pub fn new(shared: &[u8]) -> Self {
         Self(Salt::new(HKDF_SHA256, b"thermidor pairing 1").extract(shared))

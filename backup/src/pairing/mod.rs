@@ -13,7 +13,7 @@ pub use code::{Code, InvalidCode, Invitation};
 pub use introduction::{Introduction, IntroductionError};
 pub use run::{FRAME_MAX, guest, host};
 
-use keys::{Keys, Side};
+use keys::{PairingKeys, Side};
 use ring::error::Unspecified;
 use spake2::{Ed25519Group, Identity, Password, Spake2};
 use std::io;
@@ -124,17 +124,17 @@ enum PairingStep {
     /// The host waits for a guest.
     Waiting { invitation: Invitation },
     /// The host has sent its half of the key exchange.
-    Halves { keys: Keys, invitation: Invitation },
+    Halves { keys: PairingKeys, invitation: Invitation },
     /// The host has the guest's proof, and the use of the code is being recorded.
-    Burning { keys: Keys, proof: Vec<u8> },
+    Burning { keys: PairingKeys, proof: Vec<u8> },
     /// The host has introduced itself.
-    Told { keys: Keys },
+    Told { keys: PairingKeys },
     /// The guest has sent its half of the key exchange.
     Asked { exchange: Box<Spake2<Ed25519Group>> },
     /// The guest has sent its proof.
-    Proved { keys: Keys },
+    Proved { keys: PairingKeys },
     /// The guest knows the host and has introduced itself.
-    Known { keys: Keys, host: Box<Introduction> },
+    Known { keys: PairingKeys, host: Box<Introduction> },
     /// The pairing has ended.
     Over,
 }
@@ -213,7 +213,7 @@ impl Pairing {
             }
             (PairingStep::Asked { exchange }, FrameKind::Half) => {
                 let shared = exchange.finish(rest).map_err(|_| PairingError::WrongCode)?;
-                let keys = Keys::new(&shared);
+                let keys = PairingKeys::new(&shared);
                 // The other side can now test one code against this proof.
                 self.spent = true;
                 let reply = self::frame(FrameKind::Proof, &[&keys.proof(self.side)?]);
@@ -284,15 +284,15 @@ impl Pairing {
         let (exchange, own) = Spake2::<Ed25519Group>::start_b(&password, &guest, &host);
         // An invalid half is no guess.
         let shared = exchange.finish(half).map_err(|_| PairingError::OutOfTurn)?;
-        self.state = PairingStep::Halves { keys: Keys::new(&shared), invitation };
+        self.state = PairingStep::Halves { keys: PairingKeys::new(&shared), invitation };
         Ok(vec![PairingAction::Say(frame(FrameKind::Half, &[&own]))])
     }
 
-    fn open_sealed(&self, keys: &Keys, which: &[u8], sealed: &[u8]) -> Result<Vec<u8>, PairingError> {
+    fn open_sealed(&self, keys: &PairingKeys, which: &[u8], sealed: &[u8]) -> Result<Vec<u8>, PairingError> {
         keys.open(self.side.other(), which, sealed).map_err(|_| PairingError::Changed)
     }
 
-    fn sealed_introduction(&self, keys: &Keys) -> Result<Vec<u8>, PairingError> {
+    fn sealed_introduction(&self, keys: &PairingKeys) -> Result<Vec<u8>, PairingError> {
         let text = serde_json::to_vec(&self.own).map_err(|e| IntroductionError::Unreadable(e.to_string()))?;
         Ok(keys.seal(self.side, b"introduction ", &text)?)
     }

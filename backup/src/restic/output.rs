@@ -202,10 +202,10 @@ fn in_order(mut all: Vec<Snapshot>) -> Vec<Snapshot> {
 /// The snapshots that `forget --dry-run --json` would remove.
 pub(super) fn parse_forgotten(text: &str) -> Result<Vec<Snapshot>, ResticError> {
     #[derive(Deserialize)]
-    struct Group {
+    struct ForgetGroup {
         remove: Option<Vec<Snapshot>>,
     }
-    let groups: Option<Vec<Group>> = json(text)?;
+    let groups: Option<Vec<ForgetGroup>> = json(text)?;
     Ok(groups.unwrap_or_default().into_iter().flat_map(|group| group.remove.unwrap_or_default()).collect())
 }
 

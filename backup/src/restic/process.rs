@@ -58,9 +58,9 @@ pub(super) struct ProcessResult {
 }
 
 /// Kills the process group when dropped, unless the group has ended.
-struct Group(Option<Pid>);
+struct ProcessGroup(Option<Pid>);
 
-impl Group {
+impl ProcessGroup {
     fn signal(&self, signal: Signal) {
         if let Some(group) = self.0
             && let Err(error) = kill_process_group(group, signal)
@@ -71,7 +71,7 @@ impl Group {
     }
 }
 
-impl Drop for Group {
+impl Drop for ProcessGroup {
     fn drop(&mut self) {
         self.signal(Signal::KILL);
     }
@@ -181,7 +181,7 @@ impl ProcessResult {
     }
 }
 
-fn spawn(orders: &ResticCommand<'_>, repository: &Repository) -> Result<(Child, Group), ResticError> {
+fn spawn(orders: &ResticCommand<'_>, repository: &Repository) -> Result<(Child, ProcessGroup), ResticError> {
     let temporary = orders.cache.join("tmp");
     std::fs::create_dir_all(&temporary).map_err(|e| ResticError::Io(temporary.clone(), e))?;
     let mut command = low_priority_command(orders.program);
@@ -201,7 +201,7 @@ fn spawn(orders: &ResticCommand<'_>, repository: &Repository) -> Result<(Child, 
     }
     let child = command.spawn().map_err(|e| ResticError::Io(orders.program.to_owned(), e))?;
     let group = child.id().and_then(|pid| Pid::from_raw(i32::try_from(pid).ok()?));
-    Ok((child, Group(group)))
+    Ok((child, ProcessGroup(group)))
 }
 
 /// A program with an empty environment and the lowest priority. `nice`, `ionice` and `setpriv` replace themselves with
@@ -225,7 +225,7 @@ pub(super) fn low_priority_command(program: &Path) -> Command {
 }
 
 /// Stops a process group: SIGINT first, so that restic can remove its lock, then SIGKILL.
-async fn end(child: &mut Child, mut group: Group) {
+async fn end(child: &mut Child, mut group: ProcessGroup) {
     group.signal(Signal::INT);
     let _ = timeout(GRACE, child.wait()).await;
     group.signal(Signal::KILL);

@@ -148,10 +148,10 @@ async fn accept(listener: TcpListener, state: Arc<ProxyState>) {
         }
         let state = state.clone();
         served.spawn(async move {
-            let onward = Arc::new(tokio::sync::Mutex::new(None));
+            let upstream = Arc::new(tokio::sync::Mutex::new(None));
             let service = service_fn(|request| {
-                let (state, onward) = (state.clone(), onward.clone());
-                async move { answer(&state, &onward, request).await.map_err(io::Error::other) }
+                let (state, upstream) = (state.clone(), upstream.clone());
+                async move { answer(&state, &upstream, request).await.map_err(io::Error::other) }
             });
             if let Err(error) = http1::Builder::new().serve_connection(TokioIo::new(stream), service).await {
                 tracing::debug!(%error, "a connection to restic's proxy broke");
@@ -160,12 +160,12 @@ async fn accept(listener: TcpListener, state: Arc<ProxyState>) {
     }
 }
 
-type Onward = tokio::sync::Mutex<Option<SendRequest<SampledBody>>>;
+type Upstream = tokio::sync::Mutex<Option<SendRequest<SampledBody>>>;
 
 /// Answers a request. An error closes the connection, as if the vault had closed it.
 async fn answer(
     state: &ProxyState,
-    onward: &Onward,
+    upstream: &Upstream,
     request: Request<Incoming>,
 ) -> Result<ProxyResponse, Failure> {
     // The password is random, long, and used for one run, so timing reveals nothing.
@@ -198,24 +198,24 @@ async fn answer(
                     if let Some(mut deleted) = state.deleted() {
                         deleted.remove(&(kind, name));
                     }
-                    upload(state, onward, request, kind, name).await
+                    upload(state, upstream, request, kind, name).await
                 }
                 _ if is_gone => Ok(plain(StatusCode::NOT_FOUND, Bytes::new())),
-                Method::GET => download(state, onward, request, kind, name).await,
-                _ => pass(state, onward, request.map(SampledBody::pass_through)).await.map(pass_through),
+                Method::GET => download(state, upstream, request, kind, name).await,
+                _ => pass(state, upstream, request.map(SampledBody::pass_through)).await.map(pass_through),
             }
         }
         (Resource::List(kind), &Method::GET) if state.deleted.is_some() => {
-            list(state, onward, request, kind).await
+            list(state, upstream, request, kind).await
         }
-        _ => pass(state, onward, request.map(SampledBody::pass_through)).await.map(pass_through),
+        _ => pass(state, upstream, request.map(SampledBody::pass_through)).await.map(pass_through),
     }
 }
 
 /// Passes an upload on. The challenge for a pack counts once the vault has accepted the pack.
 async fn upload(
     state: &ProxyState,
-    onward: &Onward,
+    upstream: &Upstream,
     request: Request<Incoming>,
     kind: BlobKind,
     name: BlobName,
@@ -226,7 +226,7 @@ async fn upload(
         Some(_) if kind == BlobKind::Data => SampledBody::upload(body, &parts.headers, name, &pending),
         _ => SampledBody::pass_through(body),
     };
-    let reply = pass(state, onward, Request::from_parts(parts, body)).await?;
+    let reply = pass(state, upstream, Request::from_parts(parts, body)).await?;
     let challenge = pending.lock().take();
     if let (Some(drawn), Some(challenge), StatusCode::OK) = (&state.drawn, challenge, reply.status()) {
         drawn.add(challenge);
@@ -236,12 +236,12 @@ async fn upload(
 
 async fn download(
     state: &ProxyState,
-    onward: &Onward,
+    upstream: &Upstream,
     request: Request<Incoming>,
     kind: BlobKind,
     name: BlobName,
 ) -> Result<ProxyResponse, Failure> {
-    let (parts, body) = pass(state, onward, request.map(SampledBody::pass_through)).await?.into_parts();
+    let (parts, body) = pass(state, upstream, request.map(SampledBody::pass_through)).await?.into_parts();
     let body = match &state.drawn {
         Some(drawn) if kind == BlobKind::Data && parts.status.is_success() => {
             SampledBody::answer(body, &parts.headers, name, drawn)
@@ -264,10 +264,10 @@ fn plain(status: StatusCode, body: Bytes) -> ProxyResponse {
 /// Passes a request on. Each connection to the proxy has one to the vault, which is opened again when it was closed.
 async fn pass(
     state: &ProxyState,
-    onward: &Onward,
+    upstream: &Upstream,
     mut request: Request<SampledBody>,
 ) -> Result<Response<Incoming>, Failure> {
-    let mut onward = onward.lock().await;
+    let mut upstream = upstream.lock().await;
     let headers = request.headers_mut();
     headers.remove(header::AUTHORIZATION);
     headers.remove(header::CONNECTION);
@@ -275,7 +275,7 @@ async fn pass(
     if let Some(theirs) = &state.theirs {
         headers.insert(header::AUTHORIZATION, theirs.parse()?);
     }
-    let mut before: Option<SendRequest<SampledBody>> = onward.take();
+    let mut before: Option<SendRequest<SampledBody>> = upstream.take();
     let is_open = match &mut before {
         Some(send) => send.ready().await.is_ok(),
         None => false,
@@ -289,18 +289,18 @@ async fn pass(
         }
     };
     let reply = send.send_request(request).await?;
-    *onward = Some(send);
+    *upstream = Some(send);
     Ok(reply)
 }
 
 /// Removes the recorded deletions from a list, in both formats of the protocol.
 async fn list(
     state: &ProxyState,
-    onward: &Onward,
+    upstream: &Upstream,
     request: Request<Incoming>,
     kind: BlobKind,
 ) -> Result<ProxyResponse, Failure> {
-    let reply = pass(state, onward, request.map(SampledBody::pass_through)).await?;
+    let reply = pass(state, upstream, request.map(SampledBody::pass_through)).await?;
     let (mut parts, body) = reply.into_parts();
     let body = Limited::new(body, LIST_MAX).collect().await?.to_bytes();
     if parts.status != StatusCode::OK {

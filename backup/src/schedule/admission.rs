@@ -25,7 +25,7 @@ pub enum Place {
 
 /// A task that runs.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Placed {
+pub struct ActiveTask {
     pub subject: Subject,
     pub friend: HomeName,
     pub task: Task,
@@ -52,18 +52,18 @@ pub struct Admitted {
 }
 
 /// The tasks that begin now, of those that wait in this order.
-pub fn admit(waiting: Vec<Waiting>, mut running: Vec<Placed>) -> Vec<Admitted> {
+pub fn admit(waiting: Vec<Waiting>, mut running: Vec<ActiveTask>) -> Vec<Admitted> {
     let mut admitted = Vec::new();
     for task in waiting {
         let Some(place) = free_place(&task, &running) else { continue };
         let Decision { subject, friend, task: kind, .. } = task.decision.clone();
-        running.push(Placed { subject, friend, task: kind, place, age: 0 });
+        running.push(ActiveTask { subject, friend, task: kind, place, age: 0 });
         admitted.push(Admitted { decision: task.decision, place });
     }
     admitted
 }
 
-fn free_place(waiting: &Waiting, running: &[Placed]) -> Option<Place> {
+fn free_place(waiting: &Waiting, running: &[ActiveTask]) -> Option<Place> {
     let Decision { subject, friend, task, .. } = &waiting.decision;
     let at_friend = || running.iter().filter(|other| other.friend == *friend);
     if at_friend().any(|other| other.subject == *subject) {
@@ -115,12 +115,12 @@ mod tests {
         all.iter().map(|text| due(text, Task::Backup)).collect()
     }
 
-    fn runs(all: &[&str], place: Place, age: u64) -> Vec<Placed> {
-        let placed = |(subject, friend)| Placed { subject, friend, task: Task::Backup, place, age };
+    fn runs(all: &[&str], place: Place, age: u64) -> Vec<ActiveTask> {
+        let placed = |(subject, friend)| ActiveTask { subject, friend, task: Task::Backup, place, age };
         all.iter().map(|text| placed(pair(text))).collect()
     }
 
-    fn begun(waiting: Vec<Waiting>, running: Vec<Placed>) -> Vec<String> {
+    fn begun(waiting: Vec<Waiting>, running: Vec<ActiveTask>) -> Vec<String> {
         let text = |one: &Admitted| format!("{}@{}", one.decision.subject, one.decision.friend);
         admit(waiting, running).iter().map(text).collect()
     }

@@ -6,7 +6,7 @@ mod summary;
 #[cfg(test)]
 mod tests;
 
-pub use admission::{Admitted, Place, Placed, Waiting, admit};
+pub use admission::{ActiveTask, Admitted, Place, Waiting, admit};
 pub use summary::{BackupSummary, summarize};
 pub use thermidor_model::backup::{BackupFailure, BackupRecord, FailureEnds, Subject};
 

@@ -30,10 +30,10 @@ pub(super) fn reconcile(view: &View<'_>, actions: &mut Vec<Action>) {
         .collect();
     let mut filled = BTreeSet::new();
     for (name, volume) in view.state.volumes.iter().filter(|(_, v)| !activated.contains(&v.service)) {
-        let Some(here) = Here::declared(view, name, volume) else { continue };
+        let Some(declared) = DeclaredVolume::of(view, name, volume) else { continue };
         // A shared folder that can't be reached is tried again: there is no replica to create again.
-        let broken = if volume.driver.is_folder() { None } else { here.remove_broken() };
-        let command = broken.or_else(|| here.add_missing()).or_else(|| here.remove_surplus());
+        let broken = if volume.driver.is_folder() { None } else { declared.remove_broken() };
+        let command = broken.or_else(|| declared.add_missing()).or_else(|| declared.remove_surplus());
         // How much space a new replica will take is known only in the next plan, so a disk gets one at a time.
         let waits = matches!(&command, Some(Command::AddReplica { node, .. })
             if view.report(*node).is_some_and(|r| r.disk_free_bytes.is_some()) && !filled.insert(*node));
@@ -67,11 +67,11 @@ fn used_bytes(view: &View<'_>, name: &VolumeName, volume: &Volume) -> u64 {
 pub(super) fn small_disks(view: &View<'_>) -> Vec<String> {
     let mut warnings = Vec::new();
     for (name, volume) in &view.state.volumes {
-        let Some(here) = Here::declared(view, name, volume) else { continue };
-        if !here.lacks_replicas() || !here.candidates(false).is_empty() {
+        let Some(declared) = DeclaredVolume::of(view, name, volume) else { continue };
+        if !declared.lacks_replicas() || !declared.candidates(false).is_empty() {
             continue;
         }
-        let small = view.radiators().filter(|(id, _)| here.may_hold(*id)).filter_map(|(id, member)| {
+        let small = view.radiators().filter(|(id, _)| declared.may_hold(*id)).filter_map(|(id, member)| {
             let why = why_too_small(view, name, volume, id)?;
             let radiator = &member.name;
             Some(format!(
@@ -122,23 +122,23 @@ pub(super) fn why_too_small(
 /// Within this time every radiator has sent a new report.
 const REPORTED_ANEW_MS: u64 = 3_000;
 
-struct Here<'a> {
+struct DeclaredVolume<'a> {
     view: &'a View<'a>,
     name: &'a VolumeName,
     volume: &'a Volume,
     spec: &'a ServiceSpec,
 }
 
-impl<'a> Here<'a> {
+impl<'a> DeclaredVolume<'a> {
     /// `None`: home.yaml does not declare the volume.
-    fn declared(view: &'a View<'a>, name: &'a VolumeName, volume: &'a Volume) -> Option<Self> {
+    fn of(view: &'a View<'a>, name: &'a VolumeName, volume: &'a Volume) -> Option<Self> {
         let spec =
             view.spec.services.get(&volume.service).filter(|_| view.spec.volumes.contains_key(name))?;
         Some(Self { view, name, volume, spec })
     }
 }
 
-impl Here<'_> {
+impl DeclaredVolume<'_> {
     fn state_on(&self, node: NodeId) -> Option<&ReplicaState> {
         Some(&self.view.report(node)?.replicas.get(self.name)?.state)
     }

@@ -72,7 +72,7 @@ impl RoleState {
 }
 
 /// Cuts a device off: every request fails from then on, with this reason.
-type Cutter = Box<dyn Fn(&str) + Send + Sync>;
+type CutOffHandle = Box<dyn Fn(&str) + Send + Sync>;
 
 pub(super) struct Process {
     pub(super) options: VolumeOptions,
@@ -81,7 +81,7 @@ pub(super) struct Process {
     /// Held while the role changes.
     pub(super) steps: tokio::sync::Mutex<()>,
     /// Cuts the attached device off, even while the role is changing.
-    pub(super) cut_off_handle: Mutex<Option<Cutter>>,
+    pub(super) cut_off_handle: Mutex<Option<CutOffHandle>>,
     pub(super) quit: Notify,
     /// The mounted snapshots; locked while a command about any snapshot runs.
     pub(super) snapshots: tokio::sync::Mutex<BTreeMap<SnapshotName, MountedSnapshot>>,

@@ -24,7 +24,7 @@ impl MasterKey {
     /// Parses the output of `restic cat masterkey`.
     pub fn parse(text: &str) -> Option<Self> {
         #[derive(Deserialize)]
-        struct Keys<'a> {
+        struct MasterKeyJson<'a> {
             #[serde(borrow)]
             mac: Mac<'a>,
             encrypt: &'a str,
@@ -34,7 +34,7 @@ impl MasterKey {
             k: &'a str,
             r: &'a str,
         }
-        let Keys { mac, encrypt } =
+        let MasterKeyJson { mac, encrypt } =
             serde_json::from_str(text.get(text.find('{')?..=text.rfind('}')?)?).ok()?;
         Some(Self { encrypt: decode(encrypt)?, mac_k: decode(mac.k)?, mac_r: decode(mac.r)? })
     }

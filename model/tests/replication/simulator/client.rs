@@ -8,7 +8,7 @@ use thermidor_model::NodeId;
 use thermidor_model::replication::{DeviceOp, Op, OpKind};
 
 #[derive(Debug, Clone, Hash)]
-enum Asked {
+enum PendingRequest {
     Change {
         op: Op,
         tag: u64,
@@ -29,7 +29,7 @@ pub struct Client {
     /// All values that a block may have after a crash: the flushed one, and those written since, each with the request
     /// that wrote it.
     may_hold: Vec<Vec<(u64, u64)>>,
-    asked: BTreeMap<u64, Asked>,
+    asked: BTreeMap<u64, PendingRequest>,
     next_request: u64,
     next_tag: u64,
     /// Where the device is attached, and in which epoch.
@@ -100,7 +100,9 @@ impl Client {
     }
 
     pub fn running(&self, block: usize) -> bool {
-        self.asked.values().any(|a| matches!(a, Asked::Change { op, .. } if blocks(op).contains(&block)))
+        self.asked
+            .values()
+            .any(|a| matches!(a, PendingRequest::Change { op, .. } if blocks(op).contains(&block)))
     }
 
     /// A read must return what was answered.
@@ -142,9 +144,9 @@ impl Client {
         let request = self.next_request;
         self.next_request += 1;
         let DeviceOp::Change(op) = device else {
-            let changes = self.asked.iter().filter(|(_, a)| matches!(a, Asked::Change { .. }));
+            let changes = self.asked.iter().filter(|(_, a)| matches!(a, PendingRequest::Change { .. }));
             let running = changes.map(|(request, _)| *request).collect();
-            self.asked.insert(request, Asked::Flush { held: self.holds.clone(), running });
+            self.asked.insert(request, PendingRequest::Flush { held: self.holds.clone(), running });
             return (request, device, 0);
         };
         let tag = if op.kind == OpKind::Write { self.next_tag } else { 0 };
@@ -152,18 +154,18 @@ impl Client {
         for block in blocks(&op) {
             self.may_hold[block].push((request, tag));
         }
-        self.asked.insert(request, Asked::Change { op, tag });
+        self.asked.insert(request, PendingRequest::Change { op, tag });
         (request, device, tag)
     }
 
     /// The device answered a request; returns whether that completed a flush.
     pub fn answered(&mut self, request: u64, ok: bool) -> bool {
         match self.asked.remove(&request) {
-            Some(Asked::Change { op, tag }) if ok => {
+            Some(PendingRequest::Change { op, tag }) if ok => {
                 blocks(&op).for_each(|block| self.holds[block] = tag);
                 false
             }
-            Some(Asked::Flush { held, running }) if ok => {
+            Some(PendingRequest::Flush { held, running }) if ok => {
                 self.flushes += 1;
                 for (block, may_hold) in self.may_hold.iter_mut().enumerate() {
                     may_hold.retain(|(by, _)| *by > request || running.contains(by));

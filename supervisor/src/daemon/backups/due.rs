@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 use thermidor_backup::job::{Forget, is_unfinished};
 use thermidor_backup::schedule::{
-    Admitted, BackupSchedule, Decision, JobKey, Placed, Task, Waiting, admit, decide, jitter_max,
+    ActiveTask, Admitted, BackupSchedule, Decision, JobKey, Task, Waiting, admit, decide, jitter_max,
 };
 use thermidor_model::NodeId;
 use thermidor_model::backup::{BackupMode, BackupRecord, Subject};
@@ -33,7 +33,7 @@ impl Run {
 }
 
 /// What the decision is made from.
-pub(super) struct Outlook<'a> {
+pub(super) struct ScheduleInputs<'a> {
     pub state: &'a State,
     pub queue: &'a QueueState,
     pub me: NodeId,
@@ -52,7 +52,7 @@ fn pair_of(decision: &Decision) -> JobKey {
     (decision.subject.clone(), decision.friend.clone())
 }
 
-impl Outlook<'_> {
+impl ScheduleInputs<'_> {
     pub fn runs(&self) -> Vec<Run> {
         // From now on the later generation makes the home's backups.
         if self.state.superseded_by().is_some() {
@@ -70,8 +70,8 @@ impl Outlook<'_> {
         runs
     }
 
-    fn running(&self) -> Vec<Placed> {
-        let placed = self.queue.running.iter().map(|((subject, friend), running)| Placed {
+    fn running(&self) -> Vec<ActiveTask> {
+        let placed = self.queue.running.iter().map(|((subject, friend), running)| ActiveTask {
             subject: subject.clone(),
             friend: friend.clone(),
             task: running.task,
@@ -216,12 +216,13 @@ mod tests {
     fn begun(state: &State, queue: &QueueState, leader: NodeId, elsewhere: &[JobKey]) -> Vec<String> {
         let (gone, elsewhere) = (&BTreeSet::new(), &elsewhere.iter().cloned().collect());
         let (leader, instant) = (Some(leader), Instant::now());
-        let outlook = Outlook { state, queue, me: ME, leader, gone, elsewhere, awake: 0, now: NOW, instant };
+        let inputs =
+            ScheduleInputs { state, queue, me: ME, leader, gone, elsewhere, awake: 0, now: NOW, instant };
         let text = |run: &Run| {
             let friends: Vec<_> = run.friends.iter().map(|(one, _)| one.decision.friend.as_str()).collect();
             format!("{:?} {} {}", run.task, run.subject, friends.join(" "))
         };
-        outlook.runs().iter().map(text).collect()
+        inputs.runs().iter().map(text).collect()
     }
 
     fn mail_at(friend: &str) -> JobKey {

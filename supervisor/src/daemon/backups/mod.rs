@@ -23,7 +23,7 @@ use crate::clock::unix_ms;
 use crate::daemon::leader::Leader;
 use crate::daemon::node::container_specs::ContainerSpecs;
 use crate::paths::Paths;
-use due::Outlook;
+use due::ScheduleInputs;
 use queue::BackupQueue;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -134,7 +134,8 @@ impl Backups {
         let state = self.node.state().borrow().clone();
         let (me, now, instant) = (self.node.id(), unix_ms(), Instant::now());
         let runs =
-            Outlook { state: &state, queue: &queue, me, leader, gone, elsewhere, awake, now, instant }.runs();
+            ScheduleInputs { state: &state, queue: &queue, me, leader, gone, elsewhere, awake, now, instant }
+                .runs();
         (state, runs)
     }
 }

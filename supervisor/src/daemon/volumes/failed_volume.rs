@@ -20,11 +20,11 @@ use thermidor_services::volume::image_check::CheckOptions;
 const ANSWER_MAX: Duration = Duration::from_secs(10);
 
 /// What a radiator is asked about its replica. `None`: only the progress.
-type Asked = (VolumeName, Option<CheckOptions>);
+type ReplicaQuery = (VolumeName, Option<CheckOptions>);
 
 /// Answers a request of another member.
 pub async fn answer(paths: &Paths, body: Bytes) -> Result<Bytes, String> {
-    let (volume, begin): Asked = serde_json::from_slice(&body).map_err(|e| e.to_string())?;
+    let (volume, begin): ReplicaQuery = serde_json::from_slice(&body).map_err(|e| e.to_string())?;
     let found = VolumeControl::new(&paths.run, volume).check_image(begin).await.map_err(|e| match e {
         ControlError::Refused { why, .. } => why.to_string(),
         other => other.to_string(),
@@ -41,7 +41,7 @@ pub async fn ask_holder(
     begin: Option<CheckOptions>,
 ) -> Result<ImageCheck, CommandError> {
     let refused = |words: String| CommandError::new(format!("{}: {words}", state.name_of(holder)));
-    let asked: Asked = (volume.clone(), begin);
+    let asked: ReplicaQuery = (volume.clone(), begin);
     let body = serde_json::to_vec(&asked).map_err(|e| refused(e.to_string()))?;
     let said = node.call(holder, "check-image", body.into(), ANSWER_MAX).await;
     let said = said.map_err(|e| refused(e.to_string()))?;
