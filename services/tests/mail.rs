@@ -332,7 +332,7 @@ async fn locks_of_a_killed_instance_do_not_block_the_next() {
     let mut imap = inbox(ip, &paper, "marie", "sesame").await.unwrap();
     arrives(&mut imap, "<after@locks>").await;
     println!("mail was there {} ms after the start", begun.elapsed().as_millis());
-    assert!(message.exists(), "a message is none, whatever its name");
+    assert!(message.exists(), "a message is kept, whatever its name");
     assert!(!log(&stage).await.contains("dotlock"), "nobody waited: {}", log(&stage).await);
 }
 

@@ -79,7 +79,7 @@ pub struct VaultStream {
     pub welcome: Welcome,
     /// The friend's key: the pinned one, or the one it showed.
     pub key: TransportKey,
-    /// The generation in the friend's certificate; 0 is none.
+    /// The generation in the friend's certificate; 0 if it has none.
     pub generation: u64,
     /// The address that worked.
     pub address: String,

@@ -62,7 +62,7 @@ pub enum AcceptedConnection {
     /// A friend, authenticated by its key. The vault has to send a greeting first.
     Friend {
         key: TransportKey,
-        /// The generation in its certificate; 0 is none.
+        /// The generation in its certificate; 0 if it has none.
         generation: u64,
         stream: Box<TlsStream<TcpStream>>,
     },

@@ -37,7 +37,7 @@ pub struct FriendStatus {
     pub last_seen: Option<u64>,
     /// Open connections.
     pub connections: u32,
-    /// The highest generation that it has shown with its key since the vault's start; 0 is none.
+    /// The highest generation that it has shown with its key since the vault's start; 0 if it has shown none.
     pub generation_heard: u64,
     /// The keys of a new kit that it has announced, signed with the confirmed one.
     #[serde(default)]

@@ -89,7 +89,7 @@ pub struct Plan {
 }
 
 /// [`Reason::remedy`] where waiting is enough.
-pub const REMEDY_WAIT: &str = "It starts as soon as that is over";
+pub const REMEDY_WAIT: &str = "It starts automatically as soon as a radiator can run it";
 
 /// Starts a guard that does not run, on its radiator.
 pub const START_GUARD: &str = "systemctl start thermidor-guard";

@@ -94,10 +94,10 @@ impl<'a> View<'a> {
             return Some("it is not in home.yaml".into());
         }
         if spec.place.never.contains(&member.name) {
-            return Some("it is listed in `place: never`".into());
+            return Some("excluded by `place: never` in home.yaml".into());
         }
         if !spec.place.only.is_empty() && !spec.place.only.contains(&member.name) {
-            return Some("it is not listed in `place: only`".into());
+            return Some("excluded by `place: only` in home.yaml".into());
         }
         None
     }

@@ -223,7 +223,7 @@ fn host_name(node: &Node, path: &str, findings: &mut Findings) -> Option<String>
     domain
 }
 
-/// A domain as it is used; `None`: the text is none.
+/// A domain as it is used; `None` if the text is not a valid domain.
 pub fn mail_domain(given: &str) -> Option<String> {
     let given = given.trim().trim_end_matches('.').to_ascii_lowercase();
     let label_good = |l: &str| {

@@ -437,7 +437,7 @@ fn a_service_that_cannot_run_anywhere_explains_every_radiator() {
         home.observe();
         home.remedy().unwrap()
     };
-    assert_eq!(remedy(&mut home), "It starts as soon as that is over");
+    assert_eq!(remedy(&mut home), "It starts automatically as soon as a radiator can run it");
     home.images.insert(BUREAU, Readiness::Failed("no such image".into()));
     assert!(remedy(&mut home).contains("correct it and run `thermidor apply home.yaml`"));
     for node in [SALON, BUREAU] {
@@ -473,7 +473,7 @@ fn memory_and_placement_rules_are_respected() {
     spec.place.never = [radiator("bureau")].into();
     home.state.declared = Some(declared);
     assert_eq!(home.words_for(CAVE), "1024 MiB of memory are free, but mail may take 2048 MiB");
-    assert_eq!(home.words_for(BUREAU), "it is listed in `place: never`");
+    assert_eq!(home.words_for(BUREAU), "excluded by `place: never` in home.yaml");
     let mut declared = home.state.declared.clone().unwrap();
     declared.spec.radiators.remove(&radiator("cave"));
     declared.spec.services.get_mut(&mail()).unwrap().place.only = [radiator("salon")].into();

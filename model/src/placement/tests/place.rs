@@ -121,7 +121,7 @@ fn a_move_that_cannot_happen_has_its_reason() {
     assert_eq!(obstacle(|_| {}), "none");
     assert_eq!(
         obstacle(|h| h.declare(placed(&["salon"], &[], 3))),
-        "lasting: it is not listed in `place: only`"
+        "lasting: excluded by `place: only` in home.yaml"
     );
     assert_eq!(
         obstacle(|h| h.images.extend([(CAVE, Readiness::Failed("no image".into()))])),
