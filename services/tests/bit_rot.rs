@@ -220,7 +220,7 @@ fn the_background_scrub_finds_bit_rot_and_the_next_primary_continues_it() {
     home.detach(1).unwrap();
     let mount = home.attach(3).unwrap();
     let record = scrub_record(&home, 3);
-    assert!(record.next >= 4 && record.pass == 1 && record.running, "it began anew: {record:?}");
+    assert!(record.next >= 4 && record.pass == 1 && record.running, "it began again: {record:?}");
     write_marked(&mount, "later");
     // It ends, and the next requested search starts from the beginning.
     home.until("the pass ends", || !scrub_record(&home, 3).running);

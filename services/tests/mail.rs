@@ -389,7 +389,7 @@ async fn changed_mail_accounts_apply_without_a_restart() {
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
     tokio::time::sleep(Duration::from_secs(1)).await;
-    session.ask("NOOP").await.expect("also when Dovecot reads its settings anew");
+    session.ask("NOOP").await.expect("also when Dovecot reads its settings again");
 
     // An incomplete set of files changes nothing.
     let folder = config_folder(&stage);

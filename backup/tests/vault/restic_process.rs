@@ -255,13 +255,13 @@ async fn a_backup_survives_a_broken_connection() {
     let mail = mail(dir.path(), 30);
     restic.init(&bobs).await.unwrap();
     cable.fail_after(5 << 20, true);
-    let (work, mended) = tokio::join!(backup(&restic, &bobs, &mail), async {
+    let (work, fixed) = tokio::join!(backup(&restic, &bobs, &mail), async {
         until("the cut", || cable.hits() > 2).await;
         cable.repair();
         cable.sent()
     });
     let made = work.unwrap();
-    assert!(mended < 30 << 20, "it was cut after the end");
+    assert!(fixed < 30 << 20, "it was cut after the end");
     restic.check(&bobs, 100).await.unwrap();
     let out = dir.path().join("out");
     restic.restore(&bobs, &restore(&made.snapshot, &out)).await.unwrap();

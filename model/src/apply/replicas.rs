@@ -137,8 +137,8 @@ impl State {
                 volume.replicas_wanted
             );
             // Enough replicas again is worth a mail, but not while a new volume gets its first ones.
-            let mended = there == volume.durability && volume.set_version > 8;
-            (if mended { Weight::Mail } else { Weight::Note }, text)
+            let fixed = there == volume.durability && volume.set_version > 8;
+            (if fixed { Weight::Mail } else { Weight::Note }, text)
         })
     }
 

@@ -120,7 +120,7 @@ pub(super) fn why_too_small(
 }
 
 /// Within this time every radiator has sent a new report.
-const REPORTED_ANEW_MS: u64 = 3_000;
+const REPORTED_AGAIN_MS: u64 = 3_000;
 
 struct DeclaredVolume<'a> {
     view: &'a View<'a>,
@@ -194,7 +194,7 @@ impl DeclaredVolume<'_> {
     /// Outside of the set, a full disk or an old image is no reason to delete the replica.
     fn left_set_just_now(&self, node: NodeId) -> bool {
         let known_ms = self.view.observed.known.set_ms(self.name, self.volume);
-        !self.volume.in_sync.contains(&node) && known_ms < REPORTED_ANEW_MS
+        !self.volume.in_sync.contains(&node) && known_ms < REPORTED_AGAIN_MS
     }
 
     fn remove(&self, node: NodeId) -> Command {

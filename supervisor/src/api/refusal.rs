@@ -27,7 +27,7 @@ pub fn note(paths: &Paths, why: &str) {
     }
 }
 
-/// Forgets the reason: the daemon runs, and will find out anew.
+/// Forgets the reason: the daemon runs, and will find out again.
 pub fn forget(paths: &Paths) {
     if let Err(e) = durable_file::remove_if_there(&file(paths)) {
         warn!("can't remove {}: {e}", file(paths).display());

@@ -75,13 +75,13 @@ fn wait(paths: &Paths, volume: &VolumeName, pass: u64) -> Result<ScrubStatus, Co
 }
 
 fn verdict(volume: &VolumeName, checked: &ScrubStatus) -> Result<(), CommandError> {
-    let mended = match checked.repaired {
+    let fixed = match checked.repaired {
         0 => String::new(),
         1 => "; 1 damaged extent was repaired".into(),
         n => format!("; {n} damaged extents were repaired"),
     };
     if checked.all_identical() {
-        println!("{volume}: all replicas are identical{mended}");
+        println!("{volume}: all replicas are identical{fixed}");
         return Ok(());
     }
     let mut words = checked.differences.clone();
@@ -91,7 +91,7 @@ fn verdict(volume: &VolumeName, checked: &ScrubStatus) -> Result<(), CommandErro
             checked.left_out.join(", ")
         ));
     }
-    Err(CommandError::new(format!("{volume}: {}{mended}", words.join("\n  "))))
+    Err(CommandError::new(format!("{volume}: {}{fixed}", words.join("\n  "))))
 }
 
 #[cfg(test)]

@@ -40,7 +40,7 @@ pub struct Rot {
 #[derive(Debug, Default)]
 pub struct RotOutcome {
     pub rotted: u64,
-    pub mended: u64,
+    pub fixed: u64,
     pub told: u64,
     pub copied: u64,
 }
@@ -166,7 +166,7 @@ impl World {
         RotOutcome {
             rotted: self.rot.was.len() as u64,
             copied: self.rot.copied.len() as u64,
-            mended: active.map_or(0, |a| a.scrub_record().repaired_ever),
+            fixed: active.map_or(0, |a| a.scrub_record().repaired_ever),
             told: active.map_or(0, |a| a.scrub_record().open.len() as u64),
         }
     }

@@ -22,7 +22,7 @@ struct Sum {
     failovers: u64,
     repaired: u64,
     rotted: u64,
-    mended: u64,
+    fixed: u64,
     told: u64,
     copied: u64,
     harmed: u64,
@@ -46,7 +46,7 @@ fn run_some(next: &AtomicU64, end: u64, sum: &Mutex<Sum>) {
         sum.repaired += u64::from(world.repaired);
         let rot = world.rot_outcome();
         sum.rotted += rot.rotted;
-        sum.mended += rot.mended;
+        sum.fixed += rot.fixed;
         sum.told += rot.told;
         sum.copied += rot.copied;
         sum.harmed += world.harmed;
@@ -78,17 +78,17 @@ fn whatever_breaks_nothing_flushed_is_lost_and_the_home_heals() {
     if let Some((seed, broken)) = sum.broken {
         panic!("seed {seed}: {broken}\nreplay: SEED={seed} {REPLAY}");
     }
-    let Sum { flushes, failovers, repaired, rotted, mended, told, copied, harmed, .. } = sum;
+    let Sum { flushes, failovers, repaired, rotted, fixed, told, copied, harmed, .. } = sum;
     let seconds = began.elapsed().as_secs();
     println!(
         "{seeds} seeds: {flushes} flushes, {failovers} failovers, {repaired} waited for a lost disk; {seconds} s"
     );
     println!(
-        "{rotted} blocks rotted: {copied} were copied before they were found, {mended} extents repaired, {told} told as undecided"
+        "{rotted} blocks rotted: {copied} were copied before they were found, {fixed} extents repaired, {told} told as undecided"
     );
     println!("{harmed} disks were emptied or put back to an older state");
     assert!(harmed * 10 > seeds / 4, "only {harmed} disks were exchanged in {seeds} seeds");
-    assert!(mended * 20 > rotted && rotted * 2 > seeds / 4, "the search for bit rot does nothing");
+    assert!(fixed * 20 > rotted && rotted * 2 > seeds / 4, "the search for bit rot does nothing");
     assert!(flushes > seeds * 5, "only {flushes} flushes in {seeds} seeds: the simulator does nothing");
     assert!(failovers > seeds * 2, "only {failovers} failovers in {seeds} seeds");
     assert!(repaired * 20 < seeds, "{repaired} of {seeds} runs lost every in-sync disk");

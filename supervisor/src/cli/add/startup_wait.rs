@@ -198,7 +198,7 @@ struct Obstacle {
     words: String,
     /// Whether it may pass without a person.
     passes: bool,
-    /// What shows more of it, or mends it.
+    /// What shows more of it, or fixes it.
     next: String,
 }
 

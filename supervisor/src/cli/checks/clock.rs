@@ -18,7 +18,7 @@ const APART_MAX_MS: u64 = 2 * MINUTE_MS;
 /// The beginning of 2025, for a program whose file was copied while the clock was off.
 const EARLIEST_MS: u64 = 1_735_689_600_000;
 
-const MEND: &str = "`timedatectl set-ntp true`";
+const FIX: &str = "`timedatectl set-ntp true`";
 
 /// `peers` are the other members that have answered.
 pub fn check(peers: &[PeerLine]) -> Finding {
@@ -39,7 +39,7 @@ fn program_date_ms() -> Option<u64> {
 fn problem(now_ms: u64, earliest_ms: u64, peers: &[PeerLine]) -> Option<String> {
     let shows = format!("it shows {}", local_time(now_ms));
     if now_ms < earliest_ms {
-        return Some(format!("{shows}, which is before this program was built; run {MEND}"));
+        return Some(format!("{shows}, which is before this program was built; run {FIX}"));
     }
     let differing: Vec<_> = peers.iter().filter(|peer| peer.ahead_ms.unsigned_abs() > APART_MAX_MS).collect();
     let PeerLine { name, ahead_ms, .. } = differing.first()?;
@@ -50,7 +50,7 @@ fn problem(now_ms: u64, earliest_ms: u64, peers: &[PeerLine]) -> Option<String> 
         (differing, all) if differing == all => "here".into(),
         _ => format!("on {name}"),
     };
-    Some(format!("{shows}, and that of {name} is {apart} {direction}; run {MEND} {place}"))
+    Some(format!("{shows}, and that of {name} is {apart} {direction}; run {FIX} {place}"))
 }
 
 fn span(ms: u64) -> String {

@@ -35,8 +35,8 @@ pub fn read_from_rules(ports: &[u16]) -> Finding {
     let words = active().and_then(|(firewall, rules)| {
         let closed: BTreeSet<u16> = ports.iter().copied().filter(|port| !names_port(&rules, *port)).collect();
         closed.first()?;
-        let (list, mend) = (listed(&closed, "-").join(", "), opening(Some(firewall), &closed));
-        Some(format!("one is active here, and none of its rules names TCP {list}; {mend}"))
+        let (list, fix) = (listed(&closed, "-").join(", "), opening(Some(firewall), &closed));
+        Some(format!("one is active here, and none of its rules names TCP {list}; {fix}"))
     });
     Finding::new("firewall", words).with_step("no firewall was found in the way")
 }
@@ -45,8 +45,8 @@ fn blocked_words(peers: &[PeerLine], firewall: Option<Firewall>) -> String {
     let hindered = || peers.iter().filter(|peer| !peer.blocked.is_empty());
     let names: Vec<&str> = hindered().map(|peer| peer.name.as_str()).collect();
     let ports: BTreeSet<u16> = hindered().flat_map(|peer| peer.blocked.iter().copied()).collect();
-    let (list, mend) = (listed(&ports, "-").join(", "), opening(firewall, &ports));
-    format!("{} can't reach this machine on TCP {list}; {mend}", names.join(" and "))
+    let (list, fix) = (listed(&ports, "-").join(", "), opening(firewall, &ports));
+    format!("{} can't reach this machine on TCP {list}; {fix}", names.join(" and "))
 }
 
 /// The firewall that drops what its rules do not allow, and those rules.

@@ -1,4 +1,4 @@
-//! What may be in a radiator's way, and the command that mends it. `doctor` lists these checks; `init`, `join` and `add`
+//! What may be in a radiator's way, and the command that fixes it. `doctor` lists these checks; `init`, `join` and `add`
 //! show them as their steps.
 
 pub mod clock;

@@ -83,7 +83,7 @@ impl Containers {
         if let Readiness::Failed(why) = ready {
             let mut state = self.node.state();
             state.borrow_and_update();
-            // A build begins anew each time.
+            // A build begins again each time.
             let pause = IMAGE_AGAIN.max(4 * began.elapsed());
             // A correction of home.yaml ends the wait.
             tokio::select! {

@@ -149,8 +149,8 @@ impl GuardConnection {
         loop {
             let rights = Rights::of(&state.borrow_and_update(), node);
             let leader = leadership.borrow_and_update().leader;
-            let anew = leader.is_some() && leader != known;
-            let hello = if anew || rights.has_more_than(&asked) { Call::Ask } else { Call::Hello };
+            let is_new_leader = leader.is_some() && leader != known;
+            let hello = if is_new_leader || rights.has_more_than(&asked) { Call::Ask } else { Call::Hello };
             let looked = async {
                 self.done(&hello).await?;
                 asked = rights;

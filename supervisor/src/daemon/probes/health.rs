@@ -163,7 +163,7 @@ mod tests {
         health.record(said(Some(true)), now);
         assert_eq!((health.healthy(), health.last_error()), (Some(true), None));
         health.record(said(Some(false)), now);
-        assert_eq!(health.healthy(), Some(true), "counted anew");
+        assert_eq!(health.healthy(), Some(true), "counted again");
     }
 
     #[test]

@@ -300,11 +300,11 @@ async fn a_person_chooses_the_snapshot_of_a_service_that_started_empty() {
     let asked = fill(&state, wish()).await.unwrap_err();
     assert!(asked.contains(&format!("restore mail --snapshot {}`", &early[..8])), "{asked}");
     assert!(asked.contains("--cancel` leaves it as it is"), "{asked}");
-    home.put("a", "begun anew, after");
+    home.put("a", "begun again, after");
     let later = home.back_up(&alice).await;
     tokio::time::sleep(Duration::from_millis(1100)).await;
 
-    let (before, since) = ("before the fire".to_owned(), "begun anew, after".to_owned());
+    let (before, since) = ("before the fire".to_owned(), "begun again, after".to_owned());
     for path in [None, Some("box/a".to_owned())] {
         let asked = fill(&state, RestoreOptions { path, ..wish() }).await.unwrap_err();
         for id in [&early, &later] {

@@ -53,12 +53,12 @@ fn removed_folder(node: &Node, paths: &Paths, removed: &RemovedImage) -> Option<
 }
 
 async fn remove_image(node: &Node, paths: &Paths, removed: &RemovedImage) -> anyhow::Result<()> {
-    let wanted_anew = {
+    let wanted_again = {
         let state = node.state();
         let state = state.borrow();
         state.volumes.get(&removed.volume).is_some_and(|v| v.replicas.contains_key(&removed.node))
     };
-    if !wanted_anew {
+    if !wanted_again {
         // If this daemon was down when the volume was removed, its process is still running.
         match VolumeControl::new(&paths.run, removed.volume.clone()).quit().await {
             Ok(()) | Err(ControlError::Absent { .. }) => {}
@@ -69,7 +69,7 @@ async fn remove_image(node: &Node, paths: &Paths, removed: &RemovedImage) -> any
     if let Some(folder) = removed_folder(node, paths, removed) {
         folder.remove().await?;
     }
-    tokio::task::spawn_blocking(move || delete::remove(&dir, id, !wanted_anew)).await??;
+    tokio::task::spawn_blocking(move || delete::remove(&dir, id, !wanted_again)).await??;
     let RemovedImage { volume, node: holder, id, .. } = removed.clone();
     let told = Command::ImageRemoved { volume, node: holder, id };
     match node.propose(told, within(TELL_MAX)).await? {

@@ -168,7 +168,7 @@ mod tests {
             is_far_less(&measured(40_000, 39 << 30), &mail),
             "most messages are gone, the large ones stay"
         );
-        assert!(is_far_less(&measured(2, 12_288), &measured(2, 5 << 30)), "a database that began anew");
+        assert!(is_far_less(&measured(2, 12_288), &measured(2, 5 << 30)), "a database that began again");
         assert!(is_far_less(&measured(1, 0), &measured(2, 30)), "one small note, and none");
         assert!(!is_far_less(&measured(60_000, 10 << 30), &mail));
         assert!(!is_far_less(&measured(3, 900), &measured(9, 1000)), "few files come and go");
