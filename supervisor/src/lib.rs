@@ -2,6 +2,7 @@
 
 #![forbid(unsafe_code)]
 
+mod advice;
 pub mod api;
 pub mod cli;
 mod clock;

@@ -1,5 +1,6 @@
 //! How the programs `thermidor` and `thermidor-lab` begin and end.
 
+use crate::advice;
 use crate::api::CommandError;
 use std::io::IsTerminal;
 use std::process::ExitCode;
@@ -26,11 +27,31 @@ pub fn end(result: Result<ExitCode, CommandError>) -> ExitCode {
     match result {
         Ok(code) => code,
         Err(refused) => {
-            eprintln!("error: {refused}");
-            if let Some(hint) = &refused.hint {
-                eprintln!("\nhint: {hint}");
-            }
+            eprintln!("{}", error_text(&refused));
             ExitCode::from(refused.exit)
         }
+    }
+}
+
+/// The error and, after an empty line, its hint. Without a hint, advice at the end of its text becomes one.
+fn error_text(refused: &CommandError) -> String {
+    let given = refused.hint.clone().map(|hint| (refused.text.clone(), hint));
+    match given.or_else(|| advice::split(&refused.text)) {
+        Some((error, hint)) => format!("error: {error}\n\nhint: {hint}"),
+        None => format!("error: {refused}"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn advice_becomes_the_hint_unless_there_is_one() {
+        let refused = CommandError::new("cave is off: switch it on");
+        assert_eq!(error_text(&refused), "error: cave is off\n\nhint: switch it on");
+        let hinted = refused.with_hint("wait");
+        assert_eq!(error_text(&hinted), "error: cave is off: switch it on\n\nhint: wait");
+        assert_eq!(error_text(&CommandError::new("cave is off")), "error: cave is off");
     }
 }

@@ -324,7 +324,9 @@ impl State {
             }
             None => {
                 if self.secrets.remove(name).is_none() {
-                    return invalid(format!("there is no secret {name}: `thermidor secret ls` lists them"));
+                    return invalid(format!(
+                        "there is no secret {name}: `thermidor secret ls` lists all secrets"
+                    ));
                 }
             }
         }
@@ -356,7 +358,7 @@ impl State {
             None => {
                 if accounts.remove(account).is_none() {
                     return invalid(format!(
-                        "{service} has no account {account}: `thermidor mail account ls` lists them"
+                        "{service} has no account {account}: `thermidor mail account ls` lists all accounts"
                     ));
                 }
             }

@@ -247,5 +247,5 @@ impl State {
 }
 
 pub(super) fn unknown_friend(home: &HomeName) -> Applied {
-    invalid(format!("there is no friend {home}: `thermidor friend ls` lists them"))
+    invalid(format!("there is no friend {home}: `thermidor friend ls` lists all friends"))
 }

@@ -108,7 +108,9 @@ impl State {
 
     pub(super) fn leave(&mut self, at: UnixMs, node: NodeId) -> Applied {
         let Some(member) = self.members.get(&node) else {
-            return invalid(format!("there is no member {node}: `thermidor radiator ls` lists them"));
+            return invalid(format!(
+                "there is no member {node}: `thermidor radiator ls` lists all radiators"
+            ));
         };
         let name = member.name.clone();
         if self.members.len() == 1 {
@@ -237,7 +239,9 @@ impl State {
 
     pub(super) fn turn_off(&mut self, at: UnixMs, node: NodeId, off: Off) -> Applied {
         let Some(member) = self.members.get(&node) else {
-            return invalid(format!("there is no member {node}: `thermidor radiator ls` lists them"));
+            return invalid(format!(
+                "there is no member {node}: `thermidor radiator ls` lists all radiators"
+            ));
         };
         let name = member.name.clone();
         if off.until_ms.is_some_and(|until| until <= at) {
@@ -266,7 +270,9 @@ impl State {
 
     pub(super) fn turn_on(&mut self, at: UnixMs, node: NodeId) -> Applied {
         let Some(member) = self.members.get_mut(&node) else {
-            return invalid(format!("there is no member {node}: `thermidor radiator ls` lists them"));
+            return invalid(format!(
+                "there is no member {node}: `thermidor radiator ls` lists all radiators"
+            ));
         };
         if member.off.take().is_some() {
             let name = member.name.clone();

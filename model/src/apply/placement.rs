@@ -29,7 +29,9 @@ impl State {
         match self.members.get(&node) {
             Some(m) if m.role == Role::Radiator => Ok(()),
             Some(m) => invalid(format!("{} is a witness and runs no services", m.name)),
-            None => invalid(format!("there is no member {node}: `thermidor radiator ls` lists them")),
+            None => {
+                invalid(format!("there is no member {node}: `thermidor radiator ls` lists all radiators"))
+            }
         }
     }
 

@@ -244,7 +244,7 @@ fn mark(list: &mut BackupList, doing: BackupProgress) {
 
 pub(super) fn ensure_lends(state: &State, friend: &HomeName) -> Result<(), CommandError> {
     let why = match state.friends.get(friend) {
-        None => format!("there is no friend {friend}: `thermidor friend ls` lists them"),
+        None => format!("there is no friend {friend}: `thermidor friend ls` lists all friends"),
         Some(known) if !known.is_confirmed() => {
             format!("{friend} is not confirmed: run `thermidor friend confirm {friend}` first")
         }

@@ -90,8 +90,8 @@ pub async fn connect_with_kit(
     kit: &Kit,
 ) -> anyhow::Result<VaultConnection> {
     let known = state.friends.get(friend).filter(|known| known.is_confirmed());
-    let known =
-        known.with_context(|| format!("{friend} is not a friend: `thermidor friend ls` lists them"))?;
+    let known = known
+        .with_context(|| format!("{friend} is not a friend: `thermidor friend ls` lists all friends"))?;
     let connection = open(&known.identity.addresses, kit, state.generation, pinned_key(known)).await?;
     anyhow::ensure!(
         connection.vault == *friend,

@@ -70,7 +70,9 @@ pub fn validate_request(
     if let Some(friend) = &wish.from
         && !state.friends.get(friend).is_some_and(|f| f.is_confirmed())
     {
-        return Err(CommandError::new(format!("{friend} is not a friend: `thermidor friend ls` lists them")));
+        return Err(CommandError::new(format!(
+            "{friend} is not a friend: `thermidor friend ls` lists all friends"
+        )));
     }
     if let Some(id) = wish.snapshot.as_deref().filter(|id| SnapshotId::new(id).is_none()) {
         return Err(CommandError::new(format!(
