@@ -25,6 +25,7 @@ pub mod telemetry;
 #[doc(hidden)]
 pub mod testing;
 pub mod timing;
+mod unknown_names;
 pub mod voters;
 
 pub use command::{Command, Outcome, Proposal, Refusal};

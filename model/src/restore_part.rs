@@ -18,7 +18,7 @@ impl State {
     /// `ACCOUNT/FOLDER`; for other services also `VOLUME/PATH` itself.
     pub fn path_of_part(&self, service: &ServiceName, part: &str) -> Result<String, String> {
         let Some(spec) = self.spec().and_then(|spec| spec.services.get(service)) else {
-            return Err(format!("there is no service {service}: `thermidor service ls` lists them"));
+            return Err(self.unknown_service(service));
         };
         let names = names(part);
         if part.is_empty() || names.contains(&"..") {

@@ -267,7 +267,7 @@ impl State {
 
     pub(super) fn set_stopped(&mut self, at: UnixMs, service: &ServiceName, stopped: bool) -> Applied {
         if !self.spec().is_some_and(|spec| spec.services.contains_key(service)) {
-            return invalid(format!("there is no service {service}: `thermidor service ls` lists them"));
+            return invalid(self.unknown_service(service));
         }
         let changed = match stopped {
             true => self.overrides.stopped.insert(service.clone()),
@@ -288,7 +288,7 @@ impl State {
     pub(super) fn target(&mut self, at: UnixMs, radiator: &RadiatorName, celsius: Option<f64>) -> Applied {
         let declared = self.spec().is_some_and(|s| s.radiators.contains_key(radiator));
         if !declared && self.node(radiator).is_none() {
-            return invalid(format!("there is no radiator {radiator}: `thermidor radiator ls` lists them"));
+            return invalid(self.unknown_radiator(radiator));
         }
         match celsius {
             None => {
@@ -340,7 +340,7 @@ impl State {
         value: Option<&MailAccount>,
     ) -> Applied {
         let Some(spec) = self.spec().and_then(|s| s.services.get(service)) else {
-            return invalid(format!("there is no service {service}: `thermidor service ls` lists them"));
+            return invalid(self.unknown_service(service));
         };
         let Some(RecipeSpec::Mail(mail)) = &spec.recipe else {
             return invalid(format!("{service} does not use the recipe `mail`"));

@@ -17,7 +17,7 @@ const FORGETS_THE_FUTURE_FROM: u32 = 3;
 impl State {
     fn service_at(&self, service: &ServiceName, epoch_was: u64) -> Result<&Service, Refusal> {
         match self.services.get(service) {
-            None => invalid(format!("there is no service {service}: `thermidor service ls` lists them")),
+            None => invalid(self.unknown_service(service)),
             Some(s) if s.epoch != epoch_was => {
                 stale(format!("{service} is in epoch {}, not {epoch_was}", s.epoch))
             }

@@ -12,7 +12,7 @@ const SPARES_ARE_LISTED: u32 = 2;
 impl State {
     fn volume_at(&self, name: &VolumeName, epoch: Option<u64>, set_was: u64) -> Result<&Volume, Refusal> {
         match self.volumes.get(name) {
-            None => invalid(format!("there is no volume {name}: `thermidor volume ls` lists them")),
+            None => invalid(self.unknown_volume(name)),
             Some(v) if epoch.is_some_and(|e| e != v.epoch) => {
                 stale(format!("{name} is in epoch {}", v.epoch))
             }

@@ -39,7 +39,7 @@ impl State {
 
     fn begin_restore(&mut self, at: UnixMs, service: &ServiceName, wish: &RestoreOptions) -> Applied {
         if !self.spec().is_some_and(|s| s.services.contains_key(service)) {
-            return invalid(format!("there is no service {service}: `thermidor service ls` lists them"));
+            return invalid(self.unknown_service(service));
         }
         if self.volumes_of(service).next().is_none() {
             return invalid(format!("{service} has no volume: there is nothing to restore"));

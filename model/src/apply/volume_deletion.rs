@@ -29,7 +29,7 @@ impl State {
 
     pub(super) fn remove_volume(&mut self, at: UnixMs, name: &VolumeName) -> Applied {
         if !self.volumes.contains_key(name) {
-            return invalid(format!("there is no volume {name}: `thermidor volume ls` lists them"));
+            return invalid(self.unknown_volume(name));
         }
         if let Some(why) = self.use_of_volume(name) {
             return invalid(why);

@@ -32,6 +32,7 @@ pub use recipe::{
     CERTIFICATE_KEYS, PROBE_ACCOUNT, PROBE_EVERY_DEFAULT_S, VAULT_PORT, is_account_name, mail_domain,
 };
 pub use schema::schema;
+pub use suggest::{nearest, unknown_name, unknown_name_hint};
 pub use units::exact_size_text;
 pub use yaml_tree::TEXT_MAX_BYTES;
 

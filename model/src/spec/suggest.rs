@@ -3,7 +3,7 @@
 use strsim::osa_distance;
 
 /// The candidate that a mistyped word most likely means, if one is near enough.
-pub(super) fn nearest<'a>(given: &str, candidates: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
+pub fn nearest<'a>(given: &str, candidates: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
     let given = given.to_lowercase();
     let length = given.chars().count();
     let reach = (length / 3).clamp(1, 3);
@@ -15,6 +15,21 @@ pub(super) fn nearest<'a>(given: &str, candidates: impl IntoIterator<Item = &'a 
         .filter(|(d, _)| *d <= reach)
         .min()
         .map(|(_, c)| c)
+}
+
+/// What to do about a name that no radiator, service or volume (the `kind`) has.
+pub fn unknown_name_hint<'a>(kind: &str, given: &str, known: impl IntoIterator<Item = &'a str>) -> String {
+    let list = format!("`thermidor {kind} ls` lists all {kind}s");
+    // The name itself may be known in another role, such as a service that is being removed.
+    match nearest(given, known.into_iter().filter(|name| *name != given)) {
+        Some(near) => format!("did you mean `{near}`? {list}"),
+        None => list,
+    }
+}
+
+/// The refusal of such a name, with the hint.
+pub fn unknown_name<'a>(kind: &str, given: &str, known: impl IntoIterator<Item = &'a str>) -> String {
+    format!("there is no {kind} {given}: {}", unknown_name_hint(kind, given, known))
 }
 
 /// Splits a line as a shell would, without expanding anything. An error names the open quote.
@@ -75,6 +90,15 @@ mod tests {
         assert_eq!(nearest("durabilty", keys), Some("durability"));
         assert_eq!(nearest("colour", keys), None);
         assert_eq!(nearest("", keys), None);
+    }
+
+    #[test]
+    fn an_unknown_name_is_refused_with_a_near_one() {
+        let refusal = |given| unknown_name("service", given, ["mail", "site"]);
+        let list = "`thermidor service ls` lists all services";
+        assert_eq!(refusal("mial"), format!("there is no service mial: did you mean `mail`? {list}"));
+        assert_eq!(refusal("wiki"), format!("there is no service wiki: {list}"));
+        assert_eq!(refusal("mail"), format!("there is no service mail: {list}"));
     }
 
     #[test]

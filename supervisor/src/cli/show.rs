@@ -13,6 +13,7 @@ use crate::format::bytes;
 use crate::paths::Paths;
 use serde::Serialize;
 use thermidor_model::ServiceName;
+use thermidor_model::spec::unknown_name_hint;
 
 /// Fails with exit code 3 if the home has no quorum: what was printed may be out of date.
 pub fn require_quorum(home: &HomeStatus) -> Result<(), CommandError> {
@@ -126,12 +127,11 @@ fn pick<T>(
     kind: &str,
 ) -> Result<Vec<T>, CommandError> {
     let Some(name) = name else { return Ok(lines) };
-    let found: Vec<T> = lines.into_iter().filter(|l| of(l) == name).collect();
-    if found.is_empty() {
-        return Err(CommandError::new(format!("there is no {kind} {name}"))
-            .with_hint(format!("`thermidor {kind} ls` lists all {kind}s")));
+    if !lines.iter().any(|line| of(line) == name) {
+        let hint = unknown_name_hint(kind, name, lines.iter().map(&of));
+        return Err(CommandError::new(format!("there is no {kind} {name}")).with_hint(hint));
     }
-    Ok(found)
+    Ok(lines.into_iter().filter(|line| of(line) == name).collect())
 }
 
 pub fn radiators(paths: &Paths, name: Option<&str>, format: Format) -> Result<(), CommandError> {

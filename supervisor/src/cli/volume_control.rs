@@ -6,6 +6,7 @@ use crate::cli::arguments::refused;
 use crate::cli::output::confirmed;
 use crate::format::bytes;
 use crate::paths::Paths;
+use thermidor_model::spec::unknown_name_hint;
 use thermidor_model::{RadiatorName, VolumeName};
 use thermidor_services::volume::image::header::DATA_OFFSET;
 
@@ -49,8 +50,8 @@ pub fn promote(
 pub fn remove_volume(paths: &Paths, volume: VolumeName, yes: bool) -> Result<(), CommandError> {
     let home: HomeStatus = client::ask_for(paths, &Request::Status)?;
     let Some(line) = home.volumes.iter().find(|v| v.name == volume.as_str()) else {
-        return Err(refused(format!("there is no volume {volume}"))
-            .with_hint("`thermidor volume ls` lists all volumes"));
+        let hint = unknown_name_hint("volume", volume.as_str(), home.volumes.iter().map(|v| v.name.as_str()));
+        return Err(refused(format!("there is no volume {volume}")).with_hint(hint));
     };
     // Nobody is asked about, or told to confirm, what is refused anyway.
     let state: thermidor_model::State = client::ask_for(paths, &Request::State)?;

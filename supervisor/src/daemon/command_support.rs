@@ -21,15 +21,12 @@ pub(super) const COMMAND_TIMEOUT: Duration = Duration::from_secs(10);
 const TAKE_MAX: Duration = Duration::from_secs(30);
 
 pub(super) fn member(state: &State, name: &RadiatorName) -> Result<NodeId, CommandError> {
-    state.node(name).ok_or_else(|| {
-        CommandError::new(format!("there is no radiator {name}: `thermidor radiator ls` lists them"))
-    })
+    state.node(name).ok_or_else(|| CommandError::new(state.unknown_radiator(name)))
 }
 
 /// The volume of that name, or an error that a person understands.
 pub(super) fn find_volume<'a>(state: &'a State, volume: &VolumeName) -> Result<&'a Volume, CommandError> {
-    let unknown =
-        || CommandError::new(format!("there is no volume {volume}: `thermidor volume ls` lists them"));
+    let unknown = || CommandError::new(state.unknown_volume(volume));
     state.volumes.get(volume).ok_or_else(unknown)
 }
 

@@ -16,6 +16,7 @@ use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::time::Duration;
 use thermidor_model::apply::context_pieces;
+use thermidor_model::spec::unknown_name;
 use thermidor_model::spec::{PROBE_ACCOUNT, RecipeSpec};
 use thermidor_model::state::{MailAccount, Off};
 use thermidor_model::telemetry::ReplicaState;
@@ -231,9 +232,10 @@ async fn explain(leader: &Leader, service: ServiceName) -> Result<Value, Command
         Some(reason) => {
             to_json(&Explanation { version: VERSION, service: service.to_string(), reason: reason.clone() })
         }
-        None => Err(CommandError::new(format!(
-            "there is no service {service}: `thermidor service ls` lists them"
-        ))),
+        None => {
+            let known = view.reasons.keys().map(ServiceName::as_str);
+            Err(CommandError::new(unknown_name("service", service.as_str(), known)))
+        }
     }
 }
 

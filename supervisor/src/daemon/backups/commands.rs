@@ -265,9 +265,7 @@ fn wanted(
     }
     if let Some(Subject::Service(service)) = subject {
         let spec = state.spec().and_then(|spec| spec.services.get(service));
-        let spec = spec.ok_or_else(|| {
-            CommandError::new(format!("there is no service {service}: `thermidor service ls` lists them"))
-        })?;
+        let spec = spec.ok_or_else(|| CommandError::new(state.unknown_service(service)))?;
         if spec.backup.is_none() {
             return Err(CommandError::new(format!(
                 "home.yaml declares no backup of {service}: add `backup: {{ every: 1h, to: [alice] }}`"

@@ -62,7 +62,7 @@ pub async fn local_lines(engine: &Engine, asked: &LogRequest) -> Result<Vec<LogL
 pub async fn lines(node: &Node, engine: &Engine, asked: &LogRequest) -> Result<Vec<LogLine>, String> {
     let state = node.state().borrow().clone();
     let Some(service) = state.services.get(&asked.service) else {
-        return Err(format!("there is no service {}: `thermidor service ls` lists them", asked.service));
+        return Err(state.unknown_service(&asked.service));
     };
     let Some(active) = service.active else {
         return Err(format!(

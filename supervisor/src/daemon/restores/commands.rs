@@ -93,6 +93,9 @@ pub fn validate_request(
     wish.path = match (named, volumes.as_slice()) {
         (true, _) => Some(path.to_owned()),
         (false, [only]) => Some(format!("{only}/{path}")),
+        (false, []) if !state.services.contains_key(service) => {
+            return Err(CommandError::new(state.unknown_service(service)));
+        }
         (false, []) => {
             return Err(CommandError::new(format!(
                 "there is no service {service} with volumes: `thermidor service ls` lists the services"

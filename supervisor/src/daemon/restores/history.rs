@@ -12,6 +12,7 @@ use thermidor_host::durable_file::{read_if_there, write_atomic};
 use thermidor_model::State;
 use thermidor_model::backup::Subject;
 use thermidor_model::name::HomeName;
+use thermidor_model::spec::nearest;
 
 /// How long one command counts files. The next one continues.
 const COUNTING_MAX: Duration = Duration::from_secs(30);
@@ -32,8 +33,10 @@ impl Restores {
             && !state.services.contains_key(service)
             && !state.backups.contains_key(subject)
         {
+            let near = nearest(service.as_str(), state.services.keys().map(|name| name.as_str()));
+            let meant = near.map(|near| format!("did you mean `{near}`? ")).unwrap_or_default();
             return Err(CommandError::new(format!("there is no service {service}"))
-                .with_hint("`thermidor backup ls` lists what is backed up"));
+                .with_hint(format!("{meant}`thermidor backup ls` lists what is backed up")));
         }
         let friends: Vec<&HomeName> =
             state.friends.iter().filter(|(_, f)| f.lends()).map(|(name, _)| name).collect();

@@ -1,0 +1,19 @@
+//! The refusals of a radiator, service or volume that the home does not have. They suggest a near name.
+
+use crate::name::{RadiatorName, ServiceName, VolumeName};
+use crate::spec::unknown_name;
+use crate::state::State;
+
+impl State {
+    pub fn unknown_radiator(&self, name: &RadiatorName) -> String {
+        unknown_name("radiator", name.as_str(), self.members.values().map(|member| member.name.as_str()))
+    }
+
+    pub fn unknown_service(&self, name: &ServiceName) -> String {
+        unknown_name("service", name.as_str(), self.services.keys().map(ServiceName::as_str))
+    }
+
+    pub fn unknown_volume(&self, name: &VolumeName) -> String {
+        unknown_name("volume", name.as_str(), self.volumes.keys().map(VolumeName::as_str))
+    }
+}
