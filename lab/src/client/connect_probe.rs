@@ -82,6 +82,17 @@ fn once(to: SocketAddr) -> Outcome {
 
 /// Connects at this interval until `stop` is set, for at most `limit`, and then waits for the open connections.
 pub fn run(to: SocketAddr, every: Duration, limit: Duration, stop: &Stop) -> ConnectReport {
+    run_with_progress(to, every, limit, stop, |_| ())
+}
+
+/// The same; `progress` sees the report after each connection.
+pub fn run_with_progress(
+    to: SocketAddr,
+    every: Duration,
+    limit: Duration,
+    stop: &Stop,
+    progress: impl Fn(&ConnectReport),
+) -> ConnectReport {
     let began = Instant::now();
     let mut connected = ConnectReport::default();
     let mut last_greeting: Option<Instant> = None;
@@ -95,6 +106,7 @@ pub fn run(to: SocketAddr, every: Duration, limit: Duration, stop: &Stop) -> Con
                 connected.longest_gap_ms.max(gap.unwrap_or_default().as_millis() as u64);
             last_greeting = Some(outcome.at);
         }
+        progress(connected);
     };
     while !stopped(stop) && began.elapsed() < limit {
         if under_way < UNDER_WAY_MAX {

@@ -3,16 +3,24 @@
 
 use std::io::ErrorKind;
 use std::net::{SocketAddr, TcpStream};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc;
 use std::time::{Duration, Instant};
-use thermidor_lab::ClientProcess;
-use thermidor_lab::client::connect_probe::ConnectReport;
+use thermidor_lab::client::Stop;
+use thermidor_lab::client::connect_probe::{self, ConnectReport};
 use thermidor_lab::client::line_protocol::Lines;
+use thermidor_lab::command::until;
 use thermidor_lab::home::Status;
 use thermidor_tests::homes::three_radiators::{RADIATORS, RecordHome, SERVICE};
 
 /// How long an idle client waits. The address follows its service after five seconds.
 const PATIENCE: Duration = Duration::from_secs(20);
+
+const CONNECT_EVERY: Duration = Duration::from_millis(20);
+/// Ends the clients of a test that has failed.
+const CONNECT_MAX: Duration = Duration::from_secs(120);
+/// How many clients are greeted before a radiator goes off, and again afterwards.
+const GREETINGS: u64 = 50;
 
 /// Waits until service and address are together on a radiator other than `left`, and returns it.
 fn together(home: &RecordHome, left: &str) -> String {
@@ -72,17 +80,24 @@ fn who_idles_at_a_radiator_that_freezes_hears_of_its_end_once_it_wakes(home: &mu
 
 fn nobody_hangs_while_a_radiator_goes_off(home: &RecordHome) {
     let off = together(home, "");
-    let clients = ClientProcess::start(
-        &home.home.lab,
-        &["connect", "--to", &home.service_address(), "--every-ms", "20"],
-        &[],
-    )
-    .unwrap();
-    std::thread::sleep(Duration::from_secs(1));
-    home.home.run_here(&["off", &off]).unwrap();
-    together(home, &off);
-    std::thread::sleep(Duration::from_secs(1));
-    let connected: ConnectReport = clients.stop().unwrap();
+    let to: SocketAddr = home.service_address().parse().unwrap();
+    let (stop, greeted) = (Stop::default(), AtomicU64::new(0));
+    let count = |so_far: &ConnectReport| greeted.store(so_far.greeted, Ordering::Relaxed);
+    let connect = || connect_probe::run_with_progress(to, CONNECT_EVERY, CONNECT_MAX, &stop, count);
+    let wait_for_greetings = || {
+        let wanted = greeted.load(Ordering::Relaxed) + GREETINGS;
+        until(PATIENCE, "greetings", || Ok((greeted.load(Ordering::Relaxed) >= wanted).then_some(())))
+            .unwrap();
+    };
+    let connected = std::thread::scope(|scope| {
+        let clients = scope.spawn(|| home.home.lab.as_client(connect).unwrap());
+        wait_for_greetings();
+        home.home.run_here(&["off", &off]).unwrap();
+        together(home, &off);
+        wait_for_greetings();
+        stop.store(true, Ordering::Relaxed);
+        clients.join().unwrap()
+    });
     println!("{connected:?}");
     assert!(connected.greeted > 50 && connected.timed_out == 0, "{connected:?}");
 }

@@ -30,7 +30,7 @@ fn radiators_unplugged_with_lost_page_caches_have_everything_acknowledged() {
         home.radiator(&active)?.run("sh", &["-c", "echo unwritten >$THERMIDOR_DATA/unwritten"])?;
         home.radiator(&active)?.power_off()?;
         home.home.wait(30, "a failover", |s| s.runs_on(SERVICE).is_some_and(|r| r != active))?;
-        wait(2);
+        home.wait_for_lines(&home.service_address(), &home.round_prefix(), 50)?;
         home.radiator(&active)?.power_on()?;
         let gone = "[ -s $THERMIDOR_DATA/unwritten ] || echo lost";
         let left = home.radiator(&active)?.run("sh", &["-c", gone])?;
@@ -45,7 +45,13 @@ fn radiators_unplugged_with_lost_page_caches_have_everything_acknowledged() {
         for name in RADIATORS {
             home.radiator(name)?.power_off()?;
         }
-        wait(1);
+        for name in RADIATORS {
+            let radiator = home.radiator(name)?;
+            for unit in OURS {
+                let has_ended = || radiator.unit(unit, |u| u.pid().is_none().then_some(()));
+                until(Duration::from_secs(30), &format!("{unit} to end on {name}"), has_ended)?;
+            }
+        }
         for name in RADIATORS {
             home.radiator(name)?.power_on()?;
         }

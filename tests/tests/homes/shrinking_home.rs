@@ -5,6 +5,7 @@ use anyhow::{Context, Result, ensure};
 use std::time::Duration;
 use thermidor_lab::command::until;
 use thermidor_lab::home::Status;
+use thermidor_model::timing::Timing;
 use thermidor_supervisor::api::{Request, client};
 use thermidor_supervisor::paths::Paths;
 use thermidor_tests::homes::three_radiators::{RADIATORS, RecordHome, SERVICE};
@@ -29,6 +30,7 @@ fn a_home_shrinks_to_one_radiator_and_grows_back_serving_all_the_while() {
     let stays = home.active().unwrap();
     let go = others(&home, &stays);
     home.run_commands_away_from(&go).unwrap();
+    let lease_end_ms = Timing::default().lease_ms + Timing::default().margin_ms;
     let shrink = |home: &RecordHome| -> Result<()> {
         for name in &go {
             home.home.run_here(&["off", name, "--power-off"])?;
@@ -36,7 +38,11 @@ fn a_home_shrinks_to_one_radiator_and_grows_back_serving_all_the_while() {
             let status = home.home.wait(60, &format!("{name} to have nothing to do"), free)?;
             ensure!(status.voters() != 2, "a home never has two voters: {status:?}");
             home.radiator(name)?.power_off()?;
-            std::thread::sleep(Duration::from_secs(3));
+            // The service must outlast every lease that this radiator helped to grant.
+            let is_missed =
+                |s: &Status| s.member(name).and_then(|m| m.silent_ms).is_none_or(|ms| ms > lease_end_ms);
+            home.home.wait(30, &format!("{name} to be silent"), is_missed)?;
+            home.wait_for_lines(&home.service_address(), &home.round_prefix(), 50)?;
         }
         let status =
             home.home.wait(30, "a home of one", |s| s.voters() == 1 && s.runs_on(SERVICE).is_some())?;
