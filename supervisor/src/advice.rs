@@ -3,7 +3,7 @@
 
 /// How advice begins, in lower case. A verb that is also a noun in errors ("write error") has its next word with it.
 const OPENINGS: &str = "`thermidor |did you mean |add |ask |bring |check that |check with |choose |compare |copy it |\
-    copy the |create |delete |give |install |make |name it |name one |pair |pass |put |raise |remove |rename a |run |\
+    copy the |create |declare |delete |give |install |make |name it |name one |pair |pass |put |raise |remove |rename a |run |\
     see |set the |switch |try |type its |upgrade the |upgrade those |use |wait |watch |write it |write the |write `";
 
 /// This is part of what happened, although it closes the text.
@@ -11,7 +11,7 @@ const UNCHANGED: &str = "; nothing was changed";
 
 /// Splits a text into what happened and what to do. The advice is everything from the first clause on that follows
 /// `: `, `; ` or `. `, outside of code and parentheses, and that begins with a `thermidor` command or an imperative, or
-/// with a condition ("if …, run …") for one. A text of several lines is a list, and is not split.
+/// that leads up to one ("if …, run …", "to …, run …"). A text of several lines is a list, and is not split.
 pub fn split(text: &str) -> Option<(String, String)> {
     if text.contains('\n') {
         return None;
@@ -41,10 +41,13 @@ fn clauses(text: &str) -> impl Iterator<Item = (&str, String)> {
 }
 
 fn is_advice(rest: &str) -> bool {
-    let clause = match rest.strip_prefix("if ").and_then(|rest| rest.split_once(", ")) {
-        Some((_condition, clause)) => clause,
-        None => rest,
-    };
+    match rest.starts_with("if ") || rest.starts_with("to ") {
+        true => rest.split(", ").any(has_opening),
+        false => has_opening(rest),
+    }
+}
+
+fn has_opening(clause: &str) -> bool {
     // restic and the engines report "remove /some/file: busy" and "use of closed network connection".
     let is_foreign = |object: &str| object.starts_with('/') || object.starts_with("of ");
     OPENINGS.split('|').filter_map(|opening| clause.strip_prefix(opening)).any(|object| !is_foreign(object))
@@ -71,6 +74,7 @@ mod tests {
             ("91 °C is out of range", ": ", "give 0 to 90"),
             ("cave alone has it", ": ", "wait for a resync. If it is gone, see `thermidor volume promote`"),
             ("alpes refuses", "; ", "if the kit was replaced, try the other paper: it accepts only one"),
+            ("alpes has a newer one", "; ", "to restore the older one, of today, run `thermidor restore`"),
             ("no radiator has all (a: salon; b: see below)", ": ", "raise `replicas`"),
         ] {
             assert_eq!(split(&format!("{error}{separator}{advice}")), Some((error.into(), advice.into())));
