@@ -11,9 +11,8 @@ const LAMP: &str = "  lamp:\n    image: thermidor/record:1\n    command: [\"slee
 /// Our own units, without the engine.
 const OURS: [&str; 3] = ["guard", "ingress", "run"];
 
-fn wait(seconds: u64) {
-    std::thread::sleep(Duration::from_secs(seconds));
-}
+/// How long a killed container must stay away. There is no event to wait for when nothing may happen.
+const STAYS_AWAY: Duration = Duration::from_secs(3);
 
 /// Names of the home's running containers on a radiator.
 fn running(radiator: &Radiator) -> Result<String> {
@@ -100,7 +99,7 @@ fn what_an_engine_starts_at_boot_without_a_lease_is_killed_and_has_written_nothi
         }
         let none = || Ok(running(radiator).is_ok_and(|names| names.trim().is_empty()).then_some(()));
         until(Duration::from_secs(60), "what has no lease to be killed", none)?;
-        wait(3);
+        std::thread::sleep(STAYS_AWAY);
         ensure!(running(radiator)?.trim().is_empty(), "it came back");
         let status = home.home.wait(30, "the lamp", |s| s.runs_on("lamp").is_some())?;
         ensure!(status.service("lamp").is_some_and(|s| s.epoch == epoch), "the other lamp was not disturbed");

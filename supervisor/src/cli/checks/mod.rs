@@ -1,5 +1,5 @@
-//! What may be in a radiator's way, and the command that fixes it. `doctor` lists these checks; `init`, `join` and `add`
-//! show them as their steps.
+//! What may be in a radiator's way, and the command that fixes it. `doctor` lists these checks; `init`, `join` and
+//! `add` show them as their steps.
 
 pub mod clock;
 mod engine;
