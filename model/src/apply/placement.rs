@@ -17,7 +17,7 @@ const FORGETS_THE_FUTURE_FROM: u32 = 3;
 impl State {
     fn service_at(&self, service: &ServiceName, epoch_was: u64) -> Result<&Service, Refusal> {
         match self.services.get(service) {
-            None => invalid(format!("there is no service {service}: `thermidor service ls` lists them")),
+            None => invalid(self.unknown_service(service)),
             Some(s) if s.epoch != epoch_was => {
                 stale(format!("{service} is in epoch {}, not {epoch_was}", s.epoch))
             }
@@ -29,7 +29,9 @@ impl State {
         match self.members.get(&node) {
             Some(m) if m.role == Role::Radiator => Ok(()),
             Some(m) => invalid(format!("{} is a witness and runs no services", m.name)),
-            None => invalid(format!("there is no member {node}: `thermidor radiator ls` lists them")),
+            None => {
+                invalid(format!("there is no member {node}: `thermidor radiator ls` lists all radiators"))
+            }
         }
     }
 

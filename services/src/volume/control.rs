@@ -155,8 +155,8 @@ pub struct Status {
     #[serde(default)]
     pub snapshots: Vec<SnapshotView>,
     /// On the primary: progress and findings of the search for bit rot.
-    #[serde(default)]
-    pub examination: Option<ScrubRecord>,
+    #[serde(default, rename = "examination")]
+    pub scrub: Option<ScrubRecord>,
     /// Why the image is smaller than the volume should be.
     #[serde(default)]
     pub short: Option<String>,
@@ -183,8 +183,8 @@ pub struct ReplicaView {
     /// Bytes that still have to be compared or copied.
     pub behind_bytes: u64,
     /// Its resync in this session.
-    #[serde(default)]
-    pub catch_up: Option<ResyncProgress>,
+    #[serde(default, rename = "catch_up")]
+    pub resync: Option<ResyncProgress>,
 }
 
 impl Status {
@@ -198,7 +198,7 @@ impl Status {
             (s.pid, s.state.clone(), s.epoch, s.mounted.clone(), s.set_version, s.unproved, words)
         };
         let found = |s: &Self| {
-            s.examination.as_ref().map(|e| (e.pass, e.running, e.asked, e.repaired_ever, e.open.clone()))
+            s.scrub.as_ref().map(|e| (e.pass, e.running, e.asked, e.repaired_ever, e.open.clone()))
         };
         words(self) == words(other)
             && self.in_sync == other.in_sync
@@ -208,7 +208,7 @@ impl Status {
 
     /// The running resyncs, by replica.
     fn resyncs(&self) -> BTreeMap<NodeId, ResyncProgress> {
-        let lacks = |(node, view): (&NodeId, &ReplicaView)| Some((*node, view.catch_up?));
+        let lacks = |(node, view): (&NodeId, &ReplicaView)| Some((*node, view.resync?));
         self.replicas.iter().filter(|(_, view)| view.behind_bytes > 0).filter_map(lacks).collect()
     }
 
@@ -221,8 +221,8 @@ impl Status {
             used_bytes: self.used_bytes,
             // One that is still growing would soon be longer than reported.
             not_grown_bytes: self.short.as_ref().map_or(0, |_| self.size_bytes),
-            catch_ups: self.resyncs(),
-            examination: self.examination.clone(),
+            resyncs: self.resyncs(),
+            scrub: self.scrub.clone(),
             unproved: self.unproved,
             torn: self.torn,
             disk_full: self.disk_full,

@@ -28,7 +28,7 @@ impl Process {
             in_sync: state.configured.as_ref().map_or_else(Default::default, |c| c.record.in_sync.clone()),
             fenced: state.fenced.clone(),
             snapshots: vec![],
-            examination: None,
+            scrub: None,
             short: None,
             unproved: image.is_some_and(|i| !i.is_known_current()),
             torn: image.is_some_and(|i| i.header().image.torn),
@@ -47,7 +47,7 @@ impl Process {
                         ReplicaState::Failed(OUTDATED.into())
                     }
                     _ if view.failed.is_some() => ReplicaState::Failed(view.failed.unwrap_or_default()),
-                    _ if view.connected && view.torn => ReplicaState::CatchingUp,
+                    _ if view.connected && view.torn => ReplicaState::Resyncing,
                     _ if view.connected => ReplicaState::Following,
                     _ => ReplicaState::Waiting,
                 };
@@ -60,12 +60,12 @@ impl Process {
                 let view = primary.view();
                 status.fenced = view.fenced;
                 status.in_sync = view.in_sync;
-                status.examination = view.examination;
+                status.scrub = view.scrub;
                 for (node, progress) in view.progress {
                     let behind_bytes = progress.extents_left * EXTENT_BYTES;
                     status.behind_bytes = status.behind_bytes.max(behind_bytes);
                     let (connected, counted) = (progress.connected, progress.counted);
-                    let catch_up = progress.grade.map(|grade| ResyncProgress {
+                    let resync = progress.grade.map(|grade| ResyncProgress {
                         grade,
                         extents_done: progress.extents_total.saturating_sub(progress.extents_left),
                         extents_total: progress.extents_total,
@@ -73,7 +73,7 @@ impl Process {
                         bytes_per_s: progress.bytes_per_s,
                         seconds_left: progress.seconds_left,
                     });
-                    let view = ReplicaView { connected, counted, behind_bytes, catch_up };
+                    let view = ReplicaView { connected, counted, behind_bytes, resync };
                     status.replicas.insert(node, view);
                 }
             }

@@ -160,8 +160,8 @@ pub struct ReplicaLine {
     /// Space that it uses on disk, bytes.
     pub used_bytes: u64,
     /// The progress of its resync, while one runs.
-    #[serde(default)]
-    pub catch_up: Option<ResyncProgress>,
+    #[serde(default, rename = "catch_up")]
+    pub resync: Option<ResyncProgress>,
 }
 
 /// The result of `volume trim`.
@@ -472,17 +472,17 @@ fn volume_line(state: &State, leader: Option<&LeaderView>, name: &str, volume: &
                 None => "not heard".into(),
                 Some(ReplicaState::Active) => "active".into(),
                 Some(ReplicaState::Following) => "following".into(),
-                Some(ReplicaState::CatchingUp) => "catching up".into(),
+                Some(ReplicaState::Resyncing) => "catching up".into(),
                 Some(ReplicaState::Waiting) => "waiting".into(),
                 Some(ReplicaState::Failed(why)) => format!("failed: {why}"),
             },
             behind_bytes: report.map_or(0, |r| r.behind_bytes),
             used_bytes: report.map_or(0, |r| r.used_bytes),
-            catch_up: served.and_then(|r| r.catch_ups.get(node)).copied(),
+            resync: served.and_then(|r| r.resyncs.get(node)).copied(),
         }
     });
     let report = volume.active.and_then(|node| leader?.reports.get(&node)?.replicas.get(name));
-    let examination = report.and_then(|r| r.examination.as_ref());
+    let scrub = report.and_then(|r| r.scrub.as_ref());
     let in_sync = volume.in_sync.len() as u32;
     let state_word = match in_sync {
         0 => "new",
@@ -502,7 +502,7 @@ fn volume_line(state: &State, leader: Option<&LeaderView>, name: &str, volume: &
         durability: volume.durability,
         active: volume.active.map(|n| state.name_of(n)),
         replicas: replicas.collect(),
-        check: examination.map(|record| ScrubStatus::of(state, volume, record)),
+        check: scrub.map(|record| ScrubStatus::of(state, volume, record)),
     }
 }
 

@@ -16,6 +16,7 @@ use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::time::Duration;
 use thermidor_model::apply::context_pieces;
+use thermidor_model::spec::unknown_name;
 use thermidor_model::spec::{PROBE_ACCOUNT, RecipeSpec};
 use thermidor_model::state::{MailAccount, Off};
 use thermidor_model::telemetry::ReplicaState;
@@ -58,8 +59,8 @@ async fn execute(context: &Context, request: Request) -> Result<Value, CommandEr
                 let voters = node.leadership().borrow().voters.len();
                 home.add_unreachable(&state, voters, &node.unreachable_voters());
             }
-            let (standings, warnings) = backups::backup_statuses(&state);
-            home.backups = standings;
+            let (statuses, warnings) = backups::backup_statuses(&state);
+            home.backups = statuses;
             home.warnings.extend(warnings);
             home.warnings.extend(node.address_missing());
             home.warnings.extend(node.rolled_back_disk_warning());
@@ -231,9 +232,10 @@ async fn explain(leader: &Leader, service: ServiceName) -> Result<Value, Command
         Some(reason) => {
             to_json(&Explanation { version: VERSION, service: service.to_string(), reason: reason.clone() })
         }
-        None => Err(CommandError::new(format!(
-            "there is no service {service}: `thermidor service ls` lists them"
-        ))),
+        None => {
+            let known = view.reasons.keys().map(ServiceName::as_str);
+            Err(CommandError::new(unknown_name("service", service.as_str(), known)))
+        }
     }
 }
 
@@ -373,8 +375,8 @@ mod tests {
             behind_bytes: 0,
             used_bytes: 0,
             not_grown_bytes: 0,
-            examination: None,
-            catch_ups: BTreeMap::new(),
+            scrub: None,
+            resyncs: BTreeMap::new(),
             unproved: true,
             torn,
             disk_full: false,

@@ -11,9 +11,8 @@ const LAMP: &str = "  lamp:\n    image: thermidor/record:1\n    command: [\"slee
 /// Our own units, without the engine.
 const OURS: [&str; 3] = ["guard", "ingress", "run"];
 
-fn wait(seconds: u64) {
-    std::thread::sleep(Duration::from_secs(seconds));
-}
+/// How long a killed container must stay away. There is no event to wait for when nothing may happen.
+const STAYS_AWAY: Duration = Duration::from_secs(3);
 
 /// Names of the home's running containers on a radiator.
 fn running(radiator: &Radiator) -> Result<String> {
@@ -30,7 +29,7 @@ fn radiators_unplugged_with_lost_page_caches_have_everything_acknowledged() {
         home.radiator(&active)?.run("sh", &["-c", "echo unwritten >$THERMIDOR_DATA/unwritten"])?;
         home.radiator(&active)?.power_off()?;
         home.home.wait(30, "a failover", |s| s.runs_on(SERVICE).is_some_and(|r| r != active))?;
-        wait(2);
+        home.wait_for_lines(&home.service_address(), &home.round_prefix(), 50)?;
         home.radiator(&active)?.power_on()?;
         let gone = "[ -s $THERMIDOR_DATA/unwritten ] || echo lost";
         let left = home.radiator(&active)?.run("sh", &["-c", gone])?;
@@ -45,7 +44,13 @@ fn radiators_unplugged_with_lost_page_caches_have_everything_acknowledged() {
         for name in RADIATORS {
             home.radiator(name)?.power_off()?;
         }
-        wait(1);
+        for name in RADIATORS {
+            let radiator = home.radiator(name)?;
+            for unit in OURS {
+                let has_ended = || radiator.unit(unit, |u| u.pid().is_none().then_some(()));
+                until(Duration::from_secs(30), &format!("{unit} to end on {name}"), has_ended)?;
+            }
+        }
         for name in RADIATORS {
             home.radiator(name)?.power_on()?;
         }
@@ -94,7 +99,7 @@ fn what_an_engine_starts_at_boot_without_a_lease_is_killed_and_has_written_nothi
         }
         let none = || Ok(running(radiator).is_ok_and(|names| names.trim().is_empty()).then_some(()));
         until(Duration::from_secs(60), "what has no lease to be killed", none)?;
-        wait(3);
+        std::thread::sleep(STAYS_AWAY);
         ensure!(running(radiator)?.trim().is_empty(), "it came back");
         let status = home.home.wait(30, "the lamp", |s| s.runs_on("lamp").is_some())?;
         ensure!(status.service("lamp").is_some_and(|s| s.epoch == epoch), "the other lamp was not disturbed");

@@ -244,7 +244,7 @@ fn mark(list: &mut BackupList, doing: BackupProgress) {
 
 pub(super) fn ensure_lends(state: &State, friend: &HomeName) -> Result<(), CommandError> {
     let why = match state.friends.get(friend) {
-        None => format!("there is no friend {friend}: `thermidor friend ls` lists them"),
+        None => format!("there is no friend {friend}: `thermidor friend ls` lists all friends"),
         Some(known) if !known.is_confirmed() => {
             format!("{friend} is not confirmed: run `thermidor friend confirm {friend}` first")
         }
@@ -265,9 +265,7 @@ fn wanted(
     }
     if let Some(Subject::Service(service)) = subject {
         let spec = state.spec().and_then(|spec| spec.services.get(service));
-        let spec = spec.ok_or_else(|| {
-            CommandError::new(format!("there is no service {service}: `thermidor service ls` lists them"))
-        })?;
+        let spec = spec.ok_or_else(|| CommandError::new(state.unknown_service(service)))?;
         if spec.backup.is_none() {
             return Err(CommandError::new(format!(
                 "home.yaml declares no backup of {service}: add `backup: {{ every: 1h, to: [alice] }}`"
@@ -293,10 +291,10 @@ fn wanted(
 /// The state of each wanted backup, for `status`, and warnings about friends that cannot take one yet.
 pub fn backup_statuses(state: &State) -> (Vec<ServiceBackupStatus>, Vec<String>) {
     let (known, now) = (records(state), unix_ms());
-    let standings: Vec<_> =
+    let statuses: Vec<_> =
         wanted_backups(state).iter().map(|wish| ServiceBackupStatus::of(wish, &known, now)).collect();
     let mut warnings: Vec<String> =
-        standings.iter().filter(|s| s.is_warning()).map(|s| format!("backup: {}", s.text)).collect();
+        statuses.iter().filter(|s| s.is_warning()).map(|s| format!("backup: {}", s.text)).collect();
     for (service, spec) in declared(state) {
         for friend in &spec.to {
             match state.friends.get(friend) {
@@ -318,5 +316,5 @@ pub fn backup_statuses(state: &State) -> (Vec<ServiceBackupStatus>, Vec<String>)
     warnings.extend(super::changes::ways_to_room(state));
     warnings.extend(state.spec().into_iter().flat_map(|spec| spec.lending_warnings(state)));
     warnings.dedup();
-    (standings, warnings)
+    (statuses, warnings)
 }

@@ -70,7 +70,9 @@ pub fn validate_request(
     if let Some(friend) = &wish.from
         && !state.friends.get(friend).is_some_and(|f| f.is_confirmed())
     {
-        return Err(CommandError::new(format!("{friend} is not a friend: `thermidor friend ls` lists them")));
+        return Err(CommandError::new(format!(
+            "{friend} is not a friend: `thermidor friend ls` lists all friends"
+        )));
     }
     if let Some(id) = wish.snapshot.as_deref().filter(|id| SnapshotId::new(id).is_none()) {
         return Err(CommandError::new(format!(
@@ -91,6 +93,9 @@ pub fn validate_request(
     wish.path = match (named, volumes.as_slice()) {
         (true, _) => Some(path.to_owned()),
         (false, [only]) => Some(format!("{only}/{path}")),
+        (false, []) if !state.services.contains_key(service) => {
+            return Err(CommandError::new(state.unknown_service(service)));
+        }
         (false, []) => {
             return Err(CommandError::new(format!(
                 "there is no service {service} with volumes: `thermidor service ls` lists the services"

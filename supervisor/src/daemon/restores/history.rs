@@ -12,6 +12,7 @@ use thermidor_host::durable_file::{read_if_there, write_atomic};
 use thermidor_model::State;
 use thermidor_model::backup::Subject;
 use thermidor_model::name::HomeName;
+use thermidor_model::spec::nearest;
 
 /// How long one command counts files. The next one continues.
 const COUNTING_MAX: Duration = Duration::from_secs(30);
@@ -32,8 +33,10 @@ impl Restores {
             && !state.services.contains_key(service)
             && !state.backups.contains_key(subject)
         {
+            let near = nearest(service.as_str(), state.services.keys().map(|name| name.as_str()));
+            let meant = near.map(|near| format!("did you mean `{near}`? ")).unwrap_or_default();
             return Err(CommandError::new(format!("there is no service {service}"))
-                .with_hint("`thermidor backup ls` lists what is backed up"));
+                .with_hint(format!("{meant}`thermidor backup ls` lists what is backed up")));
         }
         let friends: Vec<&HomeName> =
             state.friends.iter().filter(|(_, f)| f.lends()).map(|(name, _)| name).collect();
@@ -63,9 +66,9 @@ impl Restores {
         subject: &Subject,
         friend: &HomeName,
     ) -> anyhow::Result<BackupHistory> {
-        let (door, data) = (&connect_to_vault(&self.node, friend).await?, &self.paths.data);
+        let (connection, data) = (&connect_to_vault(&self.node, friend).await?, &self.paths.data);
         let backups =
-            BackupPlace { state, subject, door, purpose: ReadPurpose::Answer, data }.present().await?;
+            BackupPlace { state, subject, connection, purpose: ReadPurpose::Answer, data }.present().await?;
         // A file that can't be parsed only costs the time to count again.
         let stored =
             read_if_there(&backups.cache.join(COUNTS))?.and_then(|json| serde_json::from_slice(&json).ok());

@@ -104,10 +104,10 @@ impl MailHome {
     }
 
     async fn back_up_with(&self, friend: &Friend, volume: &str, settings: ResticSettings) -> String {
-        let door = connect_to_vault(&self.node, &friend.name).await.unwrap();
+        let connection = connect_to_vault(&self.node, &friend.name).await.unwrap();
         let repository = Repository {
-            at: door.local_address(),
-            home: door.home.clone(),
+            at: connection.local_address(),
+            home: connection.home.clone(),
             folder: Folder::new("mail").unwrap(),
             password: None,
             key: kit(&self.node).unwrap().unwrap().repository(&friend.name).unwrap(),
@@ -122,7 +122,7 @@ impl MailHome {
         std::fs::create_dir(stage.join("volumes")).unwrap();
         let (from, to) = (self.root(), stage.join("volumes").join(volume));
         assert!(std::process::Command::new("cp").arg("-a").args([from, to]).status().unwrap().success());
-        let source = Source { dir: stage, home: door.home.clone(), tag: "mail".into(), parent: None };
+        let source = Source { dir: stage, home: connection.home.clone(), tag: "mail".into(), parent: None };
         restic.backup(&repository, &source, &Default::default()).await.unwrap().snapshot.to_string()
     }
 
@@ -300,11 +300,11 @@ async fn a_person_chooses_the_snapshot_of_a_service_that_started_empty() {
     let asked = fill(&state, wish()).await.unwrap_err();
     assert!(asked.contains(&format!("restore mail --snapshot {}`", &early[..8])), "{asked}");
     assert!(asked.contains("--cancel` leaves it as it is"), "{asked}");
-    home.put("a", "begun anew, after");
+    home.put("a", "begun again, after");
     let later = home.back_up(&alice).await;
     tokio::time::sleep(Duration::from_millis(1100)).await;
 
-    let (before, since) = ("before the fire".to_owned(), "begun anew, after".to_owned());
+    let (before, since) = ("before the fire".to_owned(), "begun again, after".to_owned());
     for path in [None, Some("box/a".to_owned())] {
         let asked = fill(&state, RestoreOptions { path, ..wish() }).await.unwrap_err();
         for id in [&early, &later] {
