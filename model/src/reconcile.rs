@@ -177,19 +177,25 @@ fn run(state: &State, node: NodeId, actual: &Actual, name: &ServiceName, service
     if fenced && !found.attached.is_empty() {
         return Step::Detach { volumes: found.attached, force: true };
     }
+    let is_current = actual.containers.get(name).is_some_and(|c| c.current);
+    let has_lease = actual.leases.get(name) == Some(&epoch);
+    // The home starts a service here again only if it is ready, and its container may have been removed meanwhile.
+    let end_epoch = match has_lease || is_current || !actual.engine_answers || actual.lacks_guard {
+        true => Step::GiveBack { epoch },
+        false => Step::Prepare,
+    };
     if !found.spent.is_empty() {
         let mounted = |v: &VolumeName| !matches!(actual.devices.get(v), Some(Device::Detached(_)));
         let volumes: BTreeSet<_> = found.spent.into_iter().filter(mounted).collect();
         return match volumes.is_empty() {
-            true => Step::GiveBack { epoch },
+            true => end_epoch,
             false => Step::Detach { volumes, force: true },
         };
     }
     if fenced {
-        return Step::GiveBack { epoch };
+        return end_epoch;
     }
-    let is_current = actual.containers.get(name).is_some_and(|c| c.current);
-    if actual.leases.get(name) != Some(&epoch) {
+    if !has_lease {
         // A service gets its lease only once it could start, and the engine may have lost its image while all was off.
         return match is_current || !actual.engine_answers {
             true => Step::Rest(WAITS_FOR_LEASE),

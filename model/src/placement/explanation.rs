@@ -81,7 +81,16 @@ pub(super) fn obstacles(ranks: &[RankedRadiator], but: Option<NodeId>) -> String
 
 /// Why a service runs nowhere. If no radiator with the latest data is reachable, it names them.
 pub(super) fn why_not_running(view: &View<'_>, service: &ServiceName, ranks: Vec<RankedRadiator>) -> Reason {
-    let mut sentence = format!("{service} is down: {}", obstacles(&ranks, None));
+    // The active keeps its rank although it could not start the service now.
+    let with_obstacle = |ranked: &RankedRadiator| {
+        let spec = view.spec.services.get(service).filter(|_| ranked.rank.is_some());
+        match spec.and_then(|spec| feasible(view, service, spec, ranked.node).err()) {
+            Some(obstacle) => RankedRadiator { rank: None, words: obstacle.words, ..ranked.clone() },
+            None => ranked.clone(),
+        }
+    };
+    let unable: Vec<RankedRadiator> = ranks.iter().map(with_obstacle).collect();
+    let mut sentence = format!("{service} is down: {}", obstacles(&unable, None));
     let mut remedy = None;
     for (volume, v) in view.state.volumes_of(service) {
         if !v.in_sync.is_empty() && !v.in_sync.iter().any(|n| view.is_reachable(*n)) {

@@ -109,6 +109,20 @@ fn a_fenced_epoch_is_never_started_again() {
 }
 
 #[test]
+fn a_container_that_was_removed_after_its_epoch_is_prepared_for_the_next_one() {
+    let state = serving_home(3, ME);
+    let mut actual = Actual { containers: [].into(), ..serving() };
+    actual.devices = [(box_volume(), Device::Detached(1))].into();
+    assert_eq!(next(&state, &actual), Step::GiveBack { epoch: 1 }, "another radiator may be ready");
+    actual.leases.clear();
+    assert_eq!(next(&state, &actual), Step::Prepare);
+    (actual.devices, actual.fenced) = ([(box_volume(), Device::Absent)].into(), [(mail(), 1)].into());
+    assert_eq!(next(&state, &actual), Step::Prepare);
+    actual.containers = container(false, 0);
+    assert_eq!(next(&state, &actual), Step::GiveBack { epoch: 1 });
+}
+
+#[test]
 fn without_a_guard_the_daemon_kills_services_that_have_no_lease() {
     let mut state = serving_home(3, ME);
     let mut actual = Actual { lacks_guard: true, ..serving() };

@@ -30,6 +30,7 @@ mod probe;
 mod process_kills;
 mod promote_replica;
 mod recover;
+mod reinstall;
 mod second_restore;
 mod shrinking_home;
 mod stolen_radiator;
