@@ -4,6 +4,8 @@
 use crate::paths::Paths;
 use bytes::Bytes;
 use futures::future::join_all;
+use futures::stream::FuturesUnordered;
+use futures::{FutureExt, StreamExt};
 use std::collections::BTreeSet;
 use std::io;
 use std::time::Duration;
@@ -12,6 +14,7 @@ use thermidor_model::{NodeId, ServiceName, State, VolumeName};
 use thermidor_raft::Node;
 use thermidor_services::volume::file_system::FileSystem;
 use thermidor_services::volume::loop_device::VolumePaths;
+use tokio::time::{Instant, MissedTickBehavior, interval_at};
 use tracing::warn;
 
 /// How long a snapshot waits for the active radiator.
@@ -54,22 +57,40 @@ pub async fn answer(paths: &Paths, body: Bytes) -> Result<Bytes, String> {
 
 /// Runs for as long as the daemon lives.
 pub async fn run(node: Node, paths: Paths) {
-    let mut failing = BTreeSet::new();
+    let volumes = || served_by(&node.state().borrow(), node.id()).cloned().collect();
+    let if_needed = |mounted: &FileSystem| match mounted.has_unwritten_data()? {
+        true => mounted.write_back(),
+        false => Ok(()),
+    };
+    let paths = &paths;
+    repeat(EVERY, volumes, |volume| async move { with_file_system(paths, &volume, if_needed).await }).await;
+}
+
+/// Writes each volume back again and again. One that takes long, as behind a slow replica, does not delay the others.
+async fn repeat<F: Future<Output = io::Result<()>>>(
+    every: Duration,
+    volumes: impl Fn() -> Vec<VolumeName>,
+    write_back: impl Fn(VolumeName) -> F,
+) {
+    let (mut busy, mut failing, mut running) = (BTreeSet::new(), BTreeSet::new(), FuturesUnordered::new());
+    let mut due = interval_at(Instant::now() + every, every);
+    due.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
-        tokio::time::sleep(EVERY).await;
-        let state = node.state().borrow().clone();
-        let each = served_by(&state, node.id()).map(|volume| async {
-            let if_needed = |mounted: &FileSystem| match mounted.has_unwritten_data()? {
-                true => mounted.write_back(),
-                false => Ok(()),
-            };
-            Some((volume.clone(), with_file_system(&paths, volume, if_needed).await.err()?))
-        });
-        let failed: Vec<_> = join_all(each).await.into_iter().flatten().collect();
-        for (volume, error) in failed.iter().filter(|(volume, _)| !failing.contains(volume)) {
-            warn!(%volume, "can't write the volume back: {error}");
+        tokio::select! {
+            _ = due.tick() => {
+                for volume in volumes().into_iter().filter(|volume| busy.insert(volume.clone())) {
+                    running.push(write_back(volume.clone()).map(|done| (volume, done)));
+                }
+            }
+            Some((volume, done)) = running.next() => {
+                busy.remove(&volume);
+                match done {
+                    Ok(()) => drop(failing.remove(&volume)),
+                    Err(e) if failing.insert(volume.clone()) => warn!(%volume, "can't write the volume back: {e}"),
+                    Err(_) => {}
+                }
+            }
         }
-        failing = failed.into_iter().map(|(volume, _)| volume).collect();
     }
 }
 
@@ -112,6 +133,29 @@ mod tests {
         assert_eq!((served_by(&state, 1).count(), attached(&state).count()), (0, 1));
         state.volumes.get_mut(&box_volume()).unwrap().driver = VolumeDriver::Local;
         assert_eq!(attached(&state).count(), 0);
+    }
+
+    #[tokio::test]
+    async fn a_volume_that_hangs_does_not_delay_the_others() {
+        let [hanging, other] = ["hanging", "other"].map(|name| VolumeName::new(name).unwrap());
+        let begun = std::cell::RefCell::new(Vec::new());
+        let write_back = |volume: VolumeName| {
+            let hangs = volume == hanging;
+            begun.borrow_mut().push(volume);
+            async move { if hangs { std::future::pending().await } else { Ok(()) } }
+        };
+        let both = || vec![hanging.clone(), other.clone()];
+        let three_rounds = async {
+            while begun.borrow().len() < 4 {
+                tokio::task::yield_now().await;
+            }
+        };
+        tokio::select! {
+            () = repeat(Duration::from_millis(5), both, write_back) => {}
+            () = three_rounds => {}
+            () = tokio::time::sleep(Duration::from_secs(30)) => {}
+        }
+        assert_eq!(*begun.borrow(), [hanging, other.clone(), other.clone(), other]);
     }
 
     #[tokio::test(flavor = "multi_thread")]
