@@ -200,7 +200,7 @@ fn a_failover_ignores_heat_and_needs_an_in_sync_replica() {
     assert_eq!(home.commands(), vec![]);
     assert_eq!(
         home.sentence(),
-        "mail is down: bureau: not in sync for maildir; cave: no recent report; \
+        "mail is down: salon, cave: no recent report; bureau: not in sync for maildir; \
          salon, cave have the latest data of maildir: bring one of them back, or see `thermidor volume promote`"
     );
     assert_eq!(home.remedy().as_deref(), Some(""), "the sentence says it");
