@@ -15,4 +15,4 @@ done
 # shellcheck disable=SC2016
 "$program" lab-run -- sh -c 'docker save --output "$1" $(docker images --format "{{.Repository}}:{{.Tag}}" "*/mail")' \
   sh "$files/mail.tar"
-LIMIT=3000 scripts/machine pair tests/machine/two.sh "$files/packages" "$files/mail.tar"
+LIMIT=3000 scripts/machine pair tests/machine/two.sh "$files/packages" "$files/mail.tar" | tee "$files/pair.log"

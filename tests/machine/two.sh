@@ -3,6 +3,7 @@
 # on salon and on bureau. /media has the packages of tests/packages.sh, and the mail image: there is no internet here.
 # A line `step NAME SECONDS` follows each step.
 set -euo pipefail
+export DEBIAN_FRONTEND=noninteractive
 cd "$HOME"
 salon=10.0.2.15
 
@@ -15,7 +16,7 @@ step() { # name, command...
 
 # The machines tell each other how far they are, as a person would carry a token from one to the other.
 say() { echo "${2:-}" >"said/$1"; } # name, text
-hear() { until busybox wget -q -T 5 -O - "http://$1:8000/$2" 2>/dev/null; do sleep 2; done; } # address, name
+hear() { until timeout 20 busybox wget -q -O - "http://$1:8000/$2" 2>/dev/null; do sleep 2; done; } # address, name
 mkdir said
 busybox httpd -p 8000 -h said
 
