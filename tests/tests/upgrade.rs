@@ -145,16 +145,19 @@ fn guard_and_ingress_restart_automatically_with_a_replaced_program() {
     let home = Home::new(lab, "salon");
     home.form().unwrap();
     let salon = home.lab.radiator("salon").unwrap();
-    let starts = |unit: &str| salon.unit(unit, |unit| unit.starts()).unwrap();
-    let before = ["guard", "ingress", "run"].map(starts);
+    let beside = || {
+        Ok::<_, LabError>(
+            ["guard", "ingress"].iter().all(|verb| !salon.pids_of(verb).is_empty()).then_some(()),
+        )
+    };
+    until(Duration::from_secs(30), "guard and ingress to run", beside).unwrap();
     fs::rename(&new, &program).unwrap();
-    let restarted = || Ok((starts("guard") > before[0] && starts("ingress") > before[1]).then_some(()));
-    let taken = until(Duration::from_secs(60), "guard and ingress to take the new program", restarted);
-    let daemon = starts("run");
+    // Whoever installs it restarts the daemon.
+    let changed = || Ok(beside()?.filter(|()| outdated(&home.lab) == ["salon run"]));
+    let taken = until(Duration::from_secs(60), "guard and ingress to take the new program", changed);
     drop(home);
     fs::remove_file(&program).unwrap();
     taken.unwrap();
-    assert_eq!(daemon, before[2], "whoever installs it restarts the daemon");
 }
 
 #[test]
