@@ -75,6 +75,17 @@ pub fn main(paths: &Paths, args: &AddArgs) -> Result<(), CommandError> {
         args.service.new_service(args.domain.as_deref(), args.account.as_deref(), &old, &state, &home)?;
     let (text, additions) = extended(file, text, &old, &new_service)?;
     let proposal = Proposal::of(paths, file, text.clone(), args.consent.keep_overrides)?;
+    // An old copy of the file would undo what was applied since.
+    if !is_new
+        && state.declared.as_ref().is_some_and(|d| d.text != before)
+        && proposal.difference.needs_consent()
+    {
+        let name = file.display();
+        eprintln!(
+            "warning: {name} is not the file that was applied last, and its other changes are applied too. If it is an \
+             old copy, answer no and run `thermidor home-yaml > {name}`"
+        );
+    }
     proposal.show(Some(&new_service.login.secret));
     if args.consent.dry_run {
         print!("{}", if is_new { whole(file, &text) } else { parts(file, &additions) });
@@ -209,8 +220,12 @@ impl Password {
             return Ok(Self::Set);
         }
         if std::io::stdin().is_terminal() {
-            let typed = read_hidden(&format!("Password of {} (Enter: draw one): ", login.user))?;
+            let typed = read_hidden(&format!("Password of {} (Enter for a random one): ", login.user))?;
             if !typed.is_empty() {
+                if read_hidden("The same password again: ")? != typed {
+                    return Err(CommandError::new("the two passwords differ; nothing was changed")
+                        .with_hint("run the command again"));
+                }
                 return Ok(Self::Typed(typed));
             }
         }

@@ -3,14 +3,16 @@
 use super::arguments::{name_here, refused};
 use super::checks::print_step;
 use super::listen_address::{save_address, saved_address};
+use super::output::confirmed;
 use super::processes;
 use crate::api::status::HomeStatus;
 use crate::api::{CommandError, Request, client, refusal};
 use crate::membership::{self, Preparation};
 use crate::paths::{HOME_PORT, Paths};
+use std::io::IsTerminal;
 use std::net::SocketAddr;
 use std::path::Path;
-use thermidor_model::RadiatorName;
+use thermidor_model::{RadiatorName, State};
 use thermidor_raft::{Identity, last_known_name};
 
 /// What this machine knows about its place in the home that it has.
@@ -58,6 +60,38 @@ impl EarlierHome {
     }
 }
 
+/// Says what ends with the home that this machine gives up, and asks in a terminal. Scripts have given the flag.
+pub fn confirm_start_over(paths: &Paths) -> Result<(), CommandError> {
+    // Without a daemon nothing is known here, and nothing runs.
+    let Ok(state) = client::ask_for::<State>(paths, &Request::State) else { return Ok(()) };
+    let losses = losses(&state);
+    losses.iter().for_each(|words| eprintln!("warning: {words}"));
+    if !losses.is_empty() && std::io::stdin().is_terminal() && !confirmed("Start over?")? {
+        return Err(CommandError::new("nothing was changed"));
+    }
+    Ok(())
+}
+
+fn losses(state: &State) -> Vec<String> {
+    let services: Vec<&str> = state.services.keys().map(|name| name.as_str()).collect();
+    let friends: Vec<&str> = state.friends.keys().map(|name| name.as_str()).collect();
+    let mut losses = Vec::new();
+    if !services.is_empty() {
+        losses.push(format!(
+            "these services end here, and another home does not use their data: {}",
+            services.join(", ")
+        ));
+    }
+    if !friends.is_empty() {
+        losses.push(format!(
+            "these friends can no longer reach the backups that they keep here: {}. This home's own backups then open \
+             only with its recovery kit, which `thermidor kit print` prints now",
+            friends.join(", ")
+        ));
+    }
+    losses
+}
+
 /// The name that was given, or the one that the machine had, or its host name.
 pub fn choose_name(
     given: Option<RadiatorName>,
@@ -102,8 +136,21 @@ pub fn take_identity(
             former.volumes_dir().display()
         ));
         eprintln!(
-            "  A new replica of the same volume begins with it. Whatever the home may lack stays there until you delete it."
+            "  Only the home that it belongs to uses it, for a new replica. All else stays there until you delete it."
         );
     }
     Ok(units_run)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use thermidor_model::testing::serving_home;
+
+    #[test]
+    fn starting_over_names_the_services_that_end() {
+        assert_eq!(losses(&State::default()), Vec::<String>::new(), "an `init` by mistake");
+        let ends = "these services end here, and another home does not use their data: mail";
+        assert_eq!(losses(&serving_home(1, 1)), [ends]);
+    }
 }

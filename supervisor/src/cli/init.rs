@@ -3,7 +3,7 @@
 use crate::api::{CommandError, Request, client};
 use crate::cli::arguments::{duration_s, refused, runtime};
 use crate::cli::checks::{self, clock, firewall, print_obstacle, print_step};
-use crate::cli::earlier_home::{EarlierHome, choose_name, take_identity};
+use crate::cli::earlier_home::{EarlierHome, choose_name, confirm_start_over, take_identity};
 use crate::cli::listen_address::{choose_address, print_ports, try_address};
 use crate::cli::{join_code, processes};
 use crate::paths::Paths;
@@ -57,6 +57,9 @@ pub fn init(paths: &Paths, args: InitArgs) -> Result<(), CommandError> {
     let timing = Timing { forget_after_ms, ..Timing::default().slower(args.slow) };
     timing.check().map_err(CommandError::new)?;
     try_address(listen, earlier_listen)?;
+    if earlier.is_some() {
+        confirm_start_over(paths)?;
+    }
 
     checks::machine(paths, Some(&checks::own_engine())).iter().for_each(checks::Finding::print);
     clock::check(&[]).print();
@@ -85,7 +88,7 @@ fn check_start_over(paths: &Paths, earlier: &EarlierHome, args: &InitArgs) -> Re
     match (earlier.is_refused() || is_alone()?, args.start_over) {
         (true, true) => Ok(()),
         (true, false) => Err(already.with_hint(format!(
-            "`thermidor init {} --start-over` creates a new home instead, and keeps the old data aside",
+            "`thermidor init {} --start-over` ends that home's services and creates a new home; the old data is kept aside",
             args.home
         ))),
         (false, true) => {

@@ -3,7 +3,9 @@
 use crate::api::{CommandError, Request, client};
 use crate::cli::arguments::{refused, runtime};
 use crate::cli::checks::{self, clock, firewall, print_obstacle, print_step};
-use crate::cli::earlier_home::{EarlierHome, LocalMembership, choose_name, take_identity};
+use crate::cli::earlier_home::{
+    EarlierHome, LocalMembership, choose_name, confirm_start_over, take_identity,
+};
 use crate::cli::listen_address::{choose_address, is_own_port, print_ports, try_address};
 use crate::cli::{join_code, processes};
 use crate::paths::Paths;
@@ -59,6 +61,9 @@ pub fn join(paths: &Paths, args: JoinArgs) -> Result<(), CommandError> {
     };
     let witness = args.witness || token.role == Role::Witness;
     try_address(listen, earlier_listen)?;
+    if starts_over && earlier.is_some() {
+        confirm_start_over(paths)?;
+    }
 
     let engine = (!witness).then(checks::own_engine);
     checks::machine(paths, engine.as_deref()).iter().for_each(checks::Finding::print);
@@ -95,7 +100,13 @@ fn parse_token(text: &str) -> Result<Token, CommandError> {
 
 fn already(paths: &Paths) -> CommandError {
     let already = refused(JoinError::Already(paths.data.clone()));
-    if is_alone(paths) { already.with_hint(START_OVER) } else { already }
+    match is_alone(paths) {
+        true => already.with_hint(START_OVER),
+        false => already.with_hint(
+            "if that is the home to join, nothing is left to do. It has other members, so only `thermidor leave` frees \
+             this machine for another one",
+        ),
+    }
 }
 
 fn is_alone(paths: &Paths) -> bool {
@@ -186,7 +197,7 @@ fn to_declare(state: &State, radiator: &RadiatorName) -> String {
         Some(spec) if spec.radiators.contains_key(radiator) => "see `thermidor status`".into(),
         Some(_) => format!(
             "add `{radiator}: {{ heats: room, power: 250 }}` to `radiators:` in home.yaml and run `thermidor apply \
-             home.yaml`, so that it runs services"
+             home.yaml`, so that it runs services. `thermidor home-yaml > home.yaml` gets that file on any radiator"
         ),
     }
 }

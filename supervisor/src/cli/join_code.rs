@@ -28,7 +28,10 @@ pub fn token() -> Result<String, CommandError> {
     let token = runtime.block_on(token_of(&code, &home.addresses)).map_err(|e| match &e {
         CodeError::Unknown(_) => refused(e)
             .with_hint("run `thermidor invite` on a radiator of the home; it prints a code and a token"),
-        _ => refused(e),
+        _ => refused(e).with_hint(format!(
+            "check that it is the code of {}, and run `thermidor join` again; `thermidor invite` there prints a new one",
+            home.name
+        )),
     })?;
     Ok(token.text())
 }
@@ -52,7 +55,11 @@ fn chosen(mut homes: Vec<NearbyHome>) -> Result<NearbyHome, CommandError> {
             }
             let said = answer(&format!("Which home (1 to {})? ", homes.len()))?;
             number_of(&said, &homes).ok_or_else(|| {
-                CommandError::new(format!("`{said}` is not one of these homes: type its number"))
+                let text = match said.is_empty() {
+                    true => "no home was chosen".into(),
+                    false => format!("`{said}` is not one of these homes"),
+                };
+                CommandError::new(text).with_hint("type its number, or run `thermidor join TOKEN`")
             })?
         }
     };

@@ -19,7 +19,9 @@ pub fn off(
                 "{radiator} is going off; cut its power once `thermidor status` shows no service active on it."
             )
         }
-        false => eprintln!("{radiator} is going off: its services move away, and it still votes."),
+        false => {
+            eprintln!("{radiator} is going off: its services move away, and its computer keeps running.")
+        }
     }
     Ok(())
 }

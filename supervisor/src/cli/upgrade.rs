@@ -58,7 +58,7 @@ pub fn main(paths: &Paths, args: &UpgradeArgs) -> Result<(), CommandError> {
     steps.iter().for_each(|(member, action)| println!("{}: {}", member.name, action.describe()));
     refuse_if_blocked(&steps, args.force)?;
     if args.dry_run {
-        return Ok(());
+        return ensure_none_left_out(&steps);
     }
     if steps.iter().any(|(_, action)| action.is_work()) {
         confirm(args, &home)?;
@@ -75,12 +75,7 @@ pub fn main(paths: &Paths, args: &UpgradeArgs) -> Result<(), CommandError> {
         (_, steps) = survey(paths, &packages, patience)?;
         refuse_if_blocked(&steps, args.force)?;
     }
-    let skipped = steps.iter().filter(|(_, action)| *action != UpgradeAction::UpToDate);
-    let skipped: Vec<&str> = skipped.map(|(member, _)| member.name.as_str()).collect();
-    if !skipped.is_empty() {
-        return Err(CommandError::new(format!("not upgraded: {}", skipped.join(", ")))
-            .with_hint("the list above says why; run this command again when that is fixed"));
-    }
+    ensure_none_left_out(&steps)?;
     match packages.first() {
         Some(package) => eprintln!("Every member runs version {}.", package.version),
         None => eprintln!("Every member runs the version that is installed on it."),
@@ -112,6 +107,17 @@ fn survey<'a>(
         steps.push((member, action));
     }
     Ok((home, steps))
+}
+
+fn ensure_none_left_out(steps: &UpgradeSteps<'_>) -> Result<(), CommandError> {
+    let skipped =
+        steps.iter().filter(|(_, action)| matches!(action, UpgradeAction::Skip(_) | UpgradeAction::Block(_)));
+    let skipped: Vec<&str> = skipped.map(|(member, _)| member.name.as_str()).collect();
+    if !skipped.is_empty() {
+        return Err(CommandError::new(format!("not upgraded: {}", skipped.join(", ")))
+            .with_hint("the list above says why; run this command again when that is fixed"));
+    }
+    Ok(())
 }
 
 fn refuse_if_blocked(steps: &UpgradeSteps<'_>, force: bool) -> Result<(), CommandError> {
