@@ -66,7 +66,11 @@ fn options(help: &str) -> Vec<Listed<'_>> {
 fn names_given(help: &str) -> Option<usize> {
     let usage = help.lines().find_map(|line| line.strip_prefix("Usage: "))?;
     let has_more = usage.contains(" --") || usage.contains("<--") || usage.contains("<COMMAND>");
-    (!has_more).then(|| usage.split(' ').filter(|word| word.starts_with('<')).count())
+    // `apply [FILE]` needs it, unless the option is given whose help says "FILE may be omitted".
+    let is_needed = |word: &&str| {
+        word.starts_with('<') || help.contains(&format!("; {} may be omitted", word.trim_matches(['[', ']'])))
+    };
+    (!has_more).then(|| usage.split(' ').filter(is_needed).count())
 }
 
 fn line<'a>(command: &[&'a str], more: &[&'a str]) -> Vec<&'a str> {
