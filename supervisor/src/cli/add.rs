@@ -76,10 +76,7 @@ pub fn main(paths: &Paths, args: &AddArgs) -> Result<(), CommandError> {
     let (text, additions) = extended(file, text, &old, &new_service)?;
     let proposal = Proposal::of(paths, file, text.clone(), args.consent.keep_overrides)?;
     // An old copy of the file would undo what was applied since.
-    if !is_new
-        && state.declared.as_ref().is_some_and(|d| d.text != before)
-        && proposal.difference.needs_consent()
-    {
+    if state.declared.as_ref().is_some_and(|d| d.text != before) && proposal.difference.needs_consent() {
         let name = file.display();
         eprintln!(
             "warning: {name} is not the file that was applied last, and its other changes are applied too. If it is an \

@@ -10,10 +10,10 @@ use crate::api::{CommandError, Request, client};
 use crate::paths::Paths;
 use anyhow::{Context as _, Result, bail, ensure};
 use std::collections::BTreeMap;
-use std::fs::{self, File};
+use std::fs;
 use std::path::Path;
 use std::time::{Duration, Instant};
-use thermidor_host::durable_file::{remove_if_there, sync_dir, write_atomic};
+use thermidor_host::durable_file::{remove_if_there, write_atomic, write_atomic_with_mode};
 use thermidor_raft::FEATURE_LEVEL_LIMIT_FILE;
 use tracing::{info, warn};
 
@@ -119,12 +119,7 @@ impl Installer<'_> {
 
     /// Lets this program go on at the next boot, whatever is installed then.
     fn keep_program(&self) -> std::io::Result<()> {
-        let kept = record::previous_program(self.paths);
-        let part = kept.with_extension("part");
-        fs::copy("/proc/self/exe", &part)?;
-        File::open(&part)?.sync_all()?;
-        fs::rename(part, kept)?;
-        sync_dir(&record::folder(self.paths))?;
+        write_atomic_with_mode(&record::previous_program(self.paths), &fs::read("/proc/self/exe")?, 0o755)?;
         match Path::new("/run/systemd/system").exists() {
             true => boot_unit::add(Path::new(boot_unit::UNIT_DIR), self.paths, self.member),
             false => Ok(()),

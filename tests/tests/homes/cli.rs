@@ -260,10 +260,7 @@ fn a_volume_grows_under_its_service_when_more_is_declared(home: &RecordHome, act
     })
     .unwrap();
     let refused = format!("{:#}", home.resize("256m").unwrap_err());
-    assert!(
-        refused.contains("can't shrink to 256 MiB") && refused.contains("create one with another name"),
-        "{refused}"
-    );
+    assert!(refused.contains("can't shrink to 256 MiB: create one with another name"), "{refused}");
     let later: DeliveryReport = writer.stop().unwrap();
     assert!(later.refused.is_empty() && later.acknowledged.len() > 10, "{later:?}");
     home.wait_until_healed().unwrap();
