@@ -207,6 +207,7 @@ impl Home {
             active: Some(1),
             backend: Some(backend.ip()),
             ports: vec![PortRoute { published, target: backend.port(), proxy_protocol }],
+            park_max_ms: None,
         };
         let members = radiators.iter().map(|r| (r.node, r.tunnel)).collect();
         let table = Routes { park_max_ms: 15_000, members, services: vec![mail], ..Routes::default() };
@@ -412,6 +413,22 @@ async fn a_parked_connection_is_closed_after_a_limit() {
         .await;
     let mut client = home.connect(2).await;
     assert_eq!(rest(&mut client).await.0, b"", "closed with nothing said");
+}
+
+#[tokio::test]
+async fn a_connection_waits_longer_for_a_service_that_restarts() {
+    let (backend, _) = echo("hello").await;
+    let mut home = Home::new(backend, false);
+    let running = home.table.services[0].clone();
+    home.table.park_max_ms = 100;
+    home.table.services[0] = Route { backend: None, park_max_ms: Some(60_000), ..running.clone() };
+    home.publish_routes();
+    home.radiators[0].listens(home.published).await;
+    let mut client = home.connect(1).await;
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    home.table.services[0] = running;
+    home.publish_routes();
+    reads(&mut client, "hello").await;
 }
 
 #[tokio::test]

@@ -120,6 +120,7 @@ async fn park_and_copy(
     let mut opened = gate.opened.subscribe();
     let mut turn = None;
     let parked = Instant::now();
+    let mut park_max = Duration::ZERO;
     let mut pause = PAUSE_MIN;
     for attempt in 0.. {
         let routes = table.borrow_and_update().clone();
@@ -148,7 +149,9 @@ async fn park_and_copy(
             // Drops an attempt to reach a radiator that has just lost power.
             () = route_changed(&mut way_changed, &routes, published) => None,
         };
-        let left = Duration::from_millis(routes.park_max_ms).saturating_sub(parked.elapsed());
+        // Between its stop and its start a service has no radiator for a moment.
+        park_max = park_max.max(routes.park_max(published));
+        let left = park_max.saturating_sub(parked.elapsed());
         if let Some(refused) = refused {
             if left.is_zero() {
                 tracing::info!(%from, published, why = %refused, "closed a parked connection: the service did not come back in time");

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 use thermidor_host::durable_file::write_volatile;
 use thermidor_model::{NodeId, ServiceName};
 
@@ -41,6 +41,9 @@ pub struct Route {
     /// The container's address, if it runs on this radiator.
     pub backend: Option<IpAddr>,
     pub ports: Vec<PortRoute>,
+    /// How long a connection is parked, ms, if that is longer than for the other services.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub park_max_ms: Option<u64>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -87,6 +90,12 @@ impl Routes {
     /// The service that a published port belongs to. If two claim it, the first gets it.
     pub fn by_port(&self, published: u16) -> Option<(&Route, PortRoute)> {
         self.services.iter().find_map(|route| route.port(published).map(|port| (route, port)))
+    }
+
+    /// How long a connection to a published port is parked at most.
+    pub fn park_max(&self, published: u16) -> Duration {
+        let own = self.by_port(published).and_then(|(route, _)| route.park_max_ms);
+        Duration::from_millis(own.unwrap_or_default().max(self.park_max_ms))
     }
 
     /// Where a connection to a published port goes at attempt number `attempt`, starting at 0. `holds` returns whether
@@ -217,6 +226,7 @@ mod tests {
                 active,
                 backend: backend.then(|| "172.17.0.2".parse().unwrap()),
                 ports: vec![PortRoute { published: 25, target: 2525, proxy_protocol: true }],
+                park_max_ms: None,
             }],
             ..Routes::default()
         }

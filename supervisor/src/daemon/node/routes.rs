@@ -6,13 +6,18 @@ use crate::paths::{Paths, TUNNEL_PORT};
 use std::net::SocketAddr;
 use std::time::Duration;
 use thermidor_model::state::{Role, State};
-use thermidor_model::{NodeId, ServiceName};
+use thermidor_model::{NodeId, ServiceName, Timing};
 use thermidor_raft::Node;
 use thermidor_services::ingress::{PortRoute, Route, Routes};
 use tracing::warn;
 
 /// How soon writing the table is tried again after a failure.
 const AGAIN: Duration = Duration::from_millis(500);
+
+/// How long clients wait for a service that has a radiator: a small machine needs that long to stop and start one.
+const RESTART_MAX_MS: u64 = 60_000;
+/// In a home that was founded with `--slow` they wait longer, up to the five minutes that a mail server would.
+const SLOWNESS_MAX: u64 = 5;
 
 /// Writes the table for as long as the daemon lives.
 pub async fn run(node: Node, paths: Paths, shared: SharedObserved, guard: GuardConnection) {
@@ -45,6 +50,8 @@ pub async fn run(node: Node, paths: Paths, shared: SharedObserved, guard: GuardC
 
 fn draw(state: &State, node: NodeId, backend: impl Fn(&ServiceName) -> Option<std::net::IpAddr>) -> Routes {
     let spec = state.spec();
+    let slowness = (state.timing.lease_ms / Timing::default().lease_ms).clamp(1, SLOWNESS_MAX);
+    let restart_max_ms = RESTART_MAX_MS * slowness;
     let services = state.services.iter().filter_map(|(name, service)| {
         let declared = spec?.services.get(name)?;
         let ports = thermidor_services::recipe::ports(declared).into_iter().map(|p| PortRoute {
@@ -59,6 +66,7 @@ fn draw(state: &State, node: NodeId, backend: impl Fn(&ServiceName) -> Option<st
             active: service.active,
             backend: if mine { backend(name) } else { None },
             ports: ports.collect(),
+            park_max_ms: (service.active.is_some() || service.moving.is_some()).then_some(restart_max_ms),
         })
     });
     Routes {
@@ -71,5 +79,22 @@ fn draw(state: &State, node: NodeId, backend: impl Fn(&ServiceName) -> Option<st
             .map(|(n, m)| (*n, SocketAddr::new(m.address.ip(), TUNNEL_PORT)))
             .collect(),
         services: services.collect(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use thermidor_model::testing::serving_home;
+
+    #[test]
+    fn clients_wait_longer_for_a_service_that_has_a_radiator() {
+        let mut state = serving_home(3, 1);
+        let own_limit = |state: &State| draw(state, 1, |_| None).services[0].park_max_ms;
+        assert_eq!(own_limit(&state), Some(60_000));
+        state.timing = state.timing.slower(20);
+        assert_eq!(own_limit(&state), Some(300_000));
+        state.services.values_mut().for_each(|service| service.active = None);
+        assert_eq!(own_limit(&state), None);
     }
 }
