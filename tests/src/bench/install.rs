@@ -3,8 +3,7 @@
 
 use super::figures::{Bound, Figure};
 use super::{BenchEnvironment, Group};
-use crate::homes::packaged::PackagedHome;
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result};
 use std::path::Path;
 use std::process::Command;
 use thermidor_lab::command::output;
@@ -36,7 +35,7 @@ fn script(path: &str) -> Command {
 }
 
 fn measure(environment: &BenchEnvironment) -> Result<Vec<Figure>> {
-    Ok([sizes(environment)?, upgrade(environment)?, installation(environment)?].concat())
+    Ok([sizes(environment)?, on_machines(environment)?].concat())
 }
 
 fn sizes(environment: &BenchEnvironment) -> Result<Vec<Figure>> {
@@ -51,30 +50,20 @@ fn sizes(environment: &BenchEnvironment) -> Result<Vec<Figure>> {
     ])
 }
 
-fn upgrade(environment: &BenchEnvironment) -> Result<Vec<Figure>> {
-    let home = PackagedHome::form("bench-upgrade")?;
-    let clients = home.under_mail(|| {
-        let (done, text) = home.upgrade(&[&home.package("2")])?;
-        ensure!(done && home.outdated().is_empty(), "{text}");
-        Ok(())
-    })?;
+fn on_machines(environment: &BenchEnvironment) -> Result<Vec<Figure>> {
+    environment.log("starting three machines; without KVM this takes about 20 minutes");
+    let text = output(script("three-machines.sh").arg(&environment.thermidor))?;
+    let told = |name| largest_figure(&text, name);
+    let (apt, init, join, add) = (told("install")?, told("init")?, told("join")?, told("add")?);
     environment.log(format!(
         "{} connections and {} messages during the upgrade",
-        clients.connections, clients.messages
+        told("connections")?,
+        told("messages")?
     ));
     Ok(vec![
-        once("upgrade_refused", "connections", clients.refused as f64).with_requirement(Bound::AtMost(0.0)),
-        once("upgrade_lost", "messages", clients.lost as f64).with_requirement(Bound::AtMost(0.0)),
-        once("upgrade_wait_max", "s", clients.longest_wait_ms as f64 / 1000.0),
-    ])
-}
-
-fn installation(environment: &BenchEnvironment) -> Result<Vec<Figure>> {
-    environment.log("starting two machines; without KVM this takes about a quarter of an hour");
-    let text = output(script("two-machines.sh").arg(&environment.thermidor))?;
-    let [apt, init, join, add] = ["install", "init", "join", "add"].map(|name| step_seconds(&text, name));
-    let (apt, init, join, add) = (apt?, init?, join?, add?);
-    Ok(vec![
+        once("upgrade_refused", "connections", told("refused")?).with_requirement(Bound::AtMost(0.0)),
+        once("upgrade_lost", "messages", told("lost")?).with_requirement(Bound::AtMost(0.0)),
+        once("upgrade_wait_max", "s", told("wait")?),
         once("install_apt", "s", apt),
         once("install_init", "s", init),
         once("install_join", "s", join),
@@ -83,11 +72,11 @@ fn installation(environment: &BenchEnvironment) -> Result<Vec<Figure>> {
     ])
 }
 
-/// The time of a step on the slower machine, from lines such as `salon: step init 12`.
-fn step_seconds(text: &str, name: &str) -> Result<f64> {
-    let mark = format!(": step {name} ");
-    let times = text.lines().filter_map(|line| line.split_once(&mark)?.1.trim().parse::<f64>().ok());
-    times.reduce(f64::max).with_context(|| format!("the machines did not report the step `{name}`:\n{text}"))
+/// From lines such as `salon: figure init 12`. Of a step that several machines take, the slowest counts.
+fn largest_figure(text: &str, name: &str) -> Result<f64> {
+    let mark = format!(": figure {name} ");
+    let told = text.lines().filter_map(|line| line.split_once(&mark)?.1.trim().parse::<f64>().ok());
+    told.reduce(f64::max).with_context(|| format!("the machines did not report `{name}`:\n{text}"))
 }
 
 #[cfg(test)]
@@ -96,8 +85,9 @@ mod tests {
 
     #[test]
     fn a_step_takes_as_long_as_on_the_slower_machine() {
-        let text = "salon: step install 12\nbureau: Done\nbureau: step install 31\r\nsalon: step init 4\n";
-        assert_eq!(step_seconds(text, "install").unwrap(), 31.0);
-        assert!(step_seconds(text, "join").is_err());
+        let text =
+            "salon: figure install 12\nbureau: Done\nbureau: figure install 31\r\nsalon: figure init 4\n";
+        assert_eq!(largest_figure(text, "install").unwrap(), 31.0);
+        assert!(largest_figure(text, "join").is_err());
     }
 }

@@ -1,18 +1,18 @@
 #!/usr/bin/env bash
-# Runs machine/two.sh on a Debian 12 and a Debian 13, with packages of this `thermidor`.
+# Runs machine/three.sh on machines with Debian 12 and 13, with packages of this `thermidor`.
 #
-#   tests/two-machines.sh PROGRAM
+#   tests/three-machines.sh PROGRAM
 set -euo pipefail
 program=$(realpath "$1")
 cd "$(dirname "$0")/.."
 files=$PWD/target/machines
 tests/packages.sh "$program" "$files/packages"
 # The machines have an engine and restic already, for they have no internet. A bare one gets them with the package.
-planned=$(apt-get install --simulate -o Dir::State::status=/dev/null -o APT::Install-Recommends=true "$files/packages/1.deb")
+planned=$(apt-get install --simulate -o Dir::State::status=/dev/null --no-install-recommends "$files/packages/1.deb")
 for needed in docker.io restic; do
   grep -q "^Inst $needed " <<<"$planned" || { echo "apt would not install $needed"; exit 1; }
 done
 # shellcheck disable=SC2016
 "$program" lab-run -- sh -c 'docker save --output "$1" $(docker images --format "{{.Repository}}:{{.Tag}}" "*/mail")' \
   sh "$files/mail.tar"
-LIMIT=3000 scripts/machine pair tests/machine/two.sh "$files/packages" "$files/mail.tar" | tee "$files/pair.log"
+LIMIT=3000 scripts/machine three tests/machine/three.sh "$files/packages" "$files/mail.tar" | tee "$files/three.log"

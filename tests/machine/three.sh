@@ -1,0 +1,146 @@
+#!/bin/bash
+# From two bare machines to mail, as the README describes it. Then a third one joins, and all are upgraded while mail
+# arrives. `scripts/machine three` starts this on salon, bureau and ballon. /media has the packages of tests/packages.sh,
+# and the mail image: there is no internet here. A line `figure NAME NUMBER` follows each step, with its seconds.
+set -euo pipefail
+export DEBIAN_FRONTEND=noninteractive
+cd "$HOME"
+salon=10.0.2.15 bureau=10.0.2.16 ballon=10.0.2.17
+me=$(hostname)
+
+step() { # name, command...
+  local name=$1 began=$SECONDS
+  shift
+  "$@"
+  echo "figure $name $((SECONDS - began))"
+}
+
+# The machines tell each other how far they are, as a person would carry a token from one to the other.
+say() { echo "${2:-}" >"said/$1"; } # name, text
+hear() { # address, name
+  local text
+  until text=$(timeout 20 busybox wget -q -O - "http://$1:8000/$2" 2>/dev/null); do sleep 3; done
+  [ "$text" != failed ] && echo "$text"
+}
+mkdir said
+busybox httpd -p 8000 -h said
+
+on_failure() {
+  thermidor status || true
+  journalctl --no-pager --lines 60 --unit 'thermidor*'
+  for name in ready bureau ballon joined finished checked; do say $name failed; done
+  sleep 30
+}
+trap '[ $? -eq 0 ] || on_failure' EXIT
+
+if [ "$me" != salon ]; then
+  sed -i "s/$salon/${!me}/" /etc/systemd/network/lan.network
+  systemctl restart systemd-networkd
+fi
+grep PRETTY_NAME /etc/os-release
+docker load --input /media/mail.tar
+say ready
+for address in $salon $bureau $ballon; do hear "$address" ready >/dev/null; done
+
+install_it() { apt-get install --yes /media/packages/1.deb; }
+if [ "$me" != salon ]; then
+  [ "$me" = ballon ] || step install install_it
+  line=$(hear $salon "$me")
+  read -r -a join <<<"$line"
+  if [ "$me" = bureau ]; then
+    step join "${join[@]}"
+  else
+    install_it
+    "${join[@]}"
+  fi
+  say joined
+  hear $salon finished
+  [ "$(dpkg-query --show --showformat='${Version}' thermidor)" = 2.0 ]
+  say checked
+  sleep 30
+  exit
+fi
+
+step install install_it
+# Without KVM a machine needs about twenty times as long for everything.
+init() { say bureau "$(thermidor init maison --slow 20)"; }
+step init init
+hear $bureau joined
+add_mail() { thermidor add mail --domain maison.example --account marie --yes 2>&1 | tee added; }
+step add add_mail
+tail -1 added | grep '^marie@maison.example: IMAP 10.0.2.1[56] port 993'
+
+is() { thermidor status -o json | jq -e "$1" >/dev/null; } # what jq finds in the home's status
+soon() { # command...
+  local end=$((SECONDS + 600))
+  until "$@"; do
+    [ "$SECONDS" -lt "$end" ] || { echo "not in time: $*"; return 1; }
+    sleep 5
+  done
+}
+is '[.volumes[0].replicas[] | select(.in_sync)] | length == 2'
+
+say ballon "thermidor join $(thermidor invite 2>/dev/null | grep -o 'thermidor-1/[^ ]*')"
+hear $ballon joined
+sed -i '/^radiators:/a\  ballon: { heats: room, power: 250 }' home.yaml
+thermidor apply --yes home.yaml
+soon is '([.volumes[0].replicas[] | select(.in_sync)] | length == 3) and ([.radiators[] | select(.votes)] | length == 3)'
+
+# One message in a connection of its own. The sender waits as long as RFC 5321 asks.
+send() { # address, number
+  local began=$SECONDS answer line
+  if ! { exec 3<>"/dev/tcp/$1/25" && read -r -t 300 answer <&3 && [[ $answer = 220* ]]; }; then
+    echo "$1 after $((SECONDS - began)) s: ${answer:-no greeting}" >>refused
+    return
+  fi
+  echo $((SECONDS - began)) >>waited
+  for line in "HELO client.example" "MAIL FROM:<anna@elsewhere.example>" "RCPT TO:<marie@maison.example>" DATA \
+    "Message-ID: <$2@elsewhere.example>"$'\r\n\r\nBonjour\r\n.'; do
+    printf '%s\r\n' "$line" >&3
+    # A session that is open when the service restarts ends; its sender would try again.
+    read -r -t 300 answer <&3 || return 0
+    [[ $answer = [23]* ]] || { echo "$1: $answer" >>declined; return; }
+  done
+  echo "$2@elsewhere.example" >>accepted
+}
+
+stream() {
+  local addresses=("$salon" "$bureau" "$ballon") number=0
+  until [ -e enough ]; do
+    send "${addresses[number % 3]}" "$number" &
+    number=$((number + 1))
+    sleep 3
+  done
+  wait
+}
+
+lost() {
+  local present
+  present=$(THERMIDOR_IMAP_PASSWORD=$password thermidor demo-client imap --to $salon:993 --user marie@maison.example)
+  jq -r '.[]' <<<"$present" | tr -d '<>' | sort | comm -13 - <(sort accepted) | wc -l
+}
+none_lost() { [ "$(lost)" = 0 ]; }
+
+password=lavande-et-thym-7
+thermidor secret set mail/marie <<<"$password"
+touch refused declined waited accepted
+stream &
+soon test -s accepted
+step upgrade thermidor upgrade /media/packages/2.deb --timeout 10m
+touch enough
+wait $!
+soon none_lost || true
+cat refused declined
+echo "figure connections $(cat refused waited | wc -l)"
+echo "figure refused $(wc -l <refused)"
+echo "figure wait $(sort -n waited | tail -1)"
+echo "figure messages $(wc -l <accepted)"
+echo "figure lost $(lost)"
+thermidor status
+is '.services[0].state == "runs"'
+[ ! -s refused ]
+! grep ': 5' declined || exit 1
+[ "$(wc -l <accepted)" -gt 20 ]
+none_lost
+say finished
+for address in $bureau $ballon; do hear "$address" checked; done
