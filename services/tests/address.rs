@@ -135,7 +135,12 @@ fn a_new_address_replaces_the_first_and_ipv6_is_usable_at_once() {
 #[test]
 fn invalid_addresses_are_reported_and_the_radiators_own_one_is_never_removed() {
     in_a_namespace("address-refused", async || {
+        // As a router gives them.
+        ip("addr add 10.99.0.3/24 dev ing0 valid_lft 3600 preferred_lft 3600");
+        ip("addr add 2001:db8::3/128 dev ing0 nodad valid_lft 3600 preferred_lft 3600");
         for (address, prefix, why) in [
+            ("10.99.0.3", 24, "own address"),
+            ("2001:db8::3", 64, "own address"),
             ("192.0.2.9", 24, "no interface has an address in the network"),
             ("10.99.0.2", 24, "own address"),
         ] {
@@ -143,8 +148,10 @@ fn invalid_addresses_are_reported_and_the_radiators_own_one_is_never_removed() {
             let kept = tokio::time::timeout(PATIENCE, keeper.changed()).await.unwrap().unwrap();
             assert!(matches!(&kept, AddressStatus::Trouble(text) if text.contains(why)), "{kept:?}");
         }
-        assert!(!Netlink::open().unwrap().remove("10.99.0.2".parse().unwrap()).await.unwrap());
-        assert!(ip("-br addr show dev ing0").contains("10.99.0.2/24"));
+        for own in ["10.99.0.2", "10.99.0.3", "2001:db8::3"] {
+            assert!(!Netlink::open().unwrap().remove(own.parse().unwrap()).await.unwrap());
+            assert!(ip("-br addr show dev ing0").contains(&format!("{own}/")));
+        }
         // If the network of a held address disappears and comes back, the address is added again.
         let mut keeper = AddressController::start(floating("10.99.0.50", 24), Some(1)).unwrap();
         becomes(&mut keeper, AddressStatus::There).await;

@@ -38,7 +38,6 @@ pub struct Interface {
     pub name: String,
     /// Its Ethernet address; `None` for loopback and tunnels.
     pub mac: Option<Mac>,
-    /// Its addresses. This module adds only addresses that are not permanent.
     pub addresses: Vec<Assigned>,
 }
 
@@ -48,8 +47,9 @@ pub struct Assigned {
     pub ip: IpAddr,
     /// Prefix length of its network.
     pub prefix: u8,
-    /// It has no lifetime: the machine's own address, never removed here.
-    pub permanent: bool,
+    /// It is the machine's own address, set by hand or given by the router, and never removed here. Those that
+    /// [`Netlink::add`] adds are known by their prefix and their short lifetime.
+    pub is_own: bool,
 }
 
 fn kernel(what: &'static str) -> impl Fn(rtnetlink::Error) -> AddressError {
@@ -69,7 +69,7 @@ fn same_network(a: IpAddr, b: IpAddr, prefix: u8) -> bool {
 /// Chooses the interface for the floating address.
 pub fn choose<'a>(floating: &Floating, interfaces: &'a [Interface]) -> Result<&'a Interface, AddressError> {
     let Floating { ip, prefix, interface } = floating;
-    let own = |a: &&Assigned| a.ip == *ip && a.permanent;
+    let own = |a: &&Assigned| a.ip == *ip && a.is_own;
     if interfaces.iter().flat_map(|i| &i.addresses).any(|a| own(&a)) {
         return Err(AddressError::Own(*ip));
     }
@@ -149,17 +149,12 @@ impl Netlink {
         request.execute().await.map_err(kernel("add the floating address to its interface"))
     }
 
-    /// Lists the floating addresses on this machine, recognised by the short lifetime that [`Self::add`] gives them.
+    /// Lists the floating addresses on this machine.
     pub async fn floating(&self) -> Result<BTreeSet<IpAddr>, AddressError> {
-        let short_lived = |attribute: &AddressAttribute| match attribute {
-            AddressAttribute::CacheInfo(life) => life.ifa_valid <= LIFETIME_S,
-            _ => false,
-        };
         let mut found = BTreeSet::new();
         let mut addresses = self.handle.address().get().execute();
         while let Some(message) = addresses.try_next().await.map_err(kernel("list the addresses"))? {
-            let short = message.attributes.iter().any(short_lived);
-            found.extend(assigned(&message).filter(|a| short && a.prefix == host_prefix(a.ip)).map(|a| a.ip));
+            found.extend(assigned(&message).filter(|a| !a.is_own).map(|a| a.ip));
         }
         Ok(found)
     }
@@ -170,7 +165,7 @@ impl Netlink {
         let mut found = Vec::new();
         let mut addresses = self.handle.address().get().execute();
         while let Some(message) = addresses.try_next().await.map_err(&took)? {
-            if assigned(&message).is_some_and(|a| a.ip == ip && !a.permanent) {
+            if assigned(&message).is_some_and(|a| a.ip == ip && !a.is_own) {
                 found.push(message);
             }
         }
@@ -191,8 +186,12 @@ fn assigned(message: &AddressMessage) -> Option<Assigned> {
     // On a point-to-point link IFA_ADDRESS is the other end.
     let local = of(|a| if let AddressAttribute::Local(ip) = a { Some(*ip) } else { None });
     let address = of(|a| if let AddressAttribute::Address(ip) = a { Some(*ip) } else { None });
-    let permanent = message.header.flags.contains(AddressHeaderFlags::Permanent);
-    local.or(address).map(|ip| Assigned { ip, prefix: message.header.prefix_len, permanent })
+    let (ip, prefix) = (local.or(address)?, message.header.prefix_len);
+    let is_short_lived = message.attributes.iter().any(|attribute| match attribute {
+        AddressAttribute::CacheInfo(life) => life.ifa_valid <= LIFETIME_S,
+        _ => false,
+    });
+    Some(Assigned { ip, prefix, is_own: !is_short_lived || prefix != host_prefix(ip) })
 }
 
 #[cfg(test)]
@@ -200,11 +199,8 @@ mod tests {
     use super::*;
 
     fn interface(index: u32, name: &str, lan: bool, addresses: &[(&str, u8)]) -> Interface {
-        let assigned = |(ip, prefix): &(&str, u8)| Assigned {
-            ip: ip.parse().unwrap(),
-            prefix: *prefix,
-            permanent: true,
-        };
+        let assigned =
+            |(ip, prefix): &(&str, u8)| Assigned { ip: ip.parse().unwrap(), prefix: *prefix, is_own: true };
         Interface {
             index,
             name: name.into(),
