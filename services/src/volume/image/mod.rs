@@ -294,12 +294,27 @@ impl Image {
     fn put_header(&self, header: &mut Header, mut next: Header, flags: ReadWriteFlags) -> io::Result<()> {
         next.count += 1;
         let slot = next.encode().map_err(io::Error::other)?;
-        self.write_through(&slot, next.count % 2 * SLOT_BYTES as u64, flags)?;
+        // Even after an error: this header may be the one that records it.
+        let kept = self.make_slot_durable(header.count);
+        self.write_through(&slot, next.count % 2 * SLOT_BYTES as u64, flags).and(kept)?;
         self.written_count.store(next.count, Ordering::Release);
         if flags.contains(ReadWriteFlags::DSYNC) {
             self.durable_count.fetch_max(next.count, Ordering::AcqRel);
         }
         *header = next;
+        Ok(())
+    }
+
+    /// A power cut can damage a slot that is being written, so one is written only when the other is on the disk. That
+    /// is seldom in doubt: after a start, or while a sync is under way.
+    fn make_slot_durable(&self, count: u64) -> io::Result<()> {
+        if self.durable_count() == count {
+            return Ok(());
+        }
+        let (mut slot, at) = ([0; SLOT_BYTES], count % 2 * SLOT_BYTES as u64);
+        self.file.read_exact_at(&mut slot, at)?;
+        self.write_through(&slot, at, ReadWriteFlags::DSYNC)?;
+        self.durable_count.fetch_max(count, Ordering::AcqRel);
         Ok(())
     }
 

@@ -187,6 +187,17 @@ fn a_rolled_back_disk_is_detected_by_its_older_header() {
 }
 
 #[test]
+fn a_header_is_on_the_disk_before_the_one_before_it_is_overwritten() {
+    let dir = tempfile::tempdir().unwrap();
+    let (_, image) = made(&dir);
+    for seq in 1..4 {
+        let before = image.header().count;
+        image.note(|h| h.image.durable_seq = seq).unwrap();
+        assert_eq!(image.durable_count(), before);
+    }
+}
+
+#[test]
 fn changed_bytes_are_detected_and_a_write_invalidates_the_checksum_first() {
     let dir = tempfile::tempdir().unwrap();
     let (path, image) = made(&dir);
