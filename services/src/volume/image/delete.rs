@@ -38,6 +38,32 @@ pub(super) fn identity(path: &Path) -> io::Result<Option<ReplicaId>> {
     Ok(Header::choose([&slots[0], &slots[1]]).ok().map(|h| h.image.replica))
 }
 
+/// The images in a volume's folder, also those that were set aside.
+pub fn images(dir: &Path) -> Result<Vec<PathBuf>, RemovalError> {
+    let mut found = Vec::new();
+    if !dir.exists() {
+        return Ok(found);
+    }
+    for entry in fs::read_dir(dir).map_err(at(dir))? {
+        let entry = entry.map_err(at(dir))?;
+        if entry.path().is_file() && entry.file_name().to_string_lossy().starts_with("image") {
+            found.push(entry.path());
+        }
+    }
+    found.sort();
+    Ok(found)
+}
+
+/// Deletes the images whose header can't be read. They are kept for as long as their volume exists.
+pub fn remove_damaged(dir: &Path) -> Result<(), RemovalError> {
+    for path in images(dir)? {
+        if identity(&path).map_err(at(&path))?.is_none() {
+            fs::remove_file(&path).map_err(at(&path))?;
+        }
+    }
+    Ok(())
+}
+
 /// Deletes every file in a volume's folder that is the image `id`, also under another name. With `whole`, the folder is
 /// deleted too, unless it contains an image with another identity. Without `whole`, the current image must not be `id`:
 /// the process that serves the volume renames it first. Succeeds if there is nothing to delete.
@@ -46,14 +72,11 @@ pub fn remove(dir: &Path, id: ReplicaId, whole: bool) -> Result<(), RemovalError
         return Ok(());
     }
     let mut others = false;
-    for entry in fs::read_dir(dir).map_err(at(dir))? {
-        let path = entry.map_err(at(dir))?.path();
-        let name = path.file_name().map(|n| n.to_string_lossy().into_owned()).unwrap_or_default();
-        if !path.is_file() || !name.starts_with("image") {
-            continue;
-        }
+    for path in images(dir)? {
         match identity(&path).map_err(at(&path))? {
-            Some(found) if found == id && !whole && name == "image" => return Err(RemovalError::InUse),
+            Some(found) if found == id && !whole && path.ends_with("image") => {
+                return Err(RemovalError::InUse);
+            }
             Some(found) if found == id => fs::remove_file(&path).map_err(at(&path))?,
             _ => others = true,
         }
@@ -125,6 +148,18 @@ mod tests {
         assert!(dir.join("image").exists() && !aside.exists());
         remove(&dir, ReplicaId(9), false).unwrap();
         assert!(dir.join("image").exists());
+    }
+
+    #[test]
+    fn a_damaged_image_goes_with_its_volume_but_not_with_a_replica() {
+        let (_root, dir) = folder();
+        image(&dir.join("image"), 7);
+        fs::write(dir.join("image.6.damaged.aside"), "half a header").unwrap();
+        image(&dir.join("image.8.aside"), 8);
+        remove(&dir, ReplicaId(7), true).unwrap();
+        assert_eq!(images(&dir).unwrap().len(), 2);
+        remove_damaged(&dir).unwrap();
+        assert_eq!(images(&dir).unwrap(), [dir.join("image.8.aside")]);
     }
 
     #[test]

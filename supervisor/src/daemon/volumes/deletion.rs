@@ -2,15 +2,17 @@
 //! does so when it returns.
 
 use crate::clock::within;
+use crate::membership::former::Former;
 use crate::paths::Paths;
 use anyhow::Context as _;
 use std::time::Duration;
-use thermidor_model::state::RemovedImage;
-use thermidor_model::{Command, Outcome, Refusal};
+use thermidor_model::state::{RemovedImage, Weight};
+use thermidor_model::{Command, Outcome, Refusal, VolumeName};
 use thermidor_raft::Node;
 use thermidor_services::host_path::Folder;
 use thermidor_services::volume::control::{ControlError, VolumeControl};
 use thermidor_services::volume::image::delete;
+use tokio::task::spawn_blocking;
 use tracing::{info, warn};
 
 /// How soon a failed deletion is tried again.
@@ -52,12 +54,27 @@ fn removed_folder(node: &Node, paths: &Paths, removed: &RemovedImage) -> Option<
     Some(Folder::new(paths.volume(removed.volume.as_str()), home, removed.volume.clone(), &removed.driver))
 }
 
+/// Names the images of a deleted volume's name that are not known to be its own: only a person deletes those.
+fn kept_images(paths: &Paths, volume: &VolumeName, radiator: &str) -> anyhow::Result<Option<String>> {
+    let former = Former::all(paths)?.into_iter().map(|former| former.volumes_dir().join(volume.as_str()));
+    let mut kept = Vec::new();
+    for dir in former.chain([paths.volume(volume.as_str())]) {
+        kept.extend(delete::images(&dir)?.iter().map(|path| path.display().to_string()));
+    }
+    Ok((!kept.is_empty()).then(|| {
+        format!(
+            "{radiator} still has other data under the name {volume}, from before it joined or from another disk. If \
+             nobody needs them, run there: rm {}",
+            kept.join(" ")
+        )
+    }))
+}
+
 async fn remove_image(node: &Node, paths: &Paths, removed: &RemovedImage) -> anyhow::Result<()> {
-    let wanted_again = {
-        let state = node.state();
-        let state = state.borrow();
-        state.volumes.get(&removed.volume).is_some_and(|v| v.replicas.contains_key(&removed.node))
-    };
+    let state = node.state().borrow().clone();
+    let wanted_again =
+        state.volumes.get(&removed.volume).is_some_and(|v| v.replicas.contains_key(&removed.node));
+    let is_deleted = !state.volumes.contains_key(&removed.volume);
     if !wanted_again {
         // If this daemon was down when the volume was removed, its process is still running.
         match VolumeControl::new(&paths.run, removed.volume.clone()).quit().await {
@@ -69,7 +86,22 @@ async fn remove_image(node: &Node, paths: &Paths, removed: &RemovedImage) -> any
     if let Some(folder) = removed_folder(node, paths, removed) {
         folder.remove().await?;
     }
-    tokio::task::spawn_blocking(move || delete::remove(&dir, id, !wanted_again)).await??;
+    spawn_blocking(move || {
+        if is_deleted {
+            delete::remove_damaged(&dir)?;
+        }
+        delete::remove(&dir, id, !wanted_again)
+    })
+    .await??;
+    let of_it = |other: &&RemovedImage| other.node == removed.node && other.volume == removed.volume;
+    if is_deleted && state.removed_images.iter().filter(of_it).all(|other| other.id == id) {
+        let (paths, volume) = (paths.clone(), removed.volume.clone());
+        let radiator = state.name_of(removed.node);
+        if let Some(text) = spawn_blocking(move || kept_images(&paths, &volume, &radiator)).await?? {
+            let key = format!("kept/{}/{}", removed.volume, removed.node);
+            node.propose(Command::Tell { weight: Weight::Mail, key, text }, within(TELL_MAX)).await?;
+        }
+    }
     let RemovedImage { volume, node: holder, id, .. } = removed.clone();
     let told = Command::ImageRemoved { volume, node: holder, id };
     match node.propose(told, within(TELL_MAX)).await? {
@@ -79,5 +111,23 @@ async fn remove_image(node: &Node, paths: &Paths, removed: &RemovedImage) -> any
             info!(volume = %removed.volume, "deleted the image of a removed volume");
             Ok(())
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use thermidor_model::testing::box_volume;
+
+    #[test]
+    fn images_from_before_a_radiator_joined_are_named() {
+        let dir = tempfile::tempdir().unwrap();
+        let paths = Paths::of(dir.path());
+        assert_eq!(kept_images(&paths, &box_volume(), "cave").unwrap(), None);
+        let former = paths.volume("former.1").join("box");
+        std::fs::create_dir_all(&former).unwrap();
+        std::fs::write(former.join("image"), "data").unwrap();
+        let text = kept_images(&paths, &box_volume(), "cave").unwrap().unwrap();
+        assert!(text.ends_with(&format!("rm {}/image", former.display())), "{text}");
     }
 }
