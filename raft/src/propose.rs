@@ -141,7 +141,7 @@ impl Node {
     }
 
     /// The same with another time than that of this machine's clock.
-    pub(crate) async fn propose_once_at(
+    pub async fn propose_once_at(
         &self,
         at_ms: UnixMs,
         command: Command,

@@ -82,7 +82,7 @@ impl Node {
     }
 
     /// The time that most members' clocks show, ms since 1970.
-    pub(crate) async fn home_time_ms(&self) -> UnixMs {
+    pub async fn home_time_ms(&self) -> UnixMs {
         let peers = self.check_peers(&[]).await;
         let own = unix_ms();
         let times = peers.iter().map(|peer| own.saturating_add_signed(peer.ahead_ms));

@@ -2,11 +2,12 @@
 
 use super::no_quorum;
 use crate::api::{CommandError, Reply};
-use crate::clock::within;
+use crate::clock::{unix_ms, within};
 use anyhow::Context as _;
 use futures::SinkExt;
 use serde_json::{Value, json};
 use std::time::Duration;
+use thermidor_model::name::UnixMs;
 use thermidor_model::state::Volume;
 use thermidor_model::{Command, NodeId, Outcome, RadiatorName, State, VolumeName};
 use thermidor_raft::{Node, ProposeError};
@@ -38,7 +39,16 @@ pub(super) fn older_member() -> CommandError {
 
 /// Proposes a command and reports the result in words.
 pub(super) async fn propose_command(node: &Node, command: Command) -> Result<Value, CommandError> {
-    match node.propose_once(command, within(COMMAND_TIMEOUT)).await {
+    propose_command_at(node, unix_ms(), command).await
+}
+
+/// The same with another time than that of this machine's clock.
+pub(super) async fn propose_command_at(
+    node: &Node,
+    at_ms: UnixMs,
+    command: Command,
+) -> Result<Value, CommandError> {
+    match node.propose_once_at(at_ms, command, within(COMMAND_TIMEOUT)).await {
         Ok(Outcome::Refused(refusal)) => Err(CommandError::new(refusal.to_string())),
         Ok(outcome) => Ok(json!({ "done": format!("{outcome:?}") })),
         Err(e @ ProposeError::Unknown(_)) => {

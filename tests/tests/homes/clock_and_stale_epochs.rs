@@ -1,4 +1,4 @@
-//! Wall clocks that are wrong by an hour, and commands that arrive after the epoch in which they were decided.
+//! Wall clocks that are wrong by an hour or by years, and commands that arrive after the epoch in which they were decided.
 
 use anyhow::{Result, ensure};
 use std::path::PathBuf;
@@ -16,6 +16,7 @@ use thermidor_supervisor::guard::{Call, GuardClient, GuardReply};
 use thermidor_tests::homes::three_radiators::{RADIATORS, RecordHome, SERVICE};
 
 const HOUR_S: i64 = 3_600;
+const YEARS_S: i64 = 5 * 365 * 24 * HOUR_S;
 const HOUR_MS: i64 = HOUR_S * 1_000;
 
 fn state_of(radiator: &Radiator) -> State {
@@ -31,7 +32,7 @@ fn ahead_ms(home: &RecordHome, radiator: &str) -> Result<i64> {
 }
 
 #[test]
-fn a_wall_clock_set_by_an_hour_moves_nothing_and_ends_no_connection() {
+fn a_wrong_wall_clock_moves_nothing_and_decides_nothing_that_lasts() {
     let mut home = RecordHome::form_on("clocks", &|o| o.own_clocks = true, &[]).unwrap();
     let before = home.home.wait(10, "the service", |s| s.runs_on(SERVICE).is_some()).unwrap();
     let (active, epoch) = (home.active().unwrap(), before.service(SERVICE).unwrap().epoch);
@@ -67,6 +68,48 @@ fn a_wall_clock_set_by_an_hour_moves_nothing_and_ends_no_connection() {
         Ok(home.radiator(&active)?.power_on()?)
     };
     home.audit_during(pull).unwrap();
+
+    RADIATORS.iter().for_each(|name| home.radiator(name).unwrap().set_clock(0).unwrap());
+    a_leader_years_ahead_switches_no_radiator_on(&home).unwrap();
+    a_friends_code_from_a_radiator_years_behind_is_valid(&mut home).unwrap();
+}
+
+fn set_clock_and_wait(home: &RecordHome, radiator: &str, ahead_s: i64) -> Result<()> {
+    home.radiator(radiator)?.set_clock(ahead_s)?;
+    let is_set = |ahead_ms: &i64| (*ahead_ms - ahead_s * 1_000).abs() < 600_000;
+    until(Duration::from_secs(10), "the new clock", || Ok(ahead_ms(home, radiator).ok().filter(is_set)))?;
+    Ok(())
+}
+
+fn a_leader_years_ahead_switches_no_radiator_on(home: &RecordHome) -> Result<()> {
+    let leader = home.leader()?;
+    let other = RADIATORS.into_iter().find(|name| *name != leader).unwrap_or_default();
+    home.home.run_on(other, &["off", other, "--until", "6s"])?;
+    let began = Instant::now();
+    set_clock_and_wait(home, &leader, YEARS_S)?;
+    let refused = home.home.expect_refusal_on(&leader, &["off", other, "--until", "1h"])?;
+    ensure!(refused.contains("clock differs"), "{refused}");
+    home.home.wait(30, "it to be on", |s| s.member(other).is_some_and(|m| m.state == "on"))?;
+    ensure!(began.elapsed() > Duration::from_secs(4), "{other} was switched on before its time");
+    set_clock_and_wait(home, &leader, 0)
+}
+
+fn a_friends_code_from_a_radiator_years_behind_is_valid(home: &mut RecordHome) -> Result<()> {
+    let address = home.home.lab.floating().to_string();
+    let vault = format!(
+        "  vault:\n    recipe: vault\n    settings: {{ addresses: [\"{address}\"], lend: 16m }}\n    \
+         volumes: [ \"vault:/srv/vault\" ]\n"
+    );
+    home.declare_with(&vault, "  vault: { size: 64m }\n")?;
+    let status = home.home.wait(60, "the vault to run", |s| s.runs_on("vault").is_some())?;
+    let inviter =
+        RADIATORS.into_iter().find(|name| status.runs_on("vault") != Some(name)).unwrap_or_default();
+    home.home.lab.add("chalet")?;
+    home.home.switch_to("chalet");
+    home.home.init("alpes", "chalet", &[])?;
+    set_clock_and_wait(home, inviter, -YEARS_S)?;
+    let code = home.home.friends_code(inviter)?;
+    home.home.run_on("chalet", &["friend", "accept", &code, &address, "--yes"]).map(drop)
 }
 
 fn record() -> (ServiceName, VolumeName) {

@@ -67,9 +67,12 @@ pub(super) fn wait(
                 return Err(CommandError::new(
                     "somebody tried the code and the pairing failed, so it is no longer valid",
                 )
-                .with_hint("run `thermidor friend invite` again"));
+                .with_hint(
+                    "the other person sees why. If it is the home's name, rename one home first (`formerly:` in \
+                     home.yaml). Then run `thermidor friend invite` again",
+                ));
             }
-            Some(open) if open.until_ms <= world.now_ms() => {
+            Some(_) if given.until_ms <= world.now_ms() => {
                 return Err(CommandError::new("the code has expired, and nobody used it")
                     .with_hint("run `thermidor friend invite` again"));
             }

@@ -1,7 +1,7 @@
 //! Pairs two homes: this home gives out a code and receives a guest, or is the guest itself with a code from the other
 //! home. The result counts as a friend once both people have compared the words.
 
-use super::super::command_support::{COMMAND_TIMEOUT, propose_command, to_json};
+use super::super::command_support::{COMMAND_TIMEOUT, propose_command, propose_command_at, to_json};
 use super::{FRAME_MAX, introduction, own_addresses, vault_of};
 use crate::api::CommandError;
 use crate::api::friends::{FriendInvitation, PairedHome};
@@ -11,7 +11,7 @@ use crate::daemon::home_keys;
 use crate::daemon::recovery_kit::{ensure_kit, kit};
 use serde_json::Value;
 use std::io;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use thermidor_backup::pairing::{self, Code, IntroductionError, Invitation, Paired, PairingError};
 use thermidor_backup::transport::dial_pairing;
 use thermidor_model::friends::{ADDRESSES_MAX, FriendIdentity, PairingInvitation, PublicKey};
@@ -53,12 +53,15 @@ pub(in crate::daemon) async fn invite_friend(node: &Node, ttl_s: u64) -> Result<
         return Err(CommandError::new("a code is valid for at most seven days: give a shorter --ttl"));
     }
     ensure_kit(node).await?;
-    let drawn = Invitation::generate(unix_ms(), ttl_s * 1000);
+    // The radiator that receives the guest has another clock.
+    let now_ms = node.home_time_ms().await;
+    let drawn = Invitation::generate(now_ms, ttl_s * 1000);
     let sealed = home_keys::seal(node, CODE_SECRET, drawn.code.to_string().as_bytes()).map_err(refused)?;
     let id = rand::random();
     let invitation = PairingInvitation { id, sealed, expires_ms: drawn.until, burnt: false };
-    propose_command(node, Command::InviteFriend { invitation }).await?;
-    to_json(&FriendInvitation { id, code: drawn.code.to_string(), until_ms: drawn.until, addresses })
+    propose_command_at(node, now_ms, Command::InviteFriend { invitation }).await?;
+    let until_ms = unix_ms() + ttl_s * 1000;
+    to_json(&FriendInvitation { id, code: drawn.code.to_string(), until_ms, addresses })
 }
 
 /// Receives a guest that the vault forwards to this radiator.
@@ -77,12 +80,17 @@ pub(super) async fn receive_guest(node: &Node, stream: UnixStream) -> anyhow::Re
         anyhow::bail!("a home tried to pair, but there is no recovery kit yet")
     };
     let own = introduction(&kit, &state)?;
-    let burn = async || match node.propose(Command::BurnPairing { id }, within(COMMAND_TIMEOUT)).await {
+    let (arrived_ms, arrived) = (node.home_time_ms().await, Instant::now());
+    let now_ms = move || arrived_ms + arrived.elapsed().as_millis() as u64;
+    let burn = async move || match node
+        .propose_once_at(now_ms(), Command::BurnPairing { id }, within(COMMAND_TIMEOUT))
+        .await
+    {
         Ok(Outcome::Refused(_)) => Ok(false),
         Ok(_) => Ok(true),
         Err(e) => Err(io::Error::other(e.to_string())),
     };
-    let paired = pairing::host(stream, invitation, own, burn, unix_ms, FRAME_MAX).await?;
+    let paired = pairing::host(stream, invitation, own, burn, now_ms, FRAME_MAX).await?;
     info!(friend = %paired.friend.home, "paired with another home");
     if let Err(why) = propose_command(node, meet(&paired)).await {
         anyhow::bail!("paired with {}, but can't record it: {why}", paired.friend.home);

@@ -40,6 +40,9 @@ const FOLLOWING: Duration = Duration::from_secs(5);
 /// How long an action that failed is not tried again.
 const AGAIN: Duration = Duration::from_millis(100);
 
+/// Pause before the other members are asked for the time again.
+const CLOCK_AGAIN: Duration = Duration::from_secs(1);
+
 /// Time limit of one proposal.
 const PROPOSE_MAX: Duration = Duration::from_secs(2);
 
@@ -285,7 +288,9 @@ impl Leader {
             book.failed.clone()
         };
         let due = plan.actions.into_iter().filter(|action| failed.iter().all(|(known, _)| known != action));
-        let (commands, membership): (Vec<_>, Vec<_>) = due.partition(|a| matches!(a, Action::Propose(_)));
+        // What waits for other members must not hold up a failover.
+        let (commands, membership): (Vec<_>, Vec<_>) = due
+            .partition(|a| matches!(a, Action::Propose(command) if !matches!(command, Command::On { .. })));
         if let (false, Ok(turn)) = (membership.is_empty(), self.membership.clone().try_lock_owned()) {
             let (this, leadership) = (self.clone(), leadership.clone());
             tokio::spawn(async move {
@@ -326,6 +331,11 @@ impl Leader {
     }
 
     async fn execute(&self, leadership: &Leadership, action: Action) {
+        if let Action::Propose(Command::On { node }) = action
+            && !self.is_time_to_switch_on(node).await
+        {
+            return tokio::time::sleep(CLOCK_AGAIN).await;
+        }
         let barred = match self.stop_granting(leadership, &action) {
             Ok(barred) => barred,
             Err(why) => return info!("{why}: trying again"),

@@ -3,17 +3,22 @@
 use super::{Leader, now};
 use crate::api::CommandError;
 use crate::api::status::LeaderView;
+use crate::clock::unix_ms;
 use crate::daemon::command_support::{member, propose_command};
 use serde_json::Value;
 use std::time::{Duration, Instant};
 use thermidor_model::placement::{MoveObstacle, confined_services, move_obstacle};
 use thermidor_model::state::Off;
 use thermidor_model::telemetry::Observed;
-use thermidor_model::{Command, RadiatorName, ServiceName};
+use thermidor_model::{Command, NodeId, RadiatorName, ServiceName};
+use thermidor_raft::PeerCheck;
 
 /// How long a move waits for an obstacle to pass: a new leader, or a radiator that has just started, needs a moment.
 const PASSING_MAX: Duration = Duration::from_secs(8);
 const ASK_EVERY: Duration = Duration::from_millis(200);
+
+/// A clock that is further from the home's time can't name a day, ms.
+const CLOCKS_APART_MAX_MS: u64 = 86_400_000;
 
 impl Leader {
     /// Asks for a move, unless the radiator can't take the service.
@@ -51,8 +56,23 @@ impl Leader {
     pub async fn request_off(&self, radiator: &RadiatorName, off: Off) -> Result<Value, CommandError> {
         let state = self.node.state().borrow().clone();
         let node = member(&state, radiator)?;
+        if off.until_ms.is_some() && self.node.home_time_ms().await.abs_diff(unix_ms()) > CLOCKS_APART_MAX_MS
+        {
+            return Err(CommandError::new(
+                "this machine's clock differs from the others' by more than a day, so `--until` can't be used",
+            )
+            .with_hint("`thermidor doctor` shows which clock to set"));
+        }
         let done = propose_command(&self.node, Command::Off { node, off }).await?;
         Ok(with_warnings(done, confined_services(&state, now(), node, off.power_off)))
+    }
+
+    /// Whether the end of a member's `off --until` has come also by another clock than this one, if another answers.
+    pub(super) async fn is_time_to_switch_on(&self, node: NodeId) -> bool {
+        let until_ms = self.node.state().borrow().members.get(&node).and_then(|member| member.off?.until_ms);
+        let peers = self.node.check_peers(&[]).await;
+        let agrees = |peer: &PeerCheck| until_ms <= Some(unix_ms().saturating_add_signed(peer.ahead_ms));
+        peers.is_empty() || peers.iter().any(agrees)
     }
 }
 
