@@ -49,6 +49,11 @@ pub enum Request {
     },
     /// Changes every service to the newest version of its image; the replies are lines of progress.
     RenewImages,
+    /// Lets this member look for another one at an address.
+    TryAddress {
+        radiator: RadiatorName,
+        ip: std::net::IpAddr,
+    },
     /// Creates a token with which a machine can join.
     Invite {
         /// How long the token is valid, s.

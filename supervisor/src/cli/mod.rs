@@ -279,6 +279,13 @@ enum RadiatorCommand {
         #[command(flatten)]
         output: Output,
     },
+    /// Tell this machine another radiator's new address, if they do not find one another.
+    Readdress {
+        /// Name of the other radiator.
+        name: RadiatorName,
+        /// Its new IP address.
+        address: std::net::IpAddr,
+    },
 }
 
 #[derive(Debug, Subcommand)]
@@ -438,6 +445,9 @@ fn run(paths: &Paths, verb: CliCommand) -> Result<(), CommandError> {
         }
         CliCommand::Radiator { verb: RadiatorCommand::Show { name, output } } => {
             show::radiators(paths, Some(name.as_str()), output.format)
+        }
+        CliCommand::Radiator { verb: RadiatorCommand::Readdress { name, address } } => {
+            radiator_control::readdress(paths, name, address)
         }
         CliCommand::Service { verb: ServiceCommand::Ls(output) } | CliCommand::Ps(output) => {
             show::services(paths, None, output.format)

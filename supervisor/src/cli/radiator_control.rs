@@ -1,8 +1,9 @@
-//! `thermidor off`, `on` and `target`.
+//! `thermidor off`, `on`, `target` and `radiator readdress`.
 
 use crate::api::{CommandError, Request, client};
 use crate::cli::arguments::moment_ms;
 use crate::paths::Paths;
+use std::net::IpAddr;
 use thermidor_model::RadiatorName;
 
 pub fn off(
@@ -45,5 +46,13 @@ pub fn target(paths: &Paths, radiator: RadiatorName, text: &str) -> Result<(), C
         Some(c) => eprintln!("Target temperature of {radiator} set to {c} °C (overrides home.yaml)."),
         None => eprintln!("Target temperature of {radiator} is again the one in home.yaml."),
     }
+    Ok(())
+}
+
+pub fn readdress(paths: &Paths, radiator: RadiatorName, ip: IpAddr) -> Result<(), CommandError> {
+    client::ask(paths, &Request::TryAddress { radiator: radiator.clone(), ip })?;
+    eprintln!(
+        "This machine now also looks for {radiator} at {ip}. `thermidor status` shows when it answers."
+    );
     Ok(())
 }

@@ -52,7 +52,11 @@ fn wait(home: &Home, radiator: &str, what: &str, wanted: impl Fn(&[Friend]) -> b
 }
 
 fn vault(home: &Home, radiator: &str, terms: &str) -> Result<String> {
-    let address = home.lab.radiator(radiator)?.address();
+    let machine = home.lab.radiator(radiator)?;
+    // As behind DS-Lite, alpes is reached only over IPv6.
+    let ipv6 = format!("fd00:77::{}", machine.port());
+    machine.run("ip", &["addr", "replace", &format!("{ipv6}/64"), "dev", "eth0", "nodad"])?;
+    let address = if radiator == "chalet" { format!("[{ipv6}]:7746") } else { machine.address().to_string() };
     Ok(format!(
         "  vault:\n    recipe: vault\n    settings: {{ addresses: [\"{address}\"], lend: 64m{terms} }}\n    \
          volumes: [ \"vault:/srv/vault\" ]\n"
