@@ -11,6 +11,9 @@ use thermidor_raft::{CodeError, NearbyHome, nearby, token_of};
 /// How long to listen for homes: each answers within a second.
 const LISTEN: Duration = Duration::from_secs(3);
 
+/// How often a person may type the code.
+const ATTEMPTS: u32 = 3;
+
 /// How a machine in the same network can join without the token.
 pub fn join_hint(paths: &Paths) -> Option<String> {
     // A daemon of an older version has no codes.
@@ -24,8 +27,18 @@ pub fn token() -> Result<String, CommandError> {
     eprintln!("Looking for homes in this network ...");
     let homes = runtime.block_on(nearby(LISTEN)).map_err(refused)?;
     let home = chosen(homes)?;
-    let code = answer(&format!("Code that `thermidor invite` printed on a radiator of {}: ", home.name))?;
-    let token = runtime.block_on(token_of(&code, &home.addresses)).map_err(|e| match &e {
+    let mut attempts = if std::io::stdin().is_terminal() { ATTEMPTS } else { 1 };
+    let asked = loop {
+        let code = answer(&format!("Code that `thermidor invite` printed on a radiator of {}: ", home.name))?;
+        attempts -= 1;
+        match runtime.block_on(token_of(&code, &home.addresses)) {
+            Err(e @ (CodeError::Form | CodeError::Wrong)) if attempts > 0 && !code.is_empty() => {
+                eprintln!("! {e}");
+            }
+            asked => break asked,
+        }
+    };
+    let token = asked.map_err(|e| match &e {
         CodeError::Unknown(_) => refused(e)
             .with_hint("run `thermidor invite` on a radiator of the home; it prints a code and a token"),
         _ => refused(e).with_hint(format!(

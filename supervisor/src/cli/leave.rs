@@ -21,7 +21,7 @@ pub fn leave(paths: &Paths, radiator: Option<RadiatorName>, yes: bool) -> Result
     }
     warn_of_last_copies(paths, &radiator);
     // Without a terminal it never asked, and scripts rely on that.
-    if !yes && std::io::stdin().is_terminal() {
+    if !yes && std::io::stdin().is_terminal() && may_leave(paths, &radiator) {
         eprintln!(
             "{radiator} leaves the home for good: its copies of volumes no longer count, and to return, it must join \
              again."
@@ -49,6 +49,12 @@ fn refused_by_home(paths: &Paths) -> Option<CommandError> {
         Ok(home) => home.refused.as_deref().map(refusal::error),
         Err(_) => refusal::recorded(paths),
     }
+}
+
+/// False if the home will refuse that for certain: the radiator is unknown, or the last member.
+fn may_leave(paths: &Paths, radiator: &RadiatorName) -> bool {
+    let Ok(state) = client::ask_for::<State>(paths, &Request::State) else { return true };
+    state.node(radiator).is_some() && state.members.len() > 1
 }
 
 /// Warns before a radiator leaves with one of the last complete copies of some data.
