@@ -195,6 +195,7 @@ mod tests {
         let heard = server.await.unwrap();
         assert!(heard.contains("Message-ID: <7.1.maison@thermidor>"), "{heard}");
         assert!(heard.contains("mail failed over"), "{heard}");
+        assert!(heard.contains("Content-Type: text/plain; charset=utf-8"), "{heard}");
         let refused = send(&spec(1), None, mail).await.unwrap_err();
         assert!(refused.contains("127.0.0.1:1"), "{refused}");
     }

@@ -218,6 +218,8 @@ mod tests {
         assert_eq!((host.memory, host.memory_swap), (Some(64 << 20), Some(64 << 20)));
         assert_eq!((host.nano_cpus, host.pids_limit), (Some(500_000_000), Some(2048)));
         assert_eq!(host.port_bindings, None, "the ingress publishes, not Docker");
+        let logs = host.log_config.unwrap().config.unwrap();
+        assert_eq!((logs["max-size"].as_str(), logs["max-file"].as_str()), ("5m", "3"));
         assert_eq!(host.init, Some(false), "the image may have its own");
         let labels = body.labels.unwrap();
         assert_eq!(labels[LABEL_HOME], "maison");

@@ -35,6 +35,7 @@ mod second_restore;
 mod shrinking_home;
 mod stolen_radiator;
 mod superseded_home;
+mod taken_port;
 mod test_restore;
 mod vault_failover;
 mod vault_faults;

@@ -1,6 +1,10 @@
 //! `thermidor upgrade` installs packages on a whole home while mail arrives.
 
 use anyhow::{Result, ensure};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+use thermidor_lab::Radiator;
+use thermidor_supervisor::replaced_program::runs_replaced_program;
 use thermidor_tests::homes::packaged::PackagedHome;
 
 fn a_broken_version_is_put_back_and_reaches_no_other_member(home: &PackagedHome) -> Result<()> {
@@ -12,6 +16,38 @@ fn a_broken_version_is_put_back_and_reaches_no_other_member(home: &PackagedHome)
     ensure!(text.matches("sending the package").count() == 1, "{text}");
     ensure!(home.versions()? == ["1.0"; 3]);
     Ok(())
+}
+
+/// Kills each volume process of the new program, so guard and ingress have changed by the time that it fails.
+fn a_version_that_fails_late_is_put_back_everywhere(home: &PackagedHome) -> Result<()> {
+    let is_over = AtomicBool::new(false);
+    let (done, text) = std::thread::scope(|scope| {
+        scope.spawn(|| {
+            while !is_over.load(Ordering::Relaxed) {
+                let versions = home.versions().unwrap_or_default();
+                let on_trial = home.home.lab.radiators().iter().zip(versions).filter(|(_, v)| v == "3.0");
+                let has_changed = |radiator: &&Radiator| {
+                    ["guard", "ingress"].iter().flat_map(|verb| radiator.pids_of(verb)).all(is_new)
+                };
+                for radiator in on_trial.map(|(radiator, _)| radiator).filter(has_changed) {
+                    for pid in radiator.pids_of("volume-process").into_iter().filter(|pid| is_new(*pid)) {
+                        let _it_may_have_ended = radiator.run("kill", &["-9", &pid.to_string()]);
+                    }
+                }
+                std::thread::sleep(Duration::from_millis(300));
+            }
+        });
+        let upgraded = home.upgrade(&[&home.package("3"), "--timeout", "15s"]);
+        is_over.store(true, Ordering::Relaxed);
+        upgraded
+    })?;
+    ensure!(!done && text.contains("it runs 1.0 again"), "{text}");
+    ensure!(home.versions()? == ["1.0"; 3] && home.outdated().is_empty(), "{:?}", home.outdated());
+    Ok(())
+}
+
+fn is_new(pid: u32) -> bool {
+    !runs_replaced_program(&pid.to_string())
 }
 
 fn a_good_version_reaches_every_process(home: &PackagedHome) -> Result<()> {
@@ -41,6 +77,7 @@ fn a_home_is_upgraded_under_mail_without_a_refused_connection() {
     let clients = home
         .under_mail(|| {
             a_broken_version_is_put_back_and_reaches_no_other_member(&home)?;
+            a_version_that_fails_late_is_put_back_everywhere(&home)?;
             a_good_version_reaches_every_process(&home)?;
             what_apt_left_running_is_restarted(&home)
         })
