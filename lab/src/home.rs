@@ -305,7 +305,12 @@ impl Home {
     /// The home's status; `None` if the home does not answer. It asks the daemon as `thermidor status` does: starting
     /// that ten times a second would take the processor from the radiators.
     pub fn status(&self) -> Result<Option<Status>, LabError> {
-        let (paths, mut status) = (self.lab.radiator(&self.seat)?.paths()?, None);
+        self.status_on(&self.seat)
+    }
+
+    /// The same from that radiator.
+    pub fn status_on(&self, radiator: &str) -> Result<Option<Status>, LabError> {
+        let (paths, mut status) = (self.lab.radiator(radiator)?.paths()?, None);
         let asked = client::follow(&paths, &Request::Status, Some(STATUS_MAX), |reply| {
             if let Reply::Ok(value) = reply {
                 status = serde_json::from_value(value).ok();

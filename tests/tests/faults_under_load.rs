@@ -2,6 +2,7 @@
 //! everything that it acknowledged to a client lasts. A seed determines the series of faults.
 //!
 //! `SEED=n` repeats a series. `KILLS=200` runs the long form, which `MINUTES=30` limits (`make soak`).
+//! `LABS=2` shares the faults between two homes that run side by side, with the next seeds.
 
 #![forbid(unsafe_code)]
 
@@ -13,10 +14,13 @@ use thermidor_tests::mail_load::{Plan, run};
 /// The seed of the short form, unless `SEED` is set.
 const SEED: u64 = 1;
 /// Enough for each kind of fault.
-const FAULTS: u64 = 30;
+const FAULTS: u64 = 35;
 const LIMIT: Duration = Duration::from_secs(8 * 60);
 /// All replicas are checked each time after this many faults.
 const CHECK_EVERY: u64 = 20;
+/// Between two operations of an IMAP session, in a home that has the computer to itself, and in one beside others.
+const PAUSE: Duration = Duration::from_millis(25);
+const PAUSE_BESIDE: Duration = Duration::from_millis(100);
 
 fn setting(name: &str) -> Result<Option<u64>> {
     match std::env::var(name) {
@@ -26,7 +30,7 @@ fn setting(name: &str) -> Result<Option<u64>> {
 }
 
 /// The short form always has the same faults. The long form has different ones each time, unless `SEED` is set.
-fn plan() -> Result<Plan> {
+fn plans() -> Result<Vec<Plan>> {
     let kills = setting("KILLS")?;
     let drawn = || SystemTime::now().duration_since(UNIX_EPOCH).map_or(SEED, |now| now.as_secs());
     let seed = setting("SEED")?.unwrap_or_else(|| kills.map_or(SEED, |_| drawn()));
@@ -35,22 +39,32 @@ fn plan() -> Result<Plan> {
         (None, Some(_)) => Duration::MAX,
         (None, None) => LIMIT,
     };
-    Ok(Plan {
-        name: "mail-kills",
-        seed,
-        faults: kills.unwrap_or(FAULTS),
+    let labs = kills.and(setting("LABS")?).unwrap_or(1).max(1);
+    let plan = |lab| Plan {
+        name: format!("mail-kills-{lab}"),
+        seed: seed + lab,
+        faults: kills.unwrap_or(FAULTS).div_ceil(labs),
         limit,
         check_every: CHECK_EVERY,
+        pause: if labs == 1 { PAUSE } else { PAUSE_BESIDE },
         keep: kills.is_some(),
-    })
+    };
+    Ok((0..labs).map(plan).collect())
 }
 
 #[test]
 fn nothing_acknowledged_is_lost_whatever_fails_under_load() {
-    let summary = run(&plan().unwrap()).unwrap();
-    println!("{summary}");
-    assert!(summary.findings.is_empty(), "{} findings: {:?}", summary.findings.len(), summary.findings);
-    assert!(summary.checked > 0 && summary.acknowledged() > 100, "hardly anything was done: {summary}");
+    std::thread::scope(|scope| {
+        for plan in plans().unwrap() {
+            scope.spawn(move || {
+                let summary = run(&plan).unwrap();
+                println!("{summary}");
+                let findings = &summary.findings;
+                assert!(findings.is_empty(), "{} findings: {findings:?}", findings.len());
+                assert!(summary.checked > 0 && summary.acknowledged() > 100, "hardly anything was done");
+            });
+        }
+    });
 }
 
 #[test]

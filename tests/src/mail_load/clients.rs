@@ -24,8 +24,9 @@ pub const SENT: &str = "sent-";
 pub const SESSIONS: u64 = 3;
 /// The intended number of messages: below it clients append more, above it they expunge more.
 const POPULATION: usize = 400;
-/// Pause between two operations of a session.
-const PAUSE: Duration = Duration::from_millis(25);
+/// With more than twice as many, none are appended, and submissions are so many times rarer: else a long run would
+/// fill the volume.
+const CROWDED_SLOWER: u64 = 10;
 /// Longest pause between two submissions, ms. The fsync of a submission also makes earlier operations durable, so
 /// there must be times without submissions.
 const SUBMIT_PAUSE_MAX_MS: u64 = 500;
@@ -55,7 +56,8 @@ pub fn submit(board: &SharedState, endpoints: Endpoints, number: u64, seed: u64)
     let mut session: Option<Smtp> = None;
     let to = [USER.to_owned()];
     for count in 0.. {
-        std::thread::sleep(Duration::from_millis(rng.random_range(0..SUBMIT_PAUSE_MAX_MS)));
+        let slower = if board.lock().model.message_count() > 2 * POPULATION { CROWDED_SLOWER } else { 1 };
+        std::thread::sleep(Duration::from_millis(rng.random_range(0..SUBMIT_PAUSE_MAX_MS) * slower));
         if !board.begin() {
             return;
         }
@@ -106,7 +108,7 @@ fn choose(board: &SharedState, rng: &mut StdRng, number: u64, count: u64) -> Ste
         let flags: BTreeSet<&'static str> = FLAGS.into_iter().filter(|_| rng.random_bool(0.3)).collect();
         Step::Do(format!("appended-{number}-{count}@maison.example"), None, Operation::Append(to, flags))
     };
-    if dice < if few { 45 } else { 10 } {
+    if shared.model.message_count() <= 2 * POPULATION && dice < if few { 45 } else { 10 } {
         return append(rng);
     }
     let free = shared.model.messages.iter().filter(|(_, message)| !message.busy);
@@ -139,12 +141,12 @@ fn choose(board: &SharedState, rng: &mut StdRng, number: u64, count: u64) -> Ste
     step
 }
 
-/// Works in the mailboxes until the clients must stop.
-pub fn use_mailboxes(board: &SharedState, endpoints: Endpoints, number: u64, seed: u64) {
+/// Works in the mailboxes until the clients must stop, with a pause between two operations.
+pub fn use_mailboxes(board: &SharedState, endpoints: Endpoints, number: u64, seed: u64, pause: Duration) {
     let mut rng = StdRng::seed_from_u64(seed.wrapping_add(number));
     let mut session: Option<Imap> = None;
     for count in 0.. {
-        std::thread::sleep(PAUSE);
+        std::thread::sleep(pause);
         if !board.begin() {
             return;
         }

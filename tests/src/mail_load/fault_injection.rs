@@ -6,9 +6,12 @@ use anyhow::{Context, Result, anyhow, ensure};
 use rustix::io::Errno;
 use rustix::process::{Pid, Signal, kill_process};
 use std::fs::File;
+use std::net::{Ipv4Addr, TcpListener};
+use std::process::Command;
 use std::time::{Duration, Instant};
 use thermidor_lab::Radiator;
-use thermidor_lab::command::until;
+use thermidor_lab::command::{output, until};
+use thermidor_lab::home::Status;
 use thermidor_lab::radiator::ENGINE;
 use thermidor_lab::switch::{Port, address};
 
@@ -26,7 +29,7 @@ impl MailHome {
         let radiators = self.affected_radiators(faults)?;
         let cause = |fault: &Fault, radiator: &Radiator| {
             std::thread::sleep(Duration::from_millis(fault.after_ms));
-            let whom = if fault.kind == FaultKind::Blackout { "all radiators" } else { radiator.name() };
+            let whom = if fault.kind.affects_all() { "all radiators" } else { radiator.name() };
             log(&format!("{fault} on {whom}"));
             self.cause(fault, radiator).with_context(|| format!("{fault} on {whom}"))
         };
@@ -121,6 +124,35 @@ impl MailHome {
                 wait();
                 radiator.change_address(other, first)?;
             }
+            FaultKind::NewRouter => {
+                self.renumber(0, OTHER_PORT)?;
+                wait();
+                self.renumber(OTHER_PORT, 0)?;
+            }
+            FaultKind::OlderDisk => {
+                let (disk, older) = (radiator.dir().join("disk"), radiator.dir().join("disk.older"));
+                radiator.power_off()?;
+                output(Command::new("cp").arg("--sparse=always").args([&disk, &older]))?;
+                radiator.power_on()?;
+                self.wait_until_back(name)?;
+                wait();
+                radiator.power_off()?;
+                std::fs::rename(&older, &disk)?;
+                radiator.power_on()?;
+            }
+            FaultKind::TakenPort => {
+                radiator.unit("ingress", |ingress| ingress.down9())?;
+                let bind = || radiator.on_network(|| TcpListener::bind((Ipv4Addr::UNSPECIFIED, 25)).ok());
+                let other_program = until(HEAL, "the port to be free", bind)?;
+                radiator.unit("ingress", |ingress| ingress.up())?;
+                wait();
+                drop(other_program);
+            }
+            FaultKind::Rename => {
+                self.rename("post")?;
+                wait();
+                self.rename(SERVICE)?;
+            }
             FaultKind::WrongClock(hours) => {
                 radiator.set_clock(hours * HOUR_S)?;
                 wait();
@@ -146,6 +178,29 @@ impl MailHome {
             }
         }
         Ok(())
+    }
+
+    /// Moves all radiators from the addresses so far above their own to others, and waits until the home knows that.
+    fn renumber(&self, from: Port, to: Port) -> Result<()> {
+        let radiators = self.lab().radiators();
+        for radiator in radiators {
+            radiator.change_address(address(radiator.port() + from), address(radiator.port() + to))?;
+        }
+        let is_known = |status: &Status, radiator: &Radiator| {
+            let known = status.member(radiator.name()).and_then(|member| member.address.as_ref());
+            known.is_some_and(|known| known.starts_with(&format!("{}:", address(radiator.port() + to))))
+        };
+        self.wait("the new addresses", |s| s.quorum && radiators.iter().all(|r| is_known(s, r))).map(drop)
+    }
+
+    /// Waits until a radiator that has just got its power back is in sync.
+    fn wait_until_back(&self, name: &str) -> Result<()> {
+        let began = Instant::now();
+        let has_reported = |s: &Status| {
+            let silent_ms = s.member(name).and_then(|member| member.silent_ms);
+            silent_ms.is_some_and(|ms| Duration::from_millis(ms) < began.elapsed())
+        };
+        self.wait("its return", |s| has_reported(s) && s.in_sync(name)).map(drop)
     }
 
     /// Ids of a radiator's processes of this kind. Mail's own ones may have moved to another radiator since the first

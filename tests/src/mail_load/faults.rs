@@ -13,6 +13,7 @@ const AT_ONCE_MAX: usize = 3;
 const TAKEN_MAX: usize = 1;
 /// How long after the first fault the others begin at the latest, ms.
 const LATER_MAX_MS: u64 = 3_000;
+const FIVE_YEARS_H: i64 = 5 * 365 * 24;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Process {
@@ -74,6 +75,14 @@ pub enum FaultKind {
     FullDisk,
     /// The router gives a radiator another address, and later the first one again.
     OtherAddress,
+    /// A new router gives all radiators other addresses at once, and later the first ones again.
+    NewRouter,
+    /// A radiator's disk is copied, and put back to that state later.
+    OlderDisk,
+    /// Another program has a radiator's port for mail.
+    TakenPort,
+    /// Mail gets another name in home.yaml, and later the first one again.
+    Rename,
     /// A radiator's wall clock is ahead by so many hours.
     WrongClock(i64),
     /// A process has a folder of the mail's volume open while the mail has to leave that radiator.
@@ -87,7 +96,7 @@ pub enum FaultKind {
 }
 
 /// The kinds in one round of the deck.
-const KINDS: [FaultKind; 29] = [
+const KINDS: [FaultKind; 35] = [
     FaultKind::Kill(Process::Daemon),
     FaultKind::Kill(Process::Guard),
     FaultKind::Kill(Process::Ingress),
@@ -101,6 +110,7 @@ const KINDS: [FaultKind; 29] = [
     FaultKind::Stop(Process::Guard),
     FaultKind::Stop(Process::Ingress),
     FaultKind::Stop(Process::Volume),
+    FaultKind::Stop(Process::Engine),
     FaultKind::Freeze,
     FaultKind::ClosedLid,
     FaultKind::Cut(CutDirection::Both),
@@ -111,8 +121,13 @@ const KINDS: [FaultKind; 29] = [
     FaultKind::RestartEngine,
     FaultKind::FullDisk,
     FaultKind::OtherAddress,
+    FaultKind::NewRouter,
+    FaultKind::OlderDisk,
+    FaultKind::TakenPort,
+    FaultKind::Rename,
     FaultKind::WrongClock(7),
-    FaultKind::WrongClock(-7),
+    FaultKind::WrongClock(FIVE_YEARS_H),
+    FaultKind::WrongClock(-FIVE_YEARS_H),
     FaultKind::OpenFile,
     FaultKind::RestartService,
     FaultKind::Move,
@@ -124,6 +139,8 @@ impl FaultKind {
     fn lasts_ms(self) -> Range<u64> {
         match self {
             Self::Kill(_) | Self::Move => 0..1,
+            Self::Stop(Process::Engine) => 2_000..10_000,
+            Self::NewRouter | Self::Rename | Self::OlderDisk | Self::TakenPort => 1_000..4_000,
             Self::Stop(_) | Self::Freeze => 100..3_000,
             Self::Blackout => 500..2_000,
             Self::Unplug => 500..4_000,
@@ -133,17 +150,23 @@ impl FaultKind {
         }
     }
 
+    /// Whether it happens to the whole home.
+    pub fn affects_all(self) -> bool {
+        self.taken() == 3
+    }
+
     /// How many radiators have no vote or no current copy of the mail meanwhile.
     fn taken(self) -> usize {
         match self {
-            Self::Blackout => 3,
+            // Nothing happens beside a renaming, since the other faults know mail by its name.
+            Self::Blackout | Self::NewRouter | Self::Rename => 3,
             Self::Kill(process) | Self::Stop(process) => {
                 usize::from(matches!(process, Process::Daemon | Process::Volume | Process::All))
             }
             Self::Freeze | Self::ClosedLid | Self::Cut(_) | Self::Unplug => 1,
-            Self::FullDisk | Self::OtherAddress | Self::OpenFile => 1,
+            Self::FullDisk | Self::OtherAddress | Self::OpenFile | Self::OlderDisk => 1,
             Self::RestartEngine | Self::WrongClock(_) | Self::RestartService => 0,
-            Self::Move | Self::OffAndOn => 0,
+            Self::Move | Self::OffAndOn | Self::TakenPort => 0,
         }
     }
 
@@ -184,6 +207,10 @@ impl fmt::Display for FaultKind {
             Self::RestartEngine => "restart engine".into(),
             Self::FullDisk => "full disk".into(),
             Self::OtherAddress => "other address".into(),
+            Self::NewRouter => "new router".into(),
+            Self::OlderDisk => "older disk".into(),
+            Self::TakenPort => "taken port".into(),
+            Self::Rename => "rename".into(),
             Self::WrongClock(hours) => format!("clock {hours:+} h"),
             Self::OpenFile => "open file".into(),
             Self::RestartService => "restart service".into(),

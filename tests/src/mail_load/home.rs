@@ -28,18 +28,20 @@ pub struct MailHome {
     home: Home,
 }
 
-fn yaml(address: &str, runs: bool) -> String {
+fn yaml(address: &str, service: Option<&str>) -> String {
     let radiators: String =
         RADIATORS.iter().map(|name| format!("  {name}: {{ heats: room, power: 250 }}\n")).collect();
-    let services = format!(
-        "services:\n  {SERVICE}:\n    recipe: mail\n    settings:\n      domain: maison.example\n      \
+    let services = |service| {
+        format!(
+            "services:\n  {service}:\n    recipe: mail\n    settings:\n      domain: maison.example\n      \
          accounts: {{ marie: {{ password: secret:mail/marie }} }}\n    volumes: [ \"mail:/srv/mail\" ]\n"
-    );
+        )
+    };
     format!(
         "home: maison\naddress: {address}/24\nradiators:\n{radiators}\
          placement: {{ minimum_stay: 1s, moves_per_day: 1000 }}\n{}\
          volumes:\n  {SERVICE}: {{ size: 256m, replicas: 3, durability: 2 }}\n",
-        if runs { services.as_str() } else { "" }
+        service.map(services).unwrap_or_default()
     )
 }
 
@@ -54,7 +56,7 @@ impl MailHome {
         home.form()?;
         home.set_secret("mail/marie", PASSWORD)?;
         let formed = Self { home };
-        formed.declare(true)?;
+        formed.declare(Some(SERVICE))?;
         formed.wait_until_healed()?;
         formed.imap(|session| {
             for name in mailboxes() {
@@ -68,8 +70,15 @@ impl MailHome {
         Ok(formed)
     }
 
-    fn declare(&self, runs: bool) -> Result<()> {
-        self.home.apply(&yaml(&self.home.lab.floating().to_string(), runs))
+    /// Declares mail under this name, or only its volume.
+    fn declare(&self, service: Option<&str>) -> Result<()> {
+        self.home.apply(&yaml(&self.home.lab.floating().to_string(), service))
+    }
+
+    /// Waits until mail runs under another name.
+    pub(super) fn rename(&self, service: &str) -> Result<()> {
+        self.declare(Some(service))?;
+        self.wait("mail under its new name", |s| s.runs_on(service).is_some()).map(drop)
     }
 
     pub fn lab(&self) -> &Lab {
@@ -82,19 +91,18 @@ impl MailHome {
     }
 
     /// Waits until any radiator returns a status that meets a condition.
-    fn wait(&self, what: &str, wanted: impl Fn(&Status) -> bool) -> Result<Status> {
+    pub(super) fn wait(&self, what: &str, wanted: impl Fn(&Status) -> bool) -> Result<Status> {
         let began = Instant::now();
         let mut last = None;
         loop {
             for name in RADIATORS {
-                let said = self.lab().radiator(name)?.thermidor(&["status", "-o", "json"], 10)?;
-                match serde_json::from_slice::<Status>(&said.stdout).ok() {
+                match self.home.status_on(name)? {
                     Some(status) if wanted(&status) => return Ok(status),
                     status => last = status.or(last),
                 }
             }
             ensure!(began.elapsed() < HEAL, "{what} never came; the last status was {last:?}");
-            std::thread::sleep(Duration::from_millis(100));
+            std::thread::sleep(Duration::from_millis(200));
         }
     }
 
@@ -131,7 +139,7 @@ impl MailHome {
 
     /// Stops mail cleanly, checks that all replicas have the same file system without errors, and starts mail again.
     pub fn detach_and_check(&self) -> Result<()> {
-        self.declare(false)?;
+        self.declare(None)?;
         self.wait("every replica at rest", |s| {
             let resting =
                 |v: &thermidor_lab::home::Volume| v.replicas.iter().all(|r| r.in_sync && r.state != "active");
@@ -140,7 +148,7 @@ impl MailHome {
         self.detached()?;
         replicas::check_equal(self.lab(), &RADIATORS, SERVICE)?;
         replicas::check_file_systems(self.lab(), &RADIATORS, SERVICE)?;
-        self.declare(true)?;
+        self.declare(Some(SERVICE))?;
         self.wait_until_healed().map(drop)
     }
 

@@ -14,7 +14,7 @@ mod shared_state;
 use crate::program;
 use anyhow::{Context, Result, ensure};
 use compare::{Comparison, Finding, adopt, compare};
-use faults::Faults;
+use faults::{Faults, RadiatorRole};
 use home::MailHome;
 use shared_state::{SharedState, Statistics};
 use std::collections::{BTreeMap, BTreeSet};
@@ -37,7 +37,7 @@ const LATE: Duration = Duration::from_secs(90);
 #[derive(Debug, Clone)]
 pub struct Plan {
     /// The name of its lab.
-    pub name: &'static str,
+    pub name: String,
     pub seed: u64,
     /// The most faults.
     pub faults: u64,
@@ -45,6 +45,8 @@ pub struct Plan {
     pub limit: Duration,
     /// All replicas are checked each time after this many faults, and at the end.
     pub check_every: u64,
+    /// Between two operations of an IMAP session.
+    pub pause: Duration,
     /// Keep logs even if there are no findings.
     pub keep: bool,
 }
@@ -55,6 +57,8 @@ pub struct Summary {
     took: Duration,
     /// How often each kind of fault happened.
     pub faults: BTreeMap<String, u64>,
+    /// Of each fault that hit mail's radiator with no other beside it: how long clients waited, and the healing.
+    alone: BTreeMap<String, Vec<(Duration, Duration)>>,
     account: Statistics,
     /// All errors, each with the number of faults until then.
     pub findings: Vec<(u64, Finding)>,
@@ -84,12 +88,27 @@ impl Summary {
     }
 }
 
+fn median_s(mut times: Vec<Duration>) -> f64 {
+    times.sort_unstable();
+    times.get(times.len() / 2).map_or(0.0, Duration::as_secs_f64)
+}
+
 impl fmt::Display for Summary {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let faults: u64 = self.faults.values().sum();
         writeln!(f, "seed {}: {faults} faults in {} s", self.seed, self.took.as_secs())?;
         for (kind, times) in &self.faults {
-            writeln!(f, "  {times:4} {kind}")?;
+            write!(f, "  {times:4} {kind}")?;
+            if let Some(alone) = self.alone.get(kind) {
+                let (waits, healings): (Vec<_>, Vec<_>) = alone.iter().copied().unzip();
+                let (waited, healed) = (median_s(waits), median_s(healings));
+                write!(
+                    f,
+                    "; {} alone: clients waited {waited:.1} s, healed after {healed:.1} s",
+                    alone.len()
+                )?;
+            }
+            writeln!(f)?;
         }
         for (name, [acknowledged, refused, unknown]) in &self.account.operations {
             writeln!(f, "  {name}: {acknowledged} acknowledged, {refused} refused, {unknown} unknown")?;
@@ -127,7 +146,7 @@ impl fmt::Display for Summary {
 /// the home does not heal, replicas differ, or a file system has errors.
 pub fn run(plan: &Plan) -> Result<Summary> {
     println!("SEED={}", plan.seed);
-    let home = MailHome::form(plan.name)?;
+    let home = MailHome::form(&plan.name)?;
     let board = SharedState::default();
     let done = std::thread::scope(|scope| {
         let endpoints = home.endpoints();
@@ -137,7 +156,8 @@ pub fn run(plan: &Plan) -> Result<Summary> {
         }
         for number in 0..clients::SESSIONS {
             let (lab, board, seed) = (home.lab(), &board, plan.seed);
-            scope.spawn(move || lab.as_client(|| clients::use_mailboxes(board, endpoints, number, seed)));
+            let work = move || clients::use_mailboxes(board, endpoints, number, seed, plan.pause);
+            scope.spawn(move || lab.as_client(work));
         }
         let done = campaign(plan, &home, &board);
         board.finish();
@@ -162,7 +182,7 @@ fn keep(plan: &Plan, home: &MailHome, faults: u64) -> Result<PathBuf> {
 
 fn campaign(plan: &Plan, home: &MailHome, board: &SharedState) -> Result<Summary> {
     let began = Instant::now();
-    let log = |text: &str| println!("{:7.1} s  {text}", began.elapsed().as_secs_f64());
+    let log = |text: &str| println!("{} {:7.1} s  {text}", plan.name, began.elapsed().as_secs_f64());
     let mut summary = Summary { seed: plan.seed, ..Summary::default() };
     let (mut caused, mut unchecked) = (0, 0);
     board.resume();
@@ -186,9 +206,16 @@ fn campaign(plan: &Plan, home: &MailHome, board: &SharedState) -> Result<Summary
             *summary.faults.entry(fault.kind.to_string()).or_default() += 1;
         }
         let found = look(plan, home, board, &mut summary, caused)?;
+        let waited = board.lock().account.last_wait;
+        if let [fault] = faults[..]
+            && (fault.whose == RadiatorRole::Active || fault.kind.affects_all())
+        {
+            summary.alone.entry(fault.kind.to_string()).or_default().push((waited, healing));
+        }
         log(&format!(
-            "{caused} faults, healed {:.1} s after the last: {} acknowledged, {} present, {} on their way, \
-             {} twice, {} findings",
+            "{caused} faults, clients waited {:.1} s, healed {:.1} s after the last: {} acknowledged, {} present, \
+             {} on their way, {} twice, {} findings",
+            waited.as_secs_f64(),
             healing.as_secs_f64(),
             board.lock().account.acknowledged(),
             found.present,

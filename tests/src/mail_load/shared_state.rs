@@ -18,6 +18,8 @@ pub struct Statistics {
     pub refusals: BTreeMap<String, u64>,
     /// Longest time without any acknowledgement while clients were working.
     pub longest_wait: Duration,
+    /// The same since the last comparison.
+    pub last_wait: Duration,
     last: Option<Instant>,
 }
 
@@ -110,7 +112,8 @@ impl SharedState {
         account.operations.entry(name).or_default()[outcome as usize] += 1;
         if outcome == Outcome::Acknowledged {
             let waited = account.last.replace(Instant::now()).map(|last| last.elapsed());
-            account.longest_wait = account.longest_wait.max(waited.unwrap_or_default());
+            account.last_wait = account.last_wait.max(waited.unwrap_or_default());
+            account.longest_wait = account.longest_wait.max(account.last_wait);
         }
     }
 
@@ -118,7 +121,7 @@ impl SharedState {
     pub fn resume(&self) {
         let mut shared = self.lock();
         shared.paused = false;
-        shared.account.last = Some(Instant::now());
+        (shared.account.last, shared.account.last_wait) = (Some(Instant::now()), Duration::ZERO);
         drop(shared);
         self.changed.notify_all();
     }
