@@ -151,7 +151,14 @@ mod tests {
         assert!(!leases.hold(&mail, 4), "no page, no lease");
         let page = LeasePage::create(&path).unwrap();
         page.set("mail", PageLease { epoch: 4, until_ns: u64::MAX }).unwrap();
-        let route = |epoch| Route { name: mail.clone(), epoch, active: None, backend: None, ports: vec![], park_max_ms: None };
+        let route = |epoch| Route {
+            name: mail.clone(),
+            epoch,
+            active: None,
+            backend: None,
+            ports: vec![],
+            park_max_ms: None,
+        };
         let table = |epoch| Routes { services: vec![route(epoch)], ..Routes::default() };
         let cuts = SessionRegistry::default();
         let under = |epoch, leased| SessionLease { service: mail.clone(), epoch, leased };
