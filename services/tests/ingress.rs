@@ -5,13 +5,14 @@
 mod floating;
 #[path = "ingress/handover.rs"]
 mod handover;
+#[path = "ingress/limits.rs"]
+mod limits;
 
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair};
 use rustls::pki_types::{CertificateDer, PrivatePkcs8KeyDer, ServerName};
 use rustls::server::WebPkiClientVerifier;
 use rustls::{ClientConfig, RootCertStore, ServerConfig};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU16, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
@@ -577,22 +578,4 @@ async fn strangers_and_invalid_input_at_the_tunnel_are_refused() {
     home.table.services[0].active = Some(1);
     home.table.save(home.radiators[0].dir.path()).unwrap();
     reads(&mut parked, "hello").await;
-}
-
-#[tokio::test]
-async fn connections_beyond_the_limit_have_to_wait() {
-    let (backend, _) = echo("hello").await;
-    let mut home = Home::new(backend, false);
-    let radiator = &mut home.radiators[0];
-    radiator.task.take().unwrap().abort();
-    let page: PathBuf = radiator.dir.path().join("leases");
-    let mut options = IngressOptions::new(radiator.dir.path(), &page, radiator.link.clone(), radiator.tunnel);
-    (options.listen, options.connections_max) = (vec![radiator.tunnel.ip()], 1);
-    radiator.task = Some(tokio::spawn(run(options, radiator.ending.clone())));
-    let mut first = home.connect(1).await;
-    reads(&mut first, "hello").await;
-    let mut second = home.connect(1).await;
-    assert!(tokio::time::timeout(Duration::from_millis(200), second.read_u8()).await.is_err());
-    drop(first);
-    reads(&mut second, "hello").await;
 }

@@ -20,7 +20,7 @@ const ARROWS: [(&str, &[&str]); 12] = [
     ("tls", &[]),
     ("raft", &["model", "host", "tls"]),
     ("raft/histogram", &[]),
-    ("services", &["model", "host"]),
+    ("services", &["model", "host", "tls"]),
     ("backup", &["model", "host", "tls"]),
     ("supervisor", &["model", "host", "raft", "services", "backup"]),
     ("lab", &["model", "host", "services", "supervisor"]),

@@ -5,6 +5,10 @@
 
 #![forbid(unsafe_code)]
 
+mod unfinished_handshakes;
+
+pub use unfinished_handshakes::UnfinishedHandshakes;
+
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{ResolvesClientCert, Resumption};
 use rustls::crypto::{CryptoProvider, ring, verify_tls13_signature};

@@ -16,13 +16,17 @@ use std::time::Duration;
 use thermidor_host::clock::unix_ms;
 use thermidor_host::durable_file::remove_if_there;
 use thermidor_model::name::HomeName;
+use thermidor_tls::UnfinishedHandshakes;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, copy_bidirectional};
 use tokio::net::{TcpListener, TcpStream, UnixListener, UnixStream};
 use tokio::sync::{Semaphore, watch};
 use tokio::time::timeout;
 
-/// Connections of all callers at the same time; more wait in the kernel's queue.
+/// Connections of all callers at the same time; more wait in the kernel's queue. Unfinished handshakes
+/// take half of them at most.
 const CONNECTIONS_MAX: usize = 512;
+/// Connections of one friend at the same time, with those that wait to be served; more are closed.
+const FRIEND_CONNECTIONS_MAX: u32 = 128;
 /// Pairings at the same time; more are refused.
 const GUESTS_MAX: usize = 4;
 /// How long a pairing may take: two people wait for it.
@@ -45,6 +49,7 @@ pub(super) struct Listeners {
     visits: Mutex<BTreeMap<HomeName, ConnectionStats>>,
     left: RemovedData,
     guests: Semaphore,
+    handshakes: UnfinishedHandshakes,
 }
 
 /// Counts a friend's connection until it is dropped.
@@ -72,7 +77,8 @@ impl Listeners {
         left: RemovedData,
         run: PathBuf,
     ) -> Self {
-        Self { vault, present, run, visits: Mutex::default(), left, guests: Semaphore::new(GUESTS_MAX) }
+        let (guests, handshakes) = (Semaphore::new(GUESTS_MAX), UnfinishedHandshakes::default());
+        Self { vault, present, run, visits: Mutex::default(), left, guests, handshakes }
     }
 
     fn visits(&self) -> MutexGuard<'_, BTreeMap<HomeName, ConnectionStats>> {
@@ -95,7 +101,8 @@ impl Listeners {
     async fn receive(&self, stream: TcpStream) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
         let acceptor = self.present.borrow().as_ref().map(|present| present.acceptor.clone());
         let Some(acceptor) = acceptor else { return Ok(()) };
-        match acceptor.accept(stream).await? {
+        let accepted = self.handshakes.run(acceptor.accept(stream)).await;
+        match accepted.ok_or("too many newer handshakes are under way")?? {
             AcceptedConnection::Friend { key, generation, mut stream } => {
                 let access = self.authorize(key, generation);
                 self.note_generation(key, generation);
@@ -165,14 +172,17 @@ impl Listeners {
         let friend = access.friend.clone();
         let first =
             Welcome { vault, home: friend.clone(), generation: access.believed, read_only: access.read_only };
-        timeout(FIRST_MAX, welcome(&mut io, first)).await.map_err(io::Error::other)??;
         {
             let mut visits = self.visits();
             let visit = visits.entry(friend.clone()).or_default();
+            if visit.now >= FRIEND_CONNECTIONS_MAX {
+                return Err(io::Error::other(format!("{friend} has too many connections")));
+            }
             visit.now += 1;
             visit.last = unix_ms();
         }
         let _visiting = ConnectionGuard(self, friend.clone());
+        timeout(FIRST_MAX, welcome(&mut io, first)).await.map_err(io::Error::other)??;
         let caller = access.caller();
         let otherwise = present.wait_for(|present| {
             let now = present.as_ref().map(|present| authorize(&present.config, key, generation));

@@ -529,3 +529,29 @@ async fn the_own_home_is_recognized_but_has_no_access() {
     let words = error.refusal().unwrap().to_string();
     assert_eq!(words, "this is alice's own vault: it works, and only friends may use it");
 }
+
+#[tokio::test]
+async fn silent_connections_make_room_for_a_friend() {
+    let vault = Vault::runs().await;
+    vault.until(2, 3, Result::is_ok).await.unwrap();
+    let mut silent = Vec::new();
+    for _ in 0..520 {
+        silent.push(TcpStream::connect(vault.at).await.unwrap());
+    }
+    // It gives up sooner than the vault gives up on a silent caller.
+    vault.dial(2, 3).await.unwrap();
+    assert!(tokio::time::timeout(Duration::from_secs(1), silent[0].read_u8()).await.unwrap().is_err());
+}
+
+#[tokio::test]
+async fn the_connections_of_one_friend_leave_room_for_another() {
+    let vault = Vault::runs().await;
+    write_config(vault.dir.path(), &[("bob", friend(2, 3)), ("carol", friend(3, 1))]);
+    vault.until(3, 1, Result::is_ok).await.unwrap();
+    let mut held = Vec::new();
+    for _ in 0..128 {
+        held.push(vault.dial(2, 3).await.unwrap());
+    }
+    assert!(vault.dial(2, 3).await.is_err());
+    vault.dial(3, 1).await.unwrap();
+}

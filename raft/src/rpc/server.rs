@@ -13,15 +13,16 @@ use futures::StreamExt;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
+use thermidor_tls::UnfinishedHandshakes;
 use tokio::io::ReadHalf;
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
+use tokio::sync::{Semaphore, mpsc};
 use tokio::time::{Instant, timeout};
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
 use tokio_util::codec::FramedRead;
 
-/// Connections at once; further ones wait to be accepted.
+/// Connections of members at once; further ones are closed.
 const CONNECTIONS_MAX: usize = 512;
 /// Connections without a certificate at once (joining machines, port scanners); further ones are closed.
 const STRANGERS_MAX: usize = 16;
@@ -38,6 +39,13 @@ const REQUEST_MAX: Duration = Duration::from_secs(120);
 /// Pause after a failed accept (no free file descriptor).
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 
+/// The limits of connections. Each kind has its own, so that no caller without a certificate takes a member's place.
+struct ConnectionPlaces {
+    handshakes: UnfinishedHandshakes,
+    members: Semaphore,
+    strangers: Semaphore,
+}
+
 /// Accepts until the member stops.
 pub(crate) async fn serve(listener: TcpListener, node: Node) {
     let acceptor = match node.identity().server_config(true) {
@@ -47,16 +55,18 @@ pub(crate) async fn serve(listener: TcpListener, node: Node) {
             return;
         }
     };
-    let connections = Arc::new(Semaphore::new(CONNECTIONS_MAX));
-    let strangers = Arc::new(Semaphore::new(STRANGERS_MAX));
+    let places = Arc::new(ConnectionPlaces {
+        handshakes: UnfinishedHandshakes::default(),
+        members: Semaphore::new(CONNECTIONS_MAX),
+        strangers: Semaphore::new(STRANGERS_MAX),
+    });
     loop {
-        let Ok(place) = connections.clone().acquire_owned().await else { return };
         match listener.accept().await {
             Ok((stream, from)) => {
-                let (acceptor, strangers) = (acceptor.clone(), strangers.clone());
+                let (acceptor, places) = (acceptor.clone(), places.clone());
                 let serving = node.clone();
                 node.spawn(async move {
-                    if let Err(why) = accept_connection(stream, acceptor, serving, &strangers, place).await {
+                    if let Err(why) = accept_connection(stream, acceptor, serving, &places).await {
                         tracing::debug!(%from, why, "a connection was closed");
                     }
                 });
@@ -73,23 +83,25 @@ async fn accept_connection(
     stream: TcpStream,
     acceptor: TlsAcceptor,
     node: Node,
-    strangers: &Semaphore,
-    _place: OwnedSemaphorePermit,
+    places: &ConnectionPlaces,
 ) -> Result<(), String> {
     tune(&stream).map_err(|e| e.to_string())?;
     let from = stream.peer_addr().map_err(|e| e.to_string())?;
-    let stream = timeout(HANDSHAKE_MAX, acceptor.accept(stream))
+    let stream = timeout(HANDSHAKE_MAX, places.handshakes.run(acceptor.accept(stream)))
         .await
         .map_err(|_| "the handshake takes too long")?
+        .ok_or("too many newer handshakes are under way")?
         .map_err(|e| format!("the handshake failed: {e}"))?;
     let certificate = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
     match certificate.map(|certificate| node.identity().credentials().read(certificate)) {
         Some(None) => Err("its certificate names no member".into()),
         Some(Some(shown)) => {
+            let _place = places.members.try_acquire().map_err(|_| "too many connections of members")?;
             serve_requests(stream, FRAME_MAX, node, Requester::Member(Arc::new(shown)), from).await
         }
         None => {
-            let _place = strangers.try_acquire().map_err(|_| "too many connections without a certificate")?;
+            let _place =
+                places.strangers.try_acquire().map_err(|_| "too many connections without a certificate")?;
             let carried = serve_requests(stream, STRANGER_FRAME_MAX, node, Requester::Stranger, from);
             timeout(STRANGER_MAX, carried)
                 .await

@@ -240,6 +240,23 @@ async fn throw(node: &Node, bytes: &[u8]) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn silent_connections_make_room_for_a_member() {
+    let machine = new_home(None).await;
+    let node = &machine.node;
+    let mut silent = Vec::new();
+    for _ in 0..270 {
+        silent.push(TcpStream::connect(node.address()).await.unwrap());
+    }
+    // Sooner than the time limit of a handshake.
+    let ends = futures::future::select_all(silent.iter_mut().map(|stream| Box::pin(stream.read_u8())));
+    assert!(tokio::time::timeout(Duration::from_secs(3), ends).await.is_ok(), "none has made room");
+    let tls = tokio_rustls::TlsConnector::from(node.identity().client_config().unwrap());
+    let stream = TcpStream::connect(node.address()).await.unwrap();
+    tls.connect("thermidor.home".to_string().try_into().unwrap(), stream).await.unwrap();
+    shut_all(vec![machine]).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn invalid_input_closes_only_its_own_connection() {
     let machines = three(None).await;
     let node = &machines[0].node;

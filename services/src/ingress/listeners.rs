@@ -1,12 +1,13 @@
 //! The listeners of the ingress. They follow the routing table; a port that another program occupies is tried again.
 
+use super::connection_limits::{ClientLimits, ClientOrigin};
 use super::{PortHolder, Shared, connection, tunnel};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::net::TcpListener;
+use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
 use tokio::task::AbortHandle;
 use tokio::time::Instant;
@@ -47,7 +48,7 @@ pub struct Listeners {
     failed: BTreeMap<ListenPort, String>,
     retry_at: Instant,
     /// Limits of open clients and of open tunnels.
-    clients: Arc<Semaphore>,
+    clients: ClientLimits,
     tunnels: Arc<Semaphore>,
     connections_max: usize,
 }
@@ -60,7 +61,7 @@ impl Listeners {
             inherited,
             failed: BTreeMap::new(),
             retry_at: Instant::now(),
-            clients: Arc::new(Semaphore::new(connections_max)),
+            clients: ClientLimits::new(connections_max),
             tunnels: Arc::new(Semaphore::new(connections_max)),
             connections_max,
         }
@@ -134,10 +135,10 @@ impl Listeners {
         (!self.failed.is_empty()).then(|| self.retry_at.saturating_duration_since(Instant::now()))
     }
 
-    /// Whether nobody is connected, parked clients included. Each listener holds a permit for the next connection.
+    /// Whether nobody is connected, parked clients included. The tunnel's listener holds a permit for the next one.
     pub fn are_idle(&self) -> bool {
-        let free = self.clients.available_permits() + self.tunnels.available_permits();
-        free + self.open.len() >= 2 * self.connections_max
+        let reserved = self.open.keys().filter(|port| matches!(port, ListenPort::Tunnel(_))).count();
+        self.clients.is_idle() && self.tunnels.available_permits() + reserved >= self.connections_max
     }
 
     pub fn listening(&self) -> Vec<SocketAddr> {
@@ -150,41 +151,57 @@ impl Listeners {
     }
 
     fn spawn(&self, shared: Shared, port: ListenPort, listener: Arc<TcpListener>) -> AbortHandle {
-        let permits = match port {
-            ListenPort::Published(_) => self.clients.clone(),
-            ListenPort::Tunnel(_) => self.tunnels.clone(),
-        };
-        tokio::spawn(async move {
-            // Without a free permit, further connections wait in the kernel's backlog.
-            while let Ok(permit) = permits.clone().acquire_owned().await {
-                let (stream, from) = match listener.accept().await {
-                    Ok(accepted) => accepted,
-                    Err(e) => {
-                        tracing::warn!(address = %port.address(), error = %e, "can't accept a connection");
-                        tokio::time::sleep(ACCEPT_PAUSE).await;
-                        continue;
-                    }
-                };
-                let shared = shared.clone();
-                tokio::spawn(async move {
-                    let ended = shared.ending.clone();
-                    let served = async {
-                        match port {
-                            ListenPort::Published(at) => {
-                                connection::serve(&shared, stream, from, at.port()).await
-                            }
-                            ListenPort::Tunnel(_) => tunnel::accept(&shared, stream, from).await,
-                        }
-                    };
-                    tokio::select! {
-                        () = served => {}
-                        () = ended.cancelled() => {}
-                    }
-                    drop(permit);
-                });
+        let task = match port {
+            ListenPort::Published(at) => {
+                tokio::spawn(accept_clients(shared, listener, at, self.clients.clone()))
             }
-        })
-        .abort_handle()
+            ListenPort::Tunnel(at) => {
+                tokio::spawn(accept_tunnels(shared, listener, at, self.tunnels.clone()))
+            }
+        };
+        task.abort_handle()
+    }
+}
+
+/// While the port has no room, further connections wait in the kernel's backlog.
+async fn accept_clients(shared: Shared, listener: Arc<TcpListener>, at: SocketAddr, limits: ClientLimits) {
+    loop {
+        limits.wait_for_room(at.port()).await;
+        let (stream, from) = accept(&listener, at).await;
+        // It can't wait: those behind it in the backlog would wait too.
+        let Some(place) = limits.admit(ClientOrigin::new(at.port(), from.ip())) else {
+            tracing::debug!(%from, address = %at, "closed a connection: its source has too many");
+            continue;
+        };
+        let shared = shared.clone();
+        tokio::spawn(async move {
+            shared.ending.run_until_cancelled(connection::serve(&shared, stream, from, at.port())).await;
+            drop(place);
+        });
+    }
+}
+
+/// Without a free permit, further connections wait in the kernel's backlog.
+async fn accept_tunnels(shared: Shared, listener: Arc<TcpListener>, at: SocketAddr, permits: Arc<Semaphore>) {
+    while let Ok(permit) = permits.clone().acquire_owned().await {
+        let (stream, from) = accept(&listener, at).await;
+        let shared = shared.clone();
+        tokio::spawn(async move {
+            shared.ending.run_until_cancelled(tunnel::accept(&shared, stream, from)).await;
+            drop(permit);
+        });
+    }
+}
+
+async fn accept(listener: &TcpListener, address: SocketAddr) -> (TcpStream, SocketAddr) {
+    loop {
+        match listener.accept().await {
+            Ok(accepted) => return accepted,
+            Err(e) => {
+                tracing::warn!(%address, error = %e, "can't accept a connection");
+                tokio::time::sleep(ACCEPT_PAUSE).await;
+            }
+        }
     }
 }
 

@@ -2,6 +2,7 @@
 //! radiator. While there is none, connections are parked.
 
 mod connection;
+mod connection_limits;
 mod copy;
 mod folder_watch;
 mod listeners;
@@ -32,6 +33,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 use thermidor_host::durable_file::write_volatile;
+use thermidor_tls::UnfinishedHandshakes;
 use tokio::net::TcpListener;
 use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinSet;
@@ -73,7 +75,8 @@ pub struct IngressOptions {
     pub tunnel: SocketAddr,
     /// The addresses on which to listen for the published ports.
     pub listen: Vec<IpAddr>,
-    /// Limit of connected clients, and of tunnels; more wait in the kernel's backlog.
+    /// Limit of connected clients, and of tunnels; more wait in the kernel's backlog. Each port and each source address
+    /// has a share of the clients.
     pub connections_max: usize,
     /// Set while nobody is connected.
     pub idle: Arc<AtomicBool>,
@@ -124,6 +127,8 @@ struct Shared {
     table: watch::Receiver<Arc<Routes>>,
     gates: Arc<Gates>,
     dials: Arc<Semaphore>,
+    /// Those on the tunnel port.
+    handshakes: UnfinishedHandshakes,
     departures: RemovedAddresses,
     ending: CancellationToken,
 }
@@ -158,6 +163,7 @@ pub async fn run_until_handover(
         table,
         gates: Arc::default(),
         dials: Arc::new(Semaphore::new(DIALS_MAX)),
+        handshakes: UnfinishedHandshakes::default(),
         departures,
         // A child token ends the sessions also when this future is dropped.
         ending: ending.child_token(),

@@ -94,10 +94,13 @@ pub async fn open(
 /// Serves one connection on the tunnel port. Refuses peers that are not members, that send nothing, or that ask for a
 /// service that this radiator does not serve.
 pub async fn accept(shared: &Shared, stream: TcpStream, from: SocketAddr) {
-    let opened = tokio::time::timeout(OPENING_MAX, receive(shared, stream)).await;
+    let opened = tokio::time::timeout(OPENING_MAX, shared.handshakes.run(receive(shared, stream))).await;
     let (mut tls, opening) = match opened {
-        Ok(Ok(opened)) => opened,
-        Ok(Err(e)) => return tracing::warn!(%from, error = %e, "refused a connection to the tunnel port"),
+        Ok(Some(Ok(opened))) => opened,
+        Ok(None) => return tracing::debug!(%from, "closed a connection to the tunnel port for a newer one"),
+        Ok(Some(Err(e))) => {
+            return tracing::warn!(%from, error = %e, "refused a connection to the tunnel port");
+        }
         Err(_) => {
             return tracing::warn!(%from, "closed a connection to the tunnel port: the peer did not open a tunnel in time");
         }

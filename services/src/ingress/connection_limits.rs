@@ -1,0 +1,152 @@
+//! How the ingress shares its connections out, so that neither one port nor one client can use up those of the others.
+
+use std::collections::BTreeMap;
+use std::net::{IpAddr, Ipv6Addr};
+use tokio::sync::watch;
+
+/// Where a client connects, and from where.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct ClientOrigin {
+    port: u16,
+    source: IpAddr,
+}
+
+impl ClientOrigin {
+    /// An IPv6 network of 64 bits is one source: a single machine may use all of its addresses.
+    pub fn new(port: u16, from: IpAddr) -> Self {
+        let source = match from.to_canonical() {
+            IpAddr::V6(ip) => Ipv6Addr::from_bits(ip.to_bits() & (u128::MAX << 64)).into(),
+            ip => ip,
+        };
+        Self { port, source }
+    }
+}
+
+/// Counts by key; a key without connections is forgotten.
+struct Tally<K>(BTreeMap<K, usize>);
+
+impl<K: Ord + Copy> Tally<K> {
+    fn of(&self, key: K) -> usize {
+        self.0.get(&key).copied().unwrap_or(0)
+    }
+
+    fn add(&mut self, key: K) {
+        *self.0.entry(key).or_default() += 1;
+    }
+
+    fn remove(&mut self, key: K) {
+        match self.of(key) {
+            0 | 1 => self.0.remove(&key),
+            count => self.0.insert(key, count - 1),
+        };
+    }
+}
+
+struct OpenClients {
+    max: usize,
+    all: usize,
+    ports: Tally<u16>,
+    sources: Tally<IpAddr>,
+    origins: Tally<ClientOrigin>,
+}
+
+impl OpenClients {
+    /// A port leaves as many places free as it has, so a second and a third busy port still leave some.
+    fn has_room(&self, port: u16) -> bool {
+        self.ports.of(port) < self.max.saturating_sub(self.all)
+    }
+
+    /// A source has a quarter of all places at one port, and half at all ports together. The first is the smaller one
+    /// because some routers give all clients their own address.
+    fn admits(&self, origin: ClientOrigin) -> bool {
+        self.origins.of(origin) < self.max.div_ceil(4)
+            && self.sources.of(origin.source) < self.max.div_ceil(2)
+    }
+}
+
+/// The open connections of clients. Clones are the same.
+#[derive(Clone)]
+pub struct ClientLimits(watch::Sender<OpenClients>);
+
+/// Counts a connection until it is dropped.
+pub struct ClientPlace(ClientLimits, ClientOrigin);
+
+impl ClientLimits {
+    pub fn new(max: usize) -> Self {
+        Self(watch::Sender::new(OpenClients {
+            max,
+            all: 0,
+            ports: Tally(BTreeMap::new()),
+            sources: Tally(BTreeMap::new()),
+            origins: Tally(BTreeMap::new()),
+        }))
+    }
+
+    pub fn is_idle(&self) -> bool {
+        self.0.borrow().all == 0
+    }
+
+    /// Returns when a port may accept another connection. Nothing is reserved: each listener may exceed the limit by one.
+    pub async fn wait_for_room(&self, port: u16) {
+        // It can't fail while `self` is the sender.
+        drop(self.0.subscribe().wait_for(|open| open.has_room(port)).await);
+    }
+
+    /// Counts an accepted connection; `None`: its source has its share already.
+    pub fn admit(&self, origin: ClientOrigin) -> Option<ClientPlace> {
+        let is_admitted = self.0.send_if_modified(|open| {
+            let admits = open.admits(origin);
+            if admits {
+                open.all += 1;
+                open.ports.add(origin.port);
+                open.sources.add(origin.source);
+                open.origins.add(origin);
+            }
+            admits
+        });
+        is_admitted.then(|| ClientPlace(self.clone(), origin))
+    }
+}
+
+impl Drop for ClientPlace {
+    fn drop(&mut self) {
+        let ClientPlace(limits, origin) = &*self;
+        limits.0.send_modify(|open| {
+            open.all -= 1;
+            open.ports.remove(origin.port);
+            open.sources.remove(origin.source);
+            open.origins.remove(*origin);
+        });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// As many connections to a port as it takes from these addresses.
+    fn fill(limits: &ClientLimits, port: u16, from: impl Fn(u16) -> String) -> Vec<ClientPlace> {
+        let with_room = (0..100).take_while(|_| limits.0.borrow().has_room(port));
+        with_room.filter_map(|n| limits.admit(ClientOrigin::new(port, from(n).parse().unwrap()))).collect()
+    }
+
+    #[test]
+    fn busy_ports_leave_room_for_the_others() {
+        let limits = ClientLimits::new(64);
+        let held = [25, 465, 587].map(|port| fill(&limits, port, |n| format!("192.0.2.{n}")));
+        assert_eq!(held.each_ref().map(Vec::len), [32, 16, 8]);
+        assert!(limits.0.borrow().has_room(993) && !limits.is_idle());
+        drop(held);
+        assert!(limits.is_idle() && limits.0.borrow().origins.0.is_empty());
+    }
+
+    #[test]
+    fn a_source_has_a_share_of_each_port_and_of_all() {
+        let limits = ClientLimits::new(64);
+        let held = [25, 465, 587].map(|port| fill(&limits, port, |n| format!("2001:db8::{n}:0:0:1")));
+        assert_eq!(held.each_ref().map(Vec::len), [16, 16, 0]);
+        assert_eq!(fill(&limits, 25, |_| "2001:db8:0:1::1".into()).len(), 8, "another network");
+        let origin = |from: &str| ClientOrigin::new(25, from.parse().unwrap());
+        assert_eq!(origin("::ffff:192.0.2.1"), origin("192.0.2.1"));
+    }
+}
