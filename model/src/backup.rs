@@ -80,6 +80,22 @@ impl Window {
     }
 }
 
+/// A limit on what a radiator sends to all friends together.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct UploadLimit {
+    /// When it applies; `None`: all day.
+    pub hours: Option<Window>,
+    pub bytes_s: u64,
+}
+
+impl UploadLimit {
+    /// The lowest of the limits that apply at a minute of the day, in bytes a second.
+    pub fn lowest(limits: &[Self], minute: u16) -> Option<u64> {
+        let applying = limits.iter().filter(|limit| limit.hours.is_none_or(|hours| hours.holds(minute)));
+        applying.map(|limit| limit.bytes_s).min()
+    }
+}
+
 /// What a backup contains: a service, or the home itself (declaration, accounts, secrets, keys).
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]

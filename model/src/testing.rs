@@ -102,6 +102,7 @@ pub fn home_spec(radiators: usize) -> HomeSpec {
         services: [(mail(), service_on(box_volume()))].into(),
         volumes: [(box_volume(), volume)].into(),
         notify: None,
+        backup_up: Vec::new(),
         formerly: None,
     }
 }

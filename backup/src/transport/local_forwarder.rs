@@ -7,13 +7,15 @@ use super::client::{VaultStream, dial_vault};
 use super::greeting::Welcome;
 use super::pins::Pin;
 use super::server::serve_connections;
+use super::uplink::Throttle;
 use parking_lot::{Mutex, MutexGuard};
+use socket2::SockRef;
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::io::copy_bidirectional_with_sizes;
-use tokio::net::{TcpListener, TcpStream};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader};
+use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
@@ -21,6 +23,10 @@ use tokio::task::JoinHandle;
 const CARRIED: usize = 64 << 10;
 /// Connections at the same time; more wait.
 const CONNECTIONS_MAX: usize = 64;
+/// Connections that the kernel queues before they are accepted.
+const BACKLOG: u32 = 128;
+/// Bytes of a TCP segment on the local port, as on a real line.
+const SEGMENT: u32 = 1400;
 
 #[derive(Default)]
 struct ForwarderStatus {
@@ -49,6 +55,7 @@ struct VaultRoute {
     own: OwnCertificate,
     pin: Pin,
     patience: Duration,
+    throttle: Throttle,
     status: Arc<Mutex<ForwarderStatus>>,
     refused: watch::Sender<Option<String>>,
 }
@@ -62,11 +69,23 @@ impl Forwarder {
         pin: Pin,
         patience: Duration,
     ) -> io::Result<Self> {
-        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?;
+        Self::open_throttled(addresses, own, pin, patience, Throttle::unlimited()).await
+    }
+
+    /// The same, with a limit on what is sent to the vault.
+    pub async fn open_throttled(
+        addresses: Vec<String>,
+        own: OwnCertificate,
+        pin: Pin,
+        patience: Duration,
+        throttle: Throttle,
+    ) -> io::Result<Self> {
+        let listener = listen()?;
         let at = listener.local_addr()?;
         let status = Arc::new(Mutex::default());
         let (refused, refusal) = watch::channel(None);
-        let route = Arc::new(VaultRoute { addresses, own, pin, patience, status: status.clone(), refused });
+        let route =
+            Arc::new(VaultRoute { addresses, own, pin, patience, throttle, status: status.clone(), refused });
         let task = tokio::spawn(serve_connections(listener, CONNECTIONS_MAX, move |client, _| {
             let route = route.clone();
             async move { route.forward(client).await }
@@ -105,8 +124,8 @@ impl Forwarder {
 }
 
 impl VaultRoute {
-    async fn forward(&self, mut client: TcpStream) {
-        let VaultStream { mut stream, welcome, address, .. } =
+    async fn forward(&self, client: TcpStream) {
+        let VaultStream { stream, welcome, address, .. } =
             match dial_vault(&self.ordered_addresses(), &self.own, self.pin, self.patience).await {
                 Ok(to) => to,
                 Err(error) => {
@@ -121,7 +140,7 @@ impl VaultRoute {
         self.update(|status| {
             *status = ForwarderStatus { trouble: None, welcome: Some(welcome), led_there: Some(address) }
         });
-        let carried = copy_bidirectional_with_sizes(&mut client, &mut stream, CARRIED, CARRIED).await;
+        let carried = carry(client, stream, &self.throttle).await;
         if let Err(error) = carried {
             // restic closes connections that it no longer needs, which is no error.
             tracing::debug!(%error, "a connection to a friend's vault broke");
@@ -140,4 +159,40 @@ impl VaultRoute {
     fn update(&self, change: impl FnOnce(&mut ForwarderStatus)) {
         change(&mut self.status.lock());
     }
+}
+
+/// A port with small buffers. restic shows no progress while it waits for what it has written to leave, and on loopback
+/// the kernel would take 5 MiB of each connection. It sizes the sender's buffer by the segments.
+fn listen() -> io::Result<TcpListener> {
+    let socket = TcpSocket::new_v4()?;
+    socket.set_recv_buffer_size(CARRIED as u32)?;
+    SockRef::from(&socket).set_tcp_mss(SEGMENT)?;
+    socket.bind((Ipv4Addr::LOCALHOST, 0).into())?;
+    socket.listen(BACKLOG)
+}
+
+/// Copies both ways until both have ended.
+async fn carry(
+    mut client: TcpStream,
+    vault: impl AsyncRead + AsyncWrite,
+    throttle: &Throttle,
+) -> io::Result<()> {
+    // Otherwise the end of an answer, if it is shorter than a segment, may wait for an acknowledgement.
+    client.set_nodelay(true)?;
+    let (mut from_client, mut to_client) = client.split();
+    let (from_vault, mut to_vault) = tokio::io::split(vault);
+    let up = async {
+        let mut buffer = vec![0; CARRIED];
+        loop {
+            match from_client.read(&mut buffer).await? {
+                0 => return to_vault.shutdown().await,
+                count => throttle.send(&buffer[..count], &mut to_vault).await?,
+            }
+        }
+    };
+    let down = async {
+        tokio::io::copy_buf(&mut BufReader::with_capacity(CARRIED, from_vault), &mut to_client).await?;
+        to_client.shutdown().await
+    };
+    tokio::try_join!(up, down).map(drop)
 }

@@ -11,6 +11,7 @@ mod pins;
 mod protocol;
 mod server;
 mod tls;
+mod uplink;
 
 pub use certificate::{OwnCertificate, OwnCertificateError};
 pub use client::{ConnectError, DialError, VaultStream, WithPort, dial_pairing, dial_vault};
@@ -21,3 +22,4 @@ pub use pins::{Pin, Pins};
 pub use protocol::{PAIRING, PORT, VAULT};
 pub(crate) use server::serve_connections;
 pub use server::{AcceptError, AcceptedConnection, Acceptor};
+pub use uplink::{Throttle, Uplink};

@@ -14,7 +14,7 @@ mod head;
 mod listing;
 mod pending_deletions;
 mod quota;
-mod rate_limits;
+pub(crate) mod rate_limits;
 mod removed_friends;
 pub(crate) mod request_path;
 mod response;

@@ -2,4 +2,5 @@
 
 mod fixture;
 mod tls;
+mod uplink;
 mod vault_process;

@@ -175,6 +175,7 @@ fn a_manual_target_overrides_the_schedule() {
         services: Default::default(),
         volumes: Default::default(),
         notify: None,
+        backup_up: Vec::new(),
         formerly: None,
     };
     let mut state = State::default();

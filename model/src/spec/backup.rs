@@ -1,12 +1,14 @@
-//! `backup:` of a service.
+//! `backup:` of a service, and of the whole home.
 
 use super::BackupSpec;
 use super::diagnostics::Findings;
-use super::fields::{Fields, duration, items, name, text};
+use super::fields::{Fields, duration, items, name, size, text};
 use super::service::choice;
 use super::units::span_minutes;
-use super::yaml_tree::{Key, Node};
-use crate::backup::{BackupMode, RETRY_DEFAULT_MS, RETRY_MAX_MS, TEST_RESTORE_DEFAULT_MS, Window};
+use super::yaml_tree::{Key, Node, Value};
+use crate::backup::{
+    BackupMode, RETRY_DEFAULT_MS, RETRY_MAX_MS, TEST_RESTORE_DEFAULT_MS, UploadLimit, Window,
+};
 use crate::name::HomeName;
 
 /// Allowed interval of backups, ms.
@@ -15,6 +17,9 @@ const EVERY_MS: std::ops::RangeInclusive<u64> = 60_000..=31 * 86_400_000;
 const TEST_RESTORE_MS: std::ops::RangeInclusive<u64> = 60_000..=366 * 86_400_000;
 /// Allowed pause before a failed backup is tried again, ms.
 const RETRY_MS: std::ops::RangeInclusive<u64> = 1_000..=RETRY_MAX_MS;
+/// Allowed limit of uploads, bytes a second. With less, restic would wait so long for its buffers to empty that it would
+/// count as stuck.
+const UP_BYTES_S: std::ops::RangeInclusive<u64> = 64 << 10..=1 << 40;
 
 pub(super) fn read(key: &Key, node: &Node, path: &str, findings: &mut Findings) -> Option<BackupSpec> {
     let path = format!("{path}.backup");
@@ -93,4 +98,29 @@ pub(super) fn windows(node: &Node, path: &str, findings: &mut Findings) -> Vec<W
         }
     }
     windows
+}
+
+/// The top-level `backup:`. Its `up` is one rate, or rates by spans of the day.
+pub(super) fn upload_limits(node: &Node, findings: &mut Findings) -> Vec<UploadLimit> {
+    let Some(mut fields) = Fields::of(node, node.place, "backup", findings) else { return Vec::new() };
+    let (up, path) = (fields.take("up"), fields.at("up"));
+    fields.finish(&["up"], findings);
+    let Some(up) = up else { return Vec::new() };
+    if !matches!(up.value, Value::Map(_)) {
+        let bytes_s = size(up, &path, UP_BYTES_S, findings);
+        return bytes_s.map(|bytes_s| UploadLimit { hours: None, bytes_s }).into_iter().collect();
+    }
+    let Some(mut spans) = Fields::of(up, up.place, &path, findings) else { return Vec::new() };
+    let mut limits = Vec::new();
+    for (key, rate) in spans.take_all() {
+        let Some((from, to)) = span_minutes(&key.text).filter(|(from, to)| from != to) else {
+            findings
+                .error(key.place, format!("`{path}`: `{}` is not a time span", key.text))
+                .help("write it as in `\"07:00-23:00\": 256k`; it may pass midnight");
+            continue;
+        };
+        let bytes_s = size(rate, &spans.at(&key.text), UP_BYTES_S, findings);
+        limits.extend(bytes_s.map(|bytes_s| UploadLimit { hours: Some(Window { from, to }), bytes_s }));
+    }
+    limits
 }

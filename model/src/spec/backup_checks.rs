@@ -10,6 +10,8 @@ use std::collections::BTreeSet;
 
 /// From this feature level on, every member stores `while:`.
 const MODE_IS_STORED: u32 = 3;
+/// From this one on, every member stores `backup.up` and keeps to it.
+const UP_IS_STORED: u32 = 4;
 
 impl HomeSpec {
     /// What a service does while its volumes are captured. Snapshots of several volumes are of one moment only if it
@@ -57,13 +59,17 @@ impl HomeSpec {
             .services
             .iter()
             .filter(|(_, service)| state.feature_level < MODE_IS_STORED && has_mode(service));
-        let words = |(name, _)| {
+        let mut keys: Vec<String> = early.map(|(name, _)| format!("services.{name}.backup.while")).collect();
+        if state.feature_level < UP_IS_STORED && !self.backup_up.is_empty() {
+            keys.push("backup.up".into());
+        }
+        let words = |key| {
             format!(
-                "`services.{name}.backup.while` needs this version on every member: upgrade those that `thermidor status` \
-                 names, or leave it out until then"
+                "`{key}` needs this version on every member: upgrade those that `thermidor status` names, or leave it out \
+                 until then"
             )
         };
-        early.map(words).collect()
+        keys.into_iter().map(words).collect()
     }
 
     /// Warnings about vaults whose volume can't hold what they lend. The size of a folder is not known here.

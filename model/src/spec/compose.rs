@@ -124,7 +124,7 @@ const REFUSED: &[(&str, &str)] = &[
 
 /// Top-level keys that are read.
 pub(super) const READ_TOP_KEYS: &[&str] =
-    &["home", "address", "radiators", "placement", "services", "volumes", "notify", "formerly"];
+    &["home", "address", "radiators", "placement", "services", "volumes", "notify", "formerly", "backup"];
 
 const TOP_IGNORED: &[(&str, &str)] =
     &[("version", "the version of a Compose file has no meaning"), ("name", "the name is `home:`")];

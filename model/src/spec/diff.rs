@@ -166,6 +166,8 @@ pub fn difference(old: Option<&HomeSpec>, new: &HomeSpec, state: &State) -> Diff
     services(old, new, state, &mut out);
     volumes(old, new, state, &mut out);
     notify(old, new, &mut out);
+    let up = |spec: &HomeSpec| value_text::upload_limits(&spec.backup_up);
+    out.field("backup.up".into(), old.map(up).unwrap_or_default(), up(new), "");
     overrides(new, state, &mut out);
     out.refusals.extend(unknown_subpath(new, state));
     out.refusals.extend(super::radiator::unknown_to_a_member(new, state));

@@ -6,7 +6,7 @@ use super::fields::{Fields, boolean, duration, items, name, non_empty_text, numb
 use super::service::{Draft, SpecInputs};
 use super::yaml_tree::{Key, Node, Value};
 use super::{AddressSpec, HomeSpec, NotifySpec, PlacementSpec, RadiatorSpec, SmtpSpec, VolumeSpec};
-use super::{compose, cross_checks, interpolate, radiator, service, volumes, yaml_tree};
+use super::{backup, compose, cross_checks, interpolate, radiator, service, volumes, yaml_tree};
 use crate::name::{HomeName, RadiatorName, ServiceName, VolumeName};
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -81,6 +81,7 @@ fn read(root: &Node, outside: &SpecInputs<'_>, findings: &mut Findings) -> Optio
         })
         .collect();
     let notify = fields.take_entry("notify").and_then(|(k, n)| notify(k, n, findings));
+    let backup_up = fields.take("backup").map_or_else(Vec::new, |n| backup::upload_limits(n, findings));
     compose::report_unread_top_keys(fields, findings);
     let drafts = Drafts { radiators, services, volumes };
     cross_checks::check(&drafts, findings);
@@ -93,6 +94,7 @@ fn read(root: &Node, outside: &SpecInputs<'_>, findings: &mut Findings) -> Optio
         services: drafts.services.into_iter().map(|(n, d)| (n, d.spec)).collect(),
         volumes: drafts.volumes.into_iter().filter_map(|(n, (_, v))| Some((n, v?))).collect(),
         notify,
+        backup_up,
     })
 }
 

@@ -37,6 +37,7 @@ pub use units::exact_size_text;
 pub use yaml_tree::TEXT_MAX_BYTES;
 
 pub use crate::backup::BackupSpec;
+use crate::backup::UploadLimit;
 use crate::name::{HomeName, RadiatorName, ServiceName, VolumeName};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -61,6 +62,9 @@ pub struct HomeSpec {
     pub volumes: BTreeMap<VolumeName, VolumeSpec>,
     /// `notify:`
     pub notify: Option<NotifySpec>,
+    /// `backup.up:`; empty: no limit.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub backup_up: Vec<UploadLimit>,
 }
 
 /// An address and the prefix length of its network: `192.168.1.50/24`.

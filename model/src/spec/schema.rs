@@ -43,6 +43,16 @@ struct Home {
     volumes: Option<BTreeMap<String, Option<Volume>>>,
     /// Notifications by mail.
     notify: Option<Notify>,
+    /// What applies to all backups of the home.
+    backup: Option<HomeBackup>,
+}
+
+#[derive(JsonSchema)]
+#[schemars(deny_unknown_fields)]
+struct HomeBackup {
+    /// Bytes a second that a radiator sends to all friends together: `1m`, or by times of the day:
+    /// `{ "07:00-23:00": 256k }`. Default: no limit.
+    up: Option<TextOr<BTreeMap<String, String>>>,
 }
 
 /// A radiator: a computer that heats a room or a tank.

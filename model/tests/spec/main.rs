@@ -5,3 +5,4 @@ mod errors;
 mod golden;
 mod home;
 mod schema;
+mod upload_limits;

@@ -6,7 +6,7 @@ use super::super::{
     BuildSpec, CertificateSpec, ComfortSpec, EnvValue, HealthSpec, HeatClass, OnDegraded, PlaceSpec,
     SensorSpec, VaultTermsSpec,
 };
-use crate::backup::Window;
+use crate::backup::{UploadLimit, Window};
 use crate::name::RadiatorName;
 use std::collections::BTreeSet;
 
@@ -118,4 +118,14 @@ pub(super) fn vault_terms(terms: &VaultTermsSpec) -> String {
         [bytes("lend", terms.lend_bytes), rate("up", terms.up_bytes_s), rate("down", terms.down_bytes_s)];
     let parts: Vec<String> = parts.into_iter().chain(terms.hours.iter().map(hours)).flatten().collect();
     if parts.is_empty() { "as for any friend".into() } else { parts.join(", ") }
+}
+
+/// `256 KiB/s at 07:00-23:00, 2 MiB/s at 23:00-07:00`
+pub(super) fn upload_limits(limits: &[UploadLimit]) -> String {
+    let words = |limit: &UploadLimit| {
+        let hours =
+            limit.hours.map(|hours| format!(" at {}-{}", clock_text(hours.from), clock_text(hours.to)));
+        format!("{}/s{}", exact_size_text(limit.bytes_s), hours.unwrap_or_default())
+    };
+    limits.iter().map(words).collect::<Vec<_>>().join(", ")
 }

@@ -3,11 +3,14 @@
 use crate::daemon::recovery_kit::kit_for;
 use anyhow::Context as _;
 use std::net::SocketAddr;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 use thermidor_backup::recovery_kit::Kit;
-use thermidor_backup::transport::{Forwarder, OwnCertificate, Pin, TransportKey, Welcome, dial_vault};
+use thermidor_backup::transport::{
+    Forwarder, OwnCertificate, Pin, Throttle, TransportKey, Uplink, Welcome, dial_vault,
+};
 use thermidor_backup::vault_process::RECOVERING_GENERATION;
+use thermidor_model::backup::UploadLimit;
 use thermidor_model::friends::Friend;
 use thermidor_model::name::HomeName;
 use thermidor_model::state::State;
@@ -15,6 +18,9 @@ use thermidor_raft::Node;
 
 /// Time limit for each address of a friend.
 const PATIENCE: Duration = Duration::from_secs(15);
+
+/// This radiator's line, which the uploads to all friends share.
+static UPLINK: LazyLock<Uplink> = LazyLock::new(Uplink::default);
 
 /// A connection to a friend's vault. Clones share it.
 #[derive(Clone)]
@@ -48,12 +54,18 @@ impl VaultConnection {
 }
 
 /// Connects once, to learn who answers and to get the reason of a refusal, then opens the local port.
-async fn open(addresses: &[String], kit: &Kit, generation: u64, pin: Pin) -> anyhow::Result<VaultConnection> {
+async fn open(
+    addresses: &[String],
+    kit: &Kit,
+    generation: u64,
+    pin: Pin,
+    throttle: Throttle,
+) -> anyhow::Result<VaultConnection> {
     let own = OwnCertificate::new(&kit.transport()?, generation)?;
     let met = dial_vault(addresses, &own, pin, PATIENCE).await?;
     // From here on only the vault that answered is accepted.
     let (pin, welcome) = (Pin::Key(met.key), met.welcome);
-    let forwarder = Forwarder::open(addresses.to_vec(), own, pin, PATIENCE)
+    let forwarder = Forwarder::open_throttled(addresses.to_vec(), own, pin, PATIENCE, throttle)
         .await
         .context("opening a local port for the vault")?;
     let Welcome { vault, home, read_only, .. } = welcome;
@@ -67,7 +79,7 @@ pub struct KitConnector<'a>(pub &'a Kit);
 impl KitConnector<'_> {
     /// Connects to the vault that answers at one of these addresses.
     pub async fn open(&self, addresses: &[String]) -> anyhow::Result<VaultConnection> {
-        open(addresses, self.0, RECOVERING_GENERATION, Pin::Anybody).await
+        open(addresses, self.0, RECOVERING_GENERATION, Pin::Anybody, Throttle::unlimited()).await
     }
 }
 
@@ -80,19 +92,43 @@ pub fn pinned_key(friend: &Friend) -> Pin {
 pub async fn connect_to_vault(node: &Node, friend: &HomeName) -> anyhow::Result<VaultConnection> {
     let state = node.state().borrow().clone();
     let kit = kit_for(node, &state, friend)?.context("the home has no recovery kit")?;
-    connect_with_kit(&state, friend, &kit).await
+    connect(&state, friend, &kit, declared_throttle(node)).await
 }
 
-/// The same with a given kit, which the friend may not have confirmed yet.
+/// Follows `backup.up` and the clock, also during an upload.
+fn declared_throttle(node: &Node) -> Throttle {
+    let applied = node.state();
+    UPLINK.throttle(move || {
+        let state = applied.borrow().clone();
+        let limits = &state.spec()?.backup_up;
+        if limits.is_empty() {
+            return None;
+        }
+        let now = jiff::Zoned::now();
+        UploadLimit::lowest(limits, now.hour() as u16 * 60 + now.minute() as u16)
+    })
+}
+
+/// The same with a given kit, which the friend may not have confirmed yet. It is for keys, and has no speed limit.
 pub async fn connect_with_kit(
     state: &State,
     friend: &HomeName,
     kit: &Kit,
 ) -> anyhow::Result<VaultConnection> {
+    connect(state, friend, kit, Throttle::unlimited()).await
+}
+
+async fn connect(
+    state: &State,
+    friend: &HomeName,
+    kit: &Kit,
+    throttle: Throttle,
+) -> anyhow::Result<VaultConnection> {
     let known = state.friends.get(friend).filter(|known| known.is_confirmed());
     let known = known
         .with_context(|| format!("{friend} is not a friend: `thermidor friend ls` lists all friends"))?;
-    let connection = open(&known.identity.addresses, kit, state.generation, pinned_key(known)).await?;
+    let connection =
+        open(&known.identity.addresses, kit, state.generation, pinned_key(known), throttle).await?;
     anyhow::ensure!(
         connection.vault == *friend,
         "the vault of {friend} now calls itself {}",

@@ -1,0 +1,39 @@
+//! `backup.up`: the limit on the home's own line.
+
+use std::collections::BTreeMap;
+use thermidor_model::backup::UploadLimit;
+use thermidor_model::spec::{HomeSpec, difference, parse};
+use thermidor_model::state::State;
+
+fn with_up(up: &str) -> Result<HomeSpec, String> {
+    let text = format!("home: maison\nbackup: {{ up: {up} }}\n");
+    let read = parse(&text, "home.yaml", &BTreeMap::new(), &|_| Err("gone".to_string()));
+    read.map(|(spec, _)| spec).map_err(|errors| errors.problems[0].message.clone())
+}
+
+#[test]
+fn the_lowest_limit_of_the_hour_applies() {
+    let at = |up: &str, hour: u16| UploadLimit::lowest(&with_up(up).unwrap().backup_up, hour * 60);
+    assert_eq!(at("1m", 3), Some(1 << 20));
+    let by_hours = "{ '07:00-01:00': 2m, '18:00-22:00': 256k }";
+    assert_eq!(
+        [0, 1, 7, 18].map(|hour| at(by_hours, hour)),
+        [Some(2 << 20), None, Some(2 << 20), Some(256 << 10)]
+    );
+}
+
+#[test]
+fn a_wrong_span_and_a_rate_that_would_look_like_a_stall_are_refused() {
+    assert_eq!(with_up("{ evening: 1m }").unwrap_err(), "`backup.up`: `evening` is not a time span");
+    assert!(with_up("8k").unwrap_err().contains("it must be from 64 KiB"));
+}
+
+#[test]
+fn a_change_is_shown_and_refused_until_every_member_keeps_to_it() {
+    let (old, new) = (with_up("1m").unwrap(), with_up("{ '07:00-23:00': 256k }").unwrap());
+    let shown = difference(Some(&old), &new, &State::default()).to_string();
+    assert!(shown.contains("backup.up") && shown.contains("256 KiB/s at 07:00-23:00"), "{shown}");
+    let refusals = |feature_level| new.backup_refusals(&State { feature_level, ..State::default() });
+    assert!(refusals(3)[0].starts_with("`backup.up` needs this version on every member"));
+    assert!(refusals(4).is_empty());
+}
