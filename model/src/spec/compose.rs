@@ -61,14 +61,14 @@ const REFUSED: &[(&str, &str)] = &[
         "privileged",
         "services run unprivileged; give the image what it needs as `environment:` and `volumes:`",
     ),
-    ("network_mode", "services have their own network; publish what is needed with `ports:`"),
+    ("network_mode", "all services are on the engine's default bridge; publish what is needed with `ports:`"),
     (
         "depends_on",
         "services don't wait for one another yet; let this one retry, or use an image that contains both",
     ),
     (
         "networks",
-        "services don't share networks yet; reach another by its published port on the home's address",
+        "networks can't be declared yet; reach another service by its published port on the home's address",
     ),
     ("secrets", "write `environment: { NAME: secret:NAME }` and `thermidor secret set NAME`"),
     ("configs", "put the file into a volume, or into the image with `build:`"),
@@ -132,7 +132,7 @@ const TOP_IGNORED: &[(&str, &str)] =
 const TOP_REFUSED: &[(&str, &str)] = &[
     (
         "networks",
-        "services don't share networks yet; reach another by its published port on the home's address",
+        "networks can't be declared yet; reach another service by its published port on the home's address",
     ),
     ("secrets", "secrets are set with `thermidor secret set NAME` and used as `secret:NAME`"),
     ("configs", "put the file into a volume, or into the image with `build:`"),
@@ -173,8 +173,8 @@ fn harmless(key: &Key, node: &Node, findings: &mut Findings) -> bool {
     };
     let why = match (key.text.as_str(), single) {
         ("privileged" | "oom_kill_disable" | "use_api_socket", Some("false")) => "that is the default",
-        ("network_mode", Some("bridge" | "default")) => "services have their own network",
-        ("networks", Some("default")) => "services have their own network",
+        ("network_mode", Some("bridge" | "default")) => "all services are on the engine's default bridge",
+        ("networks", Some("default")) => "all services are on the engine's default bridge",
         ("scale", Some("1")) => "one instance is active",
         ("security_opt", Some("no-new-privileges:true" | "no-new-privileges")) => "that is always on",
         _ => return false,
