@@ -17,6 +17,9 @@ const VOLUME_PORT_FIRST: u16 = 7500;
 /// Largest packed build context, bytes: it is sent through the Raft log.
 pub const CONTEXT_MAX_BYTES: usize = 4 << 20;
 
+/// From this feature level on, a stopped service stays stopped under a new name.
+const STAYS_STOPPED_FROM: u32 = 4;
+
 impl State {
     #[allow(clippy::too_many_arguments)] // the fields of one command
     pub(super) fn declare(
@@ -69,6 +72,7 @@ impl State {
         self.home = Some(spec.home.clone());
         self.rename_accounts(spec);
         self.rename_backups(spec);
+        self.rename_stopped(spec);
         self.declare_services(at, spec);
         self.declare_volumes(spec);
         self.declare_contexts(spec, contexts);
@@ -127,6 +131,18 @@ impl State {
             _ => None,
         };
         heirs.into_iter().filter_map(only).collect()
+    }
+
+    /// A service that a person has stopped does not start because it is renamed.
+    fn rename_stopped(&mut self, spec: &HomeSpec) {
+        if self.feature_level < STAYS_STOPPED_FROM {
+            return;
+        }
+        for (old, new) in self.renamed(spec) {
+            if self.overrides.stopped.contains(&old) && !self.services.contains_key(&new) {
+                self.overrides.stopped.insert(new);
+            }
+        }
     }
 
     /// Accounts belong to the mailboxes: a mail service that was renamed keeps them.

@@ -141,3 +141,12 @@ fn a_rename_that_leaves_backups_behind_explains_how_to_restore_them() {
     spec.services.get_mut(&service("post")).unwrap().volumes.push(mount(films, "/films"));
     stay(state, spec, "post");
 }
+
+#[test]
+fn a_stopped_service_stays_stopped_under_its_new_name() {
+    let mut state = serving_home(3, 1);
+    done(&mut state, Command::SetStopped { service: mail(), stopped: true });
+    let renamed = declare(&state, with_mail_as("post"));
+    done(&mut state, renamed);
+    assert_eq!(state.overrides.stopped, [service("post")].into());
+}
