@@ -74,9 +74,14 @@ pub(super) fn small_disks(view: &View<'_>) -> Vec<String> {
         let small = view.radiators().filter(|(id, _)| declared.may_hold(*id)).filter_map(|(id, member)| {
             let why = why_too_small(view, name, volume, id)?;
             let radiator = &member.name;
+            let has_spare = view.state.spare_images.iter().any(|i| i.node == id && i.volume == *name);
+            let room = match has_spare {
+                true => format!("Make room there (its data folder has an earlier replica in volumes/{name})"),
+                false => "Make room there".into(),
+            };
             Some(format!(
-                "{radiator}'s disk is too small for another replica of {name}: {why}. Make room there, or lower \
-                 `replicas` of {name} in home.yaml"
+                "{radiator}'s disk is too small for another replica of {name}: {why}. {room}, or lower `replicas` of \
+                 {name} in home.yaml"
             ))
         });
         warnings.extend(small);

@@ -44,9 +44,11 @@ pub(super) struct Drafts<'n> {
 
 fn read(root: &Node, outside: &SpecInputs<'_>, findings: &mut Findings) -> Option<HomeSpec> {
     if !matches!(root.value, Value::Map(_)) {
-        findings
-            .error(root.place, format!("the file is {}, not a mapping", root.value.kind()))
-            .help("begin with `home: NAME`");
+        let text = match root.value {
+            Value::Null => "the file is empty".into(),
+            _ => format!("the file is {}, not a mapping", root.value.kind()),
+        };
+        findings.error(root.place, text).help("begin with `home: NAME`");
         return None;
     }
     let mut fields = Fields::of(root, root.place, "", findings)?;

@@ -112,11 +112,11 @@ pub fn warning(state: &State, observed: &Observed) -> Option<String> {
             let voter = voters.iter().next().map(|n| state.name_of(*n)).unwrap_or_default();
             let missing = match state.members.values().any(|member| member.role == Role::Witness) {
                 true => "a second radiator (`thermidor invite`)",
-                false => "a witness (`thermidor join --witness`)",
+                false => "a witness (`thermidor invite --witness`)",
             };
             format!("one more loss stops the home: add {missing}; only {voter} votes")
         }
-        (_, _, true) => "one more loss stops the home: add a witness (`thermidor join --witness`)".into(),
+        (_, _, true) => "one more loss stops the home: add a witness (`thermidor invite --witness`)".into(),
         _ => format!("one more loss stops the home: {} is unreachable", silent.join(", ")),
     })
 }
