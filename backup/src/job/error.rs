@@ -47,6 +47,11 @@ pub enum JobError {
     #[error("another backup has used the repository meanwhile, so nothing was deleted. Try again later")]
     InUse,
     #[error(
+        "{0}'s clock does not confirm this radiator's, so no backup is deleted for its age. Check the date here, and \
+         ask its person to check it there"
+    )]
+    ClockUnconfirmed(HomeName),
+    #[error(
         "{0}'s version of thermidor can't delete the last backup of a service, so only the older ones are deleted. Ask \
          its person to upgrade, then run the command again"
     )]
@@ -99,7 +104,7 @@ impl JobError {
                 | VaultClientError::Broken(_),
             ) => FailureEnds::ByItself,
             Self::Visit(VaultClientError::Silent(_)) | Self::Shut(_) => FailureEnds::ByItself,
-            Self::InUse | Self::DeletionsWait(_) => FailureEnds::ByItself,
+            Self::InUse | Self::DeletionsWait(_) | Self::ClockUnconfirmed(_) => FailureEnds::ByItself,
             _ => FailureEnds::ByAPerson,
         }
     }

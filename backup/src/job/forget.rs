@@ -21,7 +21,10 @@ impl VaultJob<'_> {
         let mut record = was.clone();
         let done = match what {
             Forget::Everything => self.forget_everything(&mut record, &now).await,
-            Forget::Before(time) => self.forget_before(time, lost_at, &mut record, &now).await,
+            Forget::Before(time) => match self.confirm_clock(now()).await {
+                Ok(_) => self.forget_before(time, lost_at, &mut record, &now).await,
+                Err(e) => Err(e),
+            },
             Forget::Rest => self.forget_rest(&mut record, &now).await,
         };
         complete_record(record, was, self.explain(done).await, now())

@@ -3,13 +3,15 @@
 use super::tidying::{days, is_unfinished};
 use super::{JobError, VaultJob, complete_record};
 use crate::restic::{IgnoredSnapshots, ResticError, RetentionPolicy};
-use crate::vault::{BlobName, Head};
+use crate::vault::{BlobName, Head, VaultClient};
 use jiff::Timestamp;
+use std::collections::BTreeSet;
 use thermidor_model::backup::BackupRecord;
 use thermidor_model::name::UnixMs;
 
-/// Two clocks that differ by no more than this, in ms, confirm each other.
-const APART_MAX: u64 = 3_600_000;
+/// Two clocks that differ by no more than this, in ms, confirm each other. A clock that is set to local time
+/// does no harm.
+const APART_MAX: u64 = 24 * 3_600_000;
 
 impl VaultJob<'_> {
     /// Deletes old snapshots. restic computes the blobs that they free, a head without these is signed, and a signed
@@ -41,13 +43,21 @@ impl VaultJob<'_> {
         let at = i64::try_from(ms).ok().and_then(|ms| Timestamp::from_millisecond(ms).ok());
         let at = at.ok_or_else(|| ResticError::Unreadable("the clock".into()))?;
         let mut client = self.vault_client().await?;
-        let aside = match self.last_head(&mut client, &folder, record).await? {
-            Some(head) => self.snapshots_to_ignore(&head, client.clock(), keep, record, ms).await?,
+        let head = self.last_head(&mut client, &folder, record).await?;
+        // A doubtful clock must not delete anything, nor stop the backups.
+        let there = match self.confirm_clock(ms).await {
+            Ok(there) => there,
+            Err(e) => {
+                tracing::warn!(subject = %self.subject, vault = %self.vault, "{e}");
+                return Ok(false);
+            }
+        };
+        let aside = match head {
+            Some(head) => self.snapshots_to_ignore(&head, there, keep, record, ms).await?,
             None => IgnoredSnapshots::default(),
         };
         let expired = || self.restic.expired_snapshots(&repository, keep, at, &aside);
         let going = match self.unlocking(&repository, expired).await {
-            // A doubtful clock must not delete anything, nor stop the backups.
             Err(e @ ResticError::Future(_)) => {
                 tracing::warn!(subject = %self.subject, vault = %self.vault, "{e}");
                 return Ok(false);
@@ -68,19 +78,26 @@ impl VaultJob<'_> {
         }
     }
 
+    /// The vault's time, if it confirms this radiator's. By a clock that is ahead every backup looks old.
+    pub(super) async fn confirm_clock(&self, now: UnixMs) -> Result<UnixMs, JobError> {
+        let there = VaultClient::clock_at(self.at, &self.home, &self.vault).await;
+        let there = there.filter(|there| there.abs_diff(now) <= APART_MAX);
+        there.ok_or_else(|| JobError::ClockUnconfirmed(self.vault.clone()))
+    }
+
     /// Snapshots that must not decide which others are deleted. An incomplete one must not replace a complete one: it
     /// is kept for the days of which everything is kept, and deleted if a complete one followed. One with a time in the
     /// future was made while a clock was ahead: it is kept as long as daily ones, counted from its arrival in the
-    /// vault, and longer unless the vault's clock `there` confirms this one.
+    /// vault, whose clock shows `there`. Once its time has come, it still must not pass for newer than the last one.
     async fn snapshots_to_ignore(
         &self,
         signed: &Head,
-        there: Option<UnixMs>,
+        there: UnixMs,
         keep: &RetentionPolicy,
         record: &BackupRecord,
         now: UnixMs,
     ) -> Result<IgnoredSnapshots, JobError> {
-        let mut aside = IgnoredSnapshots::default();
+        let (mut aside, mut misdated) = (IgnoredSnapshots::default(), BTreeSet::new());
         let all = self.restic.snapshots(&self.repository(None)?).await?;
         let is_last = |id: &str| record.snapshot.as_deref().is_some_and(|last| id.starts_with(last));
         let Some(last) = all.iter().find(|snapshot| is_last(snapshot.id.as_str())) else { return Ok(aside) };
@@ -93,15 +110,18 @@ impl VaultJob<'_> {
                 let is_over = snapshot.time < last.time && now.saturating_sub(made) >= days(keep.all_days);
                 let set = if is_over { &mut aside.go } else { &mut aside.stay };
                 set.insert(name);
+            } else if snapshot.time > last.time {
+                misdated.insert(name);
             }
         }
-        let there = there.filter(|there| there.abs_diff(now) <= APART_MAX && !aside.stay.is_empty());
-        if let Some(there) = there {
+        if !aside.stay.is_empty() {
             let before = there.saturating_sub(days(keep.daily_days)) / 1000;
             let old = self.vault_client().await?.snapshots_as_of(&self.folder()?, before).await?;
             aside.go.extend(aside.stay.intersection(&old));
             aside.stay.retain(|name| !old.contains(name));
         }
+        // These never expire by their arrival: the wrong time may be the last one's.
+        aside.stay.extend(misdated);
         Ok(aside)
     }
 }

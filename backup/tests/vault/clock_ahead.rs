@@ -7,7 +7,7 @@ use crate::restic::skip;
 use jiff::tz::TimeZone;
 use std::collections::BTreeSet;
 use std::path::PathBuf;
-use thermidor_backup::job::VaultJob;
+use thermidor_backup::job::{Forget, VaultJob};
 use thermidor_backup::restic::Progress;
 use thermidor_backup::schedule::{BackupSchedule, Task, decide};
 use thermidor_model::ServiceName;
@@ -84,4 +84,20 @@ async fn deletions_are_announced_although_another_service_sent_a_future_number()
     assert_eq!(bob.stage.vault.deletions(&home("bob")).len(), 1);
     let next = bob.back_up(&tidied, clock()).await;
     assert_eq!(next.failure, None);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn nothing_is_deleted_for_its_age_by_a_clock_that_the_vault_does_not_confirm() {
+    if skip("nothing_is_deleted_for_its_age_by_a_clock_that_the_vault_does_not_confirm") {
+        return;
+    }
+    let bob = Bob::new().await;
+    let record = bob.backed_up_thrice().await;
+    for ahead in [72 * HOUR, 3 * YEAR] {
+        let now = || clock() + ahead;
+        assert_eq!(bob.round().delete_old_snapshots(&ONE_A_DAY, &record, now).await, record);
+        let asked = bob.round().forget(Forget::Before(now() - HOUR), None, &record, now).await;
+        assert!(asked.failure.unwrap().why.contains("alice's clock does not confirm"));
+    }
+    assert_eq!(bob.snapshot_count().await, 3);
 }

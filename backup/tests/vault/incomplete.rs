@@ -147,3 +147,20 @@ async fn a_snapshot_from_the_future_does_not_disturb_the_deletion_of_old_ones() 
     let (left, _) = shown(&bob).await;
     assert!(left.len() == 1 && is(left.first().unwrap(), &record), "{left:?}");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_snapshot_whose_wrong_time_has_come_does_not_replace_the_last_one() {
+    let Some(bob) = bob("a_snapshot_whose_wrong_time_has_come_does_not_replace_the_last_one").await else {
+        return;
+    };
+    // Both were made ten days ago, the first one by a clock that was ahead.
+    let mut record = BackupRecord::default();
+    for hours in [-2, -240] {
+        write_time(bob.dir.path(), hours);
+        record = bob.back_up(&record, clock()).await;
+    }
+    let tidied = bob.round().delete_old_snapshots(&ONE_A_DAY, &record, clock).await;
+    assert_eq!(tidied.failure, None);
+    let (left, _) = shown(&bob).await;
+    assert!(left.iter().any(|name| is(name, &record)), "{left:?}");
+}
