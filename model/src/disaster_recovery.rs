@@ -2,7 +2,7 @@
 //! the places of services do not.
 
 use crate::backup::HOME_EVERY_MS;
-use crate::name::{NodeId, RadiatorName, UnixMs};
+use crate::name::{NodeId, RadiatorName, ServiceName, UnixMs};
 use crate::restore::{Restore, RestoreOptions};
 use crate::spec::VolumeDriver;
 use crate::state::{FEATURE_LEVEL, Member, Phase, Role, State, Weight};
@@ -12,6 +12,9 @@ use std::net::SocketAddr;
 /// The new member's number is this much higher than the highest one in the export. Members that joined after the export
 /// know a number only by its owner's key, so a number above all of theirs lets them learn that the home was recovered.
 const NUMBERS_APART: NodeId = 1000;
+
+/// From this feature level on, a backup corrects the time of a loss that lies in the future.
+const LOSS_IS_REDATED: u32 = 4;
 
 /// The first member of a recovered home.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -108,11 +111,28 @@ impl State {
     /// is wrong if it is behind the last backup in the export. The export itself may be [`HOME_EVERY_MS`] old, and
     /// services were backed up until then.
     pub fn backed_up_until(&self, recovered_ms: UnixMs) -> UnixMs {
-        // Backups of the recovered home name the radiator that made them.
-        let before = self.backups.values().flat_map(|of| of.values()).filter(|record| record.by.is_none());
-        match before.filter_map(|record| record.made).max() {
+        match self.last_backup_of_the_lost_home() {
             Some(last) if last >= recovered_ms => last.saturating_add(HOME_EVERY_MS),
             _ => recovered_ms,
+        }
+    }
+
+    fn last_backup_of_the_lost_home(&self) -> Option<UnixMs> {
+        // Backups of the recovered home name the radiator that made them.
+        let before = self.backups.values().flat_map(|of| of.values()).filter(|record| record.by.is_none());
+        before.filter_map(|record| record.made).max()
+    }
+
+    /// A service that started without its data was backed up at `made`. If its loss is dated much later, the home was
+    /// recovered by a clock that was ahead, and this backup would pass for one with that data.
+    pub(crate) fn redate_loss(&mut self, service: &ServiceName, made: UnixMs) {
+        let is_plausible = self.last_backup_of_the_lost_home().is_some_and(|last| last < made);
+        if let Some(lost) = self.unrestored.get_mut(service)
+            && self.feature_level >= LOSS_IS_REDATED
+            && is_plausible
+            && lost.saturating_sub(made) > HOME_EVERY_MS
+        {
+            *lost = made;
         }
     }
 
@@ -337,5 +357,24 @@ mod tests {
         assert!(second > first);
         assert_eq!(twice.generation, 3);
         assert_eq!(twice.check(), Vec::<String>::new());
+    }
+
+    #[test]
+    fn the_first_backup_corrects_a_loss_that_was_dated_by_a_clock_ahead() {
+        const DAY: UnixMs = HOME_EVERY_MS;
+        let after_backup = |feature_level, made| {
+            let mut state = State { feature_level, ..busy() };
+            let record = BackupRecord { made: Some(100 * DAY), ..BackupRecord::default() };
+            state
+                .backups
+                .insert(Subject::Service(mail()), [(HomeName::new("alpes").unwrap(), record)].into());
+            state.unrestored.insert(mail(), 900 * DAY);
+            state.redate_loss(&mail(), made);
+            state.unrestored[&mail()] / DAY
+        };
+        assert_eq!(after_backup(LOSS_IS_REDATED, 103 * DAY), 103);
+        assert_eq!(after_backup(LOSS_IS_REDATED, 3 * DAY), 900, "this clock is behind");
+        assert_eq!(after_backup(LOSS_IS_REDATED, 901 * DAY), 900);
+        assert_eq!(after_backup(LOSS_IS_REDATED - 1, 103 * DAY), 900);
     }
 }

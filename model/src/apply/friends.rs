@@ -241,6 +241,11 @@ impl State {
             }
             _ => {}
         }
+        if let (Subject::Service(service), Some(made)) = (subject, record.made)
+            && record.made != was.made
+        {
+            self.redate_loss(service, made);
+        }
         self.backups.entry(subject.clone()).or_default().insert(friend.clone(), record.clone());
         Ok(Outcome::Done)
     }

@@ -123,6 +123,11 @@ async fn recover(paths: &Paths, wanted: RecoverGoal) -> Result<String, CommandEr
             desk.dir.display()
         );
     }
+    if unix_ms().saturating_sub(now) > HOME_EVERY_MS {
+        eprintln!(
+            "warning: this machine's clock is more than a day ahead of the friends', so theirs was used: check it"
+        );
+    }
     let options = RecoverOptions {
         data: paths.data.clone(),
         keys: ExportedKeys { authority_key_pem: found.authority_key_pem, home_keys: found.home_keys },
@@ -233,15 +238,22 @@ struct ExportOffer {
     home: HomeName,
     connection: VaultConnection,
     snapshot: Snapshot,
-    /// The later of this machine's clock and the friend's: the clock of a bare machine may be behind.
+    /// By this machine's clock or the friend's: the clock of a bare machine may be wrong.
     now: UnixMs,
 }
 
-/// The current time. This machine's clock is used unless it is behind the newest backup. Otherwise the friend's is
-/// used, but at most one day after that backup, because it may be ahead.
-fn no_earlier_than(newest: UnixMs, here: UnixMs, friends: UnixMs) -> UnixMs {
+/// The current time. If this machine's clock is behind the newest backup, the friend's is used, but at most one day
+/// after that backup, because it may be ahead. If both are after it and far apart, the earlier one is used: backups
+/// until a time in the future would pass for those of the lost home.
+fn plausible_now(newest: UnixMs, here: UnixMs, friends: UnixMs) -> UnixMs {
     const DAY_MS: UnixMs = 24 * 3_600_000;
-    if here > newest { here } else { friends.clamp(newest + 1, newest + DAY_MS) }
+    if here <= newest {
+        friends.clamp(newest + 1, newest + DAY_MS)
+    } else if friends > newest && here.saturating_sub(friends) > DAY_MS {
+        friends
+    } else {
+        here
+    }
 }
 
 impl ExportSearch<'_> {
@@ -267,7 +279,8 @@ impl ExportSearch<'_> {
                 }
             };
             let made = u64::try_from(offer.snapshot.time.as_millisecond()).unwrap_or_default();
-            let age = answers.now.saturating_sub(made);
+            // A friend's clock that is behind must not make an old backup look new.
+            let age = answers.now.max(unix_ms()).saturating_sub(made);
             // While all its friends are reachable a home has a newer backup than this. With --as-of the user chose the
             // time.
             if age > HOME_EVERY_MS && self.as_of.is_none() {
@@ -354,7 +367,7 @@ impl ExportSearch<'_> {
         let newest =
             snapshots.iter().find(|s| !s.is_ahead(unix_ms().max(friends))).map(|s| s.time.as_millisecond());
         let newest = newest.and_then(|ms| u64::try_from(ms).ok()).unwrap_or_default();
-        let now = no_earlier_than(newest, unix_ms(), friends);
+        let now = plausible_now(newest, unix_ms(), friends);
         let offer = |snapshot| ExportOffer {
             vault: vault.clone(),
             home: home.clone(),

@@ -330,8 +330,17 @@ async fn once_a_friend_has_confirmed_another_kit_its_paper_opens_what_lies_there
 fn a_friends_clock_counts_where_ours_is_behind_and_is_not_believed_for_more_than_a_day() {
     const DAY: u64 = 24 * 3_600_000;
     let newest = 1_000 * DAY;
-    assert_eq!(no_earlier_than(newest, newest + 5, newest + 900 * DAY), newest + 5, "ours may be right");
-    assert_eq!(no_earlier_than(newest, 10 * DAY, newest + 7), newest + 7);
-    assert_eq!(no_earlier_than(newest, 10 * DAY, newest + 900 * DAY), newest + DAY);
-    assert_eq!(no_earlier_than(newest, 10 * DAY, 0), newest + 1);
+    assert_eq!(plausible_now(newest, newest + 5, newest + 900 * DAY), newest + 5, "ours may be right");
+    assert_eq!(plausible_now(newest, 10 * DAY, newest + 7), newest + 7);
+    assert_eq!(plausible_now(newest, 10 * DAY, newest + 900 * DAY), newest + DAY);
+    assert_eq!(plausible_now(newest, 10 * DAY, 0), newest + 1);
+}
+
+#[test]
+fn a_friends_clock_counts_where_ours_is_far_ahead() {
+    const DAY: u64 = 24 * 3_600_000;
+    let newest = 1_000 * DAY;
+    assert_eq!(plausible_now(newest, newest + 900 * DAY, newest + 3 * DAY), newest + 3 * DAY);
+    assert_eq!(plausible_now(newest, newest + 3 * DAY, 0), newest + 3 * DAY, "the friend's is behind");
+    assert_eq!(plausible_now(newest, newest + DAY, newest + 7), newest + DAY);
 }
