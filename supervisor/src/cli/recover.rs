@@ -238,6 +238,8 @@ struct ExportOffer {
     home: HomeName,
     connection: VaultConnection,
     snapshot: Snapshot,
+    /// The vault's view that has it: of a past time, or the present one.
+    view: Option<u64>,
     /// By this machine's clock or the friend's: the clock of a bare machine may be wrong.
     now: UnixMs,
 }
@@ -348,38 +350,59 @@ impl ExportSearch<'_> {
     ) -> Result<(HomeName, HomeName, Vec<ExportOffer>), String> {
         let connection = KitConnector(self.kit).open(addresses).await.map_err(|e| not_let_in(&e))?;
         let (vault, home) = (connection.vault.clone(), connection.home.clone());
-        let repository = self.repository(&connection)?;
-        let blamed = |why: &dyn std::fmt::Display| connection.last_error().unwrap_or_else(|| why.to_string());
-        let mut snapshots = match restic.snapshots(&repository).await {
-            Err(ResticError::Missing) => Vec::new(),
-            snapshots => snapshots.map_err(|e| blamed(&e))?,
-        };
-        // More than one, because an export that can't be read is replaced by the one before.
-        snapshots.reverse();
-        snapshots.truncate(3);
+        let mut snapshots = self.newest_in(restic, &connection, None).await;
+        // A view of the past has what was deleted since, but after two weeks it lacks the indexes that were replaced.
+        if self.as_of.is_some() {
+            snapshots = match (snapshots, self.newest_in(restic, &connection, self.as_of).await) {
+                (Ok(present), Ok(past)) => Ok([present, past].concat()),
+                (Ok(found), Err(why)) | (Err(why), Ok(found)) if found.is_empty() => Err(why),
+                (present, past) => present.or(past),
+            };
+        }
+        let snapshots = snapshots?;
         if snapshots.is_empty() {
             return Ok((vault, home, Vec::new()));
         }
-        eprintln!("{vault} has a backup of {home} from {}.", snapshots[0].time);
+        eprintln!("{vault} has a backup of {home} from {}.", snapshots[0].0.time);
         let friends =
             VaultClient::clock_at(connection.local_address(), &home, &vault).await.unwrap_or_default();
         // A snapshot from the future was made by a clock that was ahead.
-        let newest =
-            snapshots.iter().find(|s| !s.is_ahead(unix_ms().max(friends))).map(|s| s.time.as_millisecond());
+        let dated = snapshots.iter().filter(|(s, _)| !s.is_ahead(unix_ms().max(friends)));
+        let newest = dated.map(|(s, _)| s.time.as_millisecond()).max();
         let newest = newest.and_then(|ms| u64::try_from(ms).ok()).unwrap_or_default();
         let now = plausible_now(newest, unix_ms(), friends);
-        let offer = |snapshot| ExportOffer {
+        let offer = |(snapshot, view)| ExportOffer {
             vault: vault.clone(),
             home: home.clone(),
             connection: connection.clone(),
             snapshot,
+            view,
             now,
         };
         let offers = snapshots.into_iter().map(offer).collect();
         Ok((vault.clone(), home.clone(), offers))
     }
 
-    fn repository(&self, connection: &VaultConnection) -> Result<Repository, String> {
+    /// The last snapshots up to the wanted time in one view of a vault, the newest first, each with that view. More
+    /// than one, because an export that can't be read is replaced by the one before.
+    async fn newest_in(
+        &self,
+        restic: &Restic,
+        connection: &VaultConnection,
+        view: Option<u64>,
+    ) -> Result<Vec<(Snapshot, Option<u64>)>, String> {
+        let snapshots = match restic.snapshots(&self.repository(connection, view)?).await {
+            Err(ResticError::Missing) => Vec::new(),
+            snapshots => snapshots.map_err(|e| connection.last_error().unwrap_or_else(|| e.to_string()))?,
+        };
+        let is_wanted = |snapshot: &Snapshot| {
+            view.is_some()
+                || self.as_of.is_none_or(|end| i128::from(snapshot.time.as_second()) <= i128::from(end))
+        };
+        Ok(snapshots.into_iter().rev().filter(is_wanted).take(3).map(|snapshot| (snapshot, view)).collect())
+    }
+
+    fn repository(&self, connection: &VaultConnection, as_of: Option<u64>) -> Result<Repository, String> {
         let folder =
             Folder::new(FOLDER).ok_or_else(|| format!("invalid name of a vault's folder: {FOLDER}"))?;
         let key = self.kit.repository(&connection.vault).map_err(|e| e.to_string())?;
@@ -389,7 +412,7 @@ impl ExportSearch<'_> {
             folder,
             password: None,
             key,
-            as_of: self.as_of,
+            as_of,
         })
     }
 
@@ -400,7 +423,10 @@ impl ExportSearch<'_> {
             Restore { snapshot: offer.snapshot.id.clone(), target: target.clone(), only: None, verify: true };
         let blamed =
             |why: &dyn std::fmt::Display| offer.connection.last_error().unwrap_or_else(|| why.to_string());
-        restic.restore(&self.repository(&offer.connection)?, &restore).await.map_err(|e| blamed(&e))?;
+        restic
+            .restore(&self.repository(&offer.connection, offer.view)?, &restore)
+            .await
+            .map_err(|e| blamed(&e))?;
         let home = HomeExport::read_from(&target, self.kit).map_err(|e| chain(&e))?;
         if home.state.home.as_ref() != Some(&offer.home) {
             return Err("it belongs to another home".into());

@@ -344,3 +344,15 @@ fn a_friends_clock_counts_where_ours_is_far_ahead() {
     assert_eq!(plausible_now(newest, newest + 3 * DAY, 0), newest + 3 * DAY, "the friend's is behind");
     assert_eq!(plausible_now(newest, newest + DAY, newest + 7), newest + DAY);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_export_of_last_month_is_found_by_its_date_although_the_vault_has_no_view_of_that_time() {
+    let stage = RecoverFixture::new();
+    let alice = Friend::new("alice", &stage.kit, 3).await;
+    stage.kept(40, &alice, |_| {}).await;
+    stage.keep(&alice, |home| home.state.generation = 5).await;
+    let (paths, data) = stage.bare_machine();
+    let as_of = Some(unix_ms() / 1000 - 30 * 86_400);
+    recover(&paths, RecoverGoal { as_of, ..stage.wanted(&[&alice]) }).await.unwrap();
+    assert_eq!(generation_of(&data), 4);
+}
