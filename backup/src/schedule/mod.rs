@@ -7,7 +7,7 @@ mod summary;
 mod tests;
 
 pub use admission::{ActiveTask, Admitted, Place, Waiting, admit};
-pub use summary::{BackupSummary, summarize};
+pub use summary::{BackupSummary, age_max, summarize};
 pub use thermidor_model::backup::{BackupFailure, BackupRecord, FailureEnds, Subject};
 
 use crate::job::Forget;

@@ -110,7 +110,7 @@ fn test_restore_text(
 }
 
 /// The allowed age of a proved backup, in ms: one backup may fail, and none can start outside the allowed hours.
-fn age_max(wish: &BackupSchedule) -> u64 {
+pub fn age_max(wish: &BackupSchedule) -> u64 {
     let hours = TransferLimits { windows: wish.windows.clone(), ..TransferLimits::default() };
     let shut = (0..(DAY / MINUTE) as u16).filter_map(|minute| hours.open(minute).err()).max().unwrap_or(0);
     wish.every.saturating_mul(2).saturating_add(u64::from(shut) * MINUTE).saturating_add(HOUR)

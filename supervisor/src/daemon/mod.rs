@@ -98,6 +98,7 @@ fn start_radiator(tasks: &mut JoinSet<()>, context: Context) {
     tasks.spawn(friends::run(node.clone(), paths.clone(), shared.clone()));
     tasks.spawn(friends::generations::run(node.clone(), backups.refused.clone()));
     tasks.spawn(recovery_kit::rotation::run(node.clone(), paths.clone(), backups.queue.clone()));
+    tasks.spawn(backups::lateness::run(node.clone()));
     tasks.spawn(backups::run(backups));
     let climate = Thermostat::new(node.clone(), paths.data.clone(), shared.clone());
     tasks.spawn(node::reporter::run(node, leader, paths.run, shared, climate));

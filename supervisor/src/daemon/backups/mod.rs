@@ -7,6 +7,7 @@ mod commands;
 mod due;
 mod folder_copy;
 mod holds;
+pub(super) mod lateness;
 pub(crate) mod queue;
 mod source;
 mod stage;
