@@ -14,6 +14,9 @@ pub const RETRY_DEFAULT_MS: u64 = 120_000;
 /// The longest such pause, ms.
 pub const RETRY_MAX_MS: u64 = 2 * 3_600_000;
 
+/// From this feature level on, a record has the size of its backup, and says if only a part was restored as a test.
+pub const SIZES_ARE_RECORDED: u32 = 4;
+
 /// `backup:` of a service.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BackupSpec {
@@ -209,6 +212,33 @@ pub struct BackupRecord {
     /// Names of keys that belong to an old recovery kit. The vault has not been asked to delete them yet.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub old_keys: BTreeSet<String>,
+    /// What the last snapshot contains.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub size: Option<BackupSize>,
+}
+
+/// How much a backup contains.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BackupSize {
+    pub files: u64,
+    pub bytes: u64,
+}
+
+impl BackupSize {
+    /// With fewer files than this their number says nothing.
+    const FEW: u64 = 16;
+
+    /// Under half of the files, or under a tenth of the bytes: a database is one file, however much it contains.
+    pub fn is_far_less_than(self, was: Self) -> bool {
+        (was.files >= Self::FEW && self.files.saturating_mul(2) < was.files)
+            || self.bytes.saturating_mul(10) < was.bytes
+    }
+}
+
+impl std::fmt::Display for BackupSize {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{} files, {} MiB", self.files, self.bytes >> 20)
+    }
 }
 
 /// Most names of doubtful packs that are stored.
@@ -240,6 +270,14 @@ impl ChallengeResults {
 }
 
 impl BackupRecord {
+    /// The record without what some member of a home with that feature level would drop.
+    pub fn at_feature_level(mut self, level: u32) -> Self {
+        if level < SIZES_ARE_RECORDED {
+            self.size = None;
+        }
+        self
+    }
+
     /// The record after a test restore. `failed`: why the restore counts as failed, and when that ends.
     pub fn after_test_restore(
         &self,

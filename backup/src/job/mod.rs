@@ -28,7 +28,7 @@ use crate::vault::{Folder, ReachedLimit, VaultClient};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
-use thermidor_model::backup::{BackupFailure, BackupRecord, FailureEnds, Subject};
+use thermidor_model::backup::{BackupFailure, BackupRecord, BackupSize, FailureEnds, Subject};
 use thermidor_model::name::{HomeName, NodeId, UnixMs};
 use tokio::net::TcpStream;
 use tokio::sync::watch;
@@ -272,6 +272,7 @@ impl VaultJob<'_> {
         };
         record.made = Some(taken);
         record.snapshot = Some(made.snapshot.to_string());
+        record.size = Some(BackupSize { files: made.files, bytes: made.bytes });
         let mark = self.sign_head(&folder, record, &known, &[], None, now).await?;
         let mut store = watch.challenge_store();
         store.set_head_number(mark.number);

@@ -245,6 +245,16 @@ impl State {
             && record.made != was.made
         {
             self.redate_loss(service, made);
+            if let (Some(before), Some(size)) = (was.size, record.size)
+                && size.is_far_less_than(before)
+            {
+                let text = format!(
+                    "the new backup of {service} at {friend} contains far less ({size}) than the one before \
+                     ({before}). If nobody meant to delete that, `thermidor backup ls {service}` lists the backups to \
+                     restore it from"
+                );
+                self.record_event(at, Weight::Mail, &format!("shrunk/{service}"), text);
+            }
         }
         self.backups.entry(subject.clone()).or_default().insert(friend.clone(), record.clone());
         Ok(Outcome::Done)

@@ -307,4 +307,31 @@ pub(super) mod tests {
         state.overrides.targets_c.insert(thermidor_model::RadiatorName::new("salon").unwrap(), 21.0);
         assert_eq!(wanted_backups(&state)[1].every, SOON);
     }
+
+    #[test]
+    fn a_backup_with_far_fewer_files_than_the_one_before_is_mailed() {
+        use thermidor_model::backup::{BackupSize, SIZES_ARE_RECORDED};
+        let mails_at = |level| {
+            let (mut state, mut was) = (state(), Box::<BackupRecord>::default());
+            for (made, files) in [(1, 1000), (2, 900), (3, 12), (4, 13)] {
+                let (made, size) = (Some(made), Some(BackupSize { files, bytes: files << 20 }));
+                let record =
+                    Box::new(BackupRecord { made, size, ..BackupRecord::default() }.at_feature_level(level));
+                let (subject, friend) = (Subject::Service(mail()), home("alice"));
+                let was = std::mem::replace(&mut was, record.clone());
+                let noted = thermidor_model::Command::NoteBackup { subject, friend, was, record };
+                thermidor_model::testing::done(&mut state, noted);
+            }
+            state
+                .events
+                .into_iter()
+                .filter(|event| event.key == "shrunk/mail")
+                .map(|event| event.text)
+                .collect()
+        };
+        let mailed: Vec<String> = mails_at(SIZES_ARE_RECORDED);
+        let words = "far less (12 files, 12 MiB) than the one before (900 files, 900 MiB)";
+        assert!(matches!(&mailed[..], [one] if one.contains(words)), "{mailed:?}");
+        assert_eq!(mails_at(SIZES_ARE_RECORDED - 1), [""; 0]);
+    }
 }

@@ -147,6 +147,7 @@ impl PairTask {
 
     async fn note(&self, node: &Node, was: &BackupRecord, record: BackupRecord) {
         let friend = &self.friend;
+        let record = record.at_feature_level(node.state().borrow().feature_level);
         if record == *was {
             return;
         }

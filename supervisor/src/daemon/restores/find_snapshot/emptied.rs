@@ -7,12 +7,11 @@ use std::collections::BTreeMap;
 use thermidor_backup::restic::Snapshot;
 use thermidor_backup::restore::ListedSize;
 use thermidor_model::ServiceName;
+use thermidor_model::backup::BackupSize;
 use thermidor_model::restore::RestoreOptions;
 
 /// How far back snapshots are compared.
 const LOOKED_BACK: SignedDuration = SignedDuration::from_hours(30 * 24);
-/// With fewer files and folders than this their number says nothing.
-const FEW: u64 = 16;
 
 /// Why a person has to choose a snapshot.
 #[derive(Debug, thiserror::Error)]
@@ -104,10 +103,9 @@ impl SnapshotOffer {
     }
 }
 
-/// Under half of the files, or under a tenth of the bytes: a database is one file, however much it contains.
 fn is_far_less(now: &ListedSize, was: &ListedSize) -> bool {
-    (was.entries >= FEW && now.entries.saturating_mul(2) < was.entries)
-        || now.bytes.saturating_mul(10) < was.bytes
+    let size = |listed: &ListedSize| BackupSize { files: listed.entries, bytes: listed.bytes };
+    size(now).is_far_less_than(size(was))
 }
 
 /// The next snapshot to measure, of `count` snapshots with the newest first; `is_fuller` returns what is known of one.
