@@ -160,6 +160,9 @@ pub struct TestRestore {
     pub by_imap: Option<u64>,
     /// How long the service took to start with the restored files, ms; `None`: it was not started, or did not start.
     pub started_ms: Option<u64>,
+    /// The bytes of the whole backup, if only a random part was restored.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub part_of: Option<u64>,
     /// Set if the test failed.
     pub failure: Option<BackupFailure>,
 }
@@ -168,6 +171,9 @@ pub struct TestRestore {
 impl std::fmt::Display for TestRestore {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "{} files, {} MiB", self.files, self.bytes >> 20)?;
+        if let Some(whole) = self.part_of {
+            write!(f, ", a random part of {} MiB, so the service was not started", whole >> 20)?;
+        }
         match (self.by_imap, self.message_files) {
             (Some(shown), Some(lie)) if shown == lie => write!(f, ", {shown} messages by IMAP")?,
             (Some(shown), Some(lie)) => write!(f, ", {shown} messages by IMAP, {lie} message files")?,
@@ -274,6 +280,7 @@ impl BackupRecord {
     pub fn at_feature_level(mut self, level: u32) -> Self {
         if level < SIZES_ARE_RECORDED {
             self.size = None;
+            self.drill = self.drill.map(|drill| TestRestore { part_of: None, ..drill });
         }
         self
     }
@@ -331,6 +338,10 @@ mod tests {
     fn a_test_restore_shows_both_message_counts_if_they_differ() {
         let mut test_restore = TestRestore { files: 214, bytes: 3 << 20, ..TestRestore::default() };
         assert_eq!(test_restore.to_string(), "214 files, 3 MiB");
+        assert_eq!(
+            TestRestore { part_of: Some(80 << 30), ..test_restore.clone() }.to_string(),
+            "214 files, 3 MiB, a random part of 81920 MiB, so the service was not started"
+        );
         (test_restore.message_files, test_restore.by_imap, test_restore.started_ms) =
             (Some(57), Some(57), Some(2140));
         assert_eq!(

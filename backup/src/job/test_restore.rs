@@ -1,4 +1,4 @@
-//! A test restore: the last snapshot is restored into an empty folder, and every byte is compared.
+//! A test restore: the last snapshot or a part of it is restored into an empty folder, and every byte is compared.
 
 use super::{JobError, VaultJob};
 use crate::restic::{ResticError, Restore, SnapshotId};
@@ -13,28 +13,44 @@ pub struct TestRestoreResult {
     /// All were compared with the repository.
     pub files: u64,
     pub bytes: u64,
+    /// The bytes of the whole snapshot, if only a part was restored.
+    pub part_of: Option<u64>,
 }
 
 impl VaultJob<'_> {
     /// Restores the last snapshot into an empty folder, compares every byte, and counts the files. Refused at once if
-    /// it needs more than is free in `space`.
+    /// it needs more than is free in `space`. Of a snapshot with more than `budget` bytes, random files are restored.
     pub async fn test_restore(
         &self,
         dir: &Path,
         space: DiskSpace,
+        budget: u64,
         was: &BackupRecord,
     ) -> Result<TestRestoreResult, JobError> {
         let snapshot = was.snapshot.as_deref().and_then(SnapshotId::new);
         let snapshot = snapshot.ok_or(JobError::Restic(ResticError::NoSnapshot))?;
         let repository = self.repository(None)?;
         let measured = self.restic.measure(&repository, &snapshot, None).await?;
-        restore::check_space(&measured, space).map_err(JobError::NoRoom)?;
-        let wanted = Restore { snapshot, target: dir.to_owned(), only: None, verify: true };
-        self.restic.restore(&repository, &wanted).await?;
+        let part_of = Some(measured.bytes).filter(|bytes| *bytes > budget);
+        if part_of.is_some() {
+            let drawn = self.restic.draw_files(&repository, &snapshot, budget).await?;
+            restore::check_space(&drawn.size, space).map_err(JobError::NoRoom)?;
+            self.restic.restore_drawn(&repository, &snapshot, &drawn, dir).await?;
+            // restic restores only whole files, so the rest of the budget goes to random packs.
+            if drawn.skips_large_files {
+                let mib = u32::try_from((budget - drawn.size.bytes) >> 20).unwrap_or(u32::MAX);
+                self.unlocking(&repository, || self.restic.check(&repository, mib)).await?;
+            }
+        } else {
+            restore::check_space(&measured, space).map_err(JobError::NoRoom)?;
+            let wanted = Restore { snapshot, target: dir.to_owned(), only: None, verify: true };
+            self.restic.restore(&repository, &wanted).await?;
+        }
         let place = dir.to_owned();
         let counted = tokio::task::spawn_blocking(move || count(&place)).await;
         let failed = |e| JobError::Restic(ResticError::Io(dir.to_owned(), e));
-        counted.map_err(|e| failed(std::io::Error::other(e)))?.map_err(failed)
+        let counted = counted.map_err(|e| failed(std::io::Error::other(e)))?.map_err(failed)?;
+        Ok(TestRestoreResult { part_of, ..counted })
     }
 }
 

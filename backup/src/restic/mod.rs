@@ -7,6 +7,7 @@ mod error;
 mod keys;
 mod line_reader;
 mod output;
+mod partial_restore;
 mod process;
 mod proxy;
 mod prune;
@@ -239,8 +240,8 @@ impl Restic {
         let on_line = |text: &str| match output::parse_file(text) {
             None => LineUse::Kept,
             Some(one) => {
-                all.files += one.files;
-                all.bytes += one.bytes;
+                all.files += 1;
+                all.bytes += one.size;
                 LineUse::Progress
             }
         };

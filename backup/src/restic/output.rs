@@ -117,16 +117,25 @@ pub struct ContentSize {
     pub bytes: u64,
 }
 
+/// A file, folder or link in the output of `ls --json`.
+#[derive(Debug, Deserialize)]
+pub(super) struct ListedEntry {
+    /// Since restic 0.17, which deprecates `struct_type`.
+    message_type: Option<String>,
+    struct_type: Option<String>,
+    #[serde(default, rename = "type")]
+    pub kind: String,
+    #[serde(default)]
+    pub path: String,
+    #[serde(default)]
+    pub size: u64,
+}
+
 /// Parses a line of `ls --json`; `None` if it is not about a file.
-pub(super) fn parse_file(text: &str) -> Option<ContentSize> {
-    #[derive(Deserialize)]
-    struct Node {
-        struct_type: String,
-        #[serde(default)]
-        size: u64,
-    }
-    let node: Node = serde_json::from_str(text).ok()?;
-    (node.struct_type == "node").then_some(ContentSize { files: 1, bytes: node.size })
+pub(super) fn parse_file(text: &str) -> Option<ListedEntry> {
+    let entry: ListedEntry = serde_json::from_str(text).ok()?;
+    let is_node = entry.message_type.as_deref().or(entry.struct_type.as_deref()) == Some("node");
+    is_node.then_some(entry)
 }
 
 /// A line of a backup's output.
@@ -286,5 +295,14 @@ mod tests {
         for bad in ["", "latest", "--help12", "ABCDEF12", "abc", &"a".repeat(65)] {
             assert_eq!(SnapshotId::new(bad), None, "{bad}");
         }
+    }
+
+    #[test]
+    fn a_listed_file_is_recognized_by_the_old_or_the_new_field() {
+        let size = |fields: &str| parse_file(&format!(r#"{{{fields},"size":7}}"#)).map(|entry| entry.size);
+        assert_eq!(size(r#""struct_type":"node""#), Some(7));
+        assert_eq!(size(r#""message_type":"node""#), Some(7));
+        assert_eq!(size(r#""message_type":"node","struct_type":"node""#), Some(7));
+        assert_eq!(size(r#""message_type":"snapshot""#), None);
     }
 }

@@ -171,7 +171,8 @@ fn next_task(
     if record.proven.is_none_or(|proven| proven < made) {
         return (Task::Prove, made, format!("the last backup of {subject} at {friend} is not proved yet"));
     }
-    if wish.test_restore_every > 0 {
+    // A recovered home knows of no snapshot before its first backup.
+    if wish.test_restore_every > 0 && record.snapshot.is_some() {
         let test_due = test_restore_due(wish, record, now);
         if test_due <= now {
             return (

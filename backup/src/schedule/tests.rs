@@ -36,7 +36,12 @@ fn records_of(all: &[(&str, BackupRecord)]) -> BTreeMap<JobKey, BackupRecord> {
 }
 
 fn made(at: u64) -> BackupRecord {
-    BackupRecord { made: Some(at), proven: Some(at), ..BackupRecord::default() }
+    BackupRecord {
+        made: Some(at),
+        proven: Some(at),
+        snapshot: Some("0123abcd".into()),
+        ..BackupRecord::default()
+    }
 }
 
 fn failed(record: BackupRecord, at: u64, times: u32, passes: FailureEnds) -> BackupRecord {
@@ -373,4 +378,12 @@ fn backups_stay_regular_over_a_month() {
     let hours = 30 * 24;
     assert!((hours..hours * 11 / 10 + 2).contains(&backups["carol"]), "{backups:?}");
     assert!((hours * 2 / 3 - 30..hours * 11 / 15 + 2).contains(&backups["alice"]), "{backups:?}");
+}
+
+#[test]
+fn no_restore_is_tested_before_the_first_backup_of_a_recovered_home() {
+    let daily = BackupSchedule { test_restore_every: 7 * DAY, ..wish(DAY, &["alice"]) };
+    let next = |record| short(&daily, &records_of(&[("alice", record)]), NOW + 1)[0].1;
+    assert_eq!(next(made(NOW)), Task::TestRestore);
+    assert_eq!(next(BackupRecord { snapshot: None, ..made(NOW) }), Task::Backup);
 }

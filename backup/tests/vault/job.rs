@@ -147,11 +147,11 @@ async fn a_backup_job_creates_proves_and_signs_and_the_next_one_verifies_it() {
 
     let aside = bob.dir.path().join("aside");
     let free = |free| DiskSpace { free, size: u64::MAX, free_files: None };
-    let refused = bob.round().test_restore(&aside, free(1 << 20), &second).await.unwrap_err();
+    let refused = bob.round().test_restore(&aside, free(1 << 20), u64::MAX, &second).await.unwrap_err();
     assert!(refused.to_string().contains("17 MiB are needed and 1 MiB are free"), "{refused}");
     assert_eq!(refused.passes(), FailureEnds::ByAPerson);
     assert!(!aside.exists(), "nothing was restored");
-    let counted = bob.round().test_restore(&aside, free(u64::MAX), &second).await.unwrap();
+    let counted = bob.round().test_restore(&aside, free(u64::MAX), u64::MAX, &second).await.unwrap();
     assert!(counted.files == 4 && counted.bytes > 80_000, "{counted:?}");
 
     // Alice's disk reveals nothing.
@@ -418,4 +418,21 @@ async fn old_snapshots_are_deleted_by_a_signed_list_without_a_reported_loss() {
     // Nothing more to delete today except the previous one.
     let again = bob.round().delete_old_snapshots(&keep, &next, || now + 2000).await;
     assert_eq!(again.failure, None);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_test_restore_beyond_its_budget_restores_some_of_the_files() {
+    if skip("a_test_restore_beyond_its_budget_restores_some_of_the_files") {
+        return;
+    }
+    let bob = Bob::new().await;
+    let record = bob.back_up(&BackupRecord::default(), NOW).await;
+    let (whole, space) =
+        (record.size.unwrap().bytes, DiskSpace { free: u64::MAX, size: u64::MAX, free_files: None });
+    // The three messages are of about the same size.
+    for (budget, files) in [(whole - 1, 2), (10, 0)] {
+        let aside = bob.dir.path().join(format!("aside-{budget}"));
+        let counted = bob.round().test_restore(&aside, space, budget, &record).await.unwrap();
+        assert_eq!((counted.files, counted.part_of), (files, Some(whole)));
+    }
 }

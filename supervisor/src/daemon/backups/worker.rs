@@ -250,7 +250,9 @@ impl JobContext<'_> {
         let (backups, state) = (self.backups, self.state);
         match (self.source, pair.task) {
             (Some(source), _) => self.sent(pair, round, source, was).await,
-            (None, Task::TestRestore) => test_restore::run(backups, state, round, connection, was).await,
+            (None, Task::TestRestore) => {
+                test_restore::run(backups, state, round, connection, was, pair.is_requested).await
+            }
             (None, Task::Ask) => round.audit(was, unix_ms).await,
             (None, Task::Forget(Forget::Everything)) if is_wanted(&wanted_backups(state), &pair.key()) => {
                 failed(

@@ -30,6 +30,9 @@ use thermidor_services::recipe::{VolumePlace, mail};
 /// Time limit for recording the result as an event.
 const TELL_MAX: Duration = Duration::from_secs(10);
 
+/// The most that a scheduled test restore fetches, in bytes: an hour at 5 Mbit/s. Backups to that friend wait for it.
+const BUDGET: u64 = 2 << 30;
+
 /// Why a test restore failed.
 #[derive(Debug, PartialEq, Eq)]
 struct TestRestoreError {
@@ -49,18 +52,20 @@ impl TestRestoreError {
     }
 }
 
-/// Tests a restore, records the result and deletes everything again.
+/// Tests a restore, records the result and deletes everything again. One that a person has requested has no budget.
 pub async fn run(
     backups: &Backups,
     state: &State,
     round: &VaultJob<'_>,
     connection: &VaultConnection,
     was: &BackupRecord,
+    is_requested: bool,
 ) -> BackupRecord {
+    let budget = if is_requested { u64::MAX } else { BUDGET };
     let mut test_restore = TestRestore::default();
     let done = match Sandbox::make(backups, &round.subject, &round.vault).await {
         Ok(scratch) => {
-            let trial = RunningTestRestore { backups, state, round, connection, scratch: &scratch };
+            let trial = RunningTestRestore { backups, state, round, connection, scratch: &scratch, budget };
             let done = trial.carry_out(was, &mut test_restore).await;
             scratch.clear(&backups.queue).await;
             done
@@ -101,6 +106,8 @@ struct RunningTestRestore<'a> {
     round: &'a VaultJob<'a>,
     connection: &'a VaultConnection,
     scratch: &'a Sandbox,
+    /// In bytes.
+    budget: u64,
 }
 
 impl RunningTestRestore<'_> {
@@ -109,6 +116,9 @@ impl RunningTestRestore<'_> {
         was: &BackupRecord,
         test_restore: &mut TestRestore,
     ) -> Result<(), TestRestoreError> {
+        if was.made.is_some() && was.snapshot.is_none() {
+            return Err(TestRestoreError::for_now("no backup was made there since the home was recovered"));
+        }
         let Subject::Service(service) = &self.round.subject else {
             return self.restore(was, test_restore).await;
         };
@@ -120,6 +130,9 @@ impl RunningTestRestore<'_> {
         let plan = self.plan(service, spec)?;
         self.backups.engine.ensure_image(&plan.image).await.map_err(|e| self.no_image(service, &e))?;
         self.restore(was, test_restore).await?;
+        if test_restore.part_of.is_some() {
+            return Ok(());
+        }
         match &spec.recipe {
             Some(RecipeSpec::Mail(settings)) => {
                 let boxes = self.boxes(spec).await?;
@@ -182,8 +195,10 @@ impl RunningTestRestore<'_> {
         let target = self.scratch.restored();
         let free = free_for_test_restore(self.scratch.dir())
             .map_err(|e| TestRestoreError::for_now(format!("{}: {e}", self.scratch.dir().display())))?;
-        let restored = self.round.test_restore(&target, free, was).await.map_err(|e| self.blame(&e))?;
+        let restored =
+            self.round.test_restore(&target, free, self.budget, was).await.map_err(|e| self.blame(&e))?;
         (test_restore.files, test_restore.bytes) = (restored.files, restored.bytes);
+        test_restore.part_of = restored.part_of;
         Ok(())
     }
 
