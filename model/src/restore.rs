@@ -16,6 +16,8 @@ pub const MAIL_BOXES: &str = "boxes";
 pub const RESTORES_END: u32 = 2;
 /// From this feature level on, a restore records which backup it uses, and can be limited to deleted files.
 pub const RESTORES_NAME_SOURCE: u32 = 3;
+/// From this feature level on, a restore can finish without damaged files, and its source can have a remark.
+pub const RESTORES_ACCEPT_DAMAGE: u32 = 4;
 
 /// What a person asked to restore.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -32,6 +34,9 @@ pub struct RestoreOptions {
     /// feature level [`RESTORES_NAME_SOURCE`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub deleted_since_s: Option<u64>,
+    /// Finish without the files that are damaged in the backup. Only with feature level [`RESTORES_ACCEPT_DAMAGE`].
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub accept_damaged: bool,
 }
 
 /// The backup that a restore uses.
@@ -41,6 +46,10 @@ pub struct RestoreSource {
     /// The beginning of the snapshot's id.
     pub snapshot: String,
     pub made_ms: UnixMs,
+    /// Sentences for the end of the restore, about what it may lack. Only with feature level
+    /// [`RESTORES_ACCEPT_DAMAGE`].
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub remarks: Vec<String>,
 }
 
 impl fmt::Display for RestoreSource {

@@ -1,6 +1,7 @@
 //! A friend's vault for tests: runs the same code as in its container, on a port of its own.
 
 use std::net::SocketAddr;
+use std::path::PathBuf;
 use std::time::{Duration, Instant};
 use tempfile::TempDir;
 use thermidor_backup::recovery_kit::Kit;
@@ -60,6 +61,20 @@ impl Friend {
     /// Confirms another kit or generation of maison; the vault notices within a second or two.
     pub fn confirm(&self, kit: &Kit, generation: u64) {
         believing(&self.name, &self.own, kit, generation).write(&self.dir.path().join("config")).unwrap();
+    }
+
+    /// The vault's files in a folder of mail's repository, such as `index`; the largest one last.
+    pub fn stored(&self, kind: &str) -> Vec<PathBuf> {
+        let (mut folders, mut files) = (vec![self.dir.path().join("data")], Vec::new());
+        while let Some(folder) = folders.pop() {
+            for path in std::fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()) {
+                let list = if path.is_dir() { &mut folders } else { &mut files };
+                list.push(path);
+            }
+        }
+        files.retain(|path| path.to_string_lossy().contains(&format!("/mail/{kind}/")));
+        files.sort_by_key(|path| path.metadata().unwrap().len());
+        files
     }
 
     /// The status of the vault's space for maison.

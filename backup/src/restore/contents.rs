@@ -54,6 +54,8 @@ pub struct NeededSpace {
     pub size: ContentSize,
     /// Names of files and links that the restore is about.
     pub names: u64,
+    /// Whether a folder can't be read, or the index lacks a piece of a file. These do not count.
+    pub is_damaged: bool,
 }
 
 /// The backups in one repository.
@@ -73,36 +75,55 @@ impl Contents {
 
     /// The size of a path in the snapshot with this root folder; zero if nothing is there.
     pub async fn size(&self, tree: BlobName, path: &str) -> Result<ListedSize, ResticError> {
+        let (size, damage) = self.measure(tree, path).await?;
+        unless_damaged(size, damage)
+    }
+
+    /// The same without the content of folders that are damaged.
+    pub async fn readable_size(&self, tree: BlobName, path: &str) -> Result<ListedSize, ResticError> {
+        Ok(self.measure(tree, path).await?.0)
+    }
+
+    async fn measure(&self, tree: BlobName, path: &str) -> Result<(ListedSize, Option<String>), ResticError> {
         let (path, sizes) = (path.to_owned(), self.sizes.clone());
         let work = move |session: &mut ReadSession| {
-            let found = find(session, &[tree], &path)?;
-            size_of(session, found, &sizes)
+            let mut damage = None;
+            let found = find(session, &[tree], &path, &mut damage)?;
+            Ok((size_of(session, found, &sizes, &mut damage)?, damage))
         };
         self.reader.on_own_thread(work).await
     }
 
-    /// Whether any of these snapshots has something at a path.
+    /// Whether any of these snapshots has something at a path. Fails if only a damaged one may have.
     pub async fn has(&self, trees: &[BlobName], path: &str) -> Result<bool, ResticError> {
         let (trees, path) = (trees.to_vec(), path.to_owned());
-        self.reader.on_own_thread(move |session| Ok(!find(session, &trees, &path)?.is_empty())).await
+        let work = move |session: &mut ReadSession| {
+            let mut damage = None;
+            let has = !find(session, &trees, &path, &mut damage)?.is_empty();
+            unless_damaged(has, damage.filter(|_| !has))
+        };
+        self.reader.on_own_thread(work).await
     }
 
-    /// The names in a folder of these snapshots; none if there is no such folder.
+    /// The names in a folder of these snapshots; none if there is no such folder. Fails if only a damaged one may have
+    /// any.
     pub async fn names(&self, trees: &[BlobName], folder: &str) -> Result<Vec<String>, ResticError> {
         let (mut trees, folder) = (trees.to_vec(), folder.to_owned());
         let work = move |session: &mut ReadSession| {
+            let mut damage = None;
             for name in parts(&folder) {
-                let found =
-                    children(session, &trees, false)?.into_iter().find(|child| child.entry.name == name);
+                let entries = children(session, &trees, false, &mut damage)?;
+                let found = entries.into_iter().find(|child| child.entry.name == name);
                 trees = found.map(|child| child.trees).unwrap_or_default();
             }
-            let entries = children(session, &trees, false)?;
-            Ok(entries.iter().map(|child| child.entry.name.to_string_lossy().into_owned()).collect())
+            let entries = children(session, &trees, false, &mut damage)?;
+            let names = entries.iter().map(|child| child.entry.name.to_string_lossy().into_owned()).collect();
+            unless_damaged(names, damage.filter(|_| entries.is_empty()))
         };
         self.reader.on_own_thread(work).await
     }
 
-    /// The space that a restore needs. Fails if the index lacks any of its blobs.
+    /// The space that a restore needs.
     pub async fn needed_space(&self, selection: &Selection) -> Result<NeededSpace, ResticError> {
         let selection = selection.clone();
         let work = move |session: &mut ReadSession| {
@@ -115,13 +136,22 @@ impl Contents {
     }
 }
 
+fn unless_damaged<T>(found: T, damage: Option<String>) -> Result<T, ResticError> {
+    damage.map_or(Ok(found), |why| Err(ResticError::Damaged(why)))
+}
+
 /// The entries that a path stands for.
-fn find(session: &mut ReadSession, trees: &[BlobName], path: &str) -> Result<Vec<Child>, ResticError> {
-    let (parts, mut found) = (parts(path), children(session, trees, false)?);
+fn find(
+    session: &mut ReadSession,
+    trees: &[BlobName],
+    path: &str,
+    damage: &mut Option<String>,
+) -> Result<Vec<Child>, ResticError> {
+    let (parts, mut found) = (parts(path), children(session, trees, false, damage)?);
     for depth in 0..parts.len() {
         if depth > 0 {
             let trees = found.pop().map(|folder| folder.trees).unwrap_or_default();
-            found = children(session, &trees, false)?;
+            found = children(session, &trees, false, damage)?;
         }
         narrow(&mut found, &parts[depth..]);
     }
@@ -132,6 +162,7 @@ fn size_of(
     session: &mut ReadSession,
     entries: Vec<Child>,
     sizes: &Mutex<HashMap<BlobName, ListedSize>>,
+    damage: &mut Option<String>,
 ) -> Result<ListedSize, ResticError> {
     let mut all = ListedSize::default();
     for Child { entry, .. } in entries {
@@ -143,14 +174,17 @@ fn size_of(
         });
         let Some(tree) = entry.subtree else { continue };
         let known = sizes.lock().get(&tree).copied();
-        let below = match known {
-            Some(size) => size,
-            None => {
-                let inside = children(session, &[tree], false)?;
-                size_of(session, inside, sizes)?
-            }
-        };
-        sizes.lock().insert(tree, below);
+        if let Some(below) = known {
+            all.add(below);
+            continue;
+        }
+        let mut damage_below = None;
+        let inside = children(session, &[tree], false, &mut damage_below)?;
+        let below = size_of(session, inside, sizes, &mut damage_below)?;
+        match damage_below {
+            None => sizes.lock().extend([(tree, below)]),
+            Some(why) => *damage = Some(why),
+        }
         all.add(below);
     }
     Ok(all)
@@ -168,6 +202,10 @@ impl Visitor for SpaceCounter {
         Ok(())
     }
 
+    fn damaged_folder(&mut self, _: &Path, _: String) {
+        self.needed.is_damaged = true;
+    }
+
     fn visit(&mut self, _: &Path, entry: Entry) -> Result<(), ResticError> {
         self.needed.names += u64::from(entry.name != KEYWORDS);
         if hard_link_key(&entry).is_some_and(|key| !self.linked.insert(key)) {
@@ -175,7 +213,10 @@ impl Visitor for SpaceCounter {
         }
         self.needed.size.files += 1;
         for blob in entry.content.into_iter().filter(|blob| !is_hole(*blob)) {
-            self.needed.size.bytes += self.session.locate(blob)?.size();
+            match self.session.locate(blob) {
+                Err(ResticError::Damaged(_)) => self.needed.is_damaged = true,
+                located => self.needed.size.bytes += located?.size(),
+            }
         }
         Ok(())
     }

@@ -3,9 +3,10 @@
 
 use super::claim::FolderClaim;
 use super::contents::{Contents, ZEROS, ZEROS_LENGTH, hard_link_key, is_hole};
+use super::damage::{Damage, DamagedFiles};
 use super::metadata;
 use super::open_folder::OpenFolder;
-use super::pieces::{Damage, FetchProgress, MissingPieces, Piece};
+use super::pieces::{FetchProgress, MissingPieces, Piece};
 use super::selection::{Child, Selection, Visitor, walk};
 use super::volume_root::remove;
 use crate::restic::ResticError;
@@ -30,6 +31,17 @@ impl Contents {
         target: &Path,
         progress: &Arc<FetchProgress>,
     ) -> Result<(), ResticError> {
+        self.fetch_intact(selection, target, progress, DamagedFiles::Marked).await?.ensure_none()
+    }
+
+    /// The same, but damage is no failure: everything else is restored.
+    pub async fn fetch_intact(
+        &self,
+        selection: &Selection,
+        target: &Path,
+        progress: &Arc<FetchProgress>,
+        damaged: DamagedFiles,
+    ) -> Result<Damage, ResticError> {
         let (selection, target, progress) = (selection.clone(), target.to_owned(), progress.clone());
         let batch = self.batch;
         let work = move |session: &mut ReadSession| {
@@ -40,36 +52,18 @@ impl Contents {
                 Fetch::new(session.another(), open_target(&target).map_err(failed)?, &progress, batch);
             walk(session, &selection, &mut fetch)?;
             fetch.finish_batch()?;
-            for file in &fetch.damage.files {
-                mark_damaged(&fetch.target, file).map_err(|e| ResticError::of_file(file, e))?;
+            let Fetch { mut damage, target, other_names, .. } = fetch;
+            for (first, other) in other_names {
+                if damage.files.contains(&first) {
+                    damage.files.insert(other);
+                }
             }
-            let Some((file, why)) = fetch.damage.first else { return Ok(()) };
-            let (pieces, file) = (fetch.damage.pieces, file.display());
-            Err(ResticError::Damaged(format!(
-                "{pieces} of the pieces of its files can't be read, for example of {file} ({why})"
-            )))
+            for file in &damage.files {
+                damaged.apply(&target, file).map_err(|e| ResticError::of_file(file, e))?;
+            }
+            Ok(damage)
         };
         self.reader.on_own_thread(work).await
-    }
-}
-
-/// A file with zeros in the place of lost pieces must not pass for a whole one. The mode marks its other names too.
-fn mark_damaged(target: &OpenFolder, file: &Path) -> io::Result<()> {
-    let (above, name) = split(file);
-    let above = target.existing_folder(above)?;
-    above.file(name, false)?.set_permissions(Permissions::from_mode(0o000))?;
-    let mut marked = name.to_owned();
-    marked.push(".damaged");
-    let renamed = rustix::fs::renameat_with(
-        CWD,
-        above.entry(name),
-        CWD,
-        above.entry(&marked),
-        rustix::fs::RenameFlags::NOREPLACE,
-    );
-    match renamed {
-        Err(rustix::io::Errno::EXIST | rustix::io::Errno::NAMETOOLONG) => Ok(()),
-        renamed => Ok(renamed?),
     }
 }
 
@@ -107,6 +101,8 @@ struct Fetch<'a> {
     unfinished: Vec<(PathBuf, Entry)>,
     /// The first path of each file that has several.
     linked: HashMap<BlobName, PathBuf>,
+    /// Each further path of these, after the first one.
+    other_names: Vec<(PathBuf, PathBuf)>,
     /// Inodes with several names that an earlier attempt has left and this one uses.
     reused: HashSet<u64>,
     damage: Damage,
@@ -128,6 +124,10 @@ impl Visitor for Fetch<'_> {
         made.map(drop).map_err(|e| ResticError::of_file(path, e))
     }
 
+    fn damaged_folder(&mut self, path: &Path, why: String) {
+        self.damage.add_folder(path, &why);
+    }
+
     fn leave(&mut self, path: &Path, folder: Entry) -> Result<(), ResticError> {
         self.unfinished.push((path.to_owned(), folder));
         self.finish_full_batch()
@@ -137,7 +137,10 @@ impl Visitor for Fetch<'_> {
         let failed = |e| ResticError::of_file(path, e);
         if let Some(key) = hard_link_key(&entry) {
             match self.linked.get(&key) {
-                Some(first) => return self.link(first, path).map_err(failed),
+                Some(first) => {
+                    self.other_names.push((first.clone(), path.to_owned()));
+                    return self.link(first, path).map_err(failed);
+                }
                 None => self.linked.insert(key, path.to_owned()),
             };
         }
@@ -160,6 +163,7 @@ impl<'a> Fetch<'a> {
             missing: MissingPieces::default(),
             unfinished: Vec::new(),
             linked: HashMap::new(),
+            other_names: Vec::new(),
             reused: HashSet::new(),
             damage: Damage::default(),
         }
@@ -168,7 +172,14 @@ impl<'a> Fetch<'a> {
     /// Gives a file its length, and notes the pieces that it lacks.
     fn compare(&mut self, path: &Path, content: &[BlobName], is_linked: bool) -> Result<(), ResticError> {
         let failed = |e| ResticError::of_file(path, e);
-        let blobs = content.iter().map(|id| self.session.locate(*id)).collect::<Result<Vec<_>, _>>()?;
+        let blobs = match content.iter().map(|id| self.session.locate(*id)).collect::<Result<Vec<_>, _>>() {
+            // Without the length of one piece the places of the others are unknown, so the file stays empty.
+            Err(ResticError::Damaged(why)) => {
+                self.damage.add_file(path, &why);
+                Vec::new()
+            }
+            blobs => blobs?,
+        };
         let length = blobs.iter().map(|blob| blob.size()).sum();
         let (file, is_new) = self.open_file(path, length, is_linked).map_err(failed)?;
         let (shared, mut offset, mut there) = (Arc::<Path>::from(path), 0, Vec::new());

@@ -4,6 +4,7 @@
 
 mod claim;
 mod contents;
+mod damage;
 mod fetch;
 mod free_space;
 mod maildir;
@@ -18,6 +19,7 @@ mod volume_root;
 
 pub use claim::FolderClaim;
 pub use contents::{Contents, ListedSize, NeededSpace};
+pub use damage::{Damage, DamagedFiles};
 pub use free_space::{NotEnoughSpace, check_space, free_for_restore, free_for_test_restore};
 pub use merge::{MergeResult, merge};
 pub use open_folder::OpenFolder;

@@ -1,6 +1,7 @@
 //! Downloads the missing pieces of files, pack by pack, and writes them to their places.
 
 use super::contents::ZEROS;
+use super::damage::Damage;
 use super::open_folder::OpenFolder;
 use crate::restic::ResticError;
 use crate::restic::reader::{Location, ReadSession};
@@ -46,15 +47,6 @@ pub(super) struct Piece {
     pub offset: u64,
     /// Whether the file has only zeros there, which need not be written again.
     pub is_blank: bool,
-}
-
-/// Pieces that the repository could not deliver.
-#[derive(Default)]
-pub(super) struct Damage {
-    pub pieces: u64,
-    /// The first such file, and what is wrong.
-    pub first: Option<(Arc<Path>, String)>,
-    pub files: std::collections::BTreeSet<Arc<Path>>,
 }
 
 /// The pieces that are missing, by blob. Each blob has the number of its first use.
@@ -141,10 +133,8 @@ impl Downloads<'_> {
             // Another pack may have the same blob.
             match session.blob(blob.id) {
                 Err(ResticError::Damaged(why)) => {
-                    let (pieces, mut damage) = (&self.missing.by_blob[blob].1, self.damage.lock());
-                    damage.pieces += pieces.len() as u64;
-                    damage.files.extend(pieces.iter().map(|piece| piece.file.clone()));
-                    damage.first.get_or_insert((pieces[0].file.clone(), why));
+                    let mut damage = self.damage.lock();
+                    self.missing.by_blob[blob].1.iter().for_each(|piece| damage.add_file(&piece.file, &why));
                 }
                 content => self.write(blob, &content?)?,
             }

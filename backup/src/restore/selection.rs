@@ -40,6 +40,9 @@ pub(super) trait Visitor {
 
     fn enter(&mut self, path: &Path) -> Result<(), ResticError>;
 
+    /// The list of a folder's entries is damaged in a snapshot. The walk goes on with what the others have.
+    fn damaged_folder(&mut self, path: &Path, why: String);
+
     fn leave(&mut self, _path: &Path, _folder: Entry) -> Result<(), ResticError> {
         Ok(())
     }
@@ -56,15 +59,24 @@ pub(super) struct Child {
     pub trees: Vec<BlobName>,
 }
 
-/// The entries of a folder, sorted. Where they are `messages`, names that differ only in their flags are the same.
+/// The entries of a folder, sorted. Where they are `messages`, names that differ only in their flags are the same. A
+/// version of the folder that is damaged is left out, and the reason put into `damage`.
 pub(super) fn children(
     session: &mut ReadSession,
     trees: &[BlobName],
     messages: bool,
+    damage: &mut Option<String>,
 ) -> Result<Vec<Child>, ResticError> {
     let mut all: BTreeMap<Vec<u8>, Child> = BTreeMap::new();
     for tree in trees {
-        for entry in session.tree(*tree)? {
+        let entries = match session.tree(*tree) {
+            Err(ResticError::Damaged(why)) => {
+                damage.get_or_insert(why);
+                continue;
+            }
+            entries => entries?,
+        };
+        for entry in entries {
             let key = if messages { maildir::message_id(&entry.name) } else { entry.name.as_bytes() };
             let subtree = entry.subtree;
             let child = all.entry(key.to_vec()).or_insert(Child { entry, trees: Vec::new() });
@@ -101,8 +113,9 @@ pub(super) fn walk(
     visitor: &mut impl Visitor,
 ) -> Result<(), ResticError> {
     let root = Level { path: Path::new(""), wanted: &parts(&selection.path), present: None, kept: None };
-    let entries = children(session, &selection.trees, false)?;
-    Walk { session, merged: selection.present.as_ref(), visitor }.folder(root, entries)
+    let mut walk = Walk { session, merged: selection.present.as_ref(), visitor };
+    let entries = walk.children(root.path, &selection.trees, false)?;
+    walk.folder(root, entries)
 }
 
 struct Walk<'a, V> {
@@ -123,6 +136,20 @@ struct Level<'a> {
 }
 
 impl<V: Visitor> Walk<'_, V> {
+    fn children(
+        &mut self,
+        path: &Path,
+        trees: &[BlobName],
+        messages: bool,
+    ) -> Result<Vec<Child>, ResticError> {
+        let mut damage = None;
+        let entries = children(self.session, trees, messages, &mut damage)?;
+        if let Some(why) = damage {
+            self.visitor.damaged_folder(path, why);
+        }
+        Ok(entries)
+    }
+
     fn folder(&mut self, level: Level<'_>, mut entries: Vec<Child>) -> Result<(), ResticError> {
         let Level { path, wanted, mut present, kept } = level;
         let failed = |e| ResticError::of_file(path, e);
@@ -159,7 +186,7 @@ impl<V: Visitor> Walk<'_, V> {
             let has_messages = is_mail && maildir::has_messages(&entry.name);
             // Deliveries that were under way.
             let trees = if is_mail && entry.name == "tmp" { &[] } else { trees.as_slice() };
-            let mut inside = children(self.session, trees, has_messages)?;
+            let mut inside = self.children(&path, trees, has_messages)?;
             if has_messages {
                 inside.retain(|child| {
                     let id = maildir::message_id(&child.entry.name);

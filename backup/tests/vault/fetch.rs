@@ -177,6 +177,10 @@ async fn every_kind_of_file_comes_back_and_links_and_holes_take_no_space() {
     assert!(!at("d/link-0").exists());
     assert_eq!(at("d/link-0.damaged").metadata().unwrap().permissions().mode() & 0o777, 0);
     assert_eq!(fs::read(at("d/text")).unwrap(), fs::read(it.source.join("d/text")).unwrap());
+    let (progress, deleted) = (Arc::default(), restore::DamagedFiles::Deleted);
+    let damage = contents.fetch_intact(&it.all, &it.target, &progress, deleted).await.unwrap();
+    assert_eq!(damage.files.len(), 10, "each of its names");
+    assert!(!at("linked").exists() && !at("d/link-0.damaged").exists() && at("d/text").exists());
 }
 
 fn largest_file(dir: &Path) -> PathBuf {

@@ -149,6 +149,8 @@ impl State {
         };
         let merges = restore.wish.path.is_some();
         let source = restore.source.as_ref().filter(|_| stage != RestoreStage::Undoing);
+        let remarks = source.iter().flat_map(|source| &source.remarks);
+        let remarks = remarks.fold(String::new(), |all, remark| all + ". " + remark);
         let source = source.map(|source| format!(" (from {source})")).unwrap_or_default();
         restore.trouble.clear();
         restore.is_since |= stage.is_before_the_swap() && earlier;
@@ -178,7 +180,12 @@ impl State {
             }
         }
         if let Some(words) = words {
-            self.record_event(at, Weight::Mail, &event_key(service), format!("{service}{source}: {words}"));
+            self.record_event(
+                at,
+                Weight::Mail,
+                &event_key(service),
+                format!("{service}{source}: {words}{remarks}"),
+            );
         }
         Ok(Outcome::Done)
     }
@@ -257,7 +264,8 @@ mod tests {
         let mut state = serving_home(3, 1);
         order(&mut state, RestoreOrder::Begin { wish: wish(Some("box/marie")) });
         let (friend, snapshot) = ("alice".parse().unwrap(), "0123abcd".into());
-        let source = crate::restore::RestoreSource { friend, snapshot, made_ms: 1_795_629_600_000 };
+        let source =
+            crate::restore::RestoreSource { friend, snapshot, made_ms: 1_795_629_600_000, remarks: vec![] };
         refused(order(&mut state, RestoreOrder::Chosen { number: 2, source: source.clone() }), "is over");
         order(&mut state, RestoreOrder::Chosen { number: 1, source: source.clone() });
         ended(&mut state, 1, false);

@@ -50,6 +50,9 @@ pub struct RestoreArgs {
     /// Restore into this folder, and leave the service as it is.
     #[arg(long, value_name = "DIR")]
     to: Option<PathBuf>,
+    /// Finish without the files that are damaged in the backup, and name them.
+    #[arg(long, conflicts_with_all = ["to", "keep", "undo", "cancel"])]
+    accept_damaged: bool,
     /// Keep the result of the last restore, and delete the files that it replaced.
     #[arg(long, conflicts_with_all = ["undo", "cancel", "from", "snapshot", "as_of", "path", "to"])]
     keep: bool,
@@ -81,18 +84,26 @@ pub fn main(paths: &Paths, args: RestoreArgs) -> Result<(), CommandError> {
         }
         None => args.path,
     };
-    let wish = RestoreOptions { from: args.from, snapshot: args.snapshot, as_of_s, path, deleted_since_s };
+    let wish = RestoreOptions {
+        from: args.from,
+        snapshot: args.snapshot,
+        as_of_s,
+        path,
+        deleted_since_s,
+        accept_damaged: args.accept_damaged,
+    };
     if let Some(dir) = args.to {
         let dir =
             std::path::absolute(&dir).map_err(|e| CommandError::new(format!("{}: {e}", dir.display())))?;
         return into_folder(paths, service, wish, dir);
     }
+    let mut is_source_unknown = false;
     let ask = match (args.keep, args.undo, args.cancel) {
         (true, ..) => RestoreRequest::Keep,
         (_, true, _) => RestoreRequest::Undo,
         (_, _, true) => RestoreRequest::Cancel,
         _ => {
-            announce(paths, &service, args.part.as_deref(), &wish)?;
+            is_source_unknown = !announce(paths, &service, args.part.as_deref(), &wish)?;
             RestoreRequest::Begin { wish }
         }
     };
@@ -112,6 +123,12 @@ pub fn main(paths: &Paths, args: RestoreArgs) -> Result<(), CommandError> {
         }
     }
     client::ask(paths, &Request::Restore { service: service.clone(), ask })?;
+    if is_source_unknown {
+        eprintln!(
+            "Can't tell yet which backup will be used. The restore has begun, and `thermidor status` names the backup \
+             once it is chosen."
+        );
+    }
     if starts_empty {
         eprintln!(
             "{service} starts EMPTY. `thermidor restore {service}` can still restore its data from before the home \
@@ -125,16 +142,17 @@ pub fn main(paths: &Paths, args: RestoreArgs) -> Result<(), CommandError> {
     follow(paths, &service, begins)
 }
 
-/// Says which backup will be used. Fails if it lacks what is wanted, before anything has begun.
+/// Says which backup will be used, and returns whether that is known yet. Fails if it lacks what is wanted, before
+/// anything has begun.
 fn announce(
     paths: &Paths,
     service: &ServiceName,
     part: Option<&str>,
     wish: &RestoreOptions,
-) -> Result<(), CommandError> {
+) -> Result<bool, CommandError> {
     let request = Request::FindBackup { service: service.clone(), wish: wish.clone() };
     let Some(FoundBackup { source, files, bytes, remark }) = client::wait_for(paths, &request)? else {
-        return Ok(());
+        return Ok(false);
     };
     let what =
         part.or(wish.path.as_deref()).map_or(service.to_string(), |part| format!("{part} of {service}"));
@@ -148,7 +166,7 @@ fn announce(
             crate::format::bytes(bytes)
         ),
     }
-    Ok(())
+    Ok(true)
 }
 
 /// The restore for which the service waits, if it does.
@@ -223,6 +241,7 @@ fn follow(paths: &Paths, service: &ServiceName, begins: bool) -> Result<(), Comm
                  since that backup, are kept: `thermidor restore {service} --undo` puts them back, `--keep` deletes \
                  them for good."
             );
+            source.iter().flat_map(|source| &source.remarks).for_each(|remark| eprintln!("{remark}."));
             return Ok(());
         }
         if !line.trouble.is_empty() {

@@ -82,7 +82,10 @@ fn pairs_to_change(state: &State, asked: &ChangeRequest) -> Result<Vec<JobKey>, 
         return Err(CommandError::new(format!(
             "{subject} was never restored after the home's recovery, and a repair would delete its damaged backups"
         ))
-        .with_hint(format!("restore it first; `thermidor restore {subject} --to FOLDER` saves what is intact")));
+        .with_hint(format!(
+            "restore it first: `thermidor restore {subject}`, with `--from OTHER` for another friend's backup, or with \
+             `--accept-damaged` to do without the damaged files; `--to FOLDER` saves what is intact"
+        )));
     }
     let pairs: Vec<JobKey> = match &asked.at {
         // Also without a record: a friend keeps what it had before the homes were paired again.
@@ -250,5 +253,16 @@ mod tests {
             ways.len() == 1 && ways[0].contains("`thermidor backup forget films --at alice`"),
             "{ways:?}"
         );
+    }
+
+    #[test]
+    fn a_service_that_was_never_restored_is_not_repaired() {
+        let mut state = with_films();
+        state.unrestored.insert(ServiceName::new("mail").unwrap(), 5);
+        let asked =
+            ChangeRequest { subject: service("mail"), at: None, change: BackupChange::Repair, dry_run: true };
+        let refused = pairs_to_change(&state, &asked).unwrap_err();
+        assert!(refused.text.contains("was never restored"), "{}", refused.text);
+        assert!(refused.hint.unwrap().contains("--accept-damaged"));
     }
 }

@@ -4,7 +4,7 @@ use crate::api::{CommandError, RestoreRequest};
 use crate::daemon::command_support::older_member;
 use std::path::{Component, Path};
 use thermidor_backup::restic::SnapshotId;
-use thermidor_model::restore::{RESTORES_NAME_SOURCE, RestoreOptions, RestoreOrder};
+use thermidor_model::restore::{RESTORES_ACCEPT_DAMAGE, RESTORES_NAME_SOURCE, RestoreOptions, RestoreOrder};
 use thermidor_model::{ServiceName, State};
 
 /// What a request stands for.
@@ -30,6 +30,9 @@ pub(super) fn resolve_options(
     wish: RestoreOptions,
 ) -> Result<RestoreOptions, CommandError> {
     let mut wish = validate_request(state, service, wish)?;
+    if wish.accept_damaged && state.feature_level < RESTORES_ACCEPT_DAMAGE {
+        return Err(older_member());
+    }
     if wish.deleted_since_s.is_none() {
         return Ok(merging(state, service, wish));
     }

@@ -2,19 +2,26 @@
 //! attempt goes on from what is there, also on another radiator.
 
 use super::daemon_parts::Restores;
+use super::damaged_names::{damaged_names, first_names};
 use super::find_snapshot::MissingPath;
 use super::friend_backups::ReadPurpose;
 use super::plan::RestorePlan;
 use super::progress::report_progress_of;
 use super::stages::{Place, places};
-use crate::clock::timestamp;
+use crate::clock::{timestamp, within};
 use anyhow::Context as _;
 use std::sync::Arc;
+use std::time::Duration;
 use thermidor_backup::restic::{ContentSize, ResticError};
-use thermidor_backup::restore::{self, FetchProgress, PresentFiles, Selection};
+use thermidor_backup::restore::{self, DamagedFiles, FetchProgress, PresentFiles, Selection};
 use thermidor_host::disk_space::DiskSpace;
-use thermidor_model::restore::{RESTORES_NAME_SOURCE, Restore, RestoreOptions, RestoreOrder};
-use thermidor_model::{ServiceName, State};
+use thermidor_model::restore::{
+    RESTORES_ACCEPT_DAMAGE, RESTORES_NAME_SOURCE, Restore, RestoreOptions, RestoreOrder,
+};
+use thermidor_model::{Command, ServiceName, State};
+
+/// Time limit for recording which files are left out.
+const RECORD_MAX: Duration = Duration::from_secs(10);
 
 /// What is fetched for one volume.
 struct VolumeFetch {
@@ -36,10 +43,15 @@ impl Restores {
         let Restore { number, ref wish, .. } = *wanted;
         let plan =
             self.plan(state, service, wish, held.then_some(wanted.begun_ms), ReadPurpose::Home).await?;
-        let (offer, source) = (&plan.offer, plan.offer.source());
+        let (offer, mut source) = (&plan.offer, plan.offer.source());
+        let has_remarks = state.feature_level >= RESTORES_ACCEPT_DAMAGE;
+        if has_remarks {
+            let remark = |friend| format!("The backups at {friend} were not available, and may be newer");
+            source.remarks = offer.absent.iter().map(remark).collect();
+        }
         tracing::info!(%service, "restoring from {source}{}", offer.remark());
         if state.feature_level >= RESTORES_NAME_SOURCE && wanted.source.as_ref() != Some(&source) {
-            self.tell_restore(service, RestoreOrder::Chosen { number, source }).await;
+            self.tell_restore(service, RestoreOrder::Chosen { number, source: source.clone() }).await;
         }
         let fetches = self.make_room(state, service, wish, &plan).await?;
         if !wanted.trouble.is_empty() {
@@ -52,17 +64,42 @@ impl Restores {
         let total = fetches.iter().map(|fetch| fetch.bytes).sum();
         let (counter, progress) = (self.progress.begin(service, total), Arc::<FetchProgress>::default());
         let contents = offer.backups.contents().await?;
+        // Bringing deleted files back replaces nothing, so one damaged backup among many needs no decision.
+        let accepts_damage = has_remarks && (wish.accept_damaged || wish.deleted_since_s.is_some());
         let fetch_all = async {
+            let mut left_out = Vec::new();
             for VolumeFetch { place, selection, .. } in &fetches {
-                if let Err(e) = contents.fetch(selection, &place.root.join(restore::STAGING), &progress).await
-                {
+                let staging = place.root.join(restore::STAGING);
+                let fetched = match accepts_damage {
+                    true => {
+                        let damage =
+                            contents.fetch_intact(selection, &staging, &progress, DamagedFiles::Deleted);
+                        damage.await.map(|damage| left_out.extend(damaged_names(&damage)))
+                    }
+                    false => contents.fetch(selection, &staging, &progress).await,
+                };
+                if let Err(e) = fetched {
                     return Err(not_brought(place, offer.explain(service, e)).await);
                 }
                 place.run(restore::sync_staging).await?;
             }
-            Ok(())
+            Ok(left_out)
         };
-        report_progress_of(fetch_all, &progress, total, |counted| counter.set(counted)).await?;
+        let left_out =
+            report_progress_of(fetch_all, &progress, total, |counted| counter.set(counted)).await?;
+        if !left_out.is_empty() {
+            left_out
+                .iter()
+                .for_each(|name| tracing::warn!(%service, "damaged in the backup, and left out: {name}"));
+            source.remarks.push(format!("Damaged in the backup, and left out: {}", first_names(&left_out)));
+            // The restore must not end without saying so.
+            let command =
+                Command::Restore { service: service.clone(), order: RestoreOrder::Chosen { number, source } };
+            self.node
+                .propose(command, within(RECORD_MAX))
+                .await
+                .context("can't record which files are damaged")?;
+        }
         Ok(state
             .unrestored_since(service)
             .and_then(timestamp)
@@ -92,12 +129,25 @@ impl Restores {
             let needed = needed.map_err(|e| offer.explain(service, e)).context(place.volume.clone())?;
             if only_deleted && needed.names == 0 {
                 let part = state.part_at(service, wish.path.as_deref().unwrap_or_default());
+                let damaged =
+                    if needed.is_damaged { " Some of them are damaged: try `--from OTHER`." } else { "" };
                 return Err(MissingPath(format!(
-                    "nothing that {}'s backups since that time have of {part} is missing now. If it was deleted \
+                    "nothing that {}'s backups since that time have of {part} is missing now.{damaged} If it was deleted \
                      earlier, give an earlier time",
                     offer.vault
                 ))
                 .into());
+            }
+            if needed.is_damaged && needed.names == 0 {
+                // Not even with --accept-damaged: that would put an empty volume in the place of the present one.
+                let error =
+                    anyhow::Error::new(ResticError::Damaged("its list of files can't be read".into()));
+                return Err(error.context(format!(
+                    "nothing of {} can be restored from {}: choose another one of `thermidor backup ls {service}` with \
+                     `--from OTHER` or `--snapshot ID`",
+                    place.volume,
+                    offer.source()
+                )));
             }
             let free = place.run(|root| restore::free_for_restore(root, restore::STAGING)).await?;
             if let Err(short) = restore::check_space(&needed.size, free) {

@@ -49,6 +49,8 @@ pub(super) struct SnapshotOffer {
     partial: Option<Snapshot>,
     /// The latest time of any snapshot there.
     latest: Timestamp,
+    /// Friends that should have backups too, and did not show them.
+    pub absent: Vec<HomeName>,
     pub backups: FriendBackups,
 }
 
@@ -106,7 +108,10 @@ impl Restores {
         let best = offers
             .into_iter()
             .max_by_key(|offer| (!offer.is_since, !offer.snapshot.is_ahead(now), offer.snapshot.time));
-        let Some(best) = best else { return Err(nothing(service, wish, lost, &seen)) };
+        let Some(mut best) = best else { return Err(nothing(service, wish, lost, &seen)) };
+        let absent =
+            seen.iter().filter(|seen| seen.is_meant && seen.shown.is_err() && wish.snapshot.is_none());
+        best.absent = absent.map(|seen| seen.friend.clone()).collect();
         // Somebody who names a snapshot knows which one is wanted.
         if wish.is_open() {
             let before = match lost {
@@ -189,7 +194,16 @@ impl Restores {
         };
         let is_since = began.is_some_and(|began| snapshot.time >= began);
         let (vault, since) = (friend.clone(), since.0.filter(|_| !is_since));
-        Ok(Some(SnapshotOffer { vault, snapshot, is_since, since, partial, latest, backups }))
+        Ok(Some(SnapshotOffer {
+            vault,
+            snapshot,
+            is_since,
+            since,
+            partial,
+            latest,
+            absent: Vec::new(),
+            backups,
+        }))
     }
 }
 
@@ -427,16 +441,21 @@ impl SnapshotOffer {
     /// The backup as the home's state and commands name it.
     pub fn source(&self) -> RestoreSource {
         let made_ms = self.snapshot.time.as_millisecond().try_into().unwrap_or_default();
-        RestoreSource { friend: self.vault.clone(), snapshot: short_id(&self.snapshot).to_owned(), made_ms }
+        RestoreSource {
+            friend: self.vault.clone(),
+            snapshot: short_id(&self.snapshot).to_owned(),
+            made_ms,
+            remarks: Vec::new(),
+        }
     }
 
-    /// The size of a path in the snapshot.
+    /// The size of a path in the snapshot, as far as it can be read: only fetching it fails because of damage.
     pub async fn size(&self, path: &str) -> anyhow::Result<ListedSize> {
         self.size_in(&self.snapshot, path).await
     }
 
     async fn size_in(&self, snapshot: &Snapshot, path: &str) -> anyhow::Result<ListedSize> {
-        let size = self.backups.contents().await?.size(tree_of(snapshot)?, path).await;
+        let size = self.backups.contents().await?.readable_size(tree_of(snapshot)?, path).await;
         size.map_err(|e| self.backups.blame(e))
     }
 
@@ -444,7 +463,9 @@ impl SnapshotOffer {
     pub fn explain(&self, service: &ServiceName, error: ResticError) -> anyhow::Error {
         match error {
             ResticError::Damaged(_) => anyhow::Error::new(error).context(format!(
-                "{} can't be restored completely (`thermidor backup ls {service}` lists the others)",
+                "{} can't be restored completely. Run the same `thermidor restore {service}` with `--from OTHER` for \
+                 another friend's backup (`thermidor backup ls {service}` lists all), with `--to FOLDER` to save what \
+                 is intact, or with `--accept-damaged` to finish without the damaged files",
                 self.source()
             )),
             error => self.backups.blame(error),

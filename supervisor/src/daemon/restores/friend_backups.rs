@@ -83,7 +83,8 @@ impl BackupPlace<'_> {
                 return anyhow::Ok(None);
             };
             let all = Selection { trees: vec![tree_of(last)?], path: String::new(), present: None };
-            past.contents().await?.needed_space(&all).await?;
+            let needed = past.contents().await?.needed_space(&all).await?;
+            anyhow::ensure!(!needed.is_damaged, "parts of its last backup are gone");
             Ok(Some(past))
         };
         match past.await {

@@ -4,6 +4,7 @@
 mod commands;
 pub(crate) mod counters;
 mod daemon_parts;
+mod damaged_names;
 mod fill;
 mod find_snapshot;
 mod friend_backups;
@@ -170,6 +171,8 @@ impl Restores {
     }
 }
 
+#[cfg(test)]
+mod damage_tests;
 #[cfg(test)]
 mod part_tests;
 #[cfg(test)]

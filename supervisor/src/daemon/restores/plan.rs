@@ -89,7 +89,7 @@ impl Restores {
         if let Some(since_s) = wish.deleted_since_s {
             let is_complete = |snapshot: &Snapshot| offer.backups.is_complete(snapshot);
             let since = made_since(&offer.backups.snapshots, since_s, is_complete);
-            trees = since.iter().rev().map(tree_of).collect::<anyhow::Result<_>>()?;
+            trees = since.iter().rev().filter_map(|snapshot| snapshot.tree).collect();
             trees.dedup();
         }
         let is_wanted = |volume: &VolumeName| {
@@ -114,7 +114,14 @@ impl Restores {
         }
         let mut paths = Vec::new();
         for (volume, path) in wanted {
-            if offer.backups.contents().await?.has(&trees, &path).await.map_err(|e| offer.backups.blame(e))? {
+            if offer
+                .backups
+                .contents()
+                .await?
+                .has(&trees, &path)
+                .await
+                .map_err(|e| offer.explain(service, e))?
+            {
                 paths.push((volume, path));
             }
         }
