@@ -158,9 +158,41 @@ pub(super) fn from_output(words: &[String], repository: &Repository) -> ResticEr
 
 /// The most useful line, without passwords and of limited length: the one marked as fatal, or the last one.
 pub(super) fn main_error_line(words: &[String], repository: &Repository) -> String {
+    let words: Vec<String> = words.iter().flat_map(|line| plain_lines(line)).collect();
     let fatal = words.iter().find(|line| line.contains("Fatal: "));
     let line = fatal.or(words.iter().rev().find(|line| !line.trim().is_empty()));
     let text = line.map_or("no error text", |line| line.trim());
     let text = text.split_once("Fatal: ").map_or(text, |(_, rest)| rest);
     repository.redact(text).chars().take(TEXT_MAX).collect()
+}
+
+/// With `--json`, restic 0.18 prints its last error as JSON.
+fn plain_lines(line: &str) -> Vec<String> {
+    let json = serde_json::from_str::<serde_json::Value>(line).unwrap_or_default();
+    match json["message"].as_str().filter(|_| json["message_type"] == "exit_error") {
+        Some(message) => message.lines().map(str::to_owned).collect(),
+        None => vec![line.to_owned()],
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::repository::Secret;
+    use super::*;
+
+    #[test]
+    fn an_error_in_json_is_shown_as_its_text() {
+        let repository = Repository {
+            at: ([127, 0, 0, 1], 1).into(),
+            home: "bob".parse().unwrap(),
+            folder: crate::vault::Folder::new("mail").unwrap(),
+            password: None,
+            key: Secret::new("sesame"),
+            as_of: None,
+        };
+        let json = r#"{"message_type":"exit_error","code":1,"message":"Fatal: no \"luck\"\nat all"}"#;
+        for line in [json, r#"Fatal: no "luck""#] {
+            assert_eq!(from_output(&[line.into()], &repository).to_string(), r#"restic failed: no "luck""#);
+        }
+    }
 }
