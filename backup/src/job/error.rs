@@ -33,11 +33,11 @@ pub enum JobError {
     #[error(
         "{vault}'s vault {QUOTA_USED}: of its quota of {} MiB, {} MiB are used, and the next upload needs more than \
          the rest. {}",
-        quota >> 20, used.div_ceil(1 << 20), ways_to_room(subject, vault)
+        quota >> 20, used.div_ceil(1 << 20), ways_to_room(subject, vault, *is_first)
     )]
-    QuotaUsed { vault: HomeName, subject: Subject, quota: u64, used: u64 },
-    #[error("{vault}'s vault {QUOTA_USED}: its quota allows no more files. {}", ways_to_room(subject, vault))]
-    FileQuotaUsed { vault: HomeName, subject: Subject },
+    QuotaUsed { vault: HomeName, subject: Subject, quota: u64, used: u64, is_first: bool },
+    #[error("{vault}'s vault {QUOTA_USED}: its quota allows no more files. {}", ways_to_room(subject, vault, *is_first))]
+    FileQuotaUsed { vault: HomeName, subject: Subject, is_first: bool },
     /// The agreed share of this home's data waits for deletion already.
     #[error(
         "{0} accepts no more deletions for now: at most half of this home's data may wait for deletion there, for two \
@@ -83,7 +83,13 @@ pub enum JobError {
     Folder(String),
 }
 
-fn ways_to_room(subject: &Subject, vault: &HomeName) -> String {
+/// `is_first`: the subject has no backup there yet.
+fn ways_to_room(subject: &Subject, vault: &HomeName, is_first: bool) -> String {
+    if is_first {
+        return format!(
+            "Ask its person to raise `lend` in the vault's settings: the first backup of {subject} does not fit"
+        );
+    }
     format!(
         "Ask its person to raise `lend` in the vault's settings, or delete old backups, for example with `thermidor \
          backup forget {subject} --at {vault} --older-than 90d`"

@@ -172,7 +172,13 @@ impl VaultJob<'_> {
             let proof = proof_after_backup(record.proven, files.taken, index_size);
             self.read_back(record, proof).await
         };
-        self.explain(done.await).await
+        let mut done = self.explain(done.await).await;
+        if let Err(JobError::QuotaUsed { is_first, .. } | JobError::FileQuotaUsed { is_first, .. }) =
+            &mut done
+        {
+            *is_first = record.made.is_none();
+        }
+        done
     }
 
     /// Proves the last backup: compares what the vault shows, reads random parts of the repository back, and reads
@@ -208,10 +214,16 @@ impl VaultJob<'_> {
             }
         };
         match room.map(|room| (room.reached_limit(), room)) {
-            Ok((Some(ReachedLimit::Quota), room)) => {
-                Err(JobError::QuotaUsed { vault, subject, quota: room.quota, used: room.used })
+            Ok((Some(ReachedLimit::Quota), room)) => Err(JobError::QuotaUsed {
+                vault,
+                subject,
+                quota: room.quota,
+                used: room.used,
+                is_first: false,
+            }),
+            Ok((Some(ReachedLimit::FileQuota), _)) => {
+                Err(JobError::FileQuotaUsed { vault, subject, is_first: false })
             }
-            Ok((Some(ReachedLimit::FileQuota), _)) => Err(JobError::FileQuotaUsed { vault, subject }),
             Ok((Some(ReachedLimit::Disk), room)) => Err(JobError::DiskThere { vault, room }),
             Ok((Some(ReachedLimit::Files), _)) => Err(JobError::FilesThere { vault }),
             Ok((None, _)) => done,

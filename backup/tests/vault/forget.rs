@@ -108,3 +108,15 @@ async fn a_person_deletes_the_older_backups_and_then_all_with_their_folder() {
     assert_eq!((bob.usage().used, bob.usage().waiting), (0, 0));
     assert_eq!(bob.back_up(&gone, clock()).await.failure, None, "the service comes back");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_first_upload_beyond_the_quota_is_not_told_to_delete_old_backups() {
+    if skip("a_first_upload_beyond_the_quota_is_not_told_to_delete_old_backups") {
+        return;
+    }
+    let bob = Bob::new().await;
+    bob.agree(|terms| terms.quota = FILM / 2);
+    bob.film(0);
+    let full = bob.back_up(&BackupRecord::default(), clock()).await;
+    assert!(why(&full).0.ends_with("the first backup of mail does not fit"), "{full:?}");
+}
