@@ -272,4 +272,16 @@ mod tests {
         queue.left.insert((films, home("alice")), Instant::now());
         assert!(!begun(&state, &queue, ME, &[]).contains(&rest));
     }
+
+    #[test]
+    fn no_backup_begins_during_a_restore_not_even_a_requested_one() {
+        use thermidor_model::restore::{Restore, RestoreStage};
+        let (mut state, mut queue) = (two_friends([2 * HOUR, 0]), QueueState::default());
+        queue.ordered.insert(mail_at("carol"), Task::Backup);
+        let restore = Restore::new(1, Default::default(), false, NOW);
+        state.restores.insert(mail(), restore.clone());
+        assert_eq!(begun(&state, &queue, 1, &[]), [""; 0]);
+        state.restores.insert(mail(), Restore { stage: RestoreStage::Swapped, ..restore });
+        assert_ne!(begun(&state, &queue, 1, &[]), [""; 0]);
+    }
 }
