@@ -14,6 +14,9 @@ pub const RETRY_DEFAULT_MS: u64 = 120_000;
 /// The longest such pause, ms.
 pub const RETRY_MAX_MS: u64 = 2 * 3_600_000;
 
+/// From this feature level on, a record has the size of its backup, and says if only a part was restored as a test.
+pub const SIZES_ARE_RECORDED: u32 = 4;
+
 /// `backup:` of a service.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BackupSpec {
@@ -173,6 +176,9 @@ pub struct TestRestore {
     pub by_imap: Option<u64>,
     /// How long the service took to start with the restored files, ms; `None`: it was not started, or did not start.
     pub started_ms: Option<u64>,
+    /// The bytes of the whole backup, if only a random part was restored.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub part_of: Option<u64>,
     /// Set if the test failed.
     pub failure: Option<BackupFailure>,
 }
@@ -181,6 +187,9 @@ pub struct TestRestore {
 impl std::fmt::Display for TestRestore {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "{} files, {} MiB", self.files, self.bytes >> 20)?;
+        if let Some(whole) = self.part_of {
+            write!(f, ", a random part of {} MiB, so the service was not started", whole >> 20)?;
+        }
         match (self.by_imap, self.message_files) {
             (Some(shown), Some(lie)) if shown == lie => write!(f, ", {shown} messages by IMAP")?,
             (Some(shown), Some(lie)) => write!(f, ", {shown} messages by IMAP, {lie} message files")?,
@@ -225,6 +234,33 @@ pub struct BackupRecord {
     /// Names of keys that belong to an old recovery kit. The vault has not been asked to delete them yet.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub old_keys: BTreeSet<String>,
+    /// What the last snapshot contains.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub size: Option<BackupSize>,
+}
+
+/// How much a backup contains.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BackupSize {
+    pub files: u64,
+    pub bytes: u64,
+}
+
+impl BackupSize {
+    /// With fewer files than this their number says nothing.
+    const FEW: u64 = 16;
+
+    /// Under half of the files, or under a tenth of the bytes: a database is one file, however much it contains.
+    pub fn is_far_less_than(self, was: Self) -> bool {
+        (was.files >= Self::FEW && self.files.saturating_mul(2) < was.files)
+            || self.bytes.saturating_mul(10) < was.bytes
+    }
+}
+
+impl std::fmt::Display for BackupSize {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{} files, {} MiB", self.files, self.bytes >> 20)
+    }
 }
 
 /// Most names of doubtful packs that are stored.
@@ -256,6 +292,15 @@ impl ChallengeResults {
 }
 
 impl BackupRecord {
+    /// The record without what some member of a home with that feature level would drop.
+    pub fn at_feature_level(mut self, level: u32) -> Self {
+        if level < SIZES_ARE_RECORDED {
+            self.size = None;
+            self.drill = self.drill.map(|drill| TestRestore { part_of: None, ..drill });
+        }
+        self
+    }
+
     /// The record after a test restore. `failed`: why the restore counts as failed, and when that ends.
     pub fn after_test_restore(
         &self,
@@ -309,6 +354,10 @@ mod tests {
     fn a_test_restore_shows_both_message_counts_if_they_differ() {
         let mut test_restore = TestRestore { files: 214, bytes: 3 << 20, ..TestRestore::default() };
         assert_eq!(test_restore.to_string(), "214 files, 3 MiB");
+        assert_eq!(
+            TestRestore { part_of: Some(80 << 30), ..test_restore.clone() }.to_string(),
+            "214 files, 3 MiB, a random part of 81920 MiB, so the service was not started"
+        );
         (test_restore.message_files, test_restore.by_imap, test_restore.started_ms) =
             (Some(57), Some(57), Some(2140));
         assert_eq!(

@@ -123,6 +123,11 @@ async fn recover(paths: &Paths, wanted: RecoverGoal) -> Result<String, CommandEr
             desk.dir.display()
         );
     }
+    if unix_ms().saturating_sub(now) > HOME_EVERY_MS {
+        eprintln!(
+            "warning: this machine's clock is more than a day ahead of the friends', so theirs was used: check it"
+        );
+    }
     let options = RecoverOptions {
         data: paths.data.clone(),
         keys: ExportedKeys { authority_key_pem: found.authority_key_pem, home_keys: found.home_keys },
@@ -233,15 +238,24 @@ struct ExportOffer {
     home: HomeName,
     connection: VaultConnection,
     snapshot: Snapshot,
-    /// The later of this machine's clock and the friend's: the clock of a bare machine may be behind.
+    /// The vault's view that has it: of a past time, or the present one.
+    view: Option<u64>,
+    /// By this machine's clock or the friend's: the clock of a bare machine may be wrong.
     now: UnixMs,
 }
 
-/// The current time. This machine's clock is used unless it is behind the newest backup. Otherwise the friend's is
-/// used, but at most one day after that backup, because it may be ahead.
-fn no_earlier_than(newest: UnixMs, here: UnixMs, friends: UnixMs) -> UnixMs {
+/// The current time. If this machine's clock is behind the newest backup, the friend's is used, but at most one day
+/// after that backup, because it may be ahead. If both are after it and far apart, the earlier one is used: backups
+/// until a time in the future would pass for those of the lost home.
+fn plausible_now(newest: UnixMs, here: UnixMs, friends: UnixMs) -> UnixMs {
     const DAY_MS: UnixMs = 24 * 3_600_000;
-    if here > newest { here } else { friends.clamp(newest + 1, newest + DAY_MS) }
+    if here <= newest {
+        friends.clamp(newest + 1, newest + DAY_MS)
+    } else if friends > newest && here.saturating_sub(friends) > DAY_MS {
+        friends
+    } else {
+        here
+    }
 }
 
 impl ExportSearch<'_> {
@@ -267,7 +281,8 @@ impl ExportSearch<'_> {
                 }
             };
             let made = u64::try_from(offer.snapshot.time.as_millisecond()).unwrap_or_default();
-            let age = answers.now.saturating_sub(made);
+            // A friend's clock that is behind must not make an old backup look new.
+            let age = answers.now.max(unix_ms()).saturating_sub(made);
             // While all its friends are reachable a home has a newer backup than this. With --as-of the user chose the
             // time.
             if age > HOME_EVERY_MS && self.as_of.is_none() {
@@ -335,38 +350,59 @@ impl ExportSearch<'_> {
     ) -> Result<(HomeName, HomeName, Vec<ExportOffer>), String> {
         let connection = KitConnector(self.kit).open(addresses).await.map_err(|e| not_let_in(&e))?;
         let (vault, home) = (connection.vault.clone(), connection.home.clone());
-        let repository = self.repository(&connection)?;
-        let blamed = |why: &dyn std::fmt::Display| connection.last_error().unwrap_or_else(|| why.to_string());
-        let mut snapshots = match restic.snapshots(&repository).await {
-            Err(ResticError::Missing) => Vec::new(),
-            snapshots => snapshots.map_err(|e| blamed(&e))?,
-        };
-        // More than one, because an export that can't be read is replaced by the one before.
-        snapshots.reverse();
-        snapshots.truncate(3);
+        let mut snapshots = self.newest_in(restic, &connection, None).await;
+        // A view of the past has what was deleted since, but after two weeks it lacks the indexes that were replaced.
+        if self.as_of.is_some() {
+            snapshots = match (snapshots, self.newest_in(restic, &connection, self.as_of).await) {
+                (Ok(present), Ok(past)) => Ok([present, past].concat()),
+                (Ok(found), Err(why)) | (Err(why), Ok(found)) if found.is_empty() => Err(why),
+                (present, past) => present.or(past),
+            };
+        }
+        let snapshots = snapshots?;
         if snapshots.is_empty() {
             return Ok((vault, home, Vec::new()));
         }
-        eprintln!("{vault} has a backup of {home} from {}.", snapshots[0].time);
+        eprintln!("{vault} has a backup of {home} from {}.", snapshots[0].0.time);
         let friends =
             VaultClient::clock_at(connection.local_address(), &home, &vault).await.unwrap_or_default();
         // A snapshot from the future was made by a clock that was ahead.
-        let newest =
-            snapshots.iter().find(|s| !s.is_ahead(unix_ms().max(friends))).map(|s| s.time.as_millisecond());
+        let dated = snapshots.iter().filter(|(s, _)| !s.is_ahead(unix_ms().max(friends)));
+        let newest = dated.map(|(s, _)| s.time.as_millisecond()).max();
         let newest = newest.and_then(|ms| u64::try_from(ms).ok()).unwrap_or_default();
-        let now = no_earlier_than(newest, unix_ms(), friends);
-        let offer = |snapshot| ExportOffer {
+        let now = plausible_now(newest, unix_ms(), friends);
+        let offer = |(snapshot, view)| ExportOffer {
             vault: vault.clone(),
             home: home.clone(),
             connection: connection.clone(),
             snapshot,
+            view,
             now,
         };
         let offers = snapshots.into_iter().map(offer).collect();
         Ok((vault.clone(), home.clone(), offers))
     }
 
-    fn repository(&self, connection: &VaultConnection) -> Result<Repository, String> {
+    /// The last snapshots up to the wanted time in one view of a vault, the newest first, each with that view. More
+    /// than one, because an export that can't be read is replaced by the one before.
+    async fn newest_in(
+        &self,
+        restic: &Restic,
+        connection: &VaultConnection,
+        view: Option<u64>,
+    ) -> Result<Vec<(Snapshot, Option<u64>)>, String> {
+        let snapshots = match restic.snapshots(&self.repository(connection, view)?).await {
+            Err(ResticError::Missing) => Vec::new(),
+            snapshots => snapshots.map_err(|e| connection.last_error().unwrap_or_else(|| e.to_string()))?,
+        };
+        let is_wanted = |snapshot: &Snapshot| {
+            view.is_some()
+                || self.as_of.is_none_or(|end| i128::from(snapshot.time.as_second()) <= i128::from(end))
+        };
+        Ok(snapshots.into_iter().rev().filter(is_wanted).take(3).map(|snapshot| (snapshot, view)).collect())
+    }
+
+    fn repository(&self, connection: &VaultConnection, as_of: Option<u64>) -> Result<Repository, String> {
         let folder =
             Folder::new(FOLDER).ok_or_else(|| format!("invalid name of a vault's folder: {FOLDER}"))?;
         let key = self.kit.repository(&connection.vault).map_err(|e| e.to_string())?;
@@ -376,7 +412,7 @@ impl ExportSearch<'_> {
             folder,
             password: None,
             key,
-            as_of: self.as_of,
+            as_of,
         })
     }
 
@@ -387,7 +423,10 @@ impl ExportSearch<'_> {
             Restore { snapshot: offer.snapshot.id.clone(), target: target.clone(), only: None, verify: true };
         let blamed =
             |why: &dyn std::fmt::Display| offer.connection.last_error().unwrap_or_else(|| why.to_string());
-        restic.restore(&self.repository(&offer.connection)?, &restore).await.map_err(|e| blamed(&e))?;
+        restic
+            .restore(&self.repository(&offer.connection, offer.view)?, &restore)
+            .await
+            .map_err(|e| blamed(&e))?;
         let home = HomeExport::read_from(&target, self.kit).map_err(|e| chain(&e))?;
         if home.state.home.as_ref() != Some(&offer.home) {
             return Err("it belongs to another home".into());
