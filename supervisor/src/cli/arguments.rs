@@ -24,9 +24,12 @@ pub fn listen_address(given: Option<&str>) -> Result<SocketAddr, CommandError> {
             CommandError::new("can't detect this machine's address").with_hint("give it with `--listen IP`")
         });
     };
-    text.parse::<SocketAddr>()
-        .or_else(|_| text.parse::<IpAddr>().map(|ip| (ip, HOME_PORT).into()))
-        .map_err(|_| CommandError::new(format!("invalid address `{text}`")))
+    text.parse::<SocketAddr>().or_else(|_| text.parse::<IpAddr>().map(|ip| (ip, HOME_PORT).into())).map_err(
+        |_| {
+            CommandError::new(format!("invalid address `{text}`"))
+                .with_hint("give an IP address with an optional port, such as `--listen 192.168.1.11`")
+        },
+    )
 }
 
 /// The name that was given to this machine, or else its host name.
