@@ -1,19 +1,20 @@
 //! Members announce themselves in the local network and look for the others there (DNS-SD over multicast, RFC 6762 and
 //! 6763). So a home finds itself again when all of its addresses have changed at once, as with a new router.
 
+use crate::membership::machine_address::is_local_address;
 use crate::node::Node;
 use mdns_sd::{IfKind, IfPredicate, ResolvedService, ServiceDaemon, ServiceEvent, ServiceInfo};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use thermidor_model::NodeId;
 use tokio::time::{sleep, timeout};
 
 const SERVICE: &str = "_thermidor._tcp.local.";
 /// Letters of the home's identifier.
 const ID_LETTERS: usize = 16;
-/// How often to check whether the home's keys were replaced.
-const KEYS_EVERY: Duration = Duration::from_secs(60);
+/// How often to check whether the home's keys were replaced, or this machine has lost its address.
+const LOOK_EVERY: Duration = Duration::from_secs(10);
 /// The names of interfaces behind which are only this machine's containers and virtual machines.
 const INSIDE: [&str; 7] = ["docker", "br-", "veth", "virbr", "podman", "cni", "vnet"];
 
@@ -89,12 +90,14 @@ pub(crate) async fn follow(node: Node, port: u16) {
     }
 }
 
-/// Takes what the other members announce, until the home's keys are replaced.
+/// Takes what the other members announce, until the home's keys are replaced. It also ends now and then while this
+/// machine lacks its address: what was heard in the old network stays valid for minutes, and hides the new addresses.
 async fn listen(node: &Node, own_id: &str, found: &mdns_sd::Receiver<ServiceEvent>) {
-    while id(node) == own_id {
-        let service = match timeout(KEYS_EVERY, found.recv_async()).await {
+    let began = Instant::now();
+    while id(node) == own_id && (began.elapsed() < LOOK_EVERY || is_local_address(node.address().ip())) {
+        let service = match timeout(LOOK_EVERY, found.recv_async()).await {
             Ok(Ok(ServiceEvent::ServiceResolved(service))) => service,
-            Ok(Err(_)) => return sleep(KEYS_EVERY).await,
+            Ok(Err(_)) => return sleep(LOOK_EVERY).await,
             _ => continue,
         };
         let Some((member, mut addresses)) = member(&service, own_id) else { continue };
