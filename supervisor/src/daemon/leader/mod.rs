@@ -40,6 +40,9 @@ const FOLLOWING: Duration = Duration::from_secs(5);
 /// How long an action that failed is not tried again.
 const AGAIN: Duration = Duration::from_millis(100);
 
+/// A leader that is cut off fails in every round, for as long as that lasts.
+const WARN_EVERY: Duration = Duration::from_secs(60);
+
 /// Pause before the other members are asked for the time again.
 const CLOCK_AGAIN: Duration = Duration::from_secs(1);
 
@@ -68,6 +71,8 @@ struct LeaderMemory {
     reasons: BTreeMap<ServiceName, Reason>,
     /// Actions that failed, and when.
     failed: Vec<(Action, Instant)>,
+    /// When a failed action was last logged as a warning.
+    warned: Option<Instant>,
     /// The last round found nothing to do, and nothing that becomes due with time alone.
     at_rest: bool,
 }
@@ -82,6 +87,7 @@ impl LeaderMemory {
             known: KnownSince::default(),
             reasons: BTreeMap::new(),
             failed: Vec::new(),
+            warned: None,
             at_rest: false,
         }
     }
@@ -362,10 +368,13 @@ impl Leader {
         };
         if let Some(why) = failed {
             // A later round computes the action again from the state of that time.
-            warn!(?action, "can't carry out a planned action: {why}");
-            if let Ok(mut book) = self.book(leadership) {
-                book.failed.push((action, Instant::now()));
+            debug!(?action, "a planned action failed: {why}");
+            let Ok(mut book) = self.book(leadership) else { return };
+            if book.warned.is_none_or(|at| at.elapsed() > WARN_EVERY) {
+                warn!(?action, "can't carry out a planned action: {why}");
+                book.warned = Some(Instant::now());
             }
+            book.failed.push((action, Instant::now()));
         }
     }
 }
