@@ -18,3 +18,4 @@ pub mod probe;
 pub mod recipe;
 mod threads;
 pub mod volume;
+pub mod volume_locks;

@@ -1,6 +1,8 @@
 //! Two or three ingresses on their own loopback addresses, with real TLS between them: which connections pass, are
 //! parked, cut or refused.
 
+#[path = "ingress/failed_volume.rs"]
+mod failed_volume;
 #[path = "ingress/floating.rs"]
 mod floating;
 #[path = "ingress/handover.rs"]

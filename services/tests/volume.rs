@@ -19,6 +19,7 @@ use std::sync::mpsc::channel;
 use thermidor_model::Outcome;
 use thermidor_model::telemetry::ReplicaState;
 use thermidor_services::volume::control::VolumeControl;
+use thermidor_services::volume_locks::ServiceVolumes;
 
 const MIB: u64 = 1 << 20;
 const SIZE: u64 = 64 * MIB;
@@ -242,6 +243,11 @@ fn a_late_record_does_not_replace_a_newer_one() {
     assert!(home.status(1).set_version >= newer.set_version, "{} was taken back", newer.set_version);
 }
 
+/// What the ingress sees of the first epoch, on the radiator with this mountpoint.
+fn first_locks(mount: &std::path::Path) -> ServiceVolumes {
+    ServiceVolumes::open(mount.ancestors().nth(3).unwrap(), "mail", 1).unwrap()
+}
+
 #[test]
 fn synced_data_survives_a_killed_active() {
     if skip("synced_data_survives_a_killed_active") {
@@ -254,6 +260,7 @@ fn synced_data_survives_a_killed_active() {
     // During a write that nothing waits for.
     std::fs::write(mount.join("unsynced"), vec![5; 3 * MIB as usize]).unwrap();
     home.kill(1);
+    assert!(!first_locks(&mount).are_served(), "the service's clients are cut off");
     let mount = home.attach(2).unwrap();
     has_all(&mount, 0..20);
     deliver(&mount, 20..25).unwrap();
@@ -351,7 +358,10 @@ fn a_full_disk_ends_the_active_and_loses_nothing() {
         (0..30).try_for_each(|_| file.write_all(&noise))?;
         file.sync_all()
     };
+    let locks = first_locks(&mount);
+    assert!(locks.are_served());
     assert!(fill().is_err(), "a full disk acknowledged");
+    assert!(!locks.are_served(), "clients are cut off before the service sees an error");
     home.until("the device is taken away", || home.status(1).state != ReplicaState::Active);
     assert!(home.failure_text(1).contains("the disk is full"), "{}", home.failure_text(1));
     assert!(home.status(1).report().disk_full);

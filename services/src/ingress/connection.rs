@@ -121,6 +121,7 @@ async fn park_and_copy(
     let mut turn = None;
     let parked = Instant::now();
     let mut park_max = Duration::ZERO;
+    let mut counted_as_parked = None;
     let mut pause = PAUSE_MIN;
     for attempt in 0.. {
         let routes = table.borrow_and_update().clone();
@@ -142,6 +143,7 @@ async fn park_and_copy(
                 Ok(connected)
             } => match tried {
                 Ok(Connected { mut upstream, greeting, seat }) => {
+                    drop(counted_as_parked);
                     return copy_both_ways(client, &mut upstream, &greeting, &seat, &shared.leases).await;
                 }
                 Err(refused) => Some(refused),
@@ -158,6 +160,7 @@ async fn park_and_copy(
                 return SessionEnd::Closed;
             }
             tracing::debug!(%from, published, why = %refused, attempt, "parked");
+            counted_as_parked.get_or_insert_with(|| shared.parked.subscribe());
             // Only one of the connections parked at this port keeps trying; the others follow once it gets through.
             match &turn {
                 Some(_) => tokio::select! {

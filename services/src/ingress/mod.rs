@@ -54,6 +54,8 @@ const DIALS_MAX: usize = 8;
 
 /// How long open sessions may go on before the next ingress takes the sockets. New connections wait meanwhile.
 const DRAIN_MAX: Duration = Duration::from_secs(3);
+/// How long it waits before that for clients that are parked, which would else be refused.
+const DRAIN_PARKED_MAX: Duration = Duration::from_secs(30);
 
 /// How listening sockets pass from one ingress to the next, so that no connection is refused in between.
 #[derive(Debug, Default)]
@@ -126,6 +128,8 @@ struct Shared {
     cuts: SessionRegistry,
     table: watch::Receiver<Arc<Routes>>,
     gates: Arc<Gates>,
+    /// Each parked client is one of its receivers.
+    parked: watch::Sender<()>,
     dials: Arc<Semaphore>,
     /// Those on the tunnel port.
     handshakes: UnfinishedHandshakes,
@@ -159,9 +163,10 @@ pub async fn run_until_handover(
     let shared = Shared {
         link: options.link.clone(),
         leases: Leases::new(&options.lease_page),
-        cuts: SessionRegistry::default(),
+        cuts: SessionRegistry::new(&options.run_dir),
         table,
         gates: Arc::default(),
+        parked: watch::Sender::new(()),
         dials: Arc::new(Semaphore::new(DIALS_MAX)),
         handshakes: UnfinishedHandshakes::default(),
         departures,
@@ -224,8 +229,11 @@ pub async fn run_until_handover(
     }
 
     let sockets = listeners.release();
-    let began = Instant::now();
-    while !listeners.are_idle() && began.elapsed() < DRAIN_MAX {
+    let (began, mut last_parked) = (Instant::now(), Instant::now());
+    while !listeners.are_idle() && last_parked.elapsed() < DRAIN_MAX {
+        if shared.parked.receiver_count() > 0 && began.elapsed() < DRAIN_PARKED_MAX {
+            last_parked = Instant::now();
+        }
         // An invalid table is reported by the next ingress.
         if let Some(Ok(routes)) = file.read_if_changed() {
             publish.send_replace(Arc::new(routes));

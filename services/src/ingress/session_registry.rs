@@ -1,8 +1,9 @@
 //! Keeps all open sessions by service and epoch, so that they can be cut at once when a lease ends, and checks the
-//! lease before every chunk of data.
+//! lease and the service's volumes before every chunk of data.
 
 use super::routes::Routes;
 use crate::lease_page::LeasePage;
+use crate::volume_locks::ServiceVolumes;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -49,11 +50,13 @@ pub struct SessionLease {
 struct Cut {
     token: CancellationToken,
     sessions: usize,
+    volumes: Arc<ServiceVolumes>,
 }
 
 /// All sessions of this ingress. Cheap to clone.
-#[derive(Clone, Default)]
+#[derive(Clone)]
 pub struct SessionRegistry {
+    run_dir: Arc<Path>,
     open: Arc<Mutex<BTreeMap<SessionLease, Cut>>>,
     entered: Arc<Notify>,
 }
@@ -63,23 +66,40 @@ pub struct SessionGuard {
     cuts: SessionRegistry,
     under: SessionLease,
     token: CancellationToken,
+    volumes: Arc<ServiceVolumes>,
 }
 
 impl SessionRegistry {
+    pub fn new(run_dir: &Path) -> Self {
+        Self { run_dir: run_dir.into(), open: Arc::default(), entered: Arc::default() }
+    }
+
+    fn volumes_of(&self, under: &SessionLease) -> ServiceVolumes {
+        if !under.leased {
+            return ServiceVolumes::default();
+        }
+        ServiceVolumes::open(&self.run_dir, under.service.as_str(), under.epoch).unwrap_or_else(|e| {
+            tracing::warn!(service = %under.service, error = %e, "can't watch the service's volumes");
+            ServiceVolumes::default()
+        })
+    }
+
     fn with<T>(&self, f: impl FnOnce(&mut BTreeMap<SessionLease, Cut>) -> T) -> T {
         f(&mut self.open.lock())
     }
 
     pub fn enter(&self, under: SessionLease) -> SessionGuard {
-        let token = self.with(|cuts| {
-            let cut = cuts
-                .entry(under.clone())
-                .or_insert_with(|| Cut { token: CancellationToken::new(), sessions: 0 });
+        let (token, volumes) = self.with(|cuts| {
+            let cut = cuts.entry(under.clone()).or_insert_with(|| Cut {
+                token: CancellationToken::new(),
+                sessions: 0,
+                volumes: Arc::new(self.volumes_of(&under)),
+            });
             cut.sessions += 1;
-            cut.token.clone()
+            (cut.token.clone(), cut.volumes.clone())
         });
         self.entered.notify_one();
-        SessionGuard { cuts: self.clone(), under, token }
+        SessionGuard { cuts: self.clone(), under, token, volumes }
     }
 
     /// Returns once a session was added since the last call.
@@ -98,8 +118,9 @@ impl SessionRegistry {
             cuts.retain(|under, cut| {
                 let older = routes.service(&under.service).is_none_or(|route| route.epoch > under.epoch);
                 let lost = older || (under.leased && !leases.hold(&under.service, under.epoch));
+                let lost = lost || !cut.volumes.are_served();
                 if lost {
-                    tracing::info!(service = %under.service, epoch = under.epoch, sessions = cut.sessions, "cut all sessions: the lease ended, or a newer epoch began");
+                    tracing::info!(service = %under.service, epoch = under.epoch, sessions = cut.sessions, "cut all sessions: the lease ended, a volume failed, or a newer epoch began");
                     cut.token.cancel();
                 }
                 !lost
@@ -117,6 +138,7 @@ impl SessionGuard {
     /// Whether data may pass now.
     pub fn open(&self, leases: &Leases) -> bool {
         !self.token.is_cancelled()
+            && self.volumes.are_served()
             && (!self.under.leased || leases.hold(&self.under.service, self.under.epoch))
     }
 }
@@ -160,7 +182,7 @@ mod tests {
             park_max_ms: None,
         };
         let table = |epoch| Routes { services: vec![route(epoch)], ..Routes::default() };
-        let cuts = SessionRegistry::default();
+        let cuts = SessionRegistry::new(dir.path());
         let under = |epoch, leased| SessionLease { service: mail.clone(), epoch, leased };
         let (here, through) = (cuts.enter(under(4, true)), cuts.enter(under(4, false)));
         drop(cuts.enter(under(4, true)));

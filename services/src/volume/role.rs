@@ -15,6 +15,7 @@ use super::trim::Trimming;
 use crate::error_chain::chain;
 use crate::lease_page::LeasePage;
 use crate::threads::blocking;
+use crate::volume_locks::VolumeLock;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -331,6 +332,9 @@ impl Process {
             (record, disk.clone())
         };
         let right = self.held_lease(&record.service, service_epoch)?;
+        let run_dir = &self.options.run_dir;
+        let lock = VolumeLock::take(run_dir, &right.service, service_epoch, self.options.name.as_str())
+            .map_err(|e| Refused::Failed(format!("can't write in {}: {e}", run_dir.display())))?;
         self.end_role(None).await;
         self.lengthen(&disk, record.size_bytes).await;
         let setting = PrimarySettings {
@@ -338,6 +342,7 @@ impl Process {
             volume: self.options.name.clone(),
             record,
             right,
+            lock,
             propose: self.options.propose.clone(),
             limits: self.limits(),
             pace: self.options.pace,

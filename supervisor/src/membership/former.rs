@@ -12,6 +12,7 @@ use thermidor_host::durable_file;
 use thermidor_model::VolumeName;
 use thermidor_services::volume::control::{ControlError, VolumeControl};
 use thermidor_services::volume::image::delete::{RemovalError, release};
+use thermidor_services::volume_locks;
 
 /// No volume has such a name.
 const PREFIX: &str = "former.";
@@ -125,6 +126,7 @@ impl Former {
                 .with_context(|| format!("can't remove {}", file.display()))?;
         }
         self.set_volumes_aside()?;
+        volume_locks::clear(run).with_context(|| format!("can't clear {}", run.display()))?;
         move_into(&data.join(CHALLENGES), &self.dir())?;
         let names = names_in(data)?;
         for stem in OF_MEMBERSHIP {

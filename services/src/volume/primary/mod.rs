@@ -9,6 +9,7 @@ use super::owner_lock::OwnerLock;
 use super::replica_session::Session;
 use crate::lease_page::LeasePage;
 use crate::volume::device::{Device, Done, Fault};
+use crate::volume_locks::VolumeLock;
 use bytes::Bytes;
 use owner::PrimaryOwner;
 use parking_lot::{Condvar, Mutex};
@@ -107,10 +108,29 @@ pub struct Primary {
     queue: SyncSender<PrimaryInput>,
     disk: Arc<Disk>,
     right: HeldLease,
-    fenced: Arc<AtomicBool>,
+    fenced: Arc<Fence>,
     unanswered: Arc<InFlightBytes>,
     view: Arc<Mutex<PrimaryView>>,
     thread: Mutex<Option<JoinHandle<()>>>,
+}
+
+/// Whether every request fails from now on.
+pub(in crate::volume) struct Fence {
+    is_set: AtomicBool,
+    lock: VolumeLock,
+}
+
+impl Fence {
+    /// Returns whether it was set before.
+    fn set(&self) -> bool {
+        // First, so that the service's clients are cut off before it sees an error.
+        self.lock.release();
+        self.is_set.swap(true, Ordering::AcqRel)
+    }
+
+    fn is_set(&self) -> bool {
+        self.is_set.load(Ordering::Acquire)
+    }
 }
 
 /// Counts the bytes of unanswered requests.
@@ -151,6 +171,7 @@ pub struct PrimarySettings {
     /// The volume's record as the local Raft node has applied it.
     pub record: Volume,
     pub right: HeldLease,
+    pub lock: VolumeLock,
     /// Proposes commands to Raft.
     pub propose: Propose,
     /// Limits of the replication protocol.
@@ -167,14 +188,15 @@ impl Primary {
         let (queue, arrivals) = sync_channel(QUEUE_MAX);
         let state = disk.image().state();
         let now = boottime_ns() / 1_000_000;
-        let PrimarySettings { node, volume, record, right, propose, limits, pace, runtime } = setting;
+        let PrimarySettings { node, volume, record, right, lock, propose, limits, pace, runtime } = setting;
         let started =
             replication::Primary::start(node, &volume, &record, state, right.until_ms(), limits, now);
         let (machine, effects) = match started {
             Ok(started) => started,
             Err(cannot) => return Ok(Err(cannot)),
         };
-        let (fenced, view) = (Arc::<AtomicBool>::default(), Arc::<Mutex<PrimaryView>>::default());
+        let fenced = Arc::new(Fence { is_set: AtomicBool::new(false), lock });
+        let view = Arc::<Mutex<PrimaryView>>::default();
         let owner_lock = OwnerLock::new(|owner_lock| PrimaryOwner {
             machine,
             disk: disk.clone(),
@@ -230,12 +252,12 @@ impl Primary {
 
     /// Whether it may answer requests now.
     pub fn serves(&self) -> bool {
-        !self.fenced.load(Ordering::Acquire) && self.right.holds()
+        !self.fenced.is_set() && self.right.holds()
     }
 
     /// Reads from the local image, which contains every acknowledged write.
     pub fn read(&self, into: &mut [u8], offset: u64) -> Result<(), Fault> {
-        if self.fenced.load(Ordering::Acquire) {
+        if self.fenced.is_set() {
             return Err(Fault::Failed);
         }
         // The owner decides later whether this error ends the service on this disk.
@@ -286,7 +308,7 @@ impl Primary {
     }
 
     fn ask(&self, op: DeviceOp, payload: Bytes, done: Done) {
-        if self.fenced.load(Ordering::Acquire) {
+        if self.fenced.is_set() {
             return done(Err(Fault::Failed));
         }
         if let Err(PrimaryInput::Device { done, .. }) =
@@ -303,7 +325,7 @@ impl Primary {
 
     /// Makes every request fail from now on.
     pub fn fence(&self, why: String) {
-        if !self.fenced.swap(true, Ordering::AcqRel) {
+        if !self.fenced.set() {
             enqueue(&self.queue, PrimaryInput::Fence(why));
         }
     }

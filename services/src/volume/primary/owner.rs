@@ -7,13 +7,12 @@ use super::super::io_threads::{Disk, error_text, failed};
 use super::super::owner_lock::OwnerLock;
 use super::super::replica_session::Session;
 use super::super::{Propose, Unknown};
-use super::{HeldLease, PrimaryInput, PrimaryView, deliver, enqueue};
+use super::{Fence, HeldLease, PrimaryInput, PrimaryView, deliver, enqueue};
 use crate::volume::device::{Done, Fault};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender};
 use std::time::{Duration, Instant};
 use thermidor_host::clock::boottime_ns;
@@ -44,7 +43,7 @@ pub(in crate::volume) struct PrimaryOwner {
     pub(in crate::volume) revoked: bool,
     /// Since when the role is ending.
     pub(in crate::volume) stopping: Option<Instant>,
-    pub(in crate::volume) fenced: Arc<AtomicBool>,
+    pub(in crate::volume) fenced: Arc<Fence>,
     pub(in crate::volume) view: Arc<Mutex<PrimaryView>>,
     pub(in crate::volume) propose: Propose,
     pub(in crate::volume) runtime: tokio::runtime::Handle,
@@ -128,7 +127,7 @@ impl PrimaryOwner {
     }
 
     fn end(mut self) {
-        self.fenced.store(true, Ordering::Release);
+        self.fenced.set();
         for (_, (_, done)) in self.waiting.drain() {
             done(Err(Fault::Failed));
         }
@@ -214,7 +213,7 @@ impl PrimaryOwner {
         if !self.revoked {
             tracing::warn!(why, "the device is cut off: every access to it fails");
             self.revoked = true;
-            self.fenced.store(true, Ordering::Release);
+            self.fenced.set();
             self.view.lock().fenced.get_or_insert_with(|| why.to_string());
             self.handle([PrimaryEvent::Lease { until_ms: 0 }]);
         }
@@ -223,7 +222,12 @@ impl PrimaryOwner {
     pub(in crate::volume) fn handle(&mut self, events: impl IntoIterator<Item = PrimaryEvent>) {
         let mut events: VecDeque<PrimaryEvent> = events.into_iter().collect();
         while let Some(event) = events.pop_front() {
-            for effect in self.machine.handle(boottime_ns() / 1_000_000, event) {
+            let effects = self.machine.handle(boottime_ns() / 1_000_000, event);
+            // Before any of them fails a request.
+            if effects.iter().any(|effect| matches!(effect, PrimaryEffect::Fenced { .. })) {
+                self.fenced.set();
+            }
+            for effect in effects {
                 self.execute(effect, &mut events);
             }
         }
@@ -303,7 +307,7 @@ impl PrimaryOwner {
         }
         done(Err(Fault::Failed));
         if ok {
-            self.fenced.store(true, Ordering::Release);
+            self.fenced.set();
             try_enqueue(&self.queue, PrimaryInput::Fence("the lease has ended".into()));
         }
     }

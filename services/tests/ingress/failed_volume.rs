@@ -1,0 +1,20 @@
+//! A service whose volume has failed may still answer.
+
+use super::*;
+use thermidor_services::volume_locks::VolumeLock;
+
+#[tokio::test]
+async fn nothing_that_a_service_says_after_its_volume_has_failed_reaches_a_client() {
+    let (backend, _) = echo("hello").await;
+    let home = Home::new(backend, false);
+    let lock = VolumeLock::take(home.radiators[0].dir.path(), "mail", 4, "box").unwrap();
+    let mut clients = [home.connect(1).await, home.connect(2).await];
+    for client in &mut clients {
+        reads(client, "hello").await;
+    }
+    lock.release();
+    for client in &mut clients {
+        let _it_may_be_cut_already = client.write_all(b"stored").await;
+        assert_eq!(rest(client).await.0, b"");
+    }
+}
