@@ -20,6 +20,8 @@ use thermidor_model::restore::{
 };
 use thermidor_model::{Command, ServiceName, State};
 
+/// Pause before damaged files are fetched once more.
+const DAMAGE_AGAIN: Duration = Duration::from_secs(if cfg!(test) { 0 } else { 60 });
 /// Time limit for recording which files are left out.
 const RECORD_MAX: Duration = Duration::from_secs(10);
 
@@ -62,31 +64,45 @@ impl Restores {
             .await;
         }
         let total = fetches.iter().map(|fetch| fetch.bytes).sum();
-        let (counter, progress) = (self.progress.begin(service, total), Arc::<FetchProgress>::default());
-        let contents = offer.backups.contents().await?;
+        let counter = self.progress.begin(service, total);
         // Bringing deleted files back replaces nothing, so one damaged backup among many needs no decision.
         let accepts_damage = has_remarks && (wish.accept_damaged || wish.deleted_since_s.is_some());
-        let fetch_all = async {
-            let mut left_out = Vec::new();
-            for VolumeFetch { place, selection, .. } in &fetches {
-                let staging = place.root.join(restore::STAGING);
-                let fetched = match accepts_damage {
-                    true => {
-                        let damage =
-                            contents.fetch_intact(selection, &staging, &progress, DamagedFiles::Deleted);
-                        damage.await.map(|damage| left_out.extend(damaged_names(&damage)))
+        let (mut left_out, mut read_anew) = (Vec::new(), None);
+        loop {
+            let progress = Arc::<FetchProgress>::default();
+            let contents = match &read_anew {
+                Some(contents) => contents,
+                None => offer.backups.contents().await?,
+            };
+            let fetch_all = async {
+                let mut left_out = Vec::new();
+                for VolumeFetch { place, selection, .. } in &fetches {
+                    let staging = place.root.join(restore::STAGING);
+                    let fetched = match accepts_damage {
+                        true => {
+                            let damage =
+                                contents.fetch_intact(selection, &staging, &progress, DamagedFiles::Deleted);
+                            damage.await.map(|damage| left_out.extend(damaged_names(&damage)))
+                        }
+                        false => contents.fetch(selection, &staging, &progress).await,
+                    };
+                    if let Err(e) = fetched {
+                        return Err(not_brought(place, offer.explain(service, e)).await);
                     }
-                    false => contents.fetch(selection, &staging, &progress).await,
-                };
-                if let Err(e) = fetched {
-                    return Err(not_brought(place, offer.explain(service, e)).await);
+                    place.run(restore::sync_staging).await?;
                 }
-                place.run(restore::sync_staging).await?;
+                Ok(left_out)
+            };
+            let found =
+                report_progress_of(fetch_all, &progress, total, |counted| counter.set(counted)).await?;
+            // The friend's disk may have failed only for a moment: damage counts once it is found twice.
+            let before = std::mem::replace(&mut left_out, found);
+            if left_out.is_empty() || left_out == before {
+                break;
             }
-            Ok(left_out)
-        };
-        let left_out =
-            report_progress_of(fetch_all, &progress, total, |counted| counter.set(counted)).await?;
+            tokio::time::sleep(DAMAGE_AGAIN).await;
+            read_anew = Some(offer.backups.read_contents().await?);
+        }
         if !left_out.is_empty() {
             left_out
                 .iter()

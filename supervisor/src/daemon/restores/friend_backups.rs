@@ -172,8 +172,12 @@ impl FriendBackups {
 
     /// The folders and files of the snapshots. The first call loads the repository's index.
     pub async fn contents(&self) -> anyhow::Result<&Contents> {
-        let open = async { self.restic.open(&self.repository, &self.cache).await.map(Contents::new) };
-        self.contents.get_or_try_init(|| open).await.map_err(|e| self.blame(e))
+        self.contents.get_or_try_init(|| self.read_contents()).await
+    }
+
+    /// The same with the index loaded anew.
+    pub async fn read_contents(&self) -> anyhow::Result<Contents> {
+        self.restic.open(&self.repository, &self.cache).await.map(Contents::new).map_err(|e| self.blame(e))
     }
 
     /// An error of reading, with the connection's reason for it.
