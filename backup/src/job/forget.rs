@@ -1,5 +1,6 @@
 //! Deletes backups because a person has asked for it: the older ones of a subject, or all of them.
 
+use super::retention::APART_MAX;
 use super::tidying::{Forget, UNFINISHED, is_unfinished};
 use super::{JobError, VaultJob, complete_record};
 use crate::restic::Snapshot;
@@ -22,6 +23,8 @@ impl VaultJob<'_> {
         let done = match what {
             Forget::Everything => self.forget_everything(&mut record, &now).await,
             Forget::Before(time) => match self.confirm_clock(now()).await {
+                // The time was computed on the machine where the command was typed.
+                Ok(there) if time > there + APART_MAX => Err(JobError::ClockUnconfirmed(self.vault.clone())),
                 Ok(_) => self.forget_before(time, lost_at, &mut record, &now).await,
                 Err(e) => Err(e),
             },

@@ -11,7 +11,7 @@ use thermidor_model::name::UnixMs;
 
 /// Two clocks that differ by no more than this, in ms, confirm each other. A clock that is set to local time
 /// does no harm.
-const APART_MAX: u64 = 24 * 3_600_000;
+pub(super) const APART_MAX: u64 = 24 * 3_600_000;
 
 impl VaultJob<'_> {
     /// Deletes old snapshots. restic computes the blobs that they free, a head without these is signed, and a signed

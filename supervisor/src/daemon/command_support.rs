@@ -18,6 +18,9 @@ use tokio_util::codec::{Framed, LinesCodec};
 /// How long a command may wait for a majority.
 pub(super) const COMMAND_TIMEOUT: Duration = Duration::from_secs(10);
 
+/// A clock that is further from the home's time can't name a day, ms.
+const CLOCKS_APART_MAX_MS: u64 = 86_400_000;
+
 /// How long the caller may take to accept a line of an answer.
 const TAKE_MAX: Duration = Duration::from_secs(30);
 
@@ -35,6 +38,17 @@ pub(super) fn find_volume<'a>(state: &'a State, volume: &VolumeName) -> Result<&
 pub(super) fn older_member() -> CommandError {
     CommandError::new("a radiator with an older version does not know this yet")
         .with_hint("`thermidor status` names it: upgrade it first")
+}
+
+/// Refuses an option that names a time, if this machine's clock is not that of most members.
+pub(super) async fn ensure_clock_agrees(node: &Node, option: &str) -> Result<(), CommandError> {
+    if node.home_time_ms().await.abs_diff(unix_ms()) <= CLOCKS_APART_MAX_MS {
+        return Ok(());
+    }
+    let text = format!(
+        "this machine's clock differs from the others' by more than a day, so `{option}` can't be used"
+    );
+    Err(CommandError::new(text).with_hint("`thermidor doctor` shows which clock to set"))
 }
 
 /// Proposes a command and reports the result in words.

@@ -8,7 +8,7 @@ use crate::api::CommandError;
 use crate::api::backup_change::{BackupChange, ChangeRequest};
 use crate::api::backups::StartedTasks;
 use crate::clock::{timestamp, within};
-use crate::daemon::command_support::to_json;
+use crate::daemon::command_support::{ensure_clock_agrees, to_json};
 use serde_json::Value;
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -27,6 +27,9 @@ const TELL_MAX: Duration = Duration::from_secs(10);
 pub async fn start_change(node: &Node, state: &State, asked: ChangeRequest) -> Result<Value, CommandError> {
     ensure_not_superseded(state)?;
     let pairs = pairs_to_change(state, &asked)?;
+    if matches!(asked.change, BackupChange::ForgetBefore(_)) {
+        ensure_clock_agrees(node, "--older-than").await?;
+    }
     let busy = running(node, state, &BTreeSet::new()).await;
     if let Some((subject, friend)) = pairs.iter().find(|pair| busy.contains(pair)) {
         return Err(CommandError::new(format!("the backups of {subject} at {friend} are being worked on"))

@@ -340,6 +340,9 @@ impl Leader {
         if let Action::Propose(Command::On { node }) = action
             && !self.is_time_to_switch_on(node).await
         {
+            if self.may_warn(leadership) {
+                warn!(node, "a radiator stays off: by the other members' clocks its time has not come");
+            }
             return tokio::time::sleep(CLOCK_AGAIN).await;
         }
         let barred = match self.stop_granting(leadership, &action) {
@@ -369,13 +372,22 @@ impl Leader {
         if let Some(why) = failed {
             // A later round computes the action again from the state of that time.
             debug!(?action, "a planned action failed: {why}");
-            let Ok(mut book) = self.book(leadership) else { return };
-            if book.warned.is_none_or(|at| at.elapsed() > WARN_EVERY) {
+            if self.may_warn(leadership) {
                 warn!(?action, "can't carry out a planned action: {why}");
-                book.warned = Some(Instant::now());
             }
-            book.failed.push((action, Instant::now()));
+            if let Ok(mut book) = self.book(leadership) {
+                book.failed.push((action, Instant::now()));
+            }
         }
+    }
+
+    fn may_warn(&self, leadership: &Leadership) -> bool {
+        let Ok(mut book) = self.book(leadership) else { return true };
+        let is_due = book.warned.is_none_or(|at| at.elapsed() > WARN_EVERY);
+        if is_due {
+            book.warned = Some(Instant::now());
+        }
+        is_due
     }
 }
 

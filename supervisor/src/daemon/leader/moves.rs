@@ -4,7 +4,7 @@ use super::{Leader, now};
 use crate::api::CommandError;
 use crate::api::status::LeaderView;
 use crate::clock::unix_ms;
-use crate::daemon::command_support::{member, propose_command};
+use crate::daemon::command_support::{ensure_clock_agrees, member, propose_command};
 use serde_json::Value;
 use std::time::{Duration, Instant};
 use thermidor_model::placement::{MoveObstacle, confined_services, move_obstacle};
@@ -16,9 +16,6 @@ use thermidor_raft::PeerCheck;
 /// How long a move waits for an obstacle to pass: a new leader, or a radiator that has just started, needs a moment.
 const PASSING_MAX: Duration = Duration::from_secs(8);
 const ASK_EVERY: Duration = Duration::from_millis(200);
-
-/// A clock that is further from the home's time can't name a day, ms.
-const CLOCKS_APART_MAX_MS: u64 = 86_400_000;
 
 impl Leader {
     /// Asks for a move, unless the radiator can't take the service.
@@ -56,12 +53,8 @@ impl Leader {
     pub async fn request_off(&self, radiator: &RadiatorName, off: Off) -> Result<Value, CommandError> {
         let state = self.node.state().borrow().clone();
         let node = member(&state, radiator)?;
-        if off.until_ms.is_some() && self.node.home_time_ms().await.abs_diff(unix_ms()) > CLOCKS_APART_MAX_MS
-        {
-            return Err(CommandError::new(
-                "this machine's clock differs from the others' by more than a day, so `--until` can't be used",
-            )
-            .with_hint("`thermidor doctor` shows which clock to set"));
+        if off.until_ms.is_some() {
+            ensure_clock_agrees(&self.node, "--until").await?;
         }
         let done = propose_command(&self.node, Command::Off { node, off }).await?;
         Ok(with_warnings(done, confined_services(&state, now(), node, off.power_off)))
