@@ -54,11 +54,16 @@ pub fn images(dir: &Path) -> Result<Vec<PathBuf>, RemovalError> {
     Ok(found)
 }
 
-/// Deletes the images whose header can't be read. They are kept for as long as their volume exists.
+/// For a volume that is deleted: deletes the images whose header can't be read, and frees the name `image`, which the
+/// next volume of that name would take.
 pub fn remove_damaged(dir: &Path) -> Result<(), RemovalError> {
     for path in images(dir)? {
-        if identity(&path).map_err(at(&path))?.is_none() {
-            fs::remove_file(&path).map_err(at(&path))?;
+        match identity(&path).map_err(at(&path))? {
+            None => fs::remove_file(&path).map_err(at(&path))?,
+            Some(id) if path.ends_with("image") => {
+                fs::rename(&path, path.with_extension(format!("{id}.aside"))).map_err(at(&path))?;
+            }
+            Some(_) => {}
         }
     }
     Ok(())
@@ -153,13 +158,12 @@ mod tests {
     #[test]
     fn a_damaged_image_goes_with_its_volume_but_not_with_a_replica() {
         let (_root, dir) = folder();
-        image(&dir.join("image"), 7);
+        image(&dir.join("image"), 8);
         fs::write(dir.join("image.6.damaged.aside"), "half a header").unwrap();
-        image(&dir.join("image.8.aside"), 8);
         remove(&dir, ReplicaId(7), true).unwrap();
         assert_eq!(images(&dir).unwrap().len(), 2);
         remove_damaged(&dir).unwrap();
-        assert_eq!(images(&dir).unwrap(), [dir.join("image.8.aside")]);
+        assert_eq!(images(&dir).unwrap(), [dir.join(format!("image.{}.aside", ReplicaId(8)))]);
     }
 
     #[test]
