@@ -78,9 +78,10 @@ soon() { # command...
     sleep 5
   done
 }
-is '[.volumes[0].replicas[] | select(.in_sync)] | length == 2'
+soon is '[.volumes[0].replicas[] | select(.in_sync)] | length == 2'
 
-say ballon "thermidor join $(thermidor invite 2>/dev/null | grep -o 'thermidor-1/[^ ]*')"
+token=$(thermidor invite)
+say ballon "thermidor join $token"
 hear $ballon joined
 sed -i '/^radiators:/a\  ballon: { heats: room, power: 250 }' home.yaml
 thermidor apply --yes home.yaml
@@ -114,12 +115,13 @@ stream() {
   wait
 }
 
-lost() {
+none_lost() { # sets `lost`
   local present
-  present=$(THERMIDOR_IMAP_PASSWORD=$password thermidor demo-client imap --to $salon:993 --user marie@maison.example)
-  jq -r '.[]' <<<"$present" | tr -d '<>' | sort | comm -13 - <(sort accepted) | wc -l
+  present=$(THERMIDOR_IMAP_PASSWORD=$password thermidor demo-client imap --to $salon:993 --user marie@maison.example) ||
+    return 1
+  lost=$(jq -r '.[]' <<<"$present" | tr -d '<>' | sort | comm -13 - <(sort accepted) | wc -l)
+  [ "$lost" = 0 ]
 }
-none_lost() { [ "$(lost)" = 0 ]; }
 
 password=lavande-et-thym-7
 thermidor secret set mail/marie <<<"$password"
@@ -129,18 +131,19 @@ soon test -s accepted
 step upgrade thermidor upgrade /media/packages/2.deb --timeout 10m
 touch enough
 wait $!
+lost=$(wc -l <accepted)
 soon none_lost || true
 cat refused declined
 echo "figure connections $(cat refused waited | wc -l)"
 echo "figure refused $(wc -l <refused)"
 echo "figure wait $(sort -n waited | tail -1)"
 echo "figure messages $(wc -l <accepted)"
-echo "figure lost $(lost)"
+echo "figure lost $lost"
 thermidor status
 is '.services[0].state == "runs"'
 [ ! -s refused ]
 ! grep ': 5' declined || exit 1
 [ "$(wc -l <accepted)" -gt 20 ]
-none_lost
+[ "$lost" = 0 ]
 say finished
 for address in $bureau $ballon; do hear "$address" checked; done
