@@ -317,7 +317,8 @@ async fn locks_of_a_killed_instance_do_not_block_the_next() {
 
     // As Dovecot writes them, with process 1 of this host, which exists again after the restart.
     let maildir = stage.folder("volume").join("boxes/marie/Maildir");
-    let held = ["dovecot-uidlist.lock", "dovecot.index.log.lock"].map(|lock| maildir.join(lock));
+    let locks = ["dovecot-uidlist.lock", "dovecot.index.log.lock", "dovecot.list.index.log.newlock"];
+    let held = locks.map(|lock| maildir.join(lock));
     for lock in &held {
         std::fs::write(lock, "1:mail").unwrap();
         std::os::unix::fs::chown(lock, Some(5000), Some(5000)).unwrap();
