@@ -7,7 +7,10 @@ use crate::state::State;
 impl State {
     pub fn unknown_radiator(&self, name: &RadiatorName) -> String {
         if self.spec().is_some_and(|spec| spec.radiators.contains_key(name)) {
-            return format!("{name} is in home.yaml, but has not joined: `thermidor invite` lets it in");
+            return format!(
+                "{name} is in home.yaml, but has not joined: `thermidor invite` lets it in. If it never will, take it out of \
+                 home.yaml"
+            );
         }
         unknown_name("radiator", name.as_str(), self.members.values().map(|member| member.name.as_str()))
     }

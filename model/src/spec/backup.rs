@@ -2,9 +2,9 @@
 
 use super::BackupSpec;
 use super::diagnostics::Findings;
-use super::fields::{Fields, duration, items, name, size, text};
+use super::fields::{Fields, duration, items, name, text};
 use super::service::choice;
-use super::units::span_minutes;
+use super::units::{size_bytes, span_minutes};
 use super::yaml_tree::{Key, Node, Value};
 use crate::backup::{
     BackupMode, RETRY_DEFAULT_MS, RETRY_MAX_MS, TEST_RESTORE_DEFAULT_MS, UploadLimit, Window,
@@ -107,20 +107,31 @@ pub(super) fn upload_limits(node: &Node, findings: &mut Findings) -> Vec<UploadL
     fields.finish(&["up"], findings);
     let Some(up) = up else { return Vec::new() };
     if !matches!(up.value, Value::Map(_)) {
-        let bytes_s = size(up, &path, UP_BYTES_S, findings);
+        let bytes_s = rate(up, &path, findings);
         return bytes_s.map(|bytes_s| UploadLimit { hours: None, bytes_s }).into_iter().collect();
     }
     let Some(mut spans) = Fields::of(up, up.place, &path, findings) else { return Vec::new() };
     let mut limits = Vec::new();
-    for (key, rate) in spans.take_all() {
+    for (key, given) in spans.take_all() {
         let Some((from, to)) = span_minutes(&key.text).filter(|(from, to)| from != to) else {
             findings
                 .error(key.place, format!("`{path}`: `{}` is not a time span", key.text))
                 .help("write it as in `\"07:00-23:00\": 256k`; it may pass midnight");
             continue;
         };
-        let bytes_s = size(rate, &spans.at(&key.text), UP_BYTES_S, findings);
+        let bytes_s = rate(given, &spans.at(&key.text), findings);
         limits.extend(bytes_s.map(|bytes_s| UploadLimit { hours: Some(Window { from, to }), bytes_s }));
     }
     limits
+}
+
+fn rate(node: &Node, path: &str, findings: &mut Findings) -> Option<u64> {
+    let given = text(node, path, findings)?;
+    let bytes_s = size_bytes(given).filter(|bytes_s| UP_BYTES_S.contains(bytes_s));
+    if bytes_s.is_none() {
+        findings
+            .error(node.place, format!("`{path}` must be bytes a second, from `64k` to `1t`, not `{given}`"))
+            .help("`256k` is about 2 Mbit/s; leave the key out for no limit");
+    }
+    bytes_s
 }

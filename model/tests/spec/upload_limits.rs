@@ -25,7 +25,9 @@ fn the_lowest_limit_of_the_hour_applies() {
 #[test]
 fn a_wrong_span_and_a_rate_that_would_look_like_a_stall_are_refused() {
     assert_eq!(with_up("{ evening: 1m }").unwrap_err(), "`backup.up`: `evening` is not a time span");
-    assert!(with_up("8k").unwrap_err().contains("it must be from 64 KiB"));
+    for wrong in ["8k", "256", "2mbit"] {
+        assert!(with_up(wrong).unwrap_err().contains("must be bytes a second, from `64k`"));
+    }
 }
 
 #[test]

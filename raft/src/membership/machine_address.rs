@@ -20,7 +20,7 @@ pub(crate) fn missing_address_warning(ip: IpAddr) -> Option<String> {
     (!is_local_address(ip)).then(|| {
         format!(
             "this machine waits for its address {ip}, or for another one; until then the other radiators can't reach \
-            it. The network is not up yet"
+            it. If all radiators have new addresses and stay apart, use `thermidor radiator readdress NAME IP`"
         )
     })
 }

@@ -2,6 +2,7 @@
 
 use crate::api::{CommandError, Request, client};
 use crate::cli::arguments::moment_ms;
+use crate::cli::output::local_time;
 use crate::paths::Paths;
 use std::net::IpAddr;
 use thermidor_model::RadiatorName;
@@ -23,6 +24,9 @@ pub fn off(
         false => {
             eprintln!("{radiator} is going off: its services move away, and its computer keeps running.")
         }
+    }
+    if let Some(until_ms) = until_ms {
+        eprintln!("It counts as on again from {}.", local_time(until_ms));
     }
     Ok(())
 }
