@@ -37,6 +37,11 @@ fn version_8904504_opens_whole() {
     opens_whole("8904504").unwrap();
 }
 
+#[test]
+fn version_1daaa34_opens_whole() {
+    opens_whole("1daaa34").unwrap();
+}
+
 /// The JSON output of a version, by command.
 type Answers = BTreeMap<String, Value>;
 
