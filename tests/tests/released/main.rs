@@ -42,6 +42,11 @@ fn version_1daaa34_opens_whole() {
     opens_whole("1daaa34").unwrap();
 }
 
+#[test]
+fn version_0317cea_opens_whole() {
+    opens_whole("0317cea").unwrap();
+}
+
 /// The JSON output of a version, by command.
 type Answers = BTreeMap<String, Value>;
 
