@@ -109,7 +109,7 @@ pub enum Command {
         spec: Box<HomeSpec>,
         /// Keep overrides made by the CLI; otherwise those that the file names are cleared.
         keep_overrides: bool,
-        /// Packed build contexts that the home does not have yet, by hash.
+        /// Packed build contexts that the home does not have yet, by hash. Empty from feature level 3 on.
         contexts: BTreeMap<String, SharedBytes>,
         /// Volumes whose devices can't grow to their declared size, and the size that they have, bytes. Only what was
         /// never reached can be taken back.
@@ -426,7 +426,7 @@ pub enum Command {
     Overrule {
         generation: u64,
     },
-    /// A piece of a packed build context, ahead of the `Declare` that uses it. From feature level 3 on.
+    /// A piece of a packed build context, ahead of the `Declare` that uses it. At feature levels 3 and 4.
     ContextPiece {
         hash: String,
         /// Its position among the pieces, from 0.

@@ -6,6 +6,7 @@
 pub mod apply;
 pub mod backup;
 pub mod base64_bytes;
+mod build_contexts;
 pub mod command;
 pub mod disaster_recovery;
 pub mod friends;

@@ -120,7 +120,8 @@ pub struct State {
     /// folder of its own name.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub backup_folders: BTreeMap<ServiceName, ServiceName>,
-    /// Packed build contexts by their BLAKE3, hex.
+    /// Packed build contexts from before feature level 5, by their BLAKE3, hex. Later ones are files on the radiators,
+    /// and are here only in the home's export.
     pub contexts: BTreeMap<String, SharedBytes>,
     /// Results of the last [`Command::Once`](crate::Command::Once) commands, oldest first, at most [`ONCE_MAX`].
     #[serde(default)]

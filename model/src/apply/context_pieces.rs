@@ -1,5 +1,5 @@
-//! Build contexts travel through the log in small pieces, one after another. The log is ordered: behind one entry of
-//! megabytes, a failover would wait for as long as a slow network needs for it.
+//! At feature levels 3 and 4, build contexts travel through the log in small pieces, one after another. The log is
+//! ordered: behind one entry of megabytes, a failover would wait for as long as a slow network needs for it.
 //!
 //! Pieces are kept among the contexts, as `HASH/NUMBER`, until the next declaration joins or drops them.
 
@@ -46,7 +46,8 @@ impl State {
         Ok(Outcome::Done)
     }
 
-    /// The contexts that a declaration brings, and those that it uses and that have arrived in pieces.
+    /// The contexts that a declaration brings, and those that it uses and that have arrived in pieces. The feature level
+    /// may have been raised since the pieces were sent.
     pub(super) fn with_joined_pieces(
         &self,
         spec: &HomeSpec,
@@ -63,12 +64,13 @@ impl State {
             }
             let pieces = (0u32..).map_while(|number| self.contexts.get(&format!("{hash}/{number}")));
             let joined = pieces.map(|piece| &piece[..]).collect::<Vec<_>>().concat();
-            if blake3::hash(&joined).to_hex().as_str() != hash {
+            if blake3::hash(&joined).to_hex().as_str() == hash {
+                contexts.insert(hash.clone(), joined.into());
+            } else if !self.has_context_files() {
                 return invalid(format!(
                     "the build context of {name} has not arrived whole: run the command again"
                 ));
             }
-            contexts.insert(hash.clone(), joined.into());
         }
         Ok(contexts)
     }
@@ -77,6 +79,7 @@ impl State {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::build_contexts::FILES_FROM;
     use crate::command::Proposal;
     use crate::testing::{declare, done, joined};
 
@@ -93,7 +96,7 @@ mod tests {
 
     #[test]
     fn a_context_arrives_in_small_entries_and_counts_only_if_it_is_whole() {
-        let (mut state, (spec, whole)) = (joined(1), built());
+        let (mut state, (spec, whole)) = (State { feature_level: FILES_FROM - 1, ..joined(1) }, built());
         let mut left = whole.clone();
         let mut pieces = context_pieces(&state, &mut left);
         assert_eq!((pieces.len(), left.len()), (13, 0));
@@ -107,6 +110,40 @@ mod tests {
         done(&mut state, late);
         done(&mut state, command);
         assert_eq!(state.contexts, whole);
+    }
+
+    #[test]
+    fn with_files_the_state_has_only_the_hash_whatever_pieces_were_left() {
+        let (mut state, (spec, mut whole)) = (joined(1), built());
+        let left = context_pieces(&state, &mut whole).remove(0);
+        done(&mut state, left);
+        let command = declare(&state, spec.clone());
+        done(&mut state, command);
+        assert!(state.contexts.is_empty());
+        assert_eq!(
+            (state.used_context_files().len(), state.used_context_files()),
+            (1, spec.context_hashes())
+        );
+    }
+
+    #[test]
+    fn a_context_that_was_sent_before_the_level_was_raised_stays_in_the_state_while_it_is_used() {
+        let (mut state, (mut spec, whole)) = (State { feature_level: FILES_FROM - 1, ..joined(1) }, built());
+        for piece in context_pieces(&state, &mut whole.clone()) {
+            done(&mut state, piece);
+        }
+        let raise = state.feature_level_raised(FILES_FROM, 7);
+        done(&mut state, raise);
+        for _ in 0..2 {
+            let command = declare(&state, spec.clone());
+            done(&mut state, command);
+            assert_eq!(state.contexts, whole);
+            assert!(state.used_context_files().is_empty());
+        }
+        spec.services.get_mut("web").unwrap().build.as_mut().unwrap().hash = Some("another".into());
+        let command = declare(&state, spec);
+        done(&mut state, command);
+        assert_eq!((state.contexts.len(), state.used_context_files().len()), (0, 1));
     }
 
     #[test]

@@ -14,7 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 /// TCP port of the first volume process; each volume takes the lowest free one from here on.
 const VOLUME_PORT_FIRST: u16 = 7500;
 
-/// Largest packed build context, bytes: it is sent through the Raft log.
+/// Largest packed build context, bytes: every radiator has it in memory, and every backup of the home contains it.
 pub const CONTEXT_MAX_BYTES: usize = 4 << 20;
 
 /// From this feature level on, a stopped service stays stopped under a new name.

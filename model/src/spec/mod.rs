@@ -344,7 +344,7 @@ pub enum EnvValue {
     Secret(SecretName),
 }
 
-/// `build:`: a folder beside home.yaml. `apply` packs it, and the home stores it by its hash.
+/// `build:`: a folder beside home.yaml. `apply` packs it, and the radiators store it by its hash.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BuildSpec {
     /// The folder as written, relative to home.yaml.
