@@ -6,6 +6,7 @@ mod advice;
 pub mod api;
 pub mod cli;
 mod clock;
+mod context_files;
 pub mod daemon;
 pub(crate) mod format;
 pub mod guard;

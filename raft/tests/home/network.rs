@@ -299,7 +299,7 @@ async fn invalid_input_closes_only_its_own_connection() {
     shut_all(machines).await;
 }
 
-/// What `thermidor apply` sends of a service with `build:` and a build context of this size.
+/// A large entry: a declaration with a build context of this size inside, as before feature level 3.
 fn with_context(lead: &Node, size: usize) -> Command {
     let mut command = declare(&state(lead), home_spec(3));
     let Command::Declare { contexts, .. } = &mut command else { unreachable!() };

@@ -44,7 +44,7 @@ pub enum Request {
         text: String,
         spec: Box<HomeSpec>,
         keep_overrides: bool,
-        /// Packed build contexts, by hash.
+        /// Packed build contexts that this radiator does not have yet, by hash.
         contexts: BTreeMap<String, SharedBytes>,
     },
     /// Changes every service to the newest version of its image; the replies are lines of progress.

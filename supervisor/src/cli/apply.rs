@@ -4,6 +4,7 @@ use super::{certificates, text_file};
 use crate::api::status::{HomeStatus, RadiatorLine};
 use crate::api::{CommandError, Reply, Request, client};
 use crate::cli::output::{confirmed, print_bytes};
+use crate::context_files::ContextFiles;
 use crate::format::bytes;
 use crate::paths::Paths;
 use clap::Args;
@@ -17,7 +18,7 @@ use thermidor_model::state::{Overrides, State};
 use thermidor_services::ingress::PortHolder;
 use thermidor_services::recipe;
 
-/// Largest packed build context, bytes: it is replicated in the home's log.
+/// Largest packed build context, bytes.
 const CONTEXT_MAX_BYTES: usize = thermidor_model::apply::CONTEXT_MAX_BYTES;
 
 #[derive(Debug, Args)]
@@ -56,8 +57,11 @@ pub fn main(paths: &Paths, args: &ApplyArgs) -> Result<(), CommandError> {
 fn apply(paths: &Paths, file: &Path, consent: &Consent) -> Result<(), CommandError> {
     let proposal = Proposal::of(paths, file, read(file)?, consent.keep_overrides)?;
     proposal.show(None);
-    if proposal.difference.is_empty() || consent.dry_run {
+    if consent.dry_run || (proposal.difference.is_empty() && proposal.contexts.is_empty()) {
         return proposal.ensure_not_refused();
+    }
+    if proposal.difference.is_empty() {
+        eprintln!("This machine lacks a build context, which applying the file brings back.");
     }
     proposal.confirm(consent)?;
     proposal.execute(paths)?;
@@ -99,6 +103,7 @@ pub fn print_declared(paths: &Paths) -> Result<(), CommandError> {
 pub struct Proposal {
     text: String,
     spec: HomeSpec,
+    /// The packed build contexts that this machine does not have.
     contexts: BTreeMap<String, SharedBytes>,
     keys: certificates::PrivateKeys,
     state: State,
@@ -111,8 +116,13 @@ impl Proposal {
     pub fn of(paths: &Paths, file: &Path, text: String, keep_overrides: bool) -> Result<Self, CommandError> {
         let (mut spec, notices) = validate(file, &text)?;
         notices.iter().for_each(|notice| eprintln!("warning: {}:{notice}", file.display()));
-        let contexts = pack_contexts(file, &mut spec)?;
+        let mut contexts = pack_contexts(file, &mut spec)?;
         let state: State = client::ask_for(paths, &Request::State)?;
+        let is_here = |hash: &str| match state.is_context_file(hash) {
+            true => ContextFiles::of(paths).read(hash).is_some(),
+            false => state.contexts.contains_key(hash),
+        };
+        contexts.retain(|hash, _| !is_here(hash.as_str()));
         let keys = certificates::read_keys(file, &text, &spec)?;
         let old = state.declared.as_ref().map(|d| &d.spec);
         let home: HomeStatus = client::ask_for(paths, &Request::Status)?;
@@ -170,13 +180,12 @@ impl Proposal {
 
     pub fn execute(self, paths: &Paths) -> Result<(), CommandError> {
         certificates::seal(paths, &self.keys)?;
-        let known = &self.state.contexts;
         let apply = Request::Apply {
             revision_was: self.state.declared.as_ref().map_or(0, |d| d.revision),
             text: self.text,
             spec: Box::new(self.spec),
             keep_overrides: self.keep_overrides,
-            contexts: self.contexts.into_iter().filter(|(hash, _)| !known.contains_key(hash)).collect(),
+            contexts: self.contexts,
         };
         client::ask(paths, &apply)?;
         certificates::delete_unused(paths, &self.state, &self.keys)

@@ -7,6 +7,7 @@ use crate::cli::arguments::{listen_address, refused};
 use crate::cli::output::print_line;
 use crate::cli::{processes, text_file};
 use crate::clock::unix_ms;
+use crate::context_files::ContextFiles;
 use crate::daemon::friends::vault_connection::{KitConnector, VaultConnection};
 use crate::paths::Paths;
 use clap::Args;
@@ -116,7 +117,7 @@ async fn recover(paths: &Paths, wanted: RecoverGoal) -> Result<String, CommandEr
     let found = desk.find(&friends, &listed).await;
     // The folder holds the home's state unencrypted.
     let cleaned = std::fs::remove_dir_all(&desk.dir);
-    let (found, from, now) = found?;
+    let (mut found, from, now) = found?;
     if let Err(e) = cleaned {
         eprintln!(
             "warning: can't delete {}, which holds the home's secrets; delete it by hand: {e}",
@@ -128,6 +129,7 @@ async fn recover(paths: &Paths, wanted: RecoverGoal) -> Result<String, CommandEr
             "warning: this machine's clock is more than a day ahead of the friends', so theirs was used: check it"
         );
     }
+    move_contexts_to_files(paths, &mut found.state);
     let options = RecoverOptions {
         data: paths.data.clone(),
         keys: ExportedKeys { authority_key_pem: found.authority_key_pem, home_keys: found.home_keys },
@@ -137,6 +139,12 @@ async fn recover(paths: &Paths, wanted: RecoverGoal) -> Result<String, CommandEr
     };
     let begins = thermidor_raft::recover_at(options, now).await.map_err(refused)?;
     Ok(next(&begins, &radiator, &from))
+}
+
+/// An export has the build contexts inside its state. One that can't be stored as a file stays there, and works as well.
+fn move_contexts_to_files(paths: &Paths, state: &mut State) {
+    let files = ContextFiles::of(paths);
+    state.contexts.retain(|hash, bytes| files.write(hash, &bytes[..]).is_err());
 }
 
 /// Reads the page or the words.

@@ -131,6 +131,9 @@ async fn execute(context: &Context, request: Request) -> Result<Value, CommandEr
                     service.healthcheck = service.healthcheck.take().map(|health| health.with_defaults());
                 }
             }
+            if state.has_context_files() {
+                context.build_contexts.distribute(&state, &spec, std::mem::take(&mut contexts)).await?;
+            }
             for piece in context_pieces(&state, &mut contexts) {
                 propose_command(node, piece).await?;
             }

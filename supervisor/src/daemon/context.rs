@@ -2,6 +2,7 @@
 //! what it uses.
 
 use super::backups::{Backups, Holds};
+use super::build_contexts::BuildContexts;
 use super::leader::Leader;
 use super::node::container_specs::ContainerSpecs;
 use super::node::containers::Containers;
@@ -44,6 +45,7 @@ pub struct Context {
     pub volumes: Volumes,
     pub backups: Backups,
     pub restores: Restores,
+    pub build_contexts: BuildContexts,
 }
 
 impl Context {
@@ -52,7 +54,8 @@ impl Context {
         let config = EngineConfig::new(node.identity().own.home.to_string(), &paths.data);
         let engine = Engine::new(EngineConfig { socket: options.engine_socket, ..config })?;
         let shared = SharedObserved::default();
-        let specs = ContainerSpecs::new(node.clone(), paths.clone());
+        let build_contexts = BuildContexts::new(node.clone(), &paths);
+        let specs = ContainerSpecs::new(node.clone(), paths.clone(), build_contexts.clone());
         let volumes = Volumes::new(node.id(), paths.clone(), shared.clone(), node.state());
         let containers = Containers {
             node: node.clone(),
@@ -71,6 +74,7 @@ impl Context {
             refused: Arc::default(),
             engine: engine.clone(),
             specs,
+            build_contexts: build_contexts.clone(),
             holds: Holds::new(node.clone(), paths.clone(), shared.clone()),
         };
         let restores = Restores {
@@ -79,7 +83,18 @@ impl Context {
             shared: shared.clone(),
             progress: Default::default(),
         };
-        Ok(Self { node, leader, paths, engine, shared, containers, volumes, backups, restores })
+        Ok(Self {
+            node,
+            leader,
+            paths,
+            engine,
+            shared,
+            containers,
+            volumes,
+            backups,
+            restores,
+            build_contexts,
+        })
     }
 
     pub fn upgrades(&self) -> Upgrades {

@@ -2,6 +2,7 @@
 
 mod api_server;
 mod backups;
+mod build_contexts;
 mod command_support;
 mod commands;
 mod context;
@@ -80,10 +81,22 @@ pub async fn run(options: RunOptions) -> anyhow::Result<()> {
 
 /// Starts the tasks that a witness does not have.
 fn start_radiator(tasks: &mut JoinSet<()>, context: Context) {
-    let Context { node, leader, paths, engine, shared, containers, volumes, backups, restores } = context;
+    let Context {
+        node,
+        leader,
+        paths,
+        engine,
+        shared,
+        containers,
+        volumes,
+        backups,
+        restores,
+        build_contexts,
+    } = context;
     let guard = containers.guard.clone();
     tasks.spawn(guard.clone().run(node.id(), node.state(), node.leadership()));
     tasks.spawn(volumes.clone().run());
+    tasks.spawn(build_contexts.run(shared.clone()));
     tasks.spawn(node::containers::run(containers.clone()));
     tasks.spawn(node::image_versions::run(containers.clone()));
     tasks.spawn(node::routes::run(node.clone(), paths.clone(), shared.clone(), guard));
@@ -118,6 +131,10 @@ fn handlers(here: &Arc<OnceLock<Context>>) -> BTreeMap<&'static str, Handler> {
         ("restore", handler(here, |c, _, body| async move { restores::answer(&c.restores, &body) })),
         ("vault", handler(here, |c, _, body| async move { friends::answer(&c.paths, body).await })),
         (upgrade::KIND, handler(here, |c, from, body| async move { c.upgrades().answer(from, body).await })),
+        (
+            build_contexts::KIND,
+            handler(here, |c, from, body| async move { c.build_contexts.answer(from, body).await }),
+        ),
         ("trim", handler(here, |c, _, body| async move { trim::answer(&c.paths, body).await })),
         ("snapshot", handler(here, |c, _, body| async move { snapshots::answer(&c.paths, body).await })),
         ("write-back", handler(here, |c, _, body| async move { write_back::answer(&c.paths, body).await })),

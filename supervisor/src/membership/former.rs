@@ -1,6 +1,7 @@
 //! What a machine keeps of an earlier membership: identity and log in `DATA/former.N`, and its volumes in
 //! `DATA/volumes/former.N`, because they may be on a disk of their own. Only a person deletes these folders.
 
+use crate::context_files;
 use crate::guard::{FenceRegistry, REGISTRY_FILE};
 use crate::paths::Paths;
 use anyhow::{Context as _, bail};
@@ -18,8 +19,18 @@ use thermidor_services::volume_locks;
 const PREFIX: &str = "former.";
 
 /// What belongs to one membership in the data folder, also with any extension. The identity goes last.
-const OF_MEMBERSHIP: [&str; 9] =
-    ["members", "found", "rescue", "raft", "listen", "refused", "epochs", "services", "identity"];
+const OF_MEMBERSHIP: [&str; 10] = [
+    "members",
+    "found",
+    "rescue",
+    "raft",
+    "listen",
+    "refused",
+    "epochs",
+    "services",
+    context_files::FOLDER,
+    "identity",
+];
 
 /// Questions for the vaults of the earlier home's friends.
 const CHALLENGES: &str = "backup/challenges";

@@ -156,6 +156,17 @@ async fn a_home_comes_back_from_words_and_an_address_alone() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn the_build_contexts_of_an_export_come_back_as_files() {
+    let stage = RecoverFixture::new();
+    let alice = Friend::new("alice", &stage.kit, 3).await;
+    let hash = blake3::hash(b"a tar").to_hex().to_string();
+    stage.keep(&alice, |home| home.state.contexts = [(hash.clone(), b"a tar".to_vec().into())].into()).await;
+    let (paths, _) = stage.bare_machine();
+    recover(&paths, stage.wanted(&[&alice])).await.unwrap();
+    assert_eq!(ContextFiles::of(&paths).read(&hash).unwrap(), b"a tar");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn the_newest_is_taken_whoever_has_it_and_one_that_is_away_is_no_hindrance() {
     let stage = RecoverFixture::new();
     let (alice, carol) =

@@ -21,6 +21,7 @@ pub use holds::Holds;
 pub(super) use wanted::{home_backup_radiator, retry_ms, subjects_at};
 
 use crate::clock::unix_ms;
+use crate::daemon::build_contexts::BuildContexts;
 use crate::daemon::leader::Leader;
 use crate::daemon::node::container_specs::ContainerSpecs;
 use crate::paths::Paths;
@@ -99,6 +100,7 @@ pub struct Backups {
     /// For test restores.
     pub engine: Engine,
     pub specs: ContainerSpecs,
+    pub build_contexts: BuildContexts,
     pub holds: Holds,
 }
 

@@ -2,6 +2,7 @@
 //! was interrupted finds the files that it has read before.
 
 use super::source::BackupSource;
+use crate::daemon::build_contexts::BuildContexts;
 use crate::daemon::recovery_kit::home_export;
 use anyhow::Context as _;
 use rustix::mount::{UnmountFlags, mount_bind, unmount};
@@ -25,17 +26,20 @@ fn place(data: &Path) -> PathBuf {
 
 impl BackupStage {
     /// The home itself is exported for the recovery kit that the friend knows; a service's volumes are mounted.
-    pub fn set_up(
+    pub async fn set_up(
         node: &Node,
         data: &Path,
+        build_contexts: &BuildContexts,
         state: &State,
-        (subject, friend): (&Subject, &HomeName),
+        subject: &Subject,
+        friend: &HomeName,
         source: &BackupSource,
     ) -> anyhow::Result<Self> {
         let stage = Self { dir: place(data).join(format!("{subject}.{friend}")) };
         if *subject == Subject::HomeItself {
+            let whole = build_contexts.state_for_export(state).await?;
             make_private(&stage.dir)?;
-            let (state, kit) = home_export(node, state, state.accepts_only_old_kit(friend))?;
+            let (state, kit) = home_export(node, &whole, state.accepts_only_old_kit(friend))?;
             let keys = node.identity().export_keys(&state)?;
             let home =
                 HomeExport { state, home_keys: keys.home_keys, authority_key_pem: keys.authority_key_pem };

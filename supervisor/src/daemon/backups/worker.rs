@@ -281,13 +281,9 @@ impl JobContext<'_> {
         was: &BackupRecord,
     ) -> BackupRecord {
         let (node, state) = (&self.backups.node, self.state);
-        let stage = match BackupStage::set_up(
-            node,
-            &self.backups.paths.data,
-            state,
-            (&pair.subject, &pair.friend),
-            source,
-        ) {
+        let (data, contexts) = (&self.backups.paths.data, &self.backups.build_contexts);
+        let set_up = BackupStage::set_up(node, data, contexts, state, &pair.subject, &pair.friend, source);
+        let stage = match set_up.await {
             Ok(stage) => stage,
             Err(e) => return failed(was, FailureEnds::ByItself, format!("{e:#}")),
         };

@@ -1,6 +1,7 @@
 //! The configuration of each container: what home.yaml declares, with this radiator's folders, secrets and images.
 
 use super::super::friends::run_folder;
+use crate::daemon::build_contexts::BuildContexts;
 use crate::daemon::home_keys;
 use crate::paths::{Paths, this_program};
 use anyhow::Context as _;
@@ -19,29 +20,33 @@ use tracing::warn;
 /// The configuration of each declared service's container, or why there is none.
 pub type ContainerPlans = BTreeMap<ServiceName, Result<ContainerSpec, String>>;
 
-/// The configurations for one applied state.
-type PlansOfState = (Arc<State>, Arc<ContainerPlans>);
+/// The configurations for one applied state, and one count of [`BuildContexts::changes`].
+type PlansOfState = (Arc<State>, u64, Arc<ContainerPlans>);
 
 /// Computes the configurations, once for each applied state. Cheap to clone.
 #[derive(Clone)]
 pub struct ContainerSpecs {
     pub(super) node: Node,
     pub(super) paths: Paths,
+    build_contexts: BuildContexts,
     plans: Arc<Mutex<Option<PlansOfState>>>,
     /// Hashes of the passwords that home.yaml refers to.
     pub(super) hashes: Arc<Mutex<BTreeMap<String, (String, String)>>>,
 }
 
 impl ContainerSpecs {
-    pub fn new(node: Node, paths: Paths) -> Self {
-        Self { node, paths, plans: Arc::default(), hashes: Arc::default() }
+    pub fn new(node: Node, paths: Paths, build_contexts: BuildContexts) -> Self {
+        Self { node, paths, build_contexts, plans: Arc::default(), hashes: Arc::default() }
     }
 
     /// The configurations for the present state.
     pub(in crate::daemon) fn plans(&self) -> Arc<ContainerPlans> {
         let state = self.node.state().borrow().clone();
         let mut kept = self.plans.lock();
-        if let Some((_, plans)) = kept.as_ref().filter(|(of, _)| Arc::ptr_eq(of, &state)) {
+        let changes = self.build_contexts.changes();
+        if let Some((_, _, plans)) =
+            kept.as_ref().filter(|(of, at, _)| Arc::ptr_eq(of, &state) && *at == changes)
+        {
             return plans.clone();
         }
         let services = state.spec().map(|s| &s.services);
@@ -50,7 +55,7 @@ impl ContainerSpecs {
             (name.clone(), plan)
         });
         let plans: Arc<ContainerPlans> = Arc::new(plans.collect());
-        *kept = Some((state, plans.clone()));
+        *kept = Some((state, changes, plans.clone()));
         plans
     }
 
@@ -89,13 +94,17 @@ impl ContainerSpecs {
         [config, run]: [&Path; 2],
     ) -> anyhow::Result<ContainerSpec> {
         let program = this_program()?;
+        let packed = match spec.build.as_ref().and_then(|build| build.hash.as_deref()) {
+            Some(hash) => self.build_contexts.for_build(state, hash).map_err(anyhow::Error::msg)?,
+            None => None,
+        };
         let ground = ResolveInputs {
             volumes,
             config,
             run,
             program: &program,
             secret: &|secret| self.secret(state, secret),
-            context: &|hash| state.contexts.get(hash).map(|b| bytes::Bytes::copy_from_slice(b)),
+            context: &|_| packed.clone(),
         };
         let mut plan = recipe::resolve(name, spec, &ground)?;
         // A vault reads the home's name only at its start, so a renamed home needs another container.

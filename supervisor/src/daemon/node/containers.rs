@@ -6,6 +6,7 @@ use super::lease_page::GuardLeasePage;
 use super::observed::{ObservedContainer, SharedObserved};
 use crate::clock::unix_ms;
 use crate::clock::within;
+use crate::daemon::build_contexts::ON_ITS_WAY;
 use crate::guard::FenceRegistry;
 use crate::paths::Paths;
 use anyhow::{Context as _, bail};
@@ -72,7 +73,7 @@ impl Containers {
                 }
                 self.engine.prepare(plan).await
             }
-            Some(Err(why)) => Readiness::Failed(why.clone()),
+            Some(Err(why)) => readiness_without_plan(why),
             None => Readiness::Failed("it is not declared in home.yaml".into()),
         };
         self.note_readiness(service, ready.clone());
@@ -148,7 +149,7 @@ impl Containers {
         let mut found = self.shared.lock();
         for (service, ready) in &seen {
             match plans.get(service) {
-                Some(Err(why)) => found.readiness.insert(service.clone(), Readiness::Failed(why.clone())),
+                Some(Err(why)) => found.readiness.insert(service.clone(), readiness_without_plan(why)),
                 _ if ready.current => found.readiness.insert(service.clone(), Readiness::Ready),
                 _ => None,
             };
@@ -234,6 +235,11 @@ impl Containers {
         let cgroup = cgroup_of(pid).with_context(|| format!("control group of process {pid}"))?;
         self.guard.register_cgroup(service, epoch, cgroup.folder().to_path_buf(), Some(pid)).await
     }
+}
+
+/// The readiness of a service whose container can't be configured for this reason.
+fn readiness_without_plan(why: &str) -> Readiness {
+    if why == ON_ITS_WAY { Readiness::Preparing(why.to_owned()) } else { Readiness::Failed(why.to_owned()) }
 }
 
 /// Whether a container may start although its image is not of the version that the home runs, while that one can't be

@@ -83,6 +83,8 @@ pub struct Observed {
     pub step_troubles: BTreeMap<ServiceName, String>,
     /// Warnings about friends that have sent no backup for long to the vault that is active here.
     pub quiet_friends: Vec<String>,
+    /// Why this radiator does not get the build contexts of these services.
+    pub missing_contexts: BTreeMap<ServiceName, String>,
     ends: BTreeMap<ServiceName, CrashHistory>,
     /// Since when the engine does not answer.
     engine_away_since: Option<Instant>,
@@ -286,6 +288,9 @@ impl Observed {
             .collect();
         words.extend(self.short.iter().map(|(volume, why)| format!("volume {volume}: {why}")));
         words.extend(self.step_troubles.iter().map(|(service, why)| format!("{service}: {why}")));
+        let untold =
+            self.missing_contexts.iter().filter(|(name, why)| self.step_troubles.get(*name) != Some(*why));
+        words.extend(untold.map(|(service, why)| format!("{service}: {why}")));
         words.extend(self.quiet_friends.iter().cloned());
         words.extend(
             self.containers.iter().filter_map(|(service, container)| unkept_words(service, &container.found)),
