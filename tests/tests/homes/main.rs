@@ -3,6 +3,7 @@
 
 #![forbid(unsafe_code)]
 
+mod build_context;
 mod cancelled_restore;
 mod cli;
 mod clients;
