@@ -1,7 +1,7 @@
 //! Friends: other homes that this one was paired with, and the recovery kit that they know.
 
 use crate::name::{HomeName, UnixMs};
-use crate::state::Sealed;
+use crate::state::{Sealed, State};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -18,6 +18,9 @@ pub const OLD_KIT_SECRET: &str = "thermidor/kit-before";
 /// replaces none.
 pub const KIT_CLAIMS_MAX: usize = 4;
 
+/// From this feature level on, a friend may know this home by another name than its own.
+pub const OTHER_NAMES_FROM: u32 = 5;
+
 /// A public key, Ed25519.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct PublicKey(pub [u8; 32]);
@@ -33,6 +36,9 @@ pub struct FriendIdentity {
     pub generation: u64,
     /// Host and port, the best first. Empty: it lends no space.
     pub addresses: Vec<String>,
+    /// What it calls this home, if not by its own name: see [`State::name_at`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub calls_us: Option<HomeName>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -73,6 +79,16 @@ impl Friend {
     }
 }
 
+impl State {
+    /// The name by which a friend knows this home; `None` before the home is created. Between two friends each goes by
+    /// the name that the other has for it: in a vault's greeting and paths, in signed statements, and in the password of
+    /// a repository.
+    pub fn name_at(&self, friend: &HomeName) -> Option<&HomeName> {
+        let given = self.friends.get(friend).and_then(|known| known.identity.calls_us.as_ref());
+        given.or(self.home.as_ref())
+    }
+}
+
 /// A pairing code that a person here created.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PairingInvitation {
@@ -82,6 +98,9 @@ pub struct PairingInvitation {
     pub expires_ms: UnixMs,
     /// Whether somebody has tried a code: only the first guess counts.
     pub burnt: bool,
+    /// What this home will call the one that uses the code, if not by its own name.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub name: Option<HomeName>,
 }
 
 /// The home's recovery kit; its entropy is the secret [`KIT_SECRET`].

@@ -94,6 +94,7 @@ fn believing(name: &HomeName, own: &TransportKeyPair, kit: &Kit, generation: u64
         up: None,
         down: None,
         windows: vec![],
+        calls_us: None,
     };
     let maison = HomeName::new("maison").unwrap();
     VaultConfig::new(name.clone(), 1, own, [(maison, agreed)].into())

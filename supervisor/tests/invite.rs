@@ -37,6 +37,7 @@ impl Home {
                     id: 7,
                     until_ms: UNTIL_MS,
                     burnt: !self.friends.is_empty(),
+                    refusal: None,
                 }),
                 vault_trouble: None,
                 left: vec![],

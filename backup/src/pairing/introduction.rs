@@ -11,6 +11,10 @@ const ADDRESSES_MAX: usize = 16;
 /// Maximum length of an address, in bytes.
 const ADDRESS_MAX: usize = 255;
 
+/// Follows the JSON of a home that takes another name. A field would not do: some released versions refuse those that
+/// they don't know, and must still be able to pair.
+const TAKES_OTHER_NAME: u8 = b'\n';
+
 /// A home's description of itself.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Introduction {
@@ -25,6 +29,12 @@ pub struct Introduction {
     pub transport: TransportKey,
     /// Host and port, the best address first.
     pub addresses: Vec<String>,
+    /// What it calls the other home, if not by that home's own name.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub calls_you: Option<HomeName>,
+    /// Whether it can go by a name that the other home gives it. Earlier versions can't.
+    #[serde(skip)]
+    pub takes_other_name: bool,
 }
 
 /// Why a friend's introduction is refused.
@@ -36,8 +46,19 @@ pub enum IntroductionError {
         "the friend's introduction has format {0}, which this home does not know: upgrade the older home"
     )]
     Version(u8),
-    #[error("both homes are called `{0}`: friends need different names")]
+    #[error(
+        "both homes are called `{0}`, so each needs another name for the other: pair again, with `thermidor friend \
+         invite --as NAME` in one home and `thermidor friend accept CODE ADDRESS --as NAME` in the other"
+    )]
     SameName(HomeName),
+    #[error(
+        "a home with an older version can't be given another name with `--as`: upgrade all radiators of both homes, \
+         and pair again"
+    )]
+    KeepsItsName,
+    /// The text of this home's [`Objection`](super::Objection).
+    #[error("{0}")]
+    Objected(String),
     #[error("this is the home itself: it can't be its own friend")]
     Myself,
     #[error("the friend sent an invalid address")]
@@ -47,18 +68,38 @@ pub enum IntroductionError {
 impl Introduction {
     pub const VERSION: u8 = 1;
 
+    /// The name that this home has for the other one.
+    pub fn name_for<'a>(&'a self, other: &'a Self) -> &'a HomeName {
+        self.calls_you.as_ref().unwrap_or(&other.home)
+    }
+
+    /// The bytes that are sent.
+    pub(super) fn text(&self) -> Result<Vec<u8>, IntroductionError> {
+        let mut text = serde_json::to_vec(self).map_err(|e| IntroductionError::Unreadable(e.to_string()))?;
+        text.extend(self.takes_other_name.then_some(TAKES_OTHER_NAME));
+        Ok(text)
+    }
+
     /// Reads and checks a friend's introduction; `own` is this home's.
     pub(super) fn read(text: &[u8], own: &Self) -> Result<Self, IntroductionError> {
-        let it: Self =
+        let mut it: Self =
             serde_json::from_slice(text).map_err(|e| IntroductionError::Unreadable(e.to_string()))?;
+        it.takes_other_name = text.ends_with(&[TAKES_OTHER_NAME]);
         if it.version != Self::VERSION {
             return Err(IntroductionError::Version(it.version));
         }
         if it.key == own.key || it.transport == own.transport {
             return Err(IntroductionError::Myself);
         }
-        if it.home == own.home {
-            return Err(IntroductionError::SameName(it.home));
+        // Both directions are checked on both sides: a home of an earlier version checks neither.
+        for (naming, named) in [(own, &it), (&it, own)] {
+            let name = naming.name_for(named);
+            if *name == naming.home {
+                return Err(IntroductionError::SameName(name.clone()));
+            }
+            if *name != named.home && !named.takes_other_name {
+                return Err(IntroductionError::KeepsItsName);
+            }
         }
         let is_one = |text: &String| {
             (1..=ADDRESS_MAX).contains(&text.len()) && text.chars().all(|c| c.is_ascii_graphic())

@@ -67,6 +67,12 @@ pub enum PairingError {
     Changed,
     #[error("the other home does not accept this home as a friend: its log has the reason")]
     NotWanted,
+    /// The other home has an [`Objection`].
+    #[error(
+        "the other home can't have a friend under these names, for example because it has one of this home's name: \
+         its person sees why. Pair again, with `--as NAME` after `thermidor friend invite` or `accept` there"
+    )]
+    NameRefused,
     /// The other home's introduction is invalid.
     #[error(transparent)]
     NotTaken(#[from] IntroductionError),
@@ -90,16 +96,36 @@ impl From<Unspecified> for PairingError {
     }
 }
 
-/// The reason that is sent to the other side: enough for its person, and nothing about the code.
-fn reason(error: &PairingError) -> u8 {
-    match error {
-        PairingError::Burnt => 1,
-        PairingError::Expired => 2,
-        PairingError::WrongCode => 3,
-        PairingError::Version(_) => 4,
-        PairingError::NotTaken(_) => 5,
-        _ => 0,
+impl PairingError {
+    /// Whether it is about the homes' names. Only a home that knows the code can cause such an error in a host.
+    pub fn is_about_names(&self) -> bool {
+        use IntroductionError::{KeepsItsName, Objected, SameName};
+        matches!(self, Self::NameRefused | Self::NotTaken(SameName(_) | KeepsItsName | Objected(_)))
     }
+}
+
+/// The reason that is sent to the other side: enough for its person, and nothing about the code or about other friends.
+/// Earlier versions send and read one byte only.
+fn reason(error: &PairingError) -> &'static [u8] {
+    match error {
+        PairingError::Burnt => &[1],
+        PairingError::Expired => &[2],
+        PairingError::WrongCode => &[3],
+        PairingError::Version(_) => &[4],
+        PairingError::NotTaken(IntroductionError::SameName(_)) => &[5, 1],
+        PairingError::NotTaken(IntroductionError::KeepsItsName) => &[5, 2],
+        PairingError::NotTaken(IntroductionError::Objected(_)) => &[5, 3],
+        PairingError::NotTaken(_) => &[5, 0],
+        _ => &[0],
+    }
+}
+
+/// Says why the home that has introduced itself can't become a friend, given the friends that this one has.
+pub type Objection = Box<dyn Fn(&Introduction) -> Option<String> + Send + Sync>;
+
+/// Accepts every home.
+pub fn no_objection() -> Objection {
+    Box::new(|_: &Introduction| None)
 }
 
 /// The friend after a successful pairing.
@@ -142,6 +168,7 @@ enum PairingStep {
 pub struct Pairing {
     side: Side,
     own: Introduction,
+    objection: Objection,
     state: PairingStep,
     spent: bool,
 }
@@ -157,7 +184,8 @@ fn frame(kind: FrameKind, parts: &[&[u8]]) -> Vec<u8> {
 impl Pairing {
     /// The side that gave out the code.
     pub fn host(invitation: Invitation, own: Introduction) -> Self {
-        Self { side: Side::Host, own, state: PairingStep::Waiting { invitation }, spent: false }
+        let state = PairingStep::Waiting { invitation };
+        Self { side: Side::Host, own, objection: no_objection(), state, spent: false }
     }
 
     /// The side that types the code, with its first frame.
@@ -168,10 +196,16 @@ impl Pairing {
         let it = Self {
             side: Side::Guest,
             own,
+            objection: no_objection(),
             state: PairingStep::Asked { exchange: Box::new(exchange) },
             spent: false,
         };
         (it, PairingAction::Say(frame(FrameKind::Hello, &[&[VERSION], &half])))
+    }
+
+    /// Refuses a home for which `objection` has a reason, while that home is still connected.
+    pub fn with_objection(self, objection: Objection) -> Self {
+        Self { objection, ..self }
     }
 
     /// Whether the other side may have made its guess.
@@ -203,7 +237,7 @@ impl Pairing {
             }
             (PairingStep::Told { keys }, FrameKind::Guest) => {
                 let friend = self.open_sealed(&keys, b"introduction ", rest)?;
-                let friend = Introduction::read(&friend, &self.own)?;
+                let friend = self.read_introduction(&friend)?;
                 let taken = keys.seal(self.side, b"taken ", TAKEN)?;
                 let paired = Paired { friend, words: keys.words()? };
                 Ok(vec![
@@ -228,7 +262,7 @@ impl Pairing {
                     return Err(PairingError::WrongCode);
                 }
                 let host = self.open_sealed(&keys, b"introduction ", sealed)?;
-                let host = Box::new(Introduction::read(&host, &self.own)?);
+                let host = Box::new(self.read_introduction(&host)?);
                 let reply = self::frame(FrameKind::Guest, &[&self.sealed_introduction(&keys)?]);
                 self.state = PairingStep::Known { keys, host };
                 Ok(vec![PairingAction::Say(reply)])
@@ -263,7 +297,7 @@ impl Pairing {
 
     /// The last frame after an error.
     pub fn error_frame(error: &PairingError) -> Vec<u8> {
-        frame(FrameKind::No, &[&[reason(error)]])
+        frame(FrameKind::No, &[reason(error)])
     }
 
     fn answer_hello(
@@ -292,8 +326,16 @@ impl Pairing {
         keys.open(self.side.other(), which, sealed).map_err(|_| PairingError::Changed)
     }
 
+    fn read_introduction(&self, text: &[u8]) -> Result<Introduction, IntroductionError> {
+        let friend = Introduction::read(text, &self.own)?;
+        match (self.objection)(&friend) {
+            Some(why) => Err(IntroductionError::Objected(why)),
+            None => Ok(friend),
+        }
+    }
+
     fn sealed_introduction(&self, keys: &PairingKeys) -> Result<Vec<u8>, PairingError> {
-        let text = serde_json::to_vec(&self.own).map_err(|e| IntroductionError::Unreadable(e.to_string()))?;
+        let text = self.own.text()?;
         Ok(keys.seal(self.side, b"introduction ", &text)?)
     }
 
@@ -303,11 +345,15 @@ impl Pairing {
     }
 
     fn refusal_reason(&self, rest: &[u8]) -> PairingError {
-        match rest.first() {
-            Some(1) => PairingError::Burnt,
-            Some(2) => PairingError::Expired,
-            Some(3) => PairingError::WrongCode,
-            Some(5) => PairingError::NotWanted,
+        match rest {
+            [1, ..] => PairingError::Burnt,
+            [2, ..] => PairingError::Expired,
+            [3, ..] => PairingError::WrongCode,
+            [5, 1, ..] if self.spent => IntroductionError::SameName(self.own.home.clone()).into(),
+            [5, 2, ..] if self.spent => IntroductionError::KeepsItsName.into(),
+            [5, 3, ..] if self.spent => PairingError::NameRefused,
+            [5] if self.spent && self.own.calls_you.is_some() => IntroductionError::KeepsItsName.into(),
+            [5, ..] => PairingError::NotWanted,
             _ => PairingError::Cut { spent: self.spent },
         }
     }

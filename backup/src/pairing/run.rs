@@ -1,6 +1,6 @@
 //! Runs a pairing over a stream. Frames have a size limit, and waiting for one has a time limit.
 
-use super::{Code, Introduction, Invitation, Paired, Pairing, PairingAction, PairingError};
+use super::{Code, Introduction, Invitation, Objection, Paired, Pairing, PairingAction, PairingError};
 use std::io;
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
@@ -15,6 +15,7 @@ pub async fn host<IO>(
     io: IO,
     invitation: Invitation,
     own: Introduction,
+    objection: Objection,
     burn: impl AsyncFnOnce() -> io::Result<bool>,
     now: impl Fn() -> u64,
     patience: Duration,
@@ -22,7 +23,7 @@ pub async fn host<IO>(
 where
     IO: AsyncRead + AsyncWrite + Unpin,
 {
-    run(io, Pairing::host(invitation, own), Vec::new(), burn, now, patience).await
+    run(io, Pairing::host(invitation, own).with_objection(objection), Vec::new(), burn, now, patience).await
 }
 
 /// Pairs as the guest, with the code that a person typed.
@@ -30,13 +31,14 @@ pub async fn guest<IO>(
     io: IO,
     code: &Code,
     own: Introduction,
+    objection: Objection,
     patience: Duration,
 ) -> Result<Paired, PairingError>
 where
     IO: AsyncRead + AsyncWrite + Unpin,
 {
     let (pairing, first) = Pairing::guest(code, own);
-    run(io, pairing, vec![first], async || Ok(false), || 0, patience).await
+    run(io, pairing.with_objection(objection), vec![first], async || Ok(false), || 0, patience).await
 }
 
 async fn run<IO>(

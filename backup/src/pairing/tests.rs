@@ -19,6 +19,8 @@ fn home(name: &str, n: u8) -> Introduction {
         key: HomeKey([n; 32]),
         transport: TransportKey([n + 100; 32]),
         addresses: vec![format!("{name}.example:7474")],
+        calls_you: None,
+        takes_other_name: true,
     }
 }
 
@@ -295,7 +297,7 @@ fn unexpected_frames_are_refused() {
 
 #[test]
 fn invalid_introductions_are_refused_with_the_reason() {
-    let read = |it: &Introduction| Introduction::read(&serde_json::to_vec(it).unwrap(), &alice());
+    let read = |it: &Introduction| Introduction::read(&it.text().unwrap(), &alice());
     assert_eq!(read(&bob()), Ok(bob()));
     assert_eq!(read(&home("alice", 2)), Err(IntroductionError::SameName(alice().home)));
     assert_eq!(read(&home("bob", 1)), Err(IntroductionError::Myself));
@@ -321,8 +323,8 @@ async fn pairing_over_a_stream_succeeds_on_both_sides() {
     let (one, other) = tokio::io::duplex(64);
     let code = invitation.code.clone();
     let (guest, host) = tokio::join!(
-        guest(one, &code, bob(), PATIENCE),
-        host(other, invitation, alice(), async || Ok(true), || NOW, PATIENCE)
+        guest(one, &code, bob(), no_objection(), PATIENCE),
+        host(other, invitation, alice(), no_objection(), async || Ok(true), || NOW, PATIENCE)
     );
     let (guest, host) = (guest.unwrap(), host.unwrap());
     assert_eq!((guest.friend, host.friend), (alice(), bob()));
@@ -335,8 +337,16 @@ async fn a_code_is_tried_only_after_its_use_was_recorded() {
     let (one, other) = tokio::io::duplex(64);
     let code = invitation.code.clone();
     let (guest, host) = tokio::join!(
-        guest(one, &code, bob(), PATIENCE),
-        host(other, invitation, alice(), async || Err(io::Error::other("no quorum")), || NOW, PATIENCE)
+        guest(one, &code, bob(), no_objection(), PATIENCE),
+        host(
+            other,
+            invitation,
+            alice(),
+            no_objection(),
+            async || Err(io::Error::other("no quorum")),
+            || NOW,
+            PATIENCE
+        )
     );
     assert!(matches!(host, Err(PairingError::Unwritten(_))), "{host:?}");
     assert!(matches!(guest, Err(PairingError::Cut { spent: true })), "{guest:?}");
@@ -346,14 +356,77 @@ async fn a_code_is_tried_only_after_its_use_was_recorded() {
 async fn silence_oversized_frames_and_broken_streams_end_a_pairing() {
     let invitation = Invitation::generate(NOW, TTL);
     let (silent, other) = tokio::io::duplex(64);
-    let came = host(other, invitation.clone(), alice(), async || Ok(true), || NOW, PATIENCE).await;
+    let came =
+        host(other, invitation.clone(), alice(), no_objection(), async || Ok(true), || NOW, PATIENCE).await;
     assert!(matches!(came, Err(PairingError::Silent)), "{came:?}");
     drop(silent);
-    let came = guest(tokio::io::empty(), &invitation.code, bob(), PATIENCE).await;
+    let came = guest(tokio::io::empty(), &invitation.code, bob(), no_objection(), PATIENCE).await;
     assert!(matches!(came, Err(PairingError::Cut { spent: false })), "{came:?}");
     let (mut flood, other) = tokio::io::duplex(64);
     use tokio::io::AsyncWriteExt;
     flood.write_all(&u32::MAX.to_be_bytes()).await.unwrap();
-    let came = host(other, invitation, alice(), async || Ok(true), || NOW, PATIENCE).await;
+    let came = host(other, invitation, alice(), no_objection(), async || Ok(true), || NOW, PATIENCE).await;
     assert!(matches!(came, Err(PairingError::OutOfTurn)), "{came:?}");
+}
+
+fn calling(name: &str, own: Introduction) -> Introduction {
+    Introduction { calls_you: Some(HomeName::new(name).unwrap()), ..own }
+}
+
+/// Pairs two homes over a stream; the guest and its result come first.
+async fn pair(
+    (guests, guests_objection): (Introduction, Objection),
+    (hosts, hosts_objection): (Introduction, Objection),
+) -> [Result<Paired, PairingError>; 2] {
+    let invitation = Invitation::generate(NOW, TTL);
+    let (one, other) = tokio::io::duplex(FRAME_MAX);
+    let (code, patience) = (invitation.code.clone(), Duration::from_secs(30));
+    let (guest, host) = tokio::join!(
+        guest(one, &code, guests, guests_objection, patience),
+        host(other, invitation, hosts, hosts_objection, async || Ok(true), || NOW, patience)
+    );
+    [guest, host]
+}
+
+#[tokio::test]
+async fn two_homes_of_one_name_pair_only_if_each_has_another_name_for_the_other() {
+    let (one, other) = (home("maison", 1), home("maison", 2));
+    let (naming_one, naming_other) = (calling("annas", one.clone()), calling("bobs", other.clone()));
+    for (guest, host) in [(&one, &other), (&naming_one, &other), (&one, &naming_other)] {
+        for came in pair((guest.clone(), no_objection()), (host.clone(), no_objection())).await {
+            let error = came.unwrap_err();
+            assert!(error.is_about_names() && error.to_string().contains("invite --as NAME"), "{error}");
+        }
+    }
+    let [guest, host] =
+        pair((naming_one.clone(), no_objection()), (naming_other.clone(), no_objection())).await;
+    assert_eq!(naming_one.name_for(&guest.unwrap().friend).as_str(), "annas");
+    assert_eq!(host.unwrap().friend, naming_one);
+}
+
+#[tokio::test]
+async fn an_objection_of_either_home_ends_the_pairing_in_both() {
+    let objection = || -> Objection { Box::new(|it: &Introduction| Some(format!("{} is taken", it.home))) };
+    let [guest, host] = pair((bob(), objection()), (alice(), no_objection())).await;
+    assert_eq!(guest.unwrap_err().to_string(), "alice is taken");
+    assert!(matches!(host, Err(PairingError::NameRefused)), "{host:?}");
+    let [guest, host] = pair((bob(), no_objection()), (alice(), objection())).await;
+    assert_eq!(host.unwrap_err().to_string(), "bob is taken");
+    assert!(matches!(guest, Err(PairingError::NameRefused)), "{guest:?}");
+    // Without the code nobody can report a clash to a host.
+    let mut host = Pairing::host(Invitation::generate(NOW, TTL), alice());
+    assert!(!host.handle_frame(&[FrameKind::No as u8, 5, 3], NOW).unwrap_err().is_about_names());
+}
+
+#[test]
+fn a_home_of_an_earlier_version_pairs_under_its_own_name_only() {
+    // Without `--as` it gets no field that it does not know.
+    let sent: serde_json::Map<String, serde_json::Value> =
+        serde_json::from_slice(&bob().text().unwrap()).unwrap();
+    assert_eq!(sent.len(), 6, "{sent:?}");
+    let earlier = serde_json::to_vec(&sent).unwrap();
+    let read = |own: Introduction| Introduction::read(&earlier, &own);
+    assert_eq!(read(alice()), Ok(Introduction { takes_other_name: false, ..bob() }));
+    assert!(read(calling("bob", alice())).is_ok());
+    assert_eq!(read(calling("annas", alice())), Err(IntroductionError::KeepsItsName));
 }

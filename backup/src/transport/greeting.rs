@@ -13,7 +13,7 @@ pub const GREETING_MAX: usize = 4096;
 /// The vault accepts the caller.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Welcome {
-    /// The vault's home. Its name is part of the repository's password and of signed statements.
+    /// The name that the caller has for the vault's home. It is part of the repository's password and of signed statements.
     pub vault: HomeName,
     /// The caller's name in this vault: the first part of each path.
     pub home: HomeName,

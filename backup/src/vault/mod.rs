@@ -81,7 +81,7 @@ pub type Clock = Arc<dyn Fn() -> u64 + Send + Sync>;
 
 #[derive(Clone)]
 pub struct VaultSettings {
-    /// The home whose vault this is; the statements of friends name it.
+    /// The home whose vault this is; the statements of friends name it, unless their [`Terms`] have another name.
     pub name: HomeName,
     /// How long a client may send nothing of a body, or accept nothing of an answer.
     pub silence: Duration,

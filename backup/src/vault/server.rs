@@ -260,7 +260,7 @@ async fn answer_endpoint(
     body: &mut Sent,
 ) -> Result<ServerResponse, Refusal> {
     let method = &parts.method;
-    let name = vault.settings().name.clone();
+    let name = space.terms().vault_name.clone().unwrap_or_else(|| vault.settings().name.clone());
     let (now, uptime) = (vault.now(), vault.uptime());
     match (verb, method) {
         (Endpoint::Deletions, &Method::GET) => send_record(space, FriendSpace::announced).await,

@@ -4,6 +4,7 @@ use super::blob::BlobKind;
 use super::rate_limits::TransferLimits;
 use super::signed_statement::HomeKey;
 use std::time::Duration;
+use thermidor_model::name::HomeName;
 
 /// A friend may keep one file for each that many bytes of its quota: the oldest volumes have no more inodes than that.
 const BYTES_PER_FILE: u64 = 64 << 10;
@@ -25,6 +26,8 @@ pub struct Terms {
     pub password: Option<Password>,
     /// Verifies the deletion lists and heads of the friend's home; without it the home can send neither.
     pub key: Option<HomeKey>,
+    /// The name that the friend has for this vault, and gives in its statements; `None`: the vault's own.
+    pub vault_name: Option<HomeName>,
     /// The confirmed generation of the friend's home; statements of any other are refused.
     pub generation: u64,
     /// Whether the credentials alone can delete nothing but locks.
@@ -46,6 +49,7 @@ impl Terms {
         Self {
             password: None,
             key: None,
+            vault_name: None,
             generation: 0,
             append_only: true,
             quota,

@@ -82,6 +82,7 @@ mod tests {
             up: None,
             down: None,
             windows: vec![],
+            calls_us: None,
         };
         let name = |name: &str| HomeName::new(name).unwrap();
         let config = VaultConfig::new(name("alice"), 1, &own, [(name("bob"), agreed)].into());

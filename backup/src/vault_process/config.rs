@@ -67,6 +67,9 @@ pub struct FriendConfig {
     pub down: Option<u64>,
     /// When it may send: from and to, in minutes of the day; empty is always.
     pub windows: Vec<(u16, u16)>,
+    /// What it calls this home, if not by its own name.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub calls_us: Option<HomeName>,
 }
 
 impl FriendConfig {
@@ -74,6 +77,7 @@ impl FriendConfig {
         let windows = self.windows.iter().map(|&(from, to)| Window { from, to }).collect();
         Terms {
             key: Some(self.key),
+            vault_name: self.calls_us.clone(),
             generation: self.generation,
             keep: Duration::from_secs(self.keep_s),
             hours: TransferLimits { up: self.up, down: self.down, windows },
@@ -122,6 +126,11 @@ impl VaultConfig {
     /// Adds the homes whose data is to be deleted.
     pub fn with_removed_homes(self, gone: BTreeSet<HomeName>) -> Self {
         Self { gone, ..self }
+    }
+
+    /// The name by which a friend knows this home.
+    pub(super) fn name_at(&self, friend: &HomeName) -> &HomeName {
+        self.friends.get(friend).and_then(|agreed| agreed.calls_us.as_ref()).unwrap_or(&self.home)
     }
 
     /// `None` if the seed is invalid.

@@ -167,7 +167,7 @@ impl Listeners {
         IO: AsyncRead + AsyncWrite + Unpin + Send + 'static,
     {
         let mut present = self.present.clone();
-        let home = present.borrow().as_ref().map(|present| present.config.home.clone());
+        let home = present.borrow().as_ref().map(|present| present.config.name_at(&access.friend).clone());
         let Some(vault) = home else { return Ok(()) };
         let friend = access.friend.clone();
         let first =

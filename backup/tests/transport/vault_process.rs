@@ -9,7 +9,7 @@ use std::time::Duration;
 use tempfile::TempDir;
 use thermidor_backup::generation_claim;
 use thermidor_backup::generation_claim::{ClaimError, HomeAndVault, LaterGeneration};
-use thermidor_backup::pairing::{self, Code, Introduction, Invitation, PairingError};
+use thermidor_backup::pairing::{self, Code, Introduction, Invitation, PairingError, no_objection};
 use thermidor_backup::recovery_kit::Kit;
 use thermidor_backup::recovery_kit::rotation::{Announcement, NewKeys};
 use thermidor_backup::transport::{
@@ -40,6 +40,7 @@ fn friend(n: u8, generation: u64) -> FriendConfig {
         up: None,
         down: None,
         windows: vec![],
+        calls_us: None,
     }
 }
 
@@ -378,6 +379,8 @@ fn introduction(name: &str, n: u8) -> Introduction {
         key: HomeKey([n; 32]),
         transport: key(n).public(),
         addresses: vec![format!("{name}.example")],
+        calls_you: None,
+        takes_other_name: true,
     }
 }
 
@@ -390,17 +393,20 @@ async fn a_pairing_guest_is_forwarded_to_the_daemon() {
     let code: Code = invitation.code.clone();
     // Nobody listens behind the vault: the code stays valid.
     let stream = dial_pairing(&addresses, PATIENCE).await.unwrap();
-    let cut = pairing::guest(stream, &code, introduction("dave", 5), PATIENCE).await;
+    let cut = pairing::guest(stream, &code, introduction("dave", 5), no_objection(), PATIENCE).await;
     assert!(matches!(cut, Err(PairingError::Cut { spent: false })), "{cut:?}");
 
     let daemon = UnixListener::bind(vault.dir.path().join("run").join(PAIRING_SOCKET)).unwrap();
     let host = tokio::spawn(async move {
         let (stream, _) = daemon.accept().await.unwrap();
         let own = introduction("alice", 1);
-        pairing::host(stream, invitation, own, async || Ok(true), || 1, PATIENCE).await.unwrap()
+        pairing::host(stream, invitation, own, no_objection(), async || Ok(true), || 1, PATIENCE)
+            .await
+            .unwrap()
     });
     let stream = dial_pairing(&addresses, PATIENCE).await.unwrap();
-    let guest = pairing::guest(stream, &code, introduction("dave", 5), PATIENCE).await.unwrap();
+    let guest =
+        pairing::guest(stream, &code, introduction("dave", 5), no_objection(), PATIENCE).await.unwrap();
     let host = host.await.unwrap();
     assert_eq!((guest.friend.home, host.friend.home), (home("alice"), home("dave")));
     assert_eq!(guest.words, host.words);
@@ -432,6 +438,22 @@ async fn announce(vault: &Vault, known: &Kit, said: &Announcement) -> Result<(),
     let mut client =
         VaultClient::handshake(to.stream, home("bob"), home("alice"), None, PATIENCE).await.unwrap();
     client.announce_kit(said).await
+}
+
+#[tokio::test]
+async fn a_vault_goes_by_the_name_that_the_friend_has_for_it() {
+    let [old, new] = std::array::from_fn(|_| Kit::generate().unwrap());
+    let vault = Vault::runs().await;
+    write_config(
+        vault.dir.path(),
+        &[("bob", FriendConfig { calls_us: Some(home("annas")), ..bob_by(&old) })],
+    );
+    assert_eq!(come_until(&vault, &old).await.welcome.vault, home("annas"));
+    for (name, is_accepted) in [("alice", false), ("annas", true)] {
+        let between = HomeAndVault { home: home("bob"), vault: home(name) };
+        let said = Announcement::sign(&old, &new, &between, 3).unwrap();
+        assert_eq!(announce(&vault, &old, &said).await.is_ok(), is_accepted, "{name}");
+    }
 }
 
 async fn announced_kit(vault: &Vault) -> Option<NewKeys> {

@@ -4,18 +4,72 @@ use super::{Applied, invalid, stale};
 use crate::backup::{BackupRecord, Subject};
 use crate::command::Outcome;
 use crate::friends::{
-    ADDRESSES_MAX, Friend, FriendIdentity, KIT_SECRET, KitRecord, KitSplit, PairingInvitation,
+    ADDRESSES_MAX, Friend, FriendIdentity, KIT_SECRET, KitRecord, KitSplit, OTHER_NAMES_FROM,
+    PairingInvitation,
 };
 use crate::name::{HomeName, UnixMs};
 use crate::state::{Sealed, State, Weight};
 
+const OLDER_MEMBER: &str =
+    "a radiator with an older version does not know `--as`: upgrade those that `thermidor status` names";
+
 impl State {
+    /// Why no friend can be given this name with `--as`, whoever it is.
+    pub fn given_name_refusal(&self, name: &HomeName) -> Option<String> {
+        if self.feature_level < OTHER_NAMES_FROM {
+            return Some(OLDER_MEMBER.into());
+        }
+        (self.home.as_ref() == Some(name))
+            .then(|| format!("{name} is this home's own name: `--as` takes a name for the other home"))
+    }
+
+    /// Why a home can't become a friend under the name `home`. A pairing asks before it ends, so that both homes learn
+    /// of a refusal.
+    pub fn friend_refusal(&self, home: &HomeName, identity: &FriendIdentity) -> Option<String> {
+        if self.home.as_ref() == Some(home) {
+            return Some(format!("both homes are called {home}: pair again, with `--as NAME` in both"));
+        }
+        if identity.calls_us.is_some() && self.feature_level < OTHER_NAMES_FROM {
+            return Some(OLDER_MEMBER.into());
+        }
+        if identity.addresses.len() > ADDRESSES_MAX {
+            return Some(format!("{home} reports more than {ADDRESSES_MAX} addresses"));
+        }
+        let twin = self.friends.iter().find(|(name, friend)| {
+            *name != home
+                && (friend.identity.key == identity.key || friend.identity.transport == identity.transport)
+        });
+        if let Some((name, _)) = twin {
+            return Some(format!(
+                "{home} shows the key of {name}: pair again with `--as {name}`, or run `thermidor friend rm {name}` \
+                 first"
+            ));
+        }
+        let known = &self.friends.get(home).filter(|known| known.is_confirmed())?.identity;
+        if known.key != identity.key || known.transport != identity.transport {
+            return Some(format!(
+                "{home} is a friend already, with another key. If this is a second home of that name, pair again and \
+                 give it another one here with `--as NAME`; only if it is the same one with another kit, run \
+                 `thermidor friend rm {home}`"
+            ));
+        }
+        // The backups of both homes are stored and encrypted under the names that they had for each other.
+        let before = self.name_at(home).filter(|_| known.calls_us != identity.calls_us)?;
+        Some(format!(
+            "{home} knew this home as {before}, and the backups depend on that name: pair again, with `--as {before}` \
+             in the other home"
+        ))
+    }
+
     pub(super) fn invite_friend(&mut self, at: UnixMs, invitation: &PairingInvitation) -> Applied {
         if invitation.expires_ms <= at {
             return invalid("the invitation has expired already");
         }
         if invitation.sealed.key != self.keys.sealed_under {
             return stale("the home key has been changed meanwhile: run `thermidor friend invite` again");
+        }
+        if let Some(why) = invitation.name.as_ref().and_then(|name| self.given_name_refusal(name)) {
+            return invalid(why);
         }
         // Only one code is valid at a time, so this one replaces the last.
         self.pairing = Some(invitation.clone());
@@ -40,31 +94,8 @@ impl State {
         identity: &FriendIdentity,
         words: &[String; 4],
     ) -> Applied {
-        if self.home.as_ref() == Some(home) {
-            return invalid(format!("both homes are called {home}: a friend needs another name"));
-        }
-        if identity.addresses.len() > ADDRESSES_MAX {
-            return invalid(format!("{home} reports more than {ADDRESSES_MAX} addresses"));
-        }
-        let twin = self.friends.iter().find(|(name, friend)| {
-            *name != home
-                && (friend.identity.key == identity.key || friend.identity.transport == identity.transport)
-        });
-        if let Some((name, _)) = twin {
-            return invalid(format!(
-                "{home} shows the key of {name}: run `thermidor friend rm {name}` first"
-            ));
-        }
-        if let Some(known) = self.friends.get(home).filter(|known| known.is_confirmed()) {
-            let is_same =
-                known.identity.key == identity.key && known.identity.transport == identity.transport;
-            if !is_same {
-                return invalid(format!(
-                    "{home} is a friend already, with another key. If this is a second home of that name, it must be \
-                     renamed first (`formerly:` in its home.yaml); only if it is the same one with another kit, run \
-                     `thermidor friend rm {home}`"
-                ));
-            }
+        if let Some(why) = self.friend_refusal(home, identity) {
+            return invalid(why);
         }
         let (identity, words) = (identity.clone(), words.clone());
         let met = words.join(" ");

@@ -21,6 +21,7 @@ fn identity(n: u8) -> FriendIdentity {
         transport: PublicKey([n + 100; 32]),
         generation: 1,
         addresses: vec!["alice.example:7746".into()],
+        calls_us: None,
     }
 }
 
@@ -64,7 +65,7 @@ fn with_alice() -> State {
 fn a_pairing_code_allows_one_guess_until_it_expires_or_is_replaced() {
     let mut state = joined(1);
     let invite = |id| Command::InviteFriend {
-        invitation: PairingInvitation { id, sealed: sealed(), expires_ms: 2000, burnt: false },
+        invitation: PairingInvitation { id, sealed: sealed(), expires_ms: 2000, burnt: false, name: None },
     };
     refused(&mut state, 2000, invite(7), "expired already");
     done(&mut state, invite(7));
@@ -90,6 +91,51 @@ fn a_friend_is_confirmed_only_with_its_current_words() {
     // Pairing again with the same keys, for a new address: the words have to be compared again.
     done(&mut state, meet("alice", 1));
     assert!(!state.friends[&home("alice")].is_confirmed());
+}
+
+/// A pairing with a home that calls this one `calls_us`.
+fn meet_as(name: &str, n: u8, calls_us: &str) -> Command {
+    let identity = FriendIdentity { calls_us: Some(home(calls_us)), ..identity(n) };
+    Command::MeetFriend { home: home(name), identity, words: words() }
+}
+
+fn invite_as(name: &str) -> Command {
+    let name = Some(home(name));
+    let invitation = PairingInvitation { id: 1, sealed: sealed(), expires_ms: 2000, burnt: false, name };
+    Command::InviteFriend { invitation }
+}
+
+#[test]
+fn a_clash_of_names_is_refused_with_the_way_out() {
+    let mut state = with_alice();
+    refused(&mut state, 1, meet("maison", 2), "`--as NAME` in both");
+    refused(&mut state, 1, meet("alice", 2), "give it another one here with `--as NAME`");
+    refused(&mut state, 1, meet("annas", 1), "pair again with `--as alice`");
+    refused(&mut state, 1, invite_as("maison"), "this home's own name");
+    done(&mut state, invite_as("annas"));
+}
+
+#[test]
+fn each_friend_keeps_the_name_that_it_has_for_this_home() {
+    let mut state = with_alice();
+    done(&mut state, meet_as("annas", 2, "bobs"));
+    done(&mut state, Command::ConfirmFriend { home: home("annas"), words: words() });
+    assert_eq!(state.name_at(&home("annas")), Some(&home("bobs")));
+    assert_eq!(state.name_at(&home("alice")), Some(&home("maison")));
+    refused(&mut state, 1, meet("annas", 2), "`--as bobs` in the other home");
+    refused(&mut state, 1, meet_as("alice", 1, "bobs"), "`--as maison` in the other home");
+    done(&mut state, meet_as("annas", 2, "bobs"));
+    let json = serde_json::to_string(&state).unwrap();
+    assert_eq!(serde_json::from_str::<State>(&json).unwrap(), state);
+}
+
+#[test]
+fn other_names_wait_until_every_member_knows_them() {
+    let mut state = with_alice();
+    state.feature_level = 4;
+    refused(&mut state, 1, invite_as("annas"), "an older version");
+    refused(&mut state, 1, meet_as("annas", 2, "bobs"), "an older version");
+    assert!(!serde_json::to_string(&state).unwrap().contains("calls_us"));
 }
 
 #[test]

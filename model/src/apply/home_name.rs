@@ -1,5 +1,5 @@
-//! Another name for a home. Friends know a home by its name, so two homes of one name can't be friends, nor have a friend
-//! in common.
+//! Another name for a home. Friends keep its backups under the name that they know, so it is renamed only while it has
+//! none.
 //!
 //! Only the state's name changes. The one in a member's identity stays; it labels containers, certificates and tokens.
 
@@ -80,8 +80,13 @@ mod tests {
         assert!(renamed("maison", folder).contains("volume box is a folder"));
         let befriend = |state: &mut State| {
             let key = PublicKey([1; 32]);
-            let identity =
-                FriendIdentity { key, transport: PublicKey([2; 32]), generation: 1, addresses: vec![] };
+            let identity = FriendIdentity {
+                key,
+                transport: PublicKey([2; 32]),
+                generation: 1,
+                addresses: vec![],
+                calls_us: None,
+            };
             let words = ["a", "b", "c", "d"].map(String::from);
             done(state, Command::MeetFriend { home: "plaine".parse().unwrap(), identity, words });
         };

@@ -89,6 +89,7 @@ fn with_friends() -> State {
             transport: PublicKey([n + 100; 32]),
             generation: 1,
             addresses: vec!["friend.example".into()],
+            calls_us: None,
         };
         done(&mut state, Command::MeetFriend { home: home(name), identity, words: words(name) });
         done(&mut state, Command::ConfirmFriend { home: home(name), words: words(name) });

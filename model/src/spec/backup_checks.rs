@@ -178,7 +178,8 @@ mod tests {
         assert_eq!(vault("lend: 50g", "size: 99g").lending_warnings(&state).len(), 1, "for the first friend");
         assert_eq!(vault("lend: 50g", "size: 100g").lending_warnings(&state), [""; 0]);
         let key = PublicKey([1; 32]);
-        let identity = FriendIdentity { key, transport: key, generation: 1, addresses: vec![] };
+        let identity =
+            FriendIdentity { key, transport: key, generation: 1, addresses: vec![], calls_us: None };
         let words = ["a", "b", "c", "d"].map(String::from);
         let friend = Friend { identity, words, confirmed_ms: Some(1), claims: None, kit_claims: vec![] };
         state.friends.insert(HomeName::new("alpes").unwrap(), friend);

@@ -54,6 +54,9 @@ pub struct InvitationLine {
     pub until_ms: UnixMs,
     /// Whether somebody has tried the code: it is valid for one try.
     pub burnt: bool,
+    /// Why the home that knew the code did not become a friend, if that was because of a name.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub refusal: Option<String>,
 }
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]

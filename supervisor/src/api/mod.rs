@@ -177,12 +177,18 @@ pub enum Request {
     InviteFriend {
         /// How long the code is valid, s.
         ttl_s: u64,
+        /// What this home will call the other one; `None`: by its own name.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        name: Option<HomeName>,
     },
     /// Pairs with the home that created the code: [`friends::PairedHome`].
     AcceptFriend {
         code: String,
         /// Addresses of the other home, tried in turn.
         addresses: Vec<String>,
+        /// What this home will call the other one; `None`: by its own name.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        name: Option<HomeName>,
     },
     /// All friends: [`friends::FriendList`].
     Friends {

@@ -120,11 +120,10 @@ pub fn kit_line(state: &State) -> Option<KitLine> {
 
 /// The friends that have not confirmed the new kit yet.
 pub fn unconfirmed_kits(state: &State) -> Vec<UnconfirmedKitLine> {
-    let home = state.home.as_ref().map(ToString::to_string).unwrap_or_default();
     let waiting = state.kit_change.iter().flat_map(|change| &change.waiting);
     let line = |(friend, waits): (&HomeName, &KitAcceptance)| UnconfirmedKitLine {
         friend: friend.to_string(),
-        home: home.clone(),
+        home: state.name_at(friend).map(ToString::to_string).unwrap_or_default(),
         words: waits.words.clone(),
         announced_ms: waits.announced_ms,
         lends: state.friends.get(friend).is_some_and(|known| !known.identity.addresses.is_empty()),

@@ -25,6 +25,9 @@ pub enum FriendCommand {
         /// Print the code and exit.
         #[arg(long)]
         no_wait: bool,
+        /// Call the other home by this name here, for example if this home or a friend has the same name.
+        #[arg(long = "as", value_name = "NAME")]
+        name: Option<HomeName>,
         /// Confirm without asking that both people read the same words.
         #[arg(long, short)]
         yes: bool,
@@ -36,6 +39,9 @@ pub enum FriendCommand {
         /// Addresses of the other home, each a host with an optional port; they are tried in turn.
         #[arg(required = true)]
         addresses: Vec<String>,
+        /// Call the other home by this name here, for example if this home or a friend has the same name.
+        #[arg(long = "as", value_name = "NAME")]
+        name: Option<HomeName>,
         /// Confirm without asking that both people read the same words.
         #[arg(long, short)]
         yes: bool,
@@ -76,8 +82,8 @@ pub enum FriendCommand {
 
 pub fn main(paths: &Paths, verb: FriendCommand) -> Result<(), CommandError> {
     match verb {
-        FriendCommand::Invite { ttl, no_wait, yes } => invite(paths, &ttl, no_wait, yes),
-        FriendCommand::Accept { code, addresses, yes } => accept(paths, code, addresses, yes),
+        FriendCommand::Invite { ttl, no_wait, name, yes } => invite(paths, &ttl, name, no_wait, yes),
+        FriendCommand::Accept { code, addresses, name, yes } => accept(paths, code, addresses, name, yes),
         FriendCommand::Confirm { home, words, yes } => confirm(paths, &home, words.as_deref(), yes),
         FriendCommand::Ls(output) => list(paths, output.format),
         FriendCommand::Readdress { home, addresses } => {
@@ -93,10 +99,16 @@ fn friends(paths: &Paths, look: bool) -> Result<FriendList, CommandError> {
     client::ask_for(paths, &Request::Friends { look })
 }
 
-fn invite(paths: &Paths, ttl: &str, no_wait: bool, yes: bool) -> Result<(), CommandError> {
+fn invite(
+    paths: &Paths,
+    ttl: &str,
+    name: Option<HomeName>,
+    no_wait: bool,
+    yes: bool,
+) -> Result<(), CommandError> {
     let ttl_s = crate::cli::arguments::duration_s(ttl)?;
     let before = friends(paths, false)?;
-    let given: FriendInvitation = client::ask_for(paths, &Request::InviteFriend { ttl_s })?;
+    let given: FriendInvitation = client::ask_for(paths, &Request::InviteFriend { ttl_s, name })?;
     print_line(&given.code);
     eprintln!("Valid for {ttl}, for one try. Give it to the other person by voice, not by mail. They run:");
     eprintln!("    thermidor friend accept {} {}", given.code, given.addresses.join(" "));
@@ -131,8 +143,14 @@ impl invite_wait::InviteEnvironment for Daemon<'_> {
     }
 }
 
-fn accept(paths: &Paths, code: String, addresses: Vec<String>, yes: bool) -> Result<(), CommandError> {
-    let met: PairedHome = client::ask_for(paths, &Request::AcceptFriend { code, addresses })?;
+fn accept(
+    paths: &Paths,
+    code: String,
+    addresses: Vec<String>,
+    name: Option<HomeName>,
+    yes: bool,
+) -> Result<(), CommandError> {
+    let met: PairedHome = client::ask_for(paths, &Request::AcceptFriend { code, addresses, name })?;
     if met.addresses.is_empty() {
         eprintln!(
             "{} lends no space: it can keep its backups here, but keeps none of this home's.",

@@ -436,7 +436,7 @@ impl ExportSearch<'_> {
             .await
             .map_err(|e| blamed(&e))?;
         let home = HomeExport::read_from(&target, self.kit).map_err(|e| chain(&e))?;
-        if home.state.home.as_ref() != Some(&offer.home) {
+        if home.state.name_at(&offer.vault) != Some(&offer.home) {
             return Err("it belongs to another home".into());
         }
         Ok(home)
@@ -513,8 +513,9 @@ fn next(state: &State, radiator: &RadiatorName, from: &HomeName) -> String {
         }
     }
     for friend in state.friends.keys() {
+        let there = state.name_at(friend).map(ToString::to_string).unwrap_or_default();
         lines.push(format!(
-            "Backups at {friend} continue once its person has run `thermidor friend confirm {home}` there."
+            "Backups at {friend} continue once its person has run `thermidor friend confirm {there}` there."
         ));
     }
     lines.join("\n")

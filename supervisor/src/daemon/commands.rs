@@ -97,8 +97,10 @@ async fn execute(context: &Context, request: Request) -> Result<Value, CommandEr
         Request::PrintKit => recovery_kit::print_kit(node).await,
         Request::ReplaceKit => recovery_kit::replace_kit(node).await,
         Request::SplitKit { among, needed } => recovery_kit::split_kit(node, &among, needed).await,
-        Request::InviteFriend { ttl_s } => friends::invite_friend(node, ttl_s).await,
-        Request::AcceptFriend { code, addresses } => friends::accept_friend(node, &code, &addresses).await,
+        Request::InviteFriend { ttl_s, name } => friends::invite_friend(node, ttl_s, name).await,
+        Request::AcceptFriend { code, addresses, name } => {
+            friends::accept_friend(node, &code, &addresses, name).await
+        }
         Request::Friends { look } => friends::list(node, paths, look).await,
         Request::RemoveFriend { home, delete_data } => {
             let command = friends::removal_command(node, paths, &state, home, delete_data).await?;

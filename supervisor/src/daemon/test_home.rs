@@ -66,6 +66,7 @@ impl SmallHome {
             transport: PublicKey(friend.key.0),
             generation: 1,
             addresses: vec![friend.address.clone()],
+            calls_us: None,
         };
         let (home, words) = (friend.name.clone(), ["a", "b", "c", "d"].map(str::to_owned));
         self.apply(Command::MeetFriend { home: home.clone(), identity, words: words.clone() }).await;

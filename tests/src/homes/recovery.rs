@@ -22,6 +22,11 @@ pub fn form(test: &str, backup: &str, terms: &str) -> Result<Home> {
 /// Founds both homes and writes 2 MB of random data to `/data/it` in the notes. `backup` is the schedule of the
 /// backups, `terms` are alpes' terms for the space that it lends.
 pub fn create_homes(test: &str, backup: &str, terms: &str) -> Result<Home> {
+    create_homes_with_lender(test, backup, terms, "alpes")
+}
+
+/// The same with another name of its own for the home that maison's home.yaml calls alpes.
+pub fn create_homes_with_lender(test: &str, backup: &str, terms: &str, lender: &str) -> Result<Home> {
     let name = format!("{test}-{}", std::process::id());
     let options =
         Options::beside(&crate::program("thermidor")?).with_images(&[], &|text| eprintln!("{text}"))?;
@@ -36,12 +41,12 @@ pub fn create_homes(test: &str, backup: &str, terms: &str) -> Result<Home> {
          stop_grace_period: 1s\n    backup: {{ {backup}, to: [alpes] }}\nvolumes: {{ notes: {{ size: 64m }} }}\n"
     );
     let alpes = format!(
-        "home: alpes\nradiators: {{ chalet: {{ heats: room, power: 250 }} }}\nservices:\n  vault:\n    recipe: vault\n    \
+        "home: {lender}\nradiators: {{ chalet: {{ heats: room, power: 250 }} }}\nservices:\n  vault:\n    recipe: vault\n    \
          settings: {{ addresses: [\"{chalet}\"], {terms} }}\n    volumes: [ \"vault:/srv/vault\" ]\n\
          volumes: {{ vault: {{ size: 128m }} }}\n"
     );
     home.create_and_apply("maison", "salon", &maison, "notes")?;
-    home.create_and_apply("alpes", "chalet", &alpes, "vault")?;
+    home.create_and_apply(lender, "chalet", &alpes, "vault")?;
     Ok(home)
 }
 

@@ -32,6 +32,7 @@ mod process_kills;
 mod promote_replica;
 mod recover;
 mod reinstall;
+mod same_name;
 mod second_restore;
 mod shrinking_home;
 mod stolen_radiator;

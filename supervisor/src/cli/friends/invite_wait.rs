@@ -2,7 +2,7 @@
 //! so that the tests need none of them.
 
 use crate::api::CommandError;
-use crate::api::friends::{FriendInvitation, FriendLine, FriendList};
+use crate::api::friends::{FriendInvitation, FriendLine, FriendList, InvitationLine};
 use std::time::Duration;
 
 /// How often the daemon is asked whether somebody has used the code.
@@ -62,14 +62,15 @@ pub(super) fn wait(
             None => {
                 return Err(CommandError::new("a newer code was created, so this one is no longer valid"));
             }
+            Some(InvitationLine { refusal: Some(why), .. }) => return Err(CommandError::new(why)),
             Some(open) if open.burnt && burnt < NOTED_WITHIN => burnt += 1,
             Some(open) if open.burnt => {
                 return Err(CommandError::new(
                     "somebody tried the code and the pairing failed, so it is no longer valid",
                 )
                 .with_hint(
-                    "the other person sees why. If it is the home's name, rename one home first (`formerly:` in \
-                     home.yaml). Then run `thermidor friend invite` again",
+                    "the other person sees why. Run `thermidor friend invite` again; if it is the home's name, with \
+                     `--as NAME`",
                 ));
             }
             Some(_) if given.until_ms <= world.now_ms() => {
@@ -89,7 +90,6 @@ fn is_new(line: &FriendLine, before: &[FriendLine]) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::api::friends::InvitationLine;
     use std::collections::VecDeque;
 
     /// The daemon's answers in turn; the last one is repeated.
@@ -140,7 +140,7 @@ mod tests {
     }
 
     fn heard(items: &[FriendLine], id: u64, burnt: bool) -> Result<FriendList, CommandError> {
-        let invitation = Some(InvitationLine { id, until_ms: UNTIL_MS, burnt });
+        let invitation = Some(InvitationLine { id, until_ms: UNTIL_MS, burnt, refusal: None });
         Ok(FriendList { items: items.to_vec(), invitation, vault_trouble: None, left: vec![] })
     }
 
@@ -198,6 +198,13 @@ mod tests {
     fn a_code_is_invalid_after_one_failed_try() {
         let story = fails(vec![open(), heard(&known(), 7, true)], "the pairing failed");
         assert_eq!(story.looks, 2 + NOTED_WITHIN);
+    }
+
+    #[test]
+    fn a_clash_of_names_ends_the_waiting_at_once_with_its_reason() {
+        let mut list = heard(&known(), 7, true).unwrap();
+        list.invitation.as_mut().unwrap().refusal = Some("both homes are called `maison`".into());
+        assert_eq!(fails(vec![open(), Ok(list)], "both homes are called").looks, 2);
     }
 
     #[test]

@@ -229,7 +229,13 @@ async fn friends_on_the_page_are_asked_too_and_an_old_export_is_enough_where_all
 /// A friend that lends space, as the home's state has it.
 fn known_at(addresses: Vec<String>) -> thermidor_model::friends::Friend {
     let key = thermidor_model::friends::PublicKey([1; 32]);
-    let identity = thermidor_model::friends::FriendIdentity { key, transport: key, generation: 1, addresses };
+    let identity = thermidor_model::friends::FriendIdentity {
+        key,
+        transport: key,
+        generation: 1,
+        addresses,
+        calls_us: None,
+    };
     let words = std::array::from_fn(|_| "a".to_owned());
     let (confirmed_ms, claims, kit_claims) = (Some(1), None, vec![]);
     thermidor_model::friends::Friend { identity, words, confirmed_ms, claims, kit_claims }
@@ -317,6 +323,22 @@ async fn another_homes_export_is_not_taken_for_ours() {
     let (paths, data) = stage.bare_machine();
     blame(recover(&paths, stage.wanted(&[&alice])).await, &["belongs to another home"]);
     assert!(!data.join("identity").exists());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_home_comes_back_under_its_own_name_from_a_friend_that_has_another_for_it() {
+    let stage = RecoverFixture::new();
+    let alice = Friend::new("alice", &stage.kit, 3).await;
+    let chalet_known_as_maison = |home: &mut HomeExport| {
+        let mut known = known_at(vec![alice.address.clone()]);
+        known.identity.calls_us = home.state.home.replace(HomeName::new("chalet").unwrap());
+        home.state.friends.insert(alice.name.clone(), known);
+    };
+    stage.keep(&alice, chalet_known_as_maison).await;
+    let (paths, _) = stage.bare_machine();
+    let said = recover(&paths, stage.wanted(&[&alice])).await.unwrap();
+    assert!(said.contains("chalet is recovered from alice"), "{said}");
+    assert!(said.contains("`thermidor friend confirm maison` there"), "{said}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

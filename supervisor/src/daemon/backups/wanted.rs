@@ -179,6 +179,7 @@ pub(super) mod tests {
             transport: PublicKey([2; 32]),
             generation: 1,
             addresses: vec!["alice.example".into()],
+            calls_us: None,
         };
         let words = ["a", "b", "c", "d"].map(String::from);
         let friend = Friend { identity, words, confirmed_ms: Some(1), claims: None, kit_claims: vec![] };

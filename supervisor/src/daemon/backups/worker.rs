@@ -312,7 +312,7 @@ impl JobContext<'_> {
 
     async fn at(&self, work: &PairTask, was: &BackupRecord) -> BackupRecord {
         let (backups, state, friend) = (self.backups, self.state, &work.friend);
-        let Some(home) = state.home.clone() else { return was.clone() };
+        let Some(home) = state.name_at(friend).cloned() else { return was.clone() };
         let connection = match connect_to_vault(&backups.node, friend).await {
             Ok(connection) => connection,
             Err(e) => {

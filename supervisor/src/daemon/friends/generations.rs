@@ -81,13 +81,10 @@ async fn look_at_generations(
     state: &State,
     left: &mut DeliveredStatements,
 ) -> anyhow::Result<bool> {
-    if lenders(state).next().is_none() {
-        return Ok(true);
-    }
-    let Some(home) = state.home.clone() else { return Ok(true) };
     let mut all_said = true;
     for (friend, known) in lenders(state) {
         let Some(kit) = kit_for(node, state, friend)? else { return Ok(true) };
+        let Some(home) = state.name_at(friend) else { return Ok(true) };
         let own = transport_identity(&kit, state)?;
         let between = HomeAndVault { home: home.clone(), vault: friend.clone() };
         all_said &= match come_to(&own, known).await {

@@ -69,6 +69,7 @@ pub(in crate::daemon) async fn list(node: &Node, paths: &Paths, look: bool) -> R
         id: open.id,
         until_ms: open.expires_ms,
         burnt: open.burnt,
+        refusal: super::pairing::recorded_refusal(&state, open.id),
     });
     let left = super::remove::left_backups(&state, status.as_ref());
     to_json(&FriendList { items: lines.collect(), invitation, vault_trouble, left })

@@ -18,6 +18,8 @@ use thermidor_backup::pairing::Introduction;
 use thermidor_backup::recovery_kit::Kit;
 use thermidor_backup::transport::OwnCertificate;
 use thermidor_model::ServiceName;
+use thermidor_model::friends::OTHER_NAMES_FROM;
+use thermidor_model::name::HomeName;
 use thermidor_model::spec::{RecipeSpec, ServiceSpec, VAULT_PORT, VaultSpec};
 use thermidor_model::state::State;
 use thermidor_services::recipe;
@@ -47,8 +49,8 @@ fn own_addresses(state: &State) -> Vec<String> {
     }
 }
 
-/// How this home introduces itself to a home that knows the code.
-fn introduction(kit: &Kit, state: &State) -> anyhow::Result<Introduction> {
+/// How this home introduces itself to a home that knows the code, and that it will call `calls_you`.
+fn introduction(kit: &Kit, state: &State, calls_you: Option<HomeName>) -> anyhow::Result<Introduction> {
     Ok(Introduction {
         version: Introduction::VERSION,
         home: state.home.clone().context("this home is not created yet")?,
@@ -56,6 +58,8 @@ fn introduction(kit: &Kit, state: &State) -> anyhow::Result<Introduction> {
         key: kit.signer()?.public(),
         transport: kit.transport()?.public(),
         addresses: own_addresses(state),
+        calls_you,
+        takes_other_name: state.feature_level >= OTHER_NAMES_FROM,
     })
 }
 

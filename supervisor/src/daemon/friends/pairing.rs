@@ -11,10 +11,15 @@ use crate::daemon::home_keys;
 use crate::daemon::recovery_kit::{ensure_kit, kit};
 use serde_json::Value;
 use std::io;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
-use thermidor_backup::pairing::{self, Code, IntroductionError, Invitation, Paired, PairingError};
+use thermidor_backup::pairing::{
+    self, Code, Introduction, IntroductionError, Invitation, Objection, Paired, PairingError,
+};
 use thermidor_backup::transport::dial_pairing;
 use thermidor_model::friends::{ADDRESSES_MAX, FriendIdentity, PairingInvitation, PublicKey};
+use thermidor_model::name::HomeName;
+use thermidor_model::state::{State, Weight};
 use thermidor_model::{Command, Outcome};
 use thermidor_raft::Node;
 use tokio::net::UnixStream;
@@ -33,9 +38,20 @@ fn refused(error: impl std::fmt::Display) -> CommandError {
     CommandError::new(format!("{error:#}"))
 }
 
-/// Creates a code, if there is a vault that a friend can reach.
-pub(in crate::daemon) async fn invite_friend(node: &Node, ttl_s: u64) -> Result<Value, CommandError> {
+/// Refuses a name of `--as` that no friend can have.
+fn check_given_name(state: &State, name: Option<&HomeName>) -> Result<(), CommandError> {
+    name.and_then(|name| state.given_name_refusal(name)).map_or(Ok(()), |why| Err(CommandError::new(why)))
+}
+
+/// Creates a code, if there is a vault that a friend can reach. `name` is what this home will call that friend.
+pub(in crate::daemon) async fn invite_friend(
+    node: &Node,
+    ttl_s: u64,
+    name: Option<HomeName>,
+) -> Result<Value, CommandError> {
     let state = node.state().borrow().clone();
+    // Before the proposal: an older member would apply it without the name.
+    check_given_name(&state, name.as_ref())?;
     let Some((vault, _, _)) = vault_of(&state) else {
         return Err(CommandError::new(
             "this home has no vault for a friend to connect to: declare a service of the recipe vault in \
@@ -58,7 +74,7 @@ pub(in crate::daemon) async fn invite_friend(node: &Node, ttl_s: u64) -> Result<
     let drawn = Invitation::generate(now_ms, ttl_s * 1000);
     let sealed = home_keys::seal(node, CODE_SECRET, drawn.code.to_string().as_bytes()).map_err(refused)?;
     let id = rand::random();
-    let invitation = PairingInvitation { id, sealed, expires_ms: drawn.until, burnt: false };
+    let invitation = PairingInvitation { id, sealed, expires_ms: drawn.until, burnt: false, name };
     propose_command_at(node, now_ms, Command::InviteFriend { invitation }).await?;
     let until_ms = unix_ms() + ttl_s * 1000;
     to_json(&FriendInvitation { id, code: drawn.code.to_string(), until_ms, addresses })
@@ -79,8 +95,11 @@ pub(super) async fn receive_guest(node: &Node, stream: UnixStream) -> anyhow::Re
     let Some(kit) = kit(node)? else {
         anyhow::bail!("a home tried to pair, but there is no recovery kit yet")
     };
-    let own = introduction(&kit, &state)?;
-    let (arrived_ms, arrived) = (node.home_time_ms().await, Instant::now());
+    let own = introduction(&kit, &state, state.pairing.as_ref().and_then(|open| open.name.clone()))?;
+    // Anybody can connect, so the members are asked for the time only if it decides whether a code is valid.
+    let is_open = state.pairing.as_ref().is_some_and(|open| !open.burnt);
+    let arrived_ms = if is_open { node.home_time_ms().await } else { unix_ms() };
+    let arrived = Instant::now();
     let now_ms = move || arrived_ms + arrived.elapsed().as_millis() as u64;
     let burn = async move || match node
         .propose_once_at(now_ms(), Command::BurnPairing { id }, within(COMMAND_TIMEOUT))
@@ -90,12 +109,41 @@ pub(super) async fn receive_guest(node: &Node, stream: UnixStream) -> anyhow::Re
         Ok(_) => Ok(true),
         Err(e) => Err(io::Error::other(e.to_string())),
     };
-    let paired = pairing::host(stream, invitation, own, burn, now_ms, FRAME_MAX).await?;
-    info!(friend = %paired.friend.home, "paired with another home");
-    if let Err(why) = propose_command(node, meet(&paired)).await {
-        anyhow::bail!("paired with {}, but can't record it: {why}", paired.friend.home);
+    let objection = objection(&state, &own);
+    let paired =
+        match pairing::host(stream, invitation, own.clone(), objection, burn, now_ms, FRAME_MAX).await {
+            Ok(paired) => paired,
+            Err(error) => {
+                if error.is_about_names() {
+                    record_refusal(node, id, format!("a pairing failed: {error}")).await;
+                }
+                return Err(error.into());
+            }
+        };
+    let friend = own.name_for(&paired.friend);
+    info!(%friend, "paired with another home");
+    if let Err(why) = propose_command(node, meet(&own, &paired)).await {
+        anyhow::bail!("paired with {friend}, but can't record it: {why}");
     }
     Ok(())
+}
+
+fn refusal_key(code_id: u64) -> String {
+    format!("pairing/{code_id}")
+}
+
+/// The person who gave out the code may wait on another radiator, or not at all, so the reason becomes an event.
+async fn record_refusal(node: &Node, code_id: u64, text: String) {
+    let event = Command::Tell { weight: Weight::Note, key: refusal_key(code_id), text };
+    if let Err(why) = propose_command(node, event).await {
+        warn!("can't record why a pairing failed: {why}");
+    }
+}
+
+/// Why the pairing with that code failed, if that was because of a name.
+pub(super) fn recorded_refusal(state: &State, code_id: u64) -> Option<String> {
+    let key = refusal_key(code_id);
+    state.events.iter().rfind(|event| event.key == key).map(|event| event.text.clone())
 }
 
 /// Connects as a guest to the home that gave out the code.
@@ -103,27 +151,31 @@ pub(in crate::daemon) async fn accept_friend(
     node: &Node,
     code: &str,
     addresses: &[String],
+    name: Option<HomeName>,
 ) -> Result<Value, CommandError> {
     // A typing mistake is noticed before the only guess is spent.
     let code = Code::read(code).map_err(refused)?;
     let kit = ensure_kit(node).await?;
     let state = node.state().borrow().clone();
-    let own = introduction(&kit, &state).map_err(refused)?;
+    check_given_name(&state, name.as_ref())?;
+    let own = introduction(&kit, &state, name).map_err(refused)?;
     let stream = dial_pairing(addresses, DIAL_MAX).await.map_err(refused)?;
-    let mut paired = pairing::guest(stream, &code, own, FRAME_MAX).await.map_err(|e| match &e {
+    let paired = pairing::guest(stream, &code, own.clone(), objection(&state, &own), FRAME_MAX).await;
+    let mut paired = paired.map_err(|e| match &e {
         PairingError::NotTaken(IntroductionError::SameName(name)) => refused(&e).with_hint(format!(
-            "rename a home that has no friends yet: write `home: NEW` and `formerly: {name}` in its home.yaml, apply \
-             it, and pair with a new code"
+            "a home that has no friends yet can be renamed instead: write `home: NEW` and `formerly: {name}` in its \
+             home.yaml, and apply it"
         )),
         _ => refused(&e),
     })?;
     reached_at(&mut paired.friend.addresses, addresses);
-    if let Err(why) = propose_command(node, meet(&paired)).await {
-        warn!(friend = %paired.friend.home, "paired with another home, but can't record it: {why}");
+    let friend = own.name_for(&paired.friend).to_string();
+    if let Err(why) = propose_command(node, meet(&own, &paired)).await {
+        warn!(%friend, "paired with another home, but can't record it: {why}");
         return Err(why);
     }
     let words = paired.words.map(str::to_owned);
-    to_json(&PairedHome { home: paired.friend.home.to_string(), words, addresses: paired.friend.addresses })
+    to_json(&PairedHome { home: friend, words, addresses: paired.friend.addresses })
 }
 
 /// Adds the addresses at which a home that lends space was reached to those that it reported.
@@ -138,13 +190,23 @@ fn reached_at(told: &mut Vec<String>, dialled: &[String]) {
     }
 }
 
-fn meet(paired: &Paired) -> Command {
-    let friend = &paired.friend;
-    let identity = FriendIdentity {
+/// Refuses during the pairing what the home would refuse to record after it.
+fn objection(state: &Arc<State>, own: &Introduction) -> Objection {
+    let (state, own) = (state.clone(), own.clone());
+    Box::new(move |friend: &Introduction| state.friend_refusal(own.name_for(friend), &identity(&own, friend)))
+}
+
+fn identity(own: &Introduction, friend: &Introduction) -> FriendIdentity {
+    FriendIdentity {
         key: PublicKey(friend.key.0),
         transport: PublicKey(friend.transport.0),
         generation: friend.generation,
         addresses: friend.addresses.clone(),
-    };
-    Command::MeetFriend { home: friend.home.clone(), identity, words: paired.words.map(str::to_owned) }
+        calls_us: friend.calls_you.clone().filter(|name| *name != own.home),
+    }
+}
+
+fn meet(own: &Introduction, paired: &Paired) -> Command {
+    let (home, identity) = (own.name_for(&paired.friend).clone(), identity(own, &paired.friend));
+    Command::MeetFriend { home, identity, words: paired.words.map(str::to_owned) }
 }

@@ -168,7 +168,7 @@ pub(super) async fn vault_status(
 async fn record_kit_claim(node: &Node, state: &State, home: &HomeName, friend: &Friend, said: NewKeys) {
     let (key, transport) = (PublicKey(said.key.0), PublicKey(said.transport.0));
     let is_known = friend.kit_claims.iter().any(|known| known.key == key && known.transport == transport);
-    let Some(own) = state.home.clone().filter(|_| !is_known && friend.identity.key != key) else {
+    let Some(own) = state.name_at(home).cloned().filter(|_| !is_known && friend.identity.key != key) else {
         return;
     };
     // The home stores no more claims than this, and the vault repeats this one every few seconds.

@@ -112,6 +112,12 @@ impl ContainerSpecs {
         if let (Some(home), Some(RecipeSpec::Vault(_))) = (renamed, &spec.recipe) {
             plan.environment.insert("THERMIDOR_HOME_NAME".into(), home.to_string());
         }
+        // A vault keeps running during an upgrade, and one of an earlier version has one name for all friends.
+        let has_other_names =
+            state.friends.values().any(|friend| friend.is_confirmed() && friend.identity.calls_us.is_some());
+        if has_other_names && matches!(spec.recipe, Some(RecipeSpec::Vault(_))) {
+            plan.environment.insert("THERMIDOR_OTHER_NAMES".into(), "1".into());
+        }
         let version = state.image_version(name, &plan.image.name()).map(str::to_owned);
         plan.image = plan.image.at_version(version);
         Ok(plan)

@@ -59,6 +59,7 @@ fn agreed(home: &HomeName, friend: &Friend, settings: &VaultSpec) -> FriendConfi
         up: terms.up_bytes_s,
         down: terms.down_bytes_s,
         windows: terms.hours.iter().map(|window| (window.from, window.to)).collect(),
+        calls_us: friend.identity.calls_us.clone(),
     }
 }
 
@@ -75,6 +76,7 @@ mod tests {
                 transport: PublicKey([n + 1; 32]),
                 generation: 2,
                 addresses: vec![],
+                calls_us: None,
             },
             words: std::array::from_fn(|_| "word".to_owned()),
             confirmed_ms,

@@ -131,6 +131,7 @@ mod tests {
                 transport: PublicKey([2; 32]),
                 generation: 1,
                 addresses: vec![],
+                calls_us: None,
             },
             words: ["a", "b", "c", "d"].map(String::from),
             confirmed_ms,

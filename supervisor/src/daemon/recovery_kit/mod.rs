@@ -132,15 +132,18 @@ async fn replacement(node: &Node) -> anyhow::Result<Command> {
     let (Some(record), Some(before)) = (&state.kit, kit_in(node, &state, KIT_SECRET)?) else {
         anyhow::bail!("there is no recovery kit to replace yet: `thermidor kit print` creates one");
     };
-    let home = state.home.clone().context("this home is not created yet")?;
     let new = Kit::generate()?;
     let (keys, was) = (NewKeys::of(&new)?, record.key);
-    let friends: Vec<HomeName> = state.friends.keys().cloned().collect();
+    let mut friends = Vec::new();
+    for friend in state.friends.keys() {
+        let home = state.name_at(friend).context("this home is not created yet")?;
+        friends.push(HomeAndVault { home: home.clone(), vault: friend.clone() });
+    }
     // This takes a tenth of a second for each friend.
     let waiting = tokio::task::spawn_blocking(move || {
-        let words = |vault: HomeName| {
-            let between = HomeAndVault { home: home.clone(), vault: vault.clone() };
-            (vault, keys.words(&HomeKey(was.0), &between).map(str::to_owned))
+        let words = |between: HomeAndVault| {
+            let words = keys.words(&HomeKey(was.0), &between).map(str::to_owned);
+            (between.vault, words)
         };
         friends.into_iter().map(words).collect()
     });

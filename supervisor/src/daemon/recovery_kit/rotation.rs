@@ -42,12 +42,13 @@ const PROPOSE_MAX: Duration = Duration::from_secs(10);
 /// Repositories that a new kit is known to open, by its key.
 type Admitted = BTreeSet<(HomeName, Subject, PublicKey)>;
 
-/// A new kit on its way to the friends.
+/// A new kit on its way to a friend.
 struct Change<'a> {
     node: &'a Node,
     paths: &'a Paths,
     restic: &'a Restic,
     state: &'a State,
+    /// This home's name at the friend that is visited.
     home: HomeName,
     before: &'a Kit,
     new: &'a Kit,
@@ -90,12 +91,12 @@ async fn bring_kit_to_friends(
     if state.kit.as_ref().map(|kit| kit.key) != Some(key) {
         return Ok(());
     }
-    let home = state.home.clone().context("this home is not created yet")?;
     let restic = queue.restic(paths).await?;
-    let change = Change { node, paths, restic, state, home, before: &before, new: &new, key };
     let waiting = state.kit_change.iter().flat_map(|change| change.waiting.keys());
     for friend in waiting {
         let Some(known) = state.friends.get(friend).filter(|known| known.lends()) else { continue };
+        let home = state.name_at(friend).cloned().context("this home is not created yet")?;
+        let change = Change { node, paths, restic, state, home, before: &before, new: &new, key };
         if let Err(e) = change.come_to(friend, known, admitted).await {
             info!(%friend, "this friend does not have the new recovery kit yet: {e:#}");
         }

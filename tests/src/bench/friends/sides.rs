@@ -72,6 +72,7 @@ impl Vault {
             up: None,
             down: None,
             windows: Vec::new(),
+            calls_us: None,
         };
         let config = VaultConfig::new(home("alice")?, 1, &key(1)?, [(home("bob")?, friend)].into());
         config.write(&place.join("config"))?;
