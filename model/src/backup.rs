@@ -5,8 +5,10 @@ use crate::name::{HomeName, NodeId, ServiceName, UnixMs};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
+const DAY_MS: u64 = 86_400_000;
+
 /// Default interval of test restores, ms.
-pub const TEST_RESTORE_DEFAULT_MS: u64 = 7 * 86_400_000;
+pub const TEST_RESTORE_DEFAULT_MS: u64 = 7 * DAY_MS;
 /// The home itself is backed up after each change of its state, and at least this often, ms.
 pub const HOME_EVERY_MS: u64 = 24 * 3_600_000;
 /// Default pause before a failure that passes automatically is tried again, ms.
@@ -16,6 +18,9 @@ pub const RETRY_MAX_MS: u64 = 2 * 3_600_000;
 
 /// From this feature level on, a record has the size of its backup, and says if only a part was restored as a test.
 pub const SIZES_ARE_RECORDED: u32 = 4;
+
+/// From this feature level on, a record says if old snapshots stay because of a clock.
+pub const CLOCKS_ARE_RECORDED: u32 = 5;
 
 /// `backup:` of a service.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -218,6 +223,9 @@ pub struct BackupRecord {
     /// When old snapshots were last looked for and deleted.
     #[serde(default)]
     pub tidied: Option<UnixMs>,
+    /// How far the friend's clock was ahead, ms, if old snapshots stayed because of that; negative if it was behind.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub clock_ahead_ms: Option<i64>,
     /// The last failure, unless a success followed.
     pub failure: Option<BackupFailure>,
     /// The radiator whose replica was backed up last.
@@ -298,7 +306,24 @@ impl BackupRecord {
             self.size = None;
             self.drill = self.drill.map(|drill| TestRestore { part_of: None, ..drill });
         }
+        if level < CLOCKS_ARE_RECORDED {
+            self.clock_ahead_ms = None;
+        }
         self
+    }
+
+    /// What to tell a person if old snapshots stay at that friend because of a clock.
+    pub fn clock_warning(&self, friend: &HomeName) -> Option<String> {
+        let ahead_ms = self.clock_ahead_ms?;
+        let span = match ahead_ms.unsigned_abs().saturating_add(DAY_MS / 2) / DAY_MS {
+            0 | 1 => "more than a day".to_owned(),
+            days => format!("{days} days"),
+        };
+        let side = if ahead_ms > 0 { "ahead of" } else { "behind" };
+        Some(format!(
+            "old backups at {friend} are not deleted, and will fill the space there: its clock is {span} {side} the one \
+             here. Check the clocks with `thermidor doctor`, ask its person to do the same, then run `thermidor backup run`"
+        ))
     }
 
     /// The record after a test restore. `failed`: why the restore counts as failed, and when that ends.

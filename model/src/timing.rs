@@ -3,6 +3,9 @@
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
+/// Two clocks that differ by no more than this confirm each other's date, ms. One that is set to local time does no harm.
+pub const CLOCKS_APART_MAX_MS: u64 = 24 * 3_600_000;
+
 /// Times of consensus, leases and replication. Tests may scale the defaults; [`Timing::check`] finds unsafe
 /// combinations.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]

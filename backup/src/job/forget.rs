@@ -1,6 +1,5 @@
 //! Deletes backups because a person has asked for it: the older ones of a subject, or all of them.
 
-use super::retention::APART_MAX;
 use super::tidying::{Forget, UNFINISHED, is_unfinished};
 use super::{JobError, VaultJob, complete_record};
 use crate::restic::Snapshot;
@@ -8,6 +7,7 @@ use crate::vault::{BlobKind, BlobName, Listing};
 use std::collections::BTreeSet;
 use thermidor_model::backup::BackupRecord;
 use thermidor_model::name::UnixMs;
+use thermidor_model::timing::CLOCKS_APART_MAX_MS;
 
 impl VaultJob<'_> {
     /// Deletes backups. With `lost_at`, the service has not got back the data that it had before that time, and the last
@@ -24,7 +24,9 @@ impl VaultJob<'_> {
             Forget::Everything => self.forget_everything(&mut record, &now).await,
             Forget::Before(time) => match self.confirm_clock(now()).await {
                 // The time was computed on the machine where the command was typed.
-                Ok(there) if time > there + APART_MAX => Err(JobError::ClockUnconfirmed(self.vault.clone())),
+                Ok(there) if time > there + CLOCKS_APART_MAX_MS => {
+                    Err(JobError::ClockUnconfirmed(self.vault.clone()))
+                }
                 Ok(_) => self.forget_before(time, lost_at, &mut record, &now).await,
                 Err(e) => Err(e),
             },

@@ -1,6 +1,6 @@
 //! Chooses the snapshots that have expired, and has them deleted.
 
-use super::tidying::{days, is_unfinished};
+use super::tidying::{days, far_ahead_ms, is_unfinished};
 use super::{JobError, VaultJob, complete_record};
 use crate::restic::{IgnoredSnapshots, ResticError, RetentionPolicy};
 use crate::vault::{BlobName, Head, VaultClient};
@@ -8,10 +8,7 @@ use jiff::Timestamp;
 use std::collections::BTreeSet;
 use thermidor_model::backup::BackupRecord;
 use thermidor_model::name::UnixMs;
-
-/// Two clocks that differ by no more than this, in ms, confirm each other. A clock that is set to local time
-/// does no harm.
-pub(super) const APART_MAX: u64 = 24 * 3_600_000;
+use thermidor_model::timing::CLOCKS_APART_MAX_MS;
 
 impl VaultJob<'_> {
     /// Deletes old snapshots. restic computes the blobs that they free, a head without these is signed, and a signed
@@ -45,13 +42,15 @@ impl VaultJob<'_> {
         let mut client = self.vault_client().await?;
         let head = self.last_head(&mut client, &folder, record).await?;
         // A doubtful clock must not delete anything, nor stop the backups.
-        let there = match self.confirm_clock(ms).await {
-            Ok(there) => there,
-            Err(e) => {
-                tracing::warn!(subject = %self.subject, vault = %self.vault, "{e}");
-                return Ok(false);
-            }
+        let Some(there) = VaultClient::clock_at(self.at, &self.home, &self.vault).await else {
+            tracing::warn!(subject = %self.subject, vault = %self.vault, "old snapshots stay: the vault does not tell its time");
+            return Ok(false);
         };
+        record.clock_ahead_ms = far_ahead_ms(there, ms);
+        if let Some(warning) = record.clock_warning(&self.vault) {
+            tracing::warn!(subject = %self.subject, "{warning}");
+            return Ok(false);
+        }
         let aside = match head {
             Some(head) => self.snapshots_to_ignore(&head, there, keep, record, ms).await?,
             None => IgnoredSnapshots::default(),
@@ -81,7 +80,7 @@ impl VaultJob<'_> {
     /// The vault's time, if it confirms this radiator's. By a clock that is ahead every backup looks old.
     pub(super) async fn confirm_clock(&self, now: UnixMs) -> Result<UnixMs, JobError> {
         let there = VaultClient::clock_at(self.at, &self.home, &self.vault).await;
-        let there = there.filter(|there| there.abs_diff(now) <= APART_MAX);
+        let there = there.filter(|there| there.abs_diff(now) <= CLOCKS_APART_MAX_MS);
         there.ok_or_else(|| JobError::ClockUnconfirmed(self.vault.clone()))
     }
 

@@ -2,6 +2,7 @@
 
 use thermidor_model::backup::BackupRecord;
 use thermidor_model::name::UnixMs;
+use thermidor_model::timing::CLOCKS_APART_MAX_MS;
 
 /// The value of `tidied` while unused data waits for a later list. Every version takes it for long ago.
 pub(super) const UNFINISHED: Option<UnixMs> = Some(0);
@@ -27,8 +28,16 @@ pub fn is_unfinished(record: &BackupRecord) -> bool {
 }
 
 /// Whether it is time to delete old snapshots: once a day. A time far in the future comes from a clock that was wrong.
+/// While the clocks differ it is always time, so that the warning ends with the first backup after they were set.
 pub(super) fn is_untidy(record: &BackupRecord, now: UnixMs) -> bool {
-    record.tidied.is_none_or(|at| now.abs_diff(at) >= days(1))
+    record.clock_ahead_ms.is_some() || record.tidied.is_none_or(|at| now.abs_diff(at) >= days(1))
+}
+
+/// How far a vault's clock is ahead of this radiator's, if they are too far apart to confirm each other.
+pub(super) fn far_ahead_ms(there: UnixMs, here: UnixMs) -> Option<i64> {
+    let apart = there.abs_diff(here);
+    let ahead = i64::try_from(apart).unwrap_or(i64::MAX);
+    (apart > CLOCKS_APART_MAX_MS).then_some(if there > here { ahead } else { -ahead })
 }
 
 #[cfg(test)]
@@ -42,5 +51,6 @@ mod tests {
         assert!(is_untidy(&BackupRecord::default(), now) && is_untidy(&tidied(now - days(1)), now));
         assert!(!is_untidy(&tidied(now - 1), now) && !is_untidy(&tidied(now + 1), now));
         assert!(is_untidy(&tidied(2 * now), now));
+        assert!(is_untidy(&BackupRecord { clock_ahead_ms: far_ahead_ms(0, now), ..tidied(now) }, now));
     }
 }

@@ -92,12 +92,18 @@ async fn nothing_is_deleted_for_its_age_by_a_clock_that_the_vault_does_not_confi
         return;
     }
     let bob = Bob::new().await;
-    let record = bob.backed_up_thrice().await;
+    let mut record = bob.backed_up_thrice().await;
     for ahead in [72 * HOUR, 3 * YEAR] {
         let now = || clock() + ahead;
-        assert_eq!(bob.round().delete_old_snapshots(&ONE_A_DAY, &record, now).await, record);
+        let kept = bob.round().delete_old_snapshots(&ONE_A_DAY, &record, now).await;
+        let warning = kept.clock_warning(&home("alice")).unwrap();
+        assert!(warning.contains(&format!("its clock is {} days behind", ahead / (24 * HOUR))), "{warning}");
+        record.clock_ahead_ms = kept.clock_ahead_ms;
+        assert_eq!(kept, record);
         let asked = bob.round().forget(Forget::Before(now() - HOUR), None, &record, now).await;
         assert!(asked.failure.unwrap().why.contains("alice's clock does not confirm"));
     }
     assert_eq!(bob.snapshot_count().await, 3);
+    let tidied = bob.round().delete_old_snapshots(&ONE_A_DAY, &record, clock).await;
+    assert_eq!((tidied.failure, tidied.clock_ahead_ms), (None, None), "the clock is right again");
 }

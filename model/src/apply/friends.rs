@@ -272,6 +272,19 @@ impl State {
             }
             _ => {}
         }
+        // One key for all subjects, so that they share one mail.
+        let key = format!("clock/{friend}");
+        match (was.clock_ahead_ms, record.clock_warning(friend)) {
+            (None, Some(warning)) => {
+                self.record_event(at, Weight::Mail, &key, format!("{subject}: {warning}"))
+            }
+            (Some(_), None) => {
+                let text =
+                    format!("{subject}: old backups at {friend} are no longer kept because of a clock");
+                self.record_event(at, Weight::Note, &key, text);
+            }
+            _ => {}
+        }
         if let (Subject::Service(service), Some(made)) = (subject, record.made)
             && record.made != was.made
         {

@@ -220,6 +220,22 @@ fn a_backup_record_replaces_only_the_record_it_was_computed_from() {
 }
 
 #[test]
+fn a_clock_that_keeps_old_backups_from_being_deleted_is_mailed_once() {
+    let mut state = with_alice();
+    let behind =
+        |days: i64| BackupRecord { clock_ahead_ms: Some(-days * 86_400_000), ..BackupRecord::default() };
+    let (right, first) = (BackupRecord::default(), state.events.len());
+    done(&mut state, note(&right, &behind(3)));
+    done(&mut state, note(&behind(3), &behind(4)));
+    done(&mut state, note(&behind(4), &right));
+    let told: Vec<_> = state.events.iter().skip(first).collect();
+    assert_eq!(told.iter().map(|event| event.weight).collect::<Vec<_>>(), [Weight::Mail, Weight::Note]);
+    let text = &told[0].text;
+    assert!(text.contains("its clock is 3 days behind") && text.contains("thermidor doctor"), "{text}");
+    assert_eq!(behind(3).at_feature_level(4), right, "an older member would drop it");
+}
+
+#[test]
 fn a_kit_is_set_once_and_no_person_sets_its_secret() {
     let mut state = joined(1);
     let record = |n| KitRecord {

@@ -25,6 +25,7 @@ use thermidor_model::backup::HOME_EVERY_MS;
 use thermidor_model::friends::ADDRESSES_MAX;
 use thermidor_model::name::{HomeName, UnixMs};
 use thermidor_model::spec::VolumeDriver;
+use thermidor_model::timing::CLOCKS_APART_MAX_MS;
 use thermidor_model::{RadiatorName, State};
 use thermidor_raft::{ExportedKeys, RecoverOptions};
 
@@ -124,7 +125,7 @@ async fn recover(paths: &Paths, wanted: RecoverGoal) -> Result<String, CommandEr
             desk.dir.display()
         );
     }
-    if unix_ms().saturating_sub(now) > HOME_EVERY_MS {
+    if unix_ms().saturating_sub(now) > CLOCKS_APART_MAX_MS {
         eprintln!(
             "warning: this machine's clock is more than a day ahead of the friends', so theirs was used: check it"
         );
@@ -256,10 +257,9 @@ struct ExportOffer {
 /// after that backup, because it may be ahead. If both are after it and far apart, the earlier one is used: backups
 /// until a time in the future would pass for those of the lost home.
 fn plausible_now(newest: UnixMs, here: UnixMs, friends: UnixMs) -> UnixMs {
-    const DAY_MS: UnixMs = 24 * 3_600_000;
     if here <= newest {
-        friends.clamp(newest + 1, newest + DAY_MS)
-    } else if friends > newest && here.saturating_sub(friends) > DAY_MS {
+        friends.clamp(newest + 1, newest + CLOCKS_APART_MAX_MS)
+    } else if friends > newest && here.saturating_sub(friends) > CLOCKS_APART_MAX_MS {
         friends
     } else {
         here

@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 use std::time::Duration;
 use thermidor_model::name::UnixMs;
 use thermidor_model::state::Volume;
+use thermidor_model::timing::CLOCKS_APART_MAX_MS;
 use thermidor_model::{Command, NodeId, Outcome, RadiatorName, State, VolumeName};
 use thermidor_raft::{Node, ProposeError};
 use tokio::net::UnixStream;
@@ -17,9 +18,6 @@ use tokio_util::codec::{Framed, LinesCodec};
 
 /// How long a command may wait for a majority.
 pub(super) const COMMAND_TIMEOUT: Duration = Duration::from_secs(10);
-
-/// A clock that is further from the home's time can't name a day, ms.
-const CLOCKS_APART_MAX_MS: u64 = 86_400_000;
 
 /// How long the caller may take to accept a line of an answer.
 const TAKE_MAX: Duration = Duration::from_secs(30);

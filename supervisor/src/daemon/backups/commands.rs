@@ -291,8 +291,8 @@ fn wanted(
 /// The state of each wanted backup, for `status`, and warnings about friends that cannot take one yet.
 pub fn backup_statuses(state: &State) -> (Vec<ServiceBackupStatus>, Vec<String>) {
     let (known, now) = (records(state), unix_ms());
-    let statuses: Vec<_> =
-        wanted_backups(state).iter().map(|wish| ServiceBackupStatus::of(wish, &known, now)).collect();
+    let wishes = wanted_backups(state);
+    let statuses: Vec<_> = wishes.iter().map(|wish| ServiceBackupStatus::of(wish, &known, now)).collect();
     let mut warnings: Vec<String> =
         statuses.iter().filter(|s| s.is_warning()).map(|s| format!("backup: {}", s.text)).collect();
     for (service, spec) in declared(state) {
@@ -312,6 +312,12 @@ pub fn backup_statuses(state: &State) -> (Vec<ServiceBackupStatus>, Vec<String>)
                 Some(_) => {}
             }
         }
+    }
+    // One for each friend. The record of a backup that is no longer made would keep its warning for ever.
+    for friend in state.friends.keys() {
+        let there = wishes.iter().filter(|wish| wish.friends.contains(friend));
+        let mut kept = there.filter_map(|wish| state.backups.get(&wish.subject)?.get(friend));
+        warnings.extend(kept.find_map(|record| record.clock_warning(friend)));
     }
     warnings.extend(super::changes::ways_to_room(state));
     warnings.extend(state.spec().into_iter().flat_map(|spec| spec.lending_warnings(state)));

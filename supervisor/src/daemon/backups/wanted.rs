@@ -299,6 +299,24 @@ pub(super) mod tests {
     }
 
     #[test]
+    fn a_friends_clock_that_keeps_old_backups_from_being_deleted_is_one_warning() {
+        let mut state = state();
+        let record = BackupRecord { clock_ahead_ms: Some(400 * 86_400_000), ..BackupRecord::default() };
+        let mut warnings_with = |subject: Subject| {
+            state.backups.insert(subject, [(home("alice"), record.clone())].into());
+            let (_, warnings) = backup_statuses(&state);
+            warnings.iter().filter(|warning| warning.contains("its clock is 400 days ahead")).count()
+        };
+        assert_eq!(
+            warnings_with(Subject::Service("films".parse().unwrap())),
+            0,
+            "it is not backed up any more"
+        );
+        assert_eq!(warnings_with(Subject::Service(mail())), 1);
+        assert_eq!(warnings_with(Subject::HomeItself), 1);
+    }
+
+    #[test]
     fn the_home_itself_is_backed_up_again_when_something_of_it_has_changed() {
         let mut state = state();
         let record =
