@@ -52,15 +52,13 @@ pub struct ResticSettings {
     pub cache_max: u64,
     /// When a run is stopped.
     pub patience: ResticTimeouts,
-    /// Upload limit in KiB per second; `None` is unlimited.
-    pub up_kib: Option<u32>,
 }
 
 impl ResticSettings {
-    /// The installed restic, 1 GiB of cache, no speed limit.
+    /// The installed restic, 1 GiB of cache.
     pub fn new(cache: PathBuf) -> Self {
         let program = PathBuf::from("restic");
-        Self { program, cache, cache_max: 1 << 30, patience: ResticTimeouts::default(), up_kib: None }
+        Self { program, cache, cache_max: 1 << 30, patience: ResticTimeouts::default() }
     }
 }
 
@@ -156,9 +154,6 @@ impl Restic {
     ) -> Result<Backup, ResticError> {
         let mut arguments = ["backup", "--json", "--host", source.home.as_str()].map(OsString::from).to_vec();
         arguments.push(format!("--tag={}", source.tag).into());
-        if let Some(kib) = self.settings.up_kib {
-            arguments.push(format!("--limit-upload={kib}").into());
-        }
         if read == FilesRead::All {
             arguments.push("--force".into());
         } else if let Some(parent) = &source.parent {

@@ -147,9 +147,6 @@ impl Restic {
         let mut arguments: Vec<OsString> = command.iter().map(OsString::from).collect();
         arguments.push(format!("--max-unused={UNUSED_MAX}").into());
         arguments.extend(repack_max.map(|bytes| format!("--max-repack-size={bytes}").into()));
-        if let Some(kib) = self.settings.up_kib {
-            arguments.push(format!("--limit-upload={kib}").into());
-        }
         arguments.extend(going.iter().map(|name| name.to_string().into()));
         let ended = self.run(&overlay.repository, arguments, None, |_| LineUse::Kept).await?;
         ended.into_output(&overlay.repository)?;
