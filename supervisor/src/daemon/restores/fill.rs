@@ -3,7 +3,7 @@
 
 use super::daemon_parts::Restores;
 use super::damaged_names::{damaged_names, first_names};
-use super::find_snapshot::MissingPath;
+use super::find_snapshot::{MissingPath, SnapshotOffer};
 use super::friend_backups::ReadPurpose;
 use super::plan::RestorePlan;
 use super::progress::report_progress_of;
@@ -13,7 +13,7 @@ use anyhow::Context as _;
 use std::sync::Arc;
 use std::time::Duration;
 use thermidor_backup::restic::{ContentSize, ResticError};
-use thermidor_backup::restore::{self, DamagedFiles, FetchProgress, PresentFiles, Selection};
+use thermidor_backup::restore::{self, Contents, DamagedFiles, FetchProgress, PresentFiles, Selection};
 use thermidor_host::disk_space::DiskSpace;
 use thermidor_model::restore::{
     RESTORES_ACCEPT_DAMAGE, RESTORES_NAME_SOURCE, Restore, RestoreOptions, RestoreOrder,
@@ -74,27 +74,8 @@ impl Restores {
                 Some(contents) => contents,
                 None => offer.backups.contents().await?,
             };
-            let fetch_all = async {
-                let mut left_out = Vec::new();
-                for VolumeFetch { place, selection, .. } in &fetches {
-                    let staging = place.root.join(restore::STAGING);
-                    let fetched = match accepts_damage {
-                        true => {
-                            let damage =
-                                contents.fetch_intact(selection, &staging, &progress, DamagedFiles::Deleted);
-                            damage.await.map(|damage| left_out.extend(damaged_names(&damage)))
-                        }
-                        false => contents.fetch(selection, &staging, &progress).await,
-                    };
-                    if let Err(e) = fetched {
-                        return Err(not_brought(place, offer.explain(service, e)).await);
-                    }
-                    place.run(restore::sync_staging).await?;
-                }
-                Ok(left_out)
-            };
-            let found =
-                report_progress_of(fetch_all, &progress, total, |counted| counter.set(counted)).await?;
+            let pass = fetch_all(service, offer, contents, &fetches, accepts_damage, &progress);
+            let found = report_progress_of(pass, &progress, total, |counted| counter.set(counted)).await?;
             // The friend's disk may have failed only for a moment: damage counts once it is found twice.
             let before = std::mem::replace(&mut left_out, found);
             if left_out.is_empty() || left_out == before {
@@ -178,6 +159,33 @@ impl Restores {
         }
         Ok(fetches)
     }
+}
+
+/// One pass over all volumes. Returns the names of the damaged files that were left out; without `accepts_damage` such a
+/// file is an error.
+async fn fetch_all(
+    service: &ServiceName,
+    offer: &SnapshotOffer,
+    contents: &Contents,
+    fetches: &[VolumeFetch],
+    accepts_damage: bool,
+    progress: &Arc<FetchProgress>,
+) -> anyhow::Result<Vec<String>> {
+    let mut left_out = Vec::new();
+    for VolumeFetch { place, selection, .. } in fetches {
+        let staging = place.root.join(restore::STAGING);
+        let fetched = if accepts_damage {
+            let damage = contents.fetch_intact(selection, &staging, progress, DamagedFiles::Deleted).await;
+            damage.map(|damage| left_out.extend(damaged_names(&damage)))
+        } else {
+            contents.fetch(selection, &staging, progress).await
+        };
+        if let Err(e) = fetched {
+            return Err(not_brought(place, offer.explain(service, e)).await);
+        }
+        place.run(restore::sync_staging).await?;
+    }
+    Ok(left_out)
 }
 
 /// The error for a volume whose files could not be restored. If the volume became full, the restored files are deleted
