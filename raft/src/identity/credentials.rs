@@ -131,6 +131,11 @@ impl Credentials {
         self.trust_store().fingerprint.clone()
     }
 
+    /// The hash of the key by which a member is recognised; `None`: the state does not have it yet.
+    pub(crate) fn key_of_member(&self, node: NodeId) -> Option<String> {
+        self.trust_store().known.keys.get(&node).cloned()
+    }
+
     /// Trusts a new member's key, for which a known member has vouched.
     pub(crate) fn vouch(&self, node: NodeId, key: String) {
         self.vouched.lock().insert(node, key);

@@ -9,6 +9,7 @@ mod export;
 mod home_key;
 pub(crate) mod key_rotation;
 mod reload;
+mod signature;
 mod tls;
 pub(crate) mod vouching;
 
@@ -22,6 +23,7 @@ pub use error::IdentityError;
 pub use export::ExportedKeys;
 pub use home_key::HomeKey;
 pub(crate) use reload::{adopt, prepared_dir};
+pub(crate) use signature::Signature;
 pub(crate) use tls::pinned_client;
 pub use tls::server_name;
 

@@ -73,6 +73,11 @@ pub(crate) mod testing {
         let key = PrivatePkcs8KeyDer::from_pem_slice(key.pem().as_bytes()).unwrap();
         thermidor_tls::certified_key(vec![der], PrivateKeyDer::Pkcs8(key)).unwrap()
     }
+
+    /// The hash by which the state knows the key of this certificate.
+    pub(crate) fn key_hash(own: &CertifiedKey) -> String {
+        crate::identity::certificate::key_of(&own.cert[0]).unwrap()
+    }
 }
 
 #[test]

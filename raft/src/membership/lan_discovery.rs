@@ -1,20 +1,21 @@
 //! Members announce themselves in the local network and look for the others there (DNS-SD over multicast, RFC 6762 and
 //! 6763). So a home finds itself again when all of its addresses have changed at once, as with a new router.
 
+use crate::membership::announcement::{Announcement, SERVICE, Sighting, addresses, believed, storable};
 use crate::membership::machine_address::is_local_address;
 use crate::node::Node;
-use mdns_sd::{IfKind, IfPredicate, ResolvedService, ServiceDaemon, ServiceEvent, ServiceInfo};
+use mdns_sd::{DaemonStatus, IfKind, IfPredicate, ResolvedService, ServiceDaemon, ServiceEvent};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
-use std::time::{Duration, Instant};
-use thermidor_model::NodeId;
-use tokio::time::{sleep, timeout};
+use std::time::Duration;
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 
-const SERVICE: &str = "_thermidor._tcp.local.";
 /// Letters of the home's identifier.
 const ID_LETTERS: usize = 16;
-/// How often to check whether the home's keys were replaced, or this machine has lost its address.
-const LOOK_EVERY: Duration = Duration::from_secs(10);
+/// How often to check whether the announcement is still true.
+const LOOK_EVERY: Duration = Duration::from_secs(2);
+/// When to begin again: after a failure, or while this machine lacks its address.
+const AGAIN: Duration = Duration::from_secs(10);
 /// The names of interfaces behind which are only this machine's containers and virtual machines.
 const INSIDE: [&str; 7] = ["docker", "br-", "veth", "virbr", "podman", "cni", "vnet"];
 
@@ -61,6 +62,21 @@ impl Responder {
         responder.0.disable_interface(without)?;
         Ok(responder)
     }
+
+    /// This machine's addresses on those interfaces, without the floating one; none if the thread does not answer.
+    async fn ips(&self, floating: Option<IpAddr>) -> Vec<IpAddr> {
+        let Ok(answer) = self.0.status() else { return Vec::new() };
+        let status = timeout(AGAIN, answer.recv_async()).await;
+        let Ok(Ok(DaemonStatus::Running(running))) = status else { return Vec::new() };
+        let mut ips = Vec::new();
+        for interface in running.enabled_intfs() {
+            for family in [interface.ipv4(), interface.ipv6()].into_iter().flatten() {
+                ips.extend_from_slice(family.addrs());
+            }
+        }
+        ips.retain(|ip| Some(*ip) != floating);
+        storable(ips)
+    }
 }
 
 impl Drop for Responder {
@@ -76,69 +92,77 @@ fn id(node: &Node) -> String {
     node.identity().fingerprint().chars().take(ID_LETTERS).collect()
 }
 
+/// The floating address is another radiator's at any time.
+fn floating(node: &Node) -> Option<IpAddr> {
+    let state = node.state().borrow().clone();
+    state.spec().and_then(|spec| spec.address).map(|address| address.ip)
+}
+
 /// Runs until the member stops.
 pub(crate) async fn follow(node: Node, port: u16) {
+    let mut has_warned = false;
     loop {
-        let id = id(&node);
-        match announce(&node, port, &id) {
-            Ok((_responder, found)) => listen(&node, &id, &found).await,
-            Err(e) => {
-                tracing::warn!(error = %e, "can't announce this member in the local network: if all addresses change at once, the members won't find one another");
-                return;
-            }
+        let Err(e) = announce_and_listen(&node, port).await else { continue };
+        if !has_warned {
+            tracing::warn!(error = %e, "can't announce this member in the local network: if all addresses change at once, the members won't find one another");
+            has_warned = true;
         }
+        sleep(AGAIN).await;
     }
 }
 
-/// Takes what the other members announce, until the home's keys are replaced. It also ends now and then while this
-/// machine lacks its address: what was heard in the old network stays valid for minutes, and hides the new addresses.
-async fn listen(node: &Node, own_id: &str, found: &mdns_sd::Receiver<ServiceEvent>) {
-    let began = Instant::now();
-    while id(node) == own_id && (began.elapsed() < LOOK_EVERY || is_local_address(node.address().ip())) {
-        let service = match timeout(LOOK_EVERY, found.recv_async()).await {
-            Ok(Ok(ServiceEvent::ServiceResolved(service))) => service,
-            Ok(Err(_)) => return sleep(LOOK_EVERY).await,
-            _ => continue,
-        };
-        let Some((member, mut addresses)) = member(&service, own_id) else { continue };
-        // The floating address is another radiator's at any time.
-        let floating = node.state().borrow().spec().and_then(|spec| spec.address).map(|address| address.ip);
-        addresses.retain(|address| Some(address.ip()) != floating);
-        if member != node.id() && node.pool().addresses.add_candidates(member, addresses.clone()) {
-            tracing::info!(member, ?addresses, "found a member at another address");
-        }
-    }
-}
-
-fn announce(
-    node: &Node,
-    port: u16,
-    id: &str,
-) -> Result<(Responder, mdns_sd::Receiver<ServiceEvent>), mdns_sd::Error> {
+/// Announces this member and takes what the others announce, until its addresses or the home's keys change. It also ends
+/// now and then while this machine lacks its address: what was heard in the old network stays valid for minutes, and
+/// hides the new addresses.
+async fn announce_and_listen(node: &Node, port: u16) -> Result<(), mdns_sd::Error> {
     let responder = Responder::new()?;
-    let (home, member) = (node.identity().own.home.to_string(), node.id().to_string());
-    let name = format!("{home}-{member}-{id}");
-    let properties = [("home", home.as_str()), ("member", member.as_str()), ("id", id)];
-    let info =
-        ServiceInfo::new(SERVICE, &name, &format!("thermidor-{name}.local."), "", port, &properties[..])?;
-    responder.0.register(info.enable_addr_auto())?;
+    let ips = responder.ips(floating(node)).await;
+    let (home, own_id) = (node.identity().own.home.to_string(), id(node));
+    let announcement = Announcement { home: &home, id: &own_id, member: node.id(), port, ips: &ips };
+    let own = node.identity().credentials().own();
+    responder.0.register(announcement.service(&own)?.enable_addr_auto())?;
     let found = responder.0.browse(SERVICE)?;
-    Ok((responder, found))
-}
-
-/// The member of this home that announces itself, and its addresses. Whether it is the member is proven when it is
-/// connected to.
-fn member(service: &ResolvedService, id: &str) -> Option<(NodeId, Vec<SocketAddr>)> {
-    if service.get_property_val_str("id") != Some(id) {
-        return None;
+    let began = Instant::now();
+    loop {
+        listen(node, &own_id, &found).await;
+        let is_lost = began.elapsed() >= AGAIN && !is_local_address(node.address().ip());
+        // A flood of announcements closes the channel.
+        if is_lost || found.is_disconnected() || id(node) != own_id {
+            return Ok(());
+        }
+        if responder.ips(floating(node)).await != ips {
+            return Ok(());
+        }
     }
-    Some((service.get_property_val_str("member")?.parse().ok()?, addresses(service)))
 }
 
-fn addresses(service: &ResolvedService) -> Vec<SocketAddr> {
-    let mut ips: Vec<IpAddr> = service.get_addresses().iter().map(|ip| ip.to_ip_addr()).collect();
-    // An IPv6 address of one link can't be stored: it means something else on each machine.
-    ips.retain(|ip| !matches!(ip, IpAddr::V6(v6) if v6.is_unicast_link_local()));
-    ips.sort();
-    ips.into_iter().map(|ip| SocketAddr::new(ip, service.get_port())).collect()
+/// Takes what the other members announce, for as long as [`LOOK_EVERY`].
+async fn listen(node: &Node, own_id: &str, found: &mdns_sd::Receiver<ServiceEvent>) {
+    let end = Instant::now() + LOOK_EVERY;
+    while Instant::now() < end {
+        match timeout_at(end, found.recv_async()).await {
+            Ok(Ok(ServiceEvent::ServiceResolved(service))) => take(node, own_id, &service),
+            Ok(Err(_)) => return sleep(LOOK_EVERY).await,
+            _ => {}
+        }
+    }
+}
+
+fn take(node: &Node, own_id: &str, service: &ResolvedService) {
+    let (identity, state) = (node.identity(), node.state().borrow().clone());
+    let seen =
+        believed(service, own_id, state.feature_level, |member| identity.credentials().key_of_member(member));
+    let Some(Sighting { member, mut addresses, is_signed }) = seen else { return };
+    if member == node.id() {
+        return;
+    }
+    let floating = floating(node);
+    addresses.retain(|address| Some(address.ip()) != floating);
+    let is_new = match is_signed {
+        true => node.pool().addresses.add_candidates(member, addresses.clone()),
+        false => node.pool().addresses.set_unsigned(member, addresses.clone()),
+    };
+    if is_new {
+        tracing::info!(member, ?addresses, is_signed, "found a member at another address");
+    }
 }

@@ -1,5 +1,6 @@
 //! How a home begins, and how members join, vote, leave and come back after a loss.
 
+mod announcement;
 pub mod bootstrap;
 pub(crate) mod feature_level;
 pub(crate) mod identity_status;

@@ -7,13 +7,31 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
 use thermidor_model::NodeId;
 
-/// The most addresses of one member that are tried.
-const FOUND_MAX: usize = 4;
+/// The most addresses that are taken from one announcement.
+const ANNOUNCED_MAX: usize = 4;
+/// The most candidates of one member; the oldest one goes first.
+const CANDIDATES_MAX: usize = 8;
 
 struct Member {
     /// The one in the home's state.
     address: SocketAddr,
-    found: Vec<SocketAddr>,
+    /// Those that the member has signed, or that a person has given.
+    candidates: Vec<SocketAddr>,
+    /// Those of the last announcement without a signature, which may be anybody's.
+    unsigned: Vec<SocketAddr>,
+}
+
+impl Member {
+    fn at(address: SocketAddr) -> Self {
+        Self { address, candidates: Vec::new(), unsigned: Vec::new() }
+    }
+
+    /// The announced addresses that are worth a try: none if the known one is among them.
+    fn elsewhere(&self, mut announced: Vec<SocketAddr>) -> Vec<SocketAddr> {
+        let taken = if announced.contains(&self.address) { 0 } else { ANNOUNCED_MAX };
+        announced.truncate(taken);
+        announced
+    }
 }
 
 /// The members' addresses.
@@ -26,7 +44,7 @@ impl Addresses {
         let mut known = self.0.write();
         let with_found = members.into_iter().map(|(node, address)| {
             let before = known.remove(&node).filter(|before| before.address == address);
-            (node, Member { address, found: before.map(|before| before.found).unwrap_or_default() })
+            (node, before.unwrap_or_else(|| Member::at(address)))
         });
         *known = with_found.collect();
     }
@@ -34,18 +52,30 @@ impl Addresses {
     /// Adds the address of an unknown member, from Raft's own membership.
     pub(crate) fn suggest(&self, node: NodeId, address: SocketAddr) {
         let mut known = self.0.write();
-        known.entry(node).or_insert(Member { address, found: Vec::new() });
+        known.entry(node).or_insert_with(|| Member::at(address));
     }
 
-    /// Takes the addresses at which a machine says to be this member. They are only tried, and only if the known one is not
-    /// among them: who answers there must prove it. Returns whether any is new.
+    /// Adds addresses that a member has signed, or that a person has given. They are only tried: who answers there must
+    /// prove to be the member. Earlier ones stay, since anybody can repeat an old signed announcement. Returns whether any
+    /// is new.
     pub(crate) fn add_candidates(&self, node: NodeId, addresses: Vec<SocketAddr>) -> bool {
         let mut known = self.0.write();
         let Some(member) = known.get_mut(&node) else { return false };
-        let is_unchanged = addresses.contains(&member.address);
-        let new: Vec<_> = addresses.into_iter().filter(|_| !is_unchanged).take(FOUND_MAX).collect();
-        let changed = new.iter().any(|found| !member.found.contains(found));
-        member.found = new;
+        let mut new = member.elsewhere(addresses);
+        new.retain(|address| !member.candidates.contains(address));
+        member.candidates.extend_from_slice(&new);
+        let surplus = member.candidates.len().saturating_sub(CANDIDATES_MAX);
+        member.candidates.drain(..surplus);
+        !new.is_empty()
+    }
+
+    /// The same for an announcement without a signature. It replaces only the one before it of that kind.
+    pub(crate) fn set_unsigned(&self, node: NodeId, addresses: Vec<SocketAddr>) -> bool {
+        let mut known = self.0.write();
+        let Some(member) = known.get_mut(&node) else { return false };
+        let new = member.elsewhere(addresses);
+        let changed = new.iter().any(|address| !member.unsigned.contains(address));
+        member.unsigned = new;
         changed
     }
 
@@ -57,10 +87,9 @@ impl Addresses {
     pub(crate) fn to_try(&self, node: NodeId, attempt: usize) -> Option<SocketAddr> {
         let known = self.0.read();
         let member = known.get(&node)?;
-        match attempt % (member.found.len() + 1) {
-            0 => Some(member.address),
-            n => Some(member.found[n - 1]),
-        }
+        let count = 1 + member.candidates.len() + member.unsigned.len();
+        let mut all = std::iter::once(&member.address).chain(&member.candidates).chain(&member.unsigned);
+        all.nth(attempt % count).copied()
     }
 
     /// The same for the member on this machine, which it reaches even without a network.
@@ -83,6 +112,7 @@ impl Addresses {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::collections::BTreeSet;
 
     fn at(text: &str) -> SocketAddr {
         text.parse().unwrap()
@@ -104,6 +134,35 @@ mod tests {
         assert_eq!(addresses.all()[&2], old);
         addresses.set([(2, new)].into());
         assert_eq!((addresses.to_try(2, 1), addresses.get(3)), (Some(new), None));
+    }
+
+    #[test]
+    fn neither_unsigned_nor_repeated_announcements_displace_a_signed_one() {
+        let addresses = Addresses::default();
+        let (old, older, new) = (at("192.168.1.11:7470"), at("192.168.0.11:7470"), at("192.168.178.20:7470"));
+        let tried = || (0..100).filter_map(|attempt| addresses.to_try(2, attempt)).collect::<BTreeSet<_>>();
+        addresses.set([(2, old)].into());
+        assert!(addresses.add_candidates(2, vec![new]));
+        let last = at("10.0.0.99:7470");
+        for host in 1..=99 {
+            assert!(addresses.set_unsigned(2, vec![at(&format!("10.0.0.{host}:7470"))]));
+            addresses.add_candidates(2, vec![old]);
+            addresses.add_candidates(2, vec![older]);
+        }
+        assert_eq!(tried(), BTreeSet::from([old, older, new, last]));
+        addresses.set_unsigned(2, vec![old]);
+        assert_eq!(tried(), BTreeSet::from([old, older, new]));
+    }
+
+    #[test]
+    fn only_the_newest_candidates_are_tried() {
+        let addresses = Addresses::default();
+        addresses.set([(2, at("192.168.1.11:7470"))].into());
+        for host in 1..=99 {
+            addresses.add_candidates(2, vec![at(&format!("10.0.0.{host}:7470"))]);
+        }
+        assert_eq!(addresses.to_try(2, CANDIDATES_MAX), Some(at("10.0.0.99:7470")));
+        assert_eq!(addresses.to_try(2, CANDIDATES_MAX + 1), addresses.get(2));
     }
 
     #[test]

@@ -1,0 +1,230 @@
+//! What a member announces in the local network, and which announcements another one believes.
+//!
+//! A member signs its addresses with its own key, which stays the same when the home's keys are replaced. An
+//! announcement has no time in it: clocks may be years off, and a counter goes back with a disk.
+
+use crate::identity::Signature;
+use mdns_sd::{ResolvedService, ServiceInfo, TxtProperty};
+use rustls::sign::CertifiedKey;
+use std::net::{IpAddr, Ipv6Addr, SocketAddr};
+use thermidor_model::NodeId;
+
+pub(super) const SERVICE: &str = "_thermidor._tcp.local.";
+/// From this feature level on, every member signs its announcements.
+const ALL_SIGN: u32 = 5;
+/// Bytes of a signed address; one of IPv4 is mapped to IPv6.
+const IP_BYTES: usize = 16;
+/// More addresses do not fit into one property (RFC 6763, 6.1).
+const IPS_MAX: usize = 15;
+
+/// What this member announces.
+pub(super) struct Announcement<'a> {
+    pub(super) home: &'a str,
+    /// Tells the home from others of the same name.
+    pub(super) id: &'a str,
+    pub(super) member: NodeId,
+    pub(super) port: u16,
+    pub(super) ips: &'a [IpAddr],
+}
+
+/// Where another member says that it is.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct Sighting {
+    pub(super) member: NodeId,
+    pub(super) addresses: Vec<SocketAddr>,
+    /// Whether the member's key has signed these addresses.
+    pub(super) is_signed: bool,
+}
+
+impl Announcement<'_> {
+    /// The records of DNS-SD. Versions that do not sign read only `home`, `member`, `id` and the address records.
+    pub(super) fn service(&self, own: &CertifiedKey) -> Result<ServiceInfo, mdns_sd::Error> {
+        let ips: Vec<u8> = self.ips.iter().take(IPS_MAX).flat_map(|ip| octets(*ip)).collect();
+        let mut properties = vec![
+            TxtProperty::from(("home", self.home)),
+            TxtProperty::from(("member", self.member.to_string())),
+            TxtProperty::from(("id", self.id)),
+        ];
+        if let Some(signature) = Signature::new(own, &message(self.member, self.port, &ips)) {
+            let signed = [("ips", ips), ("key", signature.key), ("signature", signature.bytes)];
+            properties.extend(signed.map(TxtProperty::from));
+        }
+        // A new name each time: no cache mixes these records with earlier ones, and no stranger has the name already.
+        let name = format!("thermidor-{}-{:016x}", self.member, rand::random::<u64>());
+        ServiceInfo::new(SERVICE, &name, &format!("{name}.local."), self.ips, self.port, properties)
+    }
+}
+
+/// The bytes that are signed.
+fn message(member: NodeId, port: u16, ips: &[u8]) -> Vec<u8> {
+    let mut message = format!("thermidor announcement 1: member {member}, port {port}, at ").into_bytes();
+    message.extend_from_slice(ips);
+    message
+}
+
+fn octets(ip: IpAddr) -> [u8; IP_BYTES] {
+    let ip: Ipv6Addr = match ip {
+        IpAddr::V4(v4) => v4.to_ipv6_mapped(),
+        IpAddr::V6(v6) => v6,
+    };
+    ip.octets()
+}
+
+/// What to believe of an announcement, in a home with this identifier and feature level. `key_of` gives the hash of a
+/// member's key.
+pub(super) fn believed(
+    service: &ResolvedService,
+    own_id: &str,
+    feature_level: u32,
+    key_of: impl Fn(NodeId) -> Option<String>,
+) -> Option<Sighting> {
+    let member: NodeId = service.get_property_val_str("member")?.parse().ok()?;
+    let (key, mut addresses) = (key_of(member), addresses(service));
+    // The identifier does not matter here: a member that was off during a key rotation has another one.
+    if let Some(signed) = key.as_deref().and_then(|key| signed_ips(service, member, key)) {
+        // The address records name those of this network, and anybody can add to them.
+        addresses.retain(|address| signed.chunks(IP_BYTES).any(|ip| *ip == octets(address.ip())));
+        return Some(Sighting { member, addresses, is_signed: true });
+    }
+    let must_sign = feature_level >= ALL_SIGN && key.is_some();
+    let is_of_this_home = service.get_property_val_str("id") == Some(own_id);
+    (is_of_this_home && !must_sign).then_some(Sighting { member, addresses, is_signed: false })
+}
+
+/// The addresses in an announcement, if the key with this hash has signed them.
+fn signed_ips<'a>(service: &'a ResolvedService, member: NodeId, key_hash: &str) -> Option<&'a [u8]> {
+    let ips = property(service, "ips")?;
+    let (key, bytes) = (property(service, "key")?.to_vec(), property(service, "signature")?.to_vec());
+    let signature = Signature { key, bytes };
+    signature.is_by(key_hash, &message(member, service.get_port(), ips)).then_some(ips)
+}
+
+fn property<'a>(service: &'a ResolvedService, name: &str) -> Option<&'a [u8]> {
+    service.get_property_val(name).flatten()
+}
+
+/// The addresses in the address records, which are not signed.
+pub(super) fn addresses(service: &ResolvedService) -> Vec<SocketAddr> {
+    let ips = storable(service.get_addresses().iter().map(|ip| ip.to_ip_addr()).collect());
+    ips.into_iter().map(|ip| SocketAddr::new(ip, service.get_port())).collect()
+}
+
+/// In order, those of IPv4 first. An IPv6 address of one link is left out: it means something else on each machine.
+pub(super) fn storable(mut ips: Vec<IpAddr>) -> Vec<IpAddr> {
+    ips.retain(|ip| !matches!(ip, IpAddr::V6(v6) if v6.is_unicast_link_local()));
+    ips.sort();
+    ips.dedup();
+    ips
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::identity::{Authority, testing};
+    use mdns_sd::{IntoTxtProperties, ScopedIp};
+    use std::sync::Arc;
+    use thermidor_model::name::HomeName;
+
+    const ID: &str = "0123456789abcdef";
+    const PORT: u16 = 7470;
+
+    /// A new key, and the hash by which the state knows it.
+    fn key() -> (Arc<CertifiedKey>, String) {
+        let own = testing::own(&Authority::generate(&HomeName::new("maison").unwrap()).unwrap());
+        let hash = testing::key_hash(&own);
+        (own, hash)
+    }
+
+    fn ips() -> Vec<IpAddr> {
+        vec!["192.168.178.20".parse().unwrap(), "fd00::20".parse().unwrap()]
+    }
+
+    fn announced(own: &CertifiedKey, ips: &[IpAddr]) -> ResolvedService {
+        let announcement = Announcement { home: "maison", id: ID, member: 2, port: PORT, ips };
+        announcement.service(own).unwrap().as_resolved_service()
+    }
+
+    /// What a version without signatures announces.
+    fn unsigned() -> ResolvedService {
+        let properties = [("home", "maison"), ("member", "2"), ("id", ID)];
+        let info =
+            ServiceInfo::new(SERVICE, "maison-2", "maison-2.local.", &ips()[..], PORT, &properties[..]);
+        info.unwrap().as_resolved_service()
+    }
+
+    fn sighting(is_signed: bool) -> Option<Sighting> {
+        let addresses = ips().into_iter().map(|ip| SocketAddr::new(ip, PORT)).collect();
+        Some(Sighting { member: 2, addresses, is_signed })
+    }
+
+    fn with_property(mut service: ResolvedService, name: &str, value: &[u8]) -> ResolvedService {
+        let mut properties: Vec<TxtProperty> =
+            service.get_properties().iter().filter(|p| p.key() != name).cloned().collect();
+        properties.push(TxtProperty::from((name, value)));
+        service.txt_properties = properties.into_txt_properties();
+        service
+    }
+
+    #[test]
+    fn a_signed_announcement_is_believed_also_across_a_key_rotation() {
+        let (own, hash) = key();
+        let service = announced(&own, &ips());
+        for (id, level) in [(ID, ALL_SIGN), (ID, 0), ("after a rotation", ALL_SIGN)] {
+            assert_eq!(
+                believed(&service, id, level, |_| Some(hash.clone())),
+                sighting(true),
+                "{id}, {level}"
+            );
+        }
+    }
+
+    #[test]
+    fn nothing_is_believed_that_the_members_key_has_not_signed() {
+        let ((own, hash), (other, _)) = (key(), key());
+        let believe = |service: &ResolvedService| believed(service, ID, ALL_SIGN, |_| Some(hash.clone()));
+        let real = || announced(&own, &ips());
+        let elsewhere: IpAddr = "192.168.178.2".parse().unwrap();
+        let mut other_port = real();
+        other_port.port += 1;
+        let refused = [
+            unsigned(),
+            announced(&other, &ips()),
+            other_port,
+            with_property(real(), "member", b"3"),
+            with_property(real(), "ips", &octets(elsewhere)),
+            with_property(real(), "signature", b"nonsense"),
+            with_property(real(), "key", b""),
+        ];
+        for service in &refused {
+            assert_eq!(believe(service), None, "{service:?}");
+        }
+        let mut more_records = real();
+        more_records.addresses.insert(ScopedIp::from(elsewhere));
+        assert_eq!(believe(&more_records), sighting(true));
+    }
+
+    #[test]
+    fn an_unsigned_announcement_counts_while_its_member_may_not_sign_or_its_key_is_unknown() {
+        let (_, hash) = key();
+        assert_eq!(believed(&unsigned(), ID, ALL_SIGN - 1, |_| Some(hash.clone())), sighting(false));
+        assert_eq!(believed(&unsigned(), ID, ALL_SIGN, |_| None), sighting(false));
+        assert_eq!(believed(&unsigned(), "another home", 0, |_| None), None);
+    }
+
+    #[test]
+    fn a_version_without_signatures_finds_what_it_reads() {
+        let (signed, earlier) = (announced(&key().0, &ips()), unsigned());
+        for name in ["home", "member", "id"] {
+            assert_eq!(signed.get_property_val_str(name), earlier.get_property_val_str(name), "{name}");
+        }
+        assert_eq!(addresses(&signed), addresses(&earlier));
+    }
+
+    #[test]
+    fn a_machine_with_very_many_addresses_signs_the_first_ones() {
+        let (own, hash) = key();
+        let many: Vec<IpAddr> = (1..=40).map(|host: u8| IpAddr::from([10, 0, 0, host])).collect();
+        let seen = believed(&announced(&own, &many), ID, ALL_SIGN, |_| Some(hash.clone())).unwrap();
+        assert_eq!(seen.addresses.len(), IPS_MAX);
+    }
+}
