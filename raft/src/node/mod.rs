@@ -24,7 +24,7 @@ use futures::future::BoxFuture;
 use openraft::async_runtime::watch::WatchReceiver;
 use parking_lot::{Mutex, RwLock};
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
@@ -173,10 +173,8 @@ impl Node {
     }
 
     /// Tries to reach another member at this address too, for a network that passes no announcements on.
-    pub fn try_address(&self, member: NodeId, ip: IpAddr) {
-        let addresses = &self.pool().addresses;
-        let there = addresses.get(member).map(|known| SocketAddr::new(ip, known.port()));
-        addresses.add_candidates(member, there.into_iter().collect());
+    pub fn try_address(&self, member: NodeId, address: SocketAddr) {
+        self.pool().addresses.add_candidates(member, vec![address]);
     }
 
     /// A warning for as long as this machine has no address at which other members could reach it.

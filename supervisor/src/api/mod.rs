@@ -53,6 +53,9 @@ pub enum Request {
     TryAddress {
         radiator: RadiatorName,
         ip: std::net::IpAddr,
+        /// `None`: the port that it had.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        port: Option<u16>,
     },
     /// Creates a token with which a machine can join.
     Invite {

@@ -11,6 +11,22 @@ pub(crate) fn home_name(text: &str) -> Result<HomeName, String> {
     HomeName::new(text).map_err(|e| e.to_string())
 }
 
+/// Where a member listens, as a person gave it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct MemberAddress {
+    pub ip: IpAddr,
+    pub port: Option<u16>,
+}
+
+/// Parses `IP` or `IP:PORT` for clap.
+pub(crate) fn member_address(text: &str) -> Result<MemberAddress, String> {
+    match (text.parse::<IpAddr>(), text.parse::<SocketAddr>()) {
+        (Ok(ip), _) => Ok(MemberAddress { ip, port: None }),
+        (_, Ok(both)) if both.port() > 0 => Ok(MemberAddress { ip: both.ip(), port: Some(both.port()) }),
+        _ => Err(format!("give an IP address such as 192.168.1.11, or 192.168.1.11:{HOME_PORT} with a port")),
+    }
+}
+
 pub fn runtime() -> Result<tokio::runtime::Runtime, CommandError> {
     tokio::runtime::Runtime::new()
         .map_err(|e| CommandError::new(format!("can't start the async runtime: {e}")))
@@ -104,6 +120,19 @@ mod tests {
         assert_eq!(listen_address(Some("10.0.0.1")).unwrap().port(), HOME_PORT);
         assert_eq!(listen_address(Some("10.0.0.1:99")).unwrap().port(), 99);
         assert!(listen_address(Some("salon")).unwrap_err().hint.unwrap().contains("--listen"));
+    }
+
+    #[test]
+    fn a_members_address_may_come_as_radiator_show_prints_it() {
+        for (text, ip, port) in [
+            ("10.0.0.1", "10.0.0.1", None),
+            ("10.0.0.1:99", "10.0.0.1", Some(99)),
+            ("fd00::1", "fd00::1", None),
+            ("[fd00::1]:99", "fd00::1", Some(99)),
+        ] {
+            assert_eq!(member_address(text), Ok(MemberAddress { ip: ip.parse().unwrap(), port }));
+        }
+        assert!(member_address("salon").is_err() && member_address("10.0.0.1:0").is_err());
     }
 
     #[test]

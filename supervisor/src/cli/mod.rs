@@ -283,8 +283,9 @@ enum RadiatorCommand {
     Readdress {
         /// Name of the other radiator.
         name: RadiatorName,
-        /// Its new IP address.
-        address: std::net::IpAddr,
+        /// Its new IP address, with or without a port.
+        #[arg(value_parser = arguments::member_address)]
+        address: arguments::MemberAddress,
     },
 }
 

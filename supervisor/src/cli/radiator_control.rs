@@ -1,10 +1,10 @@
 //! `thermidor off`, `on`, `target` and `radiator readdress`.
 
 use crate::api::{CommandError, Request, client};
-use crate::cli::arguments::moment_ms;
+use crate::cli::arguments::{MemberAddress, moment_ms};
 use crate::cli::output::local_time;
 use crate::paths::Paths;
-use std::net::IpAddr;
+use std::net::SocketAddr;
 use thermidor_model::RadiatorName;
 
 pub fn off(
@@ -53,10 +53,12 @@ pub fn target(paths: &Paths, radiator: RadiatorName, text: &str) -> Result<(), C
     Ok(())
 }
 
-pub fn readdress(paths: &Paths, radiator: RadiatorName, ip: IpAddr) -> Result<(), CommandError> {
-    client::ask(paths, &Request::TryAddress { radiator: radiator.clone(), ip })?;
+pub fn readdress(paths: &Paths, radiator: RadiatorName, address: MemberAddress) -> Result<(), CommandError> {
+    let MemberAddress { ip, port } = address;
+    client::ask(paths, &Request::TryAddress { radiator: radiator.clone(), ip, port })?;
+    let there = port.map_or_else(|| ip.to_string(), |port| SocketAddr::new(ip, port).to_string());
     eprintln!(
-        "This machine now also looks for {radiator} at {ip}. `thermidor status` shows when it answers."
+        "This machine now also looks for {radiator} at {there}. `thermidor status` shows when it answers."
     );
     Ok(())
 }

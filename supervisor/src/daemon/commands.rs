@@ -2,6 +2,7 @@
 
 use super::command_support::{find_volume, member, older_member, propose_command, to_json};
 use super::leader::Leader;
+use super::readdress::try_address;
 use super::revoke_member::leave_stolen;
 use super::volumes::failed_volume;
 use super::volumes::scrub::check_volume;
@@ -14,7 +15,6 @@ use crate::api::{CommandError, Request, RestoreRequest, refusal};
 use crate::daemon::context::Context;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
-use std::net::IpAddr;
 use std::time::Duration;
 use thermidor_model::apply::context_pieces;
 use thermidor_model::spec::unknown_name;
@@ -85,7 +85,7 @@ async fn execute(context: &Context, request: Request) -> Result<Value, CommandEr
             token.map(|t| Value::from(t.text())).map_err(|e| CommandError::new(e.to_string()))
         }
         Request::CheckPeers { ports } => to_json(&PeerReport::of(&state, node.check_peers(&ports).await)),
-        Request::TryAddress { radiator, ip } => try_address(node, &state, &radiator, ip),
+        Request::TryAddress { radiator, ip, port } => try_address(node, leader, &radiator, ip, port).await,
         Request::JoinCode => to_json(&node.join_code()),
         Request::Leave { radiator } => {
             let member = member(&state, &radiator)?;
@@ -160,21 +160,6 @@ async fn execute(context: &Context, request: Request) -> Result<Value, CommandEr
             propose_command(node, command).await
         }
     }
-}
-
-fn try_address(
-    node: &Node,
-    state: &State,
-    radiator: &RadiatorName,
-    ip: IpAddr,
-) -> Result<Value, CommandError> {
-    let member = member(state, radiator)?;
-    if member == node.id() {
-        return Err(CommandError::new(format!("{radiator} is this machine, which knows its own address"))
-            .with_hint("run this on the other radiators"));
-    }
-    node.try_address(member, ip);
-    Ok(Value::Null)
 }
 
 /// The command that a request stands for.

@@ -13,6 +13,7 @@ mod no_quorum;
 mod node;
 mod notifier;
 mod probes;
+mod readdress;
 mod recovery_kit;
 mod restores;
 mod revoke_member;
