@@ -55,7 +55,7 @@ pub fn summarize(wish: &BackupSchedule, records: &BTreeMap<JobKey, BackupRecord>
         failing.push(friend.clone());
         person |= failure.passes == FailureEnds::ByAPerson;
         let span = duration_text(now.saturating_sub(failure.since));
-        text += &format!("; {friend} has failed for {span} ({} times): {}", failure.count, failure.why);
+        text += &format!("; {friend} has failed for {span} ({}): {}", times_text(failure.count), failure.why);
     }
     let late = late && !wish.friends.is_empty();
     let mut untried = false;
@@ -71,6 +71,10 @@ pub fn summarize(wish: &BackupSchedule, records: &BTreeMap<JobKey, BackupRecord>
     BackupSummary { age, late, untried, failing, person, text }
 }
 
+fn times_text(count: u32) -> String {
+    if count == 1 { "once".into() } else { format!("{count} times") }
+}
+
 /// The text about test restores from a friend, and whether it is a warning.
 fn test_restore_text(
     wish: &BackupSchedule,
@@ -83,9 +87,9 @@ fn test_restore_text(
     if let Some(failure) = failure {
         let again = format!("`thermidor backup check {} --from {friend} --drill` tries again", wish.subject);
         let words = format!(
-            "the last restore tried from {friend} failed {} ago ({} times): {}; {again}",
+            "the last restore tried from {friend} failed {} ago ({}): {}; {again}",
             age(failure.at),
-            failure.count,
+            times_text(failure.count),
             failure.why
         );
         return Some((true, words));

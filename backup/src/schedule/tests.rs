@@ -172,10 +172,7 @@ fn failed_and_overdue_test_restores_are_warnings_and_successful_ones_are_shown()
         NOW + HOUR,
     );
     let (untried, text) = stands(&daily, &failed, NOW + 2 * HOUR);
-    assert!(
-        untried && text.starts_with("the last restore tried from alice failed 1 h ago (1 times)"),
-        "{text}"
-    );
+    assert!(untried && text.starts_with("the last restore tried from alice failed 1 h ago (once)"), "{text}");
     assert!(text.contains(&why) && text.contains("backup check mail --from alice --drill"), "{text}");
     // The state of the proofs is unchanged.
     assert!(!summarize(&daily, &records_of(&[("alice", failed)]), NOW + HOUR).late);

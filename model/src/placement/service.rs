@@ -428,10 +428,9 @@ fn move_for_heat(case: &ServiceCase<'_>, active: NodeId, moving: bool) -> Decisi
     }
     let today = case.service.moved_ms.iter().filter(|at| within(view.now, **at, DAY_MS)).count();
     if today >= policy.moves_per_day as usize {
-        return case.stay(
-            active,
-            format!("{more}, but heat has moved it {today} times in 24 hours (`moves_per_day`)"),
-        );
+        let times = if today == 1 { "once".to_owned() } else { format!("{today} times") };
+        return case
+            .stay(active, format!("{more}, but heat has moved it {times} in 24 hours (`moves_per_day`)"));
     }
     if moving {
         return case.stay(active, format!("{more}, but another service is moving"));

@@ -84,6 +84,9 @@ pub struct RadiatorLine {
     pub heats: String,
     /// `on`, `off`, `silent`, `expected`.
     pub state: String,
+    /// When it counts as on again, Unix ms; `None`: it is on, or off until `thermidor on`.
+    #[serde(default)]
+    pub off_until_ms: Option<UnixMs>,
     pub votes: bool,
     /// °C
     pub temperature_c: Option<f64>,
@@ -359,6 +362,7 @@ fn radiator_lines(state: &State, leader: Option<&LeaderView>) -> Vec<RadiatorLin
                 address: Some(member.address.to_string()),
                 heats: heats.into(),
                 state: state_word.into(),
+                off_until_ms: member.off.and_then(|off| off.until_ms),
                 votes: leader.is_some_and(|l| l.voters.contains(node)),
                 temperature_c: report.and_then(|r| r.temperature_c),
                 target_c: report.and_then(|r| r.target_c),
@@ -376,6 +380,7 @@ fn radiator_lines(state: &State, leader: Option<&LeaderView>) -> Vec<RadiatorLin
         address: None,
         heats: heats_word(declared).into(),
         state: "expected".into(),
+        off_until_ms: None,
         votes: false,
         temperature_c: None,
         target_c: None,

@@ -70,6 +70,9 @@ pub(crate) fn refused(error: impl std::fmt::Display) -> CommandError {
     CommandError::new(format!("{error:#}"))
 }
 
+/// For the error about a duration.
+pub(crate) const DURATION_UNITS: &str = "the units are s, m, h and d";
+
 /// `90s`, `30m`, `12h`, `7d` in seconds.
 pub fn duration_s(text: &str) -> Result<u64, CommandError> {
     let (number, unit) = text.split_at(text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len()));
@@ -83,7 +86,7 @@ pub fn duration_s(text: &str) -> Result<u64, CommandError> {
     match number.parse::<u64>() {
         Ok(n) if n > 0 && unit_s > 0 && n < 1_000_000 => Ok(n * unit_s),
         _ => Err(CommandError::new(format!("invalid duration `{text}`"))
-            .with_hint("give a number and a unit, such as 90s, 30m, 12h or 7d")),
+            .with_hint(format!("give a number and a unit, such as 30m or 14d: {DURATION_UNITS}"))),
     }
 }
 
@@ -97,8 +100,9 @@ pub(crate) fn moment_ms(text: &str) -> Result<u64, CommandError> {
         .and_then(|date| date.to_zoned(jiff::tz::TimeZone::system()))
         .map(|zoned| zoned.timestamp().as_millisecond().max(0) as u64)
         .map_err(|_| {
-            CommandError::new(format!("invalid date `{text}`"))
-                .with_hint("give a date such as 2027-09-15, or a duration such as 12h")
+            CommandError::new(format!("invalid date or duration `{text}`")).with_hint(format!(
+                "give a date such as 2027-09-15, or a duration such as 14d: {DURATION_UNITS}"
+            ))
         })
 }
 
@@ -113,6 +117,9 @@ mod tests {
         assert!(moment_ms("2100-01-01").unwrap() > 4_000_000_000_000);
         let error = moment_ms("tomorrow").unwrap_err();
         assert!(error.text.contains("tomorrow") && error.hint.unwrap().contains("2027-09-15"));
+        for weeks in [duration_s("2w"), moment_ms("2w")] {
+            assert!(weeks.unwrap_err().hint.unwrap().ends_with("s, m, h and d"));
+        }
     }
 
     #[test]

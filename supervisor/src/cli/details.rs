@@ -21,6 +21,14 @@ fn or_dash(text: Option<&str>) -> String {
     text.filter(|t| !t.is_empty()).unwrap_or("-").to_string()
 }
 
+/// Whether a radiator is on, and until when it is off.
+pub fn radiator_state(r: &RadiatorLine) -> String {
+    match r.off_until_ms {
+        Some(until_ms) => format!("{} until {}", r.state, local_time(until_ms)),
+        None => r.state.clone(),
+    }
+}
+
 pub fn radiator(r: &RadiatorLine, hosts: &[String]) -> String {
     let heard = match r.silent_ms {
         Some(ms) => format!("{:.1} s ago", ms as f64 / 1000.0),
@@ -30,7 +38,7 @@ pub fn radiator(r: &RadiatorLine, hosts: &[String]) -> String {
         ("radiator", r.name.clone()),
         ("address", or_dash(r.address.as_deref())),
         ("heats", r.heats.clone()),
-        ("state", r.state.clone()),
+        ("state", radiator_state(r)),
         ("votes", if r.votes { "yes" } else { "no" }.into()),
         ("last report", heard),
         ("temperature", celsius(r.temperature_c)),

@@ -77,7 +77,7 @@ fn radiator_table(lines: &[RadiatorLine]) -> String {
         [
             r.name.clone(),
             r.heats.clone(),
-            r.state.clone(),
+            details::radiator_state(r),
             votes.into(),
             celsius(r.temperature_c),
             celsius(r.target_c),
@@ -244,6 +244,16 @@ mod tests {
         assert_eq!(bytes(12), "12 B");
         assert_eq!(bytes(1536), "1.5 KiB");
         assert_eq!(bytes(50 << 30), "50.0 GiB");
+    }
+
+    #[test]
+    fn a_radiator_that_is_off_for_a_while_is_shown_with_the_end() {
+        let mut state = thermidor_model::testing::serving_home(3, 1);
+        let until_ms = 1_795_629_600_000;
+        let off = thermidor_model::state::Off { until_ms: Some(until_ms), power_off: false };
+        state.members.get_mut(&2).unwrap().off = Some(off);
+        let text = status_text(&HomeStatus::of(&state, None));
+        assert!(text.contains(&format!("off until {}", local_time(until_ms))), "{text}");
     }
 
     #[test]
