@@ -11,17 +11,26 @@ use thermidor_model::{NodeId, RadiatorName, State};
 use thermidor_raft::Refusal;
 
 pub fn leave(paths: &Paths, radiator: Option<RadiatorName>, yes: bool) -> Result<(), CommandError> {
-    let radiator = match radiator {
-        Some(radiator) => radiator,
-        None => own_name(paths)?,
+    // If the daemon does not answer, the removal fails too, and says why.
+    let state = client::ask_for::<State>(paths, &Request::State);
+    let (radiator, state) = match radiator {
+        Some(radiator) => (radiator, state.ok()),
+        None => {
+            let node = thermidor_raft::Identity::load(&paths.data).map_err(refused)?.node();
+            let state = state?;
+            (own_name(&state, node)?, Some(state))
+        }
     };
     // Nobody is asked about what is refused anyway.
     if let Some(refused) = refused_by_home(paths) {
         return Err(refused);
     }
-    warn_of_last_copies(paths, &radiator);
+    warn_of_last_copies(state.as_ref(), &radiator);
     // Without a terminal it never asked, and scripts rely on that.
-    if !yes && std::io::stdin().is_terminal() && may_leave(paths, &radiator) {
+    if !yes
+        && std::io::stdin().is_terminal()
+        && state.as_ref().is_none_or(|state| may_leave(state, &radiator))
+    {
         eprintln!(
             "{radiator} leaves the home for good: its copies of volumes no longer count, and to return, it must join \
              again."
@@ -52,17 +61,15 @@ fn refused_by_home(paths: &Paths) -> Option<CommandError> {
 }
 
 /// False if the home will refuse that for certain: the radiator is unknown, or the last member.
-fn may_leave(paths: &Paths, radiator: &RadiatorName) -> bool {
-    let Ok(state) = client::ask_for::<State>(paths, &Request::State) else { return true };
+fn may_leave(state: &State, radiator: &RadiatorName) -> bool {
     state.node(radiator).is_some() && state.members.len() > 1
 }
 
 /// Warns before a radiator leaves with one of the last complete copies of some data.
-fn warn_of_last_copies(paths: &Paths, radiator: &RadiatorName) {
-    // If the daemon does not answer, the removal fails too, and says why.
-    let Ok(state) = client::ask_for::<State>(paths, &Request::State) else { return };
+fn warn_of_last_copies(state: Option<&State>, radiator: &RadiatorName) {
+    let Some(state) = state else { return };
     let Some(node) = state.node(radiator) else { return };
-    last_copies(&state, node).iter().for_each(|words| eprintln!("warning: {words}"));
+    last_copies(state, node).iter().for_each(|words| eprintln!("warning: {words}"));
 }
 
 /// The volumes of which at most one complete copy is left once a member is gone, and who has it.
@@ -95,7 +102,7 @@ fn last_copies(state: &State, node: NodeId) -> Vec<String> {
 
 /// Removes a stolen radiator, replaces the keys that are on its disk, and lists what the thief can read.
 pub fn stolen(paths: &Paths, radiator: RadiatorName) -> Result<(), CommandError> {
-    warn_of_last_copies(paths, &radiator);
+    warn_of_last_copies(client::ask_for::<State>(paths, &Request::State).ok().as_ref(), &radiator);
     let done: RemovedStolenRadiator =
         client::ask_for(paths, &Request::LeaveStolen { radiator: radiator.clone() })?;
     eprintln!(
@@ -128,9 +135,7 @@ pub fn stolen(paths: &Paths, radiator: RadiatorName) -> Result<(), CommandError>
 }
 
 /// This member's name, as the home knows it.
-fn own_name(paths: &Paths) -> Result<RadiatorName, CommandError> {
-    let node = thermidor_raft::Identity::load(&paths.data).map_err(refused)?.node();
-    let state: thermidor_model::State = client::ask_for(paths, &Request::State)?;
+fn own_name(state: &State, node: NodeId) -> Result<RadiatorName, CommandError> {
     let member = state.members.get(&node);
     member.map(|m| m.name.clone()).ok_or_else(|| refusal::error(&Refusal::Left.to_string()))
 }

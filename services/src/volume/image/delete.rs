@@ -54,17 +54,28 @@ pub fn images(dir: &Path) -> Result<Vec<PathBuf>, RemovalError> {
     Ok(found)
 }
 
-/// For a volume that is deleted: deletes the images whose header can't be read, and frees the name `image`, which the
-/// next volume of that name would take.
+/// The name under which the image at `path` is kept when another one takes its place.
+pub(super) fn aside_path(path: &Path, id: ReplicaId) -> PathBuf {
+    path.with_extension(format!("{id}.aside"))
+}
+
+/// For a volume that is deleted: deletes the images whose header can't be read.
 pub fn remove_damaged(dir: &Path) -> Result<(), RemovalError> {
     for path in images(dir)? {
-        match identity(&path).map_err(at(&path))? {
-            None => fs::remove_file(&path).map_err(at(&path))?,
-            Some(id) if path.ends_with("image") => {
-                fs::rename(&path, path.with_extension(format!("{id}.aside"))).map_err(at(&path))?;
-            }
-            Some(_) => {}
+        if identity(&path).map_err(at(&path))?.is_none() {
+            fs::remove_file(&path).map_err(at(&path))?;
         }
+    }
+    Ok(())
+}
+
+/// For a volume that is deleted: frees the name `image`, which the next volume of that name would take.
+pub fn set_aside(dir: &Path) -> Result<(), RemovalError> {
+    let path = dir.join("image");
+    if path.is_file()
+        && let Some(id) = identity(&path).map_err(at(&path))?
+    {
+        fs::rename(&path, aside_path(&path, id)).map_err(at(&path))?;
     }
     Ok(())
 }
@@ -163,6 +174,8 @@ mod tests {
         remove(&dir, ReplicaId(7), true).unwrap();
         assert_eq!(images(&dir).unwrap().len(), 2);
         remove_damaged(&dir).unwrap();
+        assert_eq!(images(&dir).unwrap(), [dir.join("image")]);
+        set_aside(&dir).unwrap();
         assert_eq!(images(&dir).unwrap(), [dir.join(format!("image.{}.aside", ReplicaId(8)))]);
     }
 

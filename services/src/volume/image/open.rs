@@ -1,8 +1,9 @@
 //! Opens the image of a replica, or creates it. Whatever lies in its place is kept.
 
+use super::delete::aside_path;
 use super::{Image, ImageError};
 use crate::volume::snapshot;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use thermidor_model::{ReplicaId, VolumeName};
 
 /// With `create`, no data is expected here yet. With `is_last`, no other replica has the data, so an image that failed
@@ -21,8 +22,7 @@ pub(in crate::volume) fn open_image(
         snapshot::invalidate_all(dir, "the image that it depended on is gone").map_err(io)?;
         Image::create(path, name, id, size)
     };
-    let set_aside = |extension: &str| {
-        let aside = path.with_extension(extension);
+    let set_aside = |aside: PathBuf| {
         std::fs::rename(path, &aside).map_err(io)?;
         tracing::warn!(path = %aside.display(), "kept an image that is not this replica's");
         Ok(())
@@ -31,12 +31,12 @@ pub(in crate::volume) fn open_image(
         Err(ImageError::Missing(_)) if create => create_new(),
         Err(ImageError::Foreign { found, .. }) if create => {
             // It may be the last copy of something, so it is kept under its own identity.
-            set_aside(&format!("{found}.aside"))?;
+            set_aside(aside_path(path, found))?;
             create_new()
         }
         // Nobody can say whose image it is, so it is never deleted with its replica either.
         Err(e) if create && e.is_unidentifiable() => {
-            set_aside(&format!("{id}.damaged.aside"))?;
+            set_aside(path.with_extension(format!("{id}.damaged.aside")))?;
             create_new()
         }
         Err(ImageError::Failed(_)) if is_last => Image::open_despite_failure(path, name, id),

@@ -1,5 +1,6 @@
 //! The connection to a friend's vault for restic: a local port that forwards to the vault while this is held.
 
+use crate::daemon::leader;
 use crate::daemon::recovery_kit::kit_for;
 use anyhow::Context as _;
 use std::net::SocketAddr;
@@ -104,8 +105,7 @@ fn declared_throttle(node: &Node) -> Throttle {
         if limits.is_empty() {
             return None;
         }
-        let now = jiff::Zoned::now();
-        UploadLimit::lowest(limits, now.hour() as u16 * 60 + now.minute() as u16)
+        UploadLimit::lowest(limits, leader::now().minute_of_day)
     })
 }
 

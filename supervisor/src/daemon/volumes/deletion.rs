@@ -89,6 +89,7 @@ async fn remove_image(node: &Node, paths: &Paths, removed: &RemovedImage) -> any
     spawn_blocking(move || {
         if is_deleted {
             delete::remove_damaged(&dir)?;
+            delete::set_aside(&dir)?;
         }
         delete::remove(&dir, id, !wanted_again)
     })
