@@ -315,12 +315,12 @@ fn parse_moment_s(text: &str, time_of_day: jiff::civil::Time) -> Result<u64, Com
     };
     match at {
         Ok(at) if at.as_second() >= 0 => Ok(at.as_second() as u64),
-        _ => Err(CommandError::new(format!("invalid time `{text}`")).with_hint(
-            format!(
-            "give a date such as 2026-11-25 or 2026-11-25T18:00, today, yesterday, or a duration ago such as 3d: {}",
-            crate::cli::arguments::DURATION_UNITS
-        ),
-        )),
+        _ => {
+            let forms =
+                "give a date such as 2026-11-25 or 2026-11-25T18:00, today, yesterday, or a duration ago";
+            let hint = format!("{forms} such as 3d: {}", crate::cli::arguments::DURATION_UNITS);
+            Err(CommandError::new(format!("invalid time `{text}`")).with_hint(hint))
+        }
     }
 }
 
