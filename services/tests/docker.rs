@@ -5,6 +5,8 @@ mod engine;
 
 use engine::{PATIENCE, TestEngine, name, script};
 use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use thermidor_model::telemetry::Readiness;
 use thermidor_services::docker::{Engine, EngineConfig, EngineError, Limits};
@@ -94,6 +96,54 @@ async fn a_docker_that_hangs_during_a_stop_is_detected_before_the_grace_period_e
     let error = tokio::time::timeout(PATIENCE, stopped).await.expect("a hang").unwrap_err();
     assert!(matches!(error, EngineError::Slow { .. }), "{error}");
     answering.abort();
+}
+
+/// An engine that refuses every request until it was asked for its version, as Docker refuses a client that is too old.
+async fn answer_once_agreed(listener: UnixListener, is_agreed: Arc<AtomicBool>) {
+    while let Ok((mut stream, _)) = listener.accept().await {
+        let mut request = vec![0; 4096];
+        let length = stream.read(&mut request).await.unwrap_or(0);
+        let request = String::from_utf8_lossy(&request[..length]).into_owned();
+        let (status, body) = if request.lines().next().is_some_and(|line| line.contains("/version")) {
+            is_agreed.store(true, Ordering::SeqCst);
+            ("200 OK", r#"{"ApiVersion":"1.44"}"#)
+        } else if is_agreed.load(Ordering::SeqCst) {
+            ("200 OK", "OK")
+        } else {
+            ("400 Bad Request", r#"{"message":"client version 1.41 is too old"}"#)
+        };
+        let head = format!("Content-Type: application/json\r\nContent-Length: {}", body.len());
+        let answer = format!("HTTP/1.1 {status}\r\n{head}\r\nConnection: close\r\n\r\n{body}");
+        stream.write_all(answer.as_bytes()).await.unwrap();
+    }
+}
+
+#[tokio::test]
+async fn the_api_version_is_agreed_on_again_after_an_upgrade_of_the_engine() {
+    let dir = tempfile::tempdir().unwrap();
+    let socket = dir.path().join("upgraded");
+    let is_agreed = Arc::new(AtomicBool::new(false));
+    let start = || tokio::spawn(answer_once_agreed(UnixListener::bind(&socket).unwrap(), is_agreed.clone()));
+    let engine = Engine::new(EngineConfig { socket: socket.clone(), ..EngineConfig::new("t", dir.path()) });
+    let (engine, running) = (engine.unwrap(), start());
+    engine.ping().await.unwrap();
+
+    // It is upgraded between two calls.
+    is_agreed.store(false, Ordering::SeqCst);
+    let error = engine.ping().await.unwrap_err();
+    assert!(matches!(error, EngineError::Refused { status: 400, .. }), "{error}");
+    engine.ping().await.unwrap();
+
+    // It is upgraded, and a call notices that it is away.
+    running.abort();
+    assert!(running.await.unwrap_err().is_cancelled());
+    std::fs::remove_file(&socket).unwrap();
+    let error = engine.ping().await.unwrap_err();
+    assert!(matches!(error, EngineError::Gone { .. }), "{error}");
+    is_agreed.store(false, Ordering::SeqCst);
+    let running = start();
+    engine.ping().await.unwrap();
+    running.abort();
 }
 
 #[tokio::test]

@@ -30,6 +30,15 @@ fn systemd_never_gives_up_on_a_unit() {
     }
 }
 
+/// systemd stops units in the opposite order, so the leases outlast the containers' clean stop.
+#[test]
+fn the_guard_is_stopped_after_the_engine_at_a_shutdown() {
+    let units = units();
+    let (_, unit) = units.iter().find(|(name, _)| name == "thermidor-guard.service").unwrap();
+    let before = value(unit, "Unit", "Before").unwrap_or_default();
+    assert!(before.split(' ').any(|name| name == "docker.service"), "{before}");
+}
+
 /// A group that hands a controller on takes no process, and systemd starts the daemon in the unit's own group while
 /// volume processes live on below it.
 #[test]

@@ -401,6 +401,18 @@ mod tests {
     }
 
     #[test]
+    fn a_volume_has_a_file_for_each_16_kib() {
+        use std::os::unix::fs::FileExt;
+        let image = tempfile::NamedTempFile::new().unwrap();
+        image.as_file().set_len(64 * MIB).unwrap();
+        make_file_system(image.path(), 64 * MIB).unwrap();
+        // The superblock begins with the number of inodes.
+        let mut inodes = [0; 4];
+        image.as_file().read_exact_at(&mut inodes, 1024).unwrap();
+        assert!(u32::from_le_bytes(inodes) >= 4_000, "{inodes:?}");
+    }
+
+    #[test]
     fn the_output_of_a_failed_tool_is_in_the_error() {
         let no = tool("losetup", [OsStr::new("--find"), OsStr::new("/nonexistent/file")]).unwrap_err();
         assert!(no.to_string().contains("/nonexistent/file"), "{no}");
