@@ -17,8 +17,9 @@ const SLOT: usize = 80;
 const NAME: usize = 48;
 const SLOTS: usize = 64;
 /// Attempts to read a torn slot before it is an error.
-const TRIES: usize = 5;
-/// Pause between two of them.
+const TRIES: u32 = 11;
+/// The first pause between two of them. Each is twice the one before, 20 ms in all: the guard may have lost its
+/// processor in the middle of a write.
 const TORN_PAUSE: Duration = Duration::from_micros(20);
 
 /// The name of the floating address's slot.
@@ -102,7 +103,8 @@ impl LeasePage {
 
     /// Whether the lease is held now, in exactly this epoch.
     pub fn holds(&self, name: &str, epoch: u64) -> bool {
-        self.held(name, boottime_ns()).is_some_and(|held| held.epoch == epoch)
+        // The clock is read last, since reading the page may wait.
+        self.held(name, 0).is_some_and(|held| held.epoch == epoch && held.until_ns > boottime_ns())
     }
 
     fn write(&self, slot: usize, name: &str, held: PageLease) -> io::Result<()> {
@@ -120,11 +122,19 @@ impl LeasePage {
     }
 
     fn read(&self, slot: usize) -> io::Result<Option<(String, PageLease)>> {
+        self.read_with(slot, std::thread::sleep)
+    }
+
+    fn read_with(
+        &self,
+        slot: usize,
+        mut pause: impl FnMut(Duration),
+    ) -> io::Result<Option<(String, PageLease)>> {
         let mut bytes = [0; SLOT];
         for attempt in 0..TRIES {
             if attempt > 0 {
                 // The guard is in the middle of writing.
-                std::thread::sleep(TORN_PAUSE);
+                pause(TORN_PAUSE * 2_u32.pow(attempt - 1));
             }
             self.0.read_exact_at(&mut bytes, (slot * SLOT) as u64)?;
             if bytes == [0; SLOT] {
@@ -198,6 +208,23 @@ mod tests {
         guard.set("one-more", held).unwrap();
         guard.0.write_all_at(&[9], 2).unwrap();
         assert!(guard.holds("one-more", 1) && guard.holds("service-9", 1) && !guard.holds("service-7", 1));
+    }
+
+    #[test]
+    fn a_reader_waits_for_a_guard_that_was_interrupted_in_the_middle_of_a_write() {
+        let dir = tempfile::tempdir().unwrap();
+        let guard = LeasePage::create(&dir.path().join("leases")).unwrap();
+        let held = PageLease { epoch: 3, until_ns: u64::MAX };
+        guard.set("mail", held).unwrap();
+        guard.0.write_all_at(&[9], (NAME + 8) as u64).unwrap();
+        let mut waited = Duration::ZERO;
+        let read = guard.read_with(0, |pause: Duration| {
+            waited += pause;
+            if waited >= Duration::from_millis(15) {
+                guard.write(0, "mail", held).unwrap();
+            }
+        });
+        assert_eq!(read.unwrap(), Some(("mail".to_string(), held)));
     }
 
     #[test]
