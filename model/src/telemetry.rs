@@ -40,6 +40,9 @@ pub struct Report {
     pub reusable_bytes: BTreeMap<VolumeName, u64>,
     /// Whether each service could start here.
     pub images: BTreeMap<ServiceName, Readiness>,
+    /// The id of each service's image here, unless that is built, or the home has agreed on its version.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub unagreed_images: BTreeMap<ServiceName, String>,
     /// Its containers, by service.
     pub instances: BTreeMap<ServiceName, Instance>,
     /// Its replicas. One whose process does not answer, or that has no image yet, is left out.

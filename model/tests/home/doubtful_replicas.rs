@@ -33,6 +33,7 @@ fn report(node: NodeId, replica: Option<(ReplicaState, bool)>) -> (NodeId, Repor
         disk_size_bytes: None,
         engine_away_ms: 0,
         reusable_bytes: Default::default(),
+        unagreed_images: Default::default(),
         disk_free_files: None,
         images: [(mail(), Readiness::Ready)].into(),
         instances: Default::default(),

@@ -402,6 +402,7 @@ mod tests {
             engine_away_ms: 0,
             disk_free_files: None,
             reusable_bytes: BTreeMap::new(),
+            unagreed_images: BTreeMap::new(),
             images: BTreeMap::new(),
             instances: BTreeMap::new(),
             replicas: [(box_volume(), replica(epoch, torn))].into(),

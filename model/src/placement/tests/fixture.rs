@@ -235,6 +235,7 @@ impl Home {
             memory_free_bytes: 1 << 30,
             cores: 2,
             reusable_bytes: self.reusable_bytes.get(&node).cloned().unwrap_or_default(),
+            unagreed_images: BTreeMap::new(),
             disk_free_bytes: self.free_bytes.get(&node).map(|free| free.saturating_sub(taken)),
             disk_size_bytes: None,
             engine_away_ms: self.engine_away_ms.get(&node).copied().unwrap_or(0),

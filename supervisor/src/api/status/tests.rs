@@ -124,6 +124,22 @@ fn a_disk_that_is_too_small_for_a_missing_replica_is_a_warning() {
 }
 
 #[test]
+fn different_images_under_one_name_are_a_warning() {
+    let warnings = |ids: [&str; 3]| {
+        let mut leader = LeaderView::default();
+        for (node, id) in (1..).zip(ids) {
+            let mut sent = report(node, 0);
+            sent.unagreed_images.insert(mail(), format!("sha256:{}", id.repeat(64)));
+            leader.reports.insert(node, sent);
+        }
+        HomeStatus::of(&serving_home(3, 1), Some(&leader)).warnings
+    };
+    assert_eq!(warnings(["a", "a", "a"]), Vec::<String>::new());
+    let words = warnings(["a", "b", "b"]).concat();
+    assert!(words.contains("of mail: aaaaaaaaaaaa on salon, bbbbbbbbbbbb on bureau and cave."), "{words}");
+}
+
+#[test]
 fn a_command_without_a_majority_names_the_missing_radiators() {
     let state = serving_home(3, 1);
     assert!(MissingVoters::of(&state, 3, &[2].into()).is_none());

@@ -88,12 +88,23 @@ fn draw(node: NodeId, found: &Observed, state: &State, climate: Measurements) ->
         disk_free_files: found.disk.and_then(|space| space.free_files),
         reusable_bytes: found.reusable_bytes.clone(),
         images,
+        unagreed_images: declared()
+            .filter_map(|s| Some((s.clone(), unagreed_image(found, state, s)?)))
+            .collect(),
         instances: declared().filter_map(|s| Some((s.clone(), found.instance(s, at)?))).collect(),
         replicas: found.replicas.clone(),
         probes: found.probes.iter().filter_map(|(s, h)| Some((s.clone(), h.report(at)?))).collect(),
         missing_guard: found.missing_guard.clone(),
         troubles,
     }
+}
+
+/// The id of the image of a service's container, if home.yaml names it by a tag that may mean another one elsewhere.
+fn unagreed_image(found: &Observed, state: &State, service: &ServiceName) -> Option<String> {
+    let declared = state.spec()?.services.get(service)?;
+    let name = declared.image.as_deref().filter(|name| declared.build.is_none() && !name.contains('@'))?;
+    let id = &found.containers.get(service).filter(|container| container.current)?.found.image;
+    (state.image_version(service, name).is_none() && !id.is_empty()).then(|| id.clone())
 }
 
 async fn deliver(node: &Node, leader: &Leader, report: Report) -> anyhow::Result<()> {
