@@ -27,7 +27,7 @@ busybox httpd -p 8000 -h said
 
 on_failure() {
   thermidor status || true
-  journalctl --no-pager --lines 60 --unit 'thermidor*'
+  cat /var/lib/thermidor/upgrade/log || true
   for name in ready bureau ballon joined finished checked; do say $name failed; done
   sleep 30
 }
@@ -41,6 +41,9 @@ grep PRETTY_NAME /etc/os-release
 docker load --input /media/mail.tar
 say ready
 for address in $salon $bureau $ballon; do hear "$address" ready >/dev/null; done
+
+# Also a machine that hangs has then told why.
+journalctl --follow --lines 0 --output short-monotonic --no-hostname --unit 'thermidor*' | sed -u 's/^/log /' &
 
 install_it() { apt-get install --yes /media/packages/1.deb; }
 if [ "$me" != salon ]; then
