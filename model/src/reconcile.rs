@@ -92,6 +92,18 @@ pub enum Step {
     },
 }
 
+impl Step {
+    /// Whether this step, which is under way, is given up for the one that is due now. An image may take an hour and a
+    /// stop minutes; what is urgent must not wait for them.
+    pub fn gives_way_to(&self, due: &Step) -> bool {
+        match self {
+            Step::Prepare => !matches!(due, Step::Prepare | Step::Rest(_)),
+            Step::Stop { .. } => *due == Step::Kill,
+            _ => false,
+        }
+    }
+}
+
 /// The next step for every service that is declared or found on this radiator.
 pub fn reconcile(state: &State, node: NodeId, actual: &Actual) -> BTreeMap<ServiceName, Step> {
     // A service that is gone may have left a volume mounted.
@@ -155,19 +167,24 @@ fn running(actual: &Actual, name: &ServiceName) -> Option<Container> {
     actual.containers.get(name).copied().filter(|c| c.running)
 }
 
-/// Whether a running service has lost its lease while no guard is there to kill it.
-fn is_unguarded(actual: &Actual, name: &ServiceName, epoch: u64) -> bool {
-    actual.lacks_guard && actual.leases.get(name) != Some(&epoch)
+fn is_fenced(actual: &Actual, name: &ServiceName, epoch: u64) -> bool {
+    actual.fenced.get(name).is_some_and(|e| *e >= epoch)
+}
+
+/// Whether a container runs that gets no time to stop: it writes to a lost device, belongs to an ended epoch, or has
+/// lost its lease while no guard is there to kill it. A program may confirm what it could not store.
+fn must_be_killed(actual: &Actual, name: &ServiceName, epoch: u64, found: &Devices) -> bool {
+    let lost = is_fenced(actual, name, epoch) || !found.spent.is_empty() || found.absent;
+    let is_unguarded = actual.lacks_guard && actual.leases.get(name) != Some(&epoch);
+    running(actual, name).is_some_and(|c| lost || c.epoch != epoch || is_unguarded)
 }
 
 fn run(state: &State, node: NodeId, actual: &Actual, name: &ServiceName, service: &Service) -> Step {
     let epoch = service.epoch;
     let found = devices(state, actual, name);
     let runs = running(actual, name);
-    let fenced = actual.fenced.get(name).is_some_and(|e| *e >= epoch);
-    let lost = fenced || !found.spent.is_empty() || (runs.is_some() && found.absent);
-    // The container writes to a lost device, or belongs to an ended epoch.
-    if runs.is_some_and(|c| lost || c.epoch != epoch || is_unguarded(actual, name, epoch)) {
+    let fenced = is_fenced(actual, name, epoch);
+    if must_be_killed(actual, name, epoch, &found) {
         return Step::Kill;
     }
     let left = left_mounted(state, node, actual, name);
@@ -233,13 +250,13 @@ fn run(state: &State, node: NodeId, actual: &Actual, name: &ServiceName, service
 }
 
 fn stop(state: &State, actual: &Actual, name: &ServiceName, service: &Service) -> Step {
-    if running(actual, name).is_some() {
-        return match is_unguarded(actual, name, service.epoch) {
-            true => Step::Kill,
-            false => Step::Stop { epoch: service.epoch },
-        };
-    }
     let found = devices(state, actual, name);
+    if must_be_killed(actual, name, service.epoch, &found) {
+        return Step::Kill;
+    }
+    if running(actual, name).is_some() {
+        return Step::Stop { epoch: service.epoch };
+    }
     let broken = |v: &VolumeName| !matches!(actual.devices.get(v), Some(Device::Detached(_)));
     let spent: BTreeSet<_> = found.spent.into_iter().filter(broken).collect();
     if !spent.is_empty() {

@@ -83,6 +83,23 @@ fn a_planned_stop_ends_the_container_detaches_the_volume_and_reports() {
 }
 
 #[test]
+fn a_stopping_service_is_killed_when_its_volume_fails_or_its_lease_is_fenced() {
+    let mut state = serving_home(3, ME);
+    done(&mut state, Command::Stop { service: mail(), epoch_was: 1, next: Some(2), reason: "cold".into() });
+    let stopping = next(&state, &serving());
+    let with = |device| Actual { devices: [(box_volume(), device)].into(), ..serving() };
+    let fenced = Actual { fenced: [(mail(), 1)].into(), ..serving() };
+    for actual in [with(Device::Broken(1)), with(Device::Absent), fenced] {
+        assert_eq!(next(&state, &actual), Step::Kill, "{actual:?}");
+    }
+    assert!(stopping.gives_way_to(&Step::Kill), "the stop may be under way");
+    let ended = Actual { containers: container(false, 1), ..with(Device::Broken(1)) };
+    let detach = next(&state, &ended);
+    assert_eq!(detach, Step::Detach { volumes: only_box(), force: true });
+    assert!(!stopping.gives_way_to(&stopping) && !stopping.gives_way_to(&detach));
+}
+
+#[test]
 fn a_dead_volume_process_ends_the_container_and_returns_the_lease() {
     let state = serving_home(3, ME);
     let mut actual = serving();

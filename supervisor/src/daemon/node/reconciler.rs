@@ -37,7 +37,8 @@ pub async fn run(containers: Containers, volumes: Volumes) {
     containers.refresh().await;
     let (done, mut ended) = mpsc::channel::<(ServiceName, bool)>(DONE_MAX);
     let mut busy: BTreeMap<ServiceName, Option<Instant>> = BTreeMap::new();
-    let mut preparing: BTreeMap<ServiceName, Arc<Notify>> = BTreeMap::new();
+    // The last step of each service, and how it is given up.
+    let mut begun: BTreeMap<ServiceName, (Step, Arc<Notify>)> = BTreeMap::new();
     let (node, shared) = (containers.node.clone(), containers.shared.clone());
     let mut state = node.state();
     let mut waits: Option<Instant> = None;
@@ -75,21 +76,17 @@ pub async fn run(containers: Containers, volumes: Volumes) {
         };
         for (service, step) in steps {
             if busy.contains_key(&service) {
-                // An image may take an hour, and what has to stop or start must not wait for it.
-                if !matches!(step, Step::Prepare | Step::Rest(_))
-                    && let Some(preparation) = preparing.get(&service)
+                if let Some((present, given_up)) = begun.get(&service)
+                    && present.gives_way_to(&step)
                 {
-                    preparation.notify_one();
+                    given_up.notify_one();
                 }
                 continue;
             }
             let Some(step) = under_way(&service, step) else { continue };
             busy.insert(service.clone(), None);
             let given_up = Arc::new(Notify::new());
-            preparing.remove(&service);
-            if step == Step::Prepare {
-                preparing.insert(service.clone(), given_up.clone());
-            }
+            begun.insert(service.clone(), (step.clone(), given_up.clone()));
             let (containers, volumes, done) = (containers.clone(), volumes.clone(), done.clone());
             tokio::spawn(async move {
                 let well = tokio::select! {
