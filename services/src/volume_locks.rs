@@ -5,6 +5,7 @@
 //! fails, and the kernel does so if the process is killed. The ingress looks at the locks before each chunk of data.
 
 use rustix::fs::{FlockOperation, flock};
+use rustix::io::Errno;
 use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
@@ -65,7 +66,7 @@ impl ServiceVolumes {
     }
 
     pub fn are_served(&self) -> bool {
-        self.0.iter().all(|file| flock(file, FlockOperation::NonBlockingLockShared).is_err())
+        self.0.iter().all(|file| flock(file, FlockOperation::NonBlockingLockShared) == Err(Errno::WOULDBLOCK))
     }
 }
 

@@ -45,6 +45,8 @@ pub enum ConnectError {
     },
     #[error("the service closed the connection before its greeting")]
     NoGreeting,
+    #[error("can't watch the service's volumes: {0}")]
+    Unwatched(io::Error),
 }
 
 impl ConnectError {
@@ -245,7 +247,7 @@ async fn reach(
 /// Waits for the greeting. Until then nothing is read from or sent to the client.
 async fn connect(shared: &Shared, reached: Reached, client: &TcpStream) -> Result<Connected, ConnectError> {
     let Reached { mut upstream, under } = reached;
-    let seat = shared.cuts.enter(under);
+    let seat = shared.cuts.enter(under).map_err(ConnectError::Unwatched)?;
     let greeting = wait_for_greeting(client, &mut upstream, &seat).await?;
     if !seat.open(&shared.leases) {
         return Err(ConnectError::Nowhere("the lease ended before the greeting"));

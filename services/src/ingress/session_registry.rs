@@ -6,7 +6,9 @@ use crate::lease_page::LeasePage;
 use crate::volume_locks::ServiceVolumes;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
+use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use thermidor_model::ServiceName;
 use tokio::sync::Notify;
@@ -59,6 +61,8 @@ pub struct SessionRegistry {
     run_dir: Arc<Path>,
     open: Arc<Mutex<BTreeMap<SessionLease, Cut>>>,
     entered: Arc<Notify>,
+    /// Whether the last attempt to watch volumes failed: parked clients try many times a second.
+    has_warned: Arc<AtomicBool>,
 }
 
 /// A session registered in [`SessionRegistry`]; dropping it removes the session.
@@ -71,35 +75,48 @@ pub struct SessionGuard {
 
 impl SessionRegistry {
     pub fn new(run_dir: &Path) -> Self {
-        Self { run_dir: run_dir.into(), open: Arc::default(), entered: Arc::default() }
+        Self {
+            run_dir: run_dir.into(),
+            open: Arc::default(),
+            entered: Arc::default(),
+            has_warned: Arc::default(),
+        }
     }
 
-    fn volumes_of(&self, under: &SessionLease) -> ServiceVolumes {
-        if !under.leased {
-            return ServiceVolumes::default();
+    /// The locks that the other sessions of this lease watch, or else newly opened ones.
+    fn volumes_of(&self, under: &SessionLease) -> io::Result<Arc<ServiceVolumes>> {
+        if let Some(known) = self.with(|cuts| cuts.get(under).map(|cut| cut.volumes.clone())) {
+            return Ok(known);
         }
-        ServiceVolumes::open(&self.run_dir, under.service.as_str(), under.epoch).unwrap_or_else(|e| {
-            tracing::warn!(service = %under.service, error = %e, "can't watch the service's volumes");
-            ServiceVolumes::default()
-        })
+        if !under.leased {
+            return Ok(Arc::default());
+        }
+        let opened = ServiceVolumes::open(&self.run_dir, under.service.as_str(), under.epoch);
+        let has_warned = self.has_warned.swap(opened.is_err(), Ordering::Relaxed);
+        if let (Err(e), false) = (&opened, has_warned) {
+            tracing::warn!(service = %under.service, error = %e, "can't watch the service's volumes: its clients wait");
+        }
+        opened.map(Arc::new)
     }
 
     fn with<T>(&self, f: impl FnOnce(&mut BTreeMap<SessionLease, Cut>) -> T) -> T {
         f(&mut self.open.lock())
     }
 
-    pub fn enter(&self, under: SessionLease) -> SessionGuard {
+    /// Fails if the service's volumes can't be watched: nothing would end the session when one of them fails.
+    pub fn enter(&self, under: SessionLease) -> io::Result<SessionGuard> {
+        let volumes = self.volumes_of(&under)?;
         let (token, volumes) = self.with(|cuts| {
             let cut = cuts.entry(under.clone()).or_insert_with(|| Cut {
                 token: CancellationToken::new(),
                 sessions: 0,
-                volumes: Arc::new(self.volumes_of(&under)),
+                volumes,
             });
             cut.sessions += 1;
             (cut.token.clone(), cut.volumes.clone())
         });
         self.entered.notify_one();
-        SessionGuard { cuts: self.clone(), under, token, volumes }
+        Ok(SessionGuard { cuts: self.clone(), under, token, volumes })
     }
 
     /// Returns once a session was added since the last call.
@@ -130,6 +147,10 @@ impl SessionRegistry {
 }
 
 impl SessionGuard {
+    pub fn epoch(&self) -> u64 {
+        self.under.epoch
+    }
+
     /// Returns when the session is to be cut.
     pub async fn wait_for_cut(&self) {
         self.token.cancelled().await;
@@ -184,15 +205,15 @@ mod tests {
         let table = |epoch| Routes { services: vec![route(epoch)], ..Routes::default() };
         let cuts = SessionRegistry::new(dir.path());
         let under = |epoch, leased| SessionLease { service: mail.clone(), epoch, leased };
-        let (here, through) = (cuts.enter(under(4, true)), cuts.enter(under(4, false)));
-        drop(cuts.enter(under(4, true)));
+        let (here, through) = (cuts.enter(under(4, true)).unwrap(), cuts.enter(under(4, false)).unwrap());
+        drop(cuts.enter(under(4, true)).unwrap());
         cuts.sweep(&table(4), &leases);
         assert!(here.open(&leases) && through.open(&leases) && cuts.sessions() == 2);
         page.set("mail", PageLease { epoch: 4, until_ns: 0 }).unwrap();
         assert!(!here.open(&leases), "shut before any sweep");
         cuts.sweep(&table(4), &leases);
         assert!(here.token.is_cancelled() && through.open(&leases));
-        let next = cuts.enter(under(5, false));
+        let next = cuts.enter(under(5, false)).unwrap();
         drop(here);
         cuts.sweep(&table(5), &leases);
         assert!(through.token.is_cancelled() && next.open(&leases));

@@ -4,7 +4,7 @@
 use super::connection::{ConnectError, connect_to_container, dial};
 use super::routes::Destination;
 use super::{Shared, copy};
-use crate::ingress::session_registry::SessionLease;
+use crate::ingress::session_registry::{SessionGuard, SessionLease};
 use crate::peer_tls::PeerTls;
 use serde::{Deserialize, Serialize};
 use std::io;
@@ -98,6 +98,9 @@ pub async fn accept(shared: &Shared, stream: TcpStream, from: SocketAddr) {
     let (mut tls, opening) = match opened {
         Ok(Some(Ok(opened))) => opened,
         Ok(None) => return tracing::debug!(%from, "closed a connection to the tunnel port for a newer one"),
+        Ok(Some(Err(e))) if has_hung_up(&e) => {
+            return tracing::debug!(%from, "a peer closed its connection to the tunnel port without opening a tunnel");
+        }
         Ok(Some(Err(e))) => {
             return tracing::warn!(%from, error = %e, "refused a connection to the tunnel port");
         }
@@ -106,7 +109,7 @@ pub async fn accept(shared: &Shared, stream: TcpStream, from: SocketAddr) {
         }
     };
     let (answer, reached) = match serve(shared, &opening).await {
-        Ok((upstream, under)) => (answer(ACCEPTED, under.epoch), Some((upstream, under))),
+        Ok((upstream, seat)) => (answer(ACCEPTED, seat.epoch()), Some((upstream, seat))),
         Err(why) => {
             tracing::debug!(service = %opening.service, %why, "refused a tunnel");
             (answer(1, 0), None)
@@ -116,8 +119,7 @@ pub async fn accept(shared: &Shared, stream: TcpStream, from: SocketAddr) {
         tls.write_all(&answer).await?;
         tls.flush().await
     };
-    if let (Ok(()), Some((mut upstream, under))) = (answered.await, reached) {
-        let seat = shared.cuts.enter(under);
+    if let (Ok(()), Some((mut upstream, seat))) = (answered.await, reached) {
         let shown = tls.get_ref().1.peer_certificates().map(|shown| shown.to_vec());
         let end = tokio::select! {
             end = copy::copy_both_ways(&mut tls, &mut upstream, &[], &seat, &shared.leases) => end,
@@ -129,6 +131,12 @@ pub async fn accept(shared: &Shared, stream: TcpStream, from: SocketAddr) {
             reset.unwrap_or_else(|e| tracing::debug!(error = %e, "a cut tunnel was closed without reset"));
         }
     }
+}
+
+/// `thermidor doctor` only tries the port, and an ingress gives up an attempt when its routing table changes.
+fn has_hung_up(error: &io::Error) -> bool {
+    use io::ErrorKind::{BrokenPipe, ConnectionReset, UnexpectedEof};
+    matches!(error.kind(), UnexpectedEof | ConnectionReset | BrokenPipe)
 }
 
 fn answer(verdict: u8, epoch: u64) -> [u8; ANSWER] {
@@ -156,7 +164,7 @@ async fn receive(
 }
 
 /// Connects to the container for a peer, if this radiator may serve it.
-async fn serve(shared: &Shared, opening: &TunnelRequest) -> Result<(TcpStream, SessionLease), ConnectError> {
+async fn serve(shared: &Shared, opening: &TunnelRequest) -> Result<(TcpStream, SessionGuard), ConnectError> {
     let routes = shared.routes();
     let (route, port) = routes
         .by_port(opening.published)
@@ -170,7 +178,8 @@ async fn serve(shared: &Shared, opening: &TunnelRequest) -> Result<(TcpStream, S
         Destination::Here(backend) => {
             let stream =
                 connect_to_container(backend, port.proxy_protocol, opening.client, opening.server).await?;
-            Ok((stream, SessionLease { service: route.name.clone(), epoch: route.epoch, leased: true }))
+            let under = SessionLease { service: route.name.clone(), epoch: route.epoch, leased: true };
+            Ok((stream, shared.cuts.enter(under).map_err(ConnectError::Unwatched)?))
         }
         Destination::Through(..) => Err(ConnectError::Nowhere("another radiator is active")),
         Destination::Nowhere(why) => Err(ConnectError::Nowhere(why)),
@@ -180,6 +189,14 @@ async fn serve(shared: &Shared, opening: &TunnelRequest) -> Result<(TcpStream, S
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test]
+    async fn a_peer_that_says_nothing_is_told_from_one_that_says_something_wrong() {
+        let hangs_up =
+            async |mut sent: &[u8]| has_hung_up(&TunnelRequest::read(&mut sent).await.unwrap_err());
+        assert!(hangs_up(&b""[..]).await);
+        assert!(!hangs_up(&b"GET / HTTP/1.1"[..]).await);
+    }
 
     #[tokio::test]
     async fn tunnel_requests_survive_encoding_and_invalid_ones_are_refused() {
