@@ -257,6 +257,17 @@ async fn echo(name: &'static str) -> (SocketAddr, Arc<AtomicUsize>) {
     (at, count)
 }
 
+/// Sends a greeting on every further connection, and keeps it open.
+fn greet_all(listener: TcpListener, greeting: &'static str) {
+    tokio::spawn(async move {
+        let mut open = Vec::new();
+        while let Ok((mut stream, _)) = listener.accept().await {
+            let _it_may_have_been_given_up = stream.write_all(greeting.as_bytes()).await;
+            open.push(stream);
+        }
+    });
+}
+
 async fn reads(stream: &mut TcpStream, wanted: &str) {
     let mut bytes = vec![0; wanted.len()];
     soon(wanted, stream.read_exact(&mut bytes)).await.unwrap();

@@ -6,11 +6,12 @@ use crate::upgrade::record;
 use rustix::process::{Pid, Signal, getpid, kill_process};
 use std::fs;
 use std::io;
+use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
 use std::sync::Arc;
 use std::time::Duration;
-use thermidor_host::durable_file::write_volatile;
+use thermidor_host::durable_file::{remove_if_there, write_volatile};
 use tokio::signal::unix::{SignalKind, signal};
 
 const CHECK_EVERY: Duration = Duration::from_secs(10);
@@ -76,6 +77,22 @@ pub fn when_replaced(
     Ok(())
 }
 
+/// The command that runs `thermidor VERB` with the new program.
+pub fn new_program(paths: &Paths, verb: &str) -> anyhow::Result<Command> {
+    let mut command = Command::new(this_program()?);
+    command.arg(verb).arg("--data").arg(&paths.data);
+    Ok(command)
+}
+
+/// Runs `next` in place of this process, `thermidor VERB`. Returns only if that fails.
+pub fn change_to(paths: &Paths, verb: &str, next: &mut Command) -> io::Error {
+    // The daemon repeats its SIGHUP, which would end the new program before that can handle it.
+    if let Err(e) = remove_if_there(&pid_file(paths, verb)) {
+        tracing::warn!("can't remove the pid file of the {verb}: {e}");
+    }
+    next.exec()
+}
+
 /// Reading all of it also lets it start quickly next time: a lease does not last long.
 fn new_program_starts() -> bool {
     let starts = || {
@@ -98,6 +115,16 @@ pub fn terminate() {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_process_that_changes_its_program_gets_no_further_signal() {
+        let dir = tempfile::tempdir().unwrap();
+        let paths = Paths { data: dir.path().into(), run: dir.path().into() };
+        fs::write(pid_file(&paths, "ingress"), "1").unwrap();
+        // With a zero in its name it fails before anything of this process is changed.
+        change_to(&paths, "ingress", &mut Command::new("no\0program"));
+        assert!(!pid_file(&paths, "ingress").exists());
+    }
 
     #[test]
     fn a_process_whose_file_was_replaced_is_known() {

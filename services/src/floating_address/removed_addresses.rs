@@ -51,6 +51,17 @@ impl RemovedAddresses {
             std::future::pending::<()>().await;
         }
     }
+
+    /// Returns once that address has been away for so long at a stretch.
+    pub async fn wait_for_absence(mut self, ip: IpAddr, span: Duration) {
+        loop {
+            self.clone().wait_for_removal(ip).await;
+            let back = async { self.0.wait_for(|left| !left.contains(&ip)).await.is_ok() };
+            if !tokio::time::timeout(span, back).await.unwrap_or(false) {
+                return;
+            }
+        }
+    }
 }
 
 /// Lists the addresses whenever the kernel reports a change, until the kernel closes the socket.

@@ -4,6 +4,7 @@ use super::copy::{SessionEnd, copy_both_ways};
 use super::routes::{Destination, Routes};
 use super::session_registry::{SessionGuard, SessionLease};
 use super::tunnel::{self, TunnelRequest};
+use super::waiting_clients::WaitingClient;
 use super::{Shared, proxy_protocol};
 use std::io;
 use std::net::SocketAddr;
@@ -21,6 +22,9 @@ const PAUSE_MIN: Duration = Duration::from_millis(10);
 const PAUSE_MAX: Duration = Duration::from_millis(40);
 /// A service that has held a connection for this long counts as ready, even if it has sent nothing.
 const READY: Duration = Duration::from_millis(50);
+/// How long a waiting client outlasts the address that it reached: a radiator that loses the address's lease for a moment
+/// gets it back.
+const ADDRESS_AWAY_MAX: Duration = Duration::from_secs(2);
 /// Longest greeting in the first chunk, bytes.
 const GREETING_MAX: usize = 4 << 10;
 
@@ -92,38 +96,70 @@ pub(super) async fn connect_to_container(
 
 /// Serves one client on a published port until it is done, or until the address that it reached leaves this machine:
 /// its data would then reach another radiator, and it would wait forever for an answer from here.
-pub async fn serve(shared: &Shared, mut client: TcpStream, from: SocketAddr, published: u16) {
-    let Ok(server) = client.local_addr() else { return };
+pub async fn serve(
+    shared: &Shared,
+    mut client: TcpStream,
+    from: SocketAddr,
+    server: SocketAddr,
+    waiting: WaitingClient,
+) {
     if client.set_nodelay(true).and_then(|()| keep_alive(&client)).is_err() {
         return; // The client has already gone.
     }
+    let parked = tokio::select! {
+        biased;
+        () = shared.handing_over.cancelled() => ParkEnd::HandedOver,
+        () = shared.departures.clone().wait_for_absence(server.ip(), ADDRESS_AWAY_MAX) => ParkEnd::AddressLeft,
+        end = park(shared, &client, from, server) => end,
+    };
+    let Connected { mut upstream, greeting, seat } = match parked {
+        ParkEnd::Connected(connected) => connected,
+        ParkEnd::TimedOut => return,
+        ParkEnd::HandedOver => return waiting.pass_on(client),
+        ParkEnd::AddressLeft => {
+            tracing::info!(%from, %server, "reset a waiting connection: its address has left this radiator");
+            return reset(&client);
+        }
+    };
+    // The lease was checked just now. Another check could only reset a client that might have stayed parked.
+    if client.write_all(&greeting).await.is_err() {
+        return;
+    }
+    drop(waiting);
     let end = tokio::select! {
         biased;
         () = shared.departures.clone().wait_for_removal(server.ip()) => SessionEnd::Cut,
-        end = park_and_copy(shared, &mut client, from, server, published) => end,
+        end = copy_both_ways(&mut client, &mut upstream, &seat, &shared.leases) => end,
     };
     if end == SessionEnd::Cut {
-        // Queued data must not reach the client under a lease that has ended.
-        let reset = client.set_zero_linger();
-        reset.unwrap_or_else(|e| tracing::debug!(error = %e, "a cut session was closed without reset"));
+        reset(&client);
     }
 }
 
-/// Parks a client until the service is reached, then copies data until either side is done.
-async fn park_and_copy(
-    shared: &Shared,
-    client: &mut TcpStream,
-    from: SocketAddr,
-    server: SocketAddr,
-    published: u16,
-) -> SessionEnd {
+/// Queued data must not reach the client under a lease that has ended.
+fn reset(client: &TcpStream) {
+    let reset = client.set_zero_linger();
+    reset.unwrap_or_else(|e| tracing::debug!(error = %e, "a cut session was closed without reset"));
+}
+
+/// How a client's wait for its service ended.
+enum ParkEnd {
+    Connected(Connected),
+    TimedOut,
+    /// The next ingress takes the client.
+    HandedOver,
+    AddressLeft,
+}
+
+/// Parks a client until the service is reached. Nothing is read from or sent to the client.
+async fn park(shared: &Shared, client: &TcpStream, from: SocketAddr, server: SocketAddr) -> ParkEnd {
+    let published = server.port();
     let mut table = shared.table.clone();
     let gate = shared.gates.at(published);
     let mut opened = gate.opened.subscribe();
     let mut turn = None;
     let parked = Instant::now();
     let mut park_max = Duration::ZERO;
-    let mut counted_as_parked = None;
     let mut pause = PAUSE_MIN;
     for attempt in 0.. {
         let routes = table.borrow_and_update().clone();
@@ -144,10 +180,7 @@ async fn park_and_copy(
                 gate.open(turn.take());
                 Ok(connected)
             } => match tried {
-                Ok(Connected { mut upstream, greeting, seat }) => {
-                    drop(counted_as_parked);
-                    return copy_both_ways(client, &mut upstream, &greeting, &seat, &shared.leases).await;
-                }
+                Ok(connected) => return ParkEnd::Connected(connected),
                 Err(refused) => Some(refused),
             },
             // Drops an attempt to reach a radiator that has just lost power.
@@ -159,10 +192,9 @@ async fn park_and_copy(
         if let Some(refused) = refused {
             if left.is_zero() {
                 tracing::info!(%from, published, why = %refused, "closed a parked connection: the service did not come back in time");
-                return SessionEnd::Closed;
+                return ParkEnd::TimedOut;
             }
             tracing::debug!(%from, published, why = %refused, attempt, "parked");
-            counted_as_parked.get_or_insert_with(|| shared.parked.subscribe());
             // Only one of the connections parked at this port keeps trying; the others follow once it gets through.
             match &turn {
                 Some(_) => tokio::select! {
@@ -178,7 +210,7 @@ async fn park_and_copy(
             }
         }
     }
-    SessionEnd::Closed
+    ParkEnd::TimedOut
 }
 
 /// Returns when the table has other data about a port than `routes`.

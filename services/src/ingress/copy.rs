@@ -16,22 +16,16 @@ pub enum SessionEnd {
     Cut,
 }
 
-/// Copies until both directions are done or the session is cut. `first` is what `b` has already sent.
-pub async fn copy_both_ways<A, B>(
-    a: &mut A,
-    b: &mut B,
-    first: &[u8],
-    seat: &SessionGuard,
-    leases: &Leases,
-) -> SessionEnd
+/// Copies until both directions are done or the session is cut.
+pub async fn copy_both_ways<A, B>(a: &mut A, b: &mut B, seat: &SessionGuard, leases: &Leases) -> SessionEnd
 where
     A: AsyncRead + AsyncWrite + Unpin,
     B: AsyncRead + AsyncWrite + Unpin,
 {
     let (mut a_read, mut a_write) = tokio::io::split(a);
     let (mut b_read, mut b_write) = tokio::io::split(b);
-    let forth = flow(&mut a_read, &mut b_write, &[], seat, leases);
-    let back = flow(&mut b_read, &mut a_write, first, seat, leases);
+    let forth = flow(&mut a_read, &mut b_write, seat, leases);
+    let back = flow(&mut b_read, &mut a_write, seat, leases);
     let both = async { tokio::try_join!(forth, back) };
     tokio::select! {
         biased;
@@ -43,30 +37,16 @@ where
     }
 }
 
-async fn flow<R, W>(
-    from: &mut R,
-    to: &mut W,
-    first: &[u8],
-    seat: &SessionGuard,
-    leases: &Leases,
-) -> io::Result<()>
+async fn flow<R, W>(from: &mut R, to: &mut W, seat: &SessionGuard, leases: &Leases) -> io::Result<()>
 where
     R: AsyncRead + Unpin,
     W: AsyncWrite + Unpin,
 {
-    let shut = || io::Error::from(io::ErrorKind::PermissionDenied);
-    if !first.is_empty() {
-        if !seat.open(leases) {
-            return Err(shut());
-        }
-        to.write_all(first).await?;
-        to.flush().await?;
-    }
     let mut chunk = vec![0; CHUNK];
     loop {
         let count = from.read(&mut chunk).await?;
         if !seat.open(leases) {
-            return Err(shut());
+            return Err(io::ErrorKind::PermissionDenied.into());
         }
         if count == 0 {
             return to.shutdown().await;

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
-use tokio::task::AbortHandle;
+use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
 /// Pause before listening on an occupied port is tried again.
@@ -38,7 +38,7 @@ impl ListenPort {
 /// A listening socket, and the task that accepts its connections.
 struct OpenPort {
     socket: Arc<TcpListener>,
-    task: AbortHandle,
+    task: JoinHandle<()>,
 }
 
 pub struct Listeners {
@@ -119,10 +119,25 @@ impl Listeners {
         self.inherited.clear();
     }
 
+    /// Serves a client that has waited at the previous ingress.
+    pub fn adopt(&self, shared: &Shared, client: std::net::TcpStream) {
+        let adopted = client.peer_addr().and_then(|from| Ok((TcpStream::from_std(client)?, from)));
+        match adopted {
+            Ok((stream, from)) => spawn_client(shared, &self.clients, stream, from),
+            Err(e) => tracing::debug!(error = %e, "a client of the previous ingress has gone"),
+        }
+    }
+
     /// Stops accepting, and returns the sockets. They keep listening: new connections wait in the kernel's backlog.
-    pub fn release(&mut self) -> Vec<Arc<TcpListener>> {
-        let open = std::mem::take(&mut self.open).into_values();
-        open.inspect(|port| port.task.abort()).map(|port| port.socket).collect()
+    pub async fn release(&mut self) -> Vec<Arc<TcpListener>> {
+        let mut sockets = Vec::new();
+        for OpenPort { socket, task } in std::mem::take(&mut self.open).into_values() {
+            task.abort();
+            // On another thread it may have accepted a client that is not counted yet.
+            let _aborted = task.await;
+            sockets.push(socket);
+        }
+        sockets
     }
 
     /// Whether it is time to retry a port that could not be opened.
@@ -150,16 +165,15 @@ impl Listeners {
         self.failed.iter().map(|(port, why)| (port.address(), why.clone())).collect()
     }
 
-    fn spawn(&self, shared: Shared, port: ListenPort, listener: Arc<TcpListener>) -> AbortHandle {
-        let task = match port {
+    fn spawn(&self, shared: Shared, port: ListenPort, listener: Arc<TcpListener>) -> JoinHandle<()> {
+        match port {
             ListenPort::Published(at) => {
                 tokio::spawn(accept_clients(shared, listener, at, self.clients.clone()))
             }
             ListenPort::Tunnel(at) => {
                 tokio::spawn(accept_tunnels(shared, listener, at, self.tunnels.clone()))
             }
-        };
-        task.abort_handle()
+        }
     }
 }
 
@@ -168,17 +182,23 @@ async fn accept_clients(shared: Shared, listener: Arc<TcpListener>, at: SocketAd
     loop {
         limits.wait_for_room(at.port()).await;
         let (stream, from) = accept(&listener, at).await;
-        // It can't wait: those behind it in the backlog would wait too.
-        let Some(place) = limits.admit(ClientOrigin::new(at.port(), from.ip())) else {
-            tracing::debug!(%from, address = %at, "closed a connection: its source has too many");
-            continue;
-        };
-        let shared = shared.clone();
-        tokio::spawn(async move {
-            shared.ending.run_until_cancelled(connection::serve(&shared, stream, from, at.port())).await;
-            drop(place);
-        });
+        spawn_client(&shared, &limits, stream, from);
     }
+}
+
+/// Counts a client at once, and serves it in a task of its own.
+fn spawn_client(shared: &Shared, limits: &ClientLimits, stream: TcpStream, from: SocketAddr) {
+    let Ok(server) = stream.local_addr() else { return };
+    // It can't wait: those behind it in the backlog would wait too.
+    let Some(place) = limits.admit(ClientOrigin::new(server.port(), from.ip())) else {
+        return tracing::debug!(%from, address = %server, "closed a connection: its source has too many");
+    };
+    let waiting = shared.waiting.enter(server.ip());
+    let shared = shared.clone();
+    tokio::spawn(async move {
+        shared.ending.run_until_cancelled(connection::serve(&shared, stream, from, server, waiting)).await;
+        drop(place);
+    });
 }
 
 /// Without a free permit, further connections wait in the kernel's backlog.
@@ -207,7 +227,9 @@ async fn accept(listener: &TcpListener, address: SocketAddr) -> (TcpStream, Sock
 
 impl Drop for Listeners {
     fn drop(&mut self) {
-        self.release();
+        for port in self.open.values() {
+            port.task.abort();
+        }
     }
 }
 

@@ -12,6 +12,7 @@ mod retry_gate;
 mod routes;
 mod session_registry;
 mod tunnel;
+mod waiting_clients;
 
 pub use port_holder::PortHolder;
 pub use routes::{PortRoute, ROUTES_FILE, ROUTES_VERSION, Route, Routes, RoutesError};
@@ -28,16 +29,17 @@ use session_registry::{Leases, SessionRegistry};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::os::fd::{AsFd, OwnedFd};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 use thermidor_host::durable_file::write_volatile;
 use thermidor_tls::UnfinishedHandshakes;
-use tokio::net::TcpListener;
 use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
+use waiting_clients::WaitingClients;
 
 /// The file in the run folder with the ingress's status: where it listens and where it cannot.
 pub const STATUS_FILE: &str = "ingress.json";
@@ -54,14 +56,12 @@ const DIALS_MAX: usize = 8;
 
 /// How long open sessions may go on before the next ingress takes the sockets. New connections wait meanwhile.
 const DRAIN_MAX: Duration = Duration::from_secs(3);
-/// How long it waits before that for clients that are parked, which would else be refused.
-const DRAIN_PARKED_MAX: Duration = Duration::from_secs(30);
 
-/// How listening sockets pass from one ingress to the next, so that no connection is refused in between.
+/// How sockets pass from one ingress to the next, so that no connection is refused in between.
 #[derive(Debug, Default)]
 pub struct Handover {
-    /// The sockets of the previous ingress.
-    pub inherited: Vec<std::net::TcpListener>,
+    /// The sockets of the previous ingress: its listeners, and the clients that waited there.
+    pub inherited: Vec<OwnedFd>,
     /// Cancel it to get the sockets for the next one.
     pub requested: CancellationToken,
 }
@@ -128,8 +128,9 @@ struct Shared {
     cuts: SessionRegistry,
     table: watch::Receiver<Arc<Routes>>,
     gates: Arc<Gates>,
-    /// Each parked client is one of its receivers.
-    parked: watch::Sender<()>,
+    waiting: WaitingClients,
+    /// Cancelled when the waiting clients are to go to the next ingress.
+    handing_over: CancellationToken,
     dials: Arc<Semaphore>,
     /// Those on the tunnel port.
     handshakes: UnfinishedHandshakes,
@@ -148,12 +149,12 @@ pub async fn run(options: IngressOptions, ending: CancellationToken) {
     run_until_handover(options, ending, Handover::default()).await;
 }
 
-/// Like [`run`]. After a handover was requested it returns its listening sockets.
+/// Like [`run`]. After a handover was requested it returns the sockets for the next ingress.
 pub async fn run_until_handover(
     options: IngressOptions,
     ending: CancellationToken,
     handover: Handover,
-) -> Option<Vec<Arc<TcpListener>>> {
+) -> Option<Vec<Arc<dyn AsFd + Send + Sync>>> {
     raise_file_limit();
     let (publish, table) = watch::channel(Arc::new(Routes::default()));
     let (departures, following) = RemovedAddresses::follow();
@@ -166,7 +167,8 @@ pub async fn run_until_handover(
         cuts: SessionRegistry::new(&options.run_dir),
         table,
         gates: Arc::default(),
-        parked: watch::Sender::new(()),
+        waiting: WaitingClients::default(),
+        handing_over: CancellationToken::new(),
         dials: Arc::new(Semaphore::new(DIALS_MAX)),
         handshakes: UnfinishedHandshakes::default(),
         departures,
@@ -175,7 +177,13 @@ pub async fn run_until_handover(
     };
     let _end_sessions = shared.ending.clone().drop_guard();
     let mut file = RoutesFile::new(&options.run_dir);
-    let mut listeners = Listeners::new(options.connections_max, handover.inherited);
+    let (listening, clients): (Vec<OwnedFd>, Vec<OwnedFd>) =
+        handover.inherited.into_iter().partition(is_listener);
+    let mut listeners =
+        Listeners::new(options.connections_max, listening.into_iter().map(Into::into).collect());
+    for client in clients {
+        listeners.adopt(&shared, client.into());
+    }
     let (mut written, mut table_fault) = (None, None);
     // Starts before the first read, so that no change is missed between the two.
     let watch = FolderWatch::start(&options.run_dir)
@@ -227,13 +235,27 @@ pub async fn run_until_handover(
             () = changed(watch.as_ref()) => {}
         }
     }
+    let sockets = hand_over(&shared, &mut listeners, &mut file, &publish).await;
+    (!ending.is_cancelled()).then_some(sockets)
+}
 
-    let sockets = listeners.release();
-    let (began, mut last_parked) = (Instant::now(), Instant::now());
-    while !listeners.are_idle() && last_parked.elapsed() < DRAIN_MAX {
-        if shared.parked.receiver_count() > 0 && began.elapsed() < DRAIN_PARKED_MAX {
-            last_parked = Instant::now();
-        }
+fn is_listener(socket: &OwnedFd) -> bool {
+    socket2::SockRef::from(socket).is_listener().unwrap_or(false)
+}
+
+/// Stops accepting, lets open sessions end, and returns the listeners and the clients that still wait.
+async fn hand_over(
+    shared: &Shared,
+    listeners: &mut Listeners,
+    file: &mut RoutesFile,
+    publish: &watch::Sender<Arc<Routes>>,
+) -> Vec<Arc<dyn AsFd + Send + Sync>> {
+    let mut sockets: Vec<Arc<dyn AsFd + Send + Sync>> = Vec::new();
+    for listener in listeners.release().await {
+        sockets.push(listener);
+    }
+    let began = Instant::now();
+    while !listeners.are_idle() && began.elapsed() < DRAIN_MAX {
         // An invalid table is reported by the next ingress.
         if let Some(Ok(routes)) = file.read_if_changed() {
             publish.send_replace(Arc::new(routes));
@@ -241,7 +263,21 @@ pub async fn run_until_handover(
         shared.cuts.sweep(&shared.routes(), &shared.leases);
         tokio::time::sleep(LOOK_BUSY).await;
     }
-    (!ending.is_cancelled()).then_some(sockets)
+    shared.handing_over.cancel();
+    let clients = loop {
+        if let Some(clients) = shared.waiting.take_passed_on() {
+            break clients;
+        }
+        tokio::time::sleep(LOOK_BUSY).await;
+    };
+    tracing::info!(
+        waiting = clients.len(),
+        "handing the listeners and the waiting clients to the next ingress"
+    );
+    for client in clients {
+        sockets.push(Arc::new(client));
+    }
+    sockets
 }
 
 /// Returns when something was written into the run folder; never without a watch.

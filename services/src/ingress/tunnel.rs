@@ -122,7 +122,7 @@ pub async fn accept(shared: &Shared, stream: TcpStream, from: SocketAddr) {
     if let (Ok(()), Some((mut upstream, seat))) = (answered.await, reached) {
         let shown = tls.get_ref().1.peer_certificates().map(|shown| shown.to_vec());
         let end = tokio::select! {
-            end = copy::copy_both_ways(&mut tls, &mut upstream, &[], &seat, &shared.leases) => end,
+            end = copy::copy_both_ways(&mut tls, &mut upstream, &seat, &shared.leases) => end,
             () = shared.link.wait_until_refused(shown.as_deref()) => copy::SessionEnd::Cut,
         };
         if end == copy::SessionEnd::Cut {

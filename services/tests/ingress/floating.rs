@@ -8,7 +8,7 @@ use std::time::Duration;
 use thermidor_services::floating_address::{AddressController, AddressStatus, Floating};
 use thermidor_services::ingress::{PortRoute, Route};
 use thermidor_services::lease_page::PageLease;
-use tokio::io::AsyncReadExt;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 
 fn ip(args: &str) {
@@ -132,5 +132,47 @@ fn connections_end_when_the_floating_address_moves_away() {
                 }
             }
         }
+    });
+}
+
+/// Lets member 1 listen on all addresses.
+async fn listen_everywhere(home: &mut Home) {
+    let everywhere: [IpAddr; 2] = [Ipv4Addr::UNSPECIFIED.into(), Ipv6Addr::UNSPECIFIED.into()];
+    let (radiator, port) = (&mut home.radiators[0], home.published);
+    radiator.task.take().unwrap().abort();
+    radiator.begin_on(everywhere.to_vec());
+    for radiator in &mut home.radiators[1..] {
+        radiator.task.take().unwrap().abort();
+    }
+    let listens = |ip: &IpAddr| home.radiators[0].status().listening.contains(&SocketAddr::new(*ip, port));
+    until("listening", || everywhere.iter().all(&listens)).await;
+}
+
+async fn becomes(keeper: &mut AddressController, wanted: AddressStatus) {
+    soon("the address", async { while keeper.changed().await.as_ref() != Some(&wanted) {} }).await;
+}
+
+#[test]
+fn a_waiting_client_outlasts_a_short_absence_of_the_address() {
+    on_a_lan("short-absence", async |neighbour| {
+        let service = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let mut home = Home::new(service.local_addr().unwrap(), false);
+        listen_everywhere(&mut home).await;
+        let floating = Floating { ip: "10.99.0.50".parse().unwrap(), prefix: 24, interface: None };
+        let mut keeper = AddressController::start(Some(floating.clone()), Some(1)).unwrap();
+        becomes(&mut keeper, AddressStatus::There).await;
+        let mut client = neighbour.connect(SocketAddr::new(floating.ip, home.published));
+        let (mut slow_to_greet, _) = soon("the attempt", service.accept()).await.unwrap();
+        // Meanwhile the ingress learns of each change.
+        let pause = Duration::from_millis(300);
+        tokio::time::sleep(pause).await;
+
+        keeper.set_epoch(None);
+        becomes(&mut keeper, AddressStatus::Gone).await;
+        tokio::time::sleep(pause).await;
+        keeper.set_epoch(Some(2));
+        becomes(&mut keeper, AddressStatus::There).await;
+        slow_to_greet.write_all(b"hello").await.unwrap();
+        reads(&mut client, "hello").await;
     });
 }

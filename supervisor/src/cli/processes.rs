@@ -5,17 +5,15 @@ use crate::cli::arguments::refused;
 use crate::cli::listen_address::{save_address, saved_address, try_address};
 use crate::daemon::{self, RunOptions};
 use crate::guard::{self, GuardOptions};
-use crate::paths::{HOME_PORT, Paths, TUNNEL_PORT, this_program};
-use crate::replaced_program::{terminate, when_replaced};
+use crate::paths::{HOME_PORT, Paths, TUNNEL_PORT};
+use crate::replaced_program::{change_to, new_program, terminate, when_replaced};
 use crate::{membership, priority, systemd};
 use clap::Args;
 use futures::FutureExt;
 use rustix::fs::{FlockOperation, flock};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::os::unix::net::UnixStream;
-use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
-use std::process::Command;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -248,8 +246,10 @@ fn run_guard(paths: &Paths) -> Result<(), CommandError> {
         let client = Arc::new(home_client(paths, &identity).await?);
         end_when_outdated(&client);
         let is_idle = move || LeasePage::open(&leases).is_ok_and(|page| page.is_idle(boottime_ns()));
-        // The next guard takes over the leases.
-        when_replaced(paths, "guard", is_idle, terminate).map_err(refused)?;
+        let ending = ending();
+        let ending_or_replaced = ending.child_token();
+        let replaced = ending_or_replaced.clone();
+        when_replaced(paths, "guard", is_idle, move || replaced.cancel()).map_err(refused)?;
         let ask_max = options.request_timeout();
         let ask = move |request| {
             let client = client.clone();
@@ -263,7 +263,13 @@ fn run_guard(paths: &Paths) -> Result<(), CommandError> {
             }
             .boxed()
         };
-        guard::run(options, ask, ending()).await.map_err(refused)
+        guard::run(options, ask, ending_or_replaced).await.map_err(refused)?;
+        if ending.is_cancelled() {
+            return Ok(());
+        }
+        // The next guard takes over the leases. They might run out during a restart by systemd.
+        let error = change_to(paths, "guard", &mut new_program(paths, "guard").map_err(refused)?);
+        Err(CommandError::new(format!("can't start the new guard: {error}")))
     })
 }
 
@@ -274,8 +280,7 @@ pub fn ingress(paths: &Paths, inherit: bool) -> Result<(), CommandError> {
 fn run_ingress(paths: &Paths, inherit: bool) -> Result<(), CommandError> {
     let inherited =
         if inherit { descriptors::unpack(std::io::stdin()).map_err(refused)? } else { Vec::new() };
-    let handover =
-        Handover { inherited: inherited.into_iter().map(Into::into).collect(), ..Handover::default() };
+    let handover = Handover { inherited, ..Handover::default() };
     membership::hold(paths).map_err(refused)?;
     wait_for_home(paths);
     priority::raise(priority::OTHERS);
@@ -293,9 +298,9 @@ fn run_ingress(paths: &Paths, inherit: bool) -> Result<(), CommandError> {
         let Some(sockets) = ingress::run_until_handover(options, ending(), handover).await else {
             return Ok(());
         };
-        let mut next = Command::new(this_program().map_err(refused)?);
-        next.args(["ingress", "--inherit", "--data"]).arg(&paths.data);
-        let error = next.stdin(descriptors::pack(&sockets).map_err(refused)?).exec();
+        let mut next = new_program(paths, "ingress").map_err(refused)?;
+        next.arg("--inherit").stdin(descriptors::pack(&sockets).map_err(refused)?);
+        let error = change_to(paths, "ingress", &mut next);
         Err(CommandError::new(format!("can't start the new ingress: {error}")))
     })
 }
