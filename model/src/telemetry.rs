@@ -212,6 +212,9 @@ pub struct LeaseRequest {
     pub returned: BTreeMap<ServiceName, u64>,
     /// The released epoch of the floating address.
     pub returned_address: Option<u64>,
+    /// The epoch in which the floating address is held here now.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub held_address: Option<u64>,
     /// Whether the radiator's daemon answered within `daemon_absent_max_ms`. Without it nothing is granted.
     pub daemon_alive: bool,
 }

@@ -7,6 +7,18 @@ use crate::telemetry::{LeaseGrant, LeaseRequest, LeaseState};
 use crate::timing::Timing;
 use std::collections::BTreeMap;
 
+/// How long a leader goes on granting the floating address to the radiator from which it was taken, ms.
+pub const ADDRESS_DRAIN_MAX_MS: u64 = 40_000;
+
+/// Whether the holder of the floating address in that epoch may keep it until its waiting clients are served: the
+/// address is on its way to another radiator, which gets it only after that lease has ended.
+pub fn may_drain_address(state: &State, epoch: u64) -> bool {
+    state.address.holder.is_none()
+        && state.address.epoch.checked_sub(1) == Some(epoch)
+        && state.spec().is_some_and(|spec| spec.address.is_some())
+        && state.superseded_by().is_none()
+}
+
 /// How a leader got its term.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum TermStart {
@@ -28,6 +40,8 @@ pub struct GrantedLeases {
     returned: BTreeMap<LeaseScope, u64>,
     /// Epochs that are about to be raised, and therefore no longer granted.
     barred: BTreeMap<LeaseScope, u64>,
+    /// The epoch of the floating address that is being drained, and since when, ns.
+    draining: Option<(u64, u64)>,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -50,6 +64,7 @@ impl GrantedLeases {
             granted: BTreeMap::new(),
             returned: BTreeMap::new(),
             barred: BTreeMap::new(),
+            draining: None,
         }
     }
 
@@ -62,7 +77,7 @@ impl GrantedLeases {
 
     /// Answers a request received at `received_ns`. Call it only after a quorum round that began after that, with the
     /// state applied up to it. It grants a right only if the radiator is the active in the current epoch, has not
-    /// released that epoch, and the epoch is not about to be raised.
+    /// released that epoch, and the epoch is not about to be raised. The one exception is an address that is drained.
     pub fn grant(
         &mut self,
         state: &State,
@@ -87,11 +102,22 @@ impl GrantedLeases {
                 grant.services.insert(name.clone(), service.epoch);
             }
         }
-        let mine = state.address.holder == Some(request.node);
-        if mine && self.record_grant(LeaseScope::Address, state.address.epoch, received_ns) {
-            grant.address = Some(state.address.epoch);
-        }
+        let epoch = match state.address.holder == Some(request.node) {
+            true => Some(state.address.epoch),
+            false => request.held_address.filter(|held| self.is_draining(state, *held, received_ns)),
+        };
+        grant.address = epoch.filter(|epoch| self.record_grant(LeaseScope::Address, *epoch, received_ns));
         grant
+    }
+
+    /// Whether the address may still be drained in that epoch. The time counts from the first call.
+    fn is_draining(&mut self, state: &State, epoch: u64, now_ns: u64) -> bool {
+        if !may_drain_address(state, epoch) {
+            return false;
+        }
+        let since_ns = self.draining.filter(|(known, _)| *known == epoch).map_or(now_ns, |(_, since)| since);
+        self.draining = Some((epoch, since_ns));
+        now_ns.saturating_sub(since_ns) < ADDRESS_DRAIN_MAX_MS * MS
     }
 
     /// Records what a radiator releases; this needs no quorum round. Returns whether anything is new, because every

@@ -96,6 +96,10 @@ impl Holder {
             node: self.node,
             returned,
             returned_address: self.ended.get(&LeaseScope::Address).copied(),
+            held_address: match self.status(&LeaseScope::Address, now_ns) {
+                LeaseStatus::Held { epoch, .. } => Some(epoch),
+                LeaseStatus::Fencing { .. } | LeaseStatus::None => None,
+            },
             daemon_alive: self.daemon_alive(now_ns),
         }
     }

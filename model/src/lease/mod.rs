@@ -12,7 +12,7 @@ mod holder;
 #[cfg(test)]
 mod tests;
 
-pub use grants::{GrantedLeases, TermStart};
+pub use grants::{ADDRESS_DRAIN_MAX_MS, GrantedLeases, TermStart, may_drain_address};
 pub use holder::{Holder, HolderAction, LeaseStatus};
 
 use crate::name::ServiceName;

@@ -1,11 +1,15 @@
 //! Tables for both sides, then both against a simple check of who serves when, with skewed clocks, delays, losses,
 //! freezes, sleeps, restarts and changes of leader.
 
-use super::{GrantedLeases, Holder, HolderAction, LeaseScope, LeaseStatus, MS, TermStart, moment_ago};
+use super::{
+    ADDRESS_DRAIN_MAX_MS, GrantedLeases, Holder, HolderAction, LeaseScope, LeaseStatus, MS, TermStart,
+    moment_ago,
+};
 use crate::name::NodeId;
+use crate::spec::{AddressSpec, HomeSpec};
 use crate::state::{Phase, Role, Service, State};
 use crate::telemetry::{LeaseGrant, LeaseRequest, LeaseState};
-use crate::testing::{joined, mail};
+use crate::testing::{declare, done, home_spec, joined, mail};
 use crate::timing::Timing;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
@@ -33,7 +37,13 @@ fn home(epoch: u64, active: Option<NodeId>) -> State {
 }
 
 fn ask(node: NodeId) -> LeaseRequest {
-    LeaseRequest { node, returned: BTreeMap::new(), returned_address: None, daemon_alive: true }
+    LeaseRequest {
+        node,
+        returned: BTreeMap::new(),
+        returned_address: None,
+        held_address: None,
+        daemon_alive: true,
+    }
 }
 
 fn grant(epoch: u64) -> LeaseGrant {
@@ -245,6 +255,39 @@ fn a_revoked_address_is_free_as_soon_as_it_is_returned() {
     state.address = crate::state::Address { epoch: 9, holder: Some(2) };
     assert_eq!(ledger.grant(&state, &ask(2), 2004 * MS, 0).address, Some(9));
     assert_eq!(ledger.lease_of_address(&state, 2005 * MS), LeaseState::MayBeHeld);
+}
+
+#[test]
+fn a_revoked_address_is_renewed_while_it_is_drained_and_no_longer() {
+    let mut state = joined(3);
+    let address = Some(AddressSpec { ip: "10.0.0.50".parse().unwrap(), prefix: 24 });
+    let declared = declare(&state, HomeSpec { address, ..home_spec(3) });
+    done(&mut state, declared);
+    state.address = crate::state::Address { epoch: 8, holder: None };
+    let mut holder = Holder::new(1, Timing::default(), 0);
+    holder.resume(LeaseScope::Address, 7, 2500 * MS);
+    let draining = holder.request(2000 * MS);
+    // It need not be the leader that has granted the lease.
+    let led = || GrantedLeases::begin(Timing::default(), 0, TermStart::Elected);
+
+    let mut ledger = led();
+    assert_eq!(ledger.grant(&state, &ask(2), 2000 * MS, 0).address, None, "it does not hold it");
+    assert_eq!(ledger.grant(&state, &draining, 2000 * MS, 0).address, Some(7));
+    assert!(!ledger.stop_granting(LeaseScope::Address, 8, 2900 * MS), "nobody else gets it meanwhile");
+    let late = (2000 + ADDRESS_DRAIN_MAX_MS) * MS;
+    assert_eq!(ledger.grant(&state, &draining, late - MS, 0).address, Some(7));
+    assert_eq!(ledger.grant(&state, &draining, late, 0).address, None);
+    holder.fenced(&LeaseScope::Address, 7);
+    ledger.record_releases(&state, &holder.request(late));
+    assert_eq!(ledger.lease_of_address(&state, late), LeaseState::Ended);
+
+    let mut ledger = led();
+    assert!(ledger.stop_granting(LeaseScope::Address, 8, 2000 * MS));
+    assert_eq!(ledger.grant(&state, &draining, 2000 * MS, 0).address, None, "the next holder is proposed");
+    for (epoch, holder) in [(8, Some(2)), (9, None), (7, None)] {
+        state.address = crate::state::Address { epoch, holder };
+        assert_eq!(led().grant(&state, &draining, 2000 * MS, 0).address, None, "{epoch}, {holder:?}");
+    }
 }
 
 #[test]

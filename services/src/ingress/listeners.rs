@@ -1,10 +1,12 @@
 //! The listeners of the ingress. They follow the routing table; a port that another program occupies is tried again.
 
+use super::address_drain::syn_filter;
 use super::connection_limits::{ClientLimits, ClientOrigin};
 use super::{PortHolder, Shared, connection, tunnel};
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::net::{TcpListener, TcpStream};
@@ -51,6 +53,8 @@ pub struct Listeners {
     clients: ClientLimits,
     tunnels: Arc<Semaphore>,
     connections_max: usize,
+    /// The address at which new connections get no answer.
+    held_back: Option<IpAddr>,
 }
 
 impl Listeners {
@@ -64,6 +68,7 @@ impl Listeners {
             clients: ClientLimits::new(connections_max),
             tunnels: Arc::new(Semaphore::new(connections_max)),
             connections_max,
+            held_back: None,
         }
     }
 
@@ -119,6 +124,36 @@ impl Listeners {
         self.inherited.clear();
     }
 
+    fn published(&self) -> impl Iterator<Item = (SocketAddr, &TcpListener)> {
+        self.open.iter().filter_map(|(port, open)| match port {
+            ListenPort::Published(at) => Some((*at, &*open.socket)),
+            ListenPort::Tunnel(_) => None,
+        })
+    }
+
+    /// Has the kernel ignore new connections to this address, and to no other one.
+    pub fn hold_back(&mut self, address: Option<IpAddr>) {
+        if std::mem::replace(&mut self.held_back, address) == address {
+            return;
+        }
+        for (at, listener) in self.published() {
+            let socket = socket2::SockRef::from(listener);
+            let _it_may_have_none = socket.detach_filter();
+            if let Some(ip) = address.filter(|ip| ip.is_ipv4() == at.is_ipv4())
+                && let Err(e) = socket.attach_filter(&syn_filter(ip))
+            {
+                tracing::warn!(address = %at, error = %e, "can't hold new clients back: some may be reset when the floating address moves");
+            }
+        }
+    }
+
+    /// Whether clients have connected that were not accepted yet.
+    pub fn has_backlog(&self) -> bool {
+        let mut sockets: Vec<PollFd<'_>> =
+            self.published().map(|(_, listener)| PollFd::new(listener, PollFlags::IN)).collect();
+        poll(&mut sockets, Some(&Timespec { tv_sec: 0, tv_nsec: 0 })) != Ok(0)
+    }
+
     /// Serves a client that has waited at the previous ingress.
     pub fn adopt(&self, shared: &Shared, client: std::net::TcpStream) {
         let adopted = client.peer_addr().and_then(|from| Ok((TcpStream::from_std(client)?, from)));
@@ -130,6 +165,8 @@ impl Listeners {
 
     /// Stops accepting, and returns the sockets. They keep listening: new connections wait in the kernel's backlog.
     pub async fn release(&mut self) -> Vec<Arc<TcpListener>> {
+        // The next ingress may be of a version that would never remove the filter.
+        self.hold_back(None);
         let mut sockets = Vec::new();
         for OpenPort { socket, task } in std::mem::take(&mut self.open).into_values() {
             task.abort();

@@ -1,6 +1,7 @@
 //! The ingress process. Every radiator listens on the services' published ports and forwards connections to the active
 //! radiator. While there is none, connections are parked.
 
+mod address_drain;
 mod connection;
 mod connection_limits;
 mod copy;
@@ -14,11 +15,13 @@ mod session_registry;
 mod tunnel;
 mod waiting_clients;
 
+pub use address_drain::DrainStatus;
 pub use port_holder::PortHolder;
-pub use routes::{PortRoute, ROUTES_FILE, ROUTES_VERSION, Route, Routes, RoutesError};
+pub use routes::{LeavingAddress, PortRoute, ROUTES_FILE, ROUTES_VERSION, Route, Routes, RoutesError};
 
 use crate::floating_address::RemovedAddresses;
 use crate::peer_tls::PeerTls;
+use address_drain::AddressDrain;
 use folder_watch::FolderWatch;
 use listeners::{ListenPort, Listeners};
 use retry_gate::Gates;
@@ -107,6 +110,9 @@ pub struct IngressStatus {
     pub failed: BTreeMap<SocketAddr, String>,
     /// Why the current routing table is unusable; the last valid one stays in use.
     pub table_fault: Option<String>,
+    /// Set while the routing table names an address that is leaving.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub drain: Option<DrainStatus>,
 }
 
 impl IngressStatus {
@@ -184,7 +190,7 @@ pub async fn run_until_handover(
     for client in clients {
         listeners.adopt(&shared, client.into());
     }
-    let (mut written, mut table_fault) = (None, None);
+    let (mut written, mut table_fault, mut drain) = (None, None, None);
     // Starts before the first read, so that no change is missed between the two.
     let watch = FolderWatch::start(&options.run_dir)
         .inspect_err(
@@ -214,13 +220,15 @@ pub async fn run_until_handover(
             listeners.follow(&shared, &wanted);
         }
         shared.cuts.sweep(&shared.routes(), &shared.leases);
+        drain = drain_address(&shared, &mut listeners, drain);
         let status = IngressStatus {
             listening: listeners.listening(),
             failed: listeners.failed(),
             table_fault: table_fault.clone(),
+            drain: drain.as_ref().map(AddressDrain::status),
         };
         write_status(&options.run_dir, status, &mut written);
-        let busy = shared.cuts.sessions() > 0;
+        let busy = shared.cuts.sessions() > 0 || drain.is_some();
         options.idle.store(listeners.are_idle(), Ordering::Relaxed);
         let pause = match &watch {
             _ if busy => LOOK_BUSY,
@@ -237,6 +245,26 @@ pub async fn run_until_handover(
     }
     let sockets = hand_over(&shared, &mut listeners, &mut file, &publish).await;
     (!ending.is_cancelled()).then_some(sockets)
+}
+
+/// Begins, goes on with or ends the drain of the floating address, as the routing table says.
+fn drain_address(
+    shared: &Shared,
+    listeners: &mut Listeners,
+    begun: Option<AddressDrain>,
+) -> Option<AddressDrain> {
+    let Some(address) = shared.routes().leaving_address else {
+        listeners.hold_back(None);
+        return None;
+    };
+    let now = Instant::now();
+    let mut drain =
+        begun.filter(|drain| drain.address == address).unwrap_or_else(|| AddressDrain::begin(address, now));
+    // In the order in which a client passes them, so that none is missed.
+    let has_backlog = listeners.has_backlog();
+    let holds_back = drain.advance(now, shared.waiting.longest_wait(address.ip), has_backlog);
+    listeners.hold_back(holds_back.then_some(address.ip));
+    Some(drain)
 }
 
 fn is_listener(socket: &OwnedFd) -> bool {

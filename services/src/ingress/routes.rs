@@ -29,6 +29,16 @@ pub struct Routes {
     /// The address of every member's tunnel listener, including this radiator's.
     pub members: BTreeMap<NodeId, SocketAddr>,
     pub services: Vec<Route>,
+    /// Set from when the floating address is to leave this radiator until it has left.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub leaving_address: Option<LeavingAddress>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LeavingAddress {
+    pub ip: IpAddr,
+    /// The epoch in which it is held here.
+    pub epoch: u64,
 }
 
 /// Where one service runs.
@@ -72,7 +82,13 @@ const ASK_OTHERS_FROM: u32 = 6;
 
 impl Default for Routes {
     fn default() -> Self {
-        Self { version: ROUTES_VERSION, park_max_ms: 10_000, members: BTreeMap::new(), services: Vec::new() }
+        Self {
+            version: ROUTES_VERSION,
+            park_max_ms: 10_000,
+            members: BTreeMap::new(),
+            services: Vec::new(),
+            leaving_address: None,
+        }
     }
 }
 

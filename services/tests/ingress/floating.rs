@@ -1,12 +1,12 @@
 //! A floating address that leaves a radiator, as a client on another machine sees it.
 
-use crate::{Home, PATIENCE, echo, port, reads, rest, soon, until};
+use crate::{Home, PATIENCE, echo, greet_all, port, reads, rest, soon, until};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::process::Command;
 use std::sync::mpsc;
 use std::time::Duration;
 use thermidor_services::floating_address::{AddressController, AddressStatus, Floating};
-use thermidor_services::ingress::{PortRoute, Route};
+use thermidor_services::ingress::{DrainStatus, LeavingAddress, PortRoute, Route};
 use thermidor_services::lease_page::PageLease;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
@@ -145,7 +145,7 @@ async fn listen_everywhere(home: &mut Home) {
         radiator.task.take().unwrap().abort();
     }
     let listens = |ip: &IpAddr| home.radiators[0].status().listening.contains(&SocketAddr::new(*ip, port));
-    until("listening", || everywhere.iter().all(&listens)).await;
+    until("listening", || everywhere.iter().all(listens)).await;
 }
 
 async fn becomes(keeper: &mut AddressController, wanted: AddressStatus) {
@@ -174,5 +174,43 @@ fn a_waiting_client_outlasts_a_short_absence_of_the_address() {
         becomes(&mut keeper, AddressStatus::There).await;
         slow_to_greet.write_all(b"hello").await.unwrap();
         reads(&mut client, "hello").await;
+    });
+}
+
+#[test]
+fn an_address_that_is_leaving_serves_its_waiting_clients_and_holds_new_ones_back() {
+    on_a_lan("address-drain", async |neighbour| {
+        for (address, prefix, own) in [("10.99.0.50", 24, "10.99.0.2"), ("2001:db8::50", 64, "2001:db8::2")] {
+            let service = TcpListener::bind("127.0.0.1:0").await.unwrap();
+            let mut home = Home::new(service.local_addr().unwrap(), false);
+            listen_everywhere(&mut home).await;
+            let floating = Floating { ip: address.parse().unwrap(), prefix, interface: None };
+            let mut keeper = AddressController::start(Some(floating.clone()), Some(1)).unwrap();
+            becomes(&mut keeper, AddressStatus::There).await;
+            let at = SocketAddr::new(floating.ip, home.published);
+            let mut waiting = neighbour.connect(at);
+            let (mut slow_to_greet, _) = soon("the attempt", service.accept()).await.unwrap();
+
+            let leaving = LeavingAddress { ip: floating.ip, epoch: 1 };
+            let drain = |is_done| Some(DrainStatus { address: leaving, is_done });
+            home.table.leaving_address = Some(leaving);
+            home.publish_routes();
+            until("the drain", || home.radiators[0].status().drain.is_some()).await;
+            tokio::time::sleep(Duration::from_secs(1)).await;
+            assert_eq!(home.radiators[0].status().drain, drain(false), "a client waits");
+            slow_to_greet.write_all(b"hello").await.unwrap();
+            reads(&mut waiting, "hello").await;
+            greet_all(service, "hello");
+            until("the end of the drain", || home.radiators[0].status().drain == drain(true)).await;
+
+            let mut late = std::pin::pin!(TcpStream::connect(at));
+            let answer = tokio::time::timeout(Duration::from_millis(300), &mut late).await;
+            assert!(answer.is_err(), "neither accepted nor refused: {answer:?}");
+            reads(&mut neighbour.connect(SocketAddr::new(own.parse().unwrap(), at.port())), "hello").await;
+            // This radiator stands in for the next holder.
+            home.table.leaving_address = None;
+            home.publish_routes();
+            reads(&mut soon("the repeated SYN", late).await.unwrap(), "hello").await;
+        }
     });
 }

@@ -78,7 +78,7 @@ fn who_idles_at_a_radiator_that_freezes_hears_of_its_end_once_it_wakes(home: &mu
     home.wait_until_healed().unwrap();
 }
 
-fn nobody_hangs_while_a_radiator_goes_off(home: &RecordHome) {
+fn nobody_is_turned_away_while_a_radiator_goes_off(home: &RecordHome) {
     let off = together(home, "");
     let to: SocketAddr = home.service_address().parse().unwrap();
     let (stop, greeted) = (Stop::default(), AtomicU64::new(0));
@@ -99,7 +99,7 @@ fn nobody_hangs_while_a_radiator_goes_off(home: &RecordHome) {
         clients.join().unwrap()
     });
     println!("{connected:?}");
-    assert!(connected.greeted > 50 && connected.timed_out == 0, "{connected:?}");
+    assert!(connected.greeted > 50 && connected.greeted == connected.tried, "{connected:?}");
 }
 
 #[test]
@@ -107,5 +107,5 @@ fn idle_clients_notice_when_the_floating_address_moves() {
     let mut home = RecordHome::form("address").unwrap();
     who_idles_over_a_planned_move_hears_of_its_end(&home);
     who_idles_at_a_radiator_that_freezes_hears_of_its_end_once_it_wakes(&mut home);
-    nobody_hangs_while_a_radiator_goes_off(&home);
+    nobody_is_turned_away_while_a_radiator_goes_off(&home);
 }

@@ -29,7 +29,13 @@ pub(super) fn since(seconds: u64) -> Leadership {
 }
 
 pub(super) fn ask(node: NodeId) -> LeaseRequest {
-    LeaseRequest { node, returned: BTreeMap::new(), returned_address: None, daemon_alive: true }
+    LeaseRequest {
+        node,
+        returned: BTreeMap::new(),
+        returned_address: None,
+        held_address: None,
+        daemon_alive: true,
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

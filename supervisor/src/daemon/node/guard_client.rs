@@ -1,6 +1,7 @@
 //! The daemon's side of the guard's socket: shows the guard that the daemon is alive, registers what to kill, gives
 //! leases back, and learns what was fenced.
 
+use super::address_release::AddressRelease;
 use super::observed::SharedObserved;
 use crate::guard::{Call, GuardClient, GuardReply, StatusReply, end_unguarded};
 use anyhow::{Context as _, bail};
@@ -11,12 +12,16 @@ use std::time::{Duration, Instant};
 use thermidor_model::placement::START_GUARD;
 use thermidor_model::{NodeId, ServiceName, State};
 use thermidor_raft::Leadership;
+use thermidor_services::ingress::IngressStatus;
 use thermidor_services::lease_page::ADDRESS;
 use tokio::sync::{Mutex, watch};
 use tracing::warn;
 
 /// How often the daemon sends a sign of life and asks for the status when nothing has happened.
 const HELLO_EVERY: Duration = Duration::from_millis(500);
+
+/// The same while the floating address is drained: new clients wait for its move.
+const DRAIN_EVERY: Duration = Duration::from_millis(25);
 
 /// How soon a guard that did not answer is asked again.
 const AGAIN: Duration = Duration::from_millis(100);
@@ -134,10 +139,27 @@ impl GuardConnection {
         }
     }
 
+    /// Has the ingress drain a floating address that the home has taken from this radiator, then gives it back.
+    async fn release_address_if_due(
+        &self,
+        release: &mut AddressRelease,
+        state: &State,
+        node: NodeId,
+        status: &StatusReply,
+    ) -> anyhow::Result<()> {
+        let drain = release.leaving().and_then(|_| IngressStatus::read(&self.run_dir)?.drain);
+        let due = release.advance(state, node, status, drain, Instant::now());
+        let leaving = release.leaving();
+        self.shared.leaving_address.send_if_modified(|known| std::mem::replace(known, leaving) != leaving);
+        let Some(epoch) = due else { return Ok(()) };
+        tracing::info!(epoch, ?drain, "giving the floating address back");
+        self.done(&Call::ReleaseAddress { epoch }).await
+    }
+
     /// Sends signs of life and reads what was fenced for as long as the daemon lives: periodically, and when the leases
     /// of this radiator, its right to them or the leader have changed. The guard has to ask a new leader at once: while
     /// it holds nothing it asks rarely, and would ask the old one just when every moment counts. Gives the floating
-    /// address back as soon as the home has taken it from this radiator.
+    /// address back when the home has taken it from this radiator.
     pub async fn run(
         self,
         node: NodeId,
@@ -145,6 +167,7 @@ impl GuardConnection {
         mut leadership: watch::Receiver<Leadership>,
     ) {
         let mut asked = Rights::default();
+        let mut release = AddressRelease::default();
         let (mut known, began) = (None, Instant::now());
         loop {
             let rights = Rights::of(&state.borrow_and_update(), node);
@@ -156,11 +179,8 @@ impl GuardConnection {
                 asked = rights;
                 known = leader.or(known);
                 let status = self.status().await?;
-                let held = status.leases.iter().find(|l| l.name == ADDRESS && l.left_ms > 0);
-                let mine = state.borrow().address.holder == Some(node);
-                if let Some(held) = held.filter(|_| !mine) {
-                    self.done(&Call::ReleaseAddress { epoch: held.epoch }).await?;
-                }
+                let home = state.borrow().clone();
+                self.release_address_if_due(&mut release, &home, node, &status).await?;
                 anyhow::Ok(status)
             };
             match looked.await {
@@ -183,9 +203,10 @@ impl GuardConnection {
             }
             let others = |s: &Arc<State>| Rights::of(s, node) != asked;
             let another = |l: &Leadership| l.leader.is_some() && l.leader != known;
+            let pause = if release.leaving().is_some() { DRAIN_EVERY } else { HELLO_EVERY };
             // A lease is requested or given back at once: a client waits for it.
             tokio::select! {
-                _ = tokio::time::sleep(HELLO_EVERY) => {}
+                _ = tokio::time::sleep(pause) => {}
                 _ = self.shared.leases_changed.notified() => {}
                 changed = state.wait_for(others) => if changed.is_err() { return },
                 changed = leadership.wait_for(another) => if changed.is_err() { return },

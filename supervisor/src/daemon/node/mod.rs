@@ -1,5 +1,6 @@
 //! This radiator: what runs on it, what the home wants of it, and the steps between the two.
 
+mod address_release;
 mod blocked_ports;
 pub(in crate::daemon) mod container_specs;
 pub(in crate::daemon) mod containers;

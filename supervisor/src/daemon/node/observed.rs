@@ -11,6 +11,7 @@ use thermidor_model::reconcile::{Actual, Container, Device};
 use thermidor_model::telemetry::{Instance, MissingGuard, Readiness, ReplicaReport};
 use thermidor_model::{ServiceName, VolumeName};
 use thermidor_services::docker;
+use thermidor_services::ingress::LeavingAddress;
 use tokio::sync::{Notify, watch};
 
 /// First and longest pause before a container that ended is started again.
@@ -104,6 +105,8 @@ pub struct SharedObserved {
     pub leases_changed: Arc<Notify>,
     /// Counts how often the containers have changed.
     pub containers_changed: watch::Sender<u64>,
+    /// The floating address while the ingress is to drain it.
+    pub leaving_address: watch::Sender<Option<LeavingAddress>>,
 }
 
 impl Default for SharedObserved {
@@ -114,6 +117,7 @@ impl Default for SharedObserved {
             report_now: Arc::default(),
             leases_changed: Arc::default(),
             containers_changed: watch::Sender::new(0),
+            leaving_address: watch::Sender::new(None),
         }
     }
 }

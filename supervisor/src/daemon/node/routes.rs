@@ -25,10 +25,12 @@ pub async fn run(node: Node, paths: Paths, shared: SharedObserved, guard: GuardC
     let mut state = node.state();
     let mut written: Option<Routes> = None;
     let mut seen = shared.containers_changed.subscribe();
+    let mut leaving = shared.leaving_address.subscribe();
     loop {
         let home = state.borrow_and_update().clone();
         seen.borrow_and_update();
-        let table = draw(&home, node.id(), |service| shared.lock().backend(service));
+        let mut table = draw(&home, node.id(), |service| shared.lock().backend(service));
+        table.leaving_address = *leaving.borrow_and_update();
         if written.as_ref() != Some(&table) {
             match table.save(&paths.run) {
                 Ok(()) => written = Some(table),
@@ -44,6 +46,7 @@ pub async fn run(node: Node, paths: Paths, shared: SharedObserved, guard: GuardC
         tokio::select! {
             changed = state.changed() => if changed.is_err() { return },
             changed = seen.changed() => if changed.is_err() { return },
+            changed = leaving.changed() => if changed.is_err() { return },
             _ = tokio::time::sleep(AGAIN) => {}
         }
     }
@@ -80,6 +83,7 @@ fn draw(state: &State, node: NodeId, backend: impl Fn(&ServiceName) -> Option<st
             .map(|(n, m)| (*n, SocketAddr::new(m.address.ip(), TUNNEL_PORT)))
             .collect(),
         services: services.collect(),
+        leaving_address: None,
     }
 }
 
