@@ -53,6 +53,9 @@ pub struct Report {
     /// Set while its guard does not answer: nothing can start here then.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub missing_guard: Option<MissingGuard>,
+    /// Why it can't add or remove the floating address.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub address_trouble: Option<String>,
     /// Problems of the radiator, for people.
     pub troubles: Vec<String>,
 }

@@ -40,6 +40,7 @@ fn report(node: NodeId, replica: Option<(ReplicaState, bool)>) -> (NodeId, Repor
         replicas: replica.map(|replica| (box_volume(), replica)).into_iter().collect(),
         probes: Default::default(),
         missing_guard: None,
+        address_trouble: None,
         troubles: vec![],
     };
     (node, report)

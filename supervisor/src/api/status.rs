@@ -72,6 +72,9 @@ pub struct NewerGenerationLine {
 pub struct AddressLine {
     pub address: String,
     pub holder: Option<String>,
+    /// Why the radiator that should hold it does not.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub trouble: Option<String>,
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -230,6 +233,10 @@ impl HomeStatus {
             );
         }
         warnings.extend(leader.and_then(|l| older_words(state, l)));
+        let address = address_line(state, leader);
+        warnings.extend(address.as_ref().and_then(|line| {
+            Some(format!("the address {} is not there: {}", line.address, line.trouble.as_ref()?))
+        }));
         warnings.extend(keys_missing(state));
         let secrets = state.secrets.keys().map(String::as_str).collect();
         warnings.extend(state.spec().into_iter().flat_map(|spec| spec.missing_secrets(&secrets)));
@@ -274,10 +281,7 @@ impl HomeStatus {
             generation: state.generation,
             quorum: leader.is_some(),
             leader: leader.map(|l| state.name_of(l.leader)),
-            address: state.spec().and_then(|s| s.address).map(|a| AddressLine {
-                address: format!("{}/{}", a.ip, a.prefix),
-                holder: state.address.holder.map(|n| state.name_of(n)),
-            }),
+            address,
             radiators: radiator_lines(state, leader),
             services,
             volumes,
@@ -289,6 +293,20 @@ impl HomeStatus {
             warnings,
         }
     }
+}
+
+fn address_line(state: &State, leader: Option<&LeaderView>) -> Option<AddressLine> {
+    let declared = state.spec()?.address?;
+    let trouble = state.address.holder.and_then(|node| {
+        let why = leader?.reports.get(&node)?.address_trouble.as_ref()?;
+        let member = state.members.get(&node)?;
+        Some(format!("{} ({}) can't add it: {why}", member.name, member.address.ip()))
+    });
+    Some(AddressLine {
+        address: format!("{}/{}", declared.ip, declared.prefix),
+        holder: state.address.holder.filter(|_| trouble.is_none()).map(|node| state.name_of(node)),
+        trouble,
+    })
 }
 
 fn outlived_line(known: &NewerGeneration) -> NewerGenerationLine {

@@ -48,7 +48,9 @@ pub fn status_text(home: &HomeStatus) -> String {
     }
     if let Some(address) = &home.address {
         let holder = address.holder.as_deref().unwrap_or("nobody");
-        head.push_str(&format!(", {} held by {holder}", address.address));
+        let place =
+            if address.trouble.is_some() { "is not there".into() } else { format!("held by {holder}") };
+        head.push_str(&format!(", {} {place}", address.address));
     }
     let mut parts = vec![head, radiator_table(&home.radiators)];
     if !home.services.is_empty() {

@@ -408,6 +408,7 @@ mod tests {
             replicas: [(box_volume(), replica(epoch, torn))].into(),
             probes: BTreeMap::new(),
             missing_guard: None,
+            address_trouble: None,
             troubles: vec![],
         };
         let reports = [(2, report(2, 1, true)), (3, report(3, 1, false))].into();

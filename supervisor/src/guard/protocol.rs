@@ -86,6 +86,9 @@ pub struct StatusReply {
     /// ms since the leader last answered; `None`: it never has.
     pub answered_ago_ms: Option<u64>,
     pub troubles: Vec<String>,
+    /// Why the floating address can't be added or removed; it is among the troubles too.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub address_trouble: Option<String>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -498,6 +498,7 @@ impl Guard {
             daemon_alive: self.holder.daemon_alive(now),
             answered_ago_ms: self.answered_ns.map(|at| now.saturating_sub(at) / MS),
             troubles: troubles.into_iter().flatten().cloned().chain(unanswered).collect(),
+            address_trouble: self.address_trouble.clone(),
         }
     }
 }

@@ -280,6 +280,7 @@ impl Home {
                 .collect(),
             probes: BTreeMap::new(),
             missing_guard: self.missing_guards.get(&node).cloned(),
+            address_trouble: None,
             troubles: vec![],
         }
     }

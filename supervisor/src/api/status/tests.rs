@@ -150,3 +150,39 @@ fn a_command_without_a_majority_names_the_missing_radiators() {
     );
     assert!(error.is_no_quorum());
 }
+
+#[test]
+fn an_address_that_cannot_be_added_is_not_held_and_the_advice_is_accepted() {
+    use thermidor_model::spec::{difference, parse};
+    use thermidor_model::testing::{declare, done, joined};
+    use thermidor_services::floating_address::AddressError;
+
+    let spec = |address: &str| {
+        let text = format!("home: maison\naddress: {address}\n");
+        let read =
+            parse(&text, "home.yaml", &std::collections::BTreeMap::new(), &|_| Err("gone".to_string()));
+        read.unwrap_or_else(|e| panic!("{}", e.render(false))).0
+    };
+    let mut state = joined(2);
+    let declared = declare(&state, spec("10.99.0.50/24"));
+    done(&mut state, declared);
+    state.address.holder = Some(1);
+    let status = |address_trouble: Option<String>| {
+        let reports = [(1, Report { address_trouble, ..report(1, 0) })].into();
+        HomeStatus::of(&state, Some(&LeaderView { leader: 1, reports, ..LeaderView::default() }))
+    };
+    assert_eq!(status(None).address.unwrap().holder.as_deref(), Some("salon"));
+
+    let why = AddressError::NoInterface { ip: "10.99.0.50".parse().unwrap(), prefix: 24 };
+    let text = crate::cli::show::status_text(&status(Some(why.to_string())));
+    let warning = "! the address 10.99.0.50/24 is not there: salon (10.0.0.1) can't add it: no interface has an address \
+                   in the network of 10.99.0.50/24: give `address:` in home.yaml an unused address of the radiators' \
+                   network, and run `thermidor apply home.yaml`";
+    assert!(text.contains(", 10.99.0.50/24 is not there\n") && text.contains(warning), "{text}");
+    assert!(!text.contains("held"), "{text}");
+
+    let advised = spec("10.0.0.50/24");
+    assert!(difference(state.spec(), &advised, &state).refusals.is_empty());
+    let declared = declare(&state, advised);
+    done(&mut state, declared);
+}

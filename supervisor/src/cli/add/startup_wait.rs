@@ -110,6 +110,9 @@ impl StartupWait<'_> {
 
     /// Connects to the service as its users do. Returns the address that answered, with what a program needs to know.
     async fn greeted(&self, home: &HomeStatus) -> Result<String, String> {
+        if let Some(why) = home.address.as_ref().and_then(|floating| floating.trouble.as_ref()) {
+            return Err(format!("the home's address is not there: {why}"));
+        }
         let ip = address(home, &self.new_service.service).ok_or("its address is not known yet")?;
         let asked = async {
             match &self.new_service.endpoint {
@@ -294,7 +297,7 @@ mod tests {
         assert_eq!(address(&home, &mail()).unwrap().to_string(), own.split(':').next().unwrap());
         let floating = |holder: Option<&str>| {
             let holder = holder.map(str::to_string);
-            Some(crate::api::status::AddressLine { address: "10.0.0.50/24".into(), holder })
+            Some(crate::api::status::AddressLine { address: "10.0.0.50/24".into(), holder, trouble: None })
         };
         home.address = floating(Some("bureau"));
         assert_eq!(address(&home, &mail()).unwrap().to_string(), "10.0.0.50");

@@ -245,6 +245,7 @@ fn note(shared: &SharedObserved, status: StatusReply) {
     let news = found.fenced != fenced;
     found.fenced = fenced;
     found.guard_trouble = status.troubles.first().cloned();
+    found.address_trouble = status.address_trouble;
     let is_back = found.missing_guard.take().is_some();
     drop(found);
     if news {

@@ -72,6 +72,8 @@ pub struct Observed {
     pub full_volumes: Vec<String>,
     /// What is wrong with the guard.
     pub guard_trouble: Option<String>,
+    /// Why the guard can't add or remove the floating address.
+    pub address_trouble: Option<String>,
     /// Set while the guard does not answer.
     pub missing_guard: Option<MissingGuard>,
     /// Probes of the services that are active here.

@@ -95,6 +95,7 @@ fn draw(node: NodeId, found: &Observed, state: &State, climate: Measurements) ->
         replicas: found.replicas.clone(),
         probes: found.probes.iter().filter_map(|(s, h)| Some((s.clone(), h.report(at)?))).collect(),
         missing_guard: found.missing_guard.clone(),
+        address_trouble: found.address_trouble.clone(),
         troubles,
     }
 }
