@@ -11,6 +11,18 @@ use std::time::{Duration, Instant};
 
 /// The most connections at once; further ones are skipped and counted.
 const UNDER_WAY_MAX: u64 = 600;
+/// How many failures are kept with their times.
+const FAILURES_MAX: usize = 5;
+
+/// A connection that got no greeting.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct FailedConnection {
+    pub to: SocketAddr,
+    /// Unix ms.
+    pub began_ms: i64,
+    pub waited_ms: i64,
+    pub why: String,
+}
 
 /// The results of all connections.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -26,6 +38,9 @@ pub struct ConnectReport {
     pub other: u64,
     /// Text of the first failure of any kind.
     pub first_failure: Option<String>,
+    /// The first failures.
+    #[serde(default)]
+    pub failures: Vec<FailedConnection>,
     /// Longest wait for a greeting, ms.
     pub longest_wait_ms: u64,
     /// Longest time between two greetings, ms.
@@ -58,26 +73,36 @@ impl ConnectReport {
                     _ => self.other += 1,
                 }
                 self.first_failure.get_or_insert_with(|| text.clone());
+                if self.failures.len() < FAILURES_MAX {
+                    self.failures.push(FailedConnection {
+                        to: outcome.to,
+                        began_ms: outcome.began_ms,
+                        waited_ms: outcome.waited.as_millis() as i64,
+                        why: text.clone(),
+                    });
+                }
             }
         }
     }
 }
 
 struct Outcome {
+    to: SocketAddr,
+    began_ms: i64,
     fared: Result<(), (ErrorKind, String)>,
     waited: Duration,
     at: Instant,
 }
 
 fn once(to: SocketAddr) -> Outcome {
-    let began = Instant::now();
+    let (began, began_ms) = (Instant::now(), jiff::Timestamp::now().as_millisecond());
     let greeting = || {
         let stream = TcpStream::connect_timeout(&to, CONNECT_TIMEOUT)?;
         stream.set_read_timeout(Some(ANSWER_TIMEOUT))?;
         Lines::new(stream).read_line().map(|_| ())
     };
     let fared = greeting().map_err(|e: std::io::Error| (e.kind(), e.to_string()));
-    Outcome { fared, waited: began.elapsed(), at: Instant::now() }
+    Outcome { to, began_ms, fared, waited: began.elapsed(), at: Instant::now() }
 }
 
 /// Connects at this interval until `stop` is set, for at most `limit`, and then waits for the open connections.
@@ -152,7 +177,7 @@ mod tests {
         connected.count(&once(to));
         assert_eq!((connected.tried, connected.greeted, connected.reset, connected.refused), (3, 1, 1, 1));
         assert_eq!(connected.refused_count(), 2);
-        assert!(connected.first_failure.is_some());
+        assert!(connected.first_failure.is_some() && connected.failures.len() == 2);
     }
 
     #[test]

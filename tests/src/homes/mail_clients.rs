@@ -68,6 +68,10 @@ impl MailClients {
         let probes =
             self.probes.into_iter().map(ClientProcess::stop).collect::<Result<Vec<ConnectReport>, _>>()?;
         println!("{probes:#?}");
+        let failed: Vec<_> = probes.iter().flat_map(|probe| &probe.failures).collect();
+        if !failed.is_empty() {
+            println!("{}", super::timeline::around(lab, &failed));
+        }
         let sent: DeliveryReport = self.sender.stop()?;
         ensure!(sent.refused.is_empty(), "messages were refused: {:?}", sent.refused);
         Ok(ClientsReport {

@@ -5,3 +5,4 @@ pub mod mail_clients;
 pub mod packaged;
 pub mod recovery;
 pub mod three_radiators;
+mod timeline;
