@@ -242,6 +242,14 @@ mod tests {
     use super::*;
 
     #[test]
+    fn an_address_that_could_not_be_added_is_not_called_held() {
+        let mut home = HomeStatus::of(&thermidor_model::testing::serving_home(3, 1), None);
+        let (address, trouble) = ("10.99.0.50/24".to_string(), Some("no interface".to_string()));
+        home.address = Some(crate::api::status::AddressLine { address, holder: None, trouble });
+        assert!(status_text(&home).contains(", 10.99.0.50/24 is not there\n"));
+    }
+
+    #[test]
     fn sizes_have_a_unit() {
         assert_eq!(bytes(12), "12 B");
         assert_eq!(bytes(1536), "1.5 KiB");

@@ -37,10 +37,13 @@ pub fn around(lab: &Lab, failed: &[&FailedConnection]) -> String {
 
 /// The lines of a radiator's logs that begin with a time.
 fn logged(radiator: &Radiator) -> Vec<Line> {
+    let entries = |folder: &str| fs::read_dir(radiator.dir().join(folder)).into_iter().flatten().flatten();
+    let of_units = entries("logs").map(|file| (file.file_name(), file.path()));
+    let of_volumes = entries("data/volumes").map(|folder| (folder.file_name(), folder.path().join("log")));
     let mut lines = Vec::new();
-    for file in fs::read_dir(radiator.dir().join("logs")).into_iter().flatten().flatten() {
-        let source = format!("{}/{}", radiator.name(), file.file_name().to_string_lossy());
-        let bytes = fs::read(file.path()).unwrap_or_default();
+    for (name, path) in of_units.chain(of_volumes) {
+        let source = format!("{}/{}", radiator.name(), name.to_string_lossy());
+        let bytes = fs::read(path).unwrap_or_default();
         for line in String::from_utf8_lossy(&bytes).lines() {
             if let Some((time, text)) = line.split_once(' ')
                 && let Ok(time) = time.parse::<Timestamp>()
