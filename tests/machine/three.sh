@@ -19,7 +19,7 @@ step() { # name, command...
 say() { echo "${2:-}" >"said/$1"; } # name, text
 hear() { # address, name
   local text
-  until text=$(timeout 20 busybox wget -q -O - "http://$1:8000/$2" 2>/dev/null); do sleep 3; done
+  until text=$(timeout 20 busybox wget -q -O - "http://$1:8000/$2" 2>/dev/null); do sleep 5; done
   [ "$text" != failed ] && echo "$text"
 }
 mkdir said
@@ -43,7 +43,7 @@ say ready
 for address in $salon $bureau $ballon; do hear "$address" ready >/dev/null; done
 
 # Also a machine that hangs has then told why.
-journalctl --follow --lines 0 --output short-monotonic --no-hostname --unit 'thermidor*' | sed -u 's/^/log /' &
+journalctl --follow --lines 0 --output cat --identifier thermidor | sed -u 's/^/log /' &
 
 install_it() { apt-get install --yes /media/packages/1.deb; }
 if [ "$me" != salon ]; then
@@ -113,7 +113,7 @@ stream() {
   until [ -e enough ]; do
     send "${addresses[number % 3]}" "$number" &
     number=$((number + 1))
-    sleep 3
+    sleep 5
   done
   wait
 }
