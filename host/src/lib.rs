@@ -8,3 +8,4 @@ pub mod descriptors;
 pub mod disk_space;
 pub mod durable_file;
 pub mod memory_cgroup;
+pub mod slowness;

@@ -99,8 +99,14 @@ impl Timing {
             renew_ms: self.renew_ms * times,
             fence_ms: self.fence_ms * times,
             replica_timeout_ms: self.replica_timeout_ms * times,
+            daemon_absent_max_ms: self.daemon_absent_max_ms * times,
             ..self
         }
+    }
+
+    /// How many times [`slower`](Self::slower) than usual these times are; at least 1.
+    pub fn slowness(&self) -> u32 {
+        u32::try_from(self.lease_ms / Self::default().lease_ms).unwrap_or(u32::MAX).max(1)
     }
 
     pub const fn ms(ms: u64) -> Duration {
@@ -118,6 +124,7 @@ mod tests {
         let thin = Timing { margin_ms: 10, ..Timing::default() };
         assert!(thin.check().unwrap_err().contains("5 %"));
         assert_eq!(Timing::default().slower(100).check(), Ok(()));
+        assert_eq!((Timing::default().slowness(), Timing::default().slower(20).slowness()), (1, 20));
         let hasty = Timing { forget_after_ms: 1_000, ..Timing::default() };
         assert!(hasty.check().unwrap_err().contains("restarts"));
     }

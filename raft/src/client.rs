@@ -17,6 +17,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
+use thermidor_host::slowness;
 use thermidor_model::{Command, NodeId, Outcome};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
@@ -142,7 +143,7 @@ impl HomeClient {
         if first.is_none() {
             asked.extend(others.take().into_iter().flatten().map(ask));
         }
-        let widen = Instant::now() + LEADER_FIRST;
+        let widen = Instant::now() + slowness::stretched(LEADER_FIRST);
         let mut why = RequestError::NotSent("no member is known".into());
         loop {
             tokio::select! {
@@ -184,7 +185,7 @@ impl HomeClient {
             let leader = match self.leader().filter(|_| sure) {
                 Some(leader) => leader,
                 None => {
-                    let until = deadline.min(Instant::now() + WHO_LEADS_MAX);
+                    let until = deadline.min(Instant::now() + slowness::stretched(WHO_LEADS_MAX));
                     match self.ask_round(LEADER, &Bytes::new(), until).await {
                         Ok((leader, _)) => leader,
                         Err(e) => {

@@ -74,6 +74,7 @@ pub struct Now {
 
 /// Something for the leader to do.
 #[derive(Debug, Clone, PartialEq)]
+#[expect(clippy::large_enum_variant, reason = "a plan has few, and lives for one tick")]
 pub enum Action {
     Propose(Command),
     SetVoters(BTreeSet<NodeId>),

@@ -12,6 +12,7 @@ use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
+use thermidor_host::slowness;
 use thermidor_model::NodeId;
 use tokio::io::{ReadHalf, WriteHalf};
 use tokio::net::TcpStream;
@@ -159,7 +160,7 @@ impl Link {
     fn ping_for_request(&self) {
         self.silence.note_request();
         let now = self.silence.now();
-        let pause = NUDGE_EVERY.as_millis() as u64;
+        let pause = slowness::stretched(NUDGE_EVERY).as_millis() as u64;
         let due = |last: u64| (last + pause <= now).then_some(now);
         if self.nudged.fetch_update(Ordering::Relaxed, Ordering::Relaxed, due).is_ok()
             && self.queue.try_send(Frame::Ping.encode()).is_err()
@@ -276,7 +277,7 @@ impl Connection {
         body: Bytes,
         deadline: Instant,
     ) -> Result<Bytes, RequestError> {
-        let link = self.link(deadline.min(Instant::now() + REACH_MAX)).await?;
+        let link = self.link(deadline.min(Instant::now() + slowness::stretched(REACH_MAX))).await?;
         let id = link.next.fetch_add(1, Ordering::Relaxed);
         let left = deadline.saturating_duration_since(Instant::now()).as_millis();
         let deadline_ms = u32::try_from(left).unwrap_or(u32::MAX);
@@ -322,7 +323,7 @@ async fn wait_with_pings<T>(
     tokio::pin!(answer);
     let pings = if link.is_here { 0 } else { NUDGES_MAX };
     for _ in 0..pings {
-        if let Ok(answered) = timeout(NUDGE_EVERY, &mut answer).await {
+        if let Ok(answered) = timeout(slowness::stretched(NUDGE_EVERY), &mut answer).await {
             return answered;
         }
         link.ping_for_request();
@@ -333,7 +334,7 @@ async fn wait_with_pings<T>(
 /// Connects when a request needs it, and again after the connection has ended.
 async fn reconnect_on_demand(dial: Dial, sender: watch::Sender<LinkState>, wanted: Arc<Notify>) {
     let (mut pause, mut round) = (DIAL_PAUSE_MIN, 0);
-    let dial_max = if dial.is_here { DIAL_HERE_MAX } else { DIAL_MAX };
+    let dial_max = if dial.is_here { DIAL_HERE_MAX } else { slowness::stretched(DIAL_MAX) };
     loop {
         wanted.notified().await;
         let begun = Instant::now();

@@ -11,6 +11,7 @@ use socket2::{SockRef, TcpKeepalive};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
+use thermidor_host::slowness;
 use thermidor_model::NodeId;
 use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep};
@@ -54,7 +55,7 @@ pub(crate) fn tune(stream: &TcpStream) -> std::io::Result<()> {
     stream.set_nodelay(true)?;
     let socket = SockRef::from(stream);
     socket.set_send_buffer_size(SEND_BUFFER)?;
-    socket.set_tcp_user_timeout(Some(TCP_USER_TIMEOUT))?;
+    socket.set_tcp_user_timeout(Some(slowness::stretched(TCP_USER_TIMEOUT)))?;
     // Without this the pause before a retransmission doubles each time. That is meant for busy connections; these carry
     // few packets.
     socket.set_tcp_thin_linear_timeouts(true)?;
@@ -103,7 +104,7 @@ pub(crate) async fn connect(
     round: usize,
 ) -> Result<TlsStream<MonitoredStream<TcpStream>>, String> {
     let one = |n: u32| async move {
-        sleep(DIAL_BESIDE * n).await;
+        sleep(slowness::stretched(DIAL_BESIDE) * n).await;
         let attempt = round + n as usize;
         (attempt, dial_once(dial, attempt).await)
     };

@@ -20,6 +20,7 @@ use serde::{Serialize, de::DeserializeOwned};
 use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
+use thermidor_host::slowness;
 use thermidor_model::NodeId;
 use tokio::time::Instant;
 
@@ -126,7 +127,7 @@ impl RaftNetworkV2<C> for Peer {
         option: RPCOption,
     ) -> Result<AppendEntriesResponse<C>, RPCError<C>> {
         self.may_send()?;
-        let time = if self.lane == Lane::Beat { option.hard_ttl() } else { APPEND_MAX };
+        let time = if self.lane == Lane::Beat { option.hard_ttl() } else { slowness::stretched(APPEND_MAX) };
         self.ask(self.lane, "raft/append", &request, time).await
     }
 

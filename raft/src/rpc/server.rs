@@ -13,6 +13,7 @@ use futures::StreamExt;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
+use thermidor_host::slowness;
 use thermidor_tls::UnfinishedHandshakes;
 use tokio::io::ReadHalf;
 use tokio::net::{TcpListener, TcpStream};
@@ -87,7 +88,7 @@ async fn accept_connection(
 ) -> Result<(), String> {
     tune(&stream).map_err(|e| e.to_string())?;
     let from = stream.peer_addr().map_err(|e| e.to_string())?;
-    let stream = timeout(HANDSHAKE_MAX, places.handshakes.run(acceptor.accept(stream)))
+    let stream = timeout(slowness::stretched(HANDSHAKE_MAX), places.handshakes.run(acceptor.accept(stream)))
         .await
         .map_err(|_| "the handshake takes too long")?
         .ok_or("too many newer handshakes are under way")?

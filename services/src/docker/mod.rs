@@ -40,6 +40,7 @@ use std::future::Future;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
+use thermidor_host::slowness;
 use thermidor_model::ServiceName;
 use tokio::sync::Mutex;
 
@@ -73,8 +74,8 @@ pub struct Limits {
 impl Default for Limits {
     fn default() -> Self {
         Self {
-            ask: Duration::from_secs(5),
-            act: Duration::from_secs(20),
+            ask: slowness::stretched(Duration::from_secs(5)),
+            act: slowness::stretched(Duration::from_secs(20)),
             image: Duration::from_secs(3600),
             image_silence: Duration::from_secs(600),
         }

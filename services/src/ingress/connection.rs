@@ -10,6 +10,7 @@ use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
+use thermidor_host::slowness;
 use thermidor_model::{NodeId, ServiceName};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -65,7 +66,7 @@ impl<T: AsyncRead + AsyncWrite + Unpin + Send> ByteStream for T {}
 /// Connects, with small packets sent at once.
 pub(super) async fn dial(address: SocketAddr) -> Result<TcpStream, ConnectError> {
     let unreached = |source| ConnectError::Unreached { address, source };
-    let dialled = tokio::time::timeout(DIAL_MAX, TcpStream::connect(address)).await;
+    let dialled = tokio::time::timeout(slowness::stretched(DIAL_MAX), TcpStream::connect(address)).await;
     let stream = dialled.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())).map_err(unreached)?;
     stream.set_nodelay(true).map_err(unreached)?;
     keep_alive(&stream).map_err(unreached)?;
@@ -198,7 +199,7 @@ async fn park(shared: &Shared, client: &TcpStream, from: SocketAddr, server: Soc
             // Only one of the connections parked at this port keeps trying; the others follow once it gets through.
             match &turn {
                 Some(_) => tokio::select! {
-                    () = tokio::time::sleep(pause.min(left)) => pause = (pause * 2).min(PAUSE_MAX),
+                    () = tokio::time::sleep(pause.min(left)) => pause = (pause * 2).min(slowness::stretched(PAUSE_MAX)),
                     () = route_changed(&mut table, &routes, published) => pause = PAUSE_MIN,
                 },
                 None => tokio::select! {

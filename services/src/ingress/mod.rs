@@ -38,6 +38,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 use thermidor_host::durable_file::write_volatile;
+use thermidor_host::slowness;
 use thermidor_tls::UnfinishedHandshakes;
 use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinSet;
@@ -231,7 +232,7 @@ pub async fn run_until_handover(
         let busy = shared.cuts.sessions() > 0 || drain.is_some();
         options.idle.store(listeners.are_idle(), Ordering::Relaxed);
         let pause = match &watch {
-            _ if busy => LOOK_BUSY,
+            _ if busy => slowness::stretched(LOOK_BUSY),
             None => LOOK_UNWATCHED,
             Some(_) => listeners.retry_in().map_or(LOOK_IDLE, |retry| retry.min(LOOK_IDLE)),
         };
@@ -289,14 +290,14 @@ async fn hand_over(
             publish.send_replace(Arc::new(routes));
         }
         shared.cuts.sweep(&shared.routes(), &shared.leases);
-        tokio::time::sleep(LOOK_BUSY).await;
+        tokio::time::sleep(slowness::stretched(LOOK_BUSY)).await;
     }
     shared.handing_over.cancel();
     let clients = loop {
         if let Some(clients) = shared.waiting.take_passed_on() {
             break clients;
         }
-        tokio::time::sleep(LOOK_BUSY).await;
+        tokio::time::sleep(slowness::stretched(LOOK_BUSY)).await;
     };
     tracing::info!(
         waiting = clients.len(),

@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
+use thermidor_host::slowness;
 use thermidor_model::{NodeId, ServiceName};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -88,13 +89,19 @@ pub async fn open(
         let epoch = u64::from_le_bytes(answer[1..].try_into().unwrap_or_default());
         if answer[0] == ACCEPTED { Ok((tls, epoch)) } else { Err(ConnectError::Peer { node }) }
     };
-    tokio::time::timeout(ANSWER_MAX, opened).await.unwrap_or(Err(ConnectError::Silent { node }))
+    tokio::time::timeout(slowness::stretched(ANSWER_MAX), opened)
+        .await
+        .unwrap_or(Err(ConnectError::Silent { node }))
 }
 
 /// Serves one connection on the tunnel port. Refuses peers that are not members, that send nothing, or that ask for a
 /// service that this radiator does not serve.
 pub async fn accept(shared: &Shared, stream: TcpStream, from: SocketAddr) {
-    let opened = tokio::time::timeout(OPENING_MAX, shared.handshakes.run(receive(shared, stream))).await;
+    let opened = tokio::time::timeout(
+        slowness::stretched(OPENING_MAX),
+        shared.handshakes.run(receive(shared, stream)),
+    )
+    .await;
     let (mut tls, opening) = match opened {
         Ok(Some(Ok(opened))) => opened,
         Ok(None) => return tracing::debug!(%from, "closed a connection to the tunnel port for a newer one"),

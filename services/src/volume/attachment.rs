@@ -16,6 +16,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
+use thermidor_host::slowness;
 use thermidor_model::VolumeName;
 use thermidor_model::replication::PrimaryEvent;
 
@@ -130,7 +131,7 @@ impl AttachedDevice {
             lease_page: attachment.lease_page.clone(),
             service: attachment.service.clone(),
             epoch: attachment.service_epoch,
-            stall_max_ms: STALL_MAX.as_millis() as u64,
+            stall_max_ms: slowness::stretched(STALL_MAX).as_millis() as u64,
             unleased_max_ms: UNLEASED_MAX.as_millis() as u64,
         };
         let dog = Watchdog::start(&attachment.watchdog, &watch).map_err(AttachError::Watchdog)?;

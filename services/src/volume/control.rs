@@ -11,6 +11,7 @@ use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::Duration;
+use thermidor_host::slowness;
 use thermidor_model::replication::scrub::ScrubRecord;
 use thermidor_model::state::Volume;
 use thermidor_model::telemetry::{ReplicaReport, ReplicaState, ResyncProgress};
@@ -307,7 +308,7 @@ impl VolumeControl {
     }
 
     pub async fn status(&self) -> Result<Status, ControlError> {
-        match self.ask(&Request::Status, QUICK).await? {
+        match self.ask(&Request::Status, slowness::stretched(QUICK)).await? {
             Reply::Status(status) => Ok(status),
             other => Err(self.unexpected_reply(&other)),
         }
@@ -316,7 +317,7 @@ impl VolumeControl {
     /// Waits until the status differs from `seen`, for up to [`AWAIT_MAX`]. A process of an earlier version refuses
     /// this.
     pub async fn changed(&self, seen: &Status) -> Result<Status, ControlError> {
-        match self.ask(&Request::Await(seen.clone()), AWAIT_MAX + QUICK).await? {
+        match self.ask(&Request::Await(seen.clone()), AWAIT_MAX + slowness::stretched(QUICK)).await? {
             Reply::Status(status) => Ok(status),
             other => Err(self.unexpected_reply(&other)),
         }
@@ -332,7 +333,7 @@ impl VolumeControl {
 
     /// Begins to check the image of a failed replica, and uses it again if possible. `None`: only returns the progress.
     pub async fn check_image(&self, begin: Option<CheckOptions>) -> Result<ImageCheck, ControlError> {
-        match self.ask(&Request::CheckImage(begin), QUICK).await? {
+        match self.ask(&Request::CheckImage(begin), slowness::stretched(QUICK)).await? {
             Reply::ImageCheck(found) => Ok(found),
             other => Err(self.unexpected_reply(&other)),
         }
@@ -354,7 +355,7 @@ impl VolumeControl {
     }
 
     pub async fn snapshots(&self) -> Result<Vec<SnapshotView>, ControlError> {
-        match self.ask(&Request::Snapshots, QUICK).await? {
+        match self.ask(&Request::Snapshots, slowness::stretched(QUICK)).await? {
             Reply::Snapshots(all) => Ok(all),
             other => Err(self.unexpected_reply(&other)),
         }

@@ -18,6 +18,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use thermidor_host::durable_file::remove_if_there;
 use thermidor_host::memory_cgroup;
+use thermidor_host::slowness;
 use thermidor_model::replication::scrub::Pace;
 use thermidor_model::{NodeId, VolumeName};
 use tokio::io::AsyncReadExt;
@@ -262,7 +263,7 @@ impl Process {
             if !now.equals_except_progress(seen) || goes_on || began.elapsed() >= AWAIT_MAX {
                 return now;
             }
-            tokio::time::sleep(CHANGED_EVERY).await;
+            tokio::time::sleep(slowness::stretched(CHANGED_EVERY)).await;
         }
     }
 

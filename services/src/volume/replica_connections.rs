@@ -16,6 +16,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
+use thermidor_host::slowness;
 use thermidor_model::NodeId;
 use thermidor_model::replication::{EXTENT_BYTES, Frame, PrimaryEvent, SecondaryEvent};
 use tokio::net::{TcpListener, TcpStream};
@@ -57,7 +58,7 @@ fn back_off(wait: Duration, lasted: Option<Duration>) -> Duration {
     match lasted {
         Some(lasted) if lasted >= BRIEF => BACK_OFF_MIN,
         Some(_) => (wait * 2).min(REFUSED_MAX),
-        None => (wait * 2).min(BACK_OFF_MAX),
+        None => (wait * 2).min(slowness::stretched_less(BACK_OFF_MAX)),
     }
 }
 
@@ -106,7 +107,7 @@ async fn connect(link: &PeerTls, replica: NodeId, address: SocketAddr) -> io::Re
         let stream = TlsStream::from(TlsConnector::from(link.client.clone()).connect(name, stream).await?);
         if peer_node(link, &stream) == Some(replica) { Ok(stream) } else { Err(wrong_peer()) }
     };
-    tokio::time::timeout(GREET_MAX, greeted).await?
+    tokio::time::timeout(slowness::stretched(GREET_MAX), greeted).await?
 }
 
 async fn run_session(
@@ -202,7 +203,7 @@ pub async fn accept(
 ) -> io::Result<()> {
     tune(&stream)?;
     let greeted = TlsAcceptor::from(link.server.clone()).accept(stream);
-    let stream = TlsStream::from(tokio::time::timeout(GREET_MAX, greeted).await??);
+    let stream = TlsStream::from(tokio::time::timeout(slowness::stretched(GREET_MAX), greeted).await??);
     if !peer_node(&link, &stream).is_some_and(may) {
         return Err(wrong_peer());
     }

@@ -15,6 +15,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
+use thermidor_host::slowness;
 use thermidor_model::replication::PrimaryEvent;
 
 /// How often to check whether a volume must grow.
@@ -200,7 +201,7 @@ impl Process {
     pub(super) async fn grow_when_needed(self: Arc<Self>) {
         let mut done = None;
         loop {
-            tokio::time::sleep(LOOK).await;
+            tokio::time::sleep(slowness::stretched_less(LOOK)).await;
             if self.growing(done).is_none() {
                 continue;
             }

@@ -22,6 +22,7 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
+use thermidor_host::slowness;
 use thermidor_model::replication::{CannotServe, Limits};
 use thermidor_model::state::Volume;
 use thermidor_model::{NodeId, ReplicaId, SnapshotName};
@@ -428,7 +429,7 @@ impl Process {
             if !std::mem::replace(&mut is_logged, true) {
                 tracing::info!("waiting for the other in-sync replicas: they may have later writes");
             }
-            tokio::time::sleep(CONNECTED_POLL).await;
+            tokio::time::sleep(slowness::stretched_less(CONNECTED_POLL)).await;
         }
     }
 
@@ -463,7 +464,7 @@ impl Process {
     /// Removes a device after it was cut off.
     pub(super) async fn remove_cut_off_device(self: Arc<Self>) {
         loop {
-            tokio::time::sleep(LOOK).await;
+            tokio::time::sleep(slowness::stretched_less(LOOK)).await;
             let why = match &self.state.lock().role {
                 Role::Primary { primary, .. } => primary.view().fenced,
                 _ => None,

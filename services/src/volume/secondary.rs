@@ -15,6 +15,7 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 use thermidor_host::clock::boottime_ns;
+use thermidor_host::slowness;
 use thermidor_model::replication::{
     Frame, Limits, Secondary, SecondaryEffect, SecondaryEvent, SessionRefusal,
 };
@@ -165,7 +166,7 @@ impl SecondaryHandle {
 /// Ticks for as long as the role lasts.
 fn run(owner_lock: &OwnerLock<SecondaryOwner>, stopped: &Receiver<()>) {
     loop {
-        let stop = match stopped.recv_timeout(TICK) {
+        let stop = match stopped.recv_timeout(slowness::stretched_less(TICK)) {
             Err(RecvTimeoutError::Disconnected) => true,
             Ok(()) | Err(RecvTimeoutError::Timeout) => false,
         };

@@ -67,9 +67,12 @@ pub struct VolumeArgs {
     name: VolumeName,
 }
 
+/// Loads this member's identity, and fits the process to the speed of the home's machines.
 fn identity(paths: &Paths) -> Result<Identity, CommandError> {
     paths.create().map_err(refused)?;
-    Identity::load(&paths.data).map_err(refused)
+    let identity = Identity::load(&paths.data).map_err(refused)?;
+    thermidor_host::slowness::set(identity.own.timing.slowness());
+    Ok(identity)
 }
 
 /// Waits until this machine belongs to a home: its units may run before `init` or `join`.

@@ -12,7 +12,7 @@ use crate::api::{CommandError, Request, client};
 use crate::paths::Paths;
 use crate::upgrade::dpkg::{self, PackageFile};
 use crate::upgrade::health::MemberHealth;
-use crate::upgrade::record;
+use crate::upgrade::{installer, record};
 use clap::Args;
 use std::io::IsTerminal;
 use std::path::PathBuf;
@@ -225,6 +225,7 @@ impl UpgradedMember<'_> {
     fn wait_for_installer(&self) -> Result<(), CommandError> {
         let (name, mut heard, mut shown) = (self.name.as_str(), Instant::now(), String::new());
         loop {
+            let asked = Instant::now();
             match self.ask::<Software>(UpgradeStep::Inspect).map(|software| software.installation) {
                 Ok(None) => return Err(self.stopped(format!("{name} knows of no installation"))),
                 Ok(Some(installation)) if installation.stage == InstallationStage::Done => {
@@ -247,7 +248,7 @@ impl UpgradedMember<'_> {
                 }
                 Err(_) => {}
             }
-            std::thread::sleep(CHECK_EVERY);
+            std::thread::sleep(installer::pause_after(asked));
         }
     }
 

@@ -6,6 +6,7 @@ use std::io;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
+use thermidor_host::slowness;
 use thermidor_model::ServiceName;
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::net::UnixStream;
@@ -128,7 +129,7 @@ impl GuardClient {
             }
             Ok(serde_json::from_str(&answer)?)
         };
-        tokio::time::timeout(ANSWER_MAX, answered)
+        tokio::time::timeout(slowness::stretched(ANSWER_MAX), answered)
             .await
             .unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))
     }

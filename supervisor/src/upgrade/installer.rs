@@ -25,6 +25,11 @@ const SAMPLES: usize = 6;
 /// How long a version must stay healthy, with the same processes, to be kept.
 const STEADY: Duration = Duration::from_secs(10);
 
+/// How long to wait after a check that began then. On a slow machine checks must leave time for what they wait for.
+pub fn pause_after(began: Instant) -> Duration {
+    (4 * began.elapsed()).clamp(CHECK_EVERY, STEADY / 2)
+}
+
 struct Installer<'a> {
     paths: &'a Paths,
     member: &'a str,
@@ -178,6 +183,7 @@ impl Installer<'_> {
         let mut healthy: Option<(BTreeMap<String, i32>, Instant)> = None;
         let is_on_trial = self.record.installation.stage == InstallationStage::Installing;
         loop {
+            let looked = Instant::now();
             let problem = match self.observe() {
                 Err(e) => Some(format!("its daemon does not work: {e}")),
                 Ok((software, home)) => {
@@ -214,7 +220,7 @@ impl Installer<'_> {
                 }
                 healthy = None;
             }
-            std::thread::sleep(CHECK_EVERY);
+            std::thread::sleep(pause_after(looked));
         }
     }
 

@@ -16,6 +16,7 @@ use std::sync::Arc;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender};
 use std::time::{Duration, Instant};
 use thermidor_host::clock::boottime_ns;
+use thermidor_host::slowness;
 use thermidor_model::replication::scrub::{Pace, ScrubRecord};
 use thermidor_model::replication::{
     self, DeviceOp, Frame, LocalEffect, PrimaryEffect, PrimaryEvent, ProposalResult,
@@ -76,7 +77,7 @@ pub(in crate::volume) fn run(
     }
     let mut ticked = Instant::now();
     loop {
-        let arrived = match arrivals.recv_timeout(TICK) {
+        let arrived = match arrivals.recv_timeout(slowness::stretched_less(TICK)) {
             Ok(arrived) => Some(arrived),
             Err(RecvTimeoutError::Timeout) => None,
             Err(RecvTimeoutError::Disconnected) => Some(PrimaryInput::Stop),
@@ -86,7 +87,7 @@ pub(in crate::volume) fn run(
                 Some(arrived) => owner.handle_input(arrived),
                 None => owner.update_lease(),
             }
-            if ticked.elapsed() >= TICK {
+            if ticked.elapsed() >= slowness::stretched_less(TICK) {
                 ticked = Instant::now();
                 owner.report_unreadable();
                 owner.handle([PrimaryEvent::Tick]);

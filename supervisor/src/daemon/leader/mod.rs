@@ -13,6 +13,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use thermidor_host::clock::boottime_ns;
+use thermidor_host::slowness;
 use thermidor_model::lease::{GrantedLeases, LeaseScope, TermStart};
 use thermidor_model::placement::{Action, KnownSince, Now, Reason, plan, small_disks};
 use thermidor_model::telemetry::{LeaseGrant, LeaseRequest, LeaseState, Observed, Report};
@@ -271,8 +272,12 @@ impl Leader {
     fn look_in(&self) -> Duration {
         let Ok(leading) = self.leadership() else { return FOLLOWING };
         let now = boottime_ns();
-        let Ok(book) = self.book(&leading) else { return LOOK_EVERY };
-        let pause = if book.at_rest { LOOK_AT_REST } else { LOOK_EVERY };
+        let Ok(book) = self.book(&leading) else { return slowness::stretched_less(LOOK_EVERY) };
+        let pause = if book.at_rest {
+            slowness::stretched_less(LOOK_AT_REST)
+        } else {
+            slowness::stretched_less(LOOK_EVERY)
+        };
         let end = book.ledger.next_end_ns(now);
         end.map_or(pause, |end| Duration::from_nanos(end - now).min(pause))
     }

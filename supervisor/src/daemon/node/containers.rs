@@ -15,6 +15,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
+use thermidor_host::slowness;
 use thermidor_model::spec::RecipeSpec;
 use thermidor_model::telemetry::Readiness;
 use thermidor_model::{NodeId, ServiceName, State};
@@ -269,7 +270,7 @@ pub async fn run(containers: Containers) {
         containers.refresh().await;
         remove_strays(&containers).await;
         let troubled = containers.shared.lock().engine_trouble.is_some();
-        let pause = if troubled { TROUBLE_EVERY } else { LOOK_EVERY };
+        let pause = if troubled { TROUBLE_EVERY } else { slowness::stretched_less(LOOK_EVERY) };
         tokio::time::sleep(APPLIED_EVERY).await;
         tokio::select! {
             _ = tokio::time::sleep(pause - APPLIED_EVERY) => {}

@@ -9,6 +9,7 @@ use anyhow::{Context as _, bail};
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 use thermidor_host::clock::boottime_ns;
+use thermidor_host::slowness;
 use thermidor_model::reconcile::Step;
 use thermidor_model::{Command, Outcome, Refusal, ServiceName, VolumeName};
 use thermidor_raft::Node;
@@ -44,7 +45,7 @@ async fn refresh_in_sync_set(
     }
     let state = containers
         .node
-        .current_state(within(PROPOSE_MAX))
+        .current_state(within(slowness::stretched(PROPOSE_MAX)))
         .await
         .context("asking the leader which replicas are in sync")?;
     let has_others =
@@ -110,7 +111,9 @@ async fn end_unlisted(containers: &Containers, service: &ServiceName) -> anyhow:
     let ended = tokio::task::spawn_blocking(move || {
         let registry = FenceRegistry::read(&run_dir)?;
         let registered = registry.services.get(&name);
-        anyhow::Ok(registered.map_or(Ok(()), |registered| registered.place.kill(KILL_MAX))?)
+        anyhow::Ok(
+            registered.map_or(Ok(()), |registered| registered.place.kill(slowness::stretched(KILL_MAX)))?,
+        )
     });
     ended.await?.context("ending what the engine has not listed")
 }
@@ -133,6 +136,7 @@ async fn start(containers: &Containers, service: &ServiceName, epoch: u64) -> an
         .context("registering the container with the guard")?;
     containers.shared.lock().note_start(service);
     let started = containers.engine.start(service, epoch).await;
+    containers.shared.lock().note_start_returned(service);
     containers.refresh().await;
     if let Err(refused @ EngineError::Refused { .. }) = &started {
         let mut found = containers.shared.lock();
@@ -208,8 +212,9 @@ async fn kill(containers: &Containers, service: &ServiceName) -> anyhow::Result<
     let pid = containers.shared.lock().containers.get(service).and_then(|c| c.found.pid);
     // Through the control group first: the engine may hang, and a process that writes must not wait for it.
     if let Some(pid) = pid {
-        let fenced =
-            tokio::task::spawn_blocking(move || anyhow::Ok(fence::kill(cgroup_of(pid)?.folder(), KILL_MAX)?));
+        let fenced = tokio::task::spawn_blocking(move || {
+            anyhow::Ok(fence::kill(cgroup_of(pid)?.folder(), slowness::stretched(KILL_MAX))?)
+        });
         if let Err(e) = fenced.await? {
             tracing::warn!(%service, "can't kill it through its control group, asking the engine: {e:#}");
         }
@@ -220,7 +225,7 @@ async fn kill(containers: &Containers, service: &ServiceName) -> anyhow::Result<
 }
 
 async fn propose(node: &Node, command: Command) -> anyhow::Result<()> {
-    match node.propose(command, within(PROPOSE_MAX)).await? {
+    match node.propose(command, within(slowness::stretched(PROPOSE_MAX))).await? {
         // Reported already, or out of date: the next applied state shows which.
         Outcome::Refused(Refusal::Stale(why)) => {
             tracing::debug!("{why}");

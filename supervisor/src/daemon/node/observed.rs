@@ -93,6 +93,8 @@ pub struct Observed {
     engine_away_since: Option<Instant>,
     /// Services that the engine was asked to start since it last listed its containers: they may run.
     starting: BTreeSet<ServiceName>,
+    /// Those of them whose request is not answered yet.
+    start_asked: BTreeSet<ServiceName>,
 }
 
 /// Shared by the tasks of one daemon; each locks it for a moment only.
@@ -146,12 +148,19 @@ impl Observed {
         self.containers = seen;
         self.engine_trouble = None;
         self.engine_away_since = None;
-        self.starting.clear();
+        // The list may be from before the engine began a start, and the next one may have to wait for its end.
+        self.starting.clone_from(&self.start_asked);
     }
 
     /// The engine is asked to start a service.
     pub fn note_start(&mut self, service: &ServiceName) {
         self.starting.insert(service.clone());
+        self.start_asked.insert(service.clone());
+    }
+
+    /// That request was answered, or its time is over.
+    pub fn note_start_returned(&mut self, service: &ServiceName) {
+        self.start_asked.remove(service);
     }
 
     /// The engine does not answer. `lives` returns whether a container's first process still runs. Returns whether
@@ -434,6 +443,19 @@ mod tests {
         assert_eq!(found.readiness(&service(), now + ENGINE_AWAY_MAX), Readiness::Ready);
         assert_eq!(ended_count(&found, now), 0, "it did not crash");
         assert_eq!(found.engine_away_ms(now + ENGINE_AWAY_MAX), 0);
+    }
+
+    #[test]
+    fn a_slow_start_is_no_reason_to_start_elsewhere() {
+        let (mut found, now) = (Observed::default(), Instant::now());
+        found.note_start(&service());
+        found.update_containers(seen(false, None), now);
+        found.note_engine_failure("Docker did not answer".into(), now, |_| false);
+        assert_eq!(found.instance(&service(), now + ENGINE_AWAY_MAX), None, "it may run at any moment");
+        found.note_start_returned(&service());
+        found.update_containers(seen(false, None), now);
+        found.note_engine_failure("Docker is gone".into(), now, |_| false);
+        assert!(!found.instance(&service(), now).unwrap().running);
     }
 
     #[test]

@@ -10,6 +10,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use thermidor_host::clock::boottime_ns;
+use thermidor_host::slowness;
 use thermidor_model::reconcile::{Step, WAITS_FOR_LEASE, reconcile};
 use thermidor_model::{NodeId, ServiceName, State};
 use tokio::sync::{Notify, mpsc};
@@ -46,7 +47,7 @@ pub async fn run(containers: Containers, volumes: Volumes) {
     loop {
         let soon = waits.is_some_and(|since| since.elapsed() < LEASE_SOON);
         tokio::select! {
-            _ = tokio::time::sleep(if soon { LEASE_EVERY } else { PAGE_EVERY }) => {
+            _ = tokio::time::sleep(if soon { slowness::stretched_less(LEASE_EVERY) } else { slowness::stretched_less(PAGE_EVERY) }) => {
                 let leases = held_leases(&containers.page, &state.borrow());
                 if !soon && busy.is_empty() && !last_comparison.is_due(&leases) {
                     continue;

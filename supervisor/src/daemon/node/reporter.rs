@@ -9,6 +9,7 @@ use crate::daemon::leader::Leader;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
+use thermidor_host::slowness;
 use thermidor_model::telemetry::{Readiness, Report};
 use thermidor_model::{NodeId, ServiceName, State};
 use thermidor_raft::{Leadership, Node};
@@ -113,6 +114,6 @@ async fn deliver(node: &Node, leader: &Leader, report: Report) -> anyhow::Result
         return Ok(());
     }
     let bytes = serde_json::to_vec(&report)?;
-    node.call_leader("report", bytes.into(), within(REPORT_MAX)).await?;
+    node.call_leader("report", bytes.into(), within(slowness::stretched(REPORT_MAX))).await?;
     Ok(())
 }

@@ -6,7 +6,6 @@ use crate::paths::{Paths, TUNNEL_PORT};
 use std::net::SocketAddr;
 use std::time::Duration;
 use thermidor_model::state::{Role, State};
-use thermidor_model::timing::Timing;
 use thermidor_model::{NodeId, ServiceName};
 use thermidor_raft::Node;
 use thermidor_services::ingress::{PortRoute, Route, Routes};
@@ -54,7 +53,7 @@ pub async fn run(node: Node, paths: Paths, shared: SharedObserved, guard: GuardC
 
 fn draw(state: &State, node: NodeId, backend: impl Fn(&ServiceName) -> Option<std::net::IpAddr>) -> Routes {
     let spec = state.spec();
-    let slowness = (state.timing.lease_ms / Timing::default().lease_ms).clamp(1, SLOWNESS_MAX);
+    let slowness = u64::from(state.timing.slowness()).min(SLOWNESS_MAX);
     let restart_max_ms = RESTART_MAX_MS * slowness;
     let services = state.services.iter().filter_map(|(name, service)| {
         let declared = spec?.services.get(name)?;

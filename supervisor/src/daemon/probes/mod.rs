@@ -14,6 +14,7 @@ use health::{Health, ProbeSchedule};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 use std::time::{Duration, Instant};
+use thermidor_host::slowness;
 use thermidor_model::spec::{MailSpec, PROBE_ACCOUNT, PROBE_EVERY_DEFAULT_S, RecipeSpec, ServiceSpec};
 use thermidor_model::state::Weight;
 use thermidor_model::{Command, ServiceName, State};
@@ -76,9 +77,16 @@ pub async fn run(probes: Probes) {
             }
             let (probes, state, done) = (probes.clone(), state.clone(), done.clone());
             tokio::spawn(async move {
-                let probed = match tokio::time::timeout(PROBE_MAX, probes.probe(&state, &service)).await {
+                let probed = match tokio::time::timeout(
+                    slowness::stretched_less(PROBE_MAX),
+                    probes.probe(&state, &service),
+                )
+                .await
+                {
                     Ok(probed) => probed,
-                    Err(_) => unhealthy(format!("no answer in {} s", PROBE_MAX.as_secs())),
+                    Err(_) => {
+                        unhealthy(format!("no answer in {} s", slowness::stretched_less(PROBE_MAX).as_secs()))
+                    }
                 };
                 // The loop outlives every probe; if it is gone, the daemon is ending.
                 let _ended_daemon = done.send((service, found, probed)).await;
@@ -98,14 +106,20 @@ fn unhealthy(trouble: String) -> Probed {
 fn rhythm(spec: &ServiceSpec) -> Option<ProbeSchedule> {
     let every = Duration::from_secs(PROBE_EVERY_DEFAULT_S);
     match &spec.recipe {
-        Some(RecipeSpec::Mail(mail)) => {
-            Some(ProbeSchedule { every: Duration::from_secs(mail.probe_every_s), patience: PATIENCE })
-        }
+        Some(RecipeSpec::Mail(mail)) => Some(ProbeSchedule {
+            every: Duration::from_secs(mail.probe_every_s),
+            patience: slowness::stretched_less(PATIENCE),
+        }),
         Some(RecipeSpec::Yacy(_)) => Some(ProbeSchedule { every, patience: PATIENCE_YACY }),
-        Some(RecipeSpec::Vault(_)) => Some(ProbeSchedule { every: VAULT_EVERY, patience: PATIENCE }),
+        Some(RecipeSpec::Vault(_)) => {
+            Some(ProbeSchedule { every: VAULT_EVERY, patience: slowness::stretched_less(PATIENCE) })
+        }
         None => {
             let is_checked = spec.healthcheck.as_ref().is_some_and(|health| !health.is_off());
-            is_checked.then_some(ProbeSchedule { every: HEALTH_EVERY, patience: PATIENCE })
+            is_checked.then_some(ProbeSchedule {
+                every: HEALTH_EVERY,
+                patience: slowness::stretched_less(PATIENCE),
+            })
         }
     }
 }
@@ -257,7 +271,7 @@ impl Probes {
             address: format!("{PROBE_ACCOUNT}@{}", settings.domain),
             password: probe_password(&self.node, service)?,
             own_mailbox: true,
-            limit: LEG_MAX,
+            limit: slowness::stretched_less(LEG_MAX),
         })
     }
 

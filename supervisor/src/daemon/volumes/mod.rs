@@ -20,6 +20,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use thermidor_host::memory_cgroup;
+use thermidor_host::slowness;
 use thermidor_model::reconcile::Device;
 use thermidor_model::state::State;
 use thermidor_model::telemetry::{ReplicaReport, ReplicaState};
@@ -171,7 +172,9 @@ impl Volumes {
 
     /// Waits until the process reports another state than `seen`, and stores it.
     async fn changed(&self, volume: &VolumeName, seen: Option<Status>) {
-        let Some(mut seen) = seen else { return tokio::time::sleep(LOOK_EVERY).await };
+        let Some(mut seen) = seen else {
+            return tokio::time::sleep(slowness::stretched_less(LOOK_EVERY)).await;
+        };
         loop {
             match self.control(volume).changed(&seen).await {
                 Ok(status) => {
@@ -182,7 +185,9 @@ impl Volumes {
                     seen = status;
                 }
                 // The process is of an earlier version: it outlives the daemon that started it.
-                Err(ControlError::Refused { .. }) => return tokio::time::sleep(LOOK_EVERY).await,
+                Err(ControlError::Refused { .. }) => {
+                    return tokio::time::sleep(slowness::stretched_less(LOOK_EVERY)).await;
+                }
                 Err(_) => return,
             }
         }
@@ -323,7 +328,7 @@ impl Volumes {
             match self.control(volume).quit().await {
                 // It was started so recently that it does not listen yet.
                 Err(ControlError::Absent { .. }) if self.is_starting(volume) => {
-                    tokio::time::sleep(LOOK_EVERY).await;
+                    tokio::time::sleep(slowness::stretched_less(LOOK_EVERY)).await;
                     continue;
                 }
                 Ok(()) | Err(ControlError::Absent { .. }) => {
@@ -348,7 +353,7 @@ impl Volumes {
     }
 
     fn is_starting(&self, volume: &VolumeName) -> bool {
-        self.started().get(volume).is_some_and(|at| at.elapsed() <= START_MAX)
+        self.started().get(volume).is_some_and(|at| at.elapsed() <= slowness::stretched(START_MAX))
     }
 
     /// Keeps one volume's process running and configured, and reads its status.
@@ -365,7 +370,11 @@ impl Volumes {
                     silent = None;
                     Some(status)
                 }
-                ProcessAnswer::Silent if silent.get_or_insert(asked).elapsed() < SILENT_MAX => continue,
+                ProcessAnswer::Silent
+                    if silent.get_or_insert(asked).elapsed() < slowness::stretched(SILENT_MAX) =>
+                {
+                    continue;
+                }
                 ProcessAnswer::Silent => {
                     self.note(&volume, None);
                     None

@@ -1,0 +1,37 @@
+//! How many times slower than usual this process's machine is, as its home was told with `init --slow`. Limits that fit
+//! a fast machine make a slow one begin the same work again and again, and frequent polls leave it no time for that work.
+
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::time::Duration;
+
+const LESS_TIMES_MAX: u32 = 5;
+
+static TIMES: AtomicU32 = AtomicU32::new(1);
+
+/// Sets it for the whole process, at its start.
+pub fn set(times: u32) {
+    TIMES.store(times.max(1), Ordering::Relaxed);
+}
+
+/// A time limit or a pause on this machine, from the one on a usual machine.
+pub fn stretched(usual: Duration) -> Duration {
+    usual * TIMES.load(Ordering::Relaxed)
+}
+
+/// The same, but five times as long at most: for pauses that others wait for, and for limits that are long already.
+pub fn stretched_less(usual: Duration) -> Duration {
+    usual * TIMES.load(Ordering::Relaxed).min(LESS_TIMES_MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_slow_machine_waits_longer_and_polls_less_often() {
+        let second = Duration::from_secs(1);
+        assert_eq!((stretched(second), stretched_less(second)), (second, second));
+        set(20);
+        assert_eq!((stretched(second), stretched_less(second)), (20 * second, 5 * second));
+    }
+}
