@@ -130,5 +130,5 @@ fn a_home_that_used_the_code_is_shown_with_the_four_words() {
     assert!(status.success(), "{errors}");
     assert!(errors.contains("Connected to alpes") && out.contains("    cabin lemon orbit tiger\n"), "{out}");
     // Without a terminal nobody can confirm, so the command for that is printed.
-    assert!(errors.contains("`thermidor friend confirm alpes` in both homes"), "{errors}");
+    assert!(errors.contains("`thermidor friend confirm alpes` here"), "{errors}");
 }

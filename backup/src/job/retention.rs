@@ -34,6 +34,8 @@ impl VaultJob<'_> {
     ) -> Result<bool, JobError> {
         let (repository, folder) = (self.repository(None)?, self.folder()?);
         if is_unfinished(record) && !self.accepts_deletions().await? {
+            // Its warning would stay after the clocks were set.
+            record.clock_ahead_ms = None;
             return Ok(false);
         }
         let ms = now();

@@ -187,7 +187,8 @@ impl Proposal {
             keep_overrides: self.keep_overrides,
             contexts: self.contexts,
         };
-        client::ask(paths, &apply)?;
+        // Passing build contexts to the other radiators may take minutes.
+        client::wait_for::<serde_json::Value>(paths, &apply)?;
         certificates::delete_unused(paths, &self.state, &self.keys)
     }
 }

@@ -164,8 +164,9 @@ fn accept(
 fn compare(paths: &Paths, home: &str, words: &[String; 4], yes: bool) -> Result<(), CommandError> {
     eprintln!("Connected to {home}. The other person must see the same words:");
     print_line(&format!("    {}", words.join(" ")));
-    let later =
-        format!("Compare the words by voice, then run `thermidor friend confirm {home}` in both homes.");
+    let later = format!(
+        "Compare the words by voice, then run `thermidor friend confirm {home}` here. The other home confirms too."
+    );
     if !yes && !std::io::stdin().is_terminal() {
         eprintln!("{later}");
         return Ok(());
@@ -173,7 +174,7 @@ fn compare(paths: &Paths, home: &str, words: &[String; 4], yes: bool) -> Result<
     if !yes && !confirmed("Does the other person see the same words?")? {
         eprintln!(
             "Not confirmed. If the words differ, somebody intercepts the connection: run `thermidor friend rm {home}` \
-             in both homes. {later}"
+             here, and have the other home remove this one too. {later}"
         );
         return Ok(());
     }

@@ -37,7 +37,7 @@ impl BackupStage {
     ) -> anyhow::Result<Self> {
         let stage = Self { dir: place(data).join(format!("{subject}.{friend}")) };
         if *subject == Subject::HomeItself {
-            let whole = build_contexts.state_for_export(state).await?;
+            let whole = build_contexts.state_for_export(state).await;
             make_private(&stage.dir)?;
             let (state, kit) = home_export(node, &whole, state.accepts_only_old_kit(friend))?;
             let keys = node.identity().export_keys(&state)?;

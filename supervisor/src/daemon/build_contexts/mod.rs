@@ -10,7 +10,6 @@ use super::node::observed::SharedObserved;
 use crate::clock::within;
 use crate::context_files::ContextFiles;
 use crate::paths::Paths;
-use anyhow::anyhow;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
@@ -81,15 +80,17 @@ impl BuildContexts {
         }
     }
 
-    /// The state with every context that it uses inside, as the home's backup has it.
-    pub async fn state_for_export(&self, state: &State) -> anyhow::Result<State> {
+    /// The state with the contexts that it uses inside, as the home's backup has it. One that nobody has is left out, and
+    /// `status` reports it: accounts, secrets and a new recovery kit must not wait for it.
+    pub async fn state_for_export(&self, state: &State) -> State {
         let mut whole = state.clone();
         for (service, hash) in state.used_context_files() {
-            let got = self.get(&hash, None).await;
-            let bytes = got.map_err(|why| anyhow!("the backup would lack a part of {service}: {why}"))?;
-            whole.contexts.insert(hash, bytes.to_vec().into());
+            match self.get(&hash, None).await {
+                Ok(bytes) => drop(whole.contexts.insert(hash, bytes.to_vec().into())),
+                Err(why) => tracing::warn!(%service, "the home's backup lacks its build context: {why}"),
+            }
         }
-        Ok(whole)
+        whole
     }
 
     /// Returns a context once it is on this radiator's disk. If it has to be fetched, `first` is asked first.
@@ -101,7 +102,12 @@ impl BuildContexts {
         if let Some(bytes) = self.read(hash).await {
             return Ok(bytes);
         }
-        let Some(bytes) = transfer::download(&self.node, hash, first).await else {
+        // The copy in memory may be the last one.
+        let mut got = self.found.lock().get(hash).and_then(|found| found.clone().ok());
+        if got.is_none() {
+            got = transfer::download(&self.node, hash, first).await;
+        }
+        let Some(bytes) = got else {
             return Err("no radiator that answers has its build context: switch on the others, or run \
                         `thermidor apply` where its folder is"
                 .to_owned());

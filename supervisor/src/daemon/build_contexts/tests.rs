@@ -156,23 +156,26 @@ async fn a_radiator_that_missed_apply_fetches_the_context_from_any_that_has_it_u
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_lost_context_is_reported_and_fails_the_backup_until_it_is_applied_again() {
+async fn a_lost_context_is_reported_until_it_is_applied_again_and_stops_no_backup() {
     let salon = TestMember::start(RADIATORS[0], None, false).await;
     let site = packed(1);
     salon.apply(&site).await.unwrap();
     salon.contexts().files.remove(&hash_of(&site)).unwrap();
     let state = salon.state().await;
-    let why = salon.contexts().state_for_export(&state).await.unwrap_err().to_string();
-    assert!(why.contains("the backup would lack a part of mail"), "{why}");
+    assert!(salon.contexts().state_for_export(&state).await.contexts.is_empty());
 
     tokio::spawn(salon.contexts().clone().run(salon.parts.shared.clone()));
     let problems = || salon.parts.shared.lock().problems().join("\n");
     until("the report", || problems().contains("mail: no radiator that answers has its build context")).await;
 
     salon.apply(&site).await.unwrap();
-    let exported = salon.contexts().state_for_export(&state).await.unwrap();
+    let exported = salon.contexts().state_for_export(&state).await;
     assert!(exported.contexts[&hash_of(&site)].to_vec() == site);
     until("the end of the report", || problems().is_empty()).await;
+
+    salon.contexts().files.remove(&hash_of(&site)).unwrap();
+    salon.contexts().state_for_export(&state).await;
+    assert!(salon.has(&site), "the file is written again from memory");
 }
 
 #[tokio::test(flavor = "multi_thread")]
