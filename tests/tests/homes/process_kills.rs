@@ -47,6 +47,25 @@ fn the_actives_daemon_killed_interrupts_nothing() {
     });
 }
 
+/// On a busy disk the engine answers a new daemon sooner than a volume's process does.
+#[test]
+fn a_new_daemon_waits_for_a_slow_volume_process_and_kills_nothing() {
+    RecordHome::shared(|home| {
+        let active = home.active().unwrap();
+        home.run_commands_away_from(&[&active]).unwrap();
+        let radiator = home.radiator(&active).unwrap();
+        let (before, volume) = (container(radiator), radiator.pids_of("volume-process")[0].to_string());
+        radiator.run("kill", &["-STOP", &volume]).unwrap();
+        let killed = kill_unit(radiator, "run");
+        std::thread::sleep(Duration::from_secs(3));
+        radiator.run("kill", &["-CONT", &volume]).unwrap();
+        killed.unwrap();
+        home.wait_until_healed().unwrap();
+        let after = container(radiator);
+        assert!(before.iter().any(|pid| after.contains(pid)), "it was {before:?}, and is {after:?}");
+    });
+}
+
 #[test]
 fn any_other_process_of_the_active_killed_loses_nothing() {
     RecordHome::shared(|home| {

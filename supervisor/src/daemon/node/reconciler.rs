@@ -36,6 +36,8 @@ const DONE_MAX: usize = 256;
 pub async fn run(containers: Containers, volumes: Volumes) {
     // Until the engine was asked, what runs here would look stopped.
     containers.refresh().await;
+    // Until a volume's process was asked it would look lost, and its service would be killed.
+    volumes.wait_until_asked().await;
     let (done, mut ended) = mpsc::channel::<(ServiceName, bool)>(DONE_MAX);
     let mut busy: BTreeMap<ServiceName, Option<Instant>> = BTreeMap::new();
     // The last step of each service, and how it is given up.

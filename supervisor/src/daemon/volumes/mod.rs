@@ -41,6 +41,9 @@ const START_MAX: Duration = Duration::from_secs(3);
 /// its own watchdog looks after what it serves, and killing it here would only cause an outage.
 const SILENT_MAX: Duration = Duration::from_secs(10);
 
+/// How often a new daemon checks whether the processes have answered.
+const ASKED_EVERY: Duration = Duration::from_millis(10);
+
 /// How often a folder is checked.
 const FOLDER_EVERY: Duration = Duration::from_secs(4);
 
@@ -309,6 +312,19 @@ impl Volumes {
             if self.state.changed().await.is_err() {
                 return;
             }
+        }
+    }
+
+    /// Returns once the state of each volume that is active here is known, or its process counts as gone.
+    pub async fn wait_until_asked(&self) {
+        let is_one_unknown = || {
+            let (state, found) = (self.state.borrow().clone(), self.shared.lock());
+            let mut active = state.volumes.iter().filter(|(_, volume)| volume.active == Some(self.node));
+            active.any(|(name, _)| !found.devices.contains_key(name))
+        };
+        let began = Instant::now();
+        while is_one_unknown() && began.elapsed() < slowness::stretched(START_MAX + SILENT_MAX) {
+            tokio::time::sleep(slowness::stretched(ASKED_EVERY)).await;
         }
     }
 
