@@ -3,6 +3,7 @@
 use super::guard_client::GuardConnection;
 use super::observed::SharedObserved;
 use crate::paths::{Paths, TUNNEL_PORT};
+use crate::replaced_program::running_process;
 use std::net::SocketAddr;
 use std::time::Duration;
 use thermidor_model::state::{Role, State};
@@ -30,6 +31,10 @@ pub async fn run(node: Node, paths: Paths, shared: SharedObserved, guard: GuardC
         seen.borrow_and_update();
         let mut table = draw(&home, node.id(), |service| shared.lock().backend(service));
         table.leaving_address = *leaving.borrow_and_update();
+        // Versions whose ingress has no such file may refuse a table with fields that they don't know.
+        if running_process(&paths, "ingress").is_none() {
+            keep_to_first_fields(&mut table);
+        }
         if written.as_ref() != Some(&table) {
             match table.save(&paths.run) {
                 Ok(()) => written = Some(table),
@@ -49,6 +54,12 @@ pub async fn run(node: Node, paths: Paths, shared: SharedObserved, guard: GuardC
             _ = tokio::time::sleep(AGAIN) => {}
         }
     }
+}
+
+/// Leaves out what the first released ingress does not know.
+fn keep_to_first_fields(table: &mut Routes) {
+    table.leaving_address = None;
+    table.services.iter_mut().for_each(|route| route.park_max_ms = None);
 }
 
 fn draw(state: &State, node: NodeId, backend: impl Fn(&ServiceName) -> Option<std::net::IpAddr>) -> Routes {
@@ -89,7 +100,28 @@ fn draw(state: &State, node: NodeId, backend: impl Fn(&ServiceName) -> Option<st
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::collections::BTreeSet;
     use thermidor_model::testing::serving_home;
+    use thermidor_services::ingress::LeavingAddress;
+
+    #[test]
+    fn the_first_released_ingress_gets_only_fields_that_it_knows() {
+        let mut table = draw(&serving_home(3, 1), 1, |_| None);
+        table.leaving_address = Some(LeavingAddress { ip: "10.0.0.50".parse().unwrap(), epoch: 1 });
+        keep_to_first_fields(&mut table);
+        let keys =
+            |value: &serde_json::Value| value.as_object().unwrap().keys().cloned().collect::<BTreeSet<_>>();
+        let named = |names: &[&str]| names.iter().map(ToString::to_string).collect::<BTreeSet<_>>();
+        let written = serde_json::to_value(&table).unwrap();
+        assert!(
+            keys(&written).is_subset(&named(&["version", "park_max_ms", "members", "services"])),
+            "{written}"
+        );
+        assert!(
+            keys(&written["services"][0]).is_subset(&named(&["name", "epoch", "active", "backend", "ports"])),
+            "{written}"
+        );
+    }
 
     #[test]
     fn clients_wait_longer_for_a_service_that_has_a_radiator() {
