@@ -83,13 +83,14 @@ impl Addresses {
         self.0.read().get(&node).map(|member| member.address)
     }
 
-    /// The address for the attempt of this number to reach a member: each in turn.
+    /// The address for the attempt of this number to reach a member: the known one, and between each other in turn.
     pub(crate) fn to_try(&self, node: NodeId, attempt: usize) -> Option<SocketAddr> {
         let known = self.0.read();
         let member = known.get(&node)?;
-        let count = 1 + member.candidates.len() + member.unsigned.len();
-        let mut all = std::iter::once(&member.address).chain(&member.candidates).chain(&member.unsigned);
-        all.nth(attempt % count).copied()
+        let mut others = member.candidates.iter().chain(&member.unsigned);
+        let count = (member.candidates.len() + member.unsigned.len()).max(1);
+        let other = others.nth(attempt / 2 % count).filter(|_| attempt % 2 == 1);
+        Some(other.copied().unwrap_or(member.address))
     }
 
     /// The same for the member on this machine, which it reaches even without a network.
@@ -161,8 +162,8 @@ mod tests {
         for host in 1..=99 {
             addresses.add_candidates(2, vec![at(&format!("10.0.0.{host}:7470"))]);
         }
-        assert_eq!(addresses.to_try(2, CANDIDATES_MAX), Some(at("10.0.0.99:7470")));
-        assert_eq!(addresses.to_try(2, CANDIDATES_MAX + 1), addresses.get(2));
+        assert_eq!(addresses.to_try(2, 2 * CANDIDATES_MAX - 1), Some(at("10.0.0.99:7470")));
+        assert!((0..40).step_by(2).all(|attempt| addresses.to_try(2, attempt) == addresses.get(2)));
     }
 
     #[test]

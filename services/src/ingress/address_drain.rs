@@ -12,8 +12,8 @@ use std::time::{Duration, Instant};
 const SLOW: Duration = Duration::from_millis(500);
 /// How long nobody must have waited: time for handshakes that are under way, and for short sessions to end.
 const QUIET: Duration = Duration::from_millis(300);
-/// How long slow clients keep the address open.
-const OPEN_MAX: Duration = Duration::from_secs(30);
+/// How long slow clients keep the address open. They may be slow because this radiator does not reach their service.
+const OPEN_MAX: Duration = Duration::from_secs(10);
 /// How long new clients are held back at a stretch before the address leaves anyway.
 const CLOSED_MAX: Duration = Duration::from_secs(2);
 /// If the address is still here after this time, the daemon is gone, and clients are accepted again.

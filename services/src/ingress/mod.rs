@@ -60,6 +60,8 @@ const DIALS_MAX: usize = 8;
 
 /// How long open sessions may go on before the next ingress takes the sockets. New connections wait meanwhile.
 const DRAIN_MAX: Duration = Duration::from_secs(3);
+/// How much longer they may once no further client is greeted.
+const LAST_GREETED_MAX: Duration = Duration::from_secs(1);
 
 /// How sockets pass from one ingress to the next, so that no connection is refused in between.
 #[derive(Debug, Default)]
@@ -283,16 +285,18 @@ async fn hand_over(
     for listener in listeners.release().await {
         sockets.push(listener);
     }
-    let began = Instant::now();
-    while !listeners.are_idle() && began.elapsed() < DRAIN_MAX {
-        // An invalid table is reported by the next ingress.
-        if let Some(Ok(routes)) = file.read_if_changed() {
-            publish.send_replace(Arc::new(routes));
+    for limit in [DRAIN_MAX, LAST_GREETED_MAX] {
+        let began = Instant::now();
+        while !listeners.are_idle() && began.elapsed() < slowness::stretched_less(limit) {
+            // An invalid table is reported by the next ingress.
+            if let Some(Ok(routes)) = file.read_if_changed() {
+                publish.send_replace(Arc::new(routes));
+            }
+            shared.cuts.sweep(&shared.routes(), &shared.leases);
+            tokio::time::sleep(slowness::stretched(LOOK_BUSY)).await;
         }
-        shared.cuts.sweep(&shared.routes(), &shared.leases);
-        tokio::time::sleep(slowness::stretched(LOOK_BUSY)).await;
+        shared.handing_over.cancel();
     }
-    shared.handing_over.cancel();
     let clients = loop {
         if let Some(clients) = shared.waiting.take_passed_on() {
             break clients;
