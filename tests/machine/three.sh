@@ -146,6 +146,8 @@ thermidor status
 is '.services[0].state == "runs"'
 [ ! -s refused ]
 ! grep ': 5' declined || exit 1
+events=$(thermidor events)
+! grep 'fails over' <<<"$events" || exit 1
 [ "$(wc -l <accepted)" -gt 20 ]
 [ "$lost" = 0 ]
 say finished

@@ -17,6 +17,7 @@ mod readdress;
 mod recovery_kit;
 mod restores;
 mod revoke_member;
+mod step_down;
 #[cfg(test)]
 mod test_home;
 mod upgrade;
@@ -75,6 +76,9 @@ pub async fn run(options: RunOptions) -> anyhow::Result<()> {
         Some(task) = tasks.join_next() => Err(anyhow::anyhow!("a task of the daemon ended unexpectedly: {task:?}")),
     };
     crate::systemd::notify("STOPPING=1");
+    if ended.is_ok() {
+        step_down::step_down(&node).await;
+    }
     tasks.shutdown().await;
     node.shutdown().await;
     ended

@@ -47,6 +47,21 @@ fn the_actives_daemon_killed_interrupts_nothing() {
     });
 }
 
+#[test]
+fn a_leader_that_is_asked_to_stop_passes_the_leadership_on() {
+    RecordHome::shared(|home| {
+        let leader = home.leader().unwrap();
+        home.run_commands_away_from(&[&leader]).unwrap();
+        let radiator = home.radiator(&leader).unwrap();
+        radiator.unit("run", |unit| unit.down()).unwrap().unwrap();
+        let log = std::fs::read_to_string(radiator.dir().join("logs/run.log")).unwrap();
+        radiator.unit("run", |unit| unit.up()).unwrap();
+        let last_stop = log.rsplit("the daemon was asked to stop").next().unwrap();
+        assert!(last_stop.contains("passed the leadership on"), "{last_stop}");
+        home.wait_until_healed().unwrap();
+    });
+}
+
 /// On a busy disk the engine answers a new daemon sooner than a volume's process does.
 #[test]
 fn a_new_daemon_waits_for_a_slow_volume_process_and_kills_nothing() {
