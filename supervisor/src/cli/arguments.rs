@@ -90,15 +90,16 @@ pub fn duration_s(text: &str) -> Result<u64, CommandError> {
     }
 }
 
-/// A date, or a duration from now, as Unix ms.
+/// A date, perhaps with a time of day, or a duration from now, as Unix ms.
 pub(crate) fn moment_ms(text: &str) -> Result<u64, CommandError> {
     let now = jiff::Timestamp::now();
     if let Ok(seconds) = duration_s(text) {
         return Ok(now.as_millisecond() as u64 + seconds * 1000);
     }
-    text.parse::<jiff::civil::Date>()
-        .and_then(|date| date.to_zoned(jiff::tz::TimeZone::system()))
-        .map(|zoned| zoned.timestamp().as_millisecond().max(0) as u64)
+    let local = |at: jiff::civil::DateTime| Ok(at.to_zoned(jiff::tz::TimeZone::system())?.timestamp());
+    text.parse::<jiff::Timestamp>()
+        .or_else(|_| text.parse().and_then(local))
+        .map(|at| at.as_millisecond().max(0) as u64)
         .map_err(|_| {
             CommandError::new(format!("invalid date or duration `{text}`")).with_hint(format!(
                 "give a date such as 2027-09-15, or a duration such as 14d: {DURATION_UNITS}"
@@ -115,6 +116,11 @@ mod tests {
         assert_eq!(duration_s("30m"), Ok(1800));
         assert!(duration_s("0m").is_err() && duration_s("soon").is_err() && duration_s("5").is_err());
         assert!(moment_ms("2100-01-01").unwrap() > 4_000_000_000_000);
+        let midnight = moment_ms("2100-01-01").unwrap();
+        for text in ["2100-01-01 08:00", "2100-01-01T08:00:00"] {
+            assert_eq!(moment_ms(text), Ok(midnight + 8 * 3_600_000), "{text}");
+        }
+        assert_eq!(moment_ms("1970-01-01T02:00+01:00"), Ok(3_600_000));
         let error = moment_ms("tomorrow").unwrap_err();
         assert!(error.text.contains("tomorrow") && error.hint.unwrap().contains("2027-09-15"));
         for weeks in [duration_s("2w"), moment_ms("2w")] {

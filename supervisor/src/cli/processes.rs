@@ -51,6 +51,10 @@ const START_MAX: Duration = Duration::from_secs(30);
 /// How long a process that fails waits before it exits: systemd restarts it at once, for ever.
 const REST: Duration = Duration::from_secs(1);
 
+/// How long a guard or an ingress waits for one that is just ending, and how often it checks.
+const PREVIOUS_ENDS_MAX: Duration = Duration::from_secs(1);
+const PREVIOUS_AGAIN: Duration = Duration::from_millis(5);
+
 #[derive(Debug, Args)]
 pub struct RunArgs {
     /// Address and port to listen on; those given to `init` or `join` if omitted.
@@ -225,6 +229,24 @@ fn end_when_outdated(client: &HomeClient) {
     });
 }
 
+/// Locks a file, so that no second `thermidor VERB` takes this one's socket and files.
+fn run_alone(paths: &Paths, verb: &str) -> Result<std::fs::File, CommandError> {
+    paths.create().map_err(refused)?;
+    let lock = std::fs::File::create(paths.run.join(format!("{verb}.lock"))).map_err(refused)?;
+    let began = Instant::now();
+    while let Err(e) = flock(&lock, FlockOperation::NonBlockingLockExclusive) {
+        if e != rustix::io::Errno::WOULDBLOCK {
+            return Err(refused(e));
+        }
+        if began.elapsed() > PREVIOUS_ENDS_MAX {
+            return Err(CommandError::new(format!("this radiator's {verb} runs already"))
+                .with_hint(format!("`systemctl status thermidor-{verb}` shows it")));
+        }
+        std::thread::sleep(PREVIOUS_AGAIN);
+    }
+    Ok(lock)
+}
+
 /// Waits [`REST`] after a failure.
 fn rested(ended: Result<(), CommandError>) -> Result<(), CommandError> {
     ended.inspect_err(|_| std::thread::sleep(REST))
@@ -235,6 +257,7 @@ pub fn guard(paths: &Paths) -> Result<(), CommandError> {
 }
 
 fn run_guard(paths: &Paths) -> Result<(), CommandError> {
+    let _alone = run_alone(paths, "guard")?;
     membership::hold(paths).map_err(refused)?;
     wait_for_home(paths);
     let identity = followed_identity(paths)?;
@@ -284,6 +307,7 @@ fn run_ingress(paths: &Paths, inherit: bool) -> Result<(), CommandError> {
     let inherited =
         if inherit { descriptors::unpack(std::io::stdin()).map_err(refused)? } else { Vec::new() };
     let handover = Handover { inherited, ..Handover::default() };
+    let _alone = run_alone(paths, "ingress")?;
     membership::hold(paths).map_err(refused)?;
     wait_for_home(paths);
     priority::raise(priority::OTHERS);
@@ -381,4 +405,19 @@ fn ending() -> CancellationToken {
         }
     });
     token
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_second_guard_is_refused_until_the_first_has_ended() {
+        let dir = tempfile::tempdir().unwrap();
+        let paths = Paths { data: dir.path().into(), run: dir.path().into() };
+        let (first, _beside) = (run_alone(&paths, "guard").unwrap(), run_alone(&paths, "ingress").unwrap());
+        assert_eq!(run_alone(&paths, "guard").unwrap_err().text, "this radiator's guard runs already");
+        drop(first);
+        run_alone(&paths, "guard").unwrap();
+    }
 }
