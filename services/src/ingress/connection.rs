@@ -60,8 +60,20 @@ impl ConnectError {
     }
 }
 
-trait ByteStream: AsyncRead + AsyncWrite + Unpin + Send {}
-impl<T: AsyncRead + AsyncWrite + Unpin + Send> ByteStream for T {}
+trait ByteStream: AsyncRead + AsyncWrite + Unpin + Send {
+    /// Says whether what is not sent yet is dropped when this is closed, also by the end of the process.
+    fn drop_unsent_on_close(&self, _drop: bool) {}
+}
+
+/// To a container on this machine nothing stays unsent for long.
+impl ByteStream for TcpStream {}
+
+impl ByteStream for tokio_rustls::client::TlsStream<TcpStream> {
+    fn drop_unsent_on_close(&self, drop: bool) {
+        let set = socket2::SockRef::from(self.get_ref().0).set_linger(drop.then_some(Duration::ZERO));
+        set.unwrap_or_else(|e| tracing::debug!(error = %e, "can't set how a tunnel is closed"));
+    }
+}
 
 /// Connects, with small packets sent at once.
 pub(super) async fn dial(address: SocketAddr) -> Result<TcpStream, ConnectError> {
@@ -127,13 +139,16 @@ pub async fn serve(
         return;
     }
     drop(waiting);
+    // A command that hangs in a cut network must not arrive after its client has begun again elsewhere.
+    upstream.drop_unsent_on_close(true);
     let end = tokio::select! {
         biased;
         () = shared.departures.clone().wait_for_removal(server.ip()) => SessionEnd::Cut,
         end = copy_both_ways(&mut client, &mut upstream, &seat, &shared.leases) => end,
     };
-    if end == SessionEnd::Cut {
-        reset(&client);
+    match end {
+        SessionEnd::Cut => reset(&client),
+        SessionEnd::Closed => upstream.drop_unsent_on_close(false),
     }
 }
 

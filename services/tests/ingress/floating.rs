@@ -177,6 +177,39 @@ fn a_waiting_client_outlasts_a_short_absence_of_the_address() {
     });
 }
 
+/// Otherwise an old command could undo what its client has done since.
+#[test]
+fn what_a_cut_off_client_has_sent_does_not_arrive_when_the_network_returns() {
+    on_a_lan("late-command", async |neighbour| {
+        let nft =
+            |rules: &str| assert!(std::process::Command::new("nft").arg(rules).status().unwrap().success());
+        let service = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let mut home = Home::new(service.local_addr().unwrap(), false);
+        home.table.services[0].active = Some(2);
+        home.radiators[1].lease(home.table.services[0].epoch, u64::MAX);
+        home.publish_routes();
+        listen_everywhere(&mut home).await;
+        home.radiators[1].begin_on(vec![]);
+        let floating = Floating { ip: "10.99.0.50".parse().unwrap(), prefix: 24, interface: None };
+        let mut keeper = AddressController::start(Some(floating.clone()), Some(1)).unwrap();
+        becomes(&mut keeper, AddressStatus::There).await;
+        let mut client = neighbour.connect(SocketAddr::new(floating.ip, home.published));
+        let (mut session, _) = soon("the attempt", service.accept()).await.unwrap();
+        session.write_all(b"hello").await.unwrap();
+        reads(&mut client, "hello").await;
+
+        // The radiators reach each other on the loopback of this test's own network.
+        nft("table inet cut { chain in { type filter hook input priority 0; iifname \"lo\" drop; }; }");
+        client.write_all(b"MOVE").await.unwrap();
+        tokio::time::sleep(Duration::from_millis(100)).await;
+        keeper.set_epoch(None);
+        assert_eq!(rest(&mut client).await, (vec![], false), "the client is reset");
+        nft("delete table inet cut");
+        let late = tokio::time::timeout(Duration::from_secs(3), session.read_u8()).await;
+        assert!(!matches!(late, Ok(Ok(_))), "the command arrived: {late:?}");
+    });
+}
+
 #[test]
 fn an_address_that_is_leaving_serves_its_waiting_clients_and_holds_new_ones_back() {
     on_a_lan("address-drain", async |neighbour| {
