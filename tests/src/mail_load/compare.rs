@@ -170,8 +170,10 @@ pub fn adopt(model: &mut Model, seen: &Listing, comparison: &Comparison) {
                 // A sent message may still arrive.
                 return undelivered && copy.uid.is_none();
             };
+            // Only a move that has reached its other mailbox may still remove it here.
+            copy.is_leaving &= there.len() > 1;
             // An unfinished expunge has marked it as deleted, so the next expunge in this mailbox may remove it.
-            copy.must = !seen.flags.contains("\\Deleted");
+            copy.must = !copy.is_leaving && !seen.flags.contains("\\Deleted");
             copy.uid = Some(seen.uid);
             for flag in FLAGS {
                 copy.flags.insert(flag, Some(seen.flags.contains(flag)));
@@ -304,6 +306,21 @@ mod tests {
         let back = Finding::Returned("a".into(), INBOX.into());
         assert_eq!(compare(&model, &both, NOW).findings, std::slice::from_ref(&back));
         assert_eq!(compare(&model, &here, NOW).findings, [Finding::Lost("a".into(), "Archive".into()), back]);
+    }
+
+    #[test]
+    fn an_unanswered_move_may_end_later_but_never_takes_the_last_copy() {
+        let both = listing(&[(1, "a", &[])], &[(1, "a", &[])]);
+        let (here, there) = (listing(&[(1, "a", &[])], &[]), listing(&[], &[(1, "a", &[])]));
+        let findings = |first: &Listing, then: &Listing| {
+            let mut model = after(&[("a", appended(&[]), Acknowledged), ("a", to_archive(), Unknown)]);
+            let comparison = compare(&model, first, NOW);
+            adopt(&mut model, first, &comparison);
+            compare(&model, then, NOW).findings
+        };
+        assert_eq!(findings(&both, &there), []);
+        assert_eq!(findings(&both, &here), [Finding::Lost("a".into(), "Archive".into())]);
+        assert_eq!(findings(&here, &listing(&[], &[])), [Finding::Lost("a".into(), INBOX.into())]);
     }
 
     #[test]

@@ -41,11 +41,18 @@ pub struct Copy {
     pub flags: BTreeMap<&'static str, Option<bool>>,
     /// Its number in the mailbox, if known.
     pub uid: Option<u32>,
+    /// It is the source of a move that was not confirmed, so Dovecot may have noted its removal and do that later.
+    pub is_leaving: bool,
 }
 
 impl Copy {
     fn new(must: bool, set: &BTreeSet<&'static str>) -> Self {
-        Self { must, flags: FLAGS.map(|flag| (flag, Some(set.contains(flag)))).into(), uid: None }
+        Self {
+            must,
+            flags: FLAGS.map(|flag| (flag, Some(set.contains(flag)))).into(),
+            uid: None,
+            is_leaving: false,
+        }
     }
 }
 
@@ -144,9 +151,11 @@ impl Model {
             }
             Operation::Move(from, to) | Operation::Copy(from, to) => {
                 let Some(source) = message.copies.get(from).cloned() else { return };
-                message.copies.insert(to.clone(), Copy { must: sure, uid, flags: source.flags });
+                message
+                    .copies
+                    .insert(to.clone(), Copy { must: sure, uid, flags: source.flags, is_leaving: false });
                 if let (Operation::Move(..), Some(source)) = (done, message.copies.get_mut(from)) {
-                    source.must = false;
+                    (source.must, source.is_leaving) = (false, true);
                     if sure {
                         message.copies.remove(from);
                     }
