@@ -151,13 +151,16 @@ fn guard_and_ingress_restart_automatically_with_a_replaced_program() {
         )
     };
     until(Duration::from_secs(30), "guard and ingress to run", beside).unwrap();
+    let guard = salon.pids_of("guard");
     fs::rename(&new, &program).unwrap();
     // Whoever installs it restarts the daemon.
     let changed = || Ok(beside()?.filter(|()| outdated(&home.lab) == ["salon run"]));
     let taken = until(Duration::from_secs(60), "guard and ingress to take the new program", changed);
+    let guard_after = salon.pids_of("guard");
     drop(home);
     fs::remove_file(&program).unwrap();
     taken.unwrap();
+    assert_eq!(guard_after, guard, "leases would end while systemd starts another guard");
 }
 
 #[test]
