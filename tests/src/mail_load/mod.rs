@@ -265,6 +265,10 @@ fn look(
         println!("FOUND {finding:?}");
         let past = finding.message().map_or(&[][..], |id| shared.model.history(id));
         past.iter().for_each(|line| println!("      {line}"));
+        for (name, mailbox) in &seen {
+            let copies = mailbox.messages.iter().filter(|copy| finding.message() == Some(copy.id.as_str()));
+            copies.for_each(|copy| println!("      now in {name}: {copy:?}"));
+        }
     }
     adopt(&mut shared.model, &seen, &found);
     summary.twice.extend(found.twice.iter().cloned());
