@@ -9,6 +9,7 @@ use openraft::errors::{ChangeMembershipError, ClientWriteError, RaftError};
 use openraft::{BasicNode, ChangeMembers};
 use std::collections::BTreeSet;
 use std::time::Duration;
+use thermidor_host::slowness::stretched;
 use thermidor_model::state::Role;
 use thermidor_model::{Command, NodeId, Outcome, Proposal};
 use tokio::time::{Instant, sleep, timeout_at};
@@ -196,7 +197,7 @@ impl Node {
         let term = self.leadership().borrow().term;
         let mut leadership = self.leadership();
         let next = leadership.wait_for(|seen| seen.term > term && seen.leader.is_some());
-        match timeout_at(deadline.min(Instant::now() + TRANSFER_MAX), next).await {
+        match timeout_at(deadline.min(Instant::now() + stretched(TRANSFER_MAX)), next).await {
             Ok(Ok(seen)) if seen.leader == Some(to) => Ok(()),
             Ok(Ok(seen)) => Err(MembershipError::NotLeader(seen.leader)),
             _ => Err(MembershipError::Late),
