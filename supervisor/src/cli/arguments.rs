@@ -90,21 +90,26 @@ pub fn duration_s(text: &str) -> Result<u64, CommandError> {
     }
 }
 
+/// A time on this machine's clock.
+pub(crate) fn local_time(at: jiff::civil::DateTime) -> Result<jiff::Timestamp, jiff::Error> {
+    Ok(at.to_zoned(jiff::tz::TimeZone::system())?.timestamp())
+}
+
+/// A date, perhaps with a time of day; in this machine's time zone unless the text has an offset.
+pub(crate) fn date_and_time(text: &str) -> Result<jiff::Timestamp, jiff::Error> {
+    text.parse().or_else(|_| text.parse().and_then(local_time))
+}
+
 /// A date, perhaps with a time of day, or a duration from now, as Unix ms.
 pub(crate) fn moment_ms(text: &str) -> Result<u64, CommandError> {
     let now = jiff::Timestamp::now();
     if let Ok(seconds) = duration_s(text) {
         return Ok(now.as_millisecond() as u64 + seconds * 1000);
     }
-    let local = |at: jiff::civil::DateTime| Ok(at.to_zoned(jiff::tz::TimeZone::system())?.timestamp());
-    text.parse::<jiff::Timestamp>()
-        .or_else(|_| text.parse().and_then(local))
-        .map(|at| at.as_millisecond().max(0) as u64)
-        .map_err(|_| {
-            CommandError::new(format!("invalid date or duration `{text}`")).with_hint(format!(
-                "give a date such as 2027-09-15, or a duration such as 14d: {DURATION_UNITS}"
-            ))
-        })
+    date_and_time(text).map(|at| at.as_millisecond().max(0) as u64).map_err(|_| {
+        CommandError::new(format!("invalid date or duration `{text}`"))
+            .with_hint(format!("give a date such as 2027-09-15, or a duration such as 14d: {DURATION_UNITS}"))
+    })
 }
 
 #[cfg(test)]

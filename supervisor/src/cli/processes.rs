@@ -231,13 +231,9 @@ fn end_when_outdated(client: &HomeClient) {
 
 /// Locks a file, so that no second `thermidor VERB` takes this one's socket and files.
 fn run_alone(paths: &Paths, verb: &str) -> Result<std::fs::File, CommandError> {
-    paths.create().map_err(refused)?;
-    let lock = std::fs::File::create(paths.run.join(format!("{verb}.lock"))).map_err(refused)?;
+    let lock = membership::lock_file(paths, &format!("{verb}.lock")).map_err(refused)?;
     let began = Instant::now();
-    while let Err(e) = flock(&lock, FlockOperation::NonBlockingLockExclusive) {
-        if e != rustix::io::Errno::WOULDBLOCK {
-            return Err(refused(e));
-        }
+    while !membership::try_exclusive(&lock).map_err(refused)? {
         if began.elapsed() > PREVIOUS_ENDS_MAX {
             return Err(CommandError::new(format!("this radiator's {verb} runs already"))
                 .with_hint(format!("`systemctl status thermidor-{verb}` shows it")));

@@ -299,8 +299,6 @@ fn parse_moment_s(text: &str, time_of_day: jiff::civil::Time) -> Result<u64, Com
     if let Ok(seconds) = crate::cli::arguments::duration_s(text) {
         return Ok(now.saturating_sub(seconds));
     }
-    let local =
-        |at: jiff::civil::DateTime| at.to_zoned(jiff::tz::TimeZone::system()).map(|at| at.timestamp());
     let day = match text {
         "today" => Some(jiff::Zoned::now().date()),
         "yesterday" => jiff::Zoned::now().date().yesterday().ok(),
@@ -308,10 +306,8 @@ fn parse_moment_s(text: &str, time_of_day: jiff::civil::Time) -> Result<u64, Com
         _ => text.parse().ok().filter(|_| !text.contains(['T', 't', ' ', ':'])),
     };
     let at = match day {
-        Some(day) => local(day.to_datetime(time_of_day)),
-        _ => {
-            text.parse::<jiff::Timestamp>().or_else(|_| text.parse::<jiff::civil::DateTime>().and_then(local))
-        }
+        Some(day) => crate::cli::arguments::local_time(day.to_datetime(time_of_day)),
+        None => crate::cli::arguments::date_and_time(text),
     };
     match at {
         Ok(at) if at.as_second() >= 0 => Ok(at.as_second() as u64),

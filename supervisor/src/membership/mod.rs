@@ -47,7 +47,8 @@ fn is_pending(paths: &Paths) -> bool {
     Identity::exists(&prepared_dir(paths)) || arriving_dir(paths).exists()
 }
 
-fn lock_file(paths: &Paths, name: &str) -> anyhow::Result<File> {
+/// Opens a file in the run folder that is there only to be locked.
+pub(crate) fn lock_file(paths: &Paths, name: &str) -> anyhow::Result<File> {
     paths.create().with_context(|| format!("can't create {}", paths.data.display()))?;
     let path = paths.run.join(name);
     File::options()
@@ -62,7 +63,8 @@ fn membership_lock(paths: &Paths) -> anyhow::Result<File> {
     lock_file(paths, "membership.lock")
 }
 
-fn try_exclusive(lock: &File) -> anyhow::Result<bool> {
+/// `false` if another process has the lock.
+pub(crate) fn try_exclusive(lock: &File) -> anyhow::Result<bool> {
     match flock(lock, FlockOperation::NonBlockingLockExclusive) {
         Ok(()) => Ok(true),
         Err(rustix::io::Errno::WOULDBLOCK) => Ok(false),
