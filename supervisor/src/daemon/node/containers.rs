@@ -67,12 +67,15 @@ impl Containers {
         let began = Instant::now();
         let ready = match self.specs.plans().get(service) {
             Some(Ok(plan)) => {
+                let image = plan.image.reference();
                 // An older container may start meanwhile.
                 if !self.shared.lock().containers.get(service).is_some_and(|seen| seen.current) {
-                    let what = "its image is being downloaded or built";
-                    self.note_readiness(service, Readiness::Preparing(what.into()));
+                    let meanwhile = self.shared.lock().readiness_during_try(service, &image);
+                    self.note_readiness(service, meanwhile);
                 }
-                self.engine.prepare(plan).await
+                let ready = self.engine.prepare(plan).await;
+                self.shared.lock().note_try(service, &image, &ready);
+                ready
             }
             Some(Err(why)) => readiness_without_plan(why),
             None => Readiness::Failed("it is not declared in home.yaml".into()),

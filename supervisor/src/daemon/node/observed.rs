@@ -89,6 +89,8 @@ pub struct Observed {
     /// Why this radiator does not get the build contexts of these services.
     pub missing_contexts: BTreeMap<ServiceName, String>,
     ends: BTreeMap<ServiceName, CrashHistory>,
+    /// The image with which each service could not be prepared last, and why.
+    failed_tries: BTreeMap<ServiceName, (String, String)>,
     /// Since when the engine does not answer.
     engine_away_since: Option<Instant>,
     /// Services that the engine was asked to start since it last listed its containers: they may run.
@@ -207,6 +209,26 @@ impl Observed {
             }
             Some(_) => Readiness::Failed("the container engine does not answer".into()),
         }
+    }
+
+    /// Notes how a try to prepare a service with this image has ended.
+    pub fn note_try(&mut self, service: &ServiceName, image: &str, ready: &Readiness) {
+        match ready {
+            Readiness::Ready => drop(self.failed_tries.remove(service)),
+            Readiness::Preparing(_) => {}
+            Readiness::Failed(why) => {
+                self.failed_tries.insert(service.clone(), (image.to_owned(), why.clone()));
+            }
+        }
+    }
+
+    /// The readiness while the next try is under way. A build may take minutes to fail again in the same way.
+    pub fn readiness_during_try(&self, service: &ServiceName, image: &str) -> Readiness {
+        let what = "its image is being downloaded or built";
+        Readiness::Preparing(match self.failed_tries.get(service) {
+            Some((failed, why)) if failed == image => format!("{what} again (the last try failed: {why})"),
+            _ => what.to_owned(),
+        })
     }
 
     /// Notes that the engine cannot start it. This counts like a container that ends at once: the pauses get longer,
@@ -415,6 +437,19 @@ mod tests {
         let instance = found.instance(&service(), now).unwrap();
         assert_eq!((instance.ended_count, instance.detail.as_str()), (2, "Docker refused to start lamp"));
         assert!(!found.actual(BTreeMap::new(), now).resting.is_empty());
+    }
+
+    #[test]
+    fn a_failed_try_is_told_during_the_next_one_with_the_same_image() {
+        let mut found = Observed::default();
+        let first = found.readiness_during_try(&service(), "lamp:1");
+        found.note_try(&service(), "lamp:1", &Readiness::Failed("no such package".into()));
+        found.note_try(&service(), "lamp:1", &Readiness::Preparing("Docker is busy".into()));
+        let again = "its image is being downloaded or built again (the last try failed: no such package)";
+        assert_eq!(found.readiness_during_try(&service(), "lamp:1"), Readiness::Preparing(again.into()));
+        assert_eq!(found.readiness_during_try(&service(), "lamp:2"), first, "home.yaml was corrected");
+        found.note_try(&service(), "lamp:1", &Readiness::Ready);
+        assert_eq!(found.readiness_during_try(&service(), "lamp:1"), first);
     }
 
     #[test]
