@@ -141,6 +141,7 @@ fn become_friends(home: &Home) -> Result<()> {
         all.iter().any(|f| f.reach.contains("does not know this home"))
     })?;
     ensure!(one_sided[0].confirmed, "{one_sided:?}");
+    ensure!(one_sided[0].reach.contains("`thermidor friend confirm alpes` there"), "{one_sided:?}");
     home.run_on(salon, &["friend", "confirm", "alpes", "--yes"])?;
     for (radiator, other) in [(salon, "alpes"), (chalet, "maison")] {
         wait(home, radiator, "the friend to be reachable", |all| {
@@ -197,6 +198,8 @@ fn part(home: &Home) -> Result<()> {
     wait(home, salon, "alpes to refuse", |all| all.iter().any(|f| f.reachable == Some(false)))?;
     let refused = home.expect_refusal_on(salon, &["backup", "run", "notes", "--to", "alpes"])?;
     ensure!(refused.contains("does not know this home"), "{refused}");
+    // From here, that looks the same as a pairing that is not confirmed yet.
+    ensure!(refused.contains("`thermidor friend confirm maison` there"), "{refused}");
     what_it_kept_goes_when_a_person_says_so(home)
 }
 

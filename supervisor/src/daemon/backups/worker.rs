@@ -8,7 +8,7 @@ use super::stage::BackupStage;
 use super::wanted::{content_hash, wanted_backups};
 use super::{Backups, changes, test_restore};
 use crate::clock::{timestamp, unix_ms, within};
-use crate::daemon::friends::vault_connection::{VaultConnection, connect_to_vault};
+use crate::daemon::friends::vault_connection::{VaultConnection, confirmation_hint, connect_to_vault};
 use std::time::{Duration, Instant};
 use thermidor_backup::job::{Forget, FrozenFiles, VaultJob};
 use thermidor_backup::restic::{Progress, Restic, RetentionPolicy};
@@ -320,7 +320,8 @@ impl JobContext<'_> {
                 if e.downcast_ref::<DialError>().is_some_and(|e| e.refusal().is_some()) {
                     backups.refused.notify_one();
                 }
-                return failed(was, passes_of(&e), format!("{e:#}"));
+                let hint = e.downcast_ref::<DialError>().map(|e| confirmation_hint(e, &home));
+                return failed(was, passes_of(&e), format!("{e:#}{}", hint.unwrap_or_default()));
             }
         };
         if (work.task.needs_source() || matches!(work.task, Task::Forget(_))) && connection.read_only {

@@ -2,7 +2,7 @@
 //! each direction.
 
 use super::super::command_support::to_json;
-use super::vault_connection::pinned_key;
+use super::vault_connection::{confirmation_hint, pinned_key};
 use super::vaults::vault_status;
 use super::{transport_identity, vault_of};
 use crate::api::CommandError;
@@ -39,8 +39,9 @@ pub(in crate::daemon) async fn list(node: &Node, paths: &Paths, look: bool) -> R
     };
     let own = state.friends.keys().map(|home| own(home).map_err(|e| CommandError::new(format!("{e:#}"))));
     let own = own.collect::<Result<Vec<_>, _>>()?;
-    let reached = state.friends.values().zip(&own);
-    let reached = reached.map(|(friend, own)| reach(friend, own.as_ref().filter(|_| look)));
+    let reached = state.friends.iter().zip(&own);
+    let reached = reached
+        .map(|((home, friend), own)| reach(friend, state.name_at(home), own.as_ref().filter(|_| look)));
     let reached = join_all(reached).await;
     let terms = vault_of(&state).map(|(_, _, settings)| settings);
     let lines = state.friends.iter().zip(reached).map(|((home, friend), (reachable, reach))| {
@@ -87,7 +88,8 @@ fn proven_there(state: &State, home: &HomeName) -> Option<UnixMs> {
     proven?.into_iter().min()
 }
 
-async fn reach(friend: &Friend, own: Option<&OwnCertificate>) -> Reach {
+/// `there` is what the friend calls this home.
+async fn reach(friend: &Friend, there: Option<&HomeName>, own: Option<&OwnCertificate>) -> Reach {
     if !friend.is_confirmed() {
         return (None, "not confirmed".into());
     }
@@ -101,6 +103,9 @@ async fn reach(friend: &Friend, own: Option<&OwnCertificate>) -> Reach {
             "reachable, but read-only until somebody there confirms this home's new generation".into(),
         ),
         Ok(_) => (Some(true), "reachable".into()),
-        Err(why) => (Some(false), why.to_string()),
+        Err(why) => {
+            let hint = there.map(|there| confirmation_hint(&why, there)).unwrap_or_default();
+            (Some(false), format!("{why}{hint}"))
+        }
     }
 }

@@ -8,7 +8,8 @@ use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 use thermidor_backup::recovery_kit::Kit;
 use thermidor_backup::transport::{
-    Forwarder, OwnCertificate, Pin, Throttle, TransportKey, Uplink, Welcome, dial_vault,
+    ConnectError, DialError, Forwarder, OwnCertificate, Pin, Throttle, TransportKey, Uplink, Welcome,
+    dial_vault,
 };
 use thermidor_backup::vault_process::RECOVERING_GENERATION;
 use thermidor_model::backup::UploadLimit;
@@ -87,6 +88,17 @@ impl KitConnector<'_> {
 /// The key that must answer at a friend's addresses.
 pub fn pinned_key(friend: &Friend) -> Pin {
     Pin::Key(TransportKey(friend.identity.transport.0))
+}
+
+/// What to append to the text of a failed connection to a friend that calls this home `there`; mostly nothing. A vault
+/// learns of a home only when its person confirms the pairing, so it can't tell a new friend from a removed one.
+pub fn confirmation_hint(error: &DialError, there: &HomeName) -> String {
+    if !error.0.iter().any(|(_, failed)| matches!(failed, ConnectError::NotKnown)) {
+        return String::new();
+    }
+    format!(
+        "; it may be waiting for its person to confirm the pairing with `thermidor friend confirm {there}` there"
+    )
 }
 
 /// Connects to a friend's vault, authenticated by its pinned key, with the recovery kit that the friend knows.
