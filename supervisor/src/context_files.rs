@@ -21,7 +21,12 @@ pub fn has_hash(bytes: &[u8], hash: &str) -> bool {
 
 impl ContextFiles {
     pub fn of(paths: &Paths) -> Self {
-        Self { data: paths.data.clone() }
+        Self::within(paths.data.clone())
+    }
+
+    /// Those in a data folder, or in what is kept of an earlier one.
+    pub fn within(data: PathBuf) -> Self {
+        Self { data }
     }
 
     fn folder(&self) -> PathBuf {

@@ -9,6 +9,7 @@ use super::command_support::COMMAND_TIMEOUT;
 use super::node::observed::SharedObserved;
 use crate::clock::within;
 use crate::context_files::ContextFiles;
+use crate::membership::former::Former;
 use crate::paths::Paths;
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -39,6 +40,7 @@ const UNUSED_MAX: Duration = Duration::from_secs(3600);
 #[derive(Clone)]
 pub struct BuildContexts {
     node: Node,
+    paths: Paths,
     files: ContextFiles,
     /// Each context in use that was looked for, by hash: its bytes, or why it is not here.
     found: Arc<Mutex<BTreeMap<String, Result<Bytes, String>>>>,
@@ -55,6 +57,7 @@ impl BuildContexts {
     pub fn new(node: Node, paths: &Paths) -> Self {
         Self {
             node,
+            paths: paths.clone(),
             files: ContextFiles::of(paths),
             found: Arc::default(),
             changes: Arc::default(),
@@ -105,6 +108,9 @@ impl BuildContexts {
         // The copy in memory may be the last one.
         let mut got = self.found.lock().get(hash).and_then(|found| found.clone().ok());
         if got.is_none() {
+            got = self.read_former(hash).await;
+        }
+        if got.is_none() {
             got = transfer::download(&self.node, hash, first).await;
         }
         let Some(bytes) = got else {
@@ -123,6 +129,17 @@ impl BuildContexts {
             let mut unused_since = this.unused_since.lock();
             unused_since.remove(&hash);
             this.files.read(&hash)
+        });
+        read.await.ok().flatten().map(Bytes::from)
+    }
+
+    /// Reads a file that `join` has put aside. They are only copied from there, one by one: in the present folder, those
+    /// of another home would be deleted as unused.
+    async fn read_former(&self, hash: &str) -> Option<Bytes> {
+        let (paths, hash) = (self.paths.clone(), hash.to_owned());
+        let read = spawn_blocking(move || {
+            let all = Former::all(&paths).ok()?;
+            all.iter().find_map(|former| ContextFiles::within(former.dir()).read(&hash))
         });
         read.await.ok().flatten().map(Bytes::from)
     }

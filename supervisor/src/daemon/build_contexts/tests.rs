@@ -179,6 +179,26 @@ async fn a_lost_context_is_reported_until_it_is_applied_again_and_stops_no_backu
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_context_that_join_has_put_aside_is_used_again_and_others_stay_there() {
+    let salon = TestMember::start(RADIATORS[0], None, false).await;
+    let (site, other) = (packed(1), packed(2));
+    salon.apply(&other).await.unwrap();
+    salon.apply(&site).await.unwrap();
+    let (data, folder) = (&salon.parts.paths.data, crate::context_files::FOLDER);
+    std::fs::create_dir(data.join("former.1")).unwrap();
+    std::fs::rename(data.join(folder), data.join("former.1").join(folder)).unwrap();
+    let later = data.join("former.2").join(folder);
+    std::fs::create_dir_all(&later).unwrap();
+    std::fs::write(later.join(hash_of(&site)), "rot").unwrap();
+
+    let used = salon.state().await.used_context_files();
+    assert_eq!(salon.contexts().get_all(&used).await, BTreeMap::new());
+    assert_eq!([salon.has(&site), salon.has(&other)], [true, false]);
+    salon.contexts().delete_unused(Duration::ZERO).await.unwrap();
+    assert_eq!(ContextFiles::within(data.join("former.1")).names().unwrap().len(), 2);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn an_unused_context_is_deleted_but_not_while_an_apply_may_still_declare_it() {
     let salon = TestMember::start(RADIATORS[0], None, false).await;
     let (old, used, coming) = (packed(1), packed(2), packed(3));
