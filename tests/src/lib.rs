@@ -5,6 +5,7 @@
 
 pub mod bench;
 pub mod homes;
+pub mod image_registry;
 pub mod mail_load;
 pub mod malformed_input;
 pub mod replicas;

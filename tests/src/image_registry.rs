@@ -1,0 +1,113 @@
+//! A stand-in for an image registry with one image, whose tag a test can give to a newer edition. It listens on each
+//! radiator's loopback address, where engines ask for no TLS.
+
+use anyhow::{Context, Result, ensure};
+use parking_lot::Mutex;
+use serde_json::{Value, json};
+use std::collections::BTreeMap;
+use std::io::{self, Read, Write};
+use std::net::{TcpListener, TcpStream};
+use std::process::Command;
+use std::sync::Arc;
+use thermidor_lab::Radiator;
+
+const ADDRESS: &str = "127.0.0.1:5000";
+/// The image only sleeps. Its label `edition` tells which one it is.
+pub const IMAGE: &str = "127.0.0.1:5000/probe";
+
+const MANIFEST: &str = "application/vnd.oci.image.manifest.v1+json";
+
+/// Packs this computer's `sleep` with its libraries.
+const PACK: &str = "tar -ch --hard-dereference -f - /bin/sleep $(ldd /bin/sleep | grep -o '/[^ ]*')";
+
+#[derive(Clone)]
+struct Blob {
+    media_type: &'static str,
+    digest: String,
+    bytes: Arc<[u8]>,
+}
+
+/// Clones share their contents.
+#[derive(Clone, Default)]
+pub struct ImageRegistry {
+    /// By digest or tag.
+    blobs: Arc<Mutex<BTreeMap<String, Blob>>>,
+}
+
+impl ImageRegistry {
+    /// Answers this radiator's engine for as long as the test's program runs.
+    pub fn serve(&self, radiator: &Radiator) -> Result<()> {
+        let listener = radiator.on_network(|| TcpListener::bind(ADDRESS))??;
+        let registry = self.clone();
+        std::thread::spawn(move || {
+            for stream in listener.incoming().flatten() {
+                let registry = registry.clone();
+                std::thread::spawn(move || registry.answer(stream));
+            }
+        });
+        Ok(())
+    }
+
+    /// Gives the tag `latest` to a new edition. Earlier ones stay under their digests.
+    pub fn publish(&self, edition: &str) -> Result<()> {
+        let tar = stdout(Command::new("sh").args(["-c", PACK]))?;
+        let layer = self.store("application/vnd.oci.image.layer.v1.tar", &tar)?;
+        let config = json!({
+            "architecture": if cfg!(target_arch = "aarch64") { "arm64" } else { "amd64" },
+            "os": "linux",
+            "config": { "Cmd": ["/bin/sleep", "infinity"], "Labels": { "edition": edition } },
+            "rootfs": { "type": "layers", "diff_ids": [layer.digest] },
+        });
+        let config = self.store("application/vnd.oci.image.config.v1+json", config.to_string().as_bytes())?;
+        let manifest = json!({
+            "schemaVersion": 2,
+            "mediaType": MANIFEST,
+            "config": descriptor(&config),
+            "layers": [descriptor(&layer)],
+        });
+        let manifest = self.store(MANIFEST, manifest.to_string().as_bytes())?;
+        self.blobs.lock().insert("latest".into(), manifest);
+        Ok(())
+    }
+
+    fn store(&self, media_type: &'static str, bytes: &[u8]) -> Result<Blob> {
+        let file = tempfile::NamedTempFile::new()?;
+        std::fs::write(file.path(), bytes)?;
+        let sum = String::from_utf8(stdout(Command::new("sha256sum").arg(file.path()))?)?;
+        let digest = format!("sha256:{}", sum.get(..64).context("sha256sum printed no sum")?);
+        let blob = Blob { media_type, digest: digest.clone(), bytes: bytes.into() };
+        self.blobs.lock().insert(digest, blob.clone());
+        Ok(blob)
+    }
+
+    fn answer(&self, mut stream: TcpStream) -> io::Result<()> {
+        // A request comes in one piece. An engine tries TLS first, and gives that up when it gets a plain answer.
+        let mut request = [0; 8192];
+        let length = stream.read(&mut request)?;
+        let request = String::from_utf8_lossy(&request[..length]);
+        let path = request.split(' ').nth(1).unwrap_or_default();
+        let found = self.blobs.lock().get(path.rsplit('/').next().unwrap_or_default()).cloned();
+        let Some(Blob { media_type, digest, bytes }) = found else {
+            let status = if path == "/v2/" { "200 OK" } else { "404 Not Found" };
+            let head = format!("HTTP/1.1 {status}\r\nContent-Length: 0\r\nConnection: close\r\n\r\n");
+            return stream.write_all(head.as_bytes());
+        };
+        let head = format!(
+            "HTTP/1.1 200 OK\r\nContent-Type: {media_type}\r\nDocker-Content-Digest: {digest}\r\n\
+             Content-Length: {}\r\nConnection: close\r\n\r\n",
+            bytes.len()
+        );
+        stream.write_all(head.as_bytes())?;
+        if request.starts_with("HEAD ") { Ok(()) } else { stream.write_all(&bytes) }
+    }
+}
+
+fn descriptor(blob: &Blob) -> Value {
+    json!({ "mediaType": blob.media_type, "digest": blob.digest, "size": blob.bytes.len() })
+}
+
+fn stdout(command: &mut Command) -> Result<Vec<u8>> {
+    let done = command.output()?;
+    ensure!(done.status.success(), "{command:?}: {}", String::from_utf8_lossy(&done.stderr));
+    Ok(done.stdout)
+}
