@@ -35,15 +35,34 @@ impl Radiator {
     /// Fills its own disk. The file system still frees some blocks afterwards, so a disk that is to stay full is filled
     /// repeatedly.
     pub fn fill_disk(&self) -> Result<(), LabError> {
+        self.add_ballast(FILL)
+    }
+
+    /// Fills its own disk at once, except for so many MiB.
+    pub fn fill_disk_except(&self, free_mib: u64) -> Result<(), LabError> {
+        self.add_ballast(&format!(
+            "cd $THERMIDOR_DATA && fallocate -l $(($(df -k --output=avail . | tail -1) - {free_mib} * 1024))k ballast"
+        ))
+    }
+
+    /// Creates empty files on its own disk until only so many more fit.
+    pub fn use_up_files_except(&self, free_files: u64) -> Result<(), LabError> {
+        self.add_ballast(&format!(
+            "mkdir $THERMIDOR_DATA/ballast && cd $THERMIDOR_DATA/ballast && \
+             seq $(($(df --output=iavail . | tail -1) - {free_files})) | xargs touch"
+        ))
+    }
+
+    fn add_ballast(&self, script: &str) -> Result<(), LabError> {
         if !self.has_own_disk() {
             // This would fill this computer's disk.
             return Err(LabError::Unknown { what: "disk", name: self.name().to_owned() });
         }
-        self.run("sh", &["-c", FILL]).map(drop)
+        self.run("sh", &["-c", script]).map(drop)
     }
 
-    /// Frees what [`Radiator::fill_disk`] has written.
+    /// Deletes what its disk was filled with.
     pub fn free_disk(&self) -> Result<(), LabError> {
-        self.run("sh", &["-c", "rm -f $THERMIDOR_DATA/ballast"]).map(drop)
+        self.run("sh", &["-c", "rm -rf $THERMIDOR_DATA/ballast"]).map(drop)
     }
 }

@@ -9,7 +9,7 @@ use super::images::Seed;
 use super::namespaces::{Machine, OwnNamespaces};
 use super::registry::REGISTRY;
 use super::supervised_process::Unit;
-use super::switch::{PREFIX, Port, Switch, address};
+use super::switch::{OTHER_PORT, PREFIX, Port, Switch, address};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::fs::{self, OpenOptions};
@@ -152,6 +152,11 @@ impl Radiator {
     /// Its address on the lab's network.
     pub fn address(&self) -> Ipv4Addr {
         address(self.parts.plan.port)
+    }
+
+    /// An address that no machine has, for [`Radiator::change_address`].
+    pub fn other_address(&self) -> Ipv4Addr {
+        address(self.parts.plan.port + OTHER_PORT)
     }
 
     /// Gives it another address in place of this one, as a router may do. A power cut brings the first one back.

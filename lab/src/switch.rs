@@ -18,6 +18,9 @@ pub const PREFIX: u8 = 24;
 /// A port of the switch: the last byte of the connected machine's address.
 pub type Port = u8;
 
+/// A radiator's other address is that of a port so far above its own, where no machine is.
+pub const OTHER_PORT: Port = 50;
+
 /// The address of the machine at a port.
 pub fn address(port: Port) -> Ipv4Addr {
     Ipv4Addr::new(NETWORK[0], NETWORK[1], NETWORK[2], port)

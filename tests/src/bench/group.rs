@@ -1,7 +1,7 @@
 //! What a group of figures is, and what it gets to measure them.
 
 use super::figures::Figure;
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, bail, ensure};
 use std::path::PathBuf;
 
 /// A group of figures.
@@ -11,7 +11,31 @@ pub struct Group {
     /// A short description of what it measures.
     pub about: &'static str,
     pub figures: &'static [&'static str],
+    /// An environment variable that may name some of the figures, with commas. Only those are measured then.
+    pub chosen_by: Option<&'static str>,
+    /// If it returns too few figures, they are stored and the group fails.
     pub run: fn(&BenchEnvironment) -> Result<Vec<Figure>>,
+}
+
+impl Group {
+    /// The figures to measure in this run.
+    ///
+    /// # Errors
+    /// If the environment names a figure that the group does not have.
+    pub fn wanted_figures(&self) -> Result<Vec<&'static str>> {
+        let Some(variable) = self.chosen_by else { return Ok(self.figures.to_vec()) };
+        self.figures_named(&setting(variable, String::new())?).context(variable)
+    }
+
+    /// The figures in a list with commas; all if it is empty.
+    pub(super) fn figures_named(&self, list: &str) -> Result<Vec<&'static str>> {
+        let names: Vec<&str> = list.split(',').map(str::trim).filter(|name| !name.is_empty()).collect();
+        for name in &names {
+            let is_known = self.figures.contains(name);
+            ensure!(is_known, "there is no figure `{name}`; there are: {}", self.figures.join(", "));
+        }
+        Ok(self.figures.iter().copied().filter(|name| names.is_empty() || names.contains(name)).collect())
+    }
 }
 
 /// The environment of a group.

@@ -23,6 +23,7 @@ pub const GROUP: Group = Group {
         "install_add_mail",
         "install_total",
     ],
+    chosen_by: None,
     run: measure,
 };
 

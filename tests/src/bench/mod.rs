@@ -3,6 +3,7 @@
 //! A group is a module with a function that returns its figures, and is listed in [`GROUPS`].
 
 pub mod consensus;
+pub mod events;
 pub mod failover;
 pub mod figures;
 pub mod footprint;
@@ -17,13 +18,19 @@ pub use group::{BenchEnvironment, Group, setting};
 use anyhow::{Context, Result, bail, ensure};
 use comfy_table::{CellAlignment, ContentArrangement, Table};
 use figures::{Figure, Figures};
-use std::collections::BTreeSet;
 use std::path::Path;
 use std::process::Command;
 
 /// All groups, in the order in which they run.
-pub const GROUPS: &[Group] =
-    &[failover::GROUP, consensus::GROUP, volumes::GROUP, friends::GROUP, footprint::GROUP, install::GROUP];
+pub const GROUPS: &[Group] = &[
+    failover::GROUP,
+    events::GROUP,
+    consensus::GROUP,
+    volumes::GROUP,
+    friends::GROUP,
+    footprint::GROUP,
+    install::GROUP,
+];
 
 /// Runs the named groups, or all if there are no names.
 ///
@@ -64,24 +71,26 @@ fn chosen(names: &[String]) -> Result<Vec<&'static Group>> {
 }
 
 fn run_group(group: &Group, ground: &BenchEnvironment, book: &Figures) -> Result<()> {
-    book.remove(group.figures)?;
+    let wanted = group.wanted_figures()?;
+    book.remove(&wanted)?;
     let commit = commit()?;
     let figures = (group.run)(ground)?;
-    check(group, &figures)?;
+    check(&wanted, &figures)?;
     book.store(&figures, &commit, &jiff::Timestamp::now().to_string())?;
     println!("{}", table(&figures));
+    let lacking: Vec<&str> =
+        wanted.into_iter().filter(|name| figures.iter().all(|f| f.name != *name)).collect();
+    ensure!(lacking.is_empty(), "not measured: {}", lacking.join(", "));
     let missed: Vec<&str> =
         figures.iter().filter(|f| f.required.is_some_and(|r| !r.is_met(f))).map(|f| f.name).collect();
     ensure!(missed.is_empty(), "required limits were missed: {}", missed.join(", "));
     Ok(())
 }
 
-/// Checks that a group has returned all its figures and has measured all comparison values.
-fn check(group: &Group, figures: &[Figure]) -> Result<()> {
-    let named: BTreeSet<&str> = group.figures.iter().copied().collect();
-    let had: BTreeSet<&str> = figures.iter().map(|f| f.name).collect();
-    ensure!(named == had, "it measured {had:?}, not {named:?}");
+/// Checks that a group has returned only wanted figures and has measured all comparison values.
+fn check(wanted: &[&str], figures: &[Figure]) -> Result<()> {
     for figure in figures {
+        ensure!(wanted.contains(&figure.name), "it measured {}, which is not among {wanted:?}", figure.name);
         ensure!(!figure.samples.is_empty() && figure.value.is_finite(), "{} was not measured", figure.name);
         if let Some(anchor) = &figure.anchor {
             ensure!(
@@ -154,9 +163,10 @@ fn number(value: f64) -> String {
 mod tests {
     use super::*;
     use figures::Bound;
+    use std::collections::BTreeSet;
 
     fn group(figures: &'static [&'static str]) -> Group {
-        Group { name: "g", about: "", figures, run: |_| Ok(Vec::new()) }
+        Group { name: "g", about: "", figures, chosen_by: None, run: |_| Ok(Vec::new()) }
     }
 
     #[test]
@@ -177,14 +187,35 @@ mod tests {
     }
 
     #[test]
-    fn a_figure_too_few_and_an_anchor_that_did_not_run_fail_the_group() {
+    fn a_figure_too_many_and_an_anchor_that_did_not_run_fail_the_group() {
         let one = Figure::new("one", "s", 1.0, vec![1.0]);
-        assert!(check(&group(&["one"]), std::slice::from_ref(&one)).is_ok());
-        assert!(check(&group(&["one", "two"]), std::slice::from_ref(&one)).is_err());
-        assert!(check(&group(&["one"]), &[Figure::new("one", "s", 1.0, vec![])]).is_err());
+        assert!(check(&["one"], std::slice::from_ref(&one)).is_ok());
+        assert!(check(&["two"], std::slice::from_ref(&one)).is_err());
+        assert!(check(&["one"], &[Figure::new("one", "s", 1.0, vec![])]).is_err());
         let dead = one.with_baseline("etcd 3.4", 2.0, vec![]);
-        let error = check(&group(&["one"]), &[dead]).unwrap_err().to_string();
+        let error = check(&["one"], &[dead]).unwrap_err().to_string();
         assert!(error.contains("etcd 3.4 did not run"), "{error}");
+    }
+
+    #[test]
+    fn figures_are_chosen_by_name_and_an_unknown_one_is_refused() {
+        let three = group(&["one", "two", "three"]);
+        assert_eq!(three.figures_named("").unwrap(), ["one", "two", "three"]);
+        assert_eq!(three.figures_named("three, one").unwrap(), ["one", "three"]);
+        let error = three.figures_named("one,four").unwrap_err().to_string();
+        assert_eq!(error, "there is no figure `four`; there are: one, two, three");
+    }
+
+    #[test]
+    fn a_lacking_figure_fails_the_group_after_the_others_are_kept() {
+        let run = |_: &BenchEnvironment| Ok(vec![Figure::new("one", "s", 1.0, vec![1.0])]);
+        let group = Group { name: "g", about: "", figures: &["one", "two"], chosen_by: None, run };
+        let dir = tempfile::tempdir().unwrap();
+        let ground = BenchEnvironment { thermidor: "thermidor".into(), scratch: dir.path().to_owned() };
+        let error = run_group(&group, &ground, &Figures::of(dir.path())).unwrap_err();
+        assert_eq!(error.to_string(), "not measured: two");
+        let kept = std::fs::read_to_string(dir.path().join("figures.json")).unwrap();
+        assert!(kept.contains("\"one\""), "{kept}");
     }
 
     #[test]
@@ -192,7 +223,7 @@ mod tests {
         let run = |_: &BenchEnvironment| {
             Ok(vec![Figure::new("late", "s", 4.0, vec![4.0]).with_requirement(Bound::AtMost(3.5))])
         };
-        let group = Group { name: "g", about: "", figures: &["late"], run };
+        let group = Group { name: "g", about: "", figures: &["late"], chosen_by: None, run };
         let dir = tempfile::tempdir().unwrap();
         let ground = BenchEnvironment { thermidor: "thermidor".into(), scratch: dir.path().to_owned() };
         let error = run_group(&group, &ground, &Figures::of(dir.path())).unwrap_err();

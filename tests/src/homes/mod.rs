@@ -4,5 +4,6 @@ pub mod friends;
 pub mod mail_clients;
 pub mod packaged;
 pub mod recovery;
+pub mod thief;
 pub mod three_radiators;
 mod timeline;

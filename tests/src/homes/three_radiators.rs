@@ -43,6 +43,13 @@ fn yaml(address: &str, services: &str, volumes: &str) -> String {
     )
 }
 
+/// Whether every radiator is on and in sync and the service runs.
+pub fn is_healed(status: &Status) -> bool {
+    status.runs_on(SERVICE).is_some()
+        && RADIATORS.iter().all(|r| status.in_sync(r))
+        && RADIATORS.iter().all(|r| status.member(r).is_some_and(|m| m.state == "on" && m.votes))
+}
+
 impl RecordHome {
     /// Forms the home and waits until the service runs and is in sync everywhere.
     pub fn form(test: &str) -> Result<Self> {
@@ -89,17 +96,19 @@ impl RecordHome {
 
     /// Applies a home.yaml with another size of the volume.
     pub fn resize(&self, size: &str) -> Result<()> {
+        self.declare_changed("size: 256m", &format!("size: {size}"))
+    }
+
+    /// Applies a home.yaml in which one text is replaced by another.
+    pub fn declare_changed(&self, old: &str, new: &str) -> Result<()> {
         let text = yaml(&self.home.lab.floating().to_string(), "", "");
-        self.home.apply(&text.replace("size: 256m", &format!("size: {size}")))
+        ensure!(text.contains(old), "home.yaml has no `{old}`");
+        self.home.apply(&text.replace(old, new))
     }
 
     /// Waits until every radiator is on and in sync and the service runs.
     pub fn wait_until_healed(&self) -> Result<Status> {
-        self.home.wait(HEAL_S, "the home to heal", |s| {
-            s.runs_on(SERVICE).is_some()
-                && RADIATORS.iter().all(|r| s.in_sync(r))
-                && RADIATORS.iter().all(|r| s.member(r).is_some_and(|m| m.state == "on" && m.votes))
-        })
+        self.home.wait(HEAL_S, "the home to heal", is_healed)
     }
 
     pub fn radiator(&self, name: &str) -> Result<&Radiator> {

@@ -13,14 +13,12 @@ use thermidor_lab::Radiator;
 use thermidor_lab::command::{output, until};
 use thermidor_lab::home::Status;
 use thermidor_lab::radiator::ENGINE;
-use thermidor_lab::switch::{Port, address};
+use thermidor_lab::switch::{OTHER_PORT, Port, address};
 
 /// How long a command may take, s: longer than the home waits for a majority.
 const COMMAND_S: u64 = 20;
 /// Pause before something is tried again.
 const PAUSE: Duration = Duration::from_millis(200);
-/// A radiator's other address is that of a port so far above its own, where no machine is.
-const OTHER_PORT: Port = 50;
 const HOUR_S: i64 = 3_600;
 
 impl MailHome {
@@ -119,7 +117,7 @@ impl MailHome {
                 radiator.free_disk()?;
             }
             FaultKind::OtherAddress => {
-                let (first, other) = (radiator.address(), address(radiator.port() + OTHER_PORT));
+                let (first, other) = (radiator.address(), radiator.other_address());
                 radiator.change_address(first, other)?;
                 wait();
                 radiator.change_address(other, first)?;

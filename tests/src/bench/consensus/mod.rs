@@ -25,6 +25,7 @@ pub const GROUP: Group = Group {
         "put_throughput_100",
         "put_throughput_1000",
     ],
+    chosen_by: None,
     run: measure,
 };
 

@@ -21,6 +21,7 @@ pub const GROUP: Group = Group {
         "move_overhead_p50",
         "standby_loss_stall_max",
     ],
+    chosen_by: None,
     run: measure,
 };
 

@@ -16,6 +16,7 @@ pub const GROUP: Group = Group {
     name: "footprint",
     about: "resources of a radiator's daemon, guard and ingress, and false failovers in a busy home",
     figures: &["idle_rss", "loaded_rss", "idle_cpu", "idle_disk_writes", "false_failovers", "storm_gap"],
+    chosen_by: None,
     run: measure,
 };
 

@@ -21,6 +21,7 @@ pub const GROUP: Group = Group {
         "vault_rss",
         "recovery_seconds",
     ],
+    chosen_by: None,
     run: measure,
 };
 

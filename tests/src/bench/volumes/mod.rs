@@ -41,6 +41,7 @@ pub const GROUP: Group = Group {
         "volume_process_rss",
         "volume_cpu_per_gb",
     ],
+    chosen_by: None,
     run: measure,
 };
 

@@ -1,0 +1,69 @@
+//! A thief who has the files of a lab's radiator, and tries its keys at the others.
+
+use super::three_radiators::RecordHome;
+use anyhow::Result;
+use rustls::pki_types::ServerName;
+use rustls::{ClientConfig, ClientConnection, StreamOwned};
+use std::io::{ErrorKind, Read};
+use std::net::{IpAddr, SocketAddr, TcpStream};
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+use tempfile::TempDir;
+use thermidor_raft::Identity;
+
+/// A server that has not closed the connection after this time has accepted our certificate and waits for a request.
+pub const TAKEN_AFTER: Duration = Duration::from_millis(800);
+
+/// TLS settings with that radiator's files.
+fn shows(data: &Path) -> Result<Arc<ClientConfig>> {
+    let identity = Identity::load(data)?;
+    // Use the members from that disk, so that only the server can refuse the connection.
+    identity.follow_files(data)?;
+    Ok(identity.client_config()?)
+}
+
+/// Whether a server accepts our certificate.
+fn is_taken(config: &Arc<ClientConfig>, address: SocketAddr, patience: Duration) -> Result<bool> {
+    let name = ServerName::try_from(thermidor_raft::identity::SERVER_NAME)?;
+    let stream = TcpStream::connect_timeout(&address, Duration::from_secs(2))?;
+    stream.set_read_timeout(Some(patience))?;
+    let mut tls = StreamOwned::new(ClientConnection::new(config.clone(), name)?, stream);
+    match tls.read(&mut [0; 1]) {
+        Err(e) if matches!(e.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut) => Ok(true),
+        Ok(0) => Ok(false),
+        Ok(_) => anyhow::bail!("{address} sent data first"),
+        Err(e) => {
+            println!("{address}: {e}");
+            Ok(false)
+        }
+    }
+}
+
+/// Whether a radiator accepts a client with these files on each of these ports, from the household's network.
+/// A connection that is still open after `patience` counts as accepted.
+pub fn taken_at(
+    home: &RecordHome,
+    files: &Path,
+    name: &str,
+    ports: &[u16],
+    patience: Duration,
+) -> Result<Vec<bool>> {
+    let config = shows(files)?;
+    let ip = IpAddr::V4(home.radiator(name)?.address());
+    home.home
+        .lab
+        .as_client(|| ports.iter().map(|port| is_taken(&config, (ip, *port).into(), patience)).collect())?
+}
+
+/// Copies the files that a thief would use from a radiator's disk.
+pub fn copied(home: &RecordHome, name: &str) -> Result<TempDir> {
+    let (data, copy) = (home.radiator(name)?.paths()?.data, tempfile::tempdir()?);
+    std::fs::create_dir(copy.path().join("identity"))?;
+    for file in std::fs::read_dir(data.join("identity"))? {
+        let file = file?;
+        std::fs::copy(file.path(), copy.path().join("identity").join(file.file_name()))?;
+    }
+    std::fs::copy(data.join("members.json"), copy.path().join("members.json"))?;
+    Ok(copy)
+}
