@@ -13,6 +13,7 @@ use crate::paths::Paths;
 use clap::Subcommand;
 use serde::Serialize;
 use std::io::IsTerminal;
+use thermidor_backup::pairing::Code;
 use thermidor_model::name::HomeName;
 
 #[derive(Debug, Subcommand)]
@@ -150,6 +151,14 @@ fn accept(
     name: Option<HomeName>,
     yes: bool,
 ) -> Result<(), CommandError> {
+    if Code::read(&code).is_err()
+        && let Some((last, others)) = addresses.split_last()
+        && Code::read(last).is_ok()
+    {
+        let addresses = [std::slice::from_ref(&code), others].concat().join(" ");
+        return Err(CommandError::new("the code and the address are swapped: the code comes first")
+            .with_hint(format!("run `thermidor friend accept {last} {addresses}`")));
+    }
     let met: PairedHome = client::ask_for(paths, &Request::AcceptFriend { code, addresses, name })?;
     if met.addresses.is_empty() {
         eprintln!(

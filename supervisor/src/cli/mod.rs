@@ -227,6 +227,18 @@ enum CliCommand {
         /// Temperature in °C, such as 20.5, or `yaml`.
         celsius: String,
     },
+    /// Point to `service stop`.
+    #[command(hide = true)]
+    Stop {
+        /// Name of the service.
+        name: Option<String>,
+    },
+    /// Point to `service start`.
+    #[command(hide = true)]
+    Start {
+        /// Name of the service.
+        name: Option<String>,
+    },
     /// Run this radiator's daemon.
     Run(processes::RunArgs),
     /// Run the guard, which stops this radiator's services when their lease ends.
@@ -462,6 +474,8 @@ fn run(paths: &Paths, verb: CliCommand) -> Result<(), CommandError> {
         CliCommand::Service { verb: ServiceCommand::Start { name } } => {
             service_control::set_stopped(paths, name, false)
         }
+        CliCommand::Stop { name } => Err(service_control::misplaced_verb("stop", name.as_deref())),
+        CliCommand::Start { name } => Err(service_control::misplaced_verb("start", name.as_deref())),
         CliCommand::Volume { verb } => volume(paths, verb),
         CliCommand::Backup { verb } => backup::main(paths, verb),
         CliCommand::Secret { verb } => secret(paths, verb),
