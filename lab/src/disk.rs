@@ -45,11 +45,13 @@ impl Radiator {
         ))
     }
 
-    /// Creates empty files on its own disk until only so many more fit.
+    /// Creates empty files on its own disk until only so many more fit, give or take what others create and delete
+    /// meanwhile.
     pub fn use_up_files_except(&self, free_files: u64) -> Result<(), LabError> {
         self.add_ballast(&format!(
             "mkdir $THERMIDOR_DATA/ballast && cd $THERMIDOR_DATA/ballast && \
-             seq $(($(df --output=iavail . | tail -1) - {free_files})) | xargs touch"
+             seq $(($(df --output=iavail . | tail -1) - {free_files})) | xargs touch 2>/dev/null; \
+             [ $(df --output=iavail . | tail -1) -le $(({free_files} + 100)) ]"
         ))
     }
 

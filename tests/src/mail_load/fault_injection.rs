@@ -1,7 +1,7 @@
 //! Causes the faults in a home that runs mail, and ends them.
 
 use super::faults::{CutDirection, Fault, FaultKind, Process, RadiatorRole};
-use super::home::{HEAL, MailHome, RADIATORS, SERVICE};
+use super::home::{HEAL, MailHome, RADIATORS, SECOND_VOLUME, SERVICE};
 use anyhow::{Context, Result, anyhow, ensure};
 use rustix::io::Errno;
 use rustix::process::{Pid, Signal, kill_process};
@@ -19,6 +19,8 @@ use thermidor_lab::switch::{OTHER_PORT, Port, address};
 const COMMAND_S: u64 = 20;
 /// Pause before something is tried again.
 const PAUSE: Duration = Duration::from_millis(200);
+/// How many of its packets a bad line loses, %.
+const BAD_LINE_LOSS: u8 = 30;
 const HOUR_S: i64 = 3_600;
 
 impl MailHome {
@@ -91,6 +93,35 @@ impl MailHome {
                 }
                 wait();
                 self.lab().heal()?;
+            }
+            FaultKind::BadLine => {
+                self.lab().drop_percent(name, BAD_LINE_LOSS)?;
+                wait();
+                self.lab().drop_percent(name, 0)?;
+            }
+            FaultKind::HungEngine => {
+                let pids = self.processes(radiator, Process::Engine)?;
+                signal(&pids, Signal::STOP)?;
+                let has_moved = |s: &Status| s.runs_on(SERVICE).is_some_and(|now| now != name);
+                self.wait("mail on another radiator", has_moved)?;
+                signal(&pids, Signal::CONT)?;
+            }
+            FaultKind::NoRoomForFiles => {
+                radiator.use_up_files_except(0)?;
+                wait();
+                radiator.free_disk()?;
+            }
+            FaultKind::CommentOut => {
+                self.declare(None)?;
+                wait();
+                self.declare(Some(SERVICE))?;
+                self.wait("mail to be back", |s| s.runs_on(SERVICE).is_some())?;
+            }
+            FaultKind::SecondVolume => {
+                self.add_second_volume()?;
+                wait();
+                self.declare(Some(SERVICE))?;
+                run_until_accepted(radiator, &["volume", "rm", SECOND_VOLUME, "--yes"])?;
             }
             FaultKind::Unplug => {
                 radiator.power_off()?;

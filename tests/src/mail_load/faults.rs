@@ -65,14 +65,20 @@ pub enum FaultKind {
     ClosedLid,
     /// A radiator is cut off.
     Cut(CutDirection),
+    /// A radiator loses many of the packets that it sends, as with bad Wi-Fi.
+    BadLine,
     /// A radiator loses its power. Data that the kernel had not written to the disk is lost.
     Unplug,
     /// All radiators lose their power at once.
     Blackout,
     /// The container engine is stopped with its containers and started again, as for an upgrade.
     RestartEngine,
+    /// The container engine hangs until the home has moved mail away from it.
+    HungEngine,
     /// A radiator's disk is full.
     FullDisk,
+    /// A radiator's disk has no room for more files.
+    NoRoomForFiles,
     /// The router gives a radiator another address, and later the first one again.
     OtherAddress,
     /// A new router gives all radiators other addresses at once, and later the first ones again.
@@ -83,6 +89,10 @@ pub enum FaultKind {
     TakenPort,
     /// Mail gets another name in home.yaml, and later the first one again.
     Rename,
+    /// Mail is commented out in home.yaml, and in again later.
+    CommentOut,
+    /// Mail gets a second volume, which is later taken away and deleted.
+    SecondVolume,
     /// A radiator's wall clock is ahead by so many hours.
     WrongClock(i64),
     /// A process has a folder of the mail's volume open while the mail has to leave that radiator.
@@ -96,7 +106,7 @@ pub enum FaultKind {
 }
 
 /// The kinds in one round of the deck.
-const KINDS: [FaultKind; 35] = [
+const KINDS: [FaultKind; 39] = [
     FaultKind::Kill(Process::Daemon),
     FaultKind::Kill(Process::Guard),
     FaultKind::Kill(Process::Ingress),
@@ -116,15 +126,19 @@ const KINDS: [FaultKind; 35] = [
     FaultKind::Cut(CutDirection::Both),
     FaultKind::Cut(CutDirection::Mute),
     FaultKind::Cut(CutDirection::Deaf),
+    FaultKind::BadLine,
     FaultKind::Unplug,
     FaultKind::Blackout,
     FaultKind::RestartEngine,
     FaultKind::FullDisk,
+    FaultKind::NoRoomForFiles,
     FaultKind::OtherAddress,
     FaultKind::NewRouter,
     FaultKind::OlderDisk,
     FaultKind::TakenPort,
     FaultKind::Rename,
+    FaultKind::CommentOut,
+    FaultKind::SecondVolume,
     FaultKind::WrongClock(7),
     FaultKind::WrongClock(FIVE_YEARS_H),
     FaultKind::WrongClock(-FIVE_YEARS_H),
@@ -134,17 +148,21 @@ const KINDS: [FaultKind; 35] = [
     FaultKind::OffAndOn,
 ];
 
+/// A hung engine takes over a minute, so only one of so many rounds has it, beginning with the first.
+const HUNG_ENGINE_EVERY: u64 = 5;
+
 impl FaultKind {
     /// How long it lasts, ms.
     fn lasts_ms(self) -> Range<u64> {
         match self {
-            Self::Kill(_) | Self::Move => 0..1,
+            Self::Kill(_) | Self::Move | Self::HungEngine => 0..1,
             Self::Stop(Process::Engine) => 2_000..10_000,
             Self::NewRouter | Self::Rename | Self::OlderDisk | Self::TakenPort => 1_000..4_000,
+            Self::CommentOut | Self::SecondVolume => 1_000..4_000,
             Self::Stop(_) | Self::Freeze => 100..3_000,
             Self::Blackout => 500..2_000,
             Self::Unplug => 500..4_000,
-            Self::Cut(_) => 500..8_000,
+            Self::Cut(_) | Self::BadLine | Self::NoRoomForFiles => 500..8_000,
             Self::FullDisk | Self::WrongClock(_) | Self::OpenFile | Self::RestartService => 2_000..10_000,
             Self::ClosedLid | Self::RestartEngine | Self::OtherAddress | Self::OffAndOn => 3_000..20_000,
         }
@@ -158,13 +176,14 @@ impl FaultKind {
     /// How many radiators have no vote or no current copy of the mail meanwhile.
     fn taken(self) -> usize {
         match self {
-            // Nothing happens beside a renaming, since the other faults know mail by its name.
-            Self::Blackout | Self::NewRouter | Self::Rename => 3,
+            // Nothing happens beside a change of home.yaml, since the other faults know mail by what is declared.
+            Self::Blackout | Self::NewRouter | Self::Rename | Self::CommentOut | Self::SecondVolume => 3,
             Self::Kill(process) | Self::Stop(process) => {
                 usize::from(matches!(process, Process::Daemon | Process::Volume | Process::All))
             }
             Self::Freeze | Self::ClosedLid | Self::Cut(_) | Self::Unplug => 1,
             Self::FullDisk | Self::OtherAddress | Self::OpenFile | Self::OlderDisk => 1,
+            Self::BadLine | Self::NoRoomForFiles | Self::HungEngine => 1,
             Self::RestartEngine | Self::WrongClock(_) | Self::RestartService => 0,
             Self::Move | Self::OffAndOn | Self::TakenPort => 0,
         }
@@ -176,6 +195,7 @@ impl FaultKind {
             Self::Kill(Process::Container | Process::Postfix | Process::Dovecot) | Self::OpenFile => {
                 &[Active]
             }
+            Self::HungEngine => &[Active],
             Self::Move => &[Standby],
             // The active one is chosen most often, since it has the most to lose.
             _ => &[Active, Active, Leader, Standby],
@@ -202,6 +222,11 @@ impl fmt::Display for FaultKind {
             Self::Freeze => "freeze radiator".into(),
             Self::ClosedLid => "closed lid".into(),
             Self::Cut(direction) => format!("cut {direction:?}").to_lowercase(),
+            Self::BadLine => "bad line".into(),
+            Self::HungEngine => "hung engine".into(),
+            Self::NoRoomForFiles => "no room for files".into(),
+            Self::CommentOut => "comment out".into(),
+            Self::SecondVolume => "second volume".into(),
             Self::Unplug => "unplug".into(),
             Self::Blackout => "blackout".into(),
             Self::RestartEngine => "restart engine".into(),
@@ -242,11 +267,12 @@ impl fmt::Display for Fault {
 pub struct Faults {
     rng: StdRng,
     deck: Vec<FaultKind>,
+    rounds: u64,
 }
 
 impl Faults {
     pub fn from_seed(seed: u64) -> Self {
-        Self { rng: StdRng::seed_from_u64(seed), deck: Vec::new() }
+        Self { rng: StdRng::seed_from_u64(seed), deck: Vec::new(), rounds: 0 }
     }
 }
 
@@ -256,6 +282,10 @@ impl Iterator for Faults {
     fn next(&mut self) -> Option<Vec<Fault>> {
         if self.deck.is_empty() {
             self.deck.extend(KINDS);
+            if self.rounds.is_multiple_of(HUNG_ENGINE_EVERY) {
+                self.deck.push(FaultKind::HungEngine);
+            }
+            self.rounds += 1;
             self.deck.shuffle(&mut self.rng);
         }
         let mut drawn: Vec<Fault> = Vec::new();
@@ -288,9 +318,9 @@ mod tests {
 
     #[test]
     fn every_kind_comes_before_any_comes_again() {
-        let faults = Faults::from_seed(3).flatten().take(KINDS.len());
+        let faults = Faults::from_seed(3).flatten().take(KINDS.len() + 1);
         let kinds: BTreeSet<String> = faults.map(|fault| fault.kind.to_string()).collect();
-        assert_eq!(kinds.len(), KINDS.len(), "{kinds:?}");
+        assert_eq!(kinds.len(), KINDS.len() + 1, "{kinds:?}");
     }
 
     #[test]

@@ -16,6 +16,7 @@ use thermidor_lab::home_images;
 
 pub const RADIATORS: [&str; 3] = ["salon", "bureau", "ballon"];
 pub const SERVICE: &str = "mail";
+pub const SECOND_VOLUME: &str = "second";
 /// How long a home may take until it is whole again by itself, once all faults have ended.
 pub const HEAL: Duration = Duration::from_secs(120);
 /// How long listing all mailboxes may take, including refused sessions.
@@ -71,8 +72,19 @@ impl MailHome {
     }
 
     /// Declares mail under this name, or only its volume.
-    fn declare(&self, service: Option<&str>) -> Result<()> {
+    pub(super) fn declare(&self, service: Option<&str>) -> Result<()> {
         self.home.apply(&yaml(&self.home.lab.floating().to_string(), service))
+    }
+
+    /// Gives mail another volume beside its own, and waits until the home is whole with it.
+    pub(super) fn add_second_volume(&self) -> Result<()> {
+        let mounts = format!(":/srv/mail\", \"{SECOND_VOLUME}:/srv/second\"");
+        let declared =
+            yaml(&self.home.lab.floating().to_string(), Some(SERVICE)).replace(":/srv/mail\"", &mounts);
+        self.home
+            .apply(&format!("{declared}  {SECOND_VOLUME}: {{ size: 16m, replicas: 3, durability: 2 }}\n"))?;
+        self.wait("the second volume", |s| s.volumes.len() == 2)?;
+        self.wait_until_healed().map(drop)
     }
 
     /// Waits until mail runs under another name.
