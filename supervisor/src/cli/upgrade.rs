@@ -54,7 +54,7 @@ struct UpgradedMember<'a> {
 pub fn main(paths: &Paths, args: &UpgradeArgs) -> Result<(), CommandError> {
     let patience = Duration::from_secs(duration_s(&args.timeout)?);
     let packages = read_packages(&args.packages)?;
-    let (home, mut steps) = survey(paths, &packages, patience)?;
+    let (home, mut steps) = survey(paths, &packages, patience, args.force)?;
     steps.iter().for_each(|(member, action)| println!("{}: {}", member.name, action.describe()));
     refuse_if_blocked(&steps, args.force)?;
     if args.dry_run {
@@ -72,7 +72,7 @@ pub fn main(paths: &Paths, args: &UpgradeArgs) -> Result<(), CommandError> {
             Some((member, UpgradeAction::Wait(_))) => member.wait_for_installer()?,
             Some((member, _)) => member.restart_outdated()?,
         }
-        (_, steps) = survey(paths, &packages, patience)?;
+        (_, steps) = survey(paths, &packages, patience, args.force)?;
         refuse_if_blocked(&steps, args.force)?;
     }
     ensure_none_left_out(&steps)?;
@@ -90,6 +90,7 @@ fn survey<'a>(
     paths: &'a Paths,
     packages: &'a [PackageFile],
     patience: Duration,
+    force: bool,
 ) -> Result<(HomeStatus, UpgradeSteps<'a>), CommandError> {
     let home: HomeStatus = client::ask_for(paths, &Request::Status)?;
     if !home.quorum {
@@ -100,7 +101,7 @@ fn survey<'a>(
     for name in plan::order(&home) {
         let member = UpgradedMember { paths, name: name.parse().map_err(refused)?, patience };
         let action = match member.ask(UpgradeStep::Inspect) {
-            Ok(software) => plan::action(software, packages),
+            Ok(software) => plan::action(software, packages, force),
             Err(e) => plan::without_answer(&home, name, e.text),
         };
         refuse_downgrade(name, &action)?;
@@ -125,8 +126,8 @@ fn refuse_if_blocked(steps: &UpgradeSteps<'_>, force: bool) -> Result<(), Comman
         Some((member, UpgradeAction::Block(why))) if !force => {
             let name = &member.name;
             Err(CommandError::new(format!("no further member is upgraded, because of {name}: {why}")).with_hint(format!(
-                "if {name} is trying a new version, wait until it has put the previous one back. `--force` upgrades the \
-                 others anyway; a version that fails then stops the home for some minutes"
+                "if {name} is trying a new version, wait until it has put the previous one back. `--force` goes on \
+                 anyway; a version that fails then stops the home for some minutes"
             )))
         }
         _ => Ok(()),

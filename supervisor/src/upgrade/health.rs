@@ -1,7 +1,7 @@
 //! Whether a member is healthy after an upgrade: everything that worked before works again. What was broken before
 //! does not count against a new version, which may be the one that fixes it.
 
-use crate::api::status::HomeStatus;
+use crate::api::status::{HomeStatus, ServiceLine};
 use crate::api::upgrade::Software;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
@@ -66,10 +66,16 @@ impl MemberHealth {
         if let Some(volume) = self.replicas.difference(&now.replicas).find(has_replica) {
             return Some(format!("its replica of {volume} is not in sync"));
         }
-        let is_declared = |name: &&String| home.services.iter().any(|service| service.name == **name);
-        let service = self.services.difference(&now.services).find(is_declared)?;
+        let should_run =
+            |name: &&String| home.services.iter().any(|s| s.name == **name && !is_stopped_by_command(s));
+        let service = self.services.difference(&now.services).find(should_run)?;
         Some(format!("{service} does not run"))
     }
+}
+
+/// Only the leader's sentence says that, in every version.
+fn is_stopped_by_command(service: &ServiceLine) -> bool {
+    service.reason.contains("was stopped by command")
 }
 
 /// How many bytes the resyncs of a member's replicas still have to copy.
@@ -81,7 +87,9 @@ pub fn bytes_behind(home: &HomeStatus, member: &str) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use thermidor_model::testing::serving_home;
+    use thermidor_model::placement::{Now, plan};
+    use thermidor_model::telemetry::Observed;
+    use thermidor_model::testing::{mail, serving_home};
 
     fn healthy() -> HomeStatus {
         let mut home = HomeStatus::of(&serving_home(3, 1), None);
@@ -138,5 +146,21 @@ mod tests {
         assert_eq!(after(|home| home.radiators[1].state = "silent".into()), None);
         assert_eq!(after(|home| home.services.clear()), None);
         assert_eq!(after(|home| home.volumes.clear()), None);
+    }
+
+    #[test]
+    fn a_service_that_was_stopped_by_command_does_not_count() {
+        let mut state = serving_home(3, 1);
+        state.overrides.stopped.insert(mail());
+        let observed = Observed { leader: 1, ..Observed::default() };
+        for (active, word) in [(Some(1), "stops"), (None, "down")] {
+            state.services.get_mut(&mail()).unwrap().active = active;
+            let planned = plan(&state, &observed, Now { unix_ms: 0, minute_of_day: 0 });
+            let stopped = after(|home| {
+                home.services[0].state = word.into();
+                home.services[0].reason.clone_from(&planned.reasons[&mail()].sentence);
+            });
+            assert_eq!(stopped, None, "{word}");
+        }
     }
 }

@@ -41,18 +41,29 @@ pub fn without_answer<'a>(home: &HomeStatus, member: &str, why: String) -> Upgra
     }
 }
 
+/// Why the last installation failed, if the previous version is not back. Where it is back and was not healthy either,
+/// the cause may have been something else.
+fn failure_without_rollback<'a>(software: &'a Software, packages: &[PackageFile]) -> Option<&'a str> {
+    let Installation { version, previous, stage } = software.installation.as_ref()?;
+    let InstallationStage::Failed { why, .. } = stage else { return None };
+    let is_back = software
+        .package
+        .as_ref()
+        .is_some_and(|p| p.complete && p.version == *previous && p.version != *version);
+    (!is_back && packages.iter().any(|new| new.version == *version)).then_some(why.as_str())
+}
+
 /// What to do with a member. All packages have the same version.
-pub fn action(software: Software, packages: &[PackageFile]) -> UpgradeAction<'_> {
-    match software.installation {
-        Some(running) if !running.is_over() => return UpgradeAction::Wait(running),
-        Some(Installation { version, stage: InstallationStage::Failed { why, .. }, .. })
-            if packages.iter().any(|new| new.version == version) =>
-        {
-            return UpgradeAction::Block(format!("this version has failed there ({why})"));
-        }
-        _ => {}
+pub fn action(software: Software, packages: &[PackageFile], force: bool) -> UpgradeAction<'_> {
+    if let Some(running) = software.installation.as_ref().filter(|last| !last.is_over()) {
+        return UpgradeAction::Wait(running.clone());
     }
-    let is_wanted = |new: &PackageFile| software.package.as_ref().is_none_or(|p| p.version != new.version);
+    let has_failed = match failure_without_rollback(&software, packages) {
+        Some(why) if !force => return UpgradeAction::Block(format!("this version has failed there ({why})")),
+        failure => failure.is_some(),
+    };
+    let is_wanted =
+        |new: &PackageFile| has_failed || software.package.as_ref().is_none_or(|p| p.version != new.version);
     if !packages.iter().any(is_wanted) {
         return match software.outdated.is_empty() {
             true => UpgradeAction::UpToDate,
@@ -122,8 +133,8 @@ mod tests {
     fn each_member_gets_the_package_of_its_architecture_or_a_reason() {
         let both = [package("amd64"), package("arm64")];
         let install = UpgradeAction::Install { package: &both[1], previous: "1".into() };
-        assert_eq!(action(software("1", "arm64"), &both), install);
-        let words = |software| action(software, &both[..1]).describe();
+        assert_eq!(action(software("1", "arm64"), &both, false), install);
+        let words = |software| action(software, &both[..1], false).describe();
         assert_eq!(
             words(software("1", "arm64")),
             "left out: it needs the package for arm64: give that file too"
@@ -141,10 +152,10 @@ mod tests {
         let mut running =
             Installation { version: "2".into(), previous: "1".into(), stage: InstallationStage::Installing };
         let on_trial = Software { installation: Some(running.clone()), ..software("2", "amd64") };
-        assert_eq!(action(on_trial, &packages), UpgradeAction::Wait(running.clone()));
+        assert_eq!(action(on_trial, &packages, false), UpgradeAction::Wait(running.clone()));
         running.stage = InstallationStage::RolledBack { why: "x".into() };
         let failed_before = Software { installation: Some(running), ..software("1", "amd64") };
-        assert_eq!(action(failed_before, &packages).describe(), "1 -> 2");
+        assert_eq!(action(failed_before, &packages, false).describe(), "1 -> 2");
     }
 
     #[test]
@@ -157,15 +168,33 @@ mod tests {
         let stage = InstallationStage::Failed { why: "x".into(), rollback: "y".into() };
         let installation = Some(Installation { version: "2".into(), previous: "1".into(), stage });
         let failed = Software { installation, ..software("2", "amd64") };
-        assert!(matches!(action(failed.clone(), &[package("amd64")]), UpgradeAction::Block(_)));
+        assert!(matches!(action(failed.clone(), &[package("amd64")], false), UpgradeAction::Block(_)));
         let fixed = [PackageFile { version: "3".into(), ..package("amd64") }];
-        assert_eq!(action(failed, &fixed).describe(), "2 -> 3");
+        assert_eq!(action(failed, &fixed, false).describe(), "2 -> 3");
     }
 
     #[test]
     fn without_a_package_only_outdated_processes_restart() {
         let outdated = Software { outdated: vec!["the guard".into(), "mail".into()], ..Software::default() };
-        assert_eq!(action(outdated, &[]).describe(), "restart the guard, mail");
-        assert_eq!(action(software("1", "amd64"), &[]), UpgradeAction::UpToDate);
+        assert_eq!(action(outdated, &[], false).describe(), "restart the guard, mail");
+        assert_eq!(action(software("1", "amd64"), &[], false), UpgradeAction::UpToDate);
+    }
+
+    #[test]
+    fn a_failed_version_is_tried_again_once_the_previous_one_is_back_or_by_force() {
+        let packages = [package("amd64")];
+        let words = |previous: &str, installed: &str, complete: bool, force: bool| {
+            let stage = InstallationStage::Failed { why: "x".into(), rollback: "x".into() };
+            let installation = Some(Installation { version: "2".into(), previous: previous.into(), stage });
+            let mut failed = Software { installation, ..software(installed, "amd64") };
+            failed.package.as_mut().unwrap().complete = complete;
+            action(failed, &packages, force).describe()
+        };
+        let blocked = "left out: this version has failed there (x)";
+        assert_eq!(words("1", "1", true, false), "1 -> 2");
+        assert_eq!(words("1", "1", false, false), blocked);
+        assert_eq!(words("1", "1", false, true), "1 -> 2");
+        assert_eq!(words("1", "2", true, true), "2 -> 2");
+        assert_eq!(words("2", "2", true, false), blocked, "the forced attempt has failed too");
     }
 }
