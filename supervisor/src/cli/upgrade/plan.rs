@@ -22,12 +22,14 @@ pub enum UpgradeAction<'a> {
 }
 
 /// The members, those without services first: a version that does not work shows that where it does the least harm.
+/// A sole voter comes last, because no service runs anywhere without its daemon.
 pub fn order(home: &HomeStatus) -> Vec<&str> {
     let mut names: Vec<&str> =
         home.radiators.iter().filter(|r| r.address.is_some()).map(|r| r.name.as_str()).collect();
+    let voters: Vec<&str> = home.radiators.iter().filter(|r| r.votes).map(|r| r.name.as_str()).collect();
     names.sort_by_key(|name| {
         let services = home.services.iter().filter(|service| service.active.as_deref() == Some(name));
-        (services.count(), home.leader.as_deref() == Some(name))
+        (voters == [*name], services.count(), home.leader.as_deref() == Some(name))
     });
     names
 }
@@ -127,6 +129,14 @@ mod tests {
         let mut home = HomeStatus::of(&serving_home(3, 1), None);
         home.leader = Some("bureau".into());
         assert_eq!(order(&home), ["cave", "bureau", "salon"]);
+    }
+
+    #[test]
+    fn a_sole_voter_comes_last_although_the_services_run_elsewhere() {
+        let mut home = HomeStatus::of(&serving_home(2, 1), None);
+        home.radiators.iter_mut().for_each(|radiator| radiator.votes = radiator.name == "bureau");
+        home.leader = Some("bureau".into());
+        assert_eq!(order(&home), ["salon", "bureau"]);
     }
 
     #[test]
