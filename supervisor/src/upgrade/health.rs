@@ -4,7 +4,7 @@
 use crate::api::status::{HomeStatus, ServiceLine};
 use crate::api::upgrade::Software;
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// What works, as one member sees it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -47,17 +47,44 @@ impl MemberHealth {
         }
     }
 
-    /// The first thing that worked then and does not work now.
-    pub fn regression(&self, software: &Software, home: &HomeStatus, member: &str) -> Option<String> {
-        let now = Self::of(software, home, member);
+    /// The same as [`Self::regression`], without replicas and services.
+    fn member_regression(&self, now: &Self) -> Option<String> {
         if let Some(process) = self.processes.difference(&now.processes).next() {
             return Some(format!("its {process} does not run"));
         }
         if self.quorum && !now.quorum {
             return Some("it does not reach the home's leader".into());
         }
-        if self.reports && !now.reports {
-            return Some("it does not report to the home's leader".into());
+        (self.reports && !now.reports).then(|| "it does not report to the home's leader".into())
+    }
+
+    /// How many bytes each replica lacks that was in sync then and is not now, by volume. Empty while the member has a
+    /// problem that no resync mends.
+    pub fn awaited_bytes(
+        &self,
+        software: &Software,
+        home: &HomeStatus,
+        member: &str,
+    ) -> BTreeMap<String, u64> {
+        let now = Self::of(software, home, member);
+        if self.member_regression(&now).is_some() {
+            return BTreeMap::new();
+        }
+        let awaited = &self.replicas - &now.replicas;
+        let volumes = home.volumes.iter().filter(|volume| awaited.contains(&volume.name));
+        volumes
+            .filter_map(|volume| {
+                let replica = volume.replicas.iter().find(|r| r.radiator == member && r.behind_bytes > 0)?;
+                Some((volume.name.clone(), replica.behind_bytes))
+            })
+            .collect()
+    }
+
+    /// The first thing that worked then and does not work now.
+    pub fn regression(&self, software: &Software, home: &HomeStatus, member: &str) -> Option<String> {
+        let now = Self::of(software, home, member);
+        if let Some(problem) = self.member_regression(&now) {
+            return Some(problem);
         }
         let has_replica = |name: &&String| {
             let volume = home.volumes.iter().find(|volume| volume.name == **name);
@@ -78,10 +105,28 @@ fn is_stopped_by_command(service: &ServiceLine) -> bool {
     service.reason.contains("was stopped by command")
 }
 
-/// How many bytes the resyncs of a member's replicas still have to copy.
-pub fn bytes_behind(home: &HomeStatus, member: &str) -> u64 {
-    let replicas = home.volumes.iter().flat_map(|volume| &volume.replicas);
-    replicas.filter(|r| r.radiator == member).map(|r| r.behind_bytes).sum()
+/// The closest that a member has come to being healthy. What only goes back and forth is no progress.
+#[derive(Debug, Default)]
+pub struct BestSoFar {
+    outdated: Option<usize>,
+    awaited_bytes: BTreeMap<String, u64>,
+}
+
+impl BestSoFar {
+    /// Takes the number of outdated processes and [`MemberHealth::awaited_bytes`]; returns whether that is a step forward.
+    pub fn improve(&mut self, outdated: usize, awaited_bytes: BTreeMap<String, u64>) -> bool {
+        let mut is_better = self.outdated.is_none_or(|fewest| outdated < fewest);
+        if is_better {
+            // Each restart may begin another resync.
+            *self = Self { outdated: Some(outdated), ..Self::default() };
+        }
+        for (volume, bytes) in awaited_bytes {
+            let lowest = self.awaited_bytes.entry(volume).or_insert(bytes);
+            is_better |= bytes < *lowest;
+            *lowest = bytes.min(*lowest);
+        }
+        is_better
+    }
 }
 
 #[cfg(test)]
@@ -162,5 +207,29 @@ mod tests {
             });
             assert_eq!(stopped, None, "{word}");
         }
+    }
+
+    #[test]
+    fn a_resync_that_begins_again_and_again_makes_no_progress() {
+        let mut best = BestSoFar::default();
+        let mut improve =
+            |outdated: usize, bytes: u64| best.improve(outdated, [("box".to_owned(), bytes)].into());
+        let steps = [90, 50, 90, 70, 50, 40].map(|bytes| improve(1, bytes));
+        assert_eq!(steps, [true, true, false, false, false, true]);
+        assert_eq!([90, 70].map(|bytes| improve(0, bytes)), [true, true], "another process has restarted");
+    }
+
+    #[test]
+    fn only_a_resync_that_the_member_waits_for_gives_it_more_time() {
+        let (software, mut resyncing) = (Software::default(), healthy());
+        resyncing.volumes[0].replicas[0].in_sync = false;
+        resyncing.volumes[0].replicas[0].behind_bytes = 7;
+        let awaited = |then: &HomeStatus, now: &HomeStatus| {
+            MemberHealth::of(&software, then, "salon").awaited_bytes(&software, now, "salon")
+        };
+        assert_eq!(awaited(&healthy(), &resyncing), BTreeMap::from([("box".to_owned(), 7)]));
+        assert!(awaited(&resyncing, &resyncing).is_empty(), "it was behind before");
+        resyncing.radiators[0].state = "silent".into();
+        assert!(awaited(&healthy(), &resyncing).is_empty(), "no resync mends that");
     }
 }

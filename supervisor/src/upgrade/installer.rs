@@ -1,7 +1,7 @@
 //! The process that installs a package and watches the new version. It runs the previous program, apart from the
 //! daemon, so it can put that back whatever the new one does, and whether or not the command still waits.
 
-use super::health::{MemberHealth, bytes_behind};
+use super::health::{BestSoFar, MemberHealth};
 use super::record::{self, InstallationRecord};
 use super::{boot_unit, dpkg};
 use crate::api::status::HomeStatus;
@@ -179,7 +179,7 @@ impl Installer<'_> {
     /// version gets a further process only while all else works; the previous one gets all, since any may be the fault.
     fn wait_until_healthy(&self, before: &MemberHealth) -> Result<()> {
         let patience = Duration::from_secs(self.record.patience_s);
-        let (mut progress, mut behind, mut outdated) = (Instant::now(), None, usize::MAX);
+        let (mut progress, mut best) = (Instant::now(), BestSoFar::default());
         let mut healthy: Option<(BTreeMap<String, i32>, Instant)> = None;
         let is_on_trial = self.record.installation.stage == InstallationStage::Installing;
         loop {
@@ -188,13 +188,11 @@ impl Installer<'_> {
                 Err(e) => Some(format!("its daemon does not work: {e}")),
                 Ok((software, home)) => {
                     // Time counts from the last step forward: a resync or a service's stop may take long.
-                    let now_behind = bytes_behind(&home, self.member);
-                    if behind.replace(now_behind).is_some_and(|was| now_behind > 0 && now_behind < was)
-                        || software.outdated.len() < outdated
+                    if best
+                        .improve(software.outdated.len(), before.awaited_bytes(&software, &home, self.member))
                     {
                         progress = Instant::now();
                     }
-                    outdated = outdated.min(software.outdated.len());
                     let problem = match before.regression(&software, &home, self.member) {
                         Some(problem) if is_on_trial => Some(problem),
                         problem => self.restart_next(&software).or(problem),
