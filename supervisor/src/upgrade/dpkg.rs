@@ -2,6 +2,7 @@
 
 use crate::api::upgrade::InstalledPackage;
 use anyhow::{Context as _, Result, bail, ensure};
+use std::ffi::OsStr;
 use std::fs::{self, File, Permissions};
 use std::io::ErrorKind;
 use std::os::unix::fs::PermissionsExt;
@@ -13,6 +14,9 @@ const NAME: &str = "thermidor";
 
 /// Where the package puts the program.
 pub const PROGRAM: &str = "/usr/bin/thermidor";
+
+/// Where dpkg notes the steps of a run until that is over.
+const JOURNAL: &str = "/var/lib/dpkg/updates";
 
 /// How long apt or dpkg may run, with the wait for another one: the package's scripts wait for the daemon.
 const RUN_MAX: &str = "15m";
@@ -103,6 +107,10 @@ pub fn is_older(version: &str, than: &str) -> Result<bool> {
 
 /// Installs a package with what it depends on, and removes nothing.
 pub fn install(package: &Path) -> Result<()> {
+    // apt refuses to work after an interrupted dpkg, and can't reinstall a package that is not configured.
+    if has_entries(Path::new(JOURNAL)) || installed()?.is_some_and(|present| !present.complete) {
+        configure_pending();
+    }
     let mut apt = Command::new("timeout");
     apt.args(["--kill-after=10", RUN_MAX, "apt-get", "install", "--yes", "--quiet", "--reinstall"]);
     apt.args(["--no-install-recommends", "--no-remove"]);
@@ -113,10 +121,30 @@ pub fn install(package: &Path) -> Result<()> {
 
 /// Installs a package whose dependencies are there. Unlike apt, dpkg does that after an interrupted run too.
 pub fn reinstall(package: &Path) -> Result<()> {
+    run_when_unlocked(&[OsStr::new("--install"), package.as_os_str()])
+}
+
+/// Waits for an apt or dpkg that runs, and finishes what an interrupted one has left. Changed configuration files stay.
+/// A failure is only logged: the next installation may mend its cause, or else names it.
+pub fn configure_pending() {
+    let arguments = ["--force-confdef", "--force-confold", "--configure", "--pending"];
+    if let Err(e) = run_when_unlocked(&arguments.map(OsStr::new)) {
+        tracing::warn!("dpkg can't finish an interrupted run: {e:#}");
+    }
+}
+
+/// Whether dpkg's journal has entries. As for apt, those are the files whose name is a number.
+fn has_entries(journal: &Path) -> bool {
+    let mut files = fs::read_dir(journal).into_iter().flatten().flatten();
+    files.any(|file| file.file_name().as_encoded_bytes().iter().all(u8::is_ascii_digit))
+}
+
+/// Runs dpkg, which unlike apt does not wait for the lock by itself.
+fn run_when_unlocked(arguments: &[&OsStr]) -> Result<()> {
     let began = Instant::now();
     loop {
         let mut dpkg = Command::new("timeout");
-        match run(dpkg.args(["--kill-after=10", RUN_MAX, "dpkg", "--install"]).arg(package)) {
+        match run(dpkg.args(["--kill-after=10", RUN_MAX, "dpkg"]).args(arguments)) {
             Err(e) if is_locked_out(&e) && began.elapsed() < LOCKED_MAX => {
                 std::thread::sleep(Duration::from_secs(2));
             }
@@ -216,5 +244,15 @@ mod tests {
         assert!(is_older("0.9.0", "0.10.0").unwrap());
         assert!(is_older("0.1.0", "0.1.0+20261221014028.8904504").unwrap());
         assert!(!is_older("0.1.0", "0.1.0").unwrap());
+    }
+
+    #[test]
+    fn an_interrupted_dpkg_is_known_by_its_journal() {
+        let journal = tempfile::tempdir().unwrap();
+        assert!(!has_entries(&journal.path().join("missing")));
+        fs::write(journal.path().join("tmp.i"), "").unwrap();
+        assert!(!has_entries(journal.path()));
+        fs::write(journal.path().join("0000"), "").unwrap();
+        assert!(has_entries(journal.path()));
     }
 }

@@ -51,6 +51,8 @@ fn is_new(pid: u32) -> bool {
 }
 
 fn a_good_version_reaches_every_process(home: &PackagedHome) -> Result<()> {
+    // As after a power cut during another run of apt.
+    home.home.lab.radiators()[0].run("touch", &["/var/lib/dpkg/updates/0000"])?;
     let (done, text) = home.upgrade(&[&home.package("2")])?;
     ensure!(done && text.matches("was upgraded from version 1.0 to 2.0").count() == 3, "{text}");
     ensure!(home.versions()? == ["2.0"; 3] && home.outdated().is_empty(), "{:?}", home.outdated());

@@ -64,8 +64,9 @@ pub fn action(software: Software, packages: &[PackageFile], force: bool) -> Upgr
         Some(why) if !force => return UpgradeAction::Block(format!("this version has failed there ({why})")),
         failure => failure.is_some(),
     };
-    let is_wanted =
-        |new: &PackageFile| has_failed || software.package.as_ref().is_none_or(|p| p.version != new.version);
+    let is_wanted = |new: &PackageFile| {
+        has_failed || software.package.as_ref().is_none_or(|p| !p.complete || p.version != new.version)
+    };
     if !packages.iter().any(is_wanted) {
         return match software.outdated.is_empty() {
             true => UpgradeAction::UpToDate,
@@ -206,5 +207,12 @@ mod tests {
         assert_eq!(words("1", "1", false, true), "1 -> 2");
         assert_eq!(words("1", "2", true, true), "2 -> 2");
         assert_eq!(words("2", "2", true, false), blocked, "the forced attempt has failed too");
+    }
+
+    #[test]
+    fn a_version_that_is_only_unpacked_is_installed_again() {
+        let mut unpacked = software("2", "amd64");
+        unpacked.package.as_mut().unwrap().complete = false;
+        assert_eq!(action(unpacked, &[package("amd64")], false).describe(), "2 -> 2");
     }
 }
