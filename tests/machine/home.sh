@@ -193,12 +193,23 @@ outdated() {
 }
 
 upgrade_to_a_broken_version() {
-  ! thermidor upgrade /media/packages/broken.deb --timeout 100s 2>upgrade.log || return 1
+  local command
+  thermidor upgrade /media/packages/broken.deb --timeout 100s </dev/null 2>upgrade.log &
+  command=$!
+  soon version_is 1.5
+  # First the installer that stands by, which systemd restarts; then the one at work, for which it goes on.
+  systemctl is-active thermidor-installer
+  kill_unit thermidor-installer
+  kill -9 "$(pgrep -f '^/usr/bin/thermidor install-package')"
+  patience=600 soon grep 'it runs 1.0 again' /var/lib/thermidor/upgrade/log
+  ! wait "$command" || return 1
   cat upgrade.log /var/lib/thermidor/upgrade/log
   grep 'it runs 1.0 again' upgrade.log
   [ "$(version)" = 1.0 ]
+  soon installer_has_ended
   is_whole
 }
+installer_has_ended() { [ "$(systemctl show -P ActiveState thermidor-installer)" = inactive ]; }
 
 broken_version_is_on_trial() {
   setsid thermidor upgrade /media/packages/broken.deb --timeout 100s </dev/null >/dev/null 2>&1 &
@@ -296,7 +307,7 @@ case "$(cat state 2>/dev/null)" in
     test_that a_service_returns_after_its_volume_process_was_killed kill_the_volume
     test_that services_go_on_while_the_units_restart restart_the_units
     test_that services_return_with_the_engine restart_the_engine
-    test_that a_broken_version_is_put_back upgrade_to_a_broken_version
+    test_that a_broken_version_is_put_back_although_its_installer_is_killed upgrade_to_a_broken_version
     test_that a_broken_version_is_tried_again broken_version_is_on_trial
     cut_the_power trial
     ;;

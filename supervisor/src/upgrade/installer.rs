@@ -40,7 +40,7 @@ struct Installer<'a> {
 pub fn run(paths: &Paths, member: &str) -> Result<()> {
     // It must not take the processor from the daemon, whose priority it has inherited.
     rustix::process::setpriority_process(None, 0).context("can't lower this process's priority")?;
-    // At boot systemd has started it, in a session of its own.
+    // If systemd has started it, it has a session of its own.
     if rustix::process::getsid(None)? != rustix::process::getpid() {
         rustix::process::setsid().context("can't leave the daemon's session")?;
     }
@@ -63,9 +63,10 @@ pub fn run(paths: &Paths, member: &str) -> Result<()> {
     remove_if_there(&record::new_package(paths))?;
     installer.record.write(paths)?;
     clean_up(paths)?;
-    installer
-        .ask::<serde_json::Value>(UpgradeStep::Report)
-        .context("the daemon will report the result later")?;
+    // No failure, for which systemd would start another installer.
+    if let Err(e) = installer.ask::<serde_json::Value>(UpgradeStep::Report) {
+        warn!("the daemon will report the result later: {e}");
+    }
     Ok(())
 }
 
@@ -122,13 +123,16 @@ impl Installer<'_> {
         Ok(before)
     }
 
-    /// Lets this program go on at the next boot, whatever is installed then.
+    /// Lets this program go on if this process is killed, and at the next boot, whatever is installed then.
     fn keep_program(&self) -> std::io::Result<()> {
         write_atomic_with_mode(&record::previous_program(self.paths), &fs::read("/proc/self/exe")?, 0o755)?;
-        match Path::new("/run/systemd/system").exists() {
-            true => boot_unit::add(Path::new(boot_unit::UNIT_DIR), self.paths, self.member),
-            false => Ok(()),
+        if Path::new("/run/systemd/system").exists() {
+            boot_unit::add(Path::new(boot_unit::UNIT_DIR), self.paths, self.member)?;
+            if let Err(e) = boot_unit::start() {
+                warn!("no second installer stands by: {e}");
+            }
         }
+        Ok(())
     }
 
     /// From several samples, because a home is seldom at rest.
@@ -151,8 +155,10 @@ impl Installer<'_> {
         self.wait_until_healthy(before)
     }
 
-    /// Goes on after a power cut, which may have interrupted dpkg.
+    /// Goes on after a power cut or for an installer that was killed. Either may have interrupted dpkg.
     fn resume(&self, before: &MemberHealth) -> Result<()> {
+        // The apt of a killed installer may still run, and change what is installed.
+        dpkg::configure_pending();
         // Somebody may have put the previous version back by hand.
         ensure!(!self.is_untouched(), "its installation was interrupted");
         dpkg::reinstall(&record::new_package(self.paths)).context("dpkg can't install it")?;
