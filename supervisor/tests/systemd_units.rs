@@ -97,3 +97,24 @@ fn systemd_understands_the_units() {
     let done = Command::new("systemd-analyze").args(["verify", "--man=no"]).args(files).output().unwrap();
     assert!(done.status.success() && done.stderr.is_empty(), "{done:?}");
 }
+
+#[test]
+fn a_removed_package_names_the_data_folder_of_the_unit() {
+    let root = tempfile::tempdir().unwrap();
+    let (data, drop_ins) = (root.path().join("my heat"), root.path().join("system/thermidor.service.d"));
+    for folder in [&data, &drop_ins] {
+        fs::create_dir_all(folder).unwrap();
+    }
+    fs::write(data.join("identity"), "").unwrap();
+    let drop_in =
+        format!("[Service]\nEnvironment=THERMIDOR_LOG=debug \"THERMIDOR_DATA={}\"\n", data.display());
+    fs::write(drop_ins.join("override.conf"), drop_in).unwrap();
+    // On a tree of our own, in which no systemd runs.
+    let script = include_str!("../../packaging/debian/postrm")
+        .replace("/run/systemd", root.path().join("run").to_str().unwrap())
+        .replace("/etc/systemd", root.path().to_str().unwrap());
+    let done = Command::new("/bin/sh").args(["-c", &script, "postrm", "remove"]).output().unwrap();
+    assert!(done.status.success(), "{done:?}");
+    let said = String::from_utf8(done.stdout).unwrap();
+    assert_eq!(said, format!("This radiator's data are still in {}.\n", data.display()));
+}

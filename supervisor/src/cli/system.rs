@@ -1,7 +1,9 @@
 //! `thermidor system`: the program and its systemd units on a machine that has no package of them.
 
+mod locations;
 mod stop;
 
+use self::locations::Locations;
 use super::lab;
 use super::processes::engine_socket;
 use crate::api::CommandError;
@@ -119,18 +121,19 @@ pub fn main(paths: &Paths, verb: &SystemCommand) -> Result<(), CommandError> {
             eprintln!("{}", next(paths));
             Ok(())
         }
-        SystemCommand::StopServices => stop::services(paths),
+        SystemCommand::StopServices => stop::services(&Locations::of_daemon(paths)),
         SystemCommand::Remove(target) => {
             let root = target.checked()?;
             let running = target.root.is_none();
             let packaged = is_packaged(root);
-            if running && !packaged {
+            let daemon = running.then(|| Locations::of_daemon(paths));
+            if let Some(daemon) = daemon.as_ref().filter(|_| !packaged) {
                 // Fails for units that aren't there.
                 for (name, _) in UNITS.iter().filter(|(name, _)| root.join(UNIT_DIR).join(name).exists()) {
                     systemctl(&["stop", name])?;
                     // After the daemon, and while the guard still holds their leases.
                     if *name == UNITS[0].0 {
-                        stop::services(paths)?;
+                        stop::services(daemon)?;
                     }
                 }
             }
@@ -148,7 +151,7 @@ pub fn main(paths: &Paths, verb: &SystemCommand) -> Result<(), CommandError> {
                 (true, false) => eprintln!("Nothing to remove: the program is not installed here."),
                 (false, _) => removed.iter().for_each(|path| eprintln!("Removed {}.", path.display())),
             }
-            eprintln!("{}", what_stays(root, paths));
+            eprintln!("{}", what_stays(root, daemon.as_ref().map_or(paths, |daemon| &daemon.paths)));
             Ok(())
         }
     }

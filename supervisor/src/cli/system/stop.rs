@@ -1,10 +1,9 @@
 //! Ends what outlives the daemon, before the program is removed: containers, mounted volumes and their processes.
 
+use super::locations::Locations;
 use crate::api::CommandError;
 use crate::cli::arguments::{refused, runtime};
-use crate::cli::processes::engine_socket;
 use crate::membership::former::{end_volume, volumes_in};
-use crate::paths::Paths;
 use std::time::Duration;
 use thermidor_raft::Identity;
 use thermidor_services::docker::{Engine, EngineConfig, EngineError};
@@ -14,7 +13,8 @@ use thermidor_services::volume::control::{ControlError, VolumeControl};
 const GRACE: Duration = Duration::from_secs(30);
 
 /// The daemon must have ended: it would start them again. What can't be ended is named in a warning.
-pub fn services(paths: &Paths) -> Result<(), CommandError> {
+pub fn services(daemon: &Locations) -> Result<(), CommandError> {
+    let paths = &daemon.paths;
     if !Identity::exists(&paths.data) {
         return Ok(());
     }
@@ -24,7 +24,7 @@ pub fn services(paths: &Paths) -> Result<(), CommandError> {
         );
     }
     let home = Identity::load(&paths.data).map_err(refused)?.own.home.to_string();
-    let socket = engine_socket(std::env::var("THERMIDOR_DOCKER").ok().as_deref());
+    let socket = daemon.engine.clone();
     let volumes = volumes_in(&paths.data.join("volumes")).map_err(refused)?;
     runtime()?.block_on(async {
         // A witness has no engine.
