@@ -107,6 +107,10 @@ impl Upgrade {
         home.restart(first)?;
         home.move_to(first)?;
         home.upgrade(second)?;
+        // Its daemon is new, and its guard, ingress and volume processes are still the released ones.
+        home.move_to(second)?;
+        // Back, so that the power cut causes a failover.
+        home.move_to(first)?;
         home.restart(first)?;
         home.move_to(third)?;
         home.restart(third)?;
