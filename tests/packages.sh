@@ -7,10 +7,26 @@ set -euo pipefail
 program=$(realpath "$1")
 folder=$(realpath -m "$2")
 cd "$(dirname "$0")/.."
+
+has() { # file below /usr
+  [ -s "$folder/root/usr/$1" ] || { echo "the package lacks /usr/$1" >&2; exit 1; }
+}
+
 rm -rf "$folder"
 PROFILE=dev PROGRAM=$program OUTPUT=$folder scripts/package >&2
 dpkg-deb --raw-extract "$folder"/thermidor_*.deb "$folder/root"
 rm "$folder"/thermidor_*.deb
+
+# What docs/install.md says that the package contains.
+for file in \
+  share/man/man1/thermidor{,-upgrade,-system-install}.1.gz \
+  share/bash-completion/completions/thermidor \
+  share/zsh/vendor-completions/_thermidor \
+  share/fish/vendor_completions.d/thermidor.fish \
+  lib/systemd/system/thermidor{,-guard,-ingress}.service; do
+  has "$file"
+done
+for file in README.md docs/*.md examples/*.yaml; do has "share/doc/thermidor/$file"; done
 
 build() { # name, version
   sed -i "s/^Version: .*/Version: $2/" "$folder/root/DEBIAN/control"
