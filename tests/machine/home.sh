@@ -285,6 +285,12 @@ nothing_hung() {
 waits_for_its_address() {
   soon systemctl is-active thermidor
   soon warns
+  # The wait must outlast WatchdogSec, two minutes since the daemon said that it is ready.
+  local ready_s left_s
+  ready_s=$(($(systemctl show -P ActiveEnterTimestampMonotonic thermidor) / 1000000))
+  left_s=$((ready_s + 120 + 15 - $(cut -d. -f1 /proc/uptime)))
+  [ "$left_s" -le 0 ] || sleep "$left_s"
+  systemctl is-active thermidor
   [ "$(systemctl show -P NRestarts thermidor)" = 0 ]
 }
 warns() { thermidor status | grep 'waits for its address'; }
