@@ -227,6 +227,15 @@ mod tests {
     }
 
     #[test]
+    fn more_cpus_than_the_machine_has_are_limited_to_its_cores() {
+        let cores = std::thread::available_parallelism().unwrap().get() as i64;
+        let plan = ContainerSpec { cpus_max: Some(cores as f64 + 0.5), ..plan() };
+        let config = EngineConfig::new("maison", std::path::Path::new("/nowhere"));
+        let host = body(&plan, HashMap::new(), &config).unwrap().host_config.unwrap();
+        assert_eq!(host.nano_cpus, Some(cores * 1_000_000_000));
+    }
+
+    #[test]
     fn two_folders_of_a_volume_are_two_mounts() {
         let bind = |subpath: Option<&str>, path: &str| BindMount {
             host: "/volume".into(),

@@ -1,6 +1,8 @@
 //! What every container engine, Docker or Podman, must do: prepare, start, adopt, stop and kill containers, and keep
 //! their limits. The including test chooses the engine with `set`.
 
+mod own_volumes;
+
 use crate::engine;
 use crate::engine::{PATIENCE, name, script};
 use crate::{TELLS_OOM, set};
@@ -322,30 +324,32 @@ async fn a_container_that_dies_at_once_is_reported_with_exit_code_output_and_eve
     assert_eq!(lines, [(false, "to out".to_owned()), (true, "to err".to_owned())]);
 }
 
+/// An image that is built with this shell line, and declares a volume at `/kept`.
+fn built(line: &str) -> ImageSource {
+    let text = format!("FROM {}\nRUN {line}\nVOLUME /kept\n", engine::BASE);
+    let mut tar = tar::Builder::new(Vec::new());
+    let mut header = tar::Header::new_gnu();
+    header.set_size(text.len() as u64);
+    header.set_mode(0o644);
+    tar.append_data(&mut header, "Dockerfile", text.as_bytes()).unwrap();
+    let context = Bytes::from(tar.into_inner().unwrap());
+    let hash = blake3::hash(format!("{}{text}", std::process::id()).as_bytes()).to_hex().to_string();
+    ImageSource::Build {
+        name: "test".into(),
+        hash,
+        dockerfile: "Dockerfile".into(),
+        args: BTreeMap::new(),
+        version: None,
+        context,
+    }
+}
+
 #[tokio::test]
 async fn an_image_is_built_from_its_context_and_a_failed_build_shows_its_last_output() {
     let Some(mut stage) =
         set("an_image_is_built_from_its_context_and_a_failed_build_shows_its_last_output").await
     else {
         return;
-    };
-    let built = |line: &str| {
-        let text = format!("FROM {}\nRUN {line}\nVOLUME /kept\n", engine::BASE);
-        let mut tar = tar::Builder::new(Vec::new());
-        let mut header = tar::Header::new_gnu();
-        header.set_size(text.len() as u64);
-        header.set_mode(0o644);
-        tar.append_data(&mut header, "Dockerfile", text.as_bytes()).unwrap();
-        let context = Bytes::from(tar.into_inner().unwrap());
-        let hash = blake3::hash(format!("{}{text}", std::process::id()).as_bytes()).to_hex().to_string();
-        ImageSource::Build {
-            name: "test".into(),
-            hash,
-            dockerfile: "Dockerfile".into(),
-            args: BTreeMap::new(),
-            version: None,
-            context,
-        }
     };
     let broken = ContainerSpec { image: built("echo so far; exit 9"), ..script("notes", "true") };
     let failed = stage.engine.prepare(&broken).await;

@@ -329,20 +329,8 @@ impl Observed {
             self.missing_contexts.iter().filter(|(name, why)| self.step_troubles.get(*name) != Some(*why));
         words.extend(untold.map(|(service, why)| format!("{service}: {why}")));
         words.extend(self.quiet_friends.iter().cloned());
-        words.extend(
-            self.containers.iter().filter_map(|(service, container)| unkept_words(service, &container.found)),
-        );
         words
     }
-}
-
-/// The warning about data of a running service that nothing replicates.
-fn unkept_words(service: &ServiceName, found: &docker::ContainerStatus) -> Option<String> {
-    let folder = found.unkept.first().filter(|_| found.running)?;
-    Some(format!(
-        "{service} keeps data in {folder}, where it has no volume: that data stays behind when {service} moves. Add \
-         `volumes: [ \"NAME:{folder}\" ]` to it in home.yaml"
-    ))
 }
 
 /// Whether it ended between two observations, even if it also started between them.

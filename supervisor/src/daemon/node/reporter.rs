@@ -3,6 +3,7 @@
 use super::super::leader::now;
 use super::blocked_ports;
 use super::observed::{Observed, SharedObserved};
+use super::own_volumes;
 use super::thermostat::{Measurements, Thermostat};
 use crate::clock::within;
 use crate::daemon::leader::Leader;
@@ -73,6 +74,7 @@ fn draw(node: NodeId, found: &Observed, state: &State, climate: Measurements) ->
     let images: BTreeMap<ServiceName, Readiness> =
         declared().map(|s| (s.clone(), found.readiness(s, at))).collect();
     let mut troubles = found.problems();
+    troubles.extend(own_volumes::warnings(found));
     troubles.extend(climate.troubles);
     Report {
         node,

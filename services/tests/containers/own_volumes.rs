@@ -1,0 +1,40 @@
+//! Data that an image keeps in a volume of its own, at a folder for which home.yaml has none.
+
+use super::built;
+use crate::engine::{TestEngine, name, script};
+use crate::set;
+use thermidor_model::telemetry::Readiness;
+use thermidor_services::docker::ContainerSpec;
+
+/// Counts its runs in `/kept`, and ends with their number.
+const COUNTS: &str = "echo >> /kept/runs; sleep 0.1; exit $(wc -l < /kept/runs)";
+
+/// A service whose image declares `/kept`. The home's name makes the image this test's own.
+fn counter(stage: &mut TestEngine) -> ContainerSpec {
+    let image = built(&format!("echo {}", stage.config.home));
+    stage.images.push(image.reference());
+    ContainerSpec { image, ..script("notes", COUNTS) }
+}
+
+fn changed(plan: &ContainerSpec, value: &str) -> ContainerSpec {
+    ContainerSpec { environment: [("A".to_owned(), value.to_owned())].into(), ..plan.clone() }
+}
+
+/// Runs the service to its end. Returns how many runs its data knows of.
+async fn run(stage: &TestEngine, plan: &ContainerSpec) -> i64 {
+    assert_eq!(stage.engine.prepare(plan).await, Readiness::Ready);
+    stage.engine.start(&name("notes"), 1).await.unwrap();
+    stage.until(&name("notes"), "ended", |found| !found.running).await.exit_code.unwrap()
+}
+
+#[tokio::test]
+async fn an_images_own_volume_is_kept_when_the_plan_changes() {
+    let Some(mut stage) = set("an_images_own_volume_is_kept_when_the_plan_changes").await else { return };
+    let plan = counter(&mut stage);
+    assert_eq!(run(&stage, &plan).await, 1);
+    let first = stage.engine.find(&name("notes")).await.unwrap().unwrap();
+    assert_eq!(run(&stage, &changed(&plan, "b")).await, 2);
+    let second = stage.engine.find(&name("notes")).await.unwrap().unwrap();
+    assert_ne!(first.id, second.id);
+    assert_eq!((second.unkept.len(), &second.unkept), (1, &first.unkept));
+}
