@@ -1,9 +1,8 @@
 //! Creates containers before they are needed, so that a failover only has to start one.
 
-use super::inspect::ContainerMount;
 use super::{
-    BindMount, ContainerSpec, Engine, EngineConfig, EngineError, LABEL_HOME, LABEL_IMAGE_VERSION, LABEL_INIT,
-    LABEL_MOUNTS, LABEL_PLAN, LABEL_SERVICE,
+    BindMount, ContainerSpec, Engine, EngineConfig, EngineError, LABEL_HOME, LABEL_IMAGE_VERSION,
+    LABEL_INHERITS, LABEL_INIT, LABEL_MOUNTS, LABEL_PLAN, LABEL_SERVICE,
 };
 use crate::mountinfo;
 use bollard::models::{
@@ -48,9 +47,7 @@ impl Engine {
             }
             let mut own_volumes = Vec::new();
             if let Some(found) = &found {
-                if found.started_at.is_some() {
-                    own_volumes = self.own_volumes(plan).await?;
-                }
+                own_volumes.extend(found.unkept.iter().filter_map(|own| own.mount_in(plan)));
                 self.remove_keeping_data(&plan.service).await?;
             }
             match self.create(plan, &hash, own_volumes).await {
@@ -67,21 +64,6 @@ impl Engine {
         Ok(Readiness::Preparing("another process is changing its container".into()))
     }
 
-    /// The volumes in which a container's image keeps data that home.yaml has no volume for: the next container goes on
-    /// with them.
-    async fn own_volumes(&self, plan: &ContainerSpec) -> Result<Vec<Mount>, EngineError> {
-        let mounts = self.inspect(&plan.service).await?.and_then(|old| old.mounts).unwrap_or_default();
-        let is_declared = |path: &String| plan.mounts.iter().any(|bind| bind.path == *path);
-        let own = mounts.into_iter().filter(|own| own.kind == "volume" && !is_declared(&own.destination));
-        let mount = |own: ContainerMount| Mount {
-            typ: Some(MountType::VOLUME),
-            source: Some(own.name),
-            target: Some(own.destination),
-            ..Default::default()
-        };
-        Ok(own.map(mount).collect())
-    }
-
     async fn create(
         &self,
         plan: &ContainerSpec,
@@ -95,6 +77,7 @@ impl Engine {
             (LABEL_HOME.to_owned(), self.config.home.clone()),
             (LABEL_SERVICE.to_owned(), plan.service.to_string()),
             (LABEL_PLAN.to_owned(), hash.to_owned()),
+            (LABEL_INHERITS.to_owned(), (!own_volumes.is_empty()).to_string()),
             (LABEL_IMAGE_VERSION.to_owned(), plan.image.version().unwrap_or_default().to_owned()),
         ]);
         plan.mounts.iter().try_for_each(super::subpath::create)?;

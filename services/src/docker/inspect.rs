@@ -1,7 +1,7 @@
 //! Inspects containers. Only the fields that are used here are parsed, because Docker's client library rejects a whole
 //! answer for one unknown word, such as Podman's state `stopped`.
 
-use super::{Engine, EngineError, LABEL_HOME, LABEL_INIT, LABEL_SERVICE};
+use super::{Engine, EngineError, LABEL_HOME, LABEL_INHERITS, LABEL_INIT, LABEL_SERVICE, OwnVolume};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use std::collections::HashMap;
@@ -90,10 +90,19 @@ impl Inspected {
         old && self.own_volumes().is_empty()
     }
 
-    /// The folders that the image declares as volumes, without those that are mounted.
-    pub(super) fn own_volumes(&self) -> Vec<String> {
+    /// When it was last started; `None`: never, for which Docker writes the year 1.
+    pub(super) fn started_at(&self) -> Option<&String> {
+        self.state.started_at.as_ref().filter(|at| !at.starts_with("0001-"))
+    }
+
+    /// The volumes that the image declares and that may hold data. Those that were created with a container that never
+    /// ran have only the image's files.
+    pub(super) fn own_volumes(&self) -> Vec<OwnVolume> {
+        if self.started_at().is_none() && self.label(LABEL_INHERITS).is_some_and(|label| label == "false") {
+            return Vec::new();
+        }
         let own = self.mounts.iter().flatten().filter(|mount| mount.kind == "volume");
-        own.map(|mount| mount.destination.clone()).collect()
+        own.map(|mount| OwnVolume { name: mount.name.clone(), path: mount.destination.clone() }).collect()
     }
 
     /// Whether it runs and ignores the signal to stop.
@@ -268,6 +277,21 @@ mod tests {
         assert!(!outdated(true, "{}", "bind"), "an upgrade ends nothing that runs");
         assert!(!outdated(false, "{}", "volume"), "the image's own volume would go with it");
         assert!(!outdated(false, r#"{"thermidor.init":"false"}"#, "bind"));
+    }
+
+    #[test]
+    fn own_volumes_may_hold_data_unless_they_are_known_to_be_unused() {
+        let count = |started_at: &str, labels: &str| {
+            let body = format!(
+                r#"{{"State":{{"StartedAt":"{started_at}"}},"Config":{{"Labels":{labels}}},"Mounts":[{{"Type":"volume"}}]}}"#
+            );
+            parse_inspected(&body).unwrap().own_volumes().len()
+        };
+        let never = "0001-01-01T00:00:00Z";
+        assert_eq!(count(never, r#"{"thermidor.inherits":"false"}"#), 0);
+        assert_eq!(count("2026-11-26T07:00:00Z", r#"{"thermidor.inherits":"false"}"#), 1);
+        assert_eq!(count(never, r#"{"thermidor.inherits":"true"}"#), 1);
+        assert_eq!(count(never, "{}"), 1, "an earlier version created it");
     }
 
     #[test]

@@ -2,7 +2,8 @@
 
 use super::inspect::Inspected;
 use super::{
-    BindMount, Engine, EngineError, LABEL_IMAGE_VERSION, LABEL_MOUNTS, LABEL_PLAN, populate_volume, subpath,
+    BindMount, Engine, EngineError, LABEL_IMAGE_VERSION, LABEL_MOUNTS, LABEL_PLAN, OwnVolume,
+    populate_volume, subpath,
 };
 use crate::mountinfo;
 use bollard::query_parameters::{
@@ -45,8 +46,8 @@ pub struct ContainerStatus {
     pub address: Option<IpAddr>,
     /// Docker's message about a failed start.
     pub error: String,
-    /// Folders that the image keeps data in and home.yaml does not mount: they stay on this radiator, with this container.
-    pub unkept: Vec<String>,
+    /// The image's own volumes that may hold data: they stay on this radiator, with this container.
+    pub unkept: Vec<OwnVolume>,
 }
 
 impl Engine {
@@ -193,8 +194,7 @@ impl Engine {
     pub(super) fn container_status(&self, service: ServiceName, inspected: &Inspected) -> ContainerStatus {
         let (id, state) = (inspected.id.clone(), &inspected.state);
         let running = state.running;
-        // Docker writes the year 1 for "never".
-        let started_at = state.started_at.clone().filter(|at| !at.starts_with("0001-"));
+        let started_at = inspected.started_at().cloned();
         let healthy = match state.health.as_ref().and_then(|h| h.status.as_deref()) {
             Some("healthy") => Some(true),
             Some("unhealthy") => Some(false),

@@ -17,6 +17,7 @@ mod image_version;
 mod inspect;
 mod lifecycle;
 mod logs_and_stats;
+mod own_volume;
 mod populate_volume;
 mod registries;
 mod subpath;
@@ -30,6 +31,7 @@ pub use error::EngineError;
 pub use inspect::ignores_sigterm;
 pub use lifecycle::ContainerStatus;
 pub use logs_and_stats::{ContainerEvent, LogLine, Usage};
+pub use own_volume::OwnVolume;
 pub use test_restore::LABEL_TEST_RESTORE;
 
 use bollard::{API_DEFAULT_VERSION, Docker};
@@ -51,6 +53,8 @@ pub const LABEL_SERVICE: &str = "thermidor.service";
 pub const LABEL_PLAN: &str = "thermidor.plan";
 /// Label: whether it was created with the engine's init. An earlier version always did that and set no such label.
 const LABEL_INIT: &str = "thermidor.init";
+/// Label: whether it took over volumes that its image declares from the container before it. Earlier versions set none.
+const LABEL_INHERITS: &str = "thermidor.inherits";
 /// Label: the version of the image for which it was created; empty if none was agreed.
 const LABEL_IMAGE_VERSION: &str = "thermidor.image-version";
 /// Label: the mounts as JSON, read again at a start.

@@ -368,7 +368,8 @@ async fn an_image_is_built_from_its_context_and_a_failed_build_shows_its_last_ou
     assert_eq!(stage.engine.prepare(&plan).await, Readiness::Ready);
     for epoch in 1..=2 {
         let started = stage.engine.start(&name("notes"), epoch).await.unwrap();
-        assert_eq!(started.unkept, ["/kept"], "the image declares it, and nothing is mounted there");
+        let unkept: Vec<&str> = started.unkept.iter().map(|own| own.path.as_str()).collect();
+        assert_eq!(unkept, ["/kept"], "the image declares it, and nothing is mounted there");
         let ended = stage.until(&name("notes"), "ended", |found| !found.running).await;
         assert_eq!(ended.exit_code, Some(0), "{ended:?}");
     }

@@ -38,3 +38,14 @@ async fn an_images_own_volume_is_kept_when_the_plan_changes() {
     assert_ne!(first.id, second.id);
     assert_eq!((second.unkept.len(), &second.unkept), (1, &first.unkept));
 }
+
+#[tokio::test]
+async fn an_own_volume_passes_through_a_container_that_never_starts() {
+    let Some(mut stage) = set("an_own_volume_passes_through_a_container_that_never_starts").await else {
+        return;
+    };
+    let plan = counter(&mut stage);
+    assert_eq!(run(&stage, &plan).await, 1);
+    assert_eq!(stage.engine.prepare(&changed(&plan, "b")).await, Readiness::Ready);
+    assert_eq!(run(&stage, &changed(&plan, "c")).await, 2);
+}

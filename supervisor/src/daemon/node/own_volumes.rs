@@ -11,7 +11,7 @@ pub(super) fn warnings(observed: &Observed) -> Vec<String> {
 
 /// The warning about data of a running service that nothing replicates.
 fn unreplicated(found: &ContainerStatus) -> Option<String> {
-    let (service, folder) = (&found.service, found.unkept.first().filter(|_| found.running)?);
+    let (service, folder) = (&found.service, &found.unkept.first().filter(|_| found.running)?.path);
     Some(format!(
         "{service} keeps data in {folder}, where it has no volume: that data stays behind when {service} moves. Add \
          `volumes: [ \"NAME:{folder}\" ]` to it in home.yaml"
@@ -23,6 +23,7 @@ mod tests {
     use super::super::observed::ObservedContainer;
     use super::*;
     use thermidor_model::testing::mail;
+    use thermidor_services::docker::OwnVolume;
 
     /// A radiator on which mail's container has own volumes at these paths.
     fn observed(running: bool, paths: &[&str]) -> Observed {
@@ -41,7 +42,10 @@ mod tests {
             healthy: None,
             address: None,
             error: String::new(),
-            unkept: paths.iter().map(|path| path.to_string()).collect(),
+            unkept: paths
+                .iter()
+                .map(|path| OwnVolume { name: "f00d".into(), path: path.to_string() })
+                .collect(),
         };
         let mut observed = Observed::default();
         observed
