@@ -140,7 +140,8 @@ impl Engine {
         }
     }
 
-    /// Removes the container, killing it if it runs. The image stays. Succeeds if there is no container.
+    /// Removes the container, killing it if it runs, and deletes the volumes that the engine created with it. The image
+    /// stays. Succeeds if there is no container.
     pub async fn remove(&self, service: &ServiceName) -> Result<(), EngineError> {
         self.remove_with(service, true).await
     }

@@ -49,3 +49,15 @@ async fn an_own_volume_passes_through_a_container_that_never_starts() {
     assert_eq!(stage.engine.prepare(&changed(&plan, "b")).await, Readiness::Ready);
     assert_eq!(run(&stage, &changed(&plan, "c")).await, 2);
 }
+
+#[tokio::test]
+async fn a_removed_service_finds_its_own_volume_again() {
+    let Some(mut stage) = set("a_removed_service_finds_its_own_volume_again").await else { return };
+    let plan = counter(&mut stage);
+    assert_eq!(stage.engine.prepare(&plan).await, Readiness::Ready);
+    stage.engine.remove_unless_it_has_data(&name("notes")).await.unwrap();
+    assert_eq!(stage.engine.list().await.unwrap(), [], "it never ran here");
+    assert_eq!(run(&stage, &plan).await, 1);
+    stage.engine.remove_unless_it_has_data(&name("notes")).await.unwrap();
+    assert_eq!(run(&stage, &plan).await, 2);
+}

@@ -4,6 +4,7 @@ use super::container_specs::ContainerSpecs;
 use super::guard_client::GuardConnection;
 use super::lease_page::GuardLeasePage;
 use super::observed::{ObservedContainer, SharedObserved};
+use super::own_volumes;
 use crate::clock::unix_ms;
 use crate::clock::within;
 use crate::daemon::build_contexts::ON_ITS_WAY;
@@ -346,17 +347,12 @@ async fn look_after_each(
     }
 }
 
-/// Removes stopped containers of services that are no longer declared.
+/// Removes stopped containers of services that are no longer declared, unless they lead to data.
 async fn remove_strays(containers: &Containers) {
     let state = containers.node.state().borrow().clone();
-    let strays: BTreeSet<ServiceName> = {
-        let found = containers.shared.lock();
-        let stray =
-            |n: &ServiceName, s: &ObservedContainer| !s.found.running && !state.services.contains_key(n);
-        found.containers.iter().filter(|(n, s)| stray(n, s)).map(|(n, _)| n.clone()).collect()
-    };
+    let strays = own_volumes::strays_without_data(&containers.shared.lock(), &state);
     for service in strays {
-        match containers.engine.remove(&service).await {
+        match containers.engine.remove_unless_it_has_data(&service).await {
             Ok(()) => info!(%service, "removed its container: the service is no longer declared"),
             Err(e) => warn!(%service, "can't remove the container of a removed service: {e}"),
         }

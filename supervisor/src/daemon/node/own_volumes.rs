@@ -2,11 +2,51 @@
 //! only the service's container on this radiator leads to it.
 
 use super::observed::Observed;
+use thermidor_model::{ServiceName, State};
 use thermidor_services::docker::ContainerStatus;
 
+/// The services that have left the home and whose containers can be removed without a loss.
+pub(super) fn strays_without_data(observed: &Observed, state: &State) -> Vec<ServiceName> {
+    let all = observed.containers.values().map(|container| &container.found);
+    let unused = all.filter(|found| is_stray(found, state) && found.unkept.is_empty());
+    unused.map(|found| found.service.clone()).collect()
+}
+
+fn is_stray(found: &ContainerStatus, state: &State) -> bool {
+    !found.running && !state.services.contains_key(&found.service)
+}
+
 /// What `status` says about such data.
-pub(super) fn warnings(observed: &Observed) -> Vec<String> {
-    observed.containers.values().filter_map(|container| unreplicated(&container.found)).collect()
+pub(super) fn warnings(observed: &Observed, state: &State) -> Vec<String> {
+    let mut lines = Vec::new();
+    for found in observed.containers.values().map(|container| &container.found) {
+        if is_stray(found, state) {
+            lines.extend(left_behind(found));
+        } else {
+            lines.extend(unreplicated(found));
+        }
+    }
+    lines
+}
+
+/// The warning about data of a service that has left the home.
+fn left_behind(found: &ContainerStatus) -> Option<String> {
+    let paths: Vec<&str> = found.unkept.iter().map(|own| own.path.as_str()).collect();
+    (!paths.is_empty()).then(|| {
+        format!(
+            "{} is no longer in home.yaml; its data in {} is kept on this radiator in case it returns. To delete \
+             it, run `{}`",
+            found.service,
+            paths.join(", "),
+            delete_command(found)
+        )
+    })
+}
+
+/// `docker rm --volumes` would leave those that the container took over from an earlier one.
+fn delete_command(found: &ContainerStatus) -> String {
+    let names: Vec<&str> = found.unkept.iter().map(|own| own.name.as_str()).collect();
+    format!("docker rm {:.12} && docker volume rm {}", found.id, names.join(" "))
 }
 
 /// The warning about data of a running service that nothing replicates.
@@ -22,7 +62,7 @@ fn unreplicated(found: &ContainerStatus) -> Option<String> {
 mod tests {
     use super::super::observed::ObservedContainer;
     use super::*;
-    use thermidor_model::testing::mail;
+    use thermidor_model::testing::{mail, serving_home};
     use thermidor_services::docker::OwnVolume;
 
     /// A radiator on which mail's container has own volumes at these paths.
@@ -56,10 +96,26 @@ mod tests {
 
     #[test]
     fn data_without_a_volume_is_named_where_its_service_runs() {
+        let state = serving_home(3, 1);
         let words = "mail keeps data in /db, where it has no volume: that data stays behind when mail moves. Add \
                      `volumes: [ \"NAME:/db\" ]` to it in home.yaml";
-        assert_eq!(warnings(&observed(true, &["/db"])), [words]);
-        assert!(warnings(&observed(false, &["/db"])).is_empty());
-        assert!(warnings(&observed(true, &[])).is_empty());
+        assert_eq!(warnings(&observed(true, &["/db"]), &state), [words]);
+        assert!(warnings(&observed(false, &["/db"]), &state).is_empty());
+        assert!(warnings(&observed(true, &[]), &state).is_empty());
+    }
+
+    #[test]
+    fn the_container_of_a_removed_service_stays_and_is_named_if_it_has_data() {
+        let removed = State::default();
+        let (with_data, without) = (observed(false, &["/db"]), observed(false, &[]));
+        assert!(strays_without_data(&with_data, &removed).is_empty());
+        let words = "mail is no longer in home.yaml; its data in /db is kept on this radiator in case it returns. To \
+                     delete it, run `docker rm 0123456789ab && docker volume rm f00d`";
+        assert_eq!(warnings(&with_data, &removed), [words]);
+
+        assert_eq!(strays_without_data(&without, &removed), [mail()]);
+        assert!(warnings(&without, &removed).is_empty());
+        assert!(strays_without_data(&without, &serving_home(3, 1)).is_empty(), "it is declared");
+        assert!(strays_without_data(&observed(true, &[]), &removed).is_empty(), "it still runs");
     }
 }

@@ -74,7 +74,7 @@ fn draw(node: NodeId, found: &Observed, state: &State, climate: Measurements) ->
     let images: BTreeMap<ServiceName, Readiness> =
         declared().map(|s| (s.clone(), found.readiness(s, at))).collect();
     let mut troubles = found.problems();
-    troubles.extend(own_volumes::warnings(found));
+    troubles.extend(own_volumes::warnings(found, state));
     troubles.extend(climate.troubles);
     Report {
         node,
