@@ -1,16 +1,17 @@
 //! Creates containers before they are needed, so that a failover only has to start one.
 
 use super::{
-    BindMount, ContainerSpec, Engine, EngineConfig, EngineError, LABEL_HOME, LABEL_IMAGE_VERSION,
-    LABEL_INHERITS, LABEL_INIT, LABEL_MOUNTS, LABEL_PLAN, LABEL_SERVICE,
+    BindMount, ContainerSpec, ContainerStatus, Engine, EngineConfig, EngineError, LABEL_HOME,
+    LABEL_IMAGE_VERSION, LABEL_INHERITS, LABEL_INIT, LABEL_MOUNTS, LABEL_PLAN, LABEL_SERVICE,
 };
 use crate::mountinfo;
 use bollard::models::{
     ContainerCreateBody, HealthConfig, HostConfig, HostConfigLogConfig, Mount, MountBindOptions,
     MountBindOptionsPropagationEnum, MountType, RestartPolicy, RestartPolicyNameEnum,
 };
-use bollard::query_parameters::CreateContainerOptionsBuilder;
+use bollard::query_parameters::{CreateContainerOptionsBuilder, RenameContainerOptionsBuilder};
 use std::collections::HashMap;
+use thermidor_model::ServiceName;
 use thermidor_model::telemetry::Readiness;
 
 impl Engine {
@@ -32,7 +33,10 @@ impl Engine {
         let hash = plan.hash();
         // Two attempts, because another process may create or remove the container at the same time.
         for _ in 0..2 {
-            let found = self.find(&plan.service).await?;
+            let found = match self.find(&plan.service).await? {
+                None => self.promote_successor(&plan.service).await?,
+                found => found,
+            };
             if let Some(found) = &found
                 && self.is_current(found, plan).await
             {
@@ -45,12 +49,17 @@ impl Engine {
                         .into(),
                 ));
             }
-            let mut own_volumes = Vec::new();
-            if let Some(found) = &found {
-                own_volumes.extend(found.unkept.iter().filter_map(|own| own.mount_in(plan)));
-                self.remove_keeping_data(&plan.service).await?;
-            }
-            match self.create(plan, &hash, own_volumes).await {
+            let unkept = found.iter().flat_map(|found| &found.unkept);
+            let own_volumes: Vec<Mount> = unkept.filter_map(|own| own.mount_in(plan)).collect();
+            let created = if own_volumes.is_empty() {
+                if found.is_some() {
+                    self.remove_keeping_data(&plan.service).await?;
+                }
+                self.create(&self.container(&plan.service), plan, &hash, own_volumes).await
+            } else {
+                self.replace(plan, &hash, own_volumes).await
+            };
+            match created {
                 Ok(()) => {
                     if let Some(older) = found.filter(|found| found.plan_hash == hash) {
                         self.remove_replaced_image(older);
@@ -64,14 +73,48 @@ impl Engine {
         Ok(Readiness::Preparing("another process is changing its container".into()))
     }
 
-    async fn create(
+    /// Replaces a container that has volumes of its own. The new one is created first, under another name, so that one
+    /// of the two leads to the data wherever this fails or is interrupted.
+    async fn replace(
         &self,
         plan: &ContainerSpec,
         hash: &str,
         own_volumes: Vec<Mount>,
     ) -> Result<(), EngineError> {
+        let successor = self.successor(&plan.service);
+        // An interrupted replacement may have left one.
+        self.remove_named(&successor, &successor, false).await?;
+        self.create(&successor, plan, hash, own_volumes).await?;
+        self.remove_keeping_data(&plan.service).await?;
+        self.promote_successor(&plan.service).await.map(drop)
+    }
+
+    /// The name of a service's next container while the present one is still there.
+    fn successor(&self, service: &ServiceName) -> String {
+        format!("{}_next", self.container(service))
+    }
+
+    /// Makes the successor the service's container, if there is one.
+    async fn promote_successor(&self, service: &ServiceName) -> Result<Option<ContainerStatus>, EngineError> {
+        let successor = self.successor(service);
+        if self.inspect_named(&successor).await?.is_none() {
+            return Ok(None);
+        }
         let client = self.client().await?;
-        let name = self.container(&plan.service);
+        let options = RenameContainerOptionsBuilder::default().name(&self.container(service)).build();
+        let renamed = client.rename_container(&successor, options);
+        self.call(&format!("rename {successor}"), self.config.limits.act, renamed).await?;
+        self.find(service).await
+    }
+
+    async fn create(
+        &self,
+        name: &str,
+        plan: &ContainerSpec,
+        hash: &str,
+        own_volumes: Vec<Mount>,
+    ) -> Result<(), EngineError> {
+        let client = self.client().await?;
         let what = format!("create {name}");
         let labels = HashMap::from([
             (LABEL_HOME.to_owned(), self.config.home.clone()),
@@ -85,7 +128,7 @@ impl Engine {
         if let Some(mounts) = body.host_config.as_mut().and_then(|host| host.mounts.as_mut()) {
             mounts.extend(own_volumes);
         }
-        let options = CreateContainerOptionsBuilder::default().name(&name).build();
+        let options = CreateContainerOptionsBuilder::default().name(name).build();
         let made =
             self.call(&what, self.config.limits.act, client.create_container(Some(options), body)).await?;
         for warning in made.warnings {

@@ -177,6 +177,8 @@ impl Engine {
             .filter_map(|name| ServiceName::new(name).ok())
             .collect();
         services.sort();
+        // A service has two containers while one replaces the other.
+        services.dedup();
         Ok(services)
     }
 

@@ -161,15 +161,21 @@ impl Engine {
     }
 
     async fn remove_with(&self, service: &ServiceName, own_volumes: bool) -> Result<(), EngineError> {
+        self.remove_named(&self.container(service), service.as_str(), own_volumes).await?;
+        self.epochs.forget(service)
+    }
+
+    /// Removes the container of that name, if there is one. An error calls it `shown`.
+    pub(super) async fn remove_named(
+        &self,
+        name: &str,
+        shown: &str,
+        own_volumes: bool,
+    ) -> Result<(), EngineError> {
         let client = self.client().await?;
         let options = RemoveContainerOptionsBuilder::default().force(true).v(own_volumes).build();
-        let name = self.container(service);
-        let removed = client.remove_container(&name, Some(options));
-        ignore_statuses(
-            self.call(&format!("remove {service}"), self.config.limits.act, removed).await,
-            &[404],
-        )?;
-        self.epochs.forget(service)
+        let removed = client.remove_container(name, Some(options));
+        ignore_statuses(self.call(&format!("remove {shown}"), self.config.limits.act, removed).await, &[404])
     }
 
     /// All containers of this home, by service.

@@ -1,8 +1,9 @@
 //! Data that an image keeps in a volume of its own, at a folder for which home.yaml has none.
 
-use super::built;
+use super::{bind, built};
 use crate::engine::{TestEngine, name, script};
 use crate::set;
+use bollard::query_parameters::RenameContainerOptionsBuilder;
 use thermidor_model::telemetry::Readiness;
 use thermidor_services::docker::ContainerSpec;
 
@@ -59,5 +60,35 @@ async fn a_removed_service_finds_its_own_volume_again() {
     assert_eq!(stage.engine.list().await.unwrap(), [], "it never ran here");
     assert_eq!(run(&stage, &plan).await, 1);
     stage.engine.remove_unless_it_has_data(&name("notes")).await.unwrap();
+    assert_eq!(run(&stage, &plan).await, 2);
+}
+
+#[tokio::test]
+async fn an_own_volume_outlasts_a_container_that_cannot_be_created() {
+    let Some(mut stage) = set("an_own_volume_outlasts_a_container_that_cannot_be_created").await else {
+        return;
+    };
+    let plan = counter(&mut stage);
+    assert_eq!(run(&stage, &plan).await, 1);
+    let mounts = vec![bind(&stage.dir.path().join("missing"), "/data")];
+    let refused = stage.engine.prepare(&ContainerSpec { mounts, ..plan.clone() }).await;
+    assert!(matches!(refused, Readiness::Failed(_)), "{refused:?}");
+    assert_eq!(run(&stage, &changed(&plan, "b")).await, 2);
+}
+
+#[tokio::test]
+async fn an_interrupted_replacement_is_finished_with_the_own_volume() {
+    let Some(mut stage) = set("an_interrupted_replacement_is_finished_with_the_own_volume").await else {
+        return;
+    };
+    let plan = counter(&mut stage);
+    assert_eq!(run(&stage, &plan).await, 1);
+    // The old container is gone, and the new one does not have its name yet.
+    let container = stage.engine.container(&name("notes"));
+    let socket = stage.config.socket.to_string_lossy().into_owned();
+    let docker = bollard::Docker::connect_with_unix(&socket, 60, bollard::API_DEFAULT_VERSION).unwrap();
+    let docker = docker.negotiate_version().await.unwrap();
+    let options = RenameContainerOptionsBuilder::default().name(&format!("{container}_next")).build();
+    docker.rename_container(&container, options).await.unwrap();
     assert_eq!(run(&stage, &plan).await, 2);
 }
