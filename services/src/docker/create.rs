@@ -50,7 +50,7 @@ impl Engine {
                 ));
             }
             let unkept = found.iter().flat_map(|found| &found.unkept);
-            let own_volumes: Vec<Mount> = unkept.filter_map(|own| own.mount_in(plan)).collect();
+            let own_volumes: Vec<Mount> = unkept.map(|own| own.mount_in(plan)).collect();
             let created = if own_volumes.is_empty() {
                 if found.is_some() {
                     self.remove_keeping_data(&plan.service).await?;

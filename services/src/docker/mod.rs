@@ -31,7 +31,7 @@ pub use error::EngineError;
 pub use inspect::ignores_sigterm;
 pub use lifecycle::ContainerStatus;
 pub use logs_and_stats::{ContainerEvent, LogLine, Usage};
-pub use own_volume::OwnVolume;
+pub use own_volume::{OwnVolume, SET_ASIDE};
 pub use test_restore::LABEL_TEST_RESTORE;
 
 use bollard::{API_DEFAULT_VERSION, Docker};

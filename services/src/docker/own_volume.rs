@@ -5,6 +5,10 @@ use super::ContainerSpec;
 use bollard::models::{Mount, MountType};
 use std::path::Path;
 
+/// Where such a volume is mounted, read-only, once home.yaml has a volume for its folder: `/db` is then
+/// `/.thermidor-old/db`.
+pub const SET_ASIDE: &str = "/.thermidor-old";
+
 /// One such volume of a container.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct OwnVolume {
@@ -15,14 +19,26 @@ pub struct OwnVolume {
 }
 
 impl OwnVolume {
-    /// How the container of this plan mounts it; `None`: the plan has a volume for its folder.
-    pub(super) fn mount_in(&self, plan: &ContainerSpec) -> Option<Mount> {
-        let is_covered = plan.mounts.iter().any(|bind| Path::new(&bind.path) == Path::new(&self.path));
-        (!is_covered).then(|| Mount {
+    /// The folder for which the image declares it.
+    pub fn folder(&self) -> &str {
+        self.path.strip_prefix(SET_ASIDE).unwrap_or(&self.path)
+    }
+
+    /// Whether a volume of home.yaml has taken its place.
+    pub fn is_set_aside(&self) -> bool {
+        self.path.starts_with(SET_ASIDE)
+    }
+
+    /// How the container of this plan mounts it.
+    pub(super) fn mount_in(&self, plan: &ContainerSpec) -> Mount {
+        let folder = self.folder();
+        let is_covered = plan.mounts.iter().any(|bind| Path::new(&bind.path) == Path::new(folder));
+        Mount {
             typ: Some(MountType::VOLUME),
             source: Some(self.name.clone()),
-            target: Some(self.path.clone()),
+            target: Some(if is_covered { format!("{SET_ASIDE}{folder}") } else { folder.to_owned() }),
+            read_only: is_covered.then_some(true),
             ..Default::default()
-        })
+        }
     }
 }

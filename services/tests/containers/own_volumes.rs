@@ -5,7 +5,7 @@ use crate::engine::{TestEngine, name, script};
 use crate::set;
 use bollard::query_parameters::RenameContainerOptionsBuilder;
 use thermidor_model::telemetry::Readiness;
-use thermidor_services::docker::ContainerSpec;
+use thermidor_services::docker::{BindMount, ContainerSpec, SET_ASIDE};
 
 /// Counts its runs in `/kept`, and ends with their number.
 const COUNTS: &str = "echo >> /kept/runs; sleep 0.1; exit $(wc -l < /kept/runs)";
@@ -91,4 +91,24 @@ async fn an_interrupted_replacement_is_finished_with_the_own_volume() {
     let options = RenameContainerOptionsBuilder::default().name(&format!("{container}_next")).build();
     docker.rename_container(&container, options).await.unwrap();
     assert_eq!(run(&stage, &plan).await, 2);
+}
+
+#[tokio::test]
+async fn an_own_volume_can_be_copied_into_the_volume_that_takes_its_place() {
+    let Some(mut stage) = set("an_own_volume_can_be_copied_into_the_volume_that_takes_its_place").await
+    else {
+        return;
+    };
+    let plan = counter(&mut stage);
+    assert_eq!((run(&stage, &plan).await, run(&stage, &plan).await), (1, 2));
+    let mounts = vec![BindMount { seed: true, ..bind(&stage.folder("data"), "/kept") }];
+    let with_volume = ContainerSpec { mounts, ..plan.clone() };
+    assert_eq!(run(&stage, &with_volume).await, 1, "the new volume starts empty");
+    let unkept = stage.engine.find(&name("notes")).await.unwrap().unwrap().unkept;
+    assert!(matches!(&unkept[..], [own] if own.is_set_aside() && own.folder() == "/kept"), "{unkept:?}");
+
+    let command = script("notes", &format!("cp -a {SET_ASIDE}/kept/. /kept; {COUNTS}")).command;
+    assert_eq!(run(&stage, &ContainerSpec { command, ..with_volume.clone() }).await, 3);
+    assert_eq!(run(&stage, &with_volume).await, 4);
+    assert_eq!(run(&stage, &plan).await, 3, "without the volume, the old data is in its place again");
 }

@@ -3,7 +3,10 @@
 
 use super::observed::Observed;
 use thermidor_model::{ServiceName, State};
-use thermidor_services::docker::ContainerStatus;
+use thermidor_services::docker::{ContainerStatus, LABEL_SERVICE, SET_ASIDE};
+
+/// The line of home.yaml with which a container runs without its program, so that its files can be copied.
+const IDLE: &str = "entrypoint: sh -c \"sleep infinity\"";
 
 /// The services that have left the home and whose containers can be removed without a loss.
 pub(super) fn strays_without_data(observed: &Observed, state: &State) -> Vec<ServiceName> {
@@ -24,6 +27,7 @@ pub(super) fn warnings(observed: &Observed, state: &State) -> Vec<String> {
             lines.extend(left_behind(found));
         } else {
             lines.extend(unreplicated(found));
+            lines.extend(set_aside(found));
         }
     }
     lines
@@ -51,11 +55,39 @@ fn delete_command(found: &ContainerStatus) -> String {
 
 /// The warning about data of a running service that nothing replicates.
 fn unreplicated(found: &ContainerStatus) -> Option<String> {
-    let (service, folder) = (&found.service, &found.unkept.first().filter(|_| found.running)?.path);
+    let own = found.unkept.iter().find(|own| found.running && !own.is_set_aside())?;
+    let (service, folder) = (&found.service, own.folder());
     Some(format!(
-        "{service} keeps data in {folder}, where it has no volume: that data stays behind when {service} moves. Add \
-         `volumes: [ \"NAME:{folder}\" ]` to it in home.yaml"
+        "{service} keeps data in {folder}, where it has no volume: that data stays behind when {service} moves. A new \
+         volume starts empty, so add `volumes: [ \"NAME:{folder}\" ]` in home.yaml together with `{IDLE}`, run `{}` \
+         on this radiator, then take the entrypoint out",
+        copy_command(service, folder)
     ))
+}
+
+/// The warnings about data in whose place a service has got a volume.
+fn set_aside(found: &ContainerStatus) -> Vec<String> {
+    let service = &found.service;
+    // Removing the container would also lose the way to the volumes that are still in use.
+    let deletion = match found.unkept.iter().all(|own| own.is_set_aside()) {
+        true => format!(". To delete it, run `{}` while {service} does not run here", delete_command(found)),
+        false => String::new(),
+    };
+    let words = |folder: &str| {
+        format!(
+            "what {service} had in {folder} before it got a volume there is kept on this radiator. If you have not \
+             copied it yet, run {service} here with `{IDLE}`, empty {folder}, and run `{}`{deletion}",
+            copy_command(service, folder)
+        )
+    };
+    found.unkept.iter().filter(|own| own.is_set_aside()).map(|own| words(own.folder())).collect()
+}
+
+/// Finds the container by its label, because it has another id after each change of home.yaml.
+fn copy_command(service: &ServiceName, folder: &str) -> String {
+    format!(
+        "docker exec -u 0 $(docker ps -qf label={LABEL_SERVICE}={service}) cp -a {SET_ASIDE}{folder}/. {folder}"
+    )
 }
 
 #[cfg(test)]
@@ -97,8 +129,11 @@ mod tests {
     #[test]
     fn data_without_a_volume_is_named_where_its_service_runs() {
         let state = serving_home(3, 1);
-        let words = "mail keeps data in /db, where it has no volume: that data stays behind when mail moves. Add \
-                     `volumes: [ \"NAME:/db\" ]` to it in home.yaml";
+        let words = "mail keeps data in /db, where it has no volume: that data stays behind when mail moves. A new \
+                     volume starts empty, so add `volumes: [ \"NAME:/db\" ]` in home.yaml together with \
+                     `entrypoint: sh -c \"sleep infinity\"`, run `docker exec -u 0 $(docker ps -qf \
+                     label=thermidor.service=mail) cp -a /.thermidor-old/db/. /db` on this radiator, then take the \
+                     entrypoint out";
         assert_eq!(warnings(&observed(true, &["/db"]), &state), [words]);
         assert!(warnings(&observed(false, &["/db"]), &state).is_empty());
         assert!(warnings(&observed(true, &[]), &state).is_empty());
@@ -117,5 +152,20 @@ mod tests {
         assert!(warnings(&without, &removed).is_empty());
         assert!(strays_without_data(&without, &serving_home(3, 1)).is_empty(), "it is declared");
         assert!(strays_without_data(&observed(true, &[]), &removed).is_empty(), "it still runs");
+    }
+
+    #[test]
+    fn data_that_a_volume_has_replaced_is_named_wherever_its_service_runs() {
+        let state = serving_home(3, 1);
+        let words = "what mail had in /db before it got a volume there is kept on this radiator. If you have not \
+                     copied it yet, run mail here with `entrypoint: sh -c \"sleep infinity\"`, empty /db, and run \
+                     `docker exec -u 0 $(docker ps -qf label=thermidor.service=mail) cp -a /.thermidor-old/db/. /db`. \
+                     To delete it, run `docker rm 0123456789ab && docker volume rm f00d` while mail does not run here";
+        for running in [true, false] {
+            assert_eq!(warnings(&observed(running, &["/.thermidor-old/db"]), &state), [words]);
+        }
+        let both = warnings(&observed(true, &["/.thermidor-old/db", "/logs"]), &state);
+        assert_eq!(both.len(), 2);
+        assert!(!both.concat().contains("docker rm"), "/logs is in use: {both:?}");
     }
 }
