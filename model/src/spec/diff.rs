@@ -9,7 +9,7 @@ use super::{BackupSpec, Heats, HomeSpec, PortSpec, RadiatorSpec, RecipeSpec, Ser
 use crate::backup::{RETRY_DEFAULT_MS, Subject};
 use crate::name::{ServiceName, VolumeName};
 use crate::state::State;
-use mounts::{hidden_files, mounts, unknown_subpath};
+use mounts::{handed_on, hidden_files, mounts, unknown_subpath};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -293,10 +293,14 @@ fn services(old: Option<&HomeSpec>, new: &HomeSpec, state: &State, out: &mut Dif
                 if new.services[heir].backup.is_none() {
                     let kept = "are kept under the new name, but no new ones are made";
                     backups = backups.replace("continue under the new name", kept);
+                    if service.backup.is_some() {
+                        backups =
+                            backups.replace("start again", &format!("end, because {heir} has no `backup:`"));
+                    }
                 }
                 renamed_text(name, heir, is_mail(&new.services[heir]), state) + &backups
             }
-            None => left_text(name, service, state),
+            None => left_text(name, service, state) + &handed_on(name, service, new, state),
         };
         out.remove(format!("services.{name}"), source_text(service), consequence);
     }

@@ -388,3 +388,62 @@ fn the_login_of_a_sensor_is_shown_and_refused_during_an_upgrade() {
     assert!(difference(Some(&old), &new, &state).refusals[0].contains("does not know `token`"));
     assert!(difference(Some(&new), &old, &state).refusals.is_empty());
 }
+
+const BACKUP: &str = ", backup: { every: 1h, to: [alice] }";
+
+/// A home with these services and the volumes `photos` and `texts`.
+fn home_with(services: &[String]) -> HomeSpec {
+    let radiators = "radiators: { salon: { heats: room, power: 250 } }";
+    let volumes = "volumes: { photos: { size: 1g }, texts: { size: 1g } }";
+    spec(&format!("home: maison\n{radiators}\nservices: {{ {} }}\n{volumes}\n", services.join(", ")))
+}
+
+fn service_with(name: &str, volumes: &[&str], more: &str) -> String {
+    let mounts: Vec<String> = volumes.iter().map(|volume| format!("\"{volume}:/{volume}\"")).collect();
+    format!("{name}: {{ image: web, volumes: [{}]{more} }}", mounts.join(", "))
+}
+
+/// The difference in a home to which `old` was applied.
+fn shown_after(old: &HomeSpec, new: &HomeSpec) -> String {
+    let mut state = joined(1);
+    let command = declare(&state, old.clone());
+    done(&mut state, command);
+    difference(Some(old), new, &state).to_string()
+}
+
+#[test]
+fn a_volume_that_is_handed_on_shows_what_happens_to_its_backups() {
+    let shown = |of_wiki: &str, of_album: &str| {
+        let old = home_with(&[service_with("wiki", &["photos", "texts"], of_wiki)]);
+        let new = [service_with("wiki", &["texts"], of_wiki), service_with("album", &["photos"], of_album)];
+        shown_after(&old, &home_with(&new))
+    };
+    let line = |more: &str| {
+        format!(
+            "- services.wiki.volumes: photos:/photos  (the service restarts; album gets it with its data{more})\n"
+        )
+    };
+    let ends = "; it is no longer backed up, because album has no `backup:`";
+    let stay = "; its earlier backups stay under wiki: `thermidor restore wiki --to DIR --as-of TIME`";
+    for (of_wiki, of_album, more) in
+        [(BACKUP, "", format!("{ends}{stay}")), (BACKUP, BACKUP, stay.to_owned()), ("", "", String::new())]
+    {
+        let shown = shown(of_wiki, of_album);
+        assert!(shown.contains(&line(&more)), "{shown}");
+    }
+}
+
+#[test]
+fn a_volume_of_a_removed_service_shows_what_happens_to_its_backups() {
+    let wiki = service_with("wiki", &["photos"], BACKUP);
+    let old = home_with(&[wiki, service_with("album", &["texts"], "")]);
+    let shown = shown_after(&old, &home_with(&[service_with("album", &["photos", "texts"], "")]));
+    let words = "album gets volume photos with its data; it is no longer backed up, because album has no `backup:`; \
+                 its earlier backups stay under wiki: `thermidor restore wiki --to DIR`)";
+    assert!(shown.contains(words), "{shown}");
+
+    // A new service takes the place of both.
+    let shown = shown_after(&old, &home_with(&[service_with("site", &["photos", "texts"], "")]));
+    let words = "its backups end, because site has no `backup:`: `thermidor restore wiki --to DIR`";
+    assert!(shown.contains(words), "{shown}");
+}

@@ -4,6 +4,7 @@ use super::super::{HomeSpec, MountSpec, ServiceSpec};
 use super::{Difference, RESTARTS};
 use crate::name::ServiceName;
 use crate::state::{State, declared_service_of};
+use std::collections::BTreeSet;
 
 /// From this feature level on every member knows [`MountSpec::subpath`]. An older one would mount the volume's root.
 const SUBPATHS_FROM: u32 = 2;
@@ -72,7 +73,9 @@ pub(super) fn mounts(
         let volume = &gone.volume;
         let consequence = match declared_service_of(new, volume) {
             Some(user) if user == name => RESTARTS.into(),
-            Some(user) => format!("{RESTARTS}; {user} gets it with its data"),
+            Some(user) => {
+                format!("{RESTARTS}; {user} gets it with its data{}", backups(name, was, user, new, state))
+            }
             None => format!("{RESTARTS}; its data is kept until `thermidor volume rm {volume}`"),
         };
         out.remove(what.clone(), mount_text(gone), consequence);
@@ -92,4 +95,42 @@ pub(super) fn mounts(
         };
         out.add(what.clone(), mount_text(added), consequence);
     }
+}
+
+/// What happens to the volumes of a removed service that other services get.
+pub(super) fn handed_on(name: &ServiceName, was: &ServiceSpec, new: &HomeSpec, state: &State) -> String {
+    let volumes: BTreeSet<_> = was.volumes.iter().map(|mount| &mount.volume).collect();
+    let mut text = String::new();
+    for volume in volumes {
+        if let Some(user) = declared_service_of(new, volume) {
+            let backups = backups(name, was, user, new, state);
+            text.push_str(&format!("; {user} gets volume {volume} with its data{backups}"));
+        }
+    }
+    text
+}
+
+/// What happens to the backups of a volume that goes from the service `name` to `user`.
+fn backups(
+    name: &ServiceName,
+    was: &ServiceSpec,
+    user: &ServiceName,
+    new: &HomeSpec,
+    state: &State,
+) -> String {
+    let mut text = String::new();
+    if was.backup.is_some() && new.services[user].backup.is_none() {
+        text.push_str(&format!("; it is no longer backed up, because {user} has no `backup:`"));
+    }
+    if state.renamed_with_backups(new).get(name) == Some(user) {
+        text.push_str(&format!("; its earlier backups go to {user} too"));
+    } else if state.is_backed_up(name) {
+        // The newest backup of a service that goes on will lack the volume.
+        let goes_on = new.services.get(name).is_some_and(|now| now.backup.is_some());
+        let as_of = if goes_on { " --as-of TIME" } else { "" };
+        text.push_str(&format!(
+            "; its earlier backups stay under {name}: `thermidor restore {name} --to DIR{as_of}`"
+        ));
+    }
+    text
 }
