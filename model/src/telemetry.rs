@@ -56,8 +56,28 @@ pub struct Report {
     /// Why it can't add or remove the floating address.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub address_trouble: Option<String>,
+    /// Services with a published port that its ingress can't open.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub blocked_ports: BTreeMap<ServiceName, BlockedPort>,
     /// Problems of the radiator, for people.
     pub troubles: Vec<String>,
+}
+
+/// Of a service's ports that are not open on a radiator, the one that has been so for longest.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BlockedPort {
+    pub port: u16,
+    /// What is in its way, for people.
+    pub why: String,
+    /// How long the radiator's daemon has seen that, ms.
+    pub blocked_ms: u64,
+}
+
+impl BlockedPort {
+    /// "port 25 is not open on bureau: exim4 (process 812) uses it".
+    pub fn describe(&self, radiator: &str) -> String {
+        format!("port {} is not open on {radiator}: {}", self.port, self.why)
+    }
 }
 
 /// What a radiator's daemon has done in place of a guard that does not answer.

@@ -41,6 +41,9 @@ pub(super) fn rank_text(view: &View<'_>, service: &ServiceName, node: NodeId) ->
     if let Some(why) = view.broken_volume(service, node) {
         words.push_str(&format!(", {why}"));
     }
+    if let Some(blocked) = view.blocked_port(service, node) {
+        words.push_str(&format!(", port {} is not open ({})", blocked.port, blocked.why));
+    }
     if let Some(until) = present.and_then(|s| s.avoid.get(&node)).filter(|u| is_avoided(view.now, **u)) {
         words.push_str(&format!(
             ", {service} kept crashing there: avoided for another {}",
@@ -67,7 +70,8 @@ pub(super) fn gain_text(view: &View<'_>, service: &ServiceName, node: NodeId, ga
 /// mail".
 pub(super) fn obstacles(ranks: &[RankedRadiator], but: Option<NodeId>) -> String {
     let mut reasons: Vec<(&str, Vec<String>)> = Vec::new();
-    for ranked in ranks.iter().filter(|r| r.rank.is_none() && Some(r.node) != but) {
+    let is_hindered = |r: &RankedRadiator| r.rank.as_ref().is_none_or(|rank| rank.port_blocked);
+    for ranked in ranks.iter().filter(|r| is_hindered(r) && Some(r.node) != but) {
         let (name, words) = (ranked.name.to_string(), ranked.words.as_str());
         match reasons.iter_mut().find(|(known, _)| *known == words) {
             Some((_, names)) => names.push(name),

@@ -126,3 +126,16 @@ pub(super) fn feasible(
         _ => Ok(()),
     }
 }
+
+/// The same for a move that a person asks for. The service would not stay where one of its ports is not open.
+pub(super) fn feasible_on_request(
+    view: &View<'_>,
+    service: &ServiceName,
+    spec: &ServiceSpec,
+    node: NodeId,
+) -> Result<(), Obstacle> {
+    feasible(view, service, spec, node)?;
+    let Some(blocked) = view.blocked_port(service, node) else { return Ok(()) };
+    let words = blocked.describe(&view.name(node));
+    Err(Obstacle { words, passing: !view.has_lasted(blocked), remedy: Remedy::Wait })
+}

@@ -1,6 +1,7 @@
 //! Decides which radiator holds the home's floating address. The holder changes only once the old holder's lease has
 //! surely ended. A holder is asked to release the address when it is off and the services have started elsewhere, or
 //! when the principal service has settled on another radiator: clients then reach the service without a detour.
+//! All clients come in through the holder, so radiators on which the services' ports are open come first.
 
 use super::Action;
 use super::view::{View, within};
@@ -25,7 +26,11 @@ pub(super) fn reconcile(view: &View<'_>, actions: &mut Vec<Action>) {
     }
     let ended = view.observed.address_lease == LeaseState::Ended;
     let wanted = wanted_holder(view, next_active(view, actions));
-    let emptied = address.holder.is_some_and(|h| is_off(view, h)) && !is_any_service_moving(view, actions);
+    let is_unfit = |holder: NodeId| {
+        is_off(view, holder)
+            || wanted.is_some_and(|w| blocked_services(view, w) < blocked_services(view, holder))
+    };
+    let must_release = address.holder.is_some_and(is_unfit) && !is_any_service_moving(view, actions);
     let mut hold = |to: Option<NodeId>| {
         actions.push(Action::Propose(Command::HoldAddress { epoch_was: address.epoch, to }));
     };
@@ -38,7 +43,7 @@ pub(super) fn reconcile(view: &View<'_>, actions: &mut Vec<Action>) {
         Some(holder)
             if !ended
                 && wanted.is_some_and(|w| w != holder)
-                && (emptied || settled_radiator(view) == wanted) =>
+                && (must_release || settled_radiator(view) == wanted) =>
         {
             hold(None);
         }
@@ -77,6 +82,27 @@ fn is_off(view: &View<'_>, node: NodeId) -> bool {
     view.state.members.get(&node).is_some_and(|m| m.off.is_some())
 }
 
+/// Which services' clients would not get in through a radiator: whether those of the principal service, and of how many.
+/// The holder loses nothing by a port that is blocked for a moment.
+fn blocked_services(view: &View<'_>, node: NodeId) -> (bool, usize) {
+    let holds = view.state.address.holder == Some(node);
+    let is_blocked = |name: &ServiceName| {
+        !view.state.overrides.stopped.contains(name)
+            && view.blocked_port(name, node).is_some_and(|blocked| !holds || view.has_lasted(blocked))
+    };
+    let count = view.spec.services.keys().filter(|name| is_blocked(name)).count();
+    (view.principal().is_some_and(is_blocked), count)
+}
+
+/// The least of [`blocked_services`] among the radiators that could hold the address and keep it.
+fn fewest_blocked(view: &View<'_>) -> Option<(bool, usize)> {
+    view.radiators()
+        .filter(|(_, member)| !member.off.is_some_and(|off| off.power_off))
+        .filter(|(id, _)| view.is_reachable(*id) && !view.lacks_guard(*id))
+        .map(|(id, _)| blocked_services(view, id))
+        .min()
+}
+
 /// The radiator on which this plan activates the principal service.
 fn next_active(view: &View<'_>, actions: &[Action]) -> Option<NodeId> {
     let principal = view.principal()?;
@@ -88,13 +114,18 @@ fn next_active(view: &View<'_>, actions: &[Action]) -> Option<NodeId> {
 
 /// The radiator that should hold the address: the principal service's active or next active; else the present holder;
 /// else any service's active; else, when no service started in time, any radiator, those that are on first.
+/// A radiator is passed over if another one lets more clients in.
 fn wanted_holder(view: &View<'_>, next: Option<NodeId>) -> Option<NodeId> {
     let services = &view.state.services;
-    let able =
+    let fewest = fewest_blocked(view);
+    let answers =
         |node: &NodeId| view.is_reachable(*node) && view.answered_just_now(*node) && !view.lacks_guard(*node);
+    let able = |node: &NodeId| answers(node) && fewest.is_none_or(|few| blocked_services(view, *node) <= few);
     let principal = next.or_else(|| view.principal().and_then(|name| services.get(name)?.active));
     let holder = view.state.address.holder.filter(|h| !is_off(view, *h));
-    let patient = view.observed.leading_ms < IDLE_WAIT_MS && view.state.address.holder.is_none();
+    let patient = view.observed.leading_ms < IDLE_WAIT_MS
+        && view.state.address.holder.is_none()
+        && !principal.is_some_and(|node| answers(&node));
     let any = || view.radiators().map(|(id, _)| id).filter(able).min_by_key(|id| (is_off(view, *id), *id));
     principal
         .filter(able)

@@ -17,6 +17,9 @@ pub struct Rank {
     /// The service should leave as soon as another radiator can run it: this one is off, or the service keeps crashing
     /// there.
     pub must_leave: bool,
+    /// One of the service's ports is not open there.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub port_blocked: bool,
     /// Unmet heat demand that the service would cover there, W.
     pub covered_w: Reverse<i64>,
     /// Demand beyond the radiator's power, W: of two rooms that want more than their radiators can give, the colder one
@@ -91,6 +94,7 @@ pub(super) fn rank(view: &View<'_>, service: &ServiceName, spec: &ServiceSpec, n
             || avoided
             || view.forbidden(spec, member).is_some()
             || view.broken_volume(service, node).is_some(),
+        port_blocked: view.blocked_port(service, node).is_some(),
         covered_w: Reverse(rounded_watts(worth.unwrap_or(0.0).max(0.0))),
         wanted_w: Reverse(rounded_watts(left.max(0.0))),
         heats_air: summer && !declared.is_some_and(|d| matches!(d.heats, Heats::Water { .. })),

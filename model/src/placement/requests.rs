@@ -1,7 +1,7 @@
 //! What will come of a person's `move` or `off`, so that the command can say it at once.
 
 use super::Now;
-use super::feasible::{Remedy, feasible};
+use super::feasible::{Remedy, feasible_on_request};
 use super::view::{View, is_avoided};
 use crate::name::{NodeId, ServiceName};
 use crate::spec::ServiceSpec;
@@ -50,7 +50,7 @@ pub fn move_obstacle(
     if present.active.is_some() && present.avoid.get(&to).is_some_and(|until| is_avoided(now, *until)) {
         return lasting("it kept crashing there a short while ago".into(), explain);
     }
-    let obstacle = feasible(&view, service, spec, to).err()?;
+    let obstacle = feasible_on_request(&view, service, spec, to).err()?;
     let why = obstacle.words;
     let hint = match obstacle.remedy {
         Remedy::Allow => "change that in home.yaml, and run `thermidor apply home.yaml`".into(),

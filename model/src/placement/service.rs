@@ -1,11 +1,11 @@
 //! Starts and moves services, and explains why one stays. What follows a lost lease is in `failover`.
 
-use super::feasible::feasible;
+use super::feasible::{feasible, feasible_on_request};
 use super::rank::{rank, ranks, worth_on};
 use super::view::{View, within};
 use super::{
-    AVOID_MS, Action, CRASHES_MAX, DAY_MS, ENGINE_AWAY_MAX_MS, Plan, RankedRadiator, Reason, explanation,
-    failover, requests, volume_change,
+    AVOID_MS, Action, CRASHES_MAX, DAY_MS, ENGINE_AWAY_MAX_MS, PORT_BLOCKED_MAX_MS, Plan, RankedRadiator,
+    Reason, explanation, failover, requests, volume_change,
 };
 use crate::command::{ActivationReason, Command};
 use crate::name::{NodeId, ServiceName};
@@ -48,6 +48,11 @@ impl ServiceCase<'_> {
     /// The best other radiator that the service would not have to leave again at once.
     pub fn better_than(&self, node: NodeId) -> Option<NodeId> {
         self.others(node).find(|r| !self.must_leave(r.node)).map(|r| r.node)
+    }
+
+    /// Whether the service would stay on this radiator, and has its ports there.
+    fn is_suitable(&self, node: NodeId) -> bool {
+        !self.must_leave(node) && self.view.blocked_port(self.name, node).is_none()
     }
 
     pub fn activate(&self, to: NodeId, why: ActivationReason, reason: String) -> Decision {
@@ -231,7 +236,7 @@ fn decide_start(case: &ServiceCase<'_>) -> Decision {
 fn why_moving(case: &ServiceCase<'_>) -> ActivationReason {
     let left = case.service.moving.filter(|m| m.why == ActivationReason::Heat).map(|m| m.from);
     match left.and_then(|from| rank(case.view, case.name, case.spec, from)) {
-        Some(rank) if !rank.must_leave => ActivationReason::Heat,
+        Some(rank) if !rank.must_leave && !rank.port_blocked => ActivationReason::Heat,
         _ => ActivationReason::Planned,
     }
 }
@@ -309,7 +314,24 @@ fn decide_running(case: &ServiceCase<'_>, active: NodeId, moving: bool) -> Decis
             ),
         };
     }
-    move_for_heat(case, active, moving)
+    leave_blocked_port(case, active).unwrap_or_else(|| move_for_heat(case, active, moving))
+}
+
+/// One of the service's ports has not been open here for a while: moves it to a radiator on which all are.
+fn leave_blocked_port(case: &ServiceCase<'_>, active: NodeId) -> Option<Decision> {
+    let (view, name, here) = (case.view, case.name, case.radiator(active));
+    let why = view.blocked_port(name, active).filter(|blocked| view.has_lasted(blocked))?.describe(&here);
+    let Some(to) = case.others(active).find(|r| case.is_suitable(r.node)) else {
+        return Some(case.stay(active, format!("{why}; no other radiator is better")));
+    };
+    if view.state.is_being_restored(name) {
+        return Some(case.stay(active, format!("{why}; it leaves once its data is restored")));
+    }
+    // It may just have failed over from the radiator that looks better.
+    if within(view.now, case.service.since_ms, PORT_BLOCKED_MAX_MS) {
+        return Some(case.stay(active, format!("{why}; it has only just started, and leaves in a moment")));
+    }
+    Some(case.stop(to.node, format!("{name} leaves {here} for {}: {why}", to.name)))
 }
 
 /// Whether a person waits to pull the plug of the only radiator on which the service may run.
@@ -368,7 +390,7 @@ fn requested_move(case: &ServiceCase<'_>, active: NodeId) -> Option<Decision> {
         let words = format!("{name} can't move to {to}: {why}");
         (vec![cancel_request(case, wish, words.clone())], words)
     };
-    Some(match feasible(case.view, name, case.spec, wish) {
+    Some(match feasible_on_request(case.view, name, case.spec, wish) {
         Ok(()) if case.must_leave(wish) => give_up(&why_must_leave(case, wish)),
         Ok(()) => {
             case.stop(wish, format!("{name} moves from {} to {to}, as requested", case.radiator(active)))
@@ -396,7 +418,7 @@ fn move_for_heat(case: &ServiceCase<'_>, active: NodeId, moving: bool) -> Decisi
         return case.stay(active, "its heat demand is unknown".into());
     };
     let known = |r: &&RankedRadiator| worth_on(view, name, r.node).is_some();
-    let best = case.others(active).filter(|r| !case.must_leave(r.node)).find(known);
+    let best = case.others(active).filter(|r| case.is_suitable(r.node)).find(known);
     let Some(best) = best else {
         let why = explanation::obstacles(&case.ranks, Some(active));
         return case.stay(active, format!("it {}; {why}", explanation::heat_text(view, name, active)));

@@ -1,10 +1,10 @@
 //! What the planner asks about the state and the reports.
 
-use super::{AVOID_MS, Now};
+use super::{AVOID_MS, Now, PORT_BLOCKED_MAX_MS};
 use crate::name::{NodeId, ServiceName, UnixMs};
 use crate::spec::{HomeSpec, RecipeSpec, ServiceSpec};
 use crate::state::{Member, Role, State};
-use crate::telemetry::{Observed, ReplicaState, Report};
+use crate::telemetry::{BlockedPort, Observed, ReplicaState, Report};
 
 pub(super) struct View<'a> {
     pub state: &'a State,
@@ -109,6 +109,16 @@ impl<'a> View<'a> {
             ReplicaState::Failed(ref why) => Some(format!("volume {name} is unusable: {why}")),
             _ => None,
         })
+    }
+
+    /// A port of the service that is not open on a radiator. Nothing goes there by choice then.
+    pub fn blocked_port(&self, service: &ServiceName, node: NodeId) -> Option<&'a BlockedPort> {
+        self.report(node)?.blocked_ports.get(service)
+    }
+
+    /// Whether a port has been blocked for so long that what is there already should leave.
+    pub fn has_lasted(&self, blocked: &BlockedPort) -> bool {
+        blocked.blocked_ms >= PORT_BLOCKED_MAX_MS * u64::from(self.state.timing.slowness())
     }
 
     /// Whether a replica there may be out of date: its image was opened, and has not been proved current since.

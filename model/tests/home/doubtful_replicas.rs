@@ -41,6 +41,7 @@ fn report(node: NodeId, replica: Option<(ReplicaState, bool)>) -> (NodeId, Repor
         probes: Default::default(),
         missing_guard: None,
         address_trouble: None,
+        blocked_ports: Default::default(),
         troubles: vec![],
     };
     (node, report)

@@ -409,6 +409,7 @@ mod tests {
             probes: BTreeMap::new(),
             missing_guard: None,
             address_trouble: None,
+            blocked_ports: BTreeMap::new(),
             troubles: vec![],
         };
         let reports = [(2, report(2, 1, true)), (3, report(3, 1, false))].into();

@@ -1,7 +1,8 @@
-//! Another program has the port of a new service on every radiator, as Debian's own mail program has port 25.
+//! Another program has the port of a new service on some radiators or all, as Debian's own mail program has port 25.
 
 use std::net::TcpListener;
-use thermidor_tests::homes::three_radiators::{RADIATORS, RecordHome};
+use thermidor_lab::home::Status;
+use thermidor_tests::homes::three_radiators::{RADIATORS, RecordHome, SERVICE};
 
 const WEB: &str = "  web:\n    image: thermidor/record:1\n    command: [ sleep, infinity ]\n    \
     ports: [ \"8080:7000\" ]\n    stop_grace_period: 1s\n";
@@ -36,4 +37,43 @@ fn a_port_that_another_program_has_is_named_with_that_program() {
             s.runs_on("web").is_some() && s.radiators.iter().all(|radiator| radiator.troubles.is_empty())
         })
         .unwrap();
+
+    the_address_and_the_service_leave_a_taken_port(&home);
+}
+
+/// The lines of home.yaml for a service that only has a port.
+fn service(name: &str, port: u16) -> String {
+    WEB.replace("web:", &format!("{name}:")).replace("8080", &port.to_string())
+}
+
+fn take_port(home: &RecordHome, radiator: &str, port: u16) -> TcpListener {
+    home.radiator(radiator)
+        .unwrap()
+        .on_network(move || TcpListener::bind(("0.0.0.0", port)))
+        .unwrap()
+        .unwrap()
+}
+
+/// Waits until the floating address is where the record service runs, and returns that radiator.
+fn settled_holder(home: &RecordHome) -> String {
+    let settled = |s: &Status| s.address_holder().is_some() && s.address_holder() == s.runs_on(SERVICE);
+    home.home.wait(60, "the address to settle", settled).unwrap().address_holder().unwrap().to_owned()
+}
+
+fn the_address_and_the_service_leave_a_taken_port(home: &RecordHome) {
+    let taken = settled_holder(home);
+    let _listener = take_port(home, &taken, 8081);
+    let wiki = service("wiki", 8081);
+    home.declare(&format!("{wiki}    place: {{ only: [ {taken} ] }}\n")).unwrap();
+    home.home
+        .wait(60, "the address to leave, since the service can't", |s| {
+            s.service("wiki").is_some_and(|wiki| wiki.state == "sick" && wiki.reason.contains("port 8081"))
+                && s.address_holder().is_some_and(|holder| holder != taken)
+        })
+        .unwrap();
+    home.declare(&wiki).unwrap();
+    home.home.wait(60, "the service to leave", |s| s.runs_on("wiki").is_some_and(|on| on != taken)).unwrap();
+    let explained = home.home.run_here(&["explain", "wiki"]).unwrap();
+    assert!(explained.contains("port 8081 is not open"), "{explained}");
+    home.declare("").unwrap();
 }

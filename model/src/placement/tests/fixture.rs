@@ -6,7 +6,7 @@ use crate::placement::{Action, Now, Plan, plan};
 use crate::spec::*;
 use crate::state::{Phase, State};
 use crate::telemetry::{
-    Instance, LeaseState, MissingGuard, Observed, Readiness, ReplicaReport, ReplicaState, Report,
+    BlockedPort, Instance, LeaseState, MissingGuard, Observed, Readiness, ReplicaReport, ReplicaState, Report,
 };
 use crate::testing;
 use std::collections::{BTreeMap, BTreeSet};
@@ -81,6 +81,8 @@ pub struct Home {
     pub ended: BTreeSet<NodeId>,
     /// How long container engines have not answered.
     pub engine_away_ms: BTreeMap<NodeId, u64>,
+    /// Since when another program has the port of a service on a radiator.
+    pub blocked_since_ms: BTreeMap<(NodeId, ServiceName), u64>,
     /// Free space on disks without replicas.
     pub free_bytes: BTreeMap<NodeId, u64>,
     /// Space that images from an earlier membership take, by radiator.
@@ -109,6 +111,7 @@ impl Home {
             broken: BTreeSet::new(),
             ended: BTreeSet::new(),
             engine_away_ms: BTreeMap::new(),
+            blocked_since_ms: BTreeMap::new(),
             free_bytes: BTreeMap::new(),
             reusable_bytes: BTreeMap::new(),
             free_files: BTreeMap::new(),
@@ -281,6 +284,15 @@ impl Home {
             probes: BTreeMap::new(),
             missing_guard: self.missing_guards.get(&node).cloned(),
             address_trouble: None,
+            blocked_ports: self
+                .blocked_since_ms
+                .iter()
+                .filter(|((at, _), _)| *at == node)
+                .map(|((_, name), since_ms)| {
+                    let blocked_ms = self.now_ms - since_ms;
+                    (name.clone(), BlockedPort { port: 25, why: "exim4 uses it".into(), blocked_ms })
+                })
+                .collect(),
             troubles: vec![],
         }
     }

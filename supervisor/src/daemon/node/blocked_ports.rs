@@ -1,33 +1,69 @@
 //! Ports of services that the ingress can't open, because another program has them.
 
 use crate::paths::TUNNEL_PORT;
+use std::collections::BTreeMap;
 use std::path::Path;
-use thermidor_model::telemetry::Report;
+use std::time::Instant;
+use thermidor_model::telemetry::{BlockedPort, Report};
 use thermidor_model::{ServiceName, State};
 use thermidor_services::ingress::IngressStatus;
 use thermidor_services::recipe;
 
-/// Adds the ports that are not open here to a report. A service that runs here without one of its ports is not healthy,
-/// whatever its probe finds there: that may be the other program.
-pub fn add_to(report: &mut Report, run_dir: &Path, state: &State) {
-    for (service, words) in problems(run_dir, state) {
-        let instance = service.and_then(|name| report.instances.get_mut(name));
-        if let Some(instance) = instance.filter(|instance| instance.running) {
-            (instance.healthy, instance.detail) = (Some(false), words.clone());
+/// Since when each port has kept the home's clients out.
+#[derive(Default)]
+pub struct BlockedPorts {
+    since: BTreeMap<u16, Instant>,
+}
+
+impl BlockedPorts {
+    /// Adds the ports that are not open here to a report; the ingress keeps trying them. A service that runs here without
+    /// one of its ports is not healthy, whatever its probe finds there: that may be the other program.
+    pub fn add_to(&mut self, report: &mut Report, run_dir: &Path, state: &State, now: Instant) {
+        let status = IngressStatus::read(run_dir).unwrap_or_default();
+        self.add_for_placement(report, &status, state, now);
+        for (service, words) in problems(status, state) {
+            let instance = service.and_then(|name| report.instances.get_mut(name));
+            if let Some(instance) = instance.filter(|instance| instance.running) {
+                (instance.healthy, instance.detail) = (Some(false), words.clone());
+            }
+            report.troubles.push(words);
         }
-        report.troubles.push(words);
+    }
+
+    /// Only the family of the floating address counts, or a kernel without IPv6 would drive every service away.
+    fn add_for_placement(
+        &mut self,
+        report: &mut Report,
+        status: &IngressStatus,
+        state: &State,
+        now: Instant,
+    ) {
+        let is_ipv6 = state.spec().and_then(|spec| spec.address).is_some_and(|address| address.ip.is_ipv6());
+        let failed = status.failed.iter().filter(|(at, _)| at.is_ipv6() == is_ipv6);
+        let before = std::mem::take(&mut self.since);
+        for (at, why) in failed {
+            let port = at.port();
+            let Some(service) = publisher(state, port) else { continue };
+            let since = before.get(&port).copied().unwrap_or(now);
+            self.since.insert(port, since);
+            let blocked_ms = now.duration_since(since).as_millis() as u64;
+            if report.blocked_ports.get(service).is_none_or(|other| other.blocked_ms < blocked_ms) {
+                report
+                    .blocked_ports
+                    .insert(service.clone(), BlockedPort { port, why: why.clone(), blocked_ms });
+            }
+        }
     }
 }
 
-/// Each port that is not open here: its service, and for people what is in its way. The ingress keeps trying.
-fn problems<'a>(run_dir: &Path, state: &'a State) -> Vec<(Option<&'a ServiceName>, String)> {
-    let Some(status) = IngressStatus::read(run_dir) else { return vec![] };
-    let services = || state.spec().into_iter().flat_map(|spec| &spec.services);
-    let publishes = |port| {
-        let publisher = services().find(|(_, spec)| recipe::ports(spec).iter().any(|p| p.published == port));
-        publisher.map(|(name, _)| name)
-    };
-    let words = |(port, why): (u16, String)| match publishes(port) {
+fn publisher(state: &State, port: u16) -> Option<&ServiceName> {
+    let mut services = state.spec()?.services.iter();
+    services.find(|(_, spec)| recipe::ports(spec).iter().any(|p| p.published == port)).map(|(name, _)| name)
+}
+
+/// Each port that is not open here: its service, and for people what is in its way.
+fn problems(status: IngressStatus, state: &State) -> Vec<(Option<&ServiceName>, String)> {
+    let words = |(port, why): (u16, String)| match publisher(state, port) {
         Some(service) => Some((Some(service), format!("port {port} of {service} is not open: {why}"))),
         None if port == TUNNEL_PORT => Some((
             None,
@@ -41,36 +77,60 @@ fn problems<'a>(run_dir: &Path, state: &'a State) -> Vec<(Option<&'a ServiceName
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::time::Duration;
     use thermidor_model::spec::PortSpec;
     use thermidor_model::testing::{declare, done, home_spec, joined, mail};
     use thermidor_services::ingress::STATUS_FILE;
 
-    #[test]
-    fn a_port_that_another_program_has_is_a_trouble_of_the_service() {
+    const PORT: u16 = 2525;
+
+    /// The report of a radiator that runs mail, while its ingress can't listen on these addresses.
+    fn reported(ports: &mut BlockedPorts, failed: &[&str], now: Instant) -> Report {
         let dir = tempfile::tempdir().unwrap();
         let mut spec = home_spec(1);
-        let port = 2525;
-        let published = PortSpec { published: port, target: 25, proxy_protocol: false };
+        let published = PortSpec { published: PORT, target: 25, proxy_protocol: false };
         spec.services.get_mut(&mail()).unwrap().ports = vec![published];
         let mut state = joined(1);
         let declared = declare(&state, spec);
         done(&mut state, declared);
-        assert!(problems(dir.path(), &state).is_empty(), "no ingress has run");
-        let why = "exim4 (process 812) uses it".to_string();
-        let failed = ["0.0.0.0", "[::]"].map(|ip| (format!("{ip}:{port}").parse().unwrap(), why.clone()));
-        let status = IngressStatus { failed: failed.into(), ..IngressStatus::default() };
-        std::fs::write(dir.path().join(STATUS_FILE), serde_json::to_vec(&status).unwrap()).unwrap();
+        if !failed.is_empty() {
+            let why = "exim4 (process 812) uses it".to_string();
+            let failed = failed.iter().map(|ip| (format!("{ip}:{PORT}").parse().unwrap(), why.clone()));
+            let status = IngressStatus { failed: failed.collect(), ..IngressStatus::default() };
+            std::fs::write(dir.path().join(STATUS_FILE), serde_json::to_vec(&status).unwrap()).unwrap();
+        }
         let instance = serde_json::json!({ "epoch": 1, "running": true, "healthy": true, "ended_count": 0, "detail": "" });
         let report = serde_json::json!({
             "node": 1, "power_w": 0.0, "service_w": {}, "memory_free_bytes": 0, "cores": 1, "images": {},
             "instances": { "mail": instance }, "replicas": {}, "troubles": [],
         });
         let mut report: Report = serde_json::from_value(report).unwrap();
-        add_to(&mut report, dir.path(), &state);
+        ports.add_to(&mut report, dir.path(), &state, now);
+        report
+    }
+
+    #[test]
+    fn a_port_that_another_program_has_is_a_trouble_of_the_service() {
+        let (mut ports, now) = (BlockedPorts::default(), Instant::now());
+        assert!(reported(&mut ports, &[], now).troubles.is_empty(), "no ingress has run");
+        let report = reported(&mut ports, &["0.0.0.0", "[::]"], now);
         assert_eq!(
             report.troubles,
-            [format!("port {port} of mail is not open: exim4 (process 812) uses it")]
+            [format!("port {PORT} of mail is not open: exim4 (process 812) uses it")]
         );
         assert_eq!(report.instances[&mail()].healthy, Some(false));
+    }
+
+    #[test]
+    fn the_leader_is_told_how_long_a_port_has_been_blocked_without_a_break() {
+        let (mut ports, began) = (BlockedPorts::default(), Instant::now());
+        let mut blocked_ms = |failed: &[&str], after_s: u64| {
+            let report = reported(&mut ports, failed, began + Duration::from_secs(after_s));
+            report.blocked_ports.get(&mail()).map(|blocked| blocked.blocked_ms)
+        };
+        assert_eq!(blocked_ms(&["0.0.0.0"], 0), Some(0));
+        assert_eq!(blocked_ms(&["0.0.0.0"], 4), Some(4_000));
+        assert_eq!(blocked_ms(&["[::]"], 5), None, "the home's clients come over IPv4");
+        assert_eq!(blocked_ms(&["0.0.0.0"], 6), Some(0));
     }
 }

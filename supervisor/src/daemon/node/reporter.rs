@@ -1,7 +1,7 @@
 //! This radiator's reports to the leader: twice a second, and when something has happened.
 
 use super::super::leader::now;
-use super::blocked_ports;
+use super::blocked_ports::BlockedPorts;
 use super::observed::{Observed, SharedObserved};
 use super::own_volumes;
 use super::thermostat::{Measurements, Thermostat};
@@ -32,11 +32,12 @@ pub async fn run(
 ) {
     let every = Duration::from_millis(node.state().borrow().timing.report_ms);
     let mut leadership = node.leadership();
+    let mut blocked_ports = BlockedPorts::default();
     loop {
         let state = node.state().borrow().clone();
         let reading = climate.read(&state, now()).await;
         let mut report = draw(node.id(), &shared.lock(), &state, reading);
-        blocked_ports::add_to(&mut report, &run_dir, &state);
+        blocked_ports.add_to(&mut report, &run_dir, &state, Instant::now());
         let told = leadership.borrow_and_update().leader;
         // A new leader knows nothing and places nothing here before the first report, so a report that is still on its
         // way to the previous one is given up.
@@ -99,6 +100,7 @@ fn draw(node: NodeId, found: &Observed, state: &State, climate: Measurements) ->
         probes: found.probes.iter().filter_map(|(s, h)| Some((s.clone(), h.report(at)?))).collect(),
         missing_guard: found.missing_guard.clone(),
         address_trouble: found.address_trouble.clone(),
+        blocked_ports: BTreeMap::new(),
         troubles,
     }
 }
