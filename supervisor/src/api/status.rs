@@ -448,6 +448,13 @@ fn ended_words(state: &State, leader: &LeaderView, name: &ServiceName, service: 
     Some(format!("{name} has ended on {here} ({detail}); {then}. `thermidor logs {name}` may show why"))
 }
 
+/// Why clients of the floating address don't reach a service, wherever it runs.
+fn blocked_at_address(state: &State, leader: &LeaderView, name: &ServiceName) -> Option<String> {
+    let holder = state.address.holder?;
+    let blocked = leader.reports.get(&holder)?.blocked_ports.get(name)?;
+    Some(blocked.describe(&format!("{}, which has the floating address", state.name_of(holder))))
+}
+
 fn service_line(
     state: &State,
     leader: Option<&LeaderView>,
@@ -456,12 +463,14 @@ fn service_line(
 ) -> ServiceLine {
     let instance = service.active.and_then(|n| leader?.reports.get(&n)?.instances.get(name));
     let degraded = state.volumes_of(name).any(|(_, volume)| volume.stops_its_service());
+    let blocked = leader.and_then(|leader| blocked_at_address(state, leader, name));
     let state_word = match (service.active, service.phase, instance) {
         (None, ..) => "down",
         (_, Phase::Stop { .. }, _) => "stops",
         (_, _, Some(Instance { running: true, epoch, healthy, .. })) if *epoch == service.epoch => {
             match healthy {
                 Some(false) => "sick",
+                _ if blocked.is_some() => "sick",
                 _ => "runs",
             }
         }
@@ -480,7 +489,10 @@ fn service_line(
         ready: ready.map(|(n, _)| state.name_of(*n)).collect(),
         reason: reason.map(|r| r.sentence.clone()).unwrap_or_default(),
         power_w: service.active.and_then(|n| leader?.reports.get(&n)?.service_w.get(name)).copied(),
-        detail: instance.map(|i| i.detail.clone()).unwrap_or_default(),
+        detail: blocked
+            .filter(|_| instance.is_some_and(|i| i.running && i.healthy != Some(false)))
+            .or_else(|| instance.map(|i| i.detail.clone()))
+            .unwrap_or_default(),
         probe: service.active.and_then(|n| leader?.reports.get(&n)?.probes.get(name)).cloned(),
     }
 }

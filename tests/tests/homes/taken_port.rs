@@ -1,7 +1,9 @@
 //! Another program has the port of a new service on some radiators or all, as Debian's own mail program has port 25.
 
 use std::net::TcpListener;
+use std::time::Duration;
 use thermidor_lab::home::Status;
+use thermidor_model::placement::PORT_BLOCKED_MAX_MS;
 use thermidor_tests::homes::three_radiators::{RADIATORS, RecordHome, SERVICE};
 
 const WEB: &str = "  web:\n    image: thermidor/record:1\n    command: [ sleep, infinity ]\n    \
@@ -39,6 +41,7 @@ fn a_port_that_another_program_has_is_named_with_that_program() {
         .unwrap();
 
     the_address_and_the_service_leave_a_taken_port(&home);
+    a_port_that_is_taken_at_the_address_makes_its_service_sick(&home);
 }
 
 /// The lines of home.yaml for a service that only has a port.
@@ -75,5 +78,20 @@ fn the_address_and_the_service_leave_a_taken_port(home: &RecordHome) {
     home.home.wait(60, "the service to leave", |s| s.runs_on("wiki").is_some_and(|on| on != taken)).unwrap();
     let explained = home.home.run_here(&["explain", "wiki"]).unwrap();
     assert!(explained.contains("port 8081 is not open"), "{explained}");
+    home.declare("").unwrap();
+}
+
+fn a_port_that_is_taken_at_the_address_makes_its_service_sick(home: &RecordHome) {
+    let holder = settled_holder(home);
+    // Each radiator lacks one port, so the address has no better place.
+    let _listeners = RADIATORS.map(|name| take_port(home, name, if name == holder { 8082 } else { 8083 }));
+    let shop = format!("{}    place: {{ never: [ {holder} ] }}\n", service("shop", 8082));
+    home.declare(&format!("{shop}{}", service("talk", 8083))).unwrap();
+    let is_sick = |s: &Status| s.service("shop").is_some_and(|shop| shop.state == "sick");
+    let before = home.home.wait(60, "shop to be sick", is_sick).unwrap();
+    std::thread::sleep(Duration::from_millis(PORT_BLOCKED_MAX_MS + 2_000));
+    let after = home.home.wait(30, "shop to be still sick", is_sick).unwrap();
+    assert_eq!(after.service("shop").unwrap().epoch, before.service("shop").unwrap().epoch);
+    assert_eq!(after.address_holder(), Some(holder.as_str()));
     home.declare("").unwrap();
 }

@@ -99,3 +99,22 @@ fn a_move_to_a_blocked_port_waits_and_is_then_refused() {
     assert_eq!((home.active(), home.state.services[&mail()].wish), (Some(SALON), None));
     assert!(matches!(obstacle(&home), Some(MoveObstacle::Lasting { why, .. }) if why.contains("exim4")));
 }
+
+#[test]
+fn a_port_that_is_blocked_only_on_the_holder_moves_the_address_and_no_service() {
+    let web = service("web");
+    let mut home = Home::declared(|spec| {
+        let mut declared = service_spec(None);
+        declared.ports[0].published = 8080;
+        declared.place.never = [radiator("salon")].into();
+        spec.services.insert(web.clone(), declared);
+    });
+    home.demand_w = [(SALON, 100.0), (BUREAU, 5.0), (CAVE, 0.0)].into();
+    home.run(15_000);
+    assert_eq!(home.state.address.holder, Some(SALON));
+    let services = home.state.services.clone();
+    home.blocked_since_ms.insert((SALON, web), home.now_ms);
+    home.run(3 * PORT_BLOCKED_MAX_MS);
+    assert_eq!(home.state.address.holder, Some(BUREAU));
+    assert_eq!(home.state.services, services);
+}

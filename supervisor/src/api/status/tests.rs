@@ -1,7 +1,7 @@
 //! Warnings about services that do not run, devices that did not grow, and disks that are too small.
 
 use super::*;
-use thermidor_model::telemetry::Report;
+use thermidor_model::telemetry::{BlockedPort, Report};
 use thermidor_model::testing::{box_volume, mail, serving_home};
 
 /// A report with one replica, whose device can't grow beyond this size; 0: it can.
@@ -75,6 +75,23 @@ fn a_service_that_does_not_run_has_a_warning_with_the_reason_and_what_to_do() {
     assert_eq!(reason(Some("Run `thermidor on salon`")), [down]);
     assert_eq!(reason(Some("")), ["mail is down: salon: it is being powered off"]);
     assert_eq!(reason(None), Vec::<String>::new(), "it is about to start");
+}
+
+#[test]
+fn a_service_is_sick_while_its_port_is_blocked_where_the_floating_address_is() {
+    let mut state = serving_home(3, 2);
+    let (mut salon, mut bureau) = (report(1, 0), report(2, 0));
+    salon.blocked_ports.insert(mail(), BlockedPort { port: 25, why: "exim4 uses it".into(), blocked_ms: 0 });
+    let runs =
+        serde_json::json!({ "epoch": 1, "running": true, "healthy": true, "ended_count": 0, "detail": "" });
+    bureau.instances.insert(mail(), serde_json::from_value(runs).unwrap());
+    let leader = LeaderView { reports: [(1, salon), (2, bureau)].into(), ..LeaderView::default() };
+    state.address.holder = Some(1);
+    let line = HomeStatus::of(&state, Some(&leader)).services.remove(0);
+    assert_eq!(line.state, "sick");
+    assert_eq!(line.detail, "port 25 is not open on salon, which has the floating address: exim4 uses it");
+    state.address.holder = Some(2);
+    assert_eq!(HomeStatus::of(&state, Some(&leader)).services[0].state, "runs");
 }
 
 #[test]
