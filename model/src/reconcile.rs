@@ -21,6 +21,8 @@ pub struct Actual {
     pub lacks_guard: bool,
     /// Services that crashed and must wait before their next start.
     pub resting: BTreeSet<ServiceName>,
+    /// Services whose container ran and ended, and was not stopped from here or with the engine.
+    pub ended_by_itself: BTreeSet<ServiceName>,
     /// Services that run as declared before, because their new image is not ready.
     pub awaiting_image: BTreeSet<ServiceName>,
     /// Services that must not run while a backup captures their volumes.
@@ -179,6 +181,13 @@ fn must_be_killed(actual: &Actual, name: &ServiceName, epoch: u64, found: &Devic
     running(actual, name).is_some_and(|c| lost || c.epoch != epoch || is_unguarded)
 }
 
+/// Whether `restart: no` keeps a service from starting again in this epoch.
+fn stays_ended(state: &State, actual: &Actual, name: &ServiceName, epoch: u64) -> bool {
+    actual.ended_by_itself.contains(name)
+        && actual.containers.get(name).is_some_and(|c| c.epoch == epoch)
+        && state.spec().and_then(|spec| spec.services.get(name)).is_some_and(|spec| !spec.restart)
+}
+
 fn run(state: &State, node: NodeId, actual: &Actual, name: &ServiceName, service: &Service) -> Step {
     let epoch = service.epoch;
     let found = devices(state, actual, name);
@@ -244,6 +253,7 @@ fn run(state: &State, node: NodeId, actual: &Actual, name: &ServiceName, service
         None if !actual.engine_answers => Step::Rest("waits for the container engine"),
         None if !is_current => Step::Prepare,
         None if lacks => Step::Rest("waits for its new volumes"),
+        None if stays_ended(state, actual, name, epoch) => Step::Rest("has ended (restart: no)"),
         None if actual.resting.contains(name) => Step::Rest("waits before its next start"),
         None => Step::Start { epoch },
     }

@@ -3,6 +3,7 @@
 use crate::name::{NodeId, ServiceName, UnixMs, VolumeName};
 use crate::placement::KnownSince;
 use crate::replication::ResyncMode;
+use crate::spec::ServiceSpec;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -127,8 +128,18 @@ pub struct Instance {
     pub healthy: Option<bool>,
     /// How often it crashed since the service was placed here.
     pub ended_count: u32,
+    /// It ran and ended in its epoch, and neither the radiator nor the engine's end stopped it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub ended_by_itself: bool,
     /// The last reason: exit code, out of memory, the probe's error.
     pub detail: String,
+}
+
+impl Instance {
+    /// Whether its radiator does not start it again in this epoch, because of `restart: no`.
+    pub fn stays_ended(&self, spec: &ServiceSpec, epoch: u64) -> bool {
+        self.ended_by_itself && self.epoch == epoch && !spec.restart
+    }
 }
 
 /// A replica on a radiator.

@@ -257,6 +257,12 @@ fn decide_running(case: &ServiceCase<'_>, active: NodeId, moving: bool) -> Decis
         return decided;
     }
     let instance = report.instances.get(name).filter(|i| i.epoch == case.service.epoch);
+    // Any move would run it again, so it makes only those that it has to.
+    if instance.is_some_and(|i| i.stays_ended(case.spec, case.service.epoch)) && !case.must_leave(active) {
+        return requested_move(case, active).unwrap_or_else(|| {
+            case.stay(active, "it has ended, and is not started again (`restart: no`)".into())
+        });
+    }
     if let Some(i) = instance.filter(|i| i.ended_count >= CRASHES_MAX && i.healthy != Some(true)) {
         return move_after_crashes(case, active, &i.detail);
     }

@@ -254,3 +254,19 @@ fn a_recovered_services_container_is_created_but_not_started() {
     actual.containers = container(false, 0);
     assert_eq!(next(&state, &actual), Step::Rest("waits until its data is restored from a friend"));
 }
+
+#[test]
+fn with_restart_no_a_container_that_ended_by_itself_stays_ended_in_its_epoch() {
+    let mut state = serving_home(3, ME);
+    let ended = Actual { containers: container(false, 1), ended_by_itself: [mail()].into(), ..serving() };
+    assert_eq!(next(&state, &ended), Step::Start { epoch: 1 }, "restart: always");
+    let mut spec = state.spec().unwrap().clone();
+    spec.services.get_mut(&mail()).unwrap().restart = false;
+    let declared = crate::testing::declare(&state, spec);
+    done(&mut state, declared);
+    assert_eq!(next(&state, &ended), Step::Rest("has ended (restart: no)"));
+    let stopped = Actual { containers: container(false, 1), ..serving() };
+    assert_eq!(next(&state, &stopped), Step::Start { epoch: 1 }, "it was stopped for a backup");
+    let earlier = Actual { containers: container(false, 0), ..ended };
+    assert_eq!(next(&state, &earlier), Step::Start { epoch: 1 }, "it has not run in this epoch");
+}

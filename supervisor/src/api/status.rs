@@ -442,8 +442,12 @@ fn ended_words(state: &State, leader: &LeaderView, name: &ServiceName, service: 
     if instance.running || instance.ended_count == 0 {
         return None;
     }
-    let starts_again = state.spec()?.services.get(name)?.restart;
-    let then = if starts_again { "it is started again" } else { "it stays ended (`restart: no`)" };
+    let then = match instance.stays_ended(state.spec()?.services.get(name)?, service.epoch) {
+        true => {
+            format!("it stays ended (`restart: no`) until `thermidor service stop {name}` and then `start`")
+        }
+        false => "it is started again".into(),
+    };
     let (here, detail) = (state.name_of(active), &instance.detail);
     Some(format!("{name} has ended on {here} ({detail}); {then}. `thermidor logs {name}` may show why"))
 }
@@ -463,6 +467,8 @@ fn service_line(
 ) -> ServiceLine {
     let instance = service.active.and_then(|n| leader?.reports.get(&n)?.instances.get(name));
     let degraded = state.volumes_of(name).any(|(_, volume)| volume.stops_its_service());
+    let declared = state.spec().and_then(|spec| spec.services.get(name));
+    let stays_ended = instance.zip(declared).is_some_and(|(i, spec)| i.stays_ended(spec, service.epoch));
     let blocked = leader.and_then(|leader| blocked_at_address(state, leader, name));
     let state_word = match (service.active, service.phase, instance) {
         (None, ..) => "down",
@@ -474,6 +480,7 @@ fn service_line(
                 _ => "runs",
             }
         }
+        _ if stays_ended => "down",
         _ if degraded => "waits",
         _ => "starts",
     };

@@ -1,4 +1,5 @@
 //! Another program has the port of a new service on some radiators or all, as Debian's own mail program has port 25.
+//! The same home then runs a service with `restart: no`.
 
 use std::net::TcpListener;
 use std::time::Duration;
@@ -42,6 +43,7 @@ fn a_port_that_another_program_has_is_named_with_that_program() {
 
     the_address_and_the_service_leave_a_taken_port(&home);
     a_port_that_is_taken_at_the_address_makes_its_service_sick(&home);
+    a_service_with_restart_no_stays_ended(&home);
 }
 
 /// The lines of home.yaml for a service that only has a port.
@@ -94,4 +96,26 @@ fn a_port_that_is_taken_at_the_address_makes_its_service_sick(home: &RecordHome)
     assert_eq!(after.service("shop").unwrap().epoch, before.service("shop").unwrap().epoch);
     assert_eq!(after.address_holder(), Some(holder.as_str()));
     home.declare("").unwrap();
+}
+
+fn a_service_with_restart_no_stays_ended(home: &RecordHome) {
+    home.declare(
+        "  task:\n    image: thermidor/record:1\n    command: [ sleep, \"2\" ]\n    restart: \"no\"\n",
+    )
+    .unwrap();
+    let ended_in = |s: &Status| {
+        s.service("task").filter(|task| task.state == "down" && task.active.is_some()).map(|task| task.epoch)
+    };
+    let epoch = ended_in(&home.home.wait(60, "task to end", |s| ended_in(s).is_some()).unwrap());
+    // Longer than the first pause before a restart, and shorter than the run that would follow.
+    std::thread::sleep(Duration::from_millis(1_500));
+    let later = home.home.wait(30, "a leader", |s| s.quorum).unwrap();
+    assert_eq!(ended_in(&later), epoch);
+    assert!(later.warnings.iter().any(|words| words.contains("it stays ended")), "{:?}", later.warnings);
+    home.home.run_here(&["service", "stop", "task"]).unwrap();
+    home.home
+        .wait(30, "task to stop", |s| s.service("task").is_some_and(|task| task.active.is_none()))
+        .unwrap();
+    home.home.run_here(&["service", "start", "task"]).unwrap();
+    home.home.wait(60, "task to run and end again", |s| ended_in(s) > epoch).unwrap();
 }

@@ -252,6 +252,7 @@ impl Home {
                         running: ended_count == 0 && !self.ended.contains(&node),
                         healthy: Some(ended_count == 0),
                         ended_count,
+                        ended_by_itself: ended_count > 0,
                         detail: "exit code 1".into(),
                     };
                     (name.clone(), instance)

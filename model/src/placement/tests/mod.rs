@@ -8,6 +8,7 @@ mod engine_away;
 mod fixture;
 mod missing_guard;
 mod naive;
+mod no_restart;
 mod place;
 mod removed_volume;
 mod replicas_and_voters;

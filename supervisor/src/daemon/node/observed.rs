@@ -89,6 +89,8 @@ pub struct Observed {
     /// Why this radiator does not get the build contexts of these services.
     pub missing_contexts: BTreeMap<ServiceName, String>,
     ends: BTreeMap<ServiceName, CrashHistory>,
+    /// Services whose container has ended by itself, and was not started or replaced since.
+    ended_by_itself: BTreeSet<ServiceName>,
     /// The image with which each service could not be prepared last, and why.
     failed_tries: BTreeMap<ServiceName, (String, String)>,
     /// Since when the engine does not answer.
@@ -141,7 +143,14 @@ impl Observed {
     pub fn update_containers(&mut self, seen: BTreeMap<ServiceName, ObservedContainer>, now: Instant) {
         for (service, before) in &self.containers {
             let after = seen.get(service).map(|a| &a.found);
+            if after.is_none_or(|a| a.running || a.epoch != before.found.epoch) {
+                self.ended_by_itself.remove(service);
+            }
             if has_ended(&before.found, after) && !self.stopping.contains(service) {
+                // An engine that was away may have ended it, in stopping or in starting.
+                if after.is_some() && self.engine_away_since.is_none() {
+                    self.ended_by_itself.insert(service.clone());
+                }
                 let detail = after.map_or("its container was removed".into(), last_words);
                 let epoch = after.map_or(before.found.epoch, |a| a.epoch);
                 note_end(&mut self.ends, service, epoch, detail, now);
@@ -277,6 +286,7 @@ impl Observed {
             fenced: self.fenced.clone(),
             lacks_guard: self.missing_guard.is_some(),
             resting: self.ends.iter().filter(|(_, e)| e.rest_until > now).map(|(n, _)| n.clone()).collect(),
+            ended_by_itself: self.ended_by_itself.clone(),
             awaiting_image: awaiting.map(|(name, _)| name.clone()).collect(),
             stopped_for_backup: self.stopped_for_backup.clone(),
         }
@@ -309,6 +319,7 @@ impl Observed {
             running: seen.found.running,
             healthy: health.and_then(Health::healthy),
             ended_count: ends.filter(|_| !steady).map_or(0, |e| e.count),
+            ended_by_itself: self.ended_by_itself.contains(service),
             detail: detail.unwrap_or_default(),
         })
     }
@@ -413,6 +424,28 @@ mod tests {
         assert_eq!(found.instance(&service(), now).unwrap().detail, "ended with code 3");
         let resting = |after: Duration| !found.actual(BTreeMap::new(), now + after).resting.is_empty();
         assert!(resting(REST_FIRST) && !resting(REST_FIRST * 2));
+    }
+
+    #[test]
+    fn an_end_by_itself_is_told_from_a_stop_a_failed_start_and_the_end_of_the_engine() {
+        let (mut found, now) = (Observed::default(), Instant::now());
+        let by_itself =
+            |found: &Observed| found.actual(BTreeMap::new(), now).ended_by_itself.contains(&service());
+        found.update_containers(seen(false, None), now);
+        found.note_failed_start(&service(), 4, "Docker refused to start lamp".into(), now);
+        assert!(!by_itself(&found), "it has not run");
+        for _ in 0..2 {
+            found.update_containers(seen(false, Some("08:00")), now);
+            assert!(by_itself(&found) && found.instance(&service(), now).unwrap().ended_by_itself);
+        }
+        found.update_containers(seen(true, Some("08:01")), now);
+        found.note_engine_failure("Docker is gone".into(), now, |_| true);
+        found.update_containers(seen(false, Some("08:01")), now);
+        assert!(!by_itself(&found), "the engine has ended it");
+        found.update_containers(seen(true, Some("08:02")), now);
+        found.stopping.insert(service());
+        found.update_containers(seen(false, Some("08:02")), now);
+        assert!(!by_itself(&found), "it was stopped");
     }
 
     #[test]
