@@ -183,13 +183,12 @@ pub fn parse_env_file(
         }
         let value = value.trim();
         let value = if let Some(inner) = value.strip_prefix('\'') {
-            let end = inner.find('\'').ok_or_else(|| wrong("a ' is not closed"))?;
-            inner[..end].to_string()
+            quoted(inner, '\'').map_err(|what| wrong(&what))?
         } else {
             let mut scope = env.clone();
             scope.extend(own.clone());
             let raw = match value.strip_prefix('"') {
-                Some(inner) => double_quoted(inner).ok_or_else(|| wrong("a \" is not closed"))?,
+                Some(inner) => quoted(inner, '"').map_err(|what| wrong(&what))?,
                 None => value.split(" #").next().unwrap_or("").trim_end().to_string(),
             };
             match expand(&raw, &scope, 0) {
@@ -207,22 +206,38 @@ pub fn parse_env_file(
     Ok(own)
 }
 
-fn double_quoted(inner: &str) -> Option<String> {
+/// The value in `inner`, the rest of a line after its opening quote. As in Compose, a backslash that begins no escape
+/// stays, and between single quotes the only escape is that of the quote.
+fn quoted(inner: &str, quote: char) -> Result<String, String> {
+    let not_closed = || format!("a {quote} is not closed");
     let mut out = String::new();
     let mut chars = inner.chars();
     loop {
-        match chars.next()? {
-            '"' => return Some(out),
-            '\\' => match chars.next()? {
+        match chars.next().ok_or_else(not_closed)? {
+            c if c == quote => break,
+            '\\' => match chars.next().ok_or_else(not_closed)? {
+                c if c == quote => out.push(c),
+                c if quote == '\'' => out.extend(['\\', c]),
+                'a' => out.push('\x07'),
+                'b' => out.push('\x08'),
+                'f' => out.push('\x0c'),
                 'n' => out.push('\n'),
                 'r' => out.push('\r'),
                 't' => out.push('\t'),
+                'v' => out.push('\x0b'),
+                '\\' => out.push('\\'),
                 '$' => out.push_str("$$"),
-                c => out.push(c),
+                '0' => return Err(r"\0 is not supported: write the character, or \\ for a backslash".into()),
+                c => out.extend(['\\', c]),
             },
             c => out.push(c),
         }
     }
+    let rest = chars.as_str().trim_start();
+    if !rest.is_empty() && !rest.starts_with('#') {
+        return Err(format!(r"text follows the closing {quote}: write \{quote} for one within the value"));
+    }
+    Ok(out)
 }
 
 #[cfg(test)]
@@ -271,6 +286,30 @@ mod tests {
         assert_eq!(read, expected.map(|(k, v)| (k.to_string(), v.to_string())).into());
         for (bad, line) in [("X", "line 1"), ("A=1\n1X=2", "line 2"), ("X='a", "line 1"), ("X=$", "line 1")] {
             assert!(parse_env_file(bad, &env()).unwrap_err().starts_with(line), "{bad}");
+        }
+    }
+
+    #[test]
+    fn quoted_values_of_env_files_are_read_as_in_compose_or_refused() {
+        let cases = [
+            (r"'Let\'s go!'", "Let's go!"),
+            (r"'a\tb\\' # note", r"a\tb\\"),
+            (r#""{\"a\": 1}" # note"#, r#"{"a": 1}"#),
+            (r#""\d+\.\'""#, r"\d+\.\'"),
+            (r#""\a\b\f\n\r\t\v\\n""#, "\x07\x08\x0c\n\r\t\x0b\\n"),
+        ];
+        for (written, meant) in cases {
+            assert_eq!(parse_env_file(&format!("P={written}"), &env()).unwrap()["P"], meant, "{written}");
+        }
+        let refused = [
+            ("'Let's go!'", r"text follows the closing ': write \' for one"),
+            (r#""a"b"#, "text follows the closing \""),
+            (r"'a\'", "a ' is not closed"),
+            (r#""\0123""#, r"\0 is not supported"),
+        ];
+        for (written, words) in refused {
+            let why = parse_env_file(&format!("\nP={written}"), &env()).unwrap_err();
+            assert!(why.starts_with(&format!("line 2: {words}")), "{written}: {why}");
         }
     }
 }
