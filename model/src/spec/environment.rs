@@ -2,7 +2,7 @@
 
 use super::diagnostics::{Findings, Place};
 use super::fields::{Fields, items, non_empty_text, text};
-use super::interpolate::parse_env_file;
+use super::interpolate::parse_env_file_after;
 use super::service::SpecInputs;
 use super::yaml_tree::{Node, Value};
 use super::{EnvValue, SecretName};
@@ -14,10 +14,22 @@ pub(super) fn read(
     outside: &SpecInputs<'_>,
     findings: &mut Findings,
 ) -> BTreeMap<String, EnvValue> {
+    let files = fields.take("env_file");
+    let declared = environment(fields, outside, findings);
     let mut merged = BTreeMap::new();
-    if let Some(node) = fields.take("env_file") {
-        env_files(node, &fields.at("env_file"), outside, &mut merged, findings);
+    if let Some(node) = files {
+        env_files(node, &fields.at("env_file"), outside, &declared, &mut merged, findings);
     }
+    merged.extend(declared);
+    merged
+}
+
+fn environment(
+    fields: &mut Fields<'_>,
+    outside: &SpecInputs<'_>,
+    findings: &mut Findings,
+) -> BTreeMap<String, EnvValue> {
+    let mut merged = BTreeMap::new();
     let Some(node) = fields.take("environment") else { return merged };
     let path = fields.at("environment");
     match &node.value {
@@ -139,13 +151,22 @@ pub(super) fn password(
     None
 }
 
+/// As in Compose, a variable in a file comes from outside, else from `environment:`, else from earlier lines and files.
 fn env_files(
     node: &Node,
     path: &str,
     outside: &SpecInputs<'_>,
+    declared: &BTreeMap<String, EnvValue>,
     merged: &mut BTreeMap<String, EnvValue>,
     findings: &mut Findings,
 ) {
+    let mut env = outside.env.clone();
+    for (name, given) in declared {
+        if let EnvValue::Plain(given) = given {
+            env.entry(name.clone()).or_insert_with(|| given.clone());
+        }
+    }
+    let mut earlier = BTreeMap::new();
     let one = std::slice::from_ref(node);
     let list = if matches!(node.value, Value::Map(_)) { one } else { items(node, path, findings) };
     for item in list {
@@ -177,8 +198,9 @@ fn env_files(
                 continue;
             }
         };
-        match parse_env_file(&content, outside.env) {
+        match parse_env_file_after(&content, &env, &earlier) {
             Ok(pairs) => {
+                earlier.extend(pairs.clone());
                 for (name, given) in pairs {
                     if let Some(value) = value(&name, &given, place, findings) {
                         merged.insert(name, value);

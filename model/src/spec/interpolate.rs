@@ -161,10 +161,19 @@ fn name_len(text: &str) -> usize {
 }
 
 /// Reads a `.env` or `env_file`: `NAME=value` lines, `#` comments, quotes, `export`. Values may use variables from
-/// `env` and from earlier lines. An error names the line.
+/// `env` and from earlier lines; `env` wins, as in Compose. An error names the line.
 pub fn parse_env_file(
     text: &str,
     env: &BTreeMap<String, String>,
+) -> Result<BTreeMap<String, String>, String> {
+    parse_env_file_after(text, env, &BTreeMap::new())
+}
+
+/// The same for a file that follows others: `earlier` has their variables, which count like earlier lines.
+pub(super) fn parse_env_file_after(
+    text: &str,
+    env: &BTreeMap<String, String>,
+    earlier: &BTreeMap<String, String>,
 ) -> Result<BTreeMap<String, String>, String> {
     let mut own = BTreeMap::new();
     for (number, line) in text.lines().enumerate() {
@@ -185,8 +194,9 @@ pub fn parse_env_file(
         let value = if let Some(inner) = value.strip_prefix('\'') {
             quoted(inner, '\'').map_err(|what| wrong(&what))?
         } else {
-            let mut scope = env.clone();
+            let mut scope = earlier.clone();
             scope.extend(own.clone());
+            scope.extend(env.clone());
             let raw = match value.strip_prefix('"') {
                 Some(inner) => quoted(inner, '"').map_err(|what| wrong(&what))?,
                 None => value.split(" #").next().unwrap_or("").trim_end().to_string(),

@@ -152,6 +152,19 @@ fn service(lines: &str) -> String {
 }
 
 #[test]
+fn variables_in_env_files_have_the_values_that_compose_gives_them() {
+    let text = service("    env_file: [one.env, two.env]\n    environment: { A: yaml, B: yaml }\n");
+    let env: BTreeMap<String, String> = [("A".to_string(), "shell".to_string())].into();
+    let files = |name: &str| match name {
+        "one.env" => Ok("C=one\nD=one\n".to_string()),
+        "two.env" => Ok("A=two\nB=two\nC=two\nALL=$A $B $C $D\n".to_string()),
+        other => Err(format!("no file {other}")),
+    };
+    let (spec, _) = parse(&text, "home.yaml", &env, &files).unwrap_or_else(|e| panic!("{e}"));
+    assert_eq!(spec.services["web"].environment["ALL"], EnvValue::Plain("shell yaml two one".into()));
+}
+
+#[test]
 fn the_environment_combines_variables_env_files_and_secrets() {
     let text = service(
         "    env_file: [web.env, { path: gone.env, required: false }]\n    environment:\n      - A=${COLOUR:-red}\n      - B=secret:web/b\n      - PASSED\n      - UNSET\n      - V=1.10\n",
