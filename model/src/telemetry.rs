@@ -44,6 +44,9 @@ pub struct Report {
     /// The id of each service's image here, unless that is built, or the home has agreed on its version.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub unagreed_images: BTreeMap<ServiceName, String>,
+    /// Age of the packages in the image of each recipe that is built here and runs here, by its own clock, days.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub image_age_days: BTreeMap<ServiceName, u64>,
     /// Its containers, by service.
     pub instances: BTreeMap<ServiceName, Instance>,
     /// Its replicas. One whose process does not answer, or that has no image yet, is left out.

@@ -10,6 +10,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use thermidor_model::telemetry::Readiness;
 use thermidor_services::docker::{Engine, EngineConfig, EngineError, Limits};
+use thermidor_services::recipe::image_context::{Asset, image};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::UnixListener;
 
@@ -18,6 +19,29 @@ const TELLS_OOM: bool = true;
 
 async fn set(test: &str) -> Option<TestEngine> {
     TestEngine::set(test).await
+}
+
+#[tokio::test]
+async fn an_image_that_is_built_again_takes_no_step_from_the_cache() {
+    let Some(mut stage) = set("an_image_that_is_built_again_takes_no_step_from_the_cache").await else {
+        return;
+    };
+    // Without a base image no registry is asked.
+    let dockerfile =
+        Asset { path: "Dockerfile", bytes: b"FROM scratch\nCOPY Dockerfile /\n", executable: false };
+    let first = image(&format!("again-{}", std::process::id()), &[dockerfile]);
+    stage.engine.ensure_image(&first).await.unwrap();
+    stage.images.push(first.reference());
+    let before_ms = stage.engine.packages_installed_ms(&first.reference()).await.unwrap().unwrap();
+    assert!(before_ms <= thermidor_host::clock::unix_ms());
+
+    // The engine counts whole seconds.
+    tokio::time::sleep(Duration::from_millis(1100)).await;
+    let version = stage.engine.get_newest(&first).await.unwrap();
+    let second = first.at_version(Some(version)).reference();
+    stage.images.push(second.clone());
+    let after_ms = stage.engine.packages_installed_ms(&second).await.unwrap().unwrap();
+    assert!(after_ms > before_ms, "{before_ms}, then {after_ms}");
 }
 
 /// An engine on the test's own socket, with short time limits.

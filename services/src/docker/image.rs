@@ -43,6 +43,17 @@ impl Engine {
         }
     }
 
+    /// When the packages of an image on this machine were installed, Unix ms; `None`: unknown. A build may take that step
+    /// from the cache, so it may be much older than the image. Without such a step the last one counts.
+    pub async fn packages_installed_ms(&self, image: &str) -> Result<Option<u64>, EngineError> {
+        let client = self.client().await?;
+        let what = format!("read the history of image {image}");
+        let newest_first = self.call(&what, self.config.limits.ask, client.image_history(image)).await?;
+        let install = newest_first.iter().find(|step| step.created_by.contains("apt-get install"));
+        let seconds = install.or(newest_first.first()).and_then(|step| u64::try_from(step.created).ok());
+        Ok(seconds.filter(|seconds| *seconds > 0).map(|seconds| seconds.saturating_mul(1000)))
+    }
+
     /// Pulls or builds an image unless it is on this machine. One at a time: a second caller waits.
     pub async fn ensure_image(&self, image: &ImageSource) -> Result<(), EngineError> {
         if self.has_image(image).await? {

@@ -286,4 +286,19 @@ mod tests {
             assert!(build.contains(option), "{option}: {build}");
         }
     }
+
+    #[tokio::test]
+    async fn packages_are_as_old_as_the_step_that_installed_them() {
+        const HISTORY: &str = r#"[
+            {"Id":"c","Created":900,"CreatedBy":"COPY main.cf","Tags":null,"Size":0,"Comment":""},
+            {"Id":"b","Created":20,"CreatedBy":"sh -c apt-get install -y postfix","Tags":null,"Size":0,"Comment":""},
+            {"Id":"a","Created":10,"CreatedBy":"","Tags":null,"Size":0,"Comment":""}]"#;
+        let dir = tempfile::tempdir().unwrap();
+        let (engine, _) = stand_in(dir.path(), |requests| match requests {
+            all if asks(all, "/version") => API,
+            all if asks(all, "/images/sha256:1/history") => (200, HISTORY),
+            _ => (404, "{}"),
+        });
+        assert_eq!(engine.packages_installed_ms("sha256:1").await.unwrap(), Some(20_000));
+    }
 }

@@ -270,6 +270,7 @@ impl HomeStatus {
         warnings.extend(state.services.iter().filter_map(|(name, s)| ended_words(state, leader?, name, s)));
         warnings
             .extend(state.services.keys().filter_map(|name| different_images::warning(state, leader?, name)));
+        warnings.extend(state.services.keys().filter_map(|name| old_image::warning(state, leader?, name)));
         let differ = |v: &VolumeLine| {
             let words = v.check.iter().flat_map(|c| c.differences.clone());
             words.map(|words| format!("{}: {words}", v.name)).collect::<Vec<_>>()
@@ -589,6 +590,7 @@ fn keys_missing(state: &State) -> Option<String> {
 
 mod different_images;
 mod no_majority;
+mod old_image;
 mod snapshots;
 #[cfg(test)]
 mod tests;

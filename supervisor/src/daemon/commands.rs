@@ -403,6 +403,7 @@ mod tests {
             disk_free_files: None,
             reusable_bytes: BTreeMap::new(),
             unagreed_images: BTreeMap::new(),
+            image_age_days: BTreeMap::new(),
             images: BTreeMap::new(),
             instances: BTreeMap::new(),
             replicas: [(box_volume(), replica(epoch, torn))].into(),

@@ -103,6 +103,7 @@ fn start_radiator(tasks: &mut JoinSet<()>, context: Context) {
     tasks.spawn(volumes.clone().run());
     tasks.spawn(build_contexts.run(shared.clone()));
     tasks.spawn(node::containers::run(containers.clone()));
+    tasks.spawn(node::image_age::run(containers.clone()));
     tasks.spawn(node::image_versions::run(containers.clone()));
     tasks.spawn(node::routes::run(node.clone(), paths.clone(), shared.clone(), guard));
     tasks.spawn(node::reconciler::run(containers, volumes));

@@ -239,6 +239,7 @@ impl Home {
             cores: 2,
             reusable_bytes: self.reusable_bytes.get(&node).cloned().unwrap_or_default(),
             unagreed_images: BTreeMap::new(),
+            image_age_days: BTreeMap::new(),
             disk_free_bytes: self.free_bytes.get(&node).map(|free| free.saturating_sub(taken)),
             disk_size_bytes: None,
             engine_away_ms: self.engine_away_ms.get(&node).copied().unwrap_or(0),

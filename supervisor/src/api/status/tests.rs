@@ -158,6 +158,21 @@ fn different_images_under_one_name_are_a_warning() {
 }
 
 #[test]
+fn an_old_image_is_a_warning_where_its_service_runs() {
+    let warnings = |node: NodeId, days: u64| {
+        let mut sent = report(node, 0);
+        sent.image_age_days.insert(mail(), days);
+        let leader = LeaderView { reports: [(node, sent)].into(), ..LeaderView::default() };
+        HomeStatus::of(&serving_home(3, 1), Some(&leader)).warnings
+    };
+    let words =
+        "the image of mail on salon has had no security updates for 91 days: run `thermidor apply --pull`";
+    assert_eq!(warnings(1, 91), [words]);
+    assert_eq!(warnings(1, 90), Vec::<String>::new());
+    assert_eq!(warnings(2, 91), Vec::<String>::new(), "a standby");
+}
+
+#[test]
 fn a_command_without_a_majority_names_the_missing_radiators() {
     let state = serving_home(3, 1);
     assert!(MissingVoters::of(&state, 3, &[2].into()).is_none());

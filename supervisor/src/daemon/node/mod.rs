@@ -7,6 +7,7 @@ pub(in crate::daemon) mod containers;
 pub(in crate::daemon) mod disk_space;
 pub(in crate::daemon) mod executor;
 pub(in crate::daemon) mod guard_client;
+pub(in crate::daemon) mod image_age;
 pub(in crate::daemon) mod image_versions;
 pub(in crate::daemon) mod lease_page;
 pub(in crate::daemon) mod mail_config;

@@ -55,6 +55,8 @@ pub struct Observed {
     pub engine_trouble: Option<String>,
     /// Whether each service could start here.
     pub readiness: BTreeMap<ServiceName, Readiness>,
+    /// When the packages in the built images of recipes were installed, by the image's id, Unix ms.
+    pub packages_installed_ms: BTreeMap<String, u64>,
     pub devices: BTreeMap<VolumeName, Device>,
     /// Replicas, for the report.
     pub replicas: BTreeMap<VolumeName, ReplicaReport>,

@@ -2,10 +2,11 @@
 
 use super::super::leader::now;
 use super::blocked_ports::BlockedPorts;
+use super::image_age;
 use super::observed::{Observed, SharedObserved};
 use super::own_volumes;
 use super::thermostat::{Measurements, Thermostat};
-use crate::clock::within;
+use crate::clock::{unix_ms, within};
 use crate::daemon::leader::Leader;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -95,6 +96,7 @@ fn draw(node: NodeId, found: &Observed, state: &State, climate: Measurements) ->
         unagreed_images: declared()
             .filter_map(|s| Some((s.clone(), unagreed_image(found, state, s)?)))
             .collect(),
+        image_age_days: image_age::days(found, unix_ms()),
         instances: declared().filter_map(|s| Some((s.clone(), found.instance(s, at)?))).collect(),
         replicas: found.replicas.clone(),
         probes: found.probes.iter().filter_map(|(s, h)| Some((s.clone(), h.report(at)?))).collect(),

@@ -1,0 +1,108 @@
+//! Finds out how old the images of the recipes are that this radiator builds. They get no security updates until they are
+//! built again, so `status` warns about old ones.
+
+use super::containers::Containers;
+use super::observed::Observed;
+use std::collections::BTreeMap;
+use std::time::Duration;
+use thermidor_model::ServiceName;
+use thermidor_model::name::UnixMs;
+use thermidor_services::docker::ImageSource;
+
+/// How soon the engine is asked again about an image of which it gave no time.
+const ASK_AGAIN: Duration = Duration::from_secs(60);
+
+const DAY_MS: u64 = 24 * 3_600_000;
+
+/// Asks the engine once about each image, for as long as the daemon lives.
+pub async fn run(containers: Containers) {
+    let mut changes = containers.shared.containers_changed.subscribe();
+    loop {
+        changes.borrow_and_update();
+        let images = running_recipe_images(&containers);
+        let mut known = containers.shared.lock().packages_installed_ms.clone();
+        known.retain(|image, _| images.contains(image));
+        for image in images {
+            if known.contains_key(&image) {
+                continue;
+            }
+            let answer = containers.engine.packages_installed_ms(&image).await;
+            match answer {
+                Ok(at_ms) => known.extend(at_ms.map(|at_ms| (image, at_ms))),
+                Err(e) => tracing::debug!("the age of image {image} is unknown: {e}"),
+            }
+        }
+        containers.shared.lock().packages_installed_ms = known;
+        tokio::select! {
+            _ = tokio::time::sleep(ASK_AGAIN) => {}
+            changed = changes.changed() => if changed.is_err() { return },
+        }
+    }
+}
+
+/// The ids of the built images in which recipes run here.
+fn running_recipe_images(containers: &Containers) -> Vec<String> {
+    let plans = containers.specs.plans();
+    let state = containers.node.state().borrow().clone();
+    let found = containers.shared.lock();
+    let mut images = Vec::new();
+    for (service, container) in &found.containers {
+        let declared = state.spec().and_then(|spec| spec.services.get(service));
+        let is_recipe = declared.is_some_and(|declared| declared.recipe.is_some());
+        let Some(Ok(plan)) = plans.get(service) else { continue };
+        let is_built = matches!(plan.image, ImageSource::Build { .. });
+        if is_recipe && is_built && container.found.running && !container.found.image.is_empty() {
+            images.push(container.found.image.clone());
+        }
+    }
+    images
+}
+
+/// The ages for a report. They are computed each time, so a wrong clock has no effect once it is corrected.
+pub(super) fn days(found: &Observed, now_ms: UnixMs) -> BTreeMap<ServiceName, u64> {
+    let running = found.containers.iter().filter(|(_, container)| container.found.running);
+    let ages = running.filter_map(|(service, container)| {
+        let installed_ms = found.packages_installed_ms.get(&container.found.image)?;
+        Some((service.clone(), now_ms.saturating_sub(*installed_ms) / DAY_MS))
+    });
+    ages.collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::observed::ObservedContainer;
+    use super::*;
+    use thermidor_model::testing::mail;
+    use thermidor_services::docker::ContainerStatus;
+
+    #[test]
+    fn the_age_follows_the_clock_and_the_image_that_runs() {
+        let age = |image: &str, today: u64| {
+            let found = ContainerStatus {
+                service: mail(),
+                id: "container".into(),
+                epoch: 1,
+                plan_hash: String::new(),
+                image: image.into(),
+                image_version: String::new(),
+                running: true,
+                pid: None,
+                exit_code: None,
+                oom: false,
+                started_at: None,
+                healthy: None,
+                address: None,
+                error: String::new(),
+                unkept: vec![],
+            };
+            let container = ObservedContainer { found, current: true, awaits_image: false, ip: None };
+            let mut observed = Observed::default();
+            observed.containers.insert(mail(), container);
+            observed.packages_installed_ms.insert("sha256:old".into(), 100 * DAY_MS);
+            days(&observed, today * DAY_MS).get(&mail()).copied()
+        };
+        assert_eq!(age("sha256:old", 195), Some(95));
+        assert_eq!(age("sha256:old", 1), Some(0), "the clock is behind");
+        assert_eq!(age("sha256:new", 195), None, "it was built again");
+    }
+}
