@@ -310,9 +310,7 @@ fn run_ingress(paths: &Paths, inherit: bool) -> Result<(), CommandError> {
     let identity = followed_identity(paths)?;
     let tunnel = SocketAddr::new(listening_ip(identity.own.advertise_ip), TUNNEL_PORT);
     let mut options = IngressOptions::new(&paths.run, &paths.lease_page(), link(&identity)?, tunnel);
-    if listening_ip(Ipv4Addr::UNSPECIFIED.into()).is_ipv4() {
-        options.listen.retain(IpAddr::is_ipv4);
-    }
+    options.listen = usable_addresses(&options.listen, listening_ip(Ipv4Addr::UNSPECIFIED.into()));
     let idle = options.idle.clone();
     runtime(2)?.block_on(async {
         let requested = handover.requested.clone();
@@ -326,6 +324,11 @@ fn run_ingress(paths: &Paths, inherit: bool) -> Result<(), CommandError> {
         let error = change_to(paths, "ingress", &mut next);
         Err(CommandError::new(format!("can't start the new ingress: {error}")))
     })
+}
+
+/// Leaves IPv6 out on a machine whose address for "all addresses" is IPv4: every port would be reported as not open.
+fn usable_addresses(wanted: &[IpAddr], all: IpAddr) -> Vec<IpAddr> {
+    wanted.iter().copied().filter(|ip| ip.is_ipv4() || all.is_ipv6()).collect()
 }
 
 pub fn volume(paths: &Paths, args: VolumeArgs) -> Result<(), CommandError> {
@@ -415,5 +418,12 @@ mod tests {
         assert_eq!(run_alone(&paths, "guard").unwrap_err().text, "this radiator's guard runs already");
         drop(first);
         run_alone(&paths, "guard").unwrap();
+    }
+
+    #[test]
+    fn the_ingress_listens_on_ipv4_alone_where_there_is_no_ipv6() {
+        let (v4, v6) = (IpAddr::from(Ipv4Addr::UNSPECIFIED), IpAddr::from(std::net::Ipv6Addr::UNSPECIFIED));
+        assert_eq!(usable_addresses(&[v4, v6], v4), [v4]);
+        assert_eq!(usable_addresses(&[v4, v6], v6), [v4, v6]);
     }
 }
