@@ -131,6 +131,23 @@ mod tests {
     }
 
     #[test]
+    fn the_sender_is_the_login_by_default_if_that_is_an_address() {
+        let sender = |from: Option<&str>, user: Option<&str>| {
+            let mut spec = spec(465);
+            spec.from = from.map(String::from);
+            spec.smtp.host = "smtp.example".into();
+            spec.smtp.user = user.map(String::from);
+            let digest = Digest { up_to: 1, subject: "gone".into(), body: "cave left\n".into() };
+            let mail = message(&spec, &digest, "maison", 1).unwrap();
+            mail.envelope().from().unwrap().to_string()
+        };
+        assert_eq!(sender(None, Some("paul@example.org")), "paul@example.org");
+        assert_eq!(sender(Some("home@example.org"), Some("paul@example.org")), "home@example.org");
+        assert_eq!(sender(None, Some("paul")), "thermidor@smtp.example");
+        assert_eq!(sender(None, None), "thermidor@smtp.example");
+    }
+
+    #[test]
     fn clocks_that_are_years_off_hold_up_no_mail() {
         let mut state = State::default();
         tell(&mut state, u64::MAX / 2, Weight::Mail, "kit", "from the future");

@@ -495,7 +495,7 @@ impl std::fmt::Display for VolumeDriver {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NotifySpec {
     pub to: Vec<String>,
-    /// The sender; by default `thermidor@` and the SMTP host.
+    /// The sender; by default the SMTP user if that is a mail address, else `thermidor@` and the SMTP host.
     pub from: Option<String>,
     /// The mail server that sends the notifications.
     pub smtp: SmtpSpec,

@@ -533,7 +533,7 @@ enum Replication {
 struct Notify {
     /// Mail addresses that get the notifications.
     to: Recipients,
-    /// The sender. Default: `thermidor@` and the server's host.
+    /// The sender. Default: `smtp.user` if that is a mail address, else `thermidor@` and the server's host.
     from: Option<String>,
     /// The mail server that sends them.
     smtp: Smtp,
