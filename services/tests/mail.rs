@@ -4,8 +4,8 @@
 mod engine;
 
 use engine::mail_fixture::{
-    Sender, account, arrives, config_folder, header, household, inbox, log, messages_on_disk, paper, probe,
-    serve, start,
+    Sender, account, arrives, config_folder, header, household, inbox, inbox_at, log, messages_on_disk,
+    paper, probe, serve, start,
 };
 use engine::{PATIENCE, TestEngine, name, script};
 use std::net::{IpAddr, SocketAddr};
@@ -254,6 +254,32 @@ async fn the_mail_server_reads_the_clients_address_from_the_ingress() {
     let number = arrives(&mut imap, "<proxied@test>").await;
     let text = imap.ask(&format!("UID FETCH {number} BODY[HEADER]")).await.unwrap().join("\n");
     assert!(text.contains("[192.0.2.55]"), "{text}");
+}
+
+#[tokio::test]
+async fn an_ipv6_client_sends_and_reads_mail_through_the_ingress() {
+    let Some(stage) = TestEngine::set("an_ipv6_client_sends_and_reads_mail_through_the_ingress").await else {
+        return;
+    };
+    let paper = paper();
+    let ip = serve(&stage, &household(&paper)).await;
+    let client = header("2001:db8::55".parse::<IpAddr>().unwrap());
+    let at = |port: u16| SocketAddr::new(ip, port);
+    let mut sender = Sender::connect(at(10025), Some(&client)).await.unwrap();
+    assert!(sender.deliver("marie@example.org", "<ipv6@test>").await.starts_with("250"));
+    let refused = sender.recipient("friend@elsewhere.example").await;
+    assert!(refused.contains("Relay access denied"), "{refused}");
+    Sender::submit(at(10465), Some(&client), &paper, "AG1hcmllAHNlc2FtZQ==").await.unwrap();
+
+    let mut imap = inbox_at(at(10993), Some(&client), &paper, "marie", "sesame").await.unwrap();
+    let number = arrives(&mut imap, "<ipv6@test>").await;
+    let text = imap.ask(&format!("UID FETCH {number} BODY[HEADER]")).await.unwrap().join("\n");
+    assert!(text.contains("[IPv6:2001:db8::55]"), "{text}");
+    let begun = Instant::now();
+    while !log(&stage).await.contains("rip=2001:db8::55") {
+        assert!(begun.elapsed() < PATIENCE, "Dovecot never names the client: {}", log(&stage).await);
+        tokio::time::sleep(Duration::from_millis(100)).await;
+    }
 }
 
 #[tokio::test]

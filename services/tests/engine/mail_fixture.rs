@@ -3,7 +3,7 @@
 
 use super::{PATIENCE, TestEngine, name};
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::{IpAddr, SocketAddr};
+use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 use thermidor_model::VolumeName;
@@ -145,9 +145,20 @@ pub fn probe(ip: IpAddr, paper: &TestCertificate, user: &str, password: &str) ->
 
 /// Logs in and opens the inbox.
 pub async fn inbox(ip: IpAddr, paper: &TestCertificate, user: &str, password: &str) -> Result<Imap, String> {
+    inbox_at(SocketAddr::new(ip, 993), None, paper, user, password).await
+}
+
+/// The same at any port, after a PROXY header if there is one.
+pub async fn inbox_at(
+    to: SocketAddr,
+    header: Option<&[u8]>,
+    paper: &TestCertificate,
+    user: &str,
+    password: &str,
+) -> Result<Imap, String> {
     let name = rustls::pki_types::ServerName::try_from(HOST).unwrap();
     let tls = client_config(&paper.authority_pem)?;
-    let mut imap = Imap::connect(SocketAddr::new(ip, 993), &name, &tls).await?;
+    let mut imap = Imap::over(dial(to, header).await?, &name, &tls).await?;
     imap.ask(&format!("LOGIN {} {}", quoted(user), quoted(password))).await?;
     imap.ask("SELECT INBOX").await?;
     Ok(imap)
@@ -253,11 +264,20 @@ async fn dial(to: SocketAddr, header: Option<&[u8]>) -> Result<TcpStream, String
 }
 
 /// A PROXY v2 header, with which the ingress announces its client.
-pub fn header(client: [u8; 4]) -> Vec<u8> {
+pub fn header(client: impl Into<IpAddr>) -> Vec<u8> {
     let mut bytes = b"\r\n\r\n\0\r\nQUIT\n".to_vec();
-    bytes.extend([0x21, 0x11, 0, 12]);
-    bytes.extend(client);
-    bytes.extend([10, 0, 0, 1]);
+    match client.into() {
+        IpAddr::V4(client) => {
+            bytes.extend([0x21, 0x11, 0, 12]);
+            bytes.extend(client.octets());
+            bytes.extend([10, 0, 0, 1]);
+        }
+        IpAddr::V6(client) => {
+            bytes.extend([0x21, 0x21, 0, 36]);
+            bytes.extend(client.octets());
+            bytes.extend(Ipv6Addr::new(0xfd00, 0, 0, 0, 0, 0, 0, 1).octets());
+        }
+    }
     bytes.extend(4711_u16.to_be_bytes());
     bytes.extend(25_u16.to_be_bytes());
     bytes
