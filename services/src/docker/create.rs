@@ -50,7 +50,8 @@ impl Engine {
                 ));
             }
             let unkept = found.iter().flat_map(|found| &found.unkept);
-            let own_volumes: Vec<Mount> = unkept.map(|own| own.mount_in(plan)).collect();
+            let declared = || plan.mounts.iter().map(|bind| bind.path.as_str());
+            let own_volumes: Vec<Mount> = unkept.map(|own| own.mount_beside(declared())).collect();
             let created = if own_volumes.is_empty() {
                 if found.is_some() {
                     self.remove_keeping_data(&plan.service).await?;

@@ -1,7 +1,6 @@
 //! Volumes that the engine creates for folders that an image declares (`VOLUME`) and home.yaml does not mount. They
 //! stay on one radiator, and each container of a service hands them to the next.
 
-use super::ContainerSpec;
 use bollard::models::{Mount, MountType};
 use std::path::Path;
 
@@ -29,10 +28,10 @@ impl OwnVolume {
         self.path.starts_with(SET_ASIDE)
     }
 
-    /// How the container of this plan mounts it.
-    pub(super) fn mount_in(&self, plan: &ContainerSpec) -> Mount {
+    /// How a container mounts it that has volumes of home.yaml at these folders.
+    pub(super) fn mount_beside<'a>(&self, mut declared: impl Iterator<Item = &'a str>) -> Mount {
         let folder = self.folder();
-        let is_covered = plan.mounts.iter().any(|bind| Path::new(&bind.path) == Path::new(folder));
+        let is_covered = declared.any(|path| Path::new(path) == Path::new(folder));
         Mount {
             typ: Some(MountType::VOLUME),
             source: Some(self.name.clone()),
