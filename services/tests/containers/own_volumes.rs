@@ -70,7 +70,7 @@ async fn an_own_volume_outlasts_a_container_that_cannot_be_created() {
     };
     let plan = counter(&mut stage);
     assert_eq!(run(&stage, &plan).await, 1);
-    let mounts = vec![bind(&stage.dir.path().join("missing"), "/data")];
+    let mounts = vec![bind(stage.dir.path(), "not/absolute")];
     let refused = stage.engine.prepare(&ContainerSpec { mounts, ..plan.clone() }).await;
     assert!(matches!(refused, Readiness::Failed(_)), "{refused:?}");
     assert_eq!(run(&stage, &changed(&plan, "b")).await, 2);
