@@ -19,6 +19,7 @@ use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, mpsc};
 use std::thread::JoinHandle;
+use std::time::Duration;
 use tokio::sync::oneshot;
 
 const ENTRIES: TableDefinition<u64, &[u8]> = TableDefinition::new("entries");
@@ -36,6 +37,9 @@ const BATCH_MAX: usize = 1024;
 const SEND_MAX: usize = 512 << 10;
 /// redb's page cache, bytes. Small, since the log is read from our own memory.
 const CACHE_BYTES: usize = 1 << 20;
+/// How long a new commit index waits for entries to be written with. It must be on the disk before a container has
+/// changed because of it: a daemon that starts acts on the state of that index.
+const MARK_WAIT: Duration = Duration::from_millis(20);
 
 /// Answers the caller once its job is durable.
 type Done = oneshot::Sender<io::Result<()>>;
@@ -43,8 +47,17 @@ type Done = oneshot::Sender<io::Result<()>>;
 enum Job {
     Append(Vec<EntryOf<C>>, IOFlushed<C>),
     Vote(Vec<u8>, Done),
-    Truncate { from: u64, done: Done },
-    Purge { up_to: u64, mark: Vec<u8>, done: Done },
+    Truncate {
+        from: u64,
+        done: Done,
+    },
+    Purge {
+        up_to: u64,
+        mark: Vec<u8>,
+        done: Done,
+    },
+    /// The commit index has risen.
+    Committed,
     Close,
 }
 
@@ -60,6 +73,15 @@ struct Memory {
     vote: Option<VoteOf<C>>,
     committed: Option<LogIdOf<C>>,
     purged: Option<LogIdOf<C>>,
+}
+
+impl Memory {
+    /// Whether the writer has had this entry.
+    fn has_written(&self, id: &LogIdOf<C>) -> bool {
+        let is_it = |kept: &CachedEntry| kept.entry.log_id() == *id && kept.bytes > 0;
+        self.entries.get(&id.index()).is_some_and(is_it)
+            || self.purged.is_some_and(|purged| purged.index() >= id.index())
+    }
 }
 
 /// The log. Clones share it.
@@ -84,7 +106,8 @@ impl LogStore {
         let memory = Arc::new(Mutex::new(read_all(&database)?));
         let (jobs, queue) = mpsc::sync_channel(JOBS_MAX);
         let commits = Arc::new(AtomicU64::new(0));
-        let writer = Writer { database, memory: memory.clone(), commits: commits.clone(), committed: None };
+        let committed = memory.lock().committed;
+        let writer = Writer { database, memory: memory.clone(), commits: commits.clone(), committed };
         let thread = std::thread::Builder::new().name("raft-log".into()).spawn(move || writer.run(&queue))?;
         Ok(Self { memory, jobs, writer: Arc::new(Mutex::new(Some(thread))), commits })
     }
@@ -154,13 +177,8 @@ fn read_all(database: &Database) -> io::Result<Memory> {
         let (entry, bytes) = (codec::decode(bytes.value())?, bytes.value().len());
         memory.entries.insert(index.value(), CachedEntry { entry, bytes });
     }
-    // The mark is written with whatever comes next, so after a power loss it may be ahead of the entries. One for an entry
-    // that is not here says nothing about the others.
-    let is_here = |mark: &LogIdOf<C>| {
-        let entry = memory.entries.get(&mark.index()).map(|kept| kept.entry.log_id());
-        entry == Some(*mark) || memory.purged.is_some_and(|purged| purged.index() >= mark.index())
-    };
-    memory.committed = memory.committed.filter(is_here);
+    // Earlier versions may have written a mark ahead of the entries. It says nothing about those that are here.
+    memory.committed = memory.committed.filter(|mark| memory.has_written(mark));
     Ok(memory)
 }
 
@@ -177,13 +195,20 @@ impl Writer {
         while let Ok(first) = queue.recv() {
             let mut batch = vec![first];
             while batch.len() < BATCH_MAX
+                && matches!(batch.last(), Some(Job::Committed))
+                && let Ok(job) = queue.recv_timeout(MARK_WAIT)
+            {
+                batch.push(job);
+            }
+            while batch.len() < BATCH_MAX
                 && let Ok(job) = queue.try_recv()
             {
                 batch.push(job);
             }
             let last = batch.iter().position(|job| matches!(job, Job::Close));
             batch.truncate(last.unwrap_or(batch.len()));
-            if !batch.is_empty() {
+            batch.retain(|job| !matches!(job, Job::Committed));
+            if !batch.is_empty() || self.new_mark().is_some() {
                 let result = self.commit(&batch).map_err(|e| {
                     tracing::error!(error = %e, "can't write the home's log: this radiator stops taking part in consensus");
                     (e.kind(), e.to_string())
@@ -197,7 +222,7 @@ impl Writer {
                             // An error means that the caller was shut down while it waited.
                             drop(done.send(result));
                         }
-                        Job::Close => {}
+                        Job::Committed | Job::Close => {}
                     }
                 }
             }
@@ -207,10 +232,16 @@ impl Writer {
         }
     }
 
+    /// The commit index, if it is not written yet and its entry is. A leader's followers may be faster than its disk.
+    fn new_mark(&self) -> Option<LogIdOf<C>> {
+        let memory = self.memory.lock();
+        memory.committed.filter(|mark| Some(*mark) != self.committed && memory.has_written(mark))
+    }
+
     fn commit(&mut self, batch: &[Job]) -> io::Result<()> {
         let mut transaction = self.database.begin_write().map_err(other)?;
         transaction.set_durability(Durability::Immediate).map_err(other)?;
-        let committed = self.memory.lock().committed;
+        let mark;
         {
             let mut entries = transaction.open_table(ENTRIES).map_err(other)?;
             let mut marks = transaction.open_table(MARKS).map_err(other)?;
@@ -236,16 +267,16 @@ impl Writer {
                         entries.retain_in(..=*up_to, |_, _| false).map_err(other)?;
                         marks.insert(PURGED, mark.as_slice()).map_err(other)?;
                     }
-                    Job::Close => {}
+                    Job::Committed | Job::Close => {}
                 }
             }
-            // The commit index is a hint for the next start. It is written with the next batch and never causes one.
-            if committed != self.committed {
-                marks.insert(COMMITTED, codec::encode(&committed)?.as_slice()).map_err(other)?;
+            mark = self.new_mark();
+            if mark.is_some() {
+                marks.insert(COMMITTED, codec::encode(&mark)?.as_slice()).map_err(other)?;
             }
         }
         transaction.commit().map_err(other)?;
-        self.committed = committed;
+        self.committed = mark.or(self.committed);
         Ok(())
     }
 }
@@ -301,7 +332,7 @@ impl RaftLogStorage<C> for LogStore {
 
     async fn save_committed(&mut self, committed: Option<LogIdOf<C>>) -> Result<(), io::Error> {
         self.memory.lock().committed = committed;
-        Ok(())
+        self.hand_over(Job::Committed).await
     }
 
     async fn read_committed(&mut self) -> Result<Option<LogIdOf<C>>, io::Error> {
@@ -359,6 +390,34 @@ mod tests {
             log.close();
             let mut log = LogStore::open(&path, &reserve).unwrap();
             assert_eq!(log.read_committed().await.unwrap(), Some(mark).filter(|_| kept), "{mark}");
+            log.close();
+        }
+    }
+
+    #[tokio::test]
+    async fn the_commit_mark_is_written_although_no_entry_follows_and_never_goes_back() {
+        let dir = tempfile::tempdir().unwrap();
+        let reserve = Reserve::open(dir.path()).unwrap();
+        let (path, after_crash) = (dir.path().join("log.redb"), dir.path().join("copy.redb"));
+        let mut log = LogStore::open(&path, &reserve).unwrap();
+        let entries = (0..4).map(|index| EntryOf::<C>::new_blank(log_id::<C>(1, 1, index)));
+        log.append(entries, IOFlushed::noop()).await.unwrap();
+        log.save_vote(&VoteOf::<C>::new(1, 1)).await.unwrap();
+        let (mark, before) = (Some(log_id::<C>(1, 1, 3)), log.commits());
+        log.save_committed(mark).await.unwrap();
+        let written = async {
+            while log.commits() == before {
+                tokio::time::sleep(MARK_WAIT).await;
+            }
+        };
+        tokio::time::timeout(Duration::from_secs(60), written).await.unwrap();
+        std::fs::copy(&path, &after_crash).unwrap();
+        log.save_committed(Some(log_id::<C>(1, 1, 9))).await.unwrap();
+        log.save_vote(&VoteOf::<C>::new(2, 1)).await.unwrap();
+        log.close();
+        for path in [after_crash, path] {
+            let mut log = LogStore::open(&path, &reserve).unwrap();
+            assert_eq!(log.read_committed().await.unwrap(), mark, "{}", path.display());
             log.close();
         }
     }
