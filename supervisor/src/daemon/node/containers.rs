@@ -66,6 +66,8 @@ impl Containers {
     /// Gets the image and creates the container.
     pub async fn prepare(&self, service: &ServiceName) -> anyhow::Result<()> {
         let began = Instant::now();
+        let mut state = self.node.state();
+        state.borrow_and_update();
         let ready = match self.specs.plans().get(service) {
             Some(Ok(plan)) => {
                 let image = plan.image.reference();
@@ -87,11 +89,9 @@ impl Containers {
             tokio::time::sleep(ENGINE_AGAIN).await;
         }
         if let Readiness::Failed(why) = ready {
-            let mut state = self.node.state();
-            state.borrow_and_update();
             // A build begins again each time.
             let pause = IMAGE_AGAIN.max(4 * began.elapsed());
-            // A correction of home.yaml ends the wait.
+            // A correction of home.yaml ends the wait, also one that came during the build.
             tokio::select! {
                 _ = tokio::time::sleep(pause) => {}
                 _ = state.changed() => {}
