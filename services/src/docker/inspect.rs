@@ -24,6 +24,22 @@ pub(super) struct Inspected {
     pub state: ContainerState,
     pub network_settings: Networks,
     pub mounts: Option<Vec<ContainerMount>>,
+    pub host_config: RequestedMounts,
+}
+
+/// The mounts that a container was created with. Podman lists all volumes under `binds`.
+#[derive(Debug, Clone, Default, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub(super) struct RequestedMounts {
+    pub mounts: Option<Vec<ContainerMount>>,
+    pub binds: Option<Vec<String>>,
+}
+
+impl RequestedMounts {
+    fn has_volume(&self) -> bool {
+        self.mounts.iter().flatten().any(|mount| mount.kind == "volume")
+            || self.binds.iter().flatten().any(|bind| !bind.starts_with('/'))
+    }
 }
 
 #[derive(Debug, Clone, Default, Deserialize)]
@@ -98,7 +114,10 @@ impl Inspected {
     /// The volumes that the image declares and that may hold data. Those that were created with a container that never
     /// ran have only the image's files.
     pub(super) fn own_volumes(&self) -> Vec<OwnVolume> {
-        if self.started_at().is_none() && self.label(LABEL_INHERITS).is_some_and(|label| label == "false") {
+        let inherits = self
+            .label(LABEL_INHERITS)
+            .map_or_else(|| self.host_config.has_volume(), |label| label != "false");
+        if self.started_at().is_none() && !inherits {
             return Vec::new();
         }
         let own = self.mounts.iter().flatten().filter(|mount| mount.kind == "volume");
@@ -293,7 +312,16 @@ mod tests {
         assert_eq!(count(never, r#"{"thermidor.inherits":"false"}"#), 0);
         assert_eq!(count("2026-11-26T07:00:00Z", r#"{"thermidor.inherits":"false"}"#), 1);
         assert_eq!(count(never, r#"{"thermidor.inherits":"true"}"#), 1);
-        assert_eq!(count(never, "{}"), 1, "an earlier version created it");
+        for (requested, expected) in
+            [("{}", 0), (r#"{"Mounts":[{"Type":"volume"}]}"#, 1), (r#"{"Binds":["f00d:/db:rw"]}"#, 1)]
+        {
+            let body = format!(r#"{{"HostConfig":{requested},"Mounts":[{{"Type":"volume"}}]}}"#);
+            assert_eq!(
+                parse_inspected(&body).unwrap().own_volumes().len(),
+                expected,
+                "no label, {requested}"
+            );
+        }
     }
 
     #[test]
