@@ -31,6 +31,11 @@ pub(super) fn reconcile(view: &View<'_>, actions: &mut Vec<Action>) {
             || wanted.is_some_and(|w| blocked_services(view, w) < blocked_services(view, holder))
     };
     let must_release = address.holder.is_some_and(is_unfit) && !is_any_service_moving(view, actions);
+    // A holder that is silent for a moment, as under a new leader, may be the one on which all ports are open.
+    let follows_service = wanted.is_some_and(|w| {
+        settled_radiator(view) == wanted
+            && (blocked_services(view, w).1 == 0 || address.holder.is_some_and(|h| view.is_reachable(h)))
+    });
     let mut hold = |to: Option<NodeId>| {
         actions.push(Action::Propose(Command::HoldAddress { epoch_was: address.epoch, to }));
     };
@@ -41,9 +46,7 @@ pub(super) fn reconcile(view: &View<'_>, actions: &mut Vec<Action>) {
             hold(wanted);
         }
         Some(holder)
-            if !ended
-                && wanted.is_some_and(|w| w != holder)
-                && (must_release || settled_radiator(view) == wanted) =>
+            if !ended && wanted.is_some_and(|w| w != holder) && (must_release || follows_service) =>
         {
             hold(None);
         }

@@ -3,7 +3,7 @@
 use super::fixture::*;
 use crate::command::Command;
 use crate::name::NodeId;
-use crate::placement::{MoveObstacle, PORT_BLOCKED_MAX_MS, move_obstacle};
+use crate::placement::{Action, MoveObstacle, PORT_BLOCKED_MAX_MS, move_obstacle, plan};
 use crate::state::Off;
 
 fn block(home: &mut Home, nodes: &[NodeId]) {
@@ -117,4 +117,12 @@ fn a_port_that_is_blocked_only_on_the_holder_moves_the_address_and_no_service() 
     home.run(3 * PORT_BLOCKED_MAX_MS);
     assert_eq!(home.state.address.holder, Some(BUREAU));
     assert_eq!(home.state.services, services);
+
+    // As under a new leader, to which the holder has not reported yet.
+    home.observed.reports.remove(&BUREAU);
+    let actions = plan(&home.state, &home.observed, home.now()).actions;
+    assert!(
+        !actions.iter().any(|a| matches!(a, Action::Propose(Command::HoldAddress { .. }))),
+        "{actions:?}"
+    );
 }
