@@ -94,15 +94,15 @@ impl MemberHealth {
             return Some(format!("its replica of {volume} is not in sync"));
         }
         let should_run =
-            |name: &&String| home.services.iter().any(|s| s.name == **name && !is_stopped_by_command(s));
+            |name: &&String| home.services.iter().any(|s| s.name == **name && !is_down_on_purpose(s));
         let service = self.services.difference(&now.services).find(should_run)?;
         Some(format!("{service} does not run"))
     }
 }
 
 /// Only the leader's sentence says that, in every version.
-fn is_stopped_by_command(service: &ServiceLine) -> bool {
-    service.reason.contains("was stopped by command")
+fn is_down_on_purpose(service: &ServiceLine) -> bool {
+    ["was stopped by command", "(`restart: no`)"].iter().any(|words| service.reason.contains(words))
 }
 
 /// The closest that a member has come to being healthy. What only goes back and forth is no progress.
@@ -207,6 +207,16 @@ mod tests {
             });
             assert_eq!(stopped, None, "{word}");
         }
+    }
+
+    #[test]
+    fn a_service_that_has_ended_and_stays_so_does_not_count() {
+        let ended = after(|home| {
+            home.services[0].state = "down".into();
+            home.services[0].reason =
+                "mail stays on salon: it has ended, and is not started again (`restart: no`)".into();
+        });
+        assert_eq!(ended, None);
     }
 
     #[test]
