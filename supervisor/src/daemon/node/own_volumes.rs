@@ -38,8 +38,8 @@ fn left_behind(found: &ContainerStatus) -> Option<String> {
     let paths: Vec<&str> = found.unkept.iter().map(|own| own.path.as_str()).collect();
     (!paths.is_empty()).then(|| {
         format!(
-            "{} is no longer in home.yaml; its data in {} is kept on this radiator in case it returns. To delete \
-             it, run `{}`",
+            "{} is no longer in home.yaml; its data in {} is kept on this radiator for a service of that name, not for \
+             a renamed one. To delete it, run `{}`",
             found.service,
             paths.join(", "),
             delete_command(found)
@@ -59,8 +59,8 @@ fn unreplicated(found: &ContainerStatus) -> Option<String> {
     let (service, folder) = (&found.service, own.folder());
     Some(format!(
         "{service} keeps data in {folder}, where it has no volume: that data stays behind when {service} moves. A new \
-         volume starts empty, so add `volumes: [ \"NAME:{folder}\" ]` in home.yaml together with `{IDLE}`, run `{}` \
-         on this radiator, then take the entrypoint out",
+         volume starts empty, so declare one in home.yaml, give {service} `volumes: [ \"NAME:{folder}\" ]` together with \
+         `{IDLE}`, apply, wait until it runs again, run `{}` on this radiator, then take the entrypoint out",
         copy_command(service, folder)
     ))
 }
@@ -70,7 +70,10 @@ fn set_aside(found: &ContainerStatus) -> Vec<String> {
     let service = &found.service;
     // Removing the container would also lose the way to the volumes that are still in use.
     let deletion = match found.unkept.iter().all(|own| own.is_set_aside()) {
-        true => format!(". To delete it, run `{}` while {service} does not run here", delete_command(found)),
+        true => format!(
+            ". To delete it, run `{}` after `thermidor service stop {service}`",
+            delete_command(found)
+        ),
         false => String::new(),
     };
     let words = |folder: &str| {
@@ -130,8 +133,8 @@ mod tests {
     fn data_without_a_volume_is_named_where_its_service_runs() {
         let state = serving_home(3, 1);
         let words = "mail keeps data in /db, where it has no volume: that data stays behind when mail moves. A new \
-                     volume starts empty, so add `volumes: [ \"NAME:/db\" ]` in home.yaml together with \
-                     `entrypoint: sh -c \"sleep infinity\"`, run `docker exec -u 0 $(docker ps -qf \
+                     volume starts empty, so declare one in home.yaml, give mail `volumes: [ \"NAME:/db\" ]` together with \
+                     `entrypoint: sh -c \"sleep infinity\"`, apply, wait until it runs again, run `docker exec -u 0 $(docker ps -qf \
                      label=thermidor.service=mail) cp -a /.thermidor-old/db/. /db` on this radiator, then take the \
                      entrypoint out";
         assert_eq!(warnings(&observed(true, &["/db"]), &state), [words]);
@@ -144,8 +147,8 @@ mod tests {
         let removed = State::default();
         let (with_data, without) = (observed(false, &["/db"]), observed(false, &[]));
         assert!(strays_without_data(&with_data, &removed).is_empty());
-        let words = "mail is no longer in home.yaml; its data in /db is kept on this radiator in case it returns. To \
-                     delete it, run `docker rm 0123456789ab && docker volume rm f00d`";
+        let words = "mail is no longer in home.yaml; its data in /db is kept on this radiator for a service of that \
+                     name, not for a renamed one. To delete it, run `docker rm 0123456789ab && docker volume rm f00d`";
         assert_eq!(warnings(&with_data, &removed), [words]);
 
         assert_eq!(strays_without_data(&without, &removed), [mail()]);
@@ -160,7 +163,7 @@ mod tests {
         let words = "what mail had in /db before it got a volume there is kept on this radiator. If you have not \
                      copied it yet, run mail here with `entrypoint: sh -c \"sleep infinity\"`, empty /db, and run \
                      `docker exec -u 0 $(docker ps -qf label=thermidor.service=mail) cp -a /.thermidor-old/db/. /db`. \
-                     To delete it, run `docker rm 0123456789ab && docker volume rm f00d` while mail does not run here";
+                     To delete it, run `docker rm 0123456789ab && docker volume rm f00d` after `thermidor service stop mail`";
         for running in [true, false] {
             assert_eq!(warnings(&observed(running, &["/.thermidor-old/db"]), &state), [words]);
         }
