@@ -290,7 +290,7 @@ mod tests {
     fn a_stopped_container_made_with_an_init_is_recreated_unless_it_would_lose_data() {
         let outdated = |running: bool, labels: &str, kind: &str| {
             let body = format!(
-                r#"{{"State":{{"Running":{running}}},"Config":{{"Labels":{labels}}},"Mounts":[{{"Type":"{kind}"}}]}}"#
+                r#"{{"State":{{"Running":{running},"StartedAt":"2026-11-26T07:00:00Z"}},"Config":{{"Labels":{labels}}},"Mounts":[{{"Type":"{kind}"}}]}}"#
             );
             parse_inspected(&body).unwrap().is_outdated()
         };
