@@ -374,6 +374,15 @@ mod tests {
     use super::*;
     use openraft::testing::log_id;
 
+    /// Writes a mark without looking at the entries, as earlier versions did.
+    fn plant_commit_mark(path: &Path, mark: LogIdOf<C>) {
+        let database = Database::open(path).unwrap();
+        let transaction = database.begin_write().unwrap();
+        let bytes = bytes_of(&Some(mark)).unwrap();
+        transaction.open_table(MARKS).unwrap().insert(COMMITTED, bytes.as_slice()).unwrap();
+        transaction.commit().unwrap();
+    }
+
     #[tokio::test]
     async fn a_commit_mark_ahead_of_the_log_is_ignored_after_a_restart() {
         let dir = tempfile::tempdir().unwrap();
@@ -385,9 +394,9 @@ mod tests {
             let mut log = LogStore::open(&path, &reserve).unwrap();
             let entries = (0..4).map(|index| EntryOf::<C>::new_blank(log_id::<C>(1, 1, index)));
             log.append(entries, IOFlushed::noop()).await.unwrap();
-            log.save_committed(Some(mark)).await.unwrap();
             log.save_vote(&VoteOf::<C>::new(1, 1)).await.unwrap();
             log.close();
+            plant_commit_mark(&path, mark);
             let mut log = LogStore::open(&path, &reserve).unwrap();
             assert_eq!(log.read_committed().await.unwrap(), Some(mark).filter(|_| kept), "{mark}");
             log.close();
