@@ -20,40 +20,35 @@ impl BlockedPorts {
     /// one of its ports is not healthy, whatever its probe finds there: that may be the other program.
     pub fn add_to(&mut self, report: &mut Report, run_dir: &Path, state: &State, now: Instant) {
         let status = IngressStatus::read(run_dir).unwrap_or_default();
-        self.add_for_placement(report, &status, state, now);
-        for (service, words) in problems(status, state) {
-            let instance = service.and_then(|name| report.instances.get_mut(name));
-            if let Some(instance) = instance.filter(|instance| instance.running) {
-                (instance.healthy, instance.detail) = (Some(false), words.clone());
-            }
-            report.troubles.push(words);
-        }
-    }
-
-    /// Only the family of the floating address counts, or a kernel without IPv6 would drive every service away.
-    fn add_for_placement(
-        &mut self,
-        report: &mut Report,
-        status: &IngressStatus,
-        state: &State,
-        now: Instant,
-    ) {
-        let is_ipv6 = state.spec().and_then(|spec| spec.address).is_some_and(|address| address.ip.is_ipv6());
-        let failed = status.failed.iter().filter(|(at, _)| at.is_ipv6() == is_ipv6);
+        let keeping_clients_out = in_family_of_address(&status, state);
         let before = std::mem::take(&mut self.since);
-        for (at, why) in failed {
-            let port = at.port();
-            let Some(service) = publisher(state, port) else { continue };
+        for (port, why) in status.failed_ports() {
+            let Some(service) = publisher(state, port) else {
+                if port == TUNNEL_PORT {
+                    report.troubles.push(format!(
+                        "port {port}, over which other radiators forward connections, is not open: {why}"
+                    ));
+                }
+                continue;
+            };
+            add_trouble(report, service, format!("port {port} of {service} is not open: {why}"));
+            let Some(why) = keeping_clients_out.get(&port).cloned() else { continue };
             let since = before.get(&port).copied().unwrap_or(now);
             self.since.insert(port, since);
             let blocked_ms = now.duration_since(since).as_millis() as u64;
             if report.blocked_ports.get(service).is_none_or(|other| other.blocked_ms < blocked_ms) {
-                report
-                    .blocked_ports
-                    .insert(service.clone(), BlockedPort { port, why: why.clone(), blocked_ms });
+                report.blocked_ports.insert(service.clone(), BlockedPort { port, why, blocked_ms });
             }
         }
     }
+}
+
+/// The ports that are not open in the family of the floating address, and why. Only they count for placement, or a
+/// kernel without IPv6 would drive every service away.
+fn in_family_of_address(status: &IngressStatus, state: &State) -> BTreeMap<u16, String> {
+    let is_ipv6 = state.spec().and_then(|spec| spec.address).is_some_and(|address| address.ip.is_ipv6());
+    let failed = status.failed.iter().filter(|(at, _)| at.is_ipv6() == is_ipv6);
+    failed.map(|(at, why)| (at.port(), why.clone())).collect()
 }
 
 fn publisher(state: &State, port: u16) -> Option<&ServiceName> {
@@ -61,17 +56,11 @@ fn publisher(state: &State, port: u16) -> Option<&ServiceName> {
     services.find(|(_, spec)| recipe::ports(spec).iter().any(|p| p.published == port)).map(|(name, _)| name)
 }
 
-/// Each port that is not open here: its service, and for people what is in its way.
-fn problems(status: IngressStatus, state: &State) -> Vec<(Option<&ServiceName>, String)> {
-    let words = |(port, why): (u16, String)| match publisher(state, port) {
-        Some(service) => Some((Some(service), format!("port {port} of {service} is not open: {why}"))),
-        None if port == TUNNEL_PORT => Some((
-            None,
-            format!("port {port}, over which other radiators forward connections, is not open: {why}"),
-        )),
-        None => None,
-    };
-    status.failed_ports().into_iter().filter_map(words).collect()
+fn add_trouble(report: &mut Report, service: &ServiceName, words: String) {
+    if let Some(instance) = report.instances.get_mut(service).filter(|instance| instance.running) {
+        (instance.healthy, instance.detail) = (Some(false), words.clone());
+    }
+    report.troubles.push(words);
 }
 
 #[cfg(test)]
