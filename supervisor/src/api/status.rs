@@ -130,6 +130,9 @@ pub struct ServiceLine {
     /// The result of the last probe; `None`: it has no probe, or no result yet.
     #[serde(default)]
     pub probe: Option<ProbeReport>,
+    /// Whether it was stopped by command, or has ended with `restart: no`; `None`: the daemon's version does not say.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub down_on_purpose: Option<bool>,
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -502,6 +505,7 @@ fn service_line(
             .or_else(|| instance.map(|i| i.detail.clone()))
             .unwrap_or_default(),
         probe: service.active.and_then(|n| leader?.reports.get(&n)?.probes.get(name)).cloned(),
+        down_on_purpose: Some(stays_ended || state.overrides.stopped.contains(name)),
     }
 }
 

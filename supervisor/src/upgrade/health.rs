@@ -100,9 +100,12 @@ impl MemberHealth {
     }
 }
 
-/// Only the leader's sentence says that, in every version.
+/// A daemon of an earlier version has only the leader's sentence. An installer of such a version reads nothing else, so
+/// these words must stay in it.
 fn is_down_on_purpose(service: &ServiceLine) -> bool {
-    ["was stopped by command", "(`restart: no`)"].iter().any(|words| service.reason.contains(words))
+    service.down_on_purpose.unwrap_or_else(|| {
+        ["was stopped by command", "(`restart: no`)"].iter().any(|words| service.reason.contains(words))
+    })
 }
 
 /// The closest that a member has come to being healthy. What only goes back and forth is no progress.
@@ -194,7 +197,19 @@ mod tests {
     }
 
     #[test]
-    fn a_service_that_was_stopped_by_command_does_not_count() {
+    fn a_service_that_is_down_on_purpose_does_not_count_whatever_the_leader_says() {
+        let mut state = serving_home(3, 1);
+        state.overrides.stopped.insert(mail());
+        assert_eq!(after(|home| home.services = HomeStatus::of(&state, None).services), None);
+        let crashed = after(|home| {
+            home.services[0].state = "down".into();
+            home.services[0].reason = "mail is down: salon: its build was stopped by command".into();
+        });
+        assert_eq!(crashed.unwrap(), "mail does not run");
+    }
+
+    #[test]
+    fn without_the_key_a_service_that_was_stopped_by_command_does_not_count() {
         let mut state = serving_home(3, 1);
         state.overrides.stopped.insert(mail());
         let observed = Observed { leader: 1, ..Observed::default() };
@@ -203,6 +218,7 @@ mod tests {
             let planned = plan(&state, &observed, Now { unix_ms: 0, minute_of_day: 0 });
             let stopped = after(|home| {
                 home.services[0].state = word.into();
+                home.services[0].down_on_purpose = None;
                 home.services[0].reason.clone_from(&planned.reasons[&mail()].sentence);
             });
             assert_eq!(stopped, None, "{word}");
@@ -210,8 +226,9 @@ mod tests {
     }
 
     #[test]
-    fn a_service_that_has_ended_and_stays_so_does_not_count() {
+    fn without_the_key_a_service_that_has_ended_and_stays_so_does_not_count() {
         let ended = after(|home| {
+            home.services[0].down_on_purpose = None;
             home.services[0].state = "down".into();
             home.services[0].reason =
                 "mail stays on salon: it has ended, and is not started again (`restart: no`)".into();

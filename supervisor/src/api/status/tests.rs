@@ -79,6 +79,21 @@ fn a_service_that_does_not_run_has_a_warning_with_the_reason_and_what_to_do() {
 }
 
 #[test]
+fn a_service_that_has_ended_is_down_on_purpose_only_with_restart_no() {
+    let ended = serde_json::json!({
+        "epoch": 1, "running": false, "ended_count": 1, "ended_by_itself": true, "detail": ""
+    });
+    let mut salon = report(1, 0);
+    salon.instances.insert(mail(), serde_json::from_value(ended).unwrap());
+    let leader = LeaderView { reports: [(1, salon)].into(), ..LeaderView::default() };
+    for restart in [true, false] {
+        let mut state = serving_home(3, 1);
+        state.declared.as_mut().unwrap().spec.services.get_mut(&mail()).unwrap().restart = restart;
+        assert_eq!(HomeStatus::of(&state, Some(&leader)).services[0].down_on_purpose, Some(!restart));
+    }
+}
+
+#[test]
 fn a_service_is_sick_while_its_port_is_blocked_where_the_floating_address_is() {
     let mut state = serving_home(3, 2);
     let (mut salon, mut bureau) = (report(1, 0), report(2, 0));
