@@ -145,6 +145,12 @@ impl Instance {
     }
 }
 
+/// Why an image could not be built, without the build's last output: that has ids and times, which differ between
+/// radiators and between tries that fail alike.
+pub fn without_last_output(why: &str) -> &str {
+    why.split_once("; last output: ").map_or(why, |(error, _)| error)
+}
+
 /// A replica on a radiator.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReplicaReport {

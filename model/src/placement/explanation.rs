@@ -5,6 +5,7 @@ use super::rank::worth_on;
 use super::view::{View, is_avoided};
 use super::{RankedRadiator, Reason};
 use crate::name::{NodeId, ServiceName};
+use crate::telemetry::without_last_output;
 
 /// A duration, rounded down.
 pub(super) fn rounded_duration(ms: u64) -> String {
@@ -73,7 +74,7 @@ pub(super) fn obstacles(ranks: &[RankedRadiator], but: Option<NodeId>) -> String
     let is_hindered = |r: &RankedRadiator| r.rank.as_ref().is_none_or(|rank| rank.port_blocked);
     for ranked in ranks.iter().filter(|r| is_hindered(r) && Some(r.node) != but) {
         let (name, words) = (ranked.name.to_string(), ranked.words.as_str());
-        match reasons.iter_mut().find(|(known, _)| *known == words) {
+        match reasons.iter_mut().find(|(known, _)| without_last_output(known) == without_last_output(words)) {
             Some((_, names)) => names.push(name),
             None => reasons.push((words, vec![name])),
         }
@@ -125,4 +126,28 @@ fn remedy_of(view: &View<'_>, service: &ServiceName, ranks: &[RankedRadiator]) -
         || "Add a radiator with `thermidor invite`".into(),
         |(_, remedy)| remedy.describe(service),
     )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_build_that_fails_alike_on_several_radiators_is_one_obstacle() {
+        let ranks = [
+            (1, "salon", "code 7; last output: Running in 3f2a"),
+            (2, "bureau", "code 7; last output: Running in 91bc"),
+            (3, "cave", "code 1; last output: no space"),
+        ]
+        .map(|(node, name, words)| RankedRadiator {
+            node,
+            name: name.parse().unwrap(),
+            rank: None,
+            words: words.into(),
+        });
+        assert_eq!(
+            obstacles(&ranks, None),
+            "salon, bureau: code 7; last output: Running in 3f2a; cave: code 1; last output: no space"
+        );
+    }
 }

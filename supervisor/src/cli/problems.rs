@@ -2,6 +2,7 @@
 //! one line that names them; `-o json` has it for each of them.
 
 use crate::api::status::HomeStatus;
+use thermidor_model::telemetry::without_last_output;
 
 /// What radiators report, about services or about themselves.
 struct Failure<'a> {
@@ -15,7 +16,7 @@ impl Failure<'_> {
     /// Whether a line has said this already, about the same radiators and services.
     fn is_in(&self, line: &str) -> bool {
         let mut names = self.radiators.iter().chain(&self.services);
-        let is_told = line.contains(self.why) && names.all(|name| line.contains(*name));
+        let is_told = line.contains(without_last_output(self.why)) && names.all(|name| line.contains(*name));
         // A secret is missing everywhere at once.
         is_told || secret_command(self.why).is_some_and(|command| line.contains(command))
     }
@@ -96,7 +97,9 @@ fn failures(home: &HomeStatus) -> Vec<Failure<'_>> {
         for trouble in &radiator.troubles {
             let about = trouble.split_once(": ").filter(|(name, _)| is_service(home, name));
             let (service, why) = about.map_or((None, trouble.as_str()), |(name, why)| (Some(name), why));
-            let known = all.iter().position(|f| f.why == why && f.services.is_empty() == service.is_none());
+            let is_alike = |other: &str| without_last_output(other) == without_last_output(why);
+            let known =
+                all.iter().position(|f| is_alike(f.why) && f.services.is_empty() == service.is_none());
             let at = known.unwrap_or(all.len());
             if known.is_none() {
                 all.push(Failure { radiators: vec![], services: vec![], why });

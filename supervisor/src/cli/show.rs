@@ -52,9 +52,10 @@ pub fn status_text(home: &HomeStatus) -> String {
             if address.trouble.is_some() { "is not there".into() } else { format!("held by {holder}") };
         head.push_str(&format!(", {} {place}", address.address));
     }
+    let problems = problems(home);
     let mut parts = vec![head, radiator_table(&home.radiators)];
     if !home.services.is_empty() {
-        parts.push(service_table(&home.services));
+        parts.push(service_table(&without_repeated_reasons(&home.services, &problems)));
     }
     if !home.volumes.is_empty() {
         parts.push(volume_table(&home.volumes));
@@ -66,11 +67,22 @@ pub fn status_text(home: &HomeStatus) -> String {
     if !kept.is_empty() {
         parts.push(kept.join("\n"));
     }
-    let words: Vec<String> = problems(home).iter().map(|problem| format!("! {problem}")).collect();
+    let words: Vec<String> = problems.iter().map(|problem| format!("! {problem}")).collect();
     if !words.is_empty() {
         parts.push(words.join("\n"));
     }
     parts.join("\n\n")
+}
+
+/// The services, each with a pointer in place of a reason that one of the problems gives in full.
+fn without_repeated_reasons(services: &[ServiceLine], problems: &[String]) -> Vec<ServiceLine> {
+    let mut services = services.to_vec();
+    for service in &mut services {
+        if !service.reason.is_empty() && problems.iter().any(|line| line.starts_with(&service.reason)) {
+            service.reason = "see below".into();
+        }
+    }
+    services
 }
 
 fn radiator_table(lines: &[RadiatorLine]) -> String {
@@ -247,6 +259,22 @@ mod tests {
         let (address, trouble) = ("10.99.0.50/24".to_string(), Some("no interface".to_string()));
         home.address = Some(crate::api::status::AddressLine { address, holder: None, trouble });
         assert!(status_text(&home).contains(", 10.99.0.50/24 is not there\n"));
+    }
+
+    #[test]
+    fn a_failed_build_is_shown_once() {
+        let mut home = HomeStatus::of(&thermidor_model::testing::serving_home(3, 1), None);
+        let failed = |id: usize| format!("the build returned code 7; last output: Running in {id}");
+        for (id, radiator) in home.radiators.iter_mut().enumerate() {
+            radiator.troubles = vec![format!("mail: {}", failed(id))];
+        }
+        let text = status_text(&home);
+        assert_eq!(text.matches("code 7").count(), 1, "an earlier image still runs: {text}");
+        home.services[0].reason = format!("mail is down: bureau, cave, salon: {}", failed(9));
+        home.warnings = vec![format!("{}. It is tried again", home.services[0].reason)];
+        let text = status_text(&home);
+        assert_eq!(text.matches("code 7").count(), 1, "{text}");
+        assert!(text.contains("see below") && text.contains("! mail is down: "), "{text}");
     }
 
     #[test]
