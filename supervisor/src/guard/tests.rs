@@ -155,6 +155,15 @@ impl Guarded {
         until("the lease", async || self.page.holds("mail", epoch)).await;
     }
 
+    /// The same while a daemon keeps calling.
+    async fn holds_with_daemon(&mut self, epoch: u64) {
+        until("the lease", async || {
+            self.ok(Call::Hello).await;
+            self.page.holds("mail", epoch)
+        })
+        .await;
+    }
+
     async fn ok(&mut self, call: Call) {
         assert_eq!(self.client.call(&call).await.unwrap(), GuardReply::Done, "{call:?}");
     }
@@ -414,12 +423,11 @@ async fn without_a_daemon_the_lease_ends_and_with_it_again_the_next_epoch_is_tak
     let timing = Timing { daemon_absent_max_ms: 400, ..Timing::default() };
     let mut guard = Guarded::new(timing).await;
     guard.grants(Some(4));
-    guard.holds(4).await;
+    guard.holds_with_daemon(4).await;
     guard.given_back(4).await;
     assert!(!guard.status().await.daemon_alive, "asking how things stand is no sign of a daemon");
-    guard.ok(Call::Hello).await;
     guard.grants(Some(5));
-    guard.holds(5).await;
+    guard.holds_with_daemon(5).await;
 }
 
 #[tokio::test]
