@@ -197,7 +197,8 @@ fn a_machine_keeps_its_identity_until_it_has_left_and_a_good_token_has_given_it_
     let caves = start(cave);
     once_it_works(cave, &["status"]);
     for command in [&["invite"][..], &["leave", "salon"]] {
-        assert!(run(cave, command).contains("a witness only votes"), "{command:?}");
+        let text = run(cave, command);
+        assert!(text.contains("a witness only votes"), "{command:?}: {text}");
     }
     let token = once_it_works(salon, &["invite"]);
     assert!(run(cave, &["join", &token]).contains("belongs to a home already"));

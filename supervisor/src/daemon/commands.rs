@@ -27,6 +27,9 @@ use thermidor_raft::Node;
 /// A radiator that was silent for longer does not count as a holder of data when another one leaves, ms.
 const HOLDER_SILENT_MAX_MS: u64 = 10_000;
 
+/// How long a command waits for the home's state on a member that has just joined.
+const FIRST_STATE_MAX: Duration = Duration::from_secs(3);
+
 /// From this feature level on, what a health check leaves out is taken from the image.
 const HEALTH_DEFAULTS_ARE_THE_IMAGES: u32 = 2;
 
@@ -48,8 +51,21 @@ pub async fn answer(context: &Context, request: Request) -> Result<Value, Comman
     }
 }
 
+/// A member that has just joined answers before the leader has sent it the state, and would know no radiator or service.
+async fn wait_for_first_state(node: &Node) {
+    let (mut applied, id) = (node.state(), node.id());
+    let has_joined = applied.wait_for(|state| state.members.contains_key(&id));
+    if tokio::time::timeout(FIRST_STATE_MAX, has_joined).await.is_err() {
+        tracing::warn!("answering a command although this member is not in the state that it has");
+    }
+}
+
 async fn execute(context: &Context, request: Request) -> Result<Value, CommandError> {
     let Context { node, leader, paths, .. } = context;
+    // These show what is wrong when the state does not arrive.
+    if !matches!(request, Request::Status | Request::State | Request::CheckPeers { .. }) {
+        wait_for_first_state(node).await;
+    }
     let state = node.state().borrow().clone();
     match request {
         Request::Status => {
