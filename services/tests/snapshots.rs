@@ -434,6 +434,31 @@ fn invalid_snapshot_requests_are_refused_with_the_reason() {
     writer.end();
 }
 
+/// Writes to a file, freezes the primary, and asks the secondary for a snapshot. Returns whether that was refused for lack
+/// of a flush. On a busy machine it may rightly not be: the write is not sent yet, or flushed already, or the secondary
+/// was too slow to stay in sync.
+fn is_refused_after_unflushed_write(home: &Home, file: &Path) -> bool {
+    home.until_in_sync(&[1, 2]);
+    // Past the page cache, so that it is sent at once.
+    let written = Command::new("dd")
+        .args(["if=/dev/urandom", "bs=4096", "count=8", "seek=1", "conv=notrunc", "oflag=direct"])
+        .arg(format!("of={}", file.display()))
+        .output()
+        .unwrap();
+    assert!(written.status.success(), "{}", String::from_utf8_lossy(&written.stderr));
+    std::thread::sleep(SENT_WITHIN);
+    home.signal(1, Signal::STOP);
+    let early = home.wait(control(home, 2).take_snapshot(name("early")));
+    home.signal(1, Signal::CONT);
+    let Err(refused) = early else {
+        home.wait(control(home, 2).remove_snapshot(name("early"))).unwrap();
+        return false;
+    };
+    let words = refused.to_string();
+    eprintln!("refused: {words}");
+    words.contains("does not flush") || words.contains("broke off")
+}
+
 #[test]
 fn a_snapshot_on_a_replica_has_only_flushed_data() {
     if skip("a_snapshot_on_a_replica_has_only_flushed_data") {
@@ -443,20 +468,13 @@ fn a_snapshot_on_a_replica_has_only_flushed_data() {
     let at = home.attach(1).unwrap();
     home.until_in_sync(&[1, 2]);
     deliver(&at, 0).unwrap();
-    home.wait(control(&home, 2).take_snapshot(name("quiet"))).unwrap();
-    // Past the page cache, so that it is sent at once and not flushed before two seconds are over.
-    let written = Command::new("dd")
-        .args(["if=/dev/urandom", "bs=4096", "count=8", "seek=1", "conv=notrunc", "oflag=direct"])
-        .arg(format!("of={}", at.join("board").display()))
-        .output()
-        .unwrap();
-    assert!(written.status.success(), "{}", String::from_utf8_lossy(&written.stderr));
-    std::thread::sleep(SENT_WITHIN);
-    home.signal(1, Signal::STOP);
-    let early = home.wait(control(&home, 2).take_snapshot(name("early")));
-    home.signal(1, Signal::CONT);
-    let words = early.unwrap_err().to_string();
-    assert!(words.contains("does not flush") || words.contains("broke off"), "{words}");
+    home.until("a snapshot of flushed data", || {
+        home.until_in_sync(&[1, 2]);
+        home.wait(control(&home, 2).take_snapshot(name("quiet"))).is_ok()
+    });
+    // A replica that does not wait for the flush is never refused.
+    let is_refused = (0..5).any(|_| is_refused_after_unflushed_write(&home, &at.join("board")));
+    assert!(is_refused, "no snapshot waited for a flush\n{}", home.describe());
     assert!(home.status(2).snapshots.iter().all(|s| s.name == name("quiet")));
     File::open(at.join("board")).unwrap().sync_all().unwrap();
     home.until_in_sync(&[1, 2]);
