@@ -51,6 +51,9 @@ pub const CRASHES_MAX: u32 = 5;
 /// runs there, ms. An upgrade of the engine takes less, and must move nothing.
 pub const ENGINE_AWAY_MAX_MS: u64 = 60_000;
 
+/// The same for a service whose container has ended meanwhile, ms.
+pub const ENGINE_RESTART_MAX_MS: u64 = 10_000;
+
 /// After so long a service, or the floating address, leaves a radiator on which a port is not open, ms. A restart of the
 /// ingress takes less, and must move nothing.
 pub const PORT_BLOCKED_MAX_MS: u64 = 10_000;

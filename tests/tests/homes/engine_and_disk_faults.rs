@@ -3,10 +3,11 @@
 
 use anyhow::{Context, Result, ensure};
 use rustix::process::Signal;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use thermidor_lab::command::until;
 use thermidor_lab::home::{Member, Status};
 use thermidor_lab::radiator::ENGINE;
+use thermidor_model::placement::ENGINE_RESTART_MAX_MS;
 use thermidor_tests::homes::three_radiators::{RADIATORS, RecordHome, SERVICE};
 
 /// A service that exits with code 3 at once.
@@ -70,36 +71,45 @@ fn a_killed_engine_is_reported_and_moves_nothing() {
         let active = home.active().unwrap();
         let standby = *RADIATORS.iter().find(|r| **r != active).unwrap();
         home.run_commands_away_from(&[&active, standby]).unwrap();
+        let says = |s: &Status, radiator: &str| {
+            s.member(radiator)
+                .is_some_and(|m| m.troubles.iter().any(|t| t.contains("engine") || t.contains("Docker")))
+        };
+        let mut away = Duration::ZERO;
         let gone = |home: &RecordHome| -> Result<()> {
+            let began = Instant::now();
             for name in [active.as_str(), standby] {
                 home.radiator(name)?.unit(ENGINE, |u| u.down9())?;
             }
-            let told = |s: &Status| {
-                let says = |r: &str| {
-                    s.member(r).is_some_and(|m| {
-                        m.troubles.iter().any(|t| t.contains("engine") || t.contains("Docker"))
-                    })
-                };
-                says(&active) && says(standby)
-            };
-            home.home.wait(30, "the engine's absence to be reported", told)?;
+            home.home
+                .wait(30, "the engine's absence to be reported", |s| says(s, &active) && says(s, standby))?;
             let now = home.home.wait(10, "the service", |s| s.service(SERVICE).is_some())?;
             let service = now.service(SERVICE).context("the service")?;
             ensure!(
                 service.active.as_deref() == Some(&active) && service.epoch == epoch,
                 "it moved: {service:?}"
             );
-            for name in [active.as_str(), standby] {
+            let restart = |name: &str| -> Result<()> {
                 home.radiator(name)?.unit(ENGINE, |u| u.up())?;
                 home.radiator(name)?.engine_ready()?;
-            }
+                home.home.wait(60, "the engine's return to be reported", |s| !says(s, name)).map(drop)
+            };
+            restart(&active)?;
+            away = began.elapsed();
+            restart(standby)?;
             let calm = |s: &Status| s.radiators.iter().all(|m| m.troubles.is_empty());
             home.home.wait(60, "all troubles to end", calm)?;
             Ok(())
         };
         let delivered = home.audit_during(gone).unwrap();
-        println!("engine killed: longest gap {} ms", delivered.longest_gap_ms);
-        assert_eq!(home.active().unwrap(), active, "an engine's restart moves nothing");
+        println!("engine killed and away for {away:?}: longest gap {} ms", delivered.longest_gap_ms);
+        // An engine that starts ends the containers that it finds, and on a busy machine it may take too long.
+        if home.active().unwrap() != active {
+            let events = home.home.run_here(&["events"]).unwrap();
+            let was_late = away >= Duration::from_millis(ENGINE_RESTART_MAX_MS);
+            let why = format!("it can't start on {active} (the container engine does not answer)");
+            assert!(was_late && events.contains(&why), "an engine's restart moves nothing: {events}");
+        }
     });
 }
 

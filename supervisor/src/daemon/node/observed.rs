@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use thermidor_host::disk_space::DiskSpace;
-use thermidor_model::placement::ENGINE_AWAY_MAX_MS;
+use thermidor_model::placement::{ENGINE_AWAY_MAX_MS, ENGINE_RESTART_MAX_MS};
 use thermidor_model::reconcile::{Actual, Container, Device};
 use thermidor_model::telemetry::{Instance, MissingGuard, Readiness, ReplicaReport};
 use thermidor_model::{ServiceName, VolumeName};
@@ -22,7 +22,7 @@ const REST_MAX: Duration = Duration::from_secs(30);
 const STEADY: Duration = Duration::from_secs(60);
 
 /// How long the engine may be away, for an upgrade for example, before services whose containers ended with it move.
-const ENGINE_AWAY_MAX: Duration = Duration::from_secs(10);
+const ENGINE_AWAY_MAX: Duration = Duration::from_millis(ENGINE_RESTART_MAX_MS);
 
 /// A service's container as last observed.
 #[derive(Debug, Clone)]
