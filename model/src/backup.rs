@@ -88,7 +88,7 @@ impl Window {
     }
 }
 
-/// A limit on what a radiator sends to all friends together.
+/// A limit on what a radiator sends to all friends together, or on what a friend sends to the vault.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UploadLimit {
     /// When it applies; `None`: all day.

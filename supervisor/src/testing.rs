@@ -92,6 +92,7 @@ fn believing(name: &HomeName, own: &TransportKeyPair, kit: &Kit, generation: u64
         quota: 1 << 30,
         keep_s: 3600,
         up: None,
+        up_by_hours: Vec::new(),
         down: None,
         windows: vec![],
         calls_us: None,

@@ -212,9 +212,9 @@ impl FriendSpace {
         Ok(())
     }
 
-    /// How long to wait after receiving bytes, in µs.
-    pub fn upload_delay(&self, bytes: usize) -> u64 {
-        self.wait(&self.up, bytes, self.terms().hours.up)
+    /// How long to wait after receiving bytes at a minute of the day, in µs.
+    pub fn upload_delay(&self, bytes: usize, minute: u16) -> u64 {
+        self.wait(&self.up, bytes, self.terms().hours.up_at(minute))
     }
 
     /// How long to wait before sending bytes, in µs.

@@ -1,6 +1,7 @@
 //! Bandwidth limits (a token bucket) and the hours at which a friend may send. Pure: the time is an argument. Reading
 //! is never refused, since the friend's house may have burnt down.
 
+use thermidor_model::backup::UploadLimit;
 pub use thermidor_model::backup::Window;
 
 /// How fast and when a friend may send and fetch.
@@ -8,6 +9,8 @@ pub use thermidor_model::backup::Window;
 pub struct TransferLimits {
     /// Bytes per second that the vault accepts; `None` is unlimited.
     pub up: Option<u64>,
+    /// The same by spans of the day.
+    pub up_by_hours: Vec<UploadLimit>,
     /// Bytes per second that the vault sends; `None` is unlimited.
     pub down: Option<u64>,
     /// Windows of the day in which backups are accepted; none at all is the whole day.
@@ -18,6 +21,11 @@ pub struct TransferLimits {
 const DAY: u16 = 24 * 60;
 
 impl TransferLimits {
+    /// Bytes per second that the vault accepts at a minute of the day.
+    pub fn up_at(&self, minute: u16) -> Option<u64> {
+        self.up.into_iter().chain(UploadLimit::lowest(&self.up_by_hours, minute)).min()
+    }
+
     /// Whether backups are accepted at a minute of the day; the error is the number of minutes until they are.
     pub fn open(&self, minute: u16) -> Result<(), u16> {
         if self.windows.is_empty() || self.windows.iter().any(|window| window.holds(minute)) {

@@ -80,6 +80,7 @@ mod tests {
             quota: 1,
             keep_s: 1,
             up: None,
+            up_by_hours: Vec::new(),
             down: None,
             windows: vec![],
             calls_us: None,

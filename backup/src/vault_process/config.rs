@@ -13,6 +13,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 use thermidor_host::durable_file::write_if_changed;
+use thermidor_model::backup::UploadLimit;
 use thermidor_model::name::HomeName;
 use zeroize::Zeroizing;
 
@@ -63,6 +64,9 @@ pub struct FriendConfig {
     pub keep_s: u64,
     /// Bytes per second that the vault accepts; `None` is unlimited.
     pub up: Option<u64>,
+    /// The same by spans of the day. Left out if empty, since earlier versions of the vault don't know this field.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub up_by_hours: Vec<UploadLimit>,
     /// Bytes per second that the vault sends; `None` is unlimited.
     pub down: Option<u64>,
     /// When it may send: from and to, in minutes of the day; empty is always.
@@ -80,7 +84,12 @@ impl FriendConfig {
             vault_name: self.calls_us.clone(),
             generation: self.generation,
             keep: Duration::from_secs(self.keep_s),
-            hours: TransferLimits { up: self.up, down: self.down, windows },
+            hours: TransferLimits {
+                up: self.up,
+                up_by_hours: self.up_by_hours.clone(),
+                down: self.down,
+                windows,
+            },
             ..Terms::new(self.quota)
         }
     }
@@ -206,6 +215,23 @@ impl ConfigWatcher {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_friends_limits_by_hours_reach_its_terms() {
+        let agreed = FriendConfig {
+            transport: TransportKey([1; 32]),
+            key: HomeKey([2; 32]),
+            generation: 1,
+            quota: 1,
+            keep_s: 1,
+            up: None,
+            up_by_hours: vec![UploadLimit { hours: Some(Window { from: 60, to: 120 }), bytes_s: 7 }],
+            down: None,
+            windows: Vec::new(),
+            calls_us: None,
+        };
+        assert_eq!([59, 60].map(|minute| agreed.terms().hours.up_at(minute)), [None, Some(7)]);
+    }
 
     #[test]
     fn a_changed_config_is_read_once_and_readable_only_by_root() {

@@ -38,6 +38,7 @@ fn friend(n: u8, generation: u64) -> FriendConfig {
         quota: 1 << 20,
         keep_s: 3600,
         up: None,
+        up_by_hours: Vec::new(),
         down: None,
         windows: vec![],
         calls_us: None,

@@ -3,6 +3,7 @@
 use crate::fixture::{START_MS, VaultFixture, home, random_bytes, terms};
 use std::time::{Duration, Instant};
 use thermidor_backup::vault::{BlobName, TransferLimits, Window};
+use thermidor_model::backup::UploadLimit;
 
 async fn timed(work: impl Future) -> Duration {
     let begun = Instant::now();
@@ -18,7 +19,7 @@ async fn uploads_and_downloads_keep_their_rate_limits() {
     let path = stage.save("data", &content).await;
     let limited = |up, down| {
         let mut terms = terms();
-        terms.hours = TransferLimits { up, down, windows: vec![] };
+        terms.hours = TransferLimits { up, down, ..TransferLimits::default() };
         stage.vault.lend(&home("bob"), terms).unwrap();
     };
     limited(Some(1_000_000), None);
@@ -65,4 +66,20 @@ async fn outside_of_the_allowed_hours_a_vault_is_read_only() {
     assert_eq!(stage.ask("DELETE", &lock, b"").await.status, 200);
     stage.advance_clock(Duration::from_secs(6 * 3600));
     assert_eq!(stage.ask("POST", &path, b"new").await.status, 200);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_friends_limit_follows_the_hour_during_an_upload() {
+    // The fixture's clock starts at 16:00.
+    let mut by_day = terms();
+    let hours = Some(Window { from: 7 * 60, to: 17 * 60 });
+    by_day.hours.up_by_hours = vec![UploadLimit { hours, bytes_s: 256 << 10 }];
+    let stage = VaultFixture::with(by_day, |_| {}).await;
+    stage.create().await;
+    // It would take over a minute by day.
+    let content = random_bytes(1, 16 << 20);
+    let mut uploading = std::pin::pin!(stage.save("data", &content));
+    assert!(tokio::time::timeout(Duration::from_secs(2), &mut uploading).await.is_err());
+    stage.advance_clock(Duration::from_secs(3600));
+    tokio::time::timeout(Duration::from_secs(30), uploading).await.unwrap();
 }

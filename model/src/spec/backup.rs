@@ -110,7 +110,12 @@ pub(super) fn upload_limits(node: &Node, findings: &mut Findings) -> Vec<UploadL
         let bytes_s = rate(up, &path, findings);
         return bytes_s.map(|bytes_s| UploadLimit { hours: None, bytes_s }).into_iter().collect();
     }
-    let Some(mut spans) = Fields::of(up, up.place, &path, findings) else { return Vec::new() };
+    limits_by_hours(up, &path, findings)
+}
+
+/// An `up` that maps spans of the day to rates.
+pub(super) fn limits_by_hours(up: &Node, path: &str, findings: &mut Findings) -> Vec<UploadLimit> {
+    let Some(mut spans) = Fields::of(up, up.place, path, findings) else { return Vec::new() };
     let mut limits = Vec::new();
     for (key, given) in spans.take_all() {
         let Some((from, to)) = span_minutes(&key.text).filter(|(from, to)| from != to) else {

@@ -12,6 +12,8 @@ use std::collections::BTreeSet;
 const MODE_IS_STORED: u32 = 3;
 /// From this one on, every member stores `backup.up` and keeps to it.
 const UP_IS_STORED: u32 = 4;
+/// From this one on, the same holds for a friend's `up` by spans of the day.
+const FRIENDS_SPANS_ARE_STORED: u32 = 6;
 
 impl HomeSpec {
     /// What a service does while its volumes are captured. Snapshots of several volumes are of one moment only if it
@@ -51,7 +53,7 @@ impl HomeSpec {
         warnings
     }
 
-    /// Why the home can't store the `backup:` keys of this file yet.
+    /// Why the home can't store this file's keys about backups yet.
     pub fn backup_refusals(&self, state: &State) -> Vec<String> {
         let has_mode =
             |service: &ServiceSpec| service.backup.as_ref().is_some_and(|backup| backup.mode.is_some());
@@ -62,6 +64,12 @@ impl HomeSpec {
         let mut keys: Vec<String> = early.map(|(name, _)| format!("services.{name}.backup.while")).collect();
         if state.feature_level < UP_IS_STORED && !self.backup_up.is_empty() {
             keys.push("backup.up".into());
+        }
+        for (name, service) in self.services.iter().filter(|_| state.feature_level < FRIENDS_SPANS_ARE_STORED)
+        {
+            let Some(RecipeSpec::Vault(vault)) = &service.recipe else { continue };
+            let by_hours = vault.friends.iter().filter(|(_, terms)| !terms.up_by_hours.is_empty());
+            keys.extend(by_hours.map(|(friend, _)| format!("services.{name}.settings.friends.{friend}.up")));
         }
         let words = |key| {
             format!(

@@ -266,6 +266,9 @@ pub struct VaultTermsSpec {
     pub lend_bytes: Option<u64>,
     /// Upload limit, bytes a second; `None`: no limit.
     pub up_bytes_s: Option<u64>,
+    /// Upload limits by spans of the day, in its place.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub up_by_hours: Vec<UploadLimit>,
     /// Download limit, bytes a second; `None`: no limit.
     pub down_bytes_s: Option<u64>,
     /// When it may send backups; empty: at any time.

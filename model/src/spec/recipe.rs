@@ -4,7 +4,7 @@ use super::diagnostics::{Findings, Place};
 use super::environment::{password, secret_name};
 use super::fields::{Fields, duration, items, name as name_of, non_empty_text, size, text};
 use super::service::{SpecInputs, choice};
-use super::yaml_tree::{Key, Node};
+use super::yaml_tree::{Key, Node, Value};
 use super::{
     CertificateSpec, MailAccountSpec, MailSpec, PortSpec, RecipeSpec, SecretName, VaultSpec, VaultTermsSpec,
     YacySpec,
@@ -383,8 +383,13 @@ fn terms(key: &Key, node: &Node, path: &str, findings: &mut Findings) -> Option<
         fields.take(key).map(|n| size(n, &format!("{path}.{key}"), range, findings))
     };
     let lend_bytes = bytes("lend", LEND_BYTES, findings);
-    let up_bytes_s = bytes("up", RATE_BYTES_S, findings);
     let down_bytes_s = bytes("down", RATE_BYTES_S, findings);
+    let (up_bytes_s, up_by_hours) = match fields.take("up") {
+        Some(node) if matches!(node.value, Value::Map(_)) => {
+            (None, super::backup::limits_by_hours(node, &fields.at("up"), findings))
+        }
+        up => (up.map(|node| size(node, &fields.at("up"), RATE_BYTES_S, findings)), Vec::new()),
+    };
     let hours = match fields.take("hours") {
         Some(node) => super::backup::windows(node, &fields.at("hours"), findings),
         None => Vec::new(),
@@ -397,6 +402,7 @@ fn terms(key: &Key, node: &Node, path: &str, findings: &mut Findings) -> Option<
     Some(VaultTermsSpec {
         lend_bytes: given(lend_bytes)?,
         up_bytes_s: given(up_bytes_s)?,
+        up_by_hours,
         down_bytes_s: given(down_bytes_s)?,
         hours,
     })

@@ -295,8 +295,8 @@ struct VaultSettings {
 struct VaultTerms {
     /// Space for this friend.
     lend: Option<String>,
-    /// Upload limit in bytes a second: `2m`.
-    up: Option<String>,
+    /// Upload limit in bytes a second: `2m`, or by times of the day: `{ "07:00-23:00": 256k }`.
+    up: Option<TextOr<BTreeMap<String, String>>>,
     /// Download limit in bytes a second.
     down: Option<String>,
     /// Times of the day at which it may send backups: `22:00-06:00`. Default: at any time.

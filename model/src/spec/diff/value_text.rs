@@ -114,8 +114,10 @@ pub(super) fn vault_terms(terms: &VaultTermsSpec) -> String {
     let bytes = |what: &str, bytes: Option<u64>| Some(format!("{what} {}", exact_size_text(bytes?)));
     let rate = |what, bytes_s| Some(format!("{}/s", bytes(what, bytes_s)?));
     let hours = |window: &Window| Some(format!("{}-{}", clock_text(window.from), clock_text(window.to)));
-    let parts =
-        [bytes("lend", terms.lend_bytes), rate("up", terms.up_bytes_s), rate("down", terms.down_bytes_s)];
+    let by_hours =
+        (!terms.up_by_hours.is_empty()).then(|| format!("up {}", upload_limits(&terms.up_by_hours)));
+    let up = rate("up", terms.up_bytes_s).or(by_hours);
+    let parts = [bytes("lend", terms.lend_bytes), up, rate("down", terms.down_bytes_s)];
     let parts: Vec<String> = parts.into_iter().chain(terms.hours.iter().map(hours)).flatten().collect();
     if parts.is_empty() { "as for any friend".into() } else { parts.join(", ") }
 }

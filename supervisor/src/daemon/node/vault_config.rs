@@ -57,6 +57,7 @@ fn agreed(home: &HomeName, friend: &Friend, settings: &VaultSpec) -> FriendConfi
         quota,
         keep_s: KEEP_S,
         up: terms.up_bytes_s,
+        up_by_hours: terms.up_by_hours,
         down: terms.down_bytes_s,
         windows: terms.hours.iter().map(|window| (window.from, window.to)).collect(),
         calls_us: friend.identity.calls_us.clone(),
@@ -66,7 +67,9 @@ fn agreed(home: &HomeName, friend: &Friend, settings: &VaultSpec) -> FriendConfi
 #[cfg(test)]
 mod tests {
     use super::*;
+    use thermidor_model::backup::UploadLimit;
     use thermidor_model::friends::{FriendIdentity, PublicKey};
+    use thermidor_model::spec::VaultTermsSpec;
 
     #[test]
     fn only_confirmed_friends_get_space() {
@@ -87,10 +90,14 @@ mod tests {
         let mut state = State::default();
         state.friends.insert(name("alice"), friend(1, Some(5)));
         state.friends.insert(name("bob"), friend(7, None));
-        let settings = VaultSpec { addresses: vec![], lend_bytes: 9, friends: BTreeMap::new() };
+        let limit = UploadLimit { hours: None, bytes_s: 7 };
+        let terms = VaultTermsSpec { up_by_hours: vec![limit], ..VaultTermsSpec::default() };
+        let settings =
+            VaultSpec { addresses: vec![], lend_bytes: 9, friends: [(name("alice"), terms)].into() };
         let lent = lent(&state, &settings);
         assert_eq!(lent.keys().collect::<Vec<_>>(), [&name("alice")]);
         let alice = &lent[&name("alice")];
+        assert_eq!(alice.up_by_hours, [limit]);
         // A generation that it only claims does not count until a person has confirmed it.
         assert_eq!((alice.quota, alice.generation, alice.transport.0[0], alice.key.0[0]), (9, 2, 2, 1));
     }

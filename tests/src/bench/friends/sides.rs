@@ -70,6 +70,7 @@ impl Vault {
             quota: QUOTA,
             keep_s: 1,
             up: None,
+            up_by_hours: Vec::new(),
             down: None,
             windows: Vec::new(),
             calls_us: None,
