@@ -51,11 +51,28 @@ pub fn summarize(wish: &BackupSchedule, records: &BTreeMap<JobKey, BackupRecord>
     }
     let (mut failing, mut person) = (Vec::new(), false);
     for friend in &wish.friends {
-        let Some(failure) = of(friend).and_then(|record| record.failure.as_ref()) else { continue };
+        let run = format!("`thermidor backup run {} --to {friend}`", wish.subject);
+        let Some(failure) = of(friend).and_then(|record| record.failure.as_ref()) else {
+            let behind = match proven(friend) {
+                None if of(friend).is_none_or(|record| record.made.is_none()) => {
+                    format!("{friend} has no backup yet")
+                }
+                Some(there) if there > age_max(wish) && Some(there) != age => {
+                    format!("the one at {friend} is {} old", duration_text(there))
+                }
+                _ => continue,
+            };
+            text +=
+                &format!("; {behind}: `thermidor backup ls` shows an upload's progress, {run} starts one");
+            continue;
+        };
         failing.push(friend.clone());
         person |= failure.passes == FailureEnds::ByAPerson;
         let span = duration_text(now.saturating_sub(failure.since));
         text += &format!("; {friend} has failed for {span} ({}): {}", times_text(failure.count), failure.why);
+        if !failure.why.contains("`thermidor ") {
+            text += &format!("; {run} tries again at once");
+        }
     }
     let late = late && !wish.friends.is_empty();
     let mut untried = false;

@@ -153,11 +153,8 @@ fn failed_and_overdue_test_restores_are_warnings_and_successful_ones_are_shown()
     };
     assert_eq!(stands(&daily, &made(NOW), NOW), (false, String::new()), "no test restore is configured");
     daily.test_restore_every = 7 * DAY;
-    assert_eq!(
-        stands(&daily, &BackupRecord::default(), NOW),
-        (false, String::new()),
-        "there is no backup to restore"
-    );
+    let (untried, text) = stands(&daily, &BackupRecord::default(), NOW);
+    assert!(!untried && !text.contains("restore"), "there is no backup to restore: {text}");
     let never = (true, "no restore from alice has been tried yet".to_owned());
     assert_eq!(stands(&daily, &made(NOW), NOW), never);
     let well = made(NOW).after_test_restore(TestRestore::default(), None, NOW);
@@ -205,7 +202,7 @@ fn a_failing_friend_does_not_delay_backups_to_others() {
     assert_eq!(
         stands.text,
         "mail: the last proved backup is 1 h old, at carol; alice has failed for less than a minute (6 times): \
-         the friend's vault can't be reached"
+         the friend's vault can't be reached; `thermidor backup run mail --to alice` tries again at once"
     );
 }
 
@@ -318,10 +315,44 @@ fn the_most_overdue_goes_first() {
 }
 
 #[test]
+fn each_friend_that_is_behind_is_named_with_a_command() {
+    use crate::job::JobError;
+    use crate::restic::ResticError;
+    let about = |alice: BackupRecord| {
+        let records = records_of(&[("alice", alice), ("carol", made(NOW))]);
+        let stands = summarize(&wish(HOUR, &["alice", "carol"]), &records, NOW);
+        assert!(!stands.late, "{}", stands.text);
+        stands.text.split_once("; ").map(|(_, rest)| rest.to_owned()).unwrap_or_default()
+    };
+    let run = "`thermidor backup run mail --to alice`";
+    let ways = format!("`thermidor backup ls` shows an upload's progress, {run} starts one");
+    assert_eq!(about(made(NOW - HOUR)), "");
+    assert_eq!(about(BackupRecord::default()), format!("alice has no backup yet: {ways}"));
+    assert_eq!(about(made(NOW - 30 * DAY)), format!("the one at alice is 30 days old: {ways}"));
+
+    let (vault, subject) = (|| home("alice"), || service("mail"));
+    let full =
+        |is_first| JobError::QuotaUsed { vault: vault(), subject: subject(), quota: 1, used: 1, is_first };
+    let rotten = JobError::Damaged { vault: vault(), subject: subject(), why: "a pack".into() };
+    for (error, way) in [
+        (JobError::Restic(ResticError::Killed(9)), run),
+        (JobError::Restic(ResticError::DiskFull), run),
+        (JobError::FilesThere { vault: vault() }, run),
+        (full(true), run),
+        (full(false), "`thermidor backup forget mail --at alice --older-than 90d`"),
+        (rotten, "`thermidor backup repair mail --at alice`"),
+    ] {
+        let failure = Some(BackupFailure::next(None, NOW, error.passes(), error.to_string()));
+        let text = about(BackupRecord { failure, ..made(NOW - HOUR) });
+        assert!(text.contains(way) && text.matches("`thermidor ").count() == 1, "{text}");
+    }
+}
+
+#[test]
 fn missing_and_unproved_backups_are_shown() {
     let stands = summarize(&wish(HOUR, &["alice"]), &records_of(&[]), NOW);
     assert_eq!((stands.age, stands.late), (None, true));
-    assert_eq!(stands.text, "mail: no backup has been proved yet");
+    assert!(stands.text.starts_with("mail: no backup has been proved yet; "), "{}", stands.text);
     let stands = summarize(&wish(HOUR, &[]), &records_of(&[]), NOW);
     assert_eq!((stands.late, stands.text.as_str()), (false, "mail: no backups are configured"));
     // A backup that was made but not proved does not count.
