@@ -1,10 +1,11 @@
 //! A port on loopback that leads to a friend's vault, for restic, which speaks plain HTTP. Each connection gets its own
-//! TLS connection. The port exists as long as its `Forwarder`. Other programs on this machine could use it too, and
-//! would get what the friend sees anyway: encrypted data.
+//! TLS connection. The port exists as long as its `Forwarder`. It serves only this process's user: any other
+//! could fill the home's quota at the friend's.
 
 use super::certificate::OwnCertificate;
 use super::client::{VaultStream, dial_vault};
 use super::greeting::Welcome;
+use super::local_user::local_user;
 use super::pins::Pin;
 use super::server::serve_connections;
 use super::uplink::Throttle;
@@ -86,9 +87,21 @@ impl Forwarder {
         let (refused, refusal) = watch::channel(None);
         let route =
             Arc::new(VaultRoute { addresses, own, pin, patience, throttle, status: status.clone(), refused });
-        let task = tokio::spawn(serve_connections(listener, CONNECTIONS_MAX, move |client, _| {
+        let task = tokio::spawn(serve_connections(listener, CONNECTIONS_MAX, move |client, from| {
             let route = route.clone();
-            async move { route.forward(client).await }
+            async move {
+                match local_user(from, at).await {
+                    Ok(Some(user)) if user == rustix::process::geteuid().as_raw() => {
+                        route.forward(client).await
+                    }
+                    Ok(user) => tracing::debug!(?user, "refused a local connection to a friend's vault"),
+                    Err(error) => {
+                        let why =
+                            format!("is not connected to, since /proc/net/tcp can't be read here: {error}");
+                        route.update(|status| status.trouble = Some(why));
+                    }
+                }
+            }
         }));
         Ok(Self { at, status, refused: refusal, task })
     }

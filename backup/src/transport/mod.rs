@@ -7,6 +7,7 @@ mod client;
 mod greeting;
 mod key;
 mod local_forwarder;
+mod local_user;
 mod pins;
 mod protocol;
 mod server;

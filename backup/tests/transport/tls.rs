@@ -221,3 +221,24 @@ async fn a_forwarder_tries_the_last_working_address_first() {
     }
     assert!(took[0] >= patience && took[1] < patience, "{took:?}");
 }
+
+#[tokio::test]
+async fn a_forwarder_serves_no_other_user_of_the_machine() {
+    if !rustix::process::geteuid().is_root() {
+        return println!(
+            "SKIPPED a_forwarder_serves_no_other_user_of_the_machine: only root can be another user"
+        );
+    }
+    let alice = Alice::start(PATIENCE).await;
+    let pin = Pin::Key(key(1).public());
+    let forwarder = Forwarder::open(alice.addresses(), own(2, 1), pin, PATIENCE).await.unwrap();
+    let script = format!(
+        "exec 3<>/dev/tcp/127.0.0.1/{} && echo connected && echo hello >&3 && head -n1 <&3",
+        forwarder.at().port()
+    );
+    for (user, expected) in [(65534, "connected\n"), (0, "connected\nhello\n")] {
+        let mut client = tokio::process::Command::new("/bin/bash");
+        let ended = client.args(["-c", &script]).current_dir("/").uid(user).output().await.unwrap();
+        assert_eq!(String::from_utf8_lossy(&ended.stdout), expected, "user {user}");
+    }
+}
