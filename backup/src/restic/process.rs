@@ -204,14 +204,16 @@ fn spawn(orders: &ResticCommand<'_>, repository: &Repository) -> Result<(Child, 
     Ok((child, ProcessGroup(group)))
 }
 
-/// A program with an empty environment and the lowest priority. `nice`, `ionice` and `setpriv` replace themselves with
-/// the program, so there is a single process. The kernel kills it when the thread that starts it ends, and so when this
-/// process is killed: start it from the runtime's own threads, not from one for blocking work.
+/// A program with an empty environment and the lowest priority, and the first to be killed when memory is short. The
+/// wrappers replace themselves with the program, so there is a single process. The kernel kills it when the thread that
+/// starts it ends, and so when this process is killed: start it from the runtime's own threads, not from one for
+/// blocking work.
 pub(super) fn low_priority_command(program: &Path) -> Command {
     let path = std::env::var_os("PATH").unwrap_or_else(|| OsString::from("/usr/local/bin:/usr/bin:/bin"));
     let mut command = Command::new("nice");
     command
-        .args(["-n", "10", "ionice", "-t", "-c", "3", "setpriv", "--pdeathsig", "KILL"].map(OsStr::new))
+        .args(["-n", "10", "ionice", "-t", "-c", "3"].map(OsStr::new))
+        .args(["choom", "-n", "1000", "--", "setpriv", "--pdeathsig", "KILL"])
         .arg(program)
         .env_clear()
         .env("PATH", path)

@@ -433,6 +433,7 @@ async fn no_secret_appears_in_command_lines_logs_or_errors() {
         let nice =
             stat.rsplit_once(')').unwrap().1.split_whitespace().nth(16).unwrap().parse::<i32>().unwrap();
         assert!(nice >= 10, "it has no low priority: {nice}");
+        assert_eq!(std::fs::read_to_string(format!("/proc/{pid}/oom_score_adj")).unwrap(), "1000\n");
     }
     cable.fail_after(0, true);
     let mut said = vec![blame(task.await.unwrap())];

@@ -173,6 +173,8 @@ pub(super) fn body(
         pids_limit: Some(plan.pids_max),
         memory,
         memory_swap: memory,
+        // When the radiator's memory is used up, the largest process in a container goes before the daemon and the engine.
+        oom_score_adj: Some(500),
         // The engine refuses more than this machine has.
         nano_cpus: plan.cpus_max.map(|cpus| (cpus.min(cores) * 1e9) as i64),
         readonly_rootfs: Some(plan.read_only_root),
@@ -243,6 +245,7 @@ mod tests {
         assert!(!host.cap_add.unwrap().contains(&"NET_RAW".to_owned()));
         assert_eq!(host.security_opt, Some(vec!["no-new-privileges".to_owned()]));
         assert_eq!((host.memory, host.memory_swap), (Some(64 << 20), Some(64 << 20)));
+        assert_eq!(host.oom_score_adj, Some(500));
         assert_eq!((host.nano_cpus, host.pids_limit), (Some(500_000_000), Some(2048)));
         assert_eq!(host.port_bindings, None, "the ingress publishes, not Docker");
         let logs = host.log_config.unwrap().config.unwrap();
