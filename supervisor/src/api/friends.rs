@@ -54,7 +54,7 @@ pub struct InvitationLine {
     pub until_ms: UnixMs,
     /// Whether somebody has tried the code: it is valid for one try.
     pub burnt: bool,
-    /// Why the home that knew the code did not become a friend, if that was because of a name.
+    /// Why the home that tried the code did not become a friend, if that was because of a name or a wrong code.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub refusal: Option<String>,
 }

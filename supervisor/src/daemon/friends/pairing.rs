@@ -12,6 +12,7 @@ use crate::daemon::recovery_kit::{ensure_kit, kit};
 use serde_json::Value;
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 use thermidor_backup::pairing::{
     self, Code, Introduction, IntroductionError, Invitation, Objection, Paired, PairingError,
@@ -101,12 +102,16 @@ pub(super) async fn receive_guest(node: &Node, stream: UnixStream) -> anyhow::Re
     let arrived_ms = if is_open { node.home_time_ms().await } else { unix_ms() };
     let arrived = Instant::now();
     let now_ms = move || arrived_ms + arrived.elapsed().as_millis() as u64;
+    let has_guessed = &AtomicBool::new(false);
     let burn = async move || match node
         .propose_once_at(now_ms(), Command::BurnPairing { id }, within(COMMAND_TIMEOUT))
         .await
     {
         Ok(Outcome::Refused(_)) => Ok(false),
-        Ok(_) => Ok(true),
+        Ok(_) => {
+            has_guessed.store(true, Ordering::Relaxed);
+            Ok(true)
+        }
         Err(e) => Err(io::Error::other(e.to_string())),
     };
     let objection = objection(&state, &own);
@@ -114,8 +119,9 @@ pub(super) async fn receive_guest(node: &Node, stream: UnixStream) -> anyhow::Re
         match pairing::host(stream, invitation, own.clone(), objection, burn, now_ms, FRAME_MAX).await {
             Ok(paired) => paired,
             Err(error) => {
-                if error.is_about_names() {
-                    record_refusal(node, id, format!("a pairing failed: {error}")).await;
+                // Anybody can connect and claim a failure, but only one guest for each code has used its guess.
+                if let Some(text) = refusal_text(&error).filter(|_| has_guessed.load(Ordering::Relaxed)) {
+                    record_refusal(node, id, text).await;
                 }
                 return Err(error.into());
             }
@@ -126,6 +132,18 @@ pub(super) async fn receive_guest(node: &Node, stream: UnixStream) -> anyhow::Re
         anyhow::bail!("paired with {friend}, but can't record it: {why}");
     }
     Ok(())
+}
+
+/// What the person who gave out the code is told about a failure.
+fn refusal_text(error: &PairingError) -> Option<String> {
+    match error {
+        PairingError::WrongCode => Some(format!(
+            "somebody tried a wrong code at {}, so the code is no longer valid. Anybody who reaches the vault can do \
+             that; `thermidor friend invite` prints a new one",
+            jiff::Zoned::now().strftime("%H:%M")
+        )),
+        _ => error.is_about_names().then(|| format!("a pairing failed: {error}")),
+    }
 }
 
 fn refusal_key(code_id: u64) -> String {
@@ -140,7 +158,7 @@ async fn record_refusal(node: &Node, code_id: u64, text: String) {
     }
 }
 
-/// Why the pairing with that code failed, if that was because of a name.
+/// Why the pairing with that code failed, if that was because of a name or a wrong code.
 pub(super) fn recorded_refusal(state: &State, code_id: u64) -> Option<String> {
     let key = refusal_key(code_id);
     state.events.iter().rfind(|event| event.key == key).map(|event| event.text.clone())
@@ -209,4 +227,33 @@ fn identity(own: &Introduction, friend: &Introduction) -> FriendIdentity {
 fn meet(own: &Introduction, paired: &Paired) -> Command {
     let (home, identity) = (own.name_for(&paired.friend).clone(), identity(own, &paired.friend));
     Command::MeetFriend { home, identity, words: paired.words.map(str::to_owned) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::daemon::test_home::SmallHome;
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn a_wrong_code_is_told_to_the_person_who_gave_the_code_out() {
+        let home = SmallHome::new().await;
+        let kit = ensure_kit(&home.node).await.unwrap();
+        let sealed =
+            home_keys::seal(&home.node, CODE_SECRET, Code::generate().to_string().as_bytes()).unwrap();
+        let expires_ms = unix_ms() + 3_600_000;
+        let invitation = PairingInvitation { id: 7, sealed, expires_ms, burnt: false, name: None };
+        home.apply(Command::InviteFriend { invitation }).await;
+        let mut applied = home.node.state();
+        applied.wait_for(|state| state.pairing.is_some()).await.unwrap();
+
+        let (ours, theirs) = UnixStream::pair().unwrap();
+        let (wrong, own) = (Code::generate(), introduction(&kit, &home.state(), None).unwrap());
+        let guest = pairing::guest(theirs, &wrong, own.clone(), objection(&home.state(), &own), FRAME_MAX);
+        let (host, guest) = tokio::join!(receive_guest(&home.node, ours), guest);
+        assert!(host.is_err() && matches!(guest, Err(PairingError::WrongCode)));
+        let told = applied.wait_for(|state| recorded_refusal(state, 7).is_some());
+        tokio::time::timeout(FRAME_MAX, told).await.unwrap().unwrap();
+        let text = recorded_refusal(&home.state(), 7).unwrap();
+        assert!(text.starts_with("somebody tried a wrong code at "), "{text}");
+    }
 }
