@@ -252,6 +252,16 @@ mod tests {
     }
 
     #[test]
+    fn an_export_opens_whatever_its_numbers() {
+        let (kit, mut export) = (Kit::generate().unwrap(), export());
+        for n in 1..200 {
+            let name = format!("room-{n}").parse().unwrap();
+            export.state.overrides.targets_c.insert(name, 19.0 + 1.0 / f64::from(n));
+        }
+        assert_eq!(HomeExport::read(&export.write(&kit).unwrap(), &kit).unwrap().state, export.state);
+    }
+
+    #[test]
     fn another_kit_cannot_decrypt_the_export() {
         let kit = Kit::generate().unwrap();
         let written = export().write(&kit).unwrap();
