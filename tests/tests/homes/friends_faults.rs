@@ -18,6 +18,7 @@ fn a_friend_that_is_away_slow_or_cut_off_and_a_move_cost_nothing_but_time() {
     let homes = FriendHomes::new("friends-faults").unwrap();
     away(&homes).context("a friend can't be reached").unwrap();
     slow(&homes).context("a friend is slow").unwrap();
+    own_line(&homes).context("the home limits its own line").unwrap();
     cut_while_backing_up(&homes).context("a cable is cut in the middle of a pack").unwrap();
     moved(&homes).context("the service moves in the middle of its backup").unwrap();
     doer_dies(&homes).context("the radiator that backs up loses its power").unwrap();
@@ -74,6 +75,27 @@ fn slow(homes: &FriendHomes) -> Result<()> {
         homes.wait_for_upload("alpes", begun + BEGUN)?;
         proved(homes, backup)
     })
+}
+
+/// `backup.up` holds an upload back, and an `apply` without it frees the one that is under way.
+fn own_line(homes: &FriendHomes) -> Result<()> {
+    homes.set_terms("alpes", "lend: 64m")?;
+    let file = homes.home.lab.radiator(MAISON[0])?.dir().join("home.yaml");
+    let limit = "\nbackup: { up: { \"00:00-12:00\": 64k, \"12:00-00:00\": 64k } }\n";
+    std::fs::write(&file, std::fs::read_to_string(&file)? + limit)?;
+    homes.run_ok(&["apply", &file.to_string_lossy(), "--yes"])?;
+    homes.write("limited", 4)?;
+    scope(|scope| {
+        let backup = homes.back_up(scope, "alpes");
+        homes.wait_for_upload("alpes", BEGUN)?;
+        sleep(Duration::from_secs(2));
+        let arrived = homes.unfinished_upload_bytes("alpes")?;
+        ensure!((BEGUN..2 << 20).contains(&arrived), "{arrived} bytes of the pack are on their way");
+        homes.set_backup_interval(LONG_INTERVAL)?;
+        proved(homes, backup)
+    })?;
+    homes.in_notes("rm /data/limited; sync")?;
+    homes.set_terms("alpes", SLOW)
 }
 
 /// Waits for a backup to alpes that was started meanwhile; it must succeed.

@@ -299,6 +299,22 @@ pub(super) mod tests {
     }
 
     #[test]
+    fn a_vault_that_lends_more_than_its_volume_holds_is_a_warning() {
+        use thermidor_model::spec::{RecipeSpec, VaultSpec};
+        let is_warned = |lend_bytes| {
+            let mut state = state();
+            let service = state.declared.as_mut().unwrap().spec.services.get_mut(&mail()).unwrap();
+            service.recipe = Some(RecipeSpec::Vault(VaultSpec {
+                addresses: vec![],
+                lend_bytes,
+                friends: BTreeMap::new(),
+            }));
+            backup_statuses(&state).1.iter().any(|warning| warning.contains("or lower `lend`"))
+        };
+        assert!(is_warned(1 << 50) && !is_warned(1 << 10));
+    }
+
+    #[test]
     fn a_friends_clock_that_keeps_old_backups_from_being_deleted_is_one_warning() {
         let mut state = state();
         let record = BackupRecord { clock_ahead_ms: Some(400 * 86_400_000), ..BackupRecord::default() };
