@@ -45,6 +45,8 @@ pub fn plain_service() -> ServiceSpec {
         heat: HeatClass::Steady,
         place: PlaceSpec::default(),
         backup: None,
+        lan: None,
+        own_network: false,
     }
 }
 

@@ -27,6 +27,7 @@ pub(super) const READ_KEYS: &[&str] = &[
     "heat",
     "place",
     "backup",
+    "lan",
 ];
 
 /// Keys of a service that have no effect, and why.
@@ -61,7 +62,10 @@ const REFUSED: &[(&str, &str)] = &[
         "privileged",
         "services run unprivileged; give the image what it needs as `environment:` and `volumes:`",
     ),
-    ("network_mode", "all services are on the engine's default bridge; publish what is needed with `ports:`"),
+    (
+        "network_mode",
+        "each service has its own network; publish what is needed with `ports:`, and reach the LAN with `lan: true`",
+    ),
     (
         "depends_on",
         "services don't wait for one another yet; let this one retry, or use an image that contains both",
@@ -173,8 +177,8 @@ fn harmless(key: &Key, node: &Node, findings: &mut Findings) -> bool {
     };
     let why = match (key.text.as_str(), single) {
         ("privileged" | "oom_kill_disable" | "use_api_socket", Some("false")) => "that is the default",
-        ("network_mode", Some("bridge" | "default")) => "all services are on the engine's default bridge",
-        ("networks", Some("default")) => "all services are on the engine's default bridge",
+        ("network_mode", Some("bridge" | "default")) => "each service has its own network",
+        ("networks", Some("default")) => "each service has its own network",
         ("scale", Some("1")) => "one instance is active",
         ("security_opt", Some("no-new-privileges:true" | "no-new-privileges")) => "that is always on",
         _ => return false,

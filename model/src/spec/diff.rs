@@ -1,6 +1,7 @@
 //! What `apply` would change, shown before it is done.
 
 mod mounts;
+mod networks;
 mod settings;
 mod value_text;
 
@@ -171,6 +172,7 @@ pub fn difference(old: Option<&HomeSpec>, new: &HomeSpec, state: &State) -> Diff
     overrides(new, state, &mut out);
     out.refusals.extend(unknown_subpath(new, state));
     out.refusals.extend(super::radiator::unknown_to_a_member(new, state));
+    out.refusals.extend(networks::unknown_lan(new, state));
     out.refusals.extend(hidden_files(old, new, state));
     out.refusals.extend(state.interrupted_restores(new));
     out.refusals.extend(state.services_without_complete_radiator(new));
@@ -401,6 +403,7 @@ fn service_fields(name: &ServiceName, was: &ServiceSpec, now: &ServiceSpec, out:
     for ((key, from), (_, to)) in restarting(was).into_iter().zip(restarting(now)) {
         out.field(what(key), from, to, RESTARTS);
     }
+    networks::lan(name, was, now, out);
     set(what("ports"), &was.ports, &now.ports, port_text, "", out);
     let quiet = |s: &ServiceSpec| {
         [

@@ -230,6 +230,21 @@ pub struct ServiceSpec {
     /// `backup:`
     #[serde(default)]
     pub backup: Option<BackupSpec>,
+    /// `lan:`, as written; see [`ServiceSpec::reaches_lan`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub lan: Option<bool>,
+    /// Whether it has a network of its own instead of the engine's default bridge. No key of home.yaml:
+    /// [`HomeSpec::separate_networks`] sets it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub own_network: bool,
+}
+
+impl ServiceSpec {
+    /// Whether it may reach its radiator and private addresses from a network of its own.
+    pub fn reaches_lan(&self) -> bool {
+        let searches_it = matches!(&self.recipe, Some(RecipeSpec::Yacy(yacy)) if yacy.network == "intranet");
+        self.lan.unwrap_or(searches_it)
+    }
 }
 
 /// Whether a service's work may be adjusted for its heat.

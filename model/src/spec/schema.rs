@@ -224,6 +224,8 @@ struct Service {
     restart: Option<String>,
     /// `elastic`: the service may be slowed down or sped up for its heat. Default: `steady`.
     heat: Option<HeatShape>,
+    /// Whether it may reach its radiator and private addresses. Default: false, except for YaCy in `intranet`.
+    lan: Option<bool>,
     /// The radiators on which it may run.
     place: Option<PlaceShape>,
     /// Backups to friends.

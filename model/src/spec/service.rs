@@ -103,6 +103,7 @@ pub(super) fn read(
         None => Default::default(),
     };
     let backup = fields.take_entry("backup").and_then(|(k, n)| backup::read(k, n, &path, findings));
+    let lan = fields.take("lan").and_then(|n| super::fields::boolean(n, &fields.at("lan"), findings));
     if key.text == crate::backup::HOME_ITSELF {
         findings
             .error(key.place, format!("`{}` is reserved for the backups of the home itself", key.text))
@@ -129,6 +130,8 @@ pub(super) fn read(
         heat: heat.unwrap_or(HeatClass::Steady),
         place,
         backup,
+        lan,
+        own_network: false,
     };
     Some(Draft { spec, ports, mounts, radiators, place: key.place })
 }

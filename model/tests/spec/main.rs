@@ -4,5 +4,6 @@ mod difference;
 mod errors;
 mod golden;
 mod home;
+mod networks;
 mod schema;
 mod upload_limits;

@@ -126,7 +126,8 @@ impl Proposal {
         let keys = certificates::read_keys(file, &text, &spec)?;
         let old = state.declared.as_ref().map(|d| &d.spec);
         let home: HomeStatus = client::ask_for(paths, &Request::Status)?;
-        let difference = compared(old, &spec, &state, &home, keep_overrides);
+        let mut difference = compared(old, &spec, &state, &home, keep_overrides);
+        spec.separate_networks(&state, &mut difference);
         Ok(Self { text, spec, contexts, keys, state, keep_overrides, difference })
     }
 

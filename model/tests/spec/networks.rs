@@ -1,0 +1,82 @@
+//! `lan:`, and when the services of an upgraded home get networks of their own.
+
+use std::collections::BTreeMap;
+use thermidor_model::spec::{Difference, HomeSpec, difference, parse};
+use thermidor_model::state::State;
+use thermidor_model::testing::{declare, done, joined};
+
+const HOME: &str = "
+home: maison
+radiators: { salon: { heats: room, power: 250 } }
+services:
+  notes: { image: notes }
+";
+
+fn spec(text: &str) -> HomeSpec {
+    let read = parse(text, "home.yaml", &BTreeMap::new(), &|_| Err("gone".to_string()));
+    read.unwrap_or_else(|e| panic!("{}", e.render(false))).0
+}
+
+/// Applies a file as `apply` does, and returns its plan.
+fn apply(state: &mut State, text: &str) -> Difference {
+    let mut new = spec(text);
+    let mut plan = difference(state.spec(), &new, state);
+    new.separate_networks(state, &mut plan);
+    if plan.refusals.is_empty() {
+        let declared = declare(state, new);
+        done(state, declared);
+    }
+    plan
+}
+
+fn has_own_network(state: &State) -> bool {
+    state.spec().unwrap().services["notes"].own_network
+}
+
+fn with_lan(lan: bool) -> String {
+    HOME.replace("image: notes", &format!("image: notes, lan: {lan}"))
+}
+
+#[test]
+fn a_new_service_has_its_own_network_and_the_lan_only_as_declared() {
+    let mut state = joined(1);
+    assert!(!apply(&mut state, HOME).needs_consent());
+    assert!(has_own_network(&state) && !state.spec().unwrap().services["notes"].reaches_lan());
+    assert!(apply(&mut state, HOME).is_empty() && has_own_network(&state));
+    assert_eq!(apply(&mut state, &with_lan(false)).to_string(), "+ services.notes.lan: false\n");
+    assert_eq!(
+        apply(&mut state, &with_lan(true)).to_string(),
+        "~ services.notes.lan: false -> true  (the service restarts)\n"
+    );
+    assert!(state.spec().unwrap().services["notes"].reaches_lan());
+}
+
+#[test]
+fn an_upgraded_home_keeps_its_shared_network_until_a_plan_says_otherwise() {
+    let mut state = State { feature_level: 5, ..joined(1) };
+    apply(&mut state, HOME);
+    assert!(!has_own_network(&state), "an older member would run it on the default bridge");
+    assert!(apply(&mut state, &with_lan(true)).refusals[0].contains("an older version"));
+
+    state.feature_level = 6;
+    assert!(apply(&mut state, HOME).is_empty() && !has_own_network(&state));
+    let plan = apply(&mut state, &HOME.replace("250", "300"));
+    assert_eq!(
+        plan.changes[1].to_string(),
+        "~ services.notes: shared network -> its own  (the service restarts, and then reaches only the internet and \
+         published ports; `lan: true` keeps the LAN open)"
+    );
+    assert!(plan.needs_consent() && has_own_network(&state));
+}
+
+#[test]
+fn a_search_of_the_intranet_reaches_the_lan_unless_it_is_forbidden() {
+    let reaches_lan = |more: &str| {
+        let search =
+            format!("  search: {{ recipe: yacy, volumes: [index], {more} }}\nvolumes: {{ index: }}\n");
+        spec(&format!("{HOME}{search}")).services["search"].reaches_lan()
+    };
+    assert!(reaches_lan("settings: { network: intranet }"));
+    assert!(!reaches_lan("settings: { network: intranet }, lan: false"));
+    assert!(!reaches_lan("settings: { network: freeworld }"));
+}
