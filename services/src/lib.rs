@@ -13,6 +13,7 @@ pub mod host_path;
 pub mod ingress;
 pub mod lease_page;
 pub mod mountinfo;
+pub mod network;
 pub mod peer_tls;
 pub mod probe;
 pub mod recipe;

@@ -7,8 +7,8 @@ use std::net::{IpAddr, UdpSocket};
 /// which of this machine's addresses it would use.
 const ELSEWHERE: [(&str, &str); 2] = [("0.0.0.0:0", "192.0.2.1:9"), ("[::]:0", "[2001:db8::1]:9")];
 
-/// How the names of container engines' bridges begin.
-const CONTAINER_BRIDGES: [&str; 3] = ["docker", "podman", "cni-"];
+/// How the names of container engines' bridges begin, and those of the services' own networks.
+const CONTAINER_BRIDGES: [&str; 4] = ["docker", "podman", "cni-", "br-thm"];
 
 /// Whether this machine has the address now.
 pub(super) fn is_local_address(ip: IpAddr) -> bool {
@@ -60,7 +60,9 @@ mod tests {
         let routes = "Iface Destination Gateway Flags RefCnt Use Metric Mask\n\
             lan0 00000000 0202000A 0003 0 0 0 00000000\n\
             lan0 0002000A 00000000 0001 0 0 0 00FFFFFF\n\
-            docker0 000011AC 00000000 0001 0 0 0 0000FFFF\n";
+            docker0 000011AC 00000000 0001 0 0 0 0000FFFF\n\
+            br-thm0123abcde 08F010AC 00000000 0001 0 0 0 F8FFFFFF\n";
+        assert!(is_for_containers([172, 16, 240, 9].into(), routes));
         assert!(is_for_containers([172, 17, 0, 1].into(), routes));
         assert!(!is_for_containers([10, 0, 2, 15].into(), routes));
     }

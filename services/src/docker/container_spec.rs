@@ -137,6 +137,23 @@ impl BindMount {
     }
 }
 
+/// What a container may reach. The firewall enforces it; as a part of the plan, a change ends the open connections.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+pub enum Reach {
+    /// It is on the engine's default bridge, as in earlier versions.
+    Everything,
+    /// From its own network: the internet, DNS and published ports.
+    Internet,
+    /// Also its radiator and private addresses.
+    Lan,
+}
+
+impl Reach {
+    pub(super) fn is_default_bridge(&self) -> bool {
+        *self == Self::Everything
+    }
+}
+
 #[derive(Clone, PartialEq, Serialize)]
 pub struct ContainerSpec {
     pub service: ServiceName,
@@ -171,6 +188,8 @@ pub struct ContainerSpec {
     pub read_only_root: bool,
     /// How long a planned stop may take, s.
     pub stop_grace_s: u64,
+    #[serde(skip_serializing_if = "Reach::is_default_bridge")]
+    pub reach: Reach,
 }
 
 impl ContainerSpec {
@@ -224,6 +243,7 @@ pub(crate) mod tests {
             capabilities: CAPABILITIES.map(String::from).to_vec(),
             read_only_root: false,
             stop_grace_s: 10,
+            reach: Reach::Everything,
         }
     }
 
@@ -240,9 +260,11 @@ pub(crate) mod tests {
             ContainerSpec { command: Some(vec![]), ..plan() },
             ContainerSpec { environment: BTreeMap::new(), ..plan() },
             ContainerSpec { stop_grace_s: 11, ..plan() },
+            ContainerSpec { reach: Reach::Internet, ..plan() },
         ] {
             assert_ne!(other.hash(), one.hash());
         }
+        assert!(!serde_json::to_string(&one).unwrap().contains("reach"), "an upgrade restarts nothing");
     }
 
     #[test]

@@ -2,7 +2,7 @@
 
 use super::{
     BindMount, ContainerSpec, ContainerStatus, Engine, EngineConfig, EngineError, LABEL_HOME,
-    LABEL_IMAGE_VERSION, LABEL_INHERITS, LABEL_INIT, LABEL_MOUNTS, LABEL_PLAN, LABEL_SERVICE,
+    LABEL_IMAGE_VERSION, LABEL_INHERITS, LABEL_INIT, LABEL_MOUNTS, LABEL_NETWORK, LABEL_PLAN, LABEL_SERVICE,
 };
 use crate::mountinfo;
 use bollard::models::{
@@ -117,7 +117,7 @@ impl Engine {
     ) -> Result<(), EngineError> {
         let client = self.client().await?;
         let what = format!("create {name}");
-        let labels = HashMap::from([
+        let mut labels = HashMap::from([
             (LABEL_HOME.to_owned(), self.config.home.clone()),
             (LABEL_SERVICE.to_owned(), plan.service.to_string()),
             (LABEL_PLAN.to_owned(), hash.to_owned()),
@@ -125,9 +125,16 @@ impl Engine {
             (LABEL_IMAGE_VERSION.to_owned(), plan.image.version().unwrap_or_default().to_owned()),
         ]);
         plan.mounts.iter().try_for_each(super::subpath::create)?;
+        let mut network_mode = None;
+        if !plan.reach.is_default_bridge() {
+            let network = self.ensure_network(&plan.service).await?;
+            labels.insert(LABEL_NETWORK.to_owned(), network.id);
+            network_mode = Some(network.name);
+        }
         let mut body = body(plan, labels, &self.config)?;
-        if let Some(mounts) = body.host_config.as_mut().and_then(|host| host.mounts.as_mut()) {
-            mounts.extend(own_volumes);
+        if let Some(host) = &mut body.host_config {
+            host.mounts.get_or_insert_default().extend(own_volumes);
+            host.network_mode = network_mode;
         }
         let options = CreateContainerOptionsBuilder::default().name(name).build();
         let made =
@@ -180,7 +187,6 @@ pub(super) fn body(
         readonly_rootfs: Some(plan.read_only_root),
         tmpfs: Some(plan.tmpfs.clone().into_iter().collect()),
         mounts: Some(plan.mounts.iter().map(mount).collect::<Result<_, _>>()?),
-        network_mode: config.network.clone(),
         cgroup_parent: config.cgroup_parent.clone(),
         log_config: Some(HostConfigLogConfig {
             typ: Some("json-file".into()),

@@ -26,6 +26,11 @@ pub enum EngineError {
     },
     #[error("can't start {service}: no volume is mounted at {path}")]
     NotMounted { service: String, path: String },
+    #[error(
+        "no subnet is free for the network of {service}: this radiator has routes to all private addresses. \
+         `ip route` lists them; narrow one"
+    )]
+    NoSubnet { service: String },
     #[error("can't pull or build the image {image}: {why}")]
     Image {
         image: String,

@@ -208,7 +208,7 @@ impl Engine {
         self.get("list containers", &path).await
     }
 
-    async fn get<T: DeserializeOwned>(&self, what: &str, path: &str) -> Result<T, EngineError> {
+    pub(super) async fn get<T: DeserializeOwned>(&self, what: &str, path: &str) -> Result<T, EngineError> {
         let version = self.client().await?.client_version();
         let path = format!("/v{}.{}{path}", version.major_version, version.minor_version);
         let limit = self.config.limits.ask;

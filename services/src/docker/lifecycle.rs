@@ -42,7 +42,7 @@ pub struct ContainerStatus {
     pub started_at: Option<String>,
     /// The result of Docker's health check; `None`: there is none, or no result yet.
     pub healthy: Option<bool>,
-    /// Its address on Docker's bridge, while it runs.
+    /// Its address on its bridge, while it runs.
     pub address: Option<IpAddr>,
     /// Docker's message about a failed start.
     pub error: String,
@@ -90,7 +90,11 @@ impl Engine {
         let client = self.client().await?;
         let what = format!("start {service}");
         let started = client.start_container(&found.id, None::<StartContainerOptions>);
-        self.call(&what, self.config.limits.act, started).await?;
+        let started = self.call(&what, self.config.limits.act, started).await;
+        if matches!(started, Err(EngineError::Refused { .. })) {
+            self.note_lost_network(&inspected).await?;
+        }
+        started?;
         self.find(service).await?.ok_or_else(|| not_prepared(service))
     }
 
@@ -215,7 +219,7 @@ impl Engine {
             service,
             plan_hash: inspected
                 .label(LABEL_PLAN)
-                .filter(|_| !inspected.is_outdated())
+                .filter(|_| !inspected.is_outdated() && !self.without_network.lock().contains(&id))
                 .cloned()
                 .unwrap_or_default(),
             image: inspected.image.clone(),

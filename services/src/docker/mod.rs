@@ -17,6 +17,7 @@ mod image_version;
 mod inspect;
 mod lifecycle;
 mod logs_and_stats;
+mod network;
 mod own_volume;
 mod populate_volume;
 mod registries;
@@ -25,7 +26,7 @@ mod test_restore;
 
 pub use build_context::pack_context;
 pub use cgroup::{Cgroup, cgroup_of};
-pub use container_spec::{BindMount, CAPABILITIES, ContainerSpec, ImageSource, PIDS_MAX};
+pub use container_spec::{BindMount, CAPABILITIES, ContainerSpec, ImageSource, PIDS_MAX, Reach};
 pub use engine_socket::{podman_socket, usual_socket};
 pub use error::EngineError;
 pub use inspect::ignores_sigterm;
@@ -37,7 +38,7 @@ pub use test_restore::LABEL_TEST_RESTORE;
 use bollard::{API_DEFAULT_VERSION, Docker};
 use epoch_file::Epochs;
 use registries::Registries;
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::future::Future;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -57,6 +58,8 @@ const LABEL_INIT: &str = "thermidor.init";
 const LABEL_INHERITS: &str = "thermidor.inherits";
 /// Label: the version of the image for which it was created; empty if none was agreed.
 const LABEL_IMAGE_VERSION: &str = "thermidor.image-version";
+/// Label: the id of its own network; none on the default bridge.
+const LABEL_NETWORK: &str = "thermidor.network";
 /// Label: the mounts as JSON, read again at a start.
 const LABEL_MOUNTS: &str = "thermidor.mounts";
 
@@ -96,8 +99,6 @@ pub struct EngineConfig {
     pub home: String,
     /// The folder, in the daemon's data, that stores the epochs.
     pub epochs: PathBuf,
-    /// Docker network of the containers; `None`: the engine's default bridge.
-    pub network: Option<String>,
     /// The network for builds (`host` where containers cannot reach the internet); `None`: the engine's default.
     pub build_network: Option<String>,
     /// The parent control group for containers; `None`: the engine's default.
@@ -108,13 +109,12 @@ pub struct EngineConfig {
 }
 
 impl EngineConfig {
-    /// The usual socket, network and limits.
+    /// The usual socket and limits.
     pub fn new(home: impl Into<String>, data: &Path) -> Self {
         Self {
             socket: usual_socket(),
             home: home.into(),
             epochs: data.join("epochs"),
-            network: None,
             build_network: None,
             cgroup_parent: None,
             docker_settings: registries::settings_folder(),
@@ -130,6 +130,10 @@ pub struct Engine {
     epochs: Epochs,
     client: Arc<parking_lot::Mutex<Option<Docker>>>,
     building: Arc<Mutex<()>>,
+    /// Held while a subnet is chosen or networks are removed.
+    networking: Arc<Mutex<()>>,
+    /// The ids of containers whose network somebody has removed.
+    without_network: Arc<parking_lot::Mutex<HashSet<String>>>,
     registries: Arc<Registries>,
     /// Digests that images on this machine are known to have, by the images' ids.
     digests: Arc<parking_lot::Mutex<HashMap<String, String>>>,
@@ -145,6 +149,8 @@ impl Engine {
             epochs,
             client: Arc::default(),
             building: Arc::default(),
+            networking: Arc::default(),
+            without_network: Arc::default(),
             registries,
             digests: Arc::default(),
         })

@@ -1,7 +1,7 @@
 //! A plain Compose service: the fields of the YAML, hardened.
 
 use super::{RecipeError, ResolveInputs, binds};
-use crate::docker::{CAPABILITIES, ContainerSpec, ImageSource, PIDS_MAX};
+use crate::docker::{CAPABILITIES, ContainerSpec, ImageSource, PIDS_MAX, Reach};
 use std::collections::BTreeMap;
 use thermidor_model::ServiceName;
 use thermidor_model::spec::{BuildSpec, EnvValue, ServiceSpec};
@@ -57,6 +57,11 @@ pub(super) fn plan(
         // An arbitrary image may write anywhere; recipes know where theirs do.
         read_only_root: false,
         stop_grace_s: super::stop_grace_s(spec),
+        reach: match (spec.own_network, spec.reaches_lan()) {
+            (false, _) => Reach::Everything,
+            (true, false) => Reach::Internet,
+            (true, true) => Reach::Lan,
+        },
     })
 }
 

@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 use thermidor_model::ServiceName;
 use thermidor_services::docker::{
-    CAPABILITIES, ContainerSpec, ContainerStatus, Engine, EngineConfig, ImageSource, PIDS_MAX,
+    CAPABILITIES, ContainerSpec, ContainerStatus, Engine, EngineConfig, ImageSource, PIDS_MAX, Reach,
 };
 
 /// Time limit for everything, also on a loaded machine.
@@ -136,5 +136,6 @@ pub fn script(service: &str, text: &str) -> ContainerSpec {
         capabilities: CAPABILITIES.map(String::from).to_vec(),
         read_only_root: false,
         stop_grace_s: 10,
+        reach: Reach::Everything,
     }
 }

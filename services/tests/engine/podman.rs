@@ -76,7 +76,9 @@ fn configure(dir: &Path) {
     let files = limit(rustix::process::Resource::Nofile);
     let processes = limit(rustix::process::Resource::Nproc).min(8192);
     let text = format!(
-        "[containers]\ndefault_ulimits = [\"nofile={files}:{files}\", \"nproc={processes}:{processes}\"]\n"
+        "[containers]\ndefault_ulimits = [\"nofile={files}:{files}\", \"nproc={processes}:{processes}\"]\n\
+         [network]\nnetwork_config_dir = {:?}\n",
+        dir.join("networks")
     );
     fs::write(dir.join("containers.conf"), text).unwrap();
 }

@@ -62,6 +62,7 @@ impl Context {
             paths: paths.clone(),
             engine: engine.clone(),
             specs: specs.clone(),
+            firewall: Arc::default(),
             guard: GuardConnection::new(paths.run.clone(), shared.clone()),
             page: Arc::new(GuardLeasePage::new(paths.lease_page())),
             shared: shared.clone(),

@@ -103,6 +103,8 @@ fn start_radiator(tasks: &mut JoinSet<()>, context: Context) {
     tasks.spawn(volumes.clone().run());
     tasks.spawn(build_contexts.run(shared.clone()));
     tasks.spawn(node::containers::run(containers.clone()));
+    tasks.spawn(node::networks::keep_rules(containers.clone()));
+    tasks.spawn(node::networks::remove_unused(containers.clone()));
     tasks.spawn(node::image_age::run(containers.clone()));
     tasks.spawn(node::image_versions::run(containers.clone()));
     tasks.spawn(node::routes::run(node.clone(), paths.clone(), shared.clone(), guard));

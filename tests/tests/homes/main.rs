@@ -22,6 +22,7 @@ mod lab;
 mod late_address;
 mod long_stop;
 mod lost_image_home;
+mod networks;
 mod new_address;
 mod newest_away;
 mod package_upgrade;

@@ -57,10 +57,20 @@ fn active() -> Option<(Firewall, String)> {
         done.status.success().then(|| String::from_utf8_lossy(&done.stdout).into_owned())
     };
     let ufw = printed("ufw", &["status"]).filter(|rules| rules.starts_with("Status: active"));
-    let nftables = || printed("nft", &["list", "ruleset"]).filter(|rules| drops_input(rules));
+    let nftables = || {
+        printed("nft", &["list", "ruleset"])
+            .map(|all| without_own_table(&all))
+            .filter(|rules| drops_input(rules))
+    };
     ufw.map(|rules| (Firewall::Ufw, rules))
         .or_else(|| Some((Firewall::Firewalld, printed("firewall-cmd", &["--list-all"])?)))
         .or_else(|| Some((Firewall::Nftables, nftables()?)))
+}
+
+/// The table of the services names their ports, but lets nobody in.
+fn without_own_table(ruleset: &str) -> String {
+    let own = format!("table {} {{", thermidor_services::network::TABLE);
+    ruleset.split_inclusive("\n}\n").filter(|table| !table.starts_with(&own)).collect()
 }
 
 fn drops_input(ruleset: &str) -> bool {
@@ -103,6 +113,15 @@ fn opening(firewall: Option<Firewall>, ports: &BTreeSet<u16>) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn ports_in_the_table_of_the_services_do_not_count_as_open() {
+        let table =
+            |name: &str, port: u16| format!("table inet {name} {{\n\tset s {{\n\t\t{port}\n\t}}\n}}\n");
+        let rules =
+            without_own_table(&[table("filter", 22), table("thermidor", 25), table("more", 80)].concat());
+        assert_eq!([22, 25, 80].map(|port| names_port(&rules, port)), [true, false, true]);
+    }
 
     #[test]
     fn ports_that_a_member_does_not_reach_are_reported_with_the_command_that_opens_them() {

@@ -100,6 +100,11 @@ fn needs_of_services(engine: &Path) -> Vec<Finding> {
         Finding::new("ext4 tools", program("mkfs.ext4", "e2fsprogs")),
         Finding::new("losetup", program("losetup", "util-linux")),
         Finding::new(
+            "nftables",
+            program("nft", "nftables")
+                .map(|missing| format!("services can't be kept out of the LAN: {missing}")),
+        ),
+        Finding::new(
             "memory control groups",
             memory_cgroup::why_unavailable()
                 .map(|why| format!("{why}; a service that runs out of memory may block its volume")),

@@ -1,12 +1,15 @@
-//! Ends what outlives the daemon, before the program is removed: containers, mounted volumes and their processes.
+//! Ends what outlives the daemon, before the program is removed: containers with their networks and firewall
+//! rules, mounted volumes and their processes.
 
 use super::locations::Locations;
 use crate::api::CommandError;
 use crate::cli::arguments::{refused, runtime};
 use crate::membership::former::{end_volume, volumes_in};
+use std::collections::BTreeSet;
 use std::time::Duration;
 use thermidor_raft::Identity;
 use thermidor_services::docker::{Engine, EngineConfig, EngineError};
+use thermidor_services::network::remove_rules;
 use thermidor_services::volume::control::{ControlError, VolumeControl};
 
 /// How long a service may take to stop. Its lease lasts a minute without the daemon, unless this member is the only voter.
@@ -32,7 +35,7 @@ pub fn services(daemon: &Locations) -> Result<(), CommandError> {
             && let Err(e) =
                 remove_containers(EngineConfig { socket, ..EngineConfig::new(home, &paths.data) }).await
         {
-            eprintln!("warning: can't remove this home's containers; `docker ps --all` lists them: {e}");
+            eprintln!("warning: can't remove this home's containers and networks; `docker ps --all` and `docker network ls` list them: {e}");
         }
         // A clean detach writes out what no program has fsynced.
         for volume in &volumes {
@@ -61,5 +64,10 @@ async fn remove_containers(config: EngineConfig) -> Result<(), EngineError> {
         }
         engine.remove_unless_it_has_data(service).await
     };
-    futures::future::try_join_all(services.iter().map(remove)).await.map(drop)
+    futures::future::try_join_all(services.iter().map(remove)).await?;
+    // Only now: a container that could not be stopped keeps its rules.
+    if let Err(e) = remove_rules().await {
+        eprintln!("warning: the firewall rules of the services stay until the next reboot: {e}");
+    }
+    engine.remove_networks_except(&BTreeSet::new()).await
 }

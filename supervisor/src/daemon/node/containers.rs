@@ -22,6 +22,7 @@ use thermidor_model::telemetry::Readiness;
 use thermidor_model::{NodeId, ServiceName, State};
 use thermidor_raft::Node;
 use thermidor_services::docker::{ContainerEvent, ContainerStatus, Engine, EngineError, cgroup_of};
+use thermidor_services::network::Firewall;
 use tracing::{debug, info, warn};
 
 /// How often the engine is asked, beside its events and changes of the home's state.
@@ -56,6 +57,7 @@ pub struct Containers {
     pub paths: Paths,
     pub engine: Engine,
     pub specs: ContainerSpecs,
+    pub firewall: Arc<tokio::sync::Mutex<Firewall>>,
     pub guard: GuardConnection,
     /// The guard's lease page.
     pub page: Arc<GuardLeasePage>,

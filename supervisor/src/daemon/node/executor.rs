@@ -1,6 +1,7 @@
 //! Carries out one step. Decides nothing: the step and its epoch come from the reconciler.
 
 use super::containers::Containers;
+use super::networks;
 use crate::clock::within;
 use crate::daemon::restores::finish_exchanges;
 use crate::daemon::volumes::Volumes;
@@ -128,6 +129,7 @@ async fn give_back(containers: &Containers, service: &ServiceName, epoch: u64) -
 async fn start(containers: &Containers, service: &ServiceName, epoch: u64) -> anyhow::Result<()> {
     let state = containers.node.state().borrow().clone();
     finish_exchanges(&containers.paths, &state, service).await?;
+    networks::before_start(containers).await;
     containers.shared.lock().stopping.remove(service);
     // Registered before the start: if the lease ends from now on, the guard kills what the start produces.
     containers

@@ -11,6 +11,7 @@ pub(in crate::daemon) mod image_age;
 pub(in crate::daemon) mod image_versions;
 pub(in crate::daemon) mod lease_page;
 pub(in crate::daemon) mod mail_config;
+pub(in crate::daemon) mod networks;
 pub(in crate::daemon) mod observed;
 mod own_volumes;
 pub(in crate::daemon) mod reconciler;

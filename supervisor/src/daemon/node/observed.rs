@@ -72,6 +72,8 @@ pub struct Observed {
     pub space_trouble: Option<String>,
     /// Warnings about volumes that are full, or nearly.
     pub full_volumes: Vec<String>,
+    /// That the firewall's rules can't be loaded, or what they have refused.
+    pub network_troubles: Vec<String>,
     /// What is wrong with the guard.
     pub guard_trouble: Option<String>,
     /// Why the guard can't add or remove the floating address.
@@ -334,6 +336,7 @@ impl Observed {
             .chain(&self.guard_trouble)
             .chain(&self.space_trouble)
             .chain(&self.full_volumes)
+            .chain(&self.network_troubles)
             .cloned()
             .collect();
         words.extend(self.short.iter().map(|(volume, why)| format!("volume {volume}: {why}")));

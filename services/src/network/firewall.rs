@@ -1,0 +1,185 @@
+//! Keeps the rules in the kernel, through the program nft, and reads what they have refused.
+
+use super::rules::{FirewallRules, TABLE};
+use serde::Deserialize;
+use serde_json::Value;
+use std::io;
+use std::net::{Ipv4Addr, SocketAddrV4};
+use std::process::Stdio;
+use std::time::Duration;
+use thermidor_host::slowness;
+use tokio::io::AsyncWriteExt;
+use tokio::process::Command;
+
+const NFT_MAX: Duration = Duration::from_secs(5);
+
+/// Why the rules are not in force.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum FirewallError {
+    #[error("nft is missing; run `apt-get install nftables`")]
+    Missing,
+    #[error(
+        "nft failed ({0}); it needs a kernel with nf_tables, and a reboot after an upgrade of the kernel"
+    )]
+    Failed(String),
+}
+
+/// What a container has tried to reach in the last ten minutes, and could with `lan: true`.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub struct RefusedTarget {
+    pub bridge: String,
+    pub to: SocketAddrV4,
+    /// `tcp` or `udp`.
+    pub protocol: String,
+}
+
+/// This radiator's table, as far as this process knows it.
+#[derive(Debug, Default)]
+pub struct Firewall {
+    /// The text that was last given to nft.
+    tried: Option<String>,
+    /// The table as nft listed it after that, without the refusals.
+    loaded: Vec<Value>,
+    failure: Option<FirewallError>,
+    refused: Vec<RefusedTarget>,
+}
+
+impl Firewall {
+    /// Loads the rules unless they are those of the last try. Then it starts no program.
+    pub async fn update(&mut self, rules: &FirewallRules) {
+        let text = rules.text();
+        if self.tried.as_ref() != Some(&text) {
+            self.load(text).await;
+        }
+    }
+
+    /// Reads the table from the kernel, and loads the rules if it is gone or was changed.
+    pub async fn verify(&mut self, rules: &FirewallRules) {
+        let text = rules.text();
+        if self.failure.is_none() && self.tried.as_ref() == Some(&text) {
+            match list().await {
+                Ok((table, refused)) if table == self.loaded => {
+                    self.refused = refused;
+                    return;
+                }
+                _ => {
+                    tracing::warn!("the firewall rules of the services were removed or changed: loading them")
+                }
+            }
+        }
+        self.load(text).await;
+    }
+
+    /// Whether this process has ever tried to load rules.
+    pub fn is_used(&self) -> bool {
+        self.tried.is_some()
+    }
+
+    pub fn failure(&self) -> Option<&FirewallError> {
+        self.failure.as_ref()
+    }
+
+    /// As of the last [`Firewall::verify`], sorted.
+    pub fn refused(&self) -> &[RefusedTarget] {
+        &self.refused
+    }
+
+    async fn load(&mut self, text: String) {
+        let listed = match nft(&["-f", "-"], &text).await {
+            Ok(_) => list().await,
+            Err(e) => Err(e),
+        };
+        let before = self.failure.take();
+        self.failure = listed.as_ref().err().cloned();
+        if let Some(why) = self.failure.as_ref().filter(|_| self.failure != before) {
+            tracing::warn!("can't load the firewall rules of the services: {why}");
+        }
+        (self.loaded, self.refused) = listed.unwrap_or_default();
+        self.tried = Some(text);
+    }
+}
+
+/// Removes the table, if there is one.
+pub async fn remove_rules() -> Result<(), FirewallError> {
+    match nft(&["-f", "-"], &format!("table {TABLE}\ndelete table {TABLE}\n")).await {
+        Ok(_) | Err(FirewallError::Missing) => Ok(()),
+        Err(e) => Err(e),
+    }
+}
+
+async fn list() -> Result<(Vec<Value>, Vec<RefusedTarget>), FirewallError> {
+    let listing = nft(&["--json", &format!("list table {TABLE}")], "").await?;
+    parse_listing(&listing).map_err(|e| FirewallError::Failed(format!("its listing is invalid: {e}")))
+}
+
+/// The objects of the table, and apart from them the elements of the set `refused`.
+fn parse_listing(listing: &[u8]) -> serde_json::Result<(Vec<Value>, Vec<RefusedTarget>)> {
+    #[derive(Deserialize)]
+    struct NftListing {
+        nftables: Vec<Value>,
+    }
+    let objects = serde_json::from_slice::<NftListing>(listing)?.nftables;
+    let (sets, table): (Vec<Value>, Vec<Value>) =
+        objects.into_iter().partition(|object| object["set"]["name"] == "refused");
+    let mut refused = Vec::new();
+    for element in sets.iter().filter_map(|set| set["set"]["elem"].as_array()).flatten() {
+        let key = element["elem"]["val"]["concat"].clone();
+        // An element that can't be read costs a hint; the rules are in force all the same.
+        match serde_json::from_value::<(String, Ipv4Addr, String, u16)>(key) {
+            Ok((bridge, ip, protocol, port)) => {
+                refused.push(RefusedTarget { bridge, to: SocketAddrV4::new(ip, port), protocol });
+            }
+            Err(e) => tracing::debug!(%element, "can't read what the firewall has refused: {e}"),
+        }
+    }
+    refused.sort();
+    Ok((table, refused))
+}
+
+async fn nft(arguments: &[&str], input: &str) -> Result<Vec<u8>, FirewallError> {
+    let failed = |e: io::Error| match e.kind() {
+        io::ErrorKind::NotFound => FirewallError::Missing,
+        _ => FirewallError::Failed(e.to_string()),
+    };
+    let mut command = Command::new("nft");
+    command.args(arguments).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
+    let mut child = command.kill_on_drop(true).spawn().map_err(failed)?;
+    let run = async move {
+        let written = match child.stdin.take() {
+            Some(mut stdin) => stdin.write_all(input.as_bytes()).await,
+            None => Ok(()),
+        };
+        let output = child.wait_with_output().await.map_err(failed)?;
+        if output.status.success() {
+            return written.map(|()| output.stdout).map_err(failed);
+        }
+        let said = String::from_utf8_lossy(&output.stderr);
+        Err(FirewallError::Failed(
+            said.lines().next().map_or_else(|| output.status.to_string(), str::to_owned),
+        ))
+    };
+    let ended = tokio::time::timeout(slowness::stretched(NFT_MAX), run).await;
+    ended.unwrap_or_else(|_| Err(FirewallError::Failed("it did not end in time".into())))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn refusals_are_read_and_are_no_change_of_the_table() {
+        let listing = |handle: u32, elements: &str| {
+            let text = format!(
+                r#"{{"nftables": [{{"table": {{"family": "inet", "name": "thermidor", "handle": {handle}}}}},
+                {{"set": {{"name": "refused", "timeout": 600{elements}}}}}]}}"#
+            );
+            parse_listing(text.as_bytes()).unwrap()
+        };
+        let element = r#", "elem": [{"elem": {"val": {"concat": ["br-thm1", "192.168.1.9", "tcp", 445]}, "expires": 599}}]"#;
+        let (table, refused) = listing(1, element);
+        let to = "192.168.1.9:445".parse().unwrap();
+        assert_eq!(refused, [RefusedTarget { bridge: "br-thm1".into(), to, protocol: "tcp".into() }]);
+        assert_eq!(listing(1, ""), (table.clone(), vec![]));
+        assert_ne!(listing(2, "").0, table, "somebody has loaded a copy, which may be old");
+    }
+}
