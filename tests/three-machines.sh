@@ -7,9 +7,9 @@ program=$(realpath "$1")
 cd "$(dirname "$0")/.."
 files=$PWD/target/machines
 tests/packages.sh "$program" "$files/packages"
-# The machines have an engine and restic already, for they have no internet. A bare one gets them with the package.
+# The machines have an engine, nftables and restic already, for they have no internet. A bare one gets them with the package.
 planned=$(apt-get install --simulate -o Dir::State::status=/dev/null --no-install-recommends "$files/packages/1.deb")
-for needed in docker.io restic; do
+for needed in docker.io nftables restic; do
   grep -q "^Inst $needed " <<<"$planned" || { echo "apt would not install $needed"; exit 1; }
 done
 # The newest one is this program's.

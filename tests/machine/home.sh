@@ -257,6 +257,7 @@ only_data_stay() {
   soon no_process
   [ -z "$(docker ps --all --quiet)$(losetup --all)$(systemctl list-unit-files --no-legend 'thermidor*')" ]
   ! grep thermidor /proc/mounts || return 1
+  ! { docker network ls && nft list tables; } | grep thermidor || return 1
   [ -s /var/lib/thermidor/volumes/notes/image ]
 }
 no_process() { ! pgrep -a '^thermidor'; }
