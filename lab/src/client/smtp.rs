@@ -24,6 +24,19 @@ impl Smtp {
         Ok(session)
     }
 
+    /// Sends a message. The lines of its body are separated by CR LF, and none begins with a dot.
+    pub fn send(&mut self, name: &str, body: &str) -> Result<(), SendError> {
+        self.ask(&format!("MAIL FROM:<{}>", self.from), '2')?;
+        for rcpt in self.rcpt.clone() {
+            self.ask(&format!("RCPT TO:<{rcpt}>"), '2')?;
+        }
+        self.ask("DATA", '3')?;
+        let head = format!("From: <{}>\r\nTo: <{}>\r\n", self.from, self.rcpt.join(">, <"));
+        let id = message_id(name);
+        let mail = format!("{head}Subject: {name}\r\nMessage-ID: <{id}>\r\n\r\n{body}\r\n.");
+        self.ask(&mail, '2').map(|_| ())
+    }
+
     fn ask(&mut self, line: &str, good: char) -> Result<String, SendError> {
         self.lines.send_line(line)?;
         self.answer(good)
@@ -52,15 +65,7 @@ pub fn message_id(name: &str) -> String {
 
 impl Session for Smtp {
     fn put(&mut self, name: &str) -> Result<(), SendError> {
-        self.ask(&format!("MAIL FROM:<{}>", self.from), '2')?;
-        for rcpt in self.rcpt.clone() {
-            self.ask(&format!("RCPT TO:<{rcpt}>"), '2')?;
-        }
-        self.ask("DATA", '3')?;
-        let head = format!("From: <{}>\r\nTo: <{}>\r\n", self.from, self.rcpt.join(">, <"));
-        let id = message_id(name);
-        let mail = format!("{head}Subject: {name}\r\nMessage-ID: <{id}>\r\n\r\nThis is {name}.\r\n.");
-        self.ask(&mail, '2').map(|_| ())
+        self.send(name, &format!("This is {name}."))
     }
 }
 

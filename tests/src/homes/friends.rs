@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::thread::{Scope, ScopedJoinHandle, sleep};
 use std::time::Duration;
 use thermidor_lab::command::until;
-use thermidor_lab::home::Home;
+use thermidor_lab::home::{Home, Status};
 use thermidor_lab::{Lab, Options, Radiator};
 use thermidor_supervisor::api::backups::BackupLine;
 
@@ -44,12 +44,30 @@ pub struct CommandResult {
     pub text: String,
 }
 
+/// Founds maison in a new lab, without a home.yaml.
+pub fn form_maison(test: &str, options: Options) -> Result<Home> {
+    let name = format!("{test}-{}", std::process::id());
+    let home = Home::new(Lab::new(&name, &MAISON, options)?, MAISON[0]);
+    home.form()?;
+    Ok(home)
+}
+
+/// Waits until a service of maison runs, and both radiators have its data.
+pub fn wait_until_in_sync(home: &Home, service: &str) -> Result<()> {
+    let is_up = |s: &Status| s.runs_on(service).is_some() && MAISON.iter().all(|r| s.in_sync(r));
+    home.wait(120, &format!("{service} to run, in sync on both radiators"), is_up).map(drop)
+}
+
+/// The beginning of maison's home.yaml: its name and its radiators.
+pub fn radiators_yaml() -> String {
+    let radiators = MAISON.map(|name| format!("  {name}: {{ heats: room, power: 250 }}\n")).concat();
+    format!("home: maison\nradiators:\n{radiators}")
+}
+
 fn maison_yaml(every: &str) -> String {
-    let [salon, bureau] = MAISON;
-    let friends = FRIENDS.map(|(name, _)| name).join(", ");
+    let (radiators, friends) = (radiators_yaml(), FRIENDS.map(|(name, _)| name).join(", "));
     format!(
-        "home: maison\nradiators:\n  {salon}: {{ heats: room, power: 250 }}\n  {bureau}: {{ heats: room, power: 250 }}\n\
-         services:\n  {NOTES}:\n    image: debian:bookworm-slim\n    command: [ sleep, infinity ]\n    \
+        "{radiators}services:\n  {NOTES}:\n    image: debian:bookworm-slim\n    command: [ sleep, infinity ]\n    \
          volumes: [ \"{NOTES}:/data\" ]\n    stop_grace_period: 1s\n    \
          backup: {{ every: {every}, to: [{friends}], drill: never, retry: {RETRY} }}\nvolumes: {{ {NOTES}: {{ size: 128m }} }}\n"
     )
@@ -71,16 +89,21 @@ impl FriendHomes {
     /// Forms the homes, makes them friends, gives maison data (eight files of 1 MiB, which fit into one pack), and
     /// backs it up to both friends.
     pub fn new(test: &str) -> Result<Self> {
-        let name = format!("{test}-{}", std::process::id());
         let options =
             Options::beside(&crate::program("thermidor")?).with_images(&[], &|text| eprintln!("{text}"))?;
-        let mut home = Home::new(Lab::new(&name, &MAISON, options)?, MAISON[0]);
-        home.form()?;
+        let home = form_maison(test, options)?;
         home.apply(&maison_yaml(LONG_INTERVAL))?;
-        let is_up = |s: &thermidor_lab::home::Status| {
-            s.runs_on(NOTES).is_some() && MAISON.iter().all(|r| s.in_sync(r))
-        };
-        home.wait(120, "the notes to run, in sync on both radiators", is_up)?;
+        wait_until_in_sync(&home, NOTES)?;
+        let it = Self::befriend(home)?;
+        for number in 1..=8 {
+            it.write(&number.to_string(), 1)?;
+        }
+        it.run_ok(&["backup", "run"])?;
+        Ok(it)
+    }
+
+    /// Founds the friends' homes in maison's lab, and makes them its friends.
+    pub fn befriend(mut home: Home) -> Result<Self> {
         for (friend, radiator) in FRIENDS {
             home.lab.add(radiator)?.engine_ready()?;
             let yaml = friend_yaml(friend, &[home.lab.radiator(radiator)?], DEFAULT_TERMS);
@@ -92,10 +115,6 @@ impl FriendHomes {
         for (friend, _) in FRIENDS {
             it.pair_with(friend)?;
         }
-        for number in 1..=8 {
-            it.write(&number.to_string(), 1)?;
-        }
-        it.run_ok(&["backup", "run"])?;
         Ok(it)
     }
 

@@ -16,8 +16,9 @@ pub const MAIL_SERVICE: &str = "  mail:\n    recipe: mail\n    \
     volumes: [ \"mail:/srv/mail\" ]\n";
 pub const MAIL_VOLUME: &str = "  mail: { size: 256m }\n";
 
-const USER: &str = "marie@maison.example";
-const PASSWORD: &str = "lavande-et-thym-7";
+/// The account of [`MAIL_SERVICE`].
+pub const USER: &str = "marie@maison.example";
+pub const PASSWORD: &str = "lavande-et-thym-7";
 /// How long the clients run at most, s.
 const LIMIT_S: &str = "900";
 

@@ -82,12 +82,17 @@ pub fn wait_for_backup(home: &Home, machine: &str, subject: &str) -> Result<()> 
 
 /// Confirms at alpes that maison was recovered, once alpes knows the new generation.
 pub fn confirm(home: &Home, generation: u64) -> Result<()> {
-    until(PATIENCE, "alpes to have heard of the new generation", || {
+    confirm_on(home, "chalet", generation)
+}
+
+/// The same on the radiator of any friend.
+pub fn confirm_on(home: &Home, radiator: &str, generation: u64) -> Result<()> {
+    until(PATIENCE, &format!("{radiator} to have heard of the new generation"), || {
         std::thread::sleep(Duration::from_millis(500));
-        let all = json_output(home, "chalet", &["friend", "ls", "-o", "json"]).unwrap_or_default();
+        let all = json_output(home, radiator, &["friend", "ls", "-o", "json"]).unwrap_or_default();
         Ok((all["items"][0]["claims"] == generation).then_some(()))
     })?;
-    home.run_on("chalet", &["friend", "confirm", "maison", "--yes"]).map(drop)
+    home.run_on(radiator, &["friend", "confirm", "maison", "--yes"]).map(drop)
 }
 
 /// Waits until the recovered home may back up. The vault learns of the confirmation within a second or two.

@@ -9,6 +9,7 @@ mod cli;
 mod clients;
 mod clock_and_stale_epochs;
 mod engine_and_disk_faults;
+mod fire_drill;
 mod friends;
 mod friends_faults;
 mod host_path_volumes;
