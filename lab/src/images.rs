@@ -37,16 +37,19 @@ pub enum BuildSource {
     Packed(Vec<u8>),
 }
 
+impl Image {
+    /// An image with a program. The build has no files besides the Dockerfile, so the program replaces `@PROGRAM@`
+    /// there, in hex.
+    pub fn with_program(tag: &str, dockerfile: &str, program: &str) -> Self {
+        let packed: String = program.bytes().map(|byte| format!("{byte:02x}")).collect();
+        Self { tag: tag.into(), context: BuildSource::Dockerfile(dockerfile.replace("@PROGRAM@", &packed)) }
+    }
+}
+
 /// The record service, which appends each received line to its volume, fsyncs, then answers.
 pub fn record() -> Image {
-    let program = include_str!("../images/record.pl");
     let dockerfile = include_str!("../images/record.dockerfile");
-    // The build has no files besides the Dockerfile, so the program is embedded there.
-    let packed: String = program.bytes().map(|byte| format!("{byte:02x}")).collect();
-    Image {
-        tag: "thermidor/record:1".into(),
-        context: BuildSource::Dockerfile(dockerfile.replace("@PROGRAM@", &packed)),
-    }
+    Image::with_program("thermidor/record:1", dockerfile, include_str!("../images/record.pl"))
 }
 
 /// The images that a lab's radiators start with, since they can't reach an image registry.

@@ -298,8 +298,13 @@ impl FriendHomes {
 
     /// The radiator on which the notes are active.
     pub fn active(&self) -> Result<String> {
-        let status = self.home.wait(120, "the notes to run", |s| s.runs_on(NOTES).is_some())?;
-        status.runs_on(NOTES).map(str::to_owned).context("the notes run")
+        self.radiator_of(NOTES)
+    }
+
+    /// Waits until a service of maison runs; returns where.
+    fn radiator_of(&self, service: &str) -> Result<String> {
+        let status = self.home.wait(120, &format!("{service} to run"), |s| s.runs_on(service).is_some())?;
+        status.runs_on(service).map(str::to_owned).context("it runs")
     }
 
     /// The mounted volume of the notes, as a path on this computer.
@@ -309,8 +314,13 @@ impl FriendHomes {
 
     /// Runs a shell script in the notes' container.
     pub fn in_notes(&self, script: &str) -> Result<String> {
-        let active = self.active()?;
-        let container = format!("thermidor.maison.{NOTES}");
+        self.in_service(NOTES, script)
+    }
+
+    /// The same in the container of any service of maison.
+    pub fn in_service(&self, service: &str, script: &str) -> Result<String> {
+        let active = self.radiator_of(service)?;
+        let container = format!("thermidor.maison.{service}");
         let said =
             self.home.lab.radiator(&active)?.run("docker", &["exec", &container, "sh", "-ec", script])?;
         Ok(said.trim().to_owned())

@@ -8,6 +8,7 @@ mod cancelled_restore;
 mod cli;
 mod clients;
 mod clock_and_stale_epochs;
+mod database_under_load;
 mod engine_and_disk_faults;
 mod fire_drill;
 mod friends;
