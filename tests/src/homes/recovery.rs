@@ -5,7 +5,7 @@ use serde_json::Value;
 use std::time::Duration;
 use thermidor_lab::command::until;
 use thermidor_lab::home::Home;
-use thermidor_lab::{Lab, Options};
+use thermidor_lab::{Lab, Options, Radiator};
 
 /// Maison's radiator, alpes' radiator, and an empty machine.
 pub const MACHINES: [&str; 3] = ["salon", "chalet", "neuf"];
@@ -61,6 +61,15 @@ pub fn pair_homes(home: &mut Home) -> Result<()> {
 /// Runs a shell script in the notes' container.
 pub fn in_notes(home: &Home, machine: &str, script: &str) -> Result<String> {
     Ok(home.lab.radiator(machine)?.run("docker", &["exec", NOTES, "sh", "-c", script])?.trim().to_owned())
+}
+
+/// Puts a shell script in the place of restic on a machine. It finds the real program in `$restic`.
+pub fn wrap_restic(machine: &Radiator, script: &str) -> Result<()> {
+    let [real, wrapper] = ["restic", "wrapper"].map(|name| machine.dir().join(name).display().to_string());
+    std::fs::write(&wrapper, format!("#!/bin/sh\nrestic='{real}'\n{script}\n"))?;
+    let replace = r#"at=$(command -v restic); cp "$at" "$1"; chmod +x "$2"; mount --bind "$2" "$at""#;
+    machine.run("sh", &["-ec", replace, "sh", &real, &wrapper])?;
+    Ok(())
 }
 
 /// The JSON output of a command.

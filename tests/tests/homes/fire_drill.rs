@@ -14,7 +14,7 @@ use thermidor_tests::homes::friends::{
     FriendHomes, MAISON, files, form_maison, radiators_yaml, wait_until_in_sync,
 };
 use thermidor_tests::homes::mail_clients::{MAIL_SERVICE, MAIL_VOLUME, set_password};
-use thermidor_tests::homes::recovery::{confirm_on, json_output};
+use thermidor_tests::homes::recovery::{confirm_on, json_output, wrap_restic};
 
 /// The friend that has the newest backup and is away.
 const AWAY: &str = "alpes";
@@ -28,6 +28,14 @@ const LARGE_MESSAGES: usize = 12;
 const LARGE_BYTES: usize = 256 << 10;
 /// So much of it has arrived when the fire begins.
 const ARRIVED_BYTES: u64 = 256 << 10;
+
+/// restic is written in Go, which a machine's own clock does not reach. An option of ours comes later, and counts.
+const RESTIC_ON_A_NEW_MACHINE: &str = r#"
+if [ "$1" = backup ]; then
+  shift
+  set -- backup --time "$(date -d "$(cat /run/clock) seconds" '+%F %T')" "$@"
+fi
+exec "$restic" "$@""#;
 
 fn maison_yaml() -> String {
     format!(
@@ -118,6 +126,7 @@ fn recover(homes: &mut FriendHomes, machine: &str, ahead_s: i64, words: &str, mo
     let bare = home.lab.add(machine)?;
     bare.engine_ready()?;
     bare.set_clock(ahead_s)?;
+    wrap_restic(bare, RESTIC_ON_A_NEW_MACHINE)?;
     let wrong_s = bare.run("date", &["+%s"])?.trim().parse::<i64>()? - jiff::Timestamp::now().as_second();
     ensure!(wrong_s.abs_diff(ahead_s) < 600, "the clock is ahead by {wrong_s} s");
     let paper = bare.dir().join("paper").display().to_string();

@@ -1,12 +1,10 @@
 //! The newest backup lacks a file that could not be read: a restore uses the newest complete backup.
 
-use thermidor_tests::homes::recovery::{form, in_notes, wait_for_backup};
+use thermidor_tests::homes::recovery::{form, in_notes, wait_for_backup, wrap_restic};
 
 /// Removes restic's right to read every file on this machine, so that a file without permissions is unreadable, as on
 /// a bad disk.
-const WEAKEN: &str = r#"real=$(command -v restic); cp "$real" "$1/restic"
-printf '#!/bin/sh\nexec setpriv --bounding-set=-dac_override,-dac_read_search %s "$@"\n' "$1/restic" >"$1/weak"
-chmod +x "$1/weak"; mount --bind "$1/weak" "$real""#;
+const WEAKEN: &str = r#"exec setpriv --bounding-set=-dac_override,-dac_read_search "$restic" "$@""#;
 
 #[test]
 fn a_restore_takes_the_newest_backup_that_is_complete() {
@@ -15,9 +13,8 @@ fn a_restore_takes_the_newest_backup_that_is_complete() {
     wait_for_backup(&home, "salon", "notes").unwrap();
 
     let salon = home.lab.radiator("salon").unwrap();
-    let dir = salon.dir().to_str().unwrap();
     in_notes(&home, "salon", "echo new > /data/it; chmod 000 /data/it; sync").unwrap();
-    salon.run("sh", &["-ec", WEAKEN, "sh", dir]).unwrap();
+    wrap_restic(salon, WEAKEN).unwrap();
     let said = home.expect_refusal_on("salon", &["backup", "run", "notes"]).unwrap();
     assert!(said.contains("could not be read"), "{said}");
 
