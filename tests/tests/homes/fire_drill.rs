@@ -30,12 +30,13 @@ const LARGE_BYTES: usize = 256 << 10;
 const ARRIVED_BYTES: u64 = 256 << 10;
 
 /// restic is written in Go, which a machine's own clock does not reach. An option of ours comes later, and counts.
+/// With the lab's one host name it would take the burnt house's lock for that of a dead process, and remove it.
 const RESTIC_ON_A_NEW_MACHINE: &str = r#"
 if [ "$1" = backup ]; then
   shift
   set -- backup --time "$(date -d "$(cat /run/clock) seconds" '+%F %T')" "$@"
 fi
-exec "$restic" "$@""#;
+exec unshare --uts sh -ec 'hostname neuf; exec "$@"' sh "$restic" "$@""#;
 
 fn maison_yaml() -> String {
     format!(
