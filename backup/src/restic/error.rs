@@ -133,6 +133,10 @@ pub(super) fn from_output(words: &[String], repository: &Repository) -> ResticEr
     if has("no snapshot found") || has("no matching ID found") || has("failed to find snapshot") {
         return ResticError::NoSnapshot;
     }
+    // restic 0.18 loads a snapshot whose whole name it is given without looking for it first.
+    if has("failed to load snapshot") && short().ends_with("does not exist") {
+        return ResticError::NoSnapshot;
+    }
     // A repository without a config, or no repository.
     if has("Is there a repository at the following location?") || has("repository does not exist") {
         return if has("(404)") || has("does not exist") || has("404 Not Found") {
@@ -180,16 +184,33 @@ mod tests {
     use super::super::repository::Secret;
     use super::*;
 
-    #[test]
-    fn an_error_in_json_is_shown_as_its_text() {
-        let repository = Repository {
+    fn repository() -> Repository {
+        Repository {
             at: ([127, 0, 0, 1], 1).into(),
             home: "bob".parse().unwrap(),
             folder: crate::vault::Folder::new("mail").unwrap(),
             password: None,
             key: Secret::new("sesame"),
             as_of: None,
-        };
+        }
+    }
+
+    #[test]
+    fn a_missing_parent_is_recognized_in_each_version_and_told_from_a_damaged_one() {
+        let error = |line: &str| from_output(&[line.into()], &repository());
+        for line in [
+            r#"Fatal: invalid id "cccccccc": no matching ID found for prefix "cccccccc""#,
+            r#"{"message_type":"exit_error","code":1,"message":"failed to load snapshot cccccccc: \u003csnapshot/cccccccccc\u003e does not exist"}"#,
+        ] {
+            assert!(matches!(error(line), ResticError::NoSnapshot), "{line}");
+        }
+        let damaged = error("failed to load snapshot cccccccc: ciphertext verification failed");
+        assert!(matches!(damaged, ResticError::Damaged(_)));
+    }
+
+    #[test]
+    fn an_error_in_json_is_shown_as_its_text() {
+        let repository = repository();
         let json = r#"{"message_type":"exit_error","code":1,"message":"Fatal: no \"luck\"\nat all"}"#;
         for line in [json, r#"Fatal: no "luck""#] {
             assert_eq!(from_output(&[line.into()], &repository).to_string(), r#"restic failed: no "luck""#);

@@ -138,6 +138,8 @@ async fn restored_files_equal_the_backed_up_ones() {
     assert!(!some.join("cur/1").exists() && !some.join("o").exists());
     let none = restore(&SnapshotId::new("0123456789").unwrap(), &some);
     assert!(matches!(restic.restore(&bobs, &none).await, Err(ResticError::NoSnapshot)));
+    let orphan = Source { parent: SnapshotId::new(&"c".repeat(64)), ..source(&mail) };
+    assert!(matches!(restic.backup(&bobs, &orphan, &progress).await, Err(ResticError::NoSnapshot)));
 
     // The same files in another place, as on another radiator: with the parent's name restic reads nothing again.
     let moved = dir.path().join("elsewhere");
