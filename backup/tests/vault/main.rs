@@ -8,6 +8,7 @@ mod as_of_view;
 mod backend;
 mod challenges;
 mod client;
+mod clients;
 mod clock_ahead;
 mod early_vault;
 mod faults;
