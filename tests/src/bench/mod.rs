@@ -2,6 +2,7 @@
 //!
 //! A group is a module with a function that returns its figures, and is listed in [`GROUPS`].
 
+pub mod backup;
 pub mod consensus;
 pub mod events;
 pub mod failover;
@@ -11,6 +12,7 @@ pub mod friends;
 mod group;
 pub mod install;
 pub mod processes;
+pub mod vault;
 pub mod volumes;
 
 pub use group::{BenchEnvironment, Group, setting};
@@ -27,6 +29,7 @@ pub const GROUPS: &[Group] = &[
     events::GROUP,
     consensus::GROUP,
     volumes::GROUP,
+    backup::GROUP,
     friends::GROUP,
     footprint::GROUP,
     install::GROUP,
@@ -173,7 +176,7 @@ mod tests {
     fn an_unknown_group_is_refused_with_the_names_there_are() {
         let error = chosen(&["consensus".into(), "consensu".into()]).err().unwrap().to_string();
         assert!(
-            error.contains("`consensu`") && error.contains("consensus, volumes, friends, footprint"),
+            error.contains("`consensu`") && error.contains("consensus, volumes, backup, friends, footprint"),
             "{error}"
         );
         assert_eq!(chosen(&[]).unwrap().len(), GROUPS.len());

@@ -3,8 +3,15 @@
 use anyhow::{Context, Result, ensure};
 use std::ffi::OsStr;
 use std::fs::File;
+use std::net::{SocketAddr, TcpListener};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
+
+/// A free port.
+pub fn free_port() -> Result<SocketAddr> {
+    let listener = TcpListener::bind("127.0.0.1:0").context("find a free port")?;
+    listener.local_addr().context("find a free port")
+}
 
 /// A process that is killed when this value is dropped or this program ends.
 #[derive(Debug)]

@@ -6,7 +6,7 @@ use anyhow::Result;
 use clap::{Parser, Subcommand};
 use std::ffi::OsString;
 use std::process::ExitCode;
-use thermidor_tests::bench::{self, friends, volumes};
+use thermidor_tests::bench::{self, backup, vault, volumes};
 
 /// Measure groups of figures.
 #[derive(Parser)]
@@ -32,13 +32,16 @@ enum Part {
         orders: String,
     },
     /// A friend's vault.
-    #[command(hide = true, name = friends::VAULT)]
+    #[command(hide = true, name = vault::COMMAND)]
     Vault {
         /// The folder for its data.
         root: std::path::PathBuf,
         /// The address for friends.
         listen: std::net::SocketAddr,
     },
+    /// A home that backs up or restores.
+    #[command(hide = true, name = backup::home::COMMAND)]
+    Home(backup::home::HomeOrders),
     /// A volume process's watchdog.
     #[command(hide = true, name = volumes::WATCHDOG)]
     Watchdog {
@@ -52,7 +55,8 @@ fn run(arguments: Arguments) -> Result<()> {
         None => bench::run(&arguments.groups),
         Some(Part::Inside(orders)) => volumes::run_inside(&orders),
         Some(Part::Replica { orders }) => volumes::run_replica(&orders),
-        Some(Part::Vault { root, listen }) => friends::run_vault(&root, listen),
+        Some(Part::Vault { root, listen }) => vault::serve(&root, listen),
+        Some(Part::Home(orders)) => backup::home::run(&orders),
         Some(Part::Watchdog { arguments }) => volumes::run_watchdog(&arguments),
     }
 }

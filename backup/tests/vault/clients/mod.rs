@@ -213,6 +213,7 @@ async fn it_works_over_mutual_tls(client: &str) {
         quota: 1 << 30,
         keep_s: 3600,
         up: None,
+        up_by_hours: Vec::new(),
         down: None,
         windows: Vec::new(),
         calls_us: None,

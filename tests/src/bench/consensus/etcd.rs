@@ -2,8 +2,8 @@
 //! default settings otherwise.
 
 use super::etcd_client::EtcdConnection;
-use super::home::{free_port, wait_for};
-use crate::bench::processes::ChildProcess;
+use super::home::wait_for;
+use crate::bench::processes::{ChildProcess, free_port};
 use anyhow::{Context, Result, ensure};
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,

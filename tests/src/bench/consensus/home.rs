@@ -2,10 +2,10 @@
 //! volume processes.
 
 use super::load::{LastValues, StoreClient, Value};
-use crate::bench::processes::ChildProcess;
+use crate::bench::processes::{ChildProcess, free_port};
 use anyhow::{Context, Result, bail, ensure};
 use std::ffi::OsStr;
-use std::net::{SocketAddr, TcpListener};
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::Arc;
@@ -37,12 +37,6 @@ pub struct RaftHome {
     thermidor: PathBuf,
     members: Vec<RaftMember>,
     dir: PathBuf,
-}
-
-/// A free port.
-pub fn free_port() -> Result<SocketAddr> {
-    let listener = TcpListener::bind("127.0.0.1:0").context("find a free port")?;
-    listener.local_addr().context("find a free port")
 }
 
 /// Calls `look` until it returns a value.

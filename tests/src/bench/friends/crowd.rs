@@ -1,7 +1,6 @@
 //! The vault's peak memory during many parallel uploads, each over its own connection.
 
-use super::sides::Vault;
-use crate::bench::footprint::usage::field;
+use crate::bench::vault::{Vault, forwarder, peak_mib};
 use anyhow::{Context, Result, ensure};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
@@ -18,7 +17,7 @@ const BYTES: usize = 16 << 20;
 
 /// Runs all uploads and returns the vault's peak memory, MiB.
 pub async fn peak_memory(vault: &Vault) -> Result<f64> {
-    let forwarder = vault.forwarder().await?;
+    let forwarder = forwarder(vault.at).await?;
     let answer = post(forwarder.at(), "/bob/mail/?create=true", &[]).await?;
     ensure!(answer.starts_with("HTTP/1.1 200"), "no repository: {answer}");
     let mut content = vec![0; BYTES];
@@ -39,8 +38,7 @@ pub async fn peak_memory(vault: &Vault) -> Result<f64> {
         let answer = done??;
         ensure!(answer.starts_with("HTTP/1.1 200"), "an upload was refused: {answer}");
     }
-    let status = std::fs::read_to_string(format!("/proc/{}/status", vault.process.id()))?;
-    Ok(field(&status, "VmHWM")? as f64 / 1024.0)
+    peak_mib(vault.process.id())
 }
 
 async fn post(at: SocketAddr, path: &str, parts: &[&[u8]]) -> Result<String> {
