@@ -1,6 +1,7 @@
 //! Backup settings, and the records of what was backed up. The records are part of the home's state, so that any
 //! radiator can continue. The crate `backup` decides when a backup is made.
 
+use crate::backup_order::{BACKUPS_ARE_ORDERED, BackupOrder};
 use crate::name::{HomeName, NodeId, ServiceName, UnixMs};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
@@ -245,6 +246,9 @@ pub struct BackupRecord {
     /// What the last snapshot contains.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub size: Option<BackupSize>,
+    /// The place of the last snapshot among those at all friends.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub order: Option<BackupOrder>,
 }
 
 /// How much a backup contains.
@@ -308,6 +312,9 @@ impl BackupRecord {
         }
         if level < CLOCKS_ARE_RECORDED {
             self.clock_ahead_ms = None;
+        }
+        if level < BACKUPS_ARE_ORDERED {
+            self.order = None;
         }
         self
     }

@@ -5,6 +5,7 @@
 
 pub mod apply;
 pub mod backup;
+pub mod backup_order;
 pub mod base64_bytes;
 mod build_contexts;
 pub mod command;

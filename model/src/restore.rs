@@ -1,6 +1,7 @@
 //! Restores from friends, as part of the home's state: what was asked for, and the stage of each. The radiator on which
 //! the service is active copies and swaps the files; after a failover the next active continues at the same stage.
 
+use crate::backup_order::BACKUPS_ARE_ORDERED;
 use crate::name::{HomeName, ServiceName, UnixMs};
 use crate::spec::RecipeSpec;
 use crate::state::{Event, State};
@@ -82,6 +83,10 @@ pub struct Restore {
     /// The backup, once the active has chosen it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub source: Option<RestoreSource>,
+    /// The first of the restores of the same files that this one has replaced. Only with feature level
+    /// [`BACKUPS_ARE_ORDERED`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub replaces: Option<u64>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -187,7 +192,13 @@ impl Restore {
             never_kept: false,
             is_since: false,
             source: None,
+            replaces: None,
         }
+    }
+
+    /// The number that marks the backups made since these files were first asked for.
+    pub fn first_number(&self) -> u64 {
+        self.replaces.unwrap_or(self.number)
     }
 }
 
@@ -250,7 +261,42 @@ impl State {
         });
     }
 
-    /// Whether a restore still changes the service's data: no backup is made meanwhile.
+    /// The restore that fetches files, or waits to, while its service goes on.
+    pub(crate) fn fetching_restore(&self, service: &ServiceName) -> Option<&Restore> {
+        self.restores.get(service).filter(|restore| restore.stage == RestoreStage::Filling { held: false })
+    }
+
+    /// That restore, if it is about the same files as `wish`.
+    pub fn fetching_restore_of(&self, service: &ServiceName, wish: &RestoreOptions) -> Option<&Restore> {
+        self.fetching_restore(service).filter(|restore| restore.wish.path == wish.path)
+    }
+
+    /// Whether a restore keeps a service from being backed up: its files are missing, or could be exchanged while they
+    /// are read.
+    pub fn pauses_backups(&self, service: &ServiceName) -> bool {
+        let Some(restore) = self.restores.get(service) else { return false };
+        match restore.stage {
+            RestoreStage::Swapped => false,
+            // The restore would take such a backup for the newest.
+            _ if self.feature_level < BACKUPS_ARE_ORDERED => true,
+            RestoreStage::Filling { held: false } if restore.wish.path.is_none() => {
+                self.volumes_of(service).any(|(_, volume)| volume.driver.is_folder())
+            }
+            stage => stage.holds(),
+        }
+    }
+
+    /// Whether a restore has begun to exchange a service's files since an earlier state.
+    pub fn has_swapped_since(&self, earlier: &State, service: &ServiceName) -> bool {
+        let swap = |state: &State| {
+            let restore = state.restores.get(service)?;
+            let has_begun = restore.wish.path.is_none() && !restore.stage.is_before_the_swap();
+            has_begun.then_some((restore.number, restore.turn))
+        };
+        swap(self).is_some_and(|now| Some(now) != swap(earlier))
+    }
+
+    /// Whether a restore still changes the service's data: none of its backups is deleted meanwhile.
     pub fn is_being_restored(&self, service: &ServiceName) -> bool {
         self.restores.get(service).is_some_and(|restore| restore.stage != RestoreStage::Swapped)
     }

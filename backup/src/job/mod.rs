@@ -22,13 +22,14 @@ use crate::job::challenge_store::ChallengeStore;
 use crate::recovery_kit::Kit;
 use crate::restic::{
     Backup, FilesRead, Progress, Repository, Restic, ResticError, RetentionPolicy, SamplingProxy, Secret,
-    SnapshotId, Source,
+    Snapshot, SnapshotId, Source,
 };
 use crate::vault::{Folder, ReachedLimit, VaultClient};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 use thermidor_model::backup::{BackupFailure, BackupRecord, BackupSize, FailureEnds, Subject};
+use thermidor_model::backup_order::BackupOrder;
 use thermidor_model::name::{HomeName, NodeId, UnixMs};
 use tokio::net::TcpStream;
 use tokio::sync::watch;
@@ -63,6 +64,8 @@ pub struct FrozenFiles<'a> {
     pub dir: &'a Path,
     /// When they were frozen.
     pub taken: UnixMs,
+    /// Their place among the subject's backups, as far as the home's records know.
+    pub order: Option<BackupOrder>,
     /// The radiator that has them.
     pub by: NodeId,
     pub progress: &'a watch::Sender<Progress>,
@@ -107,9 +110,18 @@ impl VaultJob<'_> {
         now: impl Fn() -> UnixMs,
         progress: &watch::Sender<Progress>,
     ) -> BackupRecord {
+        self.back_up_files(&FrozenFiles { dir, taken, order: None, by: me, progress }, was, now).await
+    }
+
+    /// The same for files that may have an order.
+    pub async fn back_up_files(
+        &self,
+        files: &FrozenFiles<'_>,
+        was: &BackupRecord,
+        now: impl Fn() -> UnixMs,
+    ) -> BackupRecord {
         let mut record = was.clone();
-        let done =
-            self.make_and_prove(&FrozenFiles { dir, taken, by: me, progress }, &mut record, &now).await;
+        let done = self.make_and_prove(files, &mut record, &now).await;
         complete_record(record, was, done, now())
     }
 
@@ -238,9 +250,14 @@ impl VaultJob<'_> {
         record: &mut BackupRecord,
         now: &impl Fn() -> UnixMs,
     ) -> Result<(), JobError> {
-        let FrozenFiles { dir, taken, by, progress } = *files;
+        let FrozenFiles { dir, taken, mut order, by, progress } = *files;
         let (repository, folder) = (self.repository(None)?, self.folder()?);
+        let noted = record.head.clone();
         let known = self.compare(&folder, record, now()).await?;
+        // The vault may have backups that the record does not know.
+        if let Some(planned) = order.filter(|_| noted.is_none() || noted != record.head) {
+            order = Some(planned.after(self.last_order(&repository).await?));
+        }
         let store = match (&known, &record.head) {
             (Some(head), Some(mark)) => {
                 let mut store = self.challenge_store();
@@ -254,8 +271,13 @@ impl VaultJob<'_> {
         let watch = SamplingProxy::begin(&repository, store).await?;
         let seen = watch.repository();
         let parent = record.snapshot.as_deref().and_then(SnapshotId::new);
-        let source =
-            Source { dir: dir.to_owned(), home: self.home.clone(), tag: self.folder_name.clone(), parent };
+        let source = Source {
+            dir: dir.to_owned(),
+            home: self.home.clone(),
+            tag: self.folder_name.clone(),
+            parent,
+            order,
+        };
         let made = match self.snapshot(seen, &source, read, progress).await {
             Err(ResticError::Missing) if record.head.is_none() => {
                 self.restic.init(&repository).await?;
@@ -283,6 +305,7 @@ impl VaultJob<'_> {
             made => made?,
         };
         record.made = Some(taken);
+        record.order = order;
         record.snapshot = Some(made.snapshot.to_string());
         record.size = Some(BackupSize { files: made.files, bytes: made.bytes });
         let mark = self.sign_head(&folder, record, &known, &[], None, now).await?;
@@ -292,6 +315,20 @@ impl VaultJob<'_> {
         record.head = Some(mark);
         record.by = Some(by);
         Ok(())
+    }
+
+    /// The highest order in the repository.
+    async fn last_order(&self, repository: &Repository) -> Result<Option<BackupOrder>, ResticError> {
+        match self.restic.snapshots(repository).await {
+            Ok(all) => Ok(all.iter().filter_map(Snapshot::order).max()),
+            Err(ResticError::Missing) => Ok(None),
+            // A repair makes a backup although a snapshot is damaged.
+            Err(e @ ResticError::Damaged(_)) => {
+                tracing::warn!(subject = %self.subject, vault = %self.vault, "can't list the snapshots: {e}");
+                Ok(None)
+            }
+            Err(e) => Err(e),
+        }
     }
 
     async fn snapshot(

@@ -31,6 +31,7 @@ use process::{LineUse, ProcessResult, ResticCommand};
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
+use thermidor_model::backup_order::BackupOrder;
 use thermidor_model::name::HomeName;
 use tokio::sync::{RwLock, watch};
 use tokio::time::timeout;
@@ -72,6 +73,8 @@ pub struct Source {
     pub tag: String,
     /// The previous snapshot, also if another folder was backed up. Unchanged files are not read again.
     pub parent: Option<SnapshotId>,
+    /// Stored in the snapshot.
+    pub order: Option<BackupOrder>,
 }
 
 /// Which files a backup reads. Only data that the repository lacks is sent in either case.
@@ -162,6 +165,7 @@ impl Restic {
         arguments.extend(
             source_files::exclusions(&source.dir).map_err(|e| ResticError::Io(source.dir.clone(), e))?,
         );
+        arguments.extend(source.order.map(output::order_argument).map(OsString::from));
         arguments.push(".".into());
         let (mut made, mut unread, mut first, mut last) = (None, 0, None, Progress::default());
         let mut has_vanished = false;

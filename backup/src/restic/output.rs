@@ -7,10 +7,14 @@ use serde::de::Error as _;
 use serde::{Deserialize, Deserializer};
 use std::collections::{HashMap, HashSet};
 use std::fmt;
+use thermidor_model::backup_order::BackupOrder;
 use thermidor_model::name::UnixMs;
 
 /// How far the clocks of two radiators may differ.
 pub(super) const AHEAD_MAX: SignedDuration = SignedDuration::from_hours(1);
+/// A snapshot has its order as an excluded path that does not exist. A tag would put each snapshot into a group of its
+/// own, of which `forget` deletes nothing.
+const ORDER: &str = "/.thermidor-order/";
 
 /// Progress of a backup.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Deserialize)]
@@ -76,6 +80,8 @@ pub struct Snapshot {
     pub tags: Vec<String>,
     #[serde(default)]
     pub paths: Vec<String>,
+    #[serde(default)]
+    excludes: Vec<String>,
     /// The latest snapshot when this one was made, if it was known.
     #[serde(default)]
     pub parent: Option<SnapshotId>,
@@ -96,7 +102,29 @@ pub struct SnapshotSummary {
     pub bytes: u64,
 }
 
+/// The argument of `backup` that stores an order in the snapshot.
+pub(super) fn order_argument(BackupOrder { generation, number, restore }: BackupOrder) -> String {
+    format!("--exclude={ORDER}{generation}-{number}-{restore}")
+}
+
 impl Snapshot {
+    /// Its place among the backups at all friends. `None`: an earlier version made it, so before all that have one.
+    pub fn order(&self) -> Option<BackupOrder> {
+        let text = self.excludes.iter().find_map(|path| path.strip_prefix(ORDER))?;
+        let mut numbers = text.split('-').map(|number| number.parse::<u64>().ok());
+        Some(BackupOrder {
+            generation: numbers.next()??,
+            number: numbers.next()??,
+            restore: numbers.next()??,
+        })
+    }
+
+    /// The newer of two snapshots has the higher rank, also at different friends. Times decide only where orders do not,
+    /// and one that is ahead of `now` loses.
+    pub fn rank(&self, now: UnixMs) -> (Option<BackupOrder>, bool, Timestamp) {
+        (self.order(), !self.is_ahead(now), self.time)
+    }
+
     /// Whether its time is later than `now` (ms since the Unix epoch): it was made while a clock was ahead, and may be
     /// older than all others.
     pub fn is_ahead(&self, now: UnixMs) -> bool {
@@ -187,9 +215,9 @@ pub(super) fn parse_snapshots(text: &str) -> Result<Vec<Snapshot>, ResticError> 
     Ok(in_order(all.unwrap_or_default()))
 }
 
-/// Sorts by time, but no snapshot before its parent, since a clock may have been wrong for a while.
+/// Sorts by order and then by time, but no snapshot before its parent, since a clock may have been wrong for a while.
 fn in_order(mut all: Vec<Snapshot>) -> Vec<Snapshot> {
-    all.sort_by(|one, other| (one.time, &one.id).cmp(&(other.time, &other.id)));
+    all.sort_by(|one, other| (one.order(), one.time, &one.id).cmp(&(other.order(), other.time, &other.id)));
     let mut waiting: HashMap<SnapshotId, Vec<Snapshot>> = HashMap::new();
     let mut missing: HashSet<SnapshotId> = all.iter().map(|snapshot| snapshot.id.clone()).collect();
     let mut ordered = Vec::with_capacity(all.len());

@@ -107,3 +107,27 @@ async fn nothing_is_deleted_for_its_age_by_a_clock_that_the_vault_does_not_confi
     let tidied = bob.round().delete_old_snapshots(&ONE_A_DAY, &record, clock).await;
     assert_eq!((tidied.failure, tidied.clock_ahead_ms), (None, None), "the clock is right again");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_backup_follows_those_in_the_vault_although_the_record_has_lost_them() {
+    use thermidor_backup::job::FrozenFiles;
+    use thermidor_model::backup_order::BackupOrder;
+    if skip("a_backup_follows_those_in_the_vault_although_the_record_has_lost_them") {
+        return;
+    }
+    let (bob, progress) = (Bob::new().await, tokio::sync::watch::Sender::default());
+    let order = |number| Some(BackupOrder { generation: 1, number, restore: 0 });
+    let back_up = async |number, was: &BackupRecord| {
+        let files =
+            FrozenFiles { dir: &bob.mail, taken: NOW, order: order(number), by: 2, progress: &progress };
+        let record = bob.round().back_up_files(&files, was, || NOW).await;
+        assert_eq!(record.failure, None);
+        record
+    };
+    let first = back_up(1, &BackupRecord::default()).await;
+    assert_eq!(back_up(7, &first).await.order, order(7));
+    // The home's state was put back to an earlier one.
+    assert_eq!(back_up(2, &first).await.order, order(8));
+    let all = bob.restic.snapshots(&bob.round().repository(None).unwrap()).await.unwrap();
+    assert_eq!(all.iter().map(|snapshot| snapshot.order()).collect::<Vec<_>>(), [1, 7, 8].map(order));
+}

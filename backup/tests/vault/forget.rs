@@ -32,7 +32,7 @@ impl Bob {
 
     async fn back_up_keeping(&self, keep: &RetentionPolicy, was: &BackupRecord) -> BackupRecord {
         let progress = &watch::Sender::default();
-        let files = FrozenFiles { dir: &self.mail, taken: clock(), by: 2, progress };
+        let files = FrozenFiles { dir: &self.mail, taken: clock(), order: None, by: 2, progress };
         self.round().back_up_and_tidy(&files, keep, was, clock).await
     }
 

@@ -10,7 +10,13 @@ use thermidor_model::backup::BackupRecord;
 use tokio::sync::watch;
 
 pub async fn repair(bob: &Bob, was: &BackupRecord) -> (BackupRecord, Repaired) {
-    let files = FrozenFiles { dir: &bob.mail, taken: clock(), by: 2, progress: &watch::Sender::default() };
+    let files = FrozenFiles {
+        dir: &bob.mail,
+        taken: clock(),
+        order: None,
+        by: 2,
+        progress: &watch::Sender::default(),
+    };
     bob.round().repair(&files, was, clock).await
 }
 

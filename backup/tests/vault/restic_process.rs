@@ -41,7 +41,7 @@ pub async fn restic(dir: &Path) -> Restic {
 }
 
 pub fn source(dir: &Path) -> Source {
-    Source { dir: dir.to_owned(), home: home("bob"), tag: "mail".into(), parent: None }
+    Source { dir: dir.to_owned(), home: home("bob"), tag: "mail".into(), parent: None, order: None }
 }
 
 pub async fn backup(restic: &Restic, repository: &Repository, dir: &Path) -> Result<Backup, ResticError> {

@@ -1,6 +1,7 @@
 //! The stages of a restore: each one follows only from the one before it.
 
 use super::{Applied, invalid, stale};
+use crate::backup_order::BACKUPS_ARE_ORDERED;
 use crate::command::Outcome;
 use crate::name::{ServiceName, UnixMs};
 use crate::restore::{Restore, RestoreOptions, RestoreOrder, RestoreStage, event_key, impossible_event_key};
@@ -64,7 +65,10 @@ impl State {
         // For a service that waits for its data this is the time since when it has had nothing that could be backed up.
         let begun_ms = known.filter(|_| held).map_or(at, |r| r.begun_ms);
         self.restores_begun += 1;
-        let restore = Restore::new(self.restores_begun, wish.clone(), held, begun_ms);
+        let replaced =
+            self.fetching_restore_of(service, wish).filter(|_| self.feature_level >= BACKUPS_ARE_ORDERED);
+        let replaces = replaced.map(Restore::first_number);
+        let restore = Restore { replaces, ..Restore::new(self.restores_begun, wish.clone(), held, begun_ms) };
         self.restores.insert(service.clone(), restore);
         let from = wish.from.as_ref().map_or_else(|| "a friend".into(), ToString::to_string);
         let text = format!("{service} is being restored from {from}");
@@ -316,6 +320,30 @@ mod tests {
         ended(&mut state, 2, false);
         refused(order(&mut state, impossible(2)), "another stage");
         refused(order(&mut held(), impossible(1)), "another stage");
+    }
+
+    #[test]
+    fn backups_go_on_until_files_are_exchanged_and_are_marked_with_the_first_restore_of_the_same_files() {
+        let (mut state, subject) = (serving_home(3, 2), crate::backup::Subject::Service(mail()));
+        let mut mark_after = |path| {
+            order(&mut state, RestoreOrder::Begin { wish: wish(path) });
+            assert!(!state.pauses_backups(&mail()));
+            state.next_backup_order(&subject).unwrap().restore
+        };
+        assert_eq!([Some("box/marie"), Some("box/marie"), None].map(&mut mark_after), [1, 1, 3]);
+        let fetching = state.clone();
+        let mut other = state.clone();
+        other.volumes.get_mut(&box_volume()).unwrap().driver = crate::spec::VolumeDriver::Local;
+        assert!(other.pauses_backups(&mail()), "a folder may be read while it is exchanged");
+        let mut older = state.clone();
+        older.feature_level = BACKUPS_ARE_ORDERED - 1;
+        assert!(older.pauses_backups(&mail()));
+        assert!(!state.has_swapped_since(&fetching, &mail()));
+        ended(&mut state, 3, false);
+        assert!(state.pauses_backups(&mail()));
+        ended(&mut state, 3, true);
+        assert!(!state.pauses_backups(&mail()) && state.has_swapped_since(&fetching, &mail()));
+        assert!(!state.has_swapped_since(&state, &mail()));
     }
 
     #[test]

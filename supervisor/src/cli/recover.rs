@@ -224,8 +224,7 @@ impl Answers {
     /// Removes and returns the newest offer.
     fn newest(&mut self) -> Option<ExportOffer> {
         let now = self.now;
-        let key = |offer: &ExportOffer| (offer.snapshot.is_ahead(now), Reverse(offer.snapshot.time));
-        self.offers.sort_by_key(key);
+        self.offers.sort_by_key(|offer| Reverse(offer.snapshot.rank(now)));
         (!self.offers.is_empty()).then(|| self.offers.remove(0))
     }
 

@@ -67,7 +67,8 @@ async fn keep(dir: &Path, kit: &Kit, at: &Friend, home: &HomeExport, sealed_by: 
     let folder = dir.join("staging");
     thermidor_backup::home_export::make_private(&folder).unwrap();
     home.write_into(&folder, sealed_by).unwrap();
-    let source = Source { dir: folder, home: repository.home.clone(), tag: FOLDER.into(), parent: None };
+    let source =
+        Source { dir: folder, home: repository.home.clone(), tag: FOLDER.into(), parent: None, order: None };
     restic.backup(&repository, &source, &Default::default()).await.unwrap();
 }
 

@@ -105,8 +105,10 @@ impl ScheduleInputs<'_> {
     }
 
     fn may_begin(&self, decision: &Decision) -> bool {
-        // An incomplete service is not backed up: that backup would be the newest, and a restore would choose it.
-        if matches!(&decision.subject, Subject::Service(service) if self.state.is_being_restored(service)) {
+        let deletes = matches!(decision.task, Task::Forget(_) | Task::Repair);
+        if let Subject::Service(service) = &decision.subject
+            && (self.state.pauses_backups(service) || (deletes && self.state.is_being_restored(service)))
+        {
             return false;
         }
         // A task that began before its service got another name still uses the folder.
@@ -274,14 +276,17 @@ mod tests {
     }
 
     #[test]
-    fn no_backup_begins_during_a_restore_not_even_a_requested_one() {
+    fn backups_wait_only_while_a_restore_holds_the_service_and_deletions_until_its_end() {
         use thermidor_model::restore::{Restore, RestoreStage};
         let (mut state, mut queue) = (two_friends([2 * HOUR, 0]), QueueState::default());
         queue.ordered.insert(mail_at("carol"), Task::Backup);
-        let restore = Restore::new(1, Default::default(), false, NOW);
+        let restore = Restore::new(1, Default::default(), true, NOW);
         state.restores.insert(mail(), restore.clone());
         assert_eq!(begun(&state, &queue, 1, &[]), [""; 0]);
         state.restores.insert(mail(), Restore { stage: RestoreStage::Swapped, ..restore });
         assert_ne!(begun(&state, &queue, 1, &[]), [""; 0]);
+        state.restores.insert(mail(), Restore::new(1, Default::default(), false, NOW));
+        queue.ordered.insert(mail_at("carol"), Task::Repair);
+        assert_eq!(begun(&state, &queue, 1, &[]), ["Backup mail alice"]);
     }
 }

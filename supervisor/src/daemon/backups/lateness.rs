@@ -95,7 +95,7 @@ fn late_backups(
         let remark = match &wish.subject {
             // It has nothing to back up yet.
             Subject::Service(service) if state.blocked_by_restore(service).is_some() => continue,
-            Subject::Service(service) if state.is_being_restored(service) => {
+            Subject::Service(service) if state.pauses_backups(service) => {
                 ". Its backups are paused while it is being restored"
             }
             Subject::Service(_) => "",
@@ -134,13 +134,14 @@ fn late_backups(
 
 fn stuck_restores(state: &State) -> impl Iterator<Item = LastingTrouble> {
     let stuck = state.restores.iter().filter(|(_, restore)| !restore.trouble.is_empty());
-    stuck.map(|(service, restore)| LastingTrouble {
-        key: format!("restore/{service}/stuck/{}", restore.number),
-        patience_ms: PATIENCE_MS,
-        text: format!(
-            "the restore of {service} has not got on for an hour, and the backups of {service} are paused meanwhile: {}",
-            restore.trouble
-        ),
+    stuck.map(|(service, restore)| {
+        let paused =
+            if state.pauses_backups(service) { ", and its backups are paused meanwhile" } else { "" };
+        LastingTrouble {
+            key: format!("restore/{service}/stuck/{}", restore.number),
+            patience_ms: PATIENCE_MS,
+            text: format!("the restore of {service} has not got on for an hour{paused}: {}", restore.trouble),
+        }
     })
 }
 
@@ -223,9 +224,6 @@ mod tests {
         state.restores.insert(mail(), Restore { trouble: "alice is away".into(), ..restore });
         assert_eq!(mails(&mut state, &[], 12), [""; 0]);
         let mailed = mails(&mut state, &[], 50);
-        assert!(
-            matches!(&mailed[..], [one] if one.ends_with("are paused meanwhile: alice is away")),
-            "{mailed:?}"
-        );
+        assert!(matches!(&mailed[..], [one] if one.ends_with("for an hour: alice is away")), "{mailed:?}");
     }
 }

@@ -128,6 +128,8 @@ impl BackupSource {
             None => Ok(()),
         };
         frozen?;
+        let is_torn = backups.node.state().borrow().has_swapped_since(state, service);
+        anyhow::ensure!(!is_torn, "a restore has exchanged the files of {service} meanwhile");
         released.or_else(tolerate)?;
 
         for (name, control) in &self.snapshots {

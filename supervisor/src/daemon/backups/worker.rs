@@ -287,12 +287,21 @@ impl JobContext<'_> {
             Ok(stage) => stage,
             Err(e) => return failed(was, FailureEnds::ByItself, format!("{e:#}")),
         };
-        let files =
-            FrozenFiles { dir: &stage.dir, taken: source.taken, by: node.id(), progress: &pair.progress };
+        let order = state.next_backup_order(&pair.subject);
+        let files = FrozenFiles {
+            dir: &stage.dir,
+            taken: source.taken,
+            order,
+            by: node.id(),
+            progress: &pair.progress,
+        };
         let mut record = if pair.task == Task::Repair {
             let (record, repaired) = round.repair(&files, was, unix_ms).await;
             changes::tell_repaired(node, &pair.key(), &repaired, record.failure.is_none()).await;
             record
+        } else if matches!(&pair.subject, Subject::Service(service) if state.is_being_restored(service)) {
+            // The backup that is being restored may have expired.
+            round.back_up_files(&files, was, unix_ms).await
         } else {
             let before = lost_at(state, &pair.subject).and_then(timestamp);
             round

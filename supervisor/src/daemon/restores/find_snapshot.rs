@@ -17,6 +17,7 @@ use thermidor_backup::restic::{ResticError, Snapshot};
 use thermidor_backup::restore::ListedSize;
 use thermidor_backup::vault::BlobName;
 use thermidor_model::backup::Subject;
+use thermidor_model::backup_order::BackupOrder;
 use thermidor_model::name::{HomeName, UnixMs};
 use thermidor_model::restore::{RestoreOptions, RestoreSource};
 use thermidor_model::{ServiceName, State};
@@ -49,6 +50,8 @@ pub(super) struct SnapshotOffer {
     partial: Option<Snapshot>,
     /// The latest time of any snapshot there.
     latest: Timestamp,
+    /// The highest order of any snapshot there.
+    last_order: Option<BackupOrder>,
     /// Friends that should have backups too, and did not show them.
     pub absent: Vec<HomeName>,
     pub backups: FriendBackups,
@@ -96,7 +99,9 @@ impl Restores {
             let shown = found.as_ref().map(|offer| offer.as_ref().map(|offer| offer.latest));
             let shown = shown.map_err(|e| format!("{e:#}"));
             let is_meant = known(friend).is_some() || is_backed_up_to(state, service, friend);
-            seen.push(FriendSnapshots { friend, made, is_meant, shown });
+            let order = known(friend).and_then(|record| record.order);
+            let shown_order = found.as_ref().ok().and_then(|offer| offer.as_ref()?.last_order);
+            seen.push(FriendSnapshots { friend, made, order, is_meant, shown, shown_order });
             offers.extend(found.ok().flatten());
         }
         let now = offers.iter().map(|offer| offer.backups.now).max().unwrap_or_default();
@@ -104,21 +109,23 @@ impl Restores {
             true => Some(&offer.snapshot),
             false => offer.since.as_ref(),
         });
-        let since = since.max_by_key(|snapshot| (!snapshot.is_ahead(now), snapshot.time)).cloned();
-        let best = offers
-            .into_iter()
-            .max_by_key(|offer| (!offer.is_since, !offer.snapshot.is_ahead(now), offer.snapshot.time));
+        let since = since.max_by_key(|snapshot| snapshot.rank(now)).cloned();
+        let best = offers.into_iter().max_by_key(|offer| (!offer.is_since, offer.snapshot.rank(now)));
         let Some(mut best) = best else { return Err(nothing(service, wish, lost, &seen)) };
         let absent =
             seen.iter().filter(|seen| seen.is_meant && seen.shown.is_err() && wish.snapshot.is_none());
         best.absent = absent.map(|seen| seen.friend.clone()).collect();
+        // A restore that goes on is not held up by a friend that has got a backup since, and then went away.
+        let chosen = state.fetching_restore_of(service, wish).and_then(|restore| restore.source.as_ref());
+        let goes_on = purpose == ReadPurpose::Home
+            && chosen.is_some_and(|source| source.snapshot == short_id(&best.snapshot));
         // Somebody who names a snapshot knows which one is wanted.
-        if wish.is_open() {
+        if wish.is_open() && !goes_on {
             let before = match lost {
                 Some(HomeLoss::Waits(at) | HomeLoss::Began(at)) if !best.is_since => timestamp(at),
                 _ => None,
             };
-            let mut newer = newer(&seen, best.snapshot.time, before);
+            let mut newer = newer(&seen, best.snapshot.time, best.snapshot.order(), before);
             newer.extend(best.partial.as_ref().and_then(|partial| best.passed_over(partial)));
             if !newer.is_empty() {
                 let (newer, vault, time) = (newer.join("; "), &best.vault, seconds(best.snapshot.time));
@@ -157,18 +164,28 @@ impl Restores {
         let (subject, data) = (&Subject::Service(service.clone()), &self.paths.data);
         let connection = &connect_to_vault(&self.node, friend).await?;
         let place = BackupPlace { state, subject, connection, purpose, data };
-        let backups = match wish.as_of_s {
+        let mut backups = match wish.as_of_s {
             Some(time_s) => place.made_until(time_s).await?,
             None => place.present().await?,
         };
+        let latest = backups.snapshots.iter().map(|snapshot| snapshot.time).max().unwrap_or_default();
+        let last_order = backups.snapshots.iter().filter_map(Snapshot::order).max();
+        // What was backed up since the files were asked for is the state that the person wants to leave.
+        if let Some(restore) = state.fetching_restore_of(service, wish)
+            && wish.snapshot.is_none()
+            && purpose != ReadPurpose::Folder
+        {
+            backups
+                .snapshots
+                .retain(|s| s.order().is_none_or(|order| order.restore != restore.first_number()));
+        }
         let (snapshots, partial, now) = (backups.snapshots.clone(), &backups.partial, backups.now);
         if snapshots.is_empty() {
             return Ok(None);
         }
-        let latest = snapshots.iter().map(|snapshot| snapshot.time).max().unwrap_or_default();
         let (before, began) = match lost {
             None => (None, None),
-            Some(HomeLoss::Waits(at)) => (Some(at), None),
+            Some(HomeLoss::Waits(at)) => (Some(at.max(end_of_generations_before(state, &snapshots))), None),
             Some(HomeLoss::Began(at)) => (Some(at), timestamp(at)),
         };
         let since =
@@ -201,10 +218,18 @@ impl Restores {
             since,
             partial,
             latest,
+            last_order,
             absent: Vec::new(),
             backups,
         }))
     }
+}
+
+/// A time after all snapshots of the home's earlier generations, whatever their clocks showed; 0 if there is none.
+fn end_of_generations_before(state: &State, snapshots: &[Snapshot]) -> UnixMs {
+    let earlier =
+        snapshots.iter().filter(|s| s.order().is_some_and(|order| order.generation < state.generation));
+    earlier.filter_map(|s| UnixMs::try_from(s.time.as_millisecond() + 1).ok()).max().unwrap_or_default()
 }
 
 /// Whether home.yaml declares a backup of the service to that friend.
@@ -278,45 +303,58 @@ struct FriendSnapshots<'a> {
     friend: &'a HomeName,
     /// When the last backup that the home knows of was made there.
     made: Option<Timestamp>,
+    /// The order of that backup.
+    order: Option<BackupOrder>,
     /// Whether the service is or was to be backed up there.
     is_meant: bool,
     /// The latest time of its snapshots, if it has any; or why it shows none.
     shown: Result<Option<Timestamp>, String>,
+    /// The highest order of its snapshots.
+    shown_order: Option<BackupOrder>,
 }
 
 /// Backups that are newer than the best available one but cannot be restored now. Waiting does not bring back a backup
 /// that a vault no longer shows, so it counts only if it is much newer. A home that was lost at `before` may know no
 /// more than its export, which may be old: a friend that does not answer may have a newer backup, unless the best one
 /// is from the last day.
-fn newer(seen: &[FriendSnapshots<'_>], best: Timestamp, before: Option<Timestamp>) -> Vec<String> {
+fn newer(
+    seen: &[FriendSnapshots<'_>],
+    best: Timestamp,
+    best_order: Option<BackupOrder>,
+    before: Option<Timestamp>,
+) -> Vec<String> {
     let is_old = before.is_some_and(|before| before.duration_since(best) > PASSED_OVER_MAX);
-    let newer = seen.iter().filter_map(|FriendSnapshots { friend, made, is_meant, shown }| {
-        let made = made.filter(|made| *made > best && before.is_none_or(|before| *made < before));
-        let made = match (made, shown) {
-            (Some(made), _) => made,
-            (None, Err(why)) if is_old && *is_meant => {
-                return Some(format!("{friend} may have a newer backup but is not available ({why})"));
+    let newer =
+        seen.iter().filter_map(|FriendSnapshots { friend, made, order, is_meant, shown, shown_order }| {
+            let made = made.filter(|made| {
+                (*order, *made) > (best_order, best) && before.is_none_or(|before| *made < before)
+            });
+            let made = match (made, shown) {
+                (Some(made), _) => made,
+                (None, Err(why)) if is_old && *is_meant => {
+                    return Some(format!("{friend} may have a newer backup but is not available ({why})"));
+                }
+                (None, _) => return None,
+            };
+            match shown {
+                Ok(Some(latest)) if order.map_or(*latest >= made, |_| shown_order >= order) => None,
+                Ok(_) if made.duration_since(best).abs() <= PASSED_OVER_MAX => None,
+                Ok(_) => Some(format!(
+                    "{friend} stored a newer backup, of {}, but does not show it",
+                    seconds(made)
+                )),
+                Err(why) => Some(format!(
+                    "{friend} has a newer backup, of {}, but is not available ({why})",
+                    seconds(made)
+                )),
             }
-            (None, _) => return None,
-        };
-        match shown {
-            Ok(Some(latest)) if *latest >= made => None,
-            Ok(_) if made.duration_since(best) <= PASSED_OVER_MAX => None,
-            Ok(_) => {
-                Some(format!("{friend} stored a newer backup, of {}, but does not show it", seconds(made)))
-            }
-            Err(why) => Some(format!(
-                "{friend} has a newer backup, of {}, but is not available ({why})",
-                seconds(made)
-            )),
-        }
-    });
+        });
     newer.collect()
 }
 
 /// The newest of a repository's snapshots, which come in the order in which they were made; and a later one that was
-/// skipped because it lacks files. A snapshot with a time in the future was made while a clock was ahead: any other one
-/// counts as newer.
+/// skipped because it lacks files. A snapshot with a time in the future was made while a clock was ahead: unless it has
+/// an order, any other one counts as newer.
 fn choose(
     snapshots: Vec<Snapshot>,
     id: Option<&str>,
@@ -332,7 +370,10 @@ fn choose(
     for snapshot in snapshots.into_iter().filter(|s| before.is_none_or(|before| s.time < before)) {
         if BlobName::read(snapshot.id.as_str()).is_some_and(|name| partial.contains(&name)) {
             passed_over = Some(snapshot);
-        } else if !snapshot.is_ahead(now) || chosen.as_ref().is_none_or(|chosen| chosen.is_ahead(now)) {
+        } else if snapshot.order().is_some()
+            || !snapshot.is_ahead(now)
+            || chosen.as_ref().is_none_or(|chosen| chosen.is_ahead(now))
+        {
             (chosen, passed_over) = (Some(snapshot), None);
         }
     }

@@ -174,6 +174,8 @@ impl Restores {
 #[cfg(test)]
 mod damage_tests;
 #[cfg(test)]
+mod order_tests;
+#[cfg(test)]
 mod part_tests;
 #[cfg(test)]
 mod tests;

@@ -17,6 +17,7 @@ use thermidor_backup::restic::{Repository, Restic, ResticSettings, Source};
 use thermidor_backup::restore::{BEFORE, STAGING};
 use thermidor_backup::vault::Folder;
 use thermidor_model::backup::{BackupRecord, Subject};
+use thermidor_model::backup_order::BackupOrder;
 use thermidor_model::command::ActivationReason;
 use thermidor_model::reconcile::{Device, Step};
 use thermidor_model::restore::RestoreOptions;
@@ -89,21 +90,37 @@ impl MailHome {
 
     /// The same with another name for the volume.
     async fn back_up_as(&self, friend: &Friend, volume: &str) -> String {
-        self.back_up_with(friend, volume, ResticSettings::new(self.dir.path().join("cache"))).await
+        self.back_up_with(friend, volume, ResticSettings::new(self.dir.path().join("cache")), None).await
     }
 
     /// The same for a snapshot with another time.
     pub async fn back_up_at(&self, friend: &Friend, time_ms: u64) -> String {
+        self.back_up_in_order(friend, time_ms, None).await
+    }
+
+    /// The same for a snapshot with an order.
+    pub async fn back_up_in_order(
+        &self,
+        friend: &Friend,
+        time_ms: u64,
+        order: Option<BackupOrder>,
+    ) -> String {
         let time = crate::clock::timestamp(time_ms).unwrap().strftime("%Y-%m-%d %H:%M:%S");
         let script = format!(r#"[ "$1" != backup ] || set -- "$@" --time '{time}'; TZ=UTC exec restic "$@""#);
         let program = self.dir.path().join("restic-at");
         std::fs::write(&program, format!("#!/bin/sh\n{script}\n")).unwrap();
         std::fs::set_permissions(&program, std::os::unix::fs::PermissionsExt::from_mode(0o755)).unwrap();
         let settings = ResticSettings { program, ..ResticSettings::new(self.dir.path().join("cache")) };
-        self.back_up_with(friend, "box", settings).await
+        self.back_up_with(friend, "box", settings, order).await
     }
 
-    async fn back_up_with(&self, friend: &Friend, volume: &str, settings: ResticSettings) -> String {
+    async fn back_up_with(
+        &self,
+        friend: &Friend,
+        volume: &str,
+        settings: ResticSettings,
+        order: Option<BackupOrder>,
+    ) -> String {
         let connection = connect_to_vault(&self.node, &friend.name).await.unwrap();
         let repository = Repository {
             at: connection.local_address(),
@@ -122,7 +139,8 @@ impl MailHome {
         std::fs::create_dir(stage.join("volumes")).unwrap();
         let (from, to) = (self.root(), stage.join("volumes").join(volume));
         assert!(std::process::Command::new("cp").arg("-a").args([from, to]).status().unwrap().success());
-        let source = Source { dir: stage, home: connection.home.clone(), tag: "mail".into(), parent: None };
+        let source =
+            Source { dir: stage, home: connection.home.clone(), tag: "mail".into(), parent: None, order };
         restic.backup(&repository, &source, &Default::default()).await.unwrap().snapshot.to_string()
     }
 

@@ -54,13 +54,10 @@ impl SnapshotOffer {
     ) -> anyhow::Result<Option<ChoiceNeeded>> {
         let now = &self.size(path).await?;
         let age = |s: &Snapshot| self.snapshot.time.duration_since(s.time);
-        let earlier: Vec<&Snapshot> = self
-            .backups
-            .snapshots
-            .iter()
-            .rev()
-            .filter(|s| age(s).is_positive() && age(s) <= LOOKED_BACK)
-            .collect();
+        let earlier = self.backups.snapshots.iter().rev().skip_while(|s| s.id != self.snapshot.id).skip(1);
+        // The one before counts however old it looks: a clock may have been ahead.
+        let earlier = earlier.enumerate().filter(|(back, s)| *back == 0 || age(s) <= LOOKED_BACK);
+        let earlier: Vec<&Snapshot> = earlier.map(|(_, snapshot)| snapshot).collect();
         let mut measured: BTreeMap<usize, ListedSize> = BTreeMap::new();
         loop {
             match look(earlier.len(), |at| measured.get(&at).map(|was| is_far_less(now, was))) {

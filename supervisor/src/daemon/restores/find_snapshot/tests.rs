@@ -65,10 +65,23 @@ fn a_person_confirms_a_snapshot_older_than_the_newest_known_one() {
         let shown = shown.map(|time| Some(at(time))).map_err(str::to_owned);
         let best = at("2026-11-25T10:00:05Z");
         let made_there = Some(at("2026-11-25T10:00:00Z"));
-        let of_plaine =
-            FriendSnapshots { friend: &plaine, made: made_there, is_meant, shown: Ok(Some(best)) };
-        let of_alpes = FriendSnapshots { friend: &alpes, made: made.map(at), is_meant, shown };
-        newer(&[of_alpes, of_plaine], best, before.map(at)).join("; ")
+        let of_plaine = FriendSnapshots {
+            friend: &plaine,
+            made: made_there,
+            order: None,
+            is_meant,
+            shown: Ok(Some(best)),
+            shown_order: None,
+        };
+        let of_alpes = FriendSnapshots {
+            friend: &alpes,
+            made: made.map(at),
+            order: None,
+            is_meant,
+            shown,
+            shown_order: None,
+        };
+        newer(&[of_alpes, of_plaine], best, None, before.map(at)).join("; ")
     };
     let said = |made: Option<&str>, shown: Result<&str, &str>| said_of(made, shown, true, None);
     let newest = Some("2026-12-01T10:00:00Z");

@@ -1,0 +1,67 @@
+//! The order of a subject's backups at all friends. It needs no clock: each backup gets a number above those recorded.
+
+use crate::backup::Subject;
+use crate::state::State;
+use serde::{Deserialize, Serialize};
+
+/// From this feature level on, each backup has a [`BackupOrder`], and backups go on while a restore fetches files.
+pub const BACKUPS_ARE_ORDERED: u32 = 6;
+
+/// The place of a backup among those of its subject. Backups of one capture have the same.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct BackupOrder {
+    /// The home's generation: a recovered home may not know the last numbers.
+    pub generation: u64,
+    pub number: u64,
+    /// The restore that was fetching files meanwhile, and must not take this backup; 0: none.
+    pub restore: u64,
+}
+
+impl BackupOrder {
+    /// This one, or the next after `last` if it would not come after that.
+    pub fn after(self, last: Option<Self>) -> Self {
+        match last.filter(|last| (last.generation, last.number) >= (self.generation, self.number)) {
+            Some(last) => Self { generation: last.generation, number: last.number.saturating_add(1), ..self },
+            None => self,
+        }
+    }
+}
+
+impl State {
+    /// The order of a backup that begins now.
+    pub fn next_backup_order(&self, subject: &Subject) -> Option<BackupOrder> {
+        let records = self.backups.get(subject).into_iter().flat_map(|records| records.values());
+        let last = records.filter_map(|record| record.order).max();
+        let restore = match subject {
+            Subject::Service(service) => self.fetching_restore(service).map_or(0, |r| r.first_number()),
+            Subject::HomeItself => 0,
+        };
+        let first = BackupOrder { generation: self.generation, number: 1, restore };
+        (self.feature_level >= BACKUPS_ARE_ORDERED).then(|| first.after(last))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::backup::BackupRecord;
+    use crate::name::HomeName;
+    use crate::testing::{mail, serving_home};
+
+    #[test]
+    fn a_backup_follows_those_at_all_friends_and_those_of_earlier_generations() {
+        let (mut state, subject) = (serving_home(3, 2), Subject::Service(mail()));
+        let generation = state.generation;
+        let order = |number| Some(BackupOrder { generation, number, restore: 0 });
+        assert_eq!(state.next_backup_order(&subject), order(1));
+        let records = [("alpes", 9), ("plaine", 4)].map(|(friend, number)| {
+            (HomeName::new(friend).unwrap(), BackupRecord { order: order(number), ..BackupRecord::default() })
+        });
+        state.backups.insert(subject.clone(), records.into());
+        assert_eq!(state.next_backup_order(&subject), order(10));
+        state.generation += 1;
+        assert!(state.next_backup_order(&subject) > order(u64::MAX));
+        state.feature_level = BACKUPS_ARE_ORDERED - 1;
+        assert_eq!(state.next_backup_order(&subject), None);
+    }
+}
