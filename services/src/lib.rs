@@ -9,6 +9,7 @@ pub mod docker;
 mod error_chain;
 pub mod fence;
 pub mod floating_address;
+pub mod folder_cover;
 pub mod host_path;
 pub mod ingress;
 pub mod lease_page;

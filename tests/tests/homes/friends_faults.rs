@@ -197,6 +197,7 @@ fn cut_while_restoring(homes: &FriendHomes) -> Result<()> {
     let staging = homes.volume()?.join(".thermidor-restore");
     homes.run_ok(&["restore", NOTES, "--from", "alpes", "--no-wait"])?;
     homes.wait_for("files to be brought", || Ok((!files(&staging)?.is_empty()).then_some(())))?;
+    is_hidden(homes, ".thermidor-restore")?;
     homes.home.lab.cut_all(homes.radiator("alpes")?.name())?;
     sleep(CUT);
     let (restore, meanwhile) = (homes.restore()?, homes.checksums()?);
@@ -208,10 +209,22 @@ fn cut_while_restoring(homes: &FriendHomes) -> Result<()> {
         Ok((homes.restore()?["waits_for_a_person"] == true).then_some(()))
     })?;
     homes.wait_for_checksums(&backed_up)?;
+    is_hidden(homes, ".thermidor-before")?;
     homes.run_ok(&["restore", NOTES, "--undo"])?;
     homes.wait_for_checksums(&now)?;
     homes.run_ok(&["restore", NOTES, "--keep"])?;
     homes.wait_for_checksums(&now)
+}
+
+/// A folder of the restore has files, but the container can neither see them, nor add one, nor move the folder.
+fn is_hidden(homes: &FriendHomes, name: &str) -> Result<()> {
+    let folder = homes.volume()?.join(name);
+    homes.wait_for("its files", || Ok((!files(&folder)?.is_empty()).then_some(())))?;
+    let script =
+        format!("cd /data; ls -A {name}; if touch {name}/own || mv {name} moved; then echo changed; fi");
+    let seen = homes.in_notes(&format!("exec 2>/dev/null; {script}"))?;
+    ensure!(seen.is_empty(), "the container has reached {name}: {seen}");
+    Ok(())
 }
 
 /// The running restore loses its daemon, then its radiator. Its friend is so slow meanwhile that only what was kept can
@@ -239,6 +252,7 @@ fn restarted_and_moved(homes: &FriendHomes) -> Result<()> {
     homes.run_ok(&["move", NOTES, standby])?;
     homes.home.wait(120, "the notes to have moved", |s| s.runs_on(NOTES) == Some(standby))?;
     continues("progress after a move")?;
+    is_hidden(homes, ".thermidor-restore")?;
     homes.set_terms("alpes", "lend: 64m")
 }
 

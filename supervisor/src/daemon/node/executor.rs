@@ -3,7 +3,7 @@
 use super::containers::Containers;
 use super::networks;
 use crate::clock::within;
-use crate::daemon::restores::finish_exchanges;
+use crate::daemon::restores::{start_covered, uncover_volume};
 use crate::daemon::volumes::Volumes;
 use crate::guard::FenceRegistry;
 use anyhow::{Context as _, bail};
@@ -79,7 +79,11 @@ pub async fn execute(
                 }
             }
         }
-        Step::Start { epoch } => start(containers, service, *epoch).await?,
+        Step::Start { epoch } => {
+            let state = containers.node.state().borrow().clone();
+            let starting = start(containers, service, *epoch);
+            start_covered(&containers.paths, &containers.shared, &state, service, starting).await?;
+        }
         Step::Stop { epoch } => stop(containers, service, *epoch).await?,
         Step::Kill => kill(containers, service).await?,
         Step::Detach { volumes: unwanted, force } => {
@@ -87,6 +91,9 @@ pub async fn execute(
                 end_unlisted(containers, service).await?;
             }
             for volume in unwanted {
+                if !force && let Err(e) = uncover_volume(&containers.paths, volume).await {
+                    tracing::warn!(%service, "can't uncover the folders of its restore: {e:#}");
+                }
                 let detached = volumes.detach(volume, *force).await;
                 detached.with_context(|| format!("detaching {volume}"))?;
             }
@@ -127,8 +134,6 @@ async fn give_back(containers: &Containers, service: &ServiceName, epoch: u64) -
 }
 
 async fn start(containers: &Containers, service: &ServiceName, epoch: u64) -> anyhow::Result<()> {
-    let state = containers.node.state().borrow().clone();
-    finish_exchanges(&containers.paths, &state, service).await?;
     networks::before_start(containers).await;
     containers.shared.lock().stopping.remove(service);
     // Registered before the start: if the lease ends from now on, the guard kills what the start produces.

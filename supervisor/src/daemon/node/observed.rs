@@ -62,6 +62,8 @@ pub struct Observed {
     pub replicas: BTreeMap<VolumeName, ReplicaReport>,
     /// Why replicas are smaller than their volumes should be, or can't be reached.
     pub short: BTreeMap<VolumeName, String>,
+    /// Locked while a service starts; counts the starts that have covered the folders of a restore.
+    pub covered_starts: BTreeMap<ServiceName, std::sync::Arc<tokio::sync::Mutex<u64>>>,
     /// Epochs that the guard has fenced.
     pub fenced: BTreeMap<ServiceName, u64>,
     /// The disk that holds the volumes.

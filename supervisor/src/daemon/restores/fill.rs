@@ -154,7 +154,7 @@ impl Restores {
                     place.volume
                 );
             }
-            place.run(restore::staging).await?;
+            self.hidden_staging(state, service, &place).await?;
             fetches.push(VolumeFetch { place, selection, bytes: needed.size.bytes });
         }
         Ok(fetches)

@@ -3,6 +3,7 @@
 
 mod commands;
 pub(crate) mod counters;
+mod covers;
 mod daemon_parts;
 mod damaged_names;
 mod fill;
@@ -15,9 +16,9 @@ mod stages;
 mod to_folder;
 
 pub use commands::{resolve_request, validate_request};
+pub use covers::{start_covered, uncover_volume};
 pub use daemon_parts::Restores;
 pub use progress::answer;
-pub use stages::finish_exchanges;
 pub use to_folder::to_folder;
 
 use super::backups::retry_ms;

@@ -22,6 +22,10 @@ pub(super) struct Place {
 }
 
 impl Place {
+    pub fn of(paths: &Paths, volume: &VolumeName) -> Self {
+        Self { volume: volume.clone(), root: paths.volume(volume.as_str()).join("mnt") }
+    }
+
     /// Folder of its files in a snapshot, and below a staging folder.
     pub fn in_snapshot(&self) -> PathBuf {
         Path::new(ALL_VOLUMES).join(self.volume.as_str())
@@ -39,11 +43,7 @@ impl Place {
 }
 
 pub(super) fn places(paths: &Paths, state: &State, service: &ServiceName) -> Vec<Place> {
-    let place = |volume: &VolumeName| Place {
-        volume: volume.clone(),
-        root: paths.volume(volume.as_str()).join("mnt"),
-    };
-    state.volumes_of(service).map(|(volume, _)| place(volume)).collect()
+    state.volumes_of(service).map(|(volume, _)| Place::of(paths, volume)).collect()
 }
 
 impl Restores {
@@ -66,11 +66,14 @@ impl Restores {
         restore: &Restore,
     ) -> anyhow::Result<bool> {
         match restore.stage {
-            RestoreStage::Filling { held } => self.fill(state, service, restore, held).await,
+            RestoreStage::Filling { held } => {
+                self.despite_starts(state, service, || self.fill(state, service, restore, held)).await
+            }
             RestoreStage::Merging => self.merge(state, service, restore).await.map(|()| false),
             RestoreStage::Swapping | RestoreStage::Undoing => {
                 // If the service was starting when it was held, its container appears first.
                 tokio::time::sleep(SETTLED).await;
+                let _no_start = self.no_start(state, service).await?;
                 anyhow::ensure!(
                     self.is_ready(state, service, restore.stage),
                     "its container has not stopped yet"
@@ -102,12 +105,14 @@ impl Restores {
         let label = timestamp(wanted.begun_ms).unwrap_or_default().strftime("%Y-%m-%d").to_string();
         for place in places(&self.paths, state, service) {
             let (restored, label) = (Path::new(restore::STAGING).join(place.in_snapshot()), label.clone());
-            let merge = move |root: &Path| {
-                let root = OpenFolder::open(root)?;
-                root.folder(restored)?.map(|from| restore::merge(&from, &root, &label)).transpose()
-            };
+            // Under a cover there would seem to be nothing to merge. A folder that is open is not affected.
+            let no_start = self.no_start(state, service).await?;
+            let from = place.run(move |root| OpenFolder::open(root)?.folder(restored)).await?;
+            drop(no_start);
             // The restore concerns one of several volumes.
-            let Some(merged) = place.run(merge).await? else { continue };
+            let Some(from) = from else { continue };
+            let merged =
+                place.run(move |root| restore::merge(&from, &OpenFolder::open(root)?, &label)).await?;
             tracing::info!(%service, volume = %place.volume, ?merged, "merged the restored files into the volume");
         }
         Ok(())
@@ -124,7 +129,7 @@ impl Restores {
             matches!(self.shared.lock().devices.get(&place.volume), Some(Device::Attached(_)))
         };
         for place in places(&self.paths, state, service).into_iter().filter(attached) {
-            place.run(remove).await?;
+            self.despite_starts(state, service, || place.run(remove)).await?;
         }
         Ok(())
     }
@@ -132,7 +137,11 @@ impl Restores {
 
 /// Finishes exchanges of files that no restore continues: of a service that had another name, or that an earlier
 /// version abandoned half-way. No service may start on files that are half moved.
-pub async fn finish_exchanges(paths: &Paths, state: &State, service: &ServiceName) -> anyhow::Result<()> {
+pub(super) async fn finish_exchanges(
+    paths: &Paths,
+    state: &State,
+    service: &ServiceName,
+) -> anyhow::Result<()> {
     for place in places(paths, state, service) {
         let (root, restored) = (place.root.clone(), place.in_snapshot());
         let done = tokio::task::spawn_blocking(move || restore::finish(&root, &restored)).await?;
