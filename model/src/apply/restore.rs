@@ -325,12 +325,12 @@ mod tests {
     #[test]
     fn backups_go_on_until_files_are_exchanged_and_are_marked_with_the_first_restore_of_the_same_files() {
         let (mut state, subject) = (serving_home(3, 2), crate::backup::Subject::Service(mail()));
-        let mut mark_after = |path| {
+        let mark_after = |path| {
             order(&mut state, RestoreOrder::Begin { wish: wish(path) });
             assert!(!state.pauses_backups(&mail()));
             state.next_backup_order(&subject).unwrap().restore
         };
-        assert_eq!([Some("box/marie"), Some("box/marie"), None].map(&mut mark_after), [1, 1, 3]);
+        assert_eq!([Some("box/marie"), Some("box/marie"), None].map(mark_after), [1, 1, 3]);
         let fetching = state.clone();
         let mut other = state.clone();
         other.volumes.get_mut(&box_volume()).unwrap().driver = crate::spec::VolumeDriver::Local;

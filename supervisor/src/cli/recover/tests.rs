@@ -44,7 +44,8 @@ fn home(dir: &Path) -> HomeExport {
     HomeExport { state, home_keys: keys.home_keys, authority_key_pem: keys.authority_key_pem }
 }
 
-/// Backs the home up at a friend, sealed with the kit `sealed_by`.
+/// Backs the home up at a friend, sealed with the kit `sealed_by`. The backup has an order if the home has records of
+/// backups of itself.
 async fn keep(dir: &Path, kit: &Kit, at: &Friend, home: &HomeExport, sealed_by: &Kit) {
     let own = OwnCertificate::new(&kit.transport().unwrap(), 3).unwrap();
     let forwarder = Forwarder::open(vec![at.address.clone()], own, Pin::Anybody, PATIENCE).await.unwrap();
@@ -67,8 +68,10 @@ async fn keep(dir: &Path, kit: &Kit, at: &Friend, home: &HomeExport, sealed_by: 
     let folder = dir.join("staging");
     thermidor_backup::home_export::make_private(&folder).unwrap();
     home.write_into(&folder, sealed_by).unwrap();
+    let is_ordered = home.state.backups.contains_key(&Subject::HomeItself);
+    let order = home.state.next_backup_order(&Subject::HomeItself).filter(|_| is_ordered);
     let source =
-        Source { dir: folder, home: repository.home.clone(), tag: FOLDER.into(), parent: None, order: None };
+        Source { dir: folder, home: repository.home.clone(), tag: FOLDER.into(), parent: None, order };
     restic.backup(&repository, &source, &Default::default()).await.unwrap();
 }
 
@@ -181,6 +184,22 @@ async fn the_newest_is_taken_whoever_has_it_and_one_that_is_away_is_no_hindrance
     let said = recover(&paths, stage.wanted(&[&away, &alice, &carol])).await.unwrap();
     assert!(said.contains("recovered from carol"), "{said}");
     assert_eq!(generation_of(&data), 6);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_last_export_is_taken_although_its_clock_was_behind() {
+    let mut stage = RecoverFixture::new();
+    let (alice, carol) =
+        (Friend::new("alice", &stage.kit, 3).await, Friend::new("carol", &stage.kit, 3).await);
+    stage.home.state.backups.insert(Subject::HomeItself, Default::default());
+    stage.keep(&alice, |_| {}).await;
+    let order = stage.home.state.next_backup_order(&Subject::HomeItself);
+    let records = [(alice.name.clone(), BackupRecord { order, ..BackupRecord::default() })];
+    stage.home.state.backups.insert(Subject::HomeItself, records.into());
+    stage.kept(400, &carol, |_| {}).await;
+    let (paths, _) = stage.bare_machine();
+    let said = recover(&paths, stage.wanted(&[&alice, &carol])).await.unwrap();
+    assert!(said.contains("recovered from carol"), "{said}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
