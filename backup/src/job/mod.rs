@@ -258,6 +258,14 @@ impl VaultJob<'_> {
         if let Some(planned) = order.filter(|_| noted.is_none() || noted != record.head) {
             order = Some(planned.after(self.last_order(&repository).await?));
         }
+        // The locks of a lost home may be too young to count as stale, or look so by a new machine's clock.
+        let last_generation = record.order.map_or(1, |last| last.generation);
+        if order.is_some_and(|order| order.generation > last_generation) {
+            match self.restic.unlock_all(&repository).await {
+                Ok(()) | Err(ResticError::Missing) => {}
+                Err(e) => return Err(e.into()),
+            }
+        }
         let store = match (&known, &record.head) {
             (Some(head), Some(mark)) => {
                 let mut store = self.challenge_store();

@@ -276,6 +276,12 @@ impl Restic {
         ended.into_output(repository).map(drop)
     }
 
+    /// Removes every lock, also those that look alive.
+    pub async fn unlock_all(&self, repository: &Repository) -> Result<(), ResticError> {
+        let arguments = vec!["unlock".into(), "--remove-all".into()];
+        self.run(repository, arguments, None, |_| LineUse::Kept).await?.into_output(repository).map(drop)
+    }
+
     async fn run(
         &self,
         repository: &Repository,

@@ -13,7 +13,7 @@ use super::signed_statement::HomeKey;
 use super::terms::Terms;
 use crate::recovery_kit::rotation::NewKeys;
 use parking_lot::{Mutex, MutexGuard, RwLock};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -49,6 +49,8 @@ pub(super) struct SpaceState {
     /// Keys that every view of the past contains although they arrived later: those of the friend's present kit.
     /// Without them a home whose kit was replaced could not read the past.
     pub past_keys: BTreeSet<Item>,
+    /// The vault's uptime when each lock was first seen, in ms.
+    pub locks_seen: BTreeMap<Item, u64>,
 }
 
 #[derive(Debug)]

@@ -20,6 +20,7 @@ pub(crate) mod request_path;
 mod response;
 mod server;
 mod signed_statement;
+mod stale_locks;
 mod statement_error;
 mod statements;
 mod terms;
@@ -225,14 +226,19 @@ impl Vault {
         }
     }
 
-    /// Carries out the deletions that are due; returns by friend the lists that are done, or the error. To be called
-    /// every few minutes; blocks on the disk.
+    /// Removes stale locks and carries out the deletions that are due; returns by friend the lists that are done, or
+    /// the error. To be called every few minutes; blocks on the disk.
     pub fn run_due_deletions(&self) -> Vec<(HomeName, io::Result<Vec<DeletionList>>)> {
         let spaces: Vec<_> = {
             let spaces = self.0.spaces.read();
             spaces.values().cloned().collect()
         };
         let uptime = self.uptime();
+        for space in &spaces {
+            if let Err(error) = space.remove_stale_locks(uptime) {
+                tracing::warn!(friend = %space.friend, %error, "can't remove stale locks");
+            }
+        }
         spaces.iter().map(|space| (space.friend.clone(), space.run_due_deletions(uptime))).collect()
     }
 

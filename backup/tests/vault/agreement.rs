@@ -129,3 +129,21 @@ async fn a_deletion_list_is_refused_if_anything_has_come_since_it_was_computed()
     assert_eq!(delete(&computed).await, 200);
     assert_eq!(delete(&computed).await, 200, "its answer may have been lost");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_lock_that_nobody_replaces_is_removed_whatever_the_clocks_show() {
+    let stage = VaultFixture::new().await;
+    stage.create().await;
+    let after_minutes = |minutes: u64| {
+        stage.uptime.fetch_add(minutes * 60_000, std::sync::atomic::Ordering::SeqCst);
+        stage.vault.run_due_deletions();
+    };
+    let dead = stage.save("locks", b"dead").await;
+    after_minutes(0);
+    let young = stage.save("locks", b"young").await;
+    stage.clock.fetch_add(365 * 24 * 3_600_000, std::sync::atomic::Ordering::SeqCst);
+    after_minutes(30);
+    assert_eq!(stage.get(&dead).await.status, 200);
+    after_minutes(6);
+    assert_eq!([stage.get(&dead).await.status, stage.get(&young).await.status], [404, 200]);
+}
