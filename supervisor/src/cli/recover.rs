@@ -21,7 +21,6 @@ use thermidor_backup::recovery_kit::{EnteredKit, Friend, Kit};
 use thermidor_backup::restic::{Repository, Restic, ResticError, ResticSettings, Restore, Snapshot};
 use thermidor_backup::transport::{ConnectError, DialError};
 use thermidor_backup::vault::{Folder, VaultClient};
-use thermidor_model::backup::HOME_EVERY_MS;
 use thermidor_model::friends::ADDRESSES_MAX;
 use thermidor_model::name::{HomeName, UnixMs};
 use thermidor_model::spec::VolumeDriver;
@@ -287,12 +286,8 @@ impl ExportSearch<'_> {
                     continue;
                 }
             };
-            let made = u64::try_from(offer.snapshot.time.as_millisecond()).unwrap_or_default();
-            // A friend's clock that is behind must not make an old backup look new.
-            let age = answers.now.max(unix_ms()).saturating_sub(made);
-            // While all its friends are reachable a home has a newer backup than this. With --as-of the user chose the
-            // time.
-            if age > HOME_EVERY_MS && self.as_of.is_none() {
+            // However young this one looks, another friend may have a newer one. With --as-of the user chose the time.
+            if self.as_of.is_none() {
                 let others = answers.others(&home.state);
                 if !others.is_empty() {
                     answers.offers.push(offer);
@@ -300,7 +295,7 @@ impl ExportSearch<'_> {
                     continue;
                 }
                 if !self.accept_older && !answers.troubles.is_empty() {
-                    return Err(too_old(&offer, age, &answers.troubles));
+                    return Err(maybe_older(&offer, answers.now, &answers.troubles));
                 }
             }
             return Ok((with_ways(home, &answers.met), offer.vault, answers.now));
@@ -442,9 +437,10 @@ impl ExportSearch<'_> {
     }
 }
 
-/// An old export is not used without asking: it would bring back old accounts, passwords, friends and backup records,
+/// An older export is not used without asking: it would bring back old accounts, passwords, friends and backup records,
 /// and later backups would contain them too.
-fn too_old(offer: &ExportOffer, age: UnixMs, troubles: &[String]) -> CommandError {
+fn maybe_older(offer: &ExportOffer, now: UnixMs, troubles: &[String]) -> CommandError {
+    let age = now.saturating_sub(u64::try_from(offer.snapshot.time.as_millisecond()).unwrap_or_default());
     let (vault, time, hours) =
         (&offer.vault, offer.snapshot.time.strftime("%Y-%m-%d %H:%M UTC"), age / 3_600_000);
     let age = if hours < 48 { format!("{hours} hours") } else { format!("{} days", hours / 24) };

@@ -58,14 +58,13 @@ fn every_message_of_a_finished_backup_survives_a_fire_during_an_upload() -> Resu
     let backed_up = back_up(&homes)?;
     burn_during_an_upload(&homes)?;
 
-    // By this clock the backup of the home itself is months old, so `recover` asks before it goes on without a friend.
-    recover(&mut homes, "ahead", MONTHS_S, &words, &["--accept-older"])?;
+    recover(&mut homes, "ahead", MONTHS_S, &words)?;
     wait_for_the_friend(&homes, &backed_up)?;
     // No friend has confirmed this machine, so it has stored nothing.
     homes.home.lab.radiator("ahead")?.power_off()?;
 
     homes.radiator(AWAY)?.power_off()?;
-    recover(&mut homes, "behind", -MONTHS_S, &words, &[])?;
+    recover(&mut homes, "behind", -MONTHS_S, &words)?;
     wait_for_the_friend(&homes, &backed_up)?;
     back_up_again(&homes)
 }
@@ -99,8 +98,6 @@ fn stored(homes: &FriendHomes, kind: &str) -> Result<BTreeSet<PathBuf>> {
 fn burn_during_an_upload(homes: &FriendHomes) -> Result<()> {
     homes.radiator(AWAY)?.power_off()?;
     homes.home.apply(&format!("{}{SLOW_LINE}", maison_yaml()))?;
-    // Only from this backup can the recovered home know that the other friend has a newer one of mail.
-    homes.run_ok(&["backup", "run", "home-itself", "--to", REACHED])?;
     Inbox::receive(homes, "unfinished", LARGE_MESSAGES, LARGE_BYTES)?;
 
     let snapshots = stored(homes, "snapshots")?;
@@ -121,7 +118,7 @@ fn burn_during_an_upload(homes: &FriendHomes) -> Result<()> {
 }
 
 /// Recovers the home on a new machine, on which commands are run from then on.
-fn recover(homes: &mut FriendHomes, machine: &str, ahead_s: i64, words: &str, more: &[&str]) -> Result<()> {
+fn recover(homes: &mut FriendHomes, machine: &str, ahead_s: i64, words: &str) -> Result<()> {
     let friend = homes.radiator(REACHED)?.address().to_string();
     let home = &mut homes.home;
     let bare = home.lab.add(machine)?;
@@ -136,7 +133,10 @@ fn recover(homes: &mut FriendHomes, machine: &str, ahead_s: i64, words: &str, mo
     let listen = home.listener(machine)?;
     let args =
         ["recover", "--kit", &paper, "--friend", &friend, "--radiator", MAISON[0], "--listen", &listen];
-    home.run_on(machine, &[&args[..], &["--others-are-unplugged"], more].concat())?;
+    let args = [&args[..], &["--others-are-unplugged"]].concat();
+    let asked = home.run_on(machine, &args).err().context("the friend that is away was passed over")?;
+    ensure!(format!("{asked:#}").contains("--accept-older"), "{asked:#}");
+    home.run_on(machine, &[&args[..], &["--accept-older"]].concat())?;
     home.start_units(machine, true)?;
     home.switch_to(machine);
     Ok(())

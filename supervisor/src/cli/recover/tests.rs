@@ -171,7 +171,7 @@ async fn the_build_contexts_of_an_export_come_back_as_files() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_newest_is_taken_whoever_has_it_and_one_that_is_away_is_no_hindrance() {
+async fn the_newest_is_taken_whoever_has_it_but_not_without_a_word_while_a_friend_is_away() {
     let stage = RecoverFixture::new();
     let (alice, carol) =
         (Friend::new("alice", &stage.kit, 3).await, Friend::new("carol", &stage.kit, 3).await);
@@ -181,7 +181,9 @@ async fn the_newest_is_taken_whoever_has_it_and_one_that_is_away_is_no_hindrance
     tokio::time::sleep(Duration::from_millis(1100)).await;
     stage.keep(&carol, |home| home.state.generation = 5).await;
     let (paths, data) = stage.bare_machine();
-    let said = recover(&paths, stage.wanted(&[&away, &alice, &carol])).await.unwrap();
+    let wanted = || stage.wanted(&[&away, &alice, &carol]);
+    blame(recover(&paths, wanted()).await, &["at carol", &away.address, "--accept-older"]);
+    let said = recover(&paths, RecoverGoal { accept_older: true, ..wanted() }).await.unwrap();
     assert!(said.contains("recovered from carol"), "{said}");
     assert_eq!(generation_of(&data), 6);
 }
@@ -292,14 +294,15 @@ fn a_home_knows_where_its_friends_were_met() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_export_that_can_not_be_read_is_passed_over() {
+async fn an_export_that_can_not_be_read_is_passed_over_at_a_persons_word() {
     let stage = RecoverFixture::new();
     let alice = Friend::new("alice", &stage.kit, 3).await;
     stage.keep(&alice, |_| {}).await;
     tokio::time::sleep(Duration::from_millis(1100)).await;
     keep(stage.dir.path(), &stage.kit, &alice, &stage.home, &Kit::generate().unwrap()).await;
     let (paths, data) = stage.bare_machine();
-    recover(&paths, stage.wanted(&[&alice])).await.unwrap();
+    blame(recover(&paths, stage.wanted(&[&alice])).await, &["can't be used", "--accept-older"]);
+    recover(&paths, RecoverGoal { accept_older: true, ..stage.wanted(&[&alice]) }).await.unwrap();
     assert_eq!(generation_of(&data), 4);
 }
 

@@ -315,15 +315,13 @@ struct FriendSnapshots<'a> {
 
 /// Backups that are newer than the best available one but cannot be restored now. Waiting does not bring back a backup
 /// that a vault no longer shows, so it counts only if it is much newer. A home that was lost at `before` may know no
-/// more than its export, which may be old: a friend that does not answer may have a newer backup, unless the best one
-/// is from the last day.
+/// more than its export, which is older than its last backups: any friend that does not answer may have a newer one.
 fn newer(
     seen: &[FriendSnapshots<'_>],
     best: Timestamp,
     best_order: Option<BackupOrder>,
     before: Option<Timestamp>,
 ) -> Vec<String> {
-    let is_old = before.is_some_and(|before| before.duration_since(best) > PASSED_OVER_MAX);
     let newer =
         seen.iter().filter_map(|FriendSnapshots { friend, made, order, is_meant, shown, shown_order }| {
             let made = made.filter(|made| {
@@ -331,7 +329,7 @@ fn newer(
             });
             let made = match (made, shown) {
                 (Some(made), _) => made,
-                (None, Err(why)) if is_old && *is_meant => {
+                (None, Err(why)) if before.is_some() && *is_meant => {
                     return Some(format!("{friend} may have a newer backup but is not available ({why})"));
                 }
                 (None, _) => return None,

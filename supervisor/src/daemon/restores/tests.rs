@@ -392,7 +392,7 @@ async fn a_recovered_service_takes_nothing_old_unasked_while_a_friend_may_have_n
     assert_eq!(staged(), None);
     fill(RestoreOptions { from: Some(carol.name.clone()), ..wish() }, 21).await.unwrap();
     assert_eq!(staged().as_deref(), Some("of three weeks ago"));
-    fill(wish(), 0).await.expect("what is of the same day needs no word");
+    fill(wish(), 0).await.expect_err("the mail of the last hours counts too");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -98,8 +98,8 @@ fn a_person_confirms_a_snapshot_older_than_the_newest_known_one() {
     }
     // A recovered home knows only what its export contains.
     let away = |is_meant, before| said_of(None, Err("it is away"), is_meant, Some(before));
-    assert_eq!(away(true, "2026-11-26T09:00:00Z"), "", "nothing can be newer by more than a day");
     let words = "alpes may have a newer backup but is not available (it is away)";
+    assert_eq!(away(true, "2026-11-25T12:00:00Z"), words);
     assert_eq!(away(true, "2026-12-16T10:00:00Z"), words);
     assert_eq!(away(false, "2026-12-16T10:00:00Z"), "", "the service was never to go there");
     assert_eq!(said_of(newest, Err("it is away"), false, Some("2026-11-30T10:00:00Z")), "", "made since");
