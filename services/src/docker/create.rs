@@ -11,6 +11,7 @@ use bollard::models::{
 };
 use bollard::query_parameters::{CreateContainerOptionsBuilder, RenameContainerOptionsBuilder};
 use std::collections::HashMap;
+use thermidor_host::memory_cgroup;
 use thermidor_model::ServiceName;
 use thermidor_model::telemetry::Readiness;
 
@@ -178,7 +179,7 @@ pub(super) fn body(
         cap_drop: Some(vec!["ALL".into()]),
         cap_add: Some(plan.capabilities.clone()),
         pids_limit: Some(plan.pids_max),
-        memory,
+        memory: memory.or_else(|| default_memory_limit(plan)),
         memory_swap: memory,
         // When the radiator's memory is used up, the largest process in a container goes before the daemon and the engine.
         oom_score_adj: Some(500),
@@ -211,6 +212,16 @@ pub(super) fn body(
         host_config: Some(host_config),
         ..Default::default()
     })
+}
+
+/// Three quarters of the machine's memory, so that one service leaves some to the others. Services of earlier versions get
+/// it together with their own network.
+fn default_memory_limit(plan: &ContainerSpec) -> Option<i64> {
+    if plan.reach.is_default_bridge() || memory_cgroup::why_unavailable().is_some() {
+        return None;
+    }
+    let machine = rustix::system::sysinfo();
+    Some(i64::try_from(machine.totalram).ok()? * i64::from(machine.mem_unit) / 4 * 3)
 }
 
 fn mount(bind: &BindMount) -> Result<Mount, EngineError> {

@@ -61,6 +61,10 @@ fn a_container_reaches_only_what_is_declared() -> Result<()> {
     let unpublished = format!("{}:7000", shop.trim());
     wait("shop to listen", || salon.on_network(|| TcpStream::connect(&unpublished).is_ok()).unwrap())?;
 
+    let number = |args: &[&str]| -> Result<u64> { Ok(salon.run("docker", args)?.trim().parse()?) };
+    let limit = number(&["inspect", "--format", "{{.HostConfig.Memory}}", "thermidor.maison.shop"])?;
+    assert_eq!(limit, number(&["info", "--format", "{{.MemTotal}}"])? / 4 * 3, "it leaves memory to others");
+
     let published = [salon.address(), bureau.address()].map(|ip| format!("{ip}:7001"));
     for open in published.into_iter().chain([format!("{PUBLIC}:9000"), format!("{client}:53")]) {
         wait(&format!("{open} to be open"), || connect(salon, &open) == "open")?;
