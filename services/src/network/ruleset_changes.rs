@@ -18,6 +18,8 @@ impl RulesetChanges {
         let flags = SocketFlags::CLOEXEC | SocketFlags::NONBLOCK;
         let socket = socket_with(AddressFamily::NETLINK, SocketType::RAW, flags, Some(NETFILTER))?;
         bind(&socket, &SocketAddrNetlink::new(0, NFTABLES_GROUP))?;
+        // The function is deprecated because of types that do not own their descriptor.
+        #[allow(deprecated)]
         AsyncFd::new(socket).map(Self)
     }
 
