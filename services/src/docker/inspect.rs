@@ -3,16 +3,20 @@
 
 use super::{Engine, EngineError, LABEL_HOME, LABEL_INHERITS, LABEL_INIT, LABEL_SERVICE, OwnVolume};
 use serde::Deserialize;
-use serde::de::DeserializeOwned;
+use serde::de::{DeserializeOwned, IgnoredAny};
 use std::collections::HashMap;
 use std::fmt::Write;
 use std::io;
+use std::time::Duration;
 use thermidor_model::ServiceName;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::UnixStream;
 
 /// Longest answer that is read, bytes.
 const ANSWER_MAX: u64 = 16 << 20;
+
+/// What follows the path of a request. HTTP 1.0, because its answers come in one piece and end with the connection.
+const HTTP: &str = "HTTP/1.0\r\nHost: engine\r\n";
 
 /// A container as the engine describes it.
 #[derive(Debug, Clone, Default, Deserialize)]
@@ -211,8 +215,31 @@ impl Engine {
     pub(super) async fn get<T: DeserializeOwned>(&self, what: &str, path: &str) -> Result<T, EngineError> {
         let version = self.client().await?.client_version();
         let path = format!("/v{}.{}{path}", version.major_version, version.minor_version);
-        let limit = self.config.limits.ask;
-        let asked = tokio::time::timeout(limit, http_get(&self.config.socket, &path)).await;
+        self.request(what, self.config.limits.ask, &format!("GET {path} {HTTP}\r\n")).await
+    }
+
+    /// Sends JSON to a path that begins with the version of its API.
+    pub(super) async fn post(
+        &self,
+        what: &str,
+        path: &str,
+        body: &serde_json::Value,
+    ) -> Result<(), EngineError> {
+        let body = body.to_string();
+        let length = body.len();
+        let request = format!(
+            "POST {path} {HTTP}Content-Type: application/json\r\nContent-Length: {length}\r\n\r\n{body}"
+        );
+        self.request::<IgnoredAny>(what, self.config.limits.act, &request).await.map(drop)
+    }
+
+    async fn request<T: DeserializeOwned>(
+        &self,
+        what: &str,
+        limit: Duration,
+        request: &str,
+    ) -> Result<T, EngineError> {
+        let asked = tokio::time::timeout(limit, exchange(&self.config.socket, request)).await;
         let slow = |_| EngineError::Slow { what: what.to_owned(), limit };
         let gone = |e: io::Error| EngineError::Gone { what: what.to_owned(), why: e.to_string() };
         let answer = asked.map_err(slow)?.map_err(gone).and_then(|answer| read(what, &answer));
@@ -220,10 +247,10 @@ impl Engine {
     }
 }
 
-/// Sends a GET and reads the whole answer. HTTP 1.0, because its answers come in one piece and end with the connection.
-async fn http_get(socket: &std::path::Path, path: &str) -> io::Result<Vec<u8>> {
+/// Sends a request and reads the whole answer.
+async fn exchange(socket: &std::path::Path, request: &str) -> io::Result<Vec<u8>> {
     let mut stream = UnixStream::connect(socket).await?;
-    stream.write_all(format!("GET {path} HTTP/1.0\r\nHost: engine\r\n\r\n").as_bytes()).await?;
+    stream.write_all(request.as_bytes()).await?;
     let mut answer = Vec::new();
     stream.take(ANSWER_MAX).read_to_end(&mut answer).await?;
     if answer.is_empty() {

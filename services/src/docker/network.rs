@@ -7,11 +7,13 @@ use crate::network::{Subnet, bridge_name, free_subnet, kernel_routes};
 use bollard::models::{Ipam, IpamConfig, NetworkCreateRequest};
 use serde::Deserialize;
 use serde::de::IgnoredAny;
+use serde_json::{Value, json};
 use std::collections::{BTreeSet, HashMap};
 use thermidor_model::ServiceName;
 
-/// Podman takes this option too.
 const OPTION_BRIDGE_NAME: &str = "com.docker.network.bridge.name";
+
+const PODMANS_CREATE: &str = "/v4.0.0/libpod/networks/create";
 
 const LIST_TRIES: u32 = 3;
 
@@ -47,6 +49,46 @@ impl ListedNetwork {
     }
 }
 
+struct NewNetwork {
+    name: String,
+    bridge: String,
+    subnet: Subnet,
+    labels: HashMap<String, String>,
+}
+
+impl NewNetwork {
+    fn for_docker(&self) -> NetworkCreateRequest {
+        let addresses = IpamConfig {
+            subnet: Some(self.subnet.to_string()),
+            gateway: Some(self.subnet.gateway().to_string()),
+            ..Default::default()
+        };
+        NetworkCreateRequest {
+            name: self.name.clone(),
+            driver: Some("bridge".into()),
+            ipam: Some(Ipam { config: Some(vec![addresses]), ..Default::default() }),
+            enable_ipv6: Some(false),
+            options: Some(HashMap::from([(OPTION_BRIDGE_NAME.to_owned(), self.bridge.clone())])),
+            labels: Some(self.labels.clone()),
+            ..Default::default()
+        }
+    }
+
+    /// Through Docker's API, Podman puts a name server on port 53 of the bridge. A firewall of the radiator may block
+    /// that port, and another program may have it.
+    fn for_podman(&self) -> Value {
+        json!({
+            "name": self.name,
+            "driver": "bridge",
+            "network_interface": self.bridge,
+            "subnets": [{ "subnet": self.subnet.to_string(), "gateway": self.subnet.gateway().to_string() }],
+            "dns_enabled": false,
+            "options": { "isolate": "true" },
+            "labels": self.labels,
+        })
+    }
+}
+
 impl Engine {
     /// The name of the interface of a service's network.
     pub fn bridge(&self, service: &ServiceName) -> String {
@@ -61,9 +103,15 @@ impl Engine {
         if let Some(at) = all.iter().position(|network| network.name == name) {
             return Ok(all.swap_remove(at));
         }
-        let request = self.network_request(service, &all)?;
+        let wanted = self.new_network(service, &all)?;
         let (client, what) = (self.client().await?, format!("create the network of {service}"));
-        let created = self.call(&what, self.config.limits.act, client.create_network(request)).await;
+        let created = if self.is_podman().await? {
+            self.post(&what, PODMANS_CREATE, &wanted.for_podman()).await
+        } else {
+            self.call(&what, self.config.limits.act, client.create_network(wanted.for_docker()))
+                .await
+                .map(drop)
+        };
         // The list decides: an earlier request that took too long may have created it.
         match self.networks().await?.into_iter().find(|network| network.name == name) {
             Some(network) => Ok(network),
@@ -73,11 +121,16 @@ impl Engine {
         }
     }
 
-    fn network_request(
+    async fn is_podman(&self) -> Result<bool, EngineError> {
+        let version: Value = self.get("ask for the engine's version", "/version").await?;
+        Ok(version["Components"].as_array().into_iter().flatten().any(|part| part["Name"] == "Podman Engine"))
+    }
+
+    fn new_network(
         &self,
         service: &ServiceName,
         others: &[ListedNetwork],
-    ) -> Result<NetworkCreateRequest, EngineError> {
+    ) -> Result<NewNetwork, EngineError> {
         let routes = kernel_routes()
             .map_err(|source| EngineError::Files { what: "can't read the table of routes".into(), source })?;
         // Podman's networks have a route only while a container runs.
@@ -87,23 +140,11 @@ impl Engine {
         let bridge = self.bridge(service);
         let subnet = free_subnet(&bridge, &used)
             .ok_or_else(|| EngineError::NoSubnet { service: service.to_string() })?;
-        let addresses = IpamConfig {
-            subnet: Some(subnet.to_string()),
-            gateway: Some(subnet.gateway().to_string()),
-            ..Default::default()
-        };
-        Ok(NetworkCreateRequest {
-            name: self.container(service),
-            driver: Some("bridge".into()),
-            ipam: Some(Ipam { config: Some(vec![addresses]), ..Default::default() }),
-            enable_ipv6: Some(false),
-            options: Some(HashMap::from([(OPTION_BRIDGE_NAME.to_owned(), bridge)])),
-            labels: Some(HashMap::from([
-                (LABEL_HOME.to_owned(), self.config.home.clone()),
-                (LABEL_SERVICE.to_owned(), service.to_string()),
-            ])),
-            ..Default::default()
-        })
+        let labels = HashMap::from([
+            (LABEL_HOME.to_owned(), self.config.home.clone()),
+            (LABEL_SERVICE.to_owned(), service.to_string()),
+        ]);
+        Ok(NewNetwork { name: self.container(service), bridge, subnet, labels })
     }
 
     /// Has a container created again if its network is gone: `docker network prune` removes those of standbys, and the
@@ -144,5 +185,20 @@ impl Engine {
             }
         }
         list().await
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn podman_is_asked_for_a_network_without_a_name_server() {
+        let subnet = Subnet::new([172, 16, 240, 8], 29);
+        let network =
+            NewNetwork { name: "mail".into(), bridge: "br-thm1".into(), subnet, labels: HashMap::new() };
+        let request = network.for_podman();
+        assert_eq!(request["dns_enabled"], false);
+        assert_eq!(request["subnets"], json!([{ "subnet": "172.16.240.8/29", "gateway": "172.16.240.9" }]));
     }
 }
