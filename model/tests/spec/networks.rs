@@ -64,9 +64,22 @@ fn an_upgraded_home_keeps_its_shared_network_until_a_plan_says_otherwise() {
     assert_eq!(
         plan.changes[1].to_string(),
         "~ services.notes: shared network -> its own  (the service restarts, and then reaches only the internet and \
-         published ports; `lan: true` keeps the LAN open)"
+         published ports; `lan: true` keeps the LAN open. Without `mem_limit` it gets at most three quarters of a \
+         radiator's memory)"
     );
     assert!(plan.needs_consent() && has_own_network(&state));
+}
+
+#[test]
+fn a_service_that_loses_the_lan_under_a_new_name_is_listed_too() {
+    let text = HOME.replace("image: notes", "image: notes, mem_limit: 1g, volumes: [\"data:/data\"]")
+        + "volumes: { data: }\n";
+    let mut state = State { feature_level: 5, ..joined(1) };
+    apply(&mut state, &text);
+    state.feature_level = 6;
+    let plan = apply(&mut state, &text.replace("  notes:", "  wiki:")).to_string();
+    assert!(plan.contains("services.wiki: shared network -> its own"), "{plan}");
+    assert!(!plan.contains("three quarters"), "{plan}");
 }
 
 #[test]

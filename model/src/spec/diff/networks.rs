@@ -17,8 +17,10 @@ impl HomeSpec {
             return;
         }
         let changes = !plan.changes.is_empty();
+        let renamed = state.renamed(self);
         for (name, service) in &mut self.services {
-            let was = state.spec().and_then(|old| old.services.get(name));
+            let former = renamed.iter().find(|(_, heir)| *heir == name).map_or(name, |(former, _)| former);
+            let was = state.spec().and_then(|old| old.services.get(former));
             let is_shared = was.is_some_and(|was| !was.own_network);
             service.own_network = changes || !is_shared;
             if is_shared && changes {
@@ -26,7 +28,11 @@ impl HomeSpec {
                     true => "other services only at their published ports",
                     false => "only the internet and published ports; `lan: true` keeps the LAN open",
                 };
-                let consequence = format!("{RESTARTS}, and then reaches {loss}");
+                let memory = match service.memory_max_bytes {
+                    Some(_) => "",
+                    None => ". Without `mem_limit` it gets at most three quarters of a radiator's memory",
+                };
+                let consequence = format!("{RESTARTS}, and then reaches {loss}{memory}");
                 plan.lose(format!("services.{name}"), "shared network", "its own", consequence);
             }
         }
