@@ -44,6 +44,10 @@ impl Engine {
                 return Ok(Readiness::Ready);
             }
             self.ensure_image(&plan.image).await?;
+            // Before the present container goes: without a network there would be no next one.
+            if found.is_some() && !plan.reach.is_default_bridge() {
+                self.ensure_network(&plan.service).await?;
+            }
             if found.as_ref().is_some_and(|found| found.running) {
                 return Ok(Readiness::Preparing(
                     "a container with older settings still runs: the new one is created once it has stopped"
