@@ -13,6 +13,9 @@ use std::net::SocketAddr;
 /// know a number only by its owner's key, so a number above all of theirs lets them learn that the home was recovered.
 const NUMBERS_APART: NodeId = 1000;
 
+/// Numbers left out for restores that began after the export. Backups and the journals in shared folders name them.
+const RESTORES_APART: u64 = 1000;
+
 /// From this feature level on, a backup corrects the time of a loss that lies in the future.
 const LOSS_IS_REDATED: u32 = 4;
 
@@ -139,6 +142,7 @@ impl State {
     /// Makes every service that had volumes kept in the home wait for its restore, if it was backed up.
     fn hold_until_restored(&mut self, at: UnixMs) {
         self.restores.clear();
+        self.restores_begun += RESTORES_APART;
         let begun_ms = self.backed_up_until(at);
         let own = |driver: &VolumeDriver| !matches!(driver, VolumeDriver::Shared { .. });
         let names: BTreeSet<_> =
@@ -174,6 +178,18 @@ mod tests {
     fn recoverer() -> Recoverer {
         let radiator = RadiatorName::new("neuf").unwrap();
         Recoverer { radiator, address: ([10, 0, 0, 99], 7470).into(), key: "k9".into() }
+    }
+
+    #[test]
+    fn a_recovered_home_does_not_repeat_the_number_of_a_restore_that_began_after_the_export() {
+        let export = serving_home(3, 2);
+        let mut lost = export.clone();
+        for _ in 0..20 {
+            let order = crate::restore::RestoreOrder::Begin { wish: RestoreOptions::default() };
+            done(&mut lost, Command::Restore { service: mail(), order });
+        }
+        let (_, recovered) = export.recovered(9_000_000, &recoverer());
+        assert!(recovered.restores_begun >= lost.restores[&mail()].number);
     }
 
     fn busy() -> State {
