@@ -1,6 +1,6 @@
 //! Deletes backups because a person has asked for it: the older ones of a subject, or all of them.
 
-use super::tidying::{Forget, UNFINISHED, is_unfinished};
+use super::tidying::{Forget, UNFINISHED, is_unfinished, last_before_generation};
 use super::{JobError, VaultJob, complete_record};
 use crate::restic::Snapshot;
 use crate::vault::{BlobKind, BlobName, Listing};
@@ -48,9 +48,11 @@ impl VaultJob<'_> {
             let made = u64::try_from(snapshot.time.as_millisecond()).unwrap_or_default();
             Some((BlobName::read(snapshot.id.as_str())?, made))
         };
-        let all: Vec<_> = all.iter().filter_map(named).collect();
         let is_complete = |name: &BlobName| head.as_ref().is_none_or(|head| head.snapshots().contains(name));
-        let going = older_snapshots(&all, is_complete, record.snapshot.as_deref(), time, lost_at);
+        let lost = lost_at.and_then(|_| last_before_generation(&all, self.generation, is_complete));
+        let all: Vec<_> = all.iter().filter_map(named).collect();
+        let mut going = older_snapshots(&all, is_complete, record.snapshot.as_deref(), time, lost_at);
+        going.retain(|name| Some(*name) != lost);
         if !going.is_empty() && self.prune(&going, record, now).await? {
             self.repack_with_new_room(record, now).await?;
         }

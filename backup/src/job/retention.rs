@@ -1,6 +1,6 @@
 //! Chooses the snapshots that have expired, and has them deleted.
 
-use super::tidying::{days, far_ahead_ms, is_unfinished};
+use super::tidying::{days, far_ahead_ms, is_unfinished, last_before_generation};
 use super::{JobError, VaultJob, complete_record};
 use crate::restic::{IgnoredSnapshots, ResticError, RetentionPolicy};
 use crate::vault::{BlobName, Head, VaultClient};
@@ -123,6 +123,14 @@ impl VaultJob<'_> {
         }
         // These never expire by their arrival: the wrong time may be the last one's.
         aside.stay.extend(misdated);
+        if keep.before.is_some()
+            && let Some(lost) =
+                last_before_generation(&all, self.generation, |name| signed.snapshots().contains(name))
+            && lost.to_string() != last.id.as_str()
+        {
+            aside.go.remove(&lost);
+            aside.stay.insert(lost);
+        }
         Ok(aside)
     }
 }

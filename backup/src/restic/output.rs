@@ -119,6 +119,16 @@ impl Snapshot {
         })
     }
 
+    /// Whether a home of this generation made it, or a later one.
+    pub fn is_of_generation(&self, generation: u64) -> bool {
+        self.order().is_some_and(|order| order.generation >= generation)
+    }
+
+    /// Whether it was made after a loss, which a home of this generation has dated by a clock that may have been ahead.
+    pub fn is_after_loss(&self, lost: Timestamp, generation: u64) -> bool {
+        self.time >= lost || self.is_of_generation(generation)
+    }
+
     /// The newer of two snapshots has the higher rank, also at different friends. Times decide only where orders do not,
     /// and one that is ahead of `now` loses.
     pub fn rank(&self, now: UnixMs) -> (Option<BackupOrder>, bool, Timestamp) {

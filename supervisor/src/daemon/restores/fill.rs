@@ -100,7 +100,7 @@ impl Restores {
         Ok(state
             .unrestored_since(service)
             .and_then(timestamp)
-            .is_some_and(|began| offer.snapshot.time >= began))
+            .is_some_and(|began| offer.snapshot.is_after_loss(began, state.generation)))
     }
 
     /// Checks that each volume has room for its files, and deletes what another restore has left in the others.

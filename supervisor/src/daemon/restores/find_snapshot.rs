@@ -188,10 +188,11 @@ impl Restores {
             Some(HomeLoss::Waits(at)) => (Some(at.max(end_of_generations_before(state, &snapshots))), None),
             Some(HomeLoss::Began(at)) => (Some(at), timestamp(at)),
         };
-        let since =
-            snapshots.iter().filter(|s| began.is_some_and(|began| s.time >= began)).cloned().collect();
+        let is_since = |s: &Snapshot| began.is_some_and(|began| s.is_after_loss(began, state.generation));
+        let since = snapshots.iter().filter(|s| is_since(s)).cloned().collect();
         let since = choose(since, None, None, partial, now);
-        let chosen = choose(snapshots, wish.snapshot.as_deref(), before, partial, now);
+        let wanted = snapshots.into_iter().filter(|s| wish.snapshot.is_some() || !is_since(s)).collect();
+        let chosen = choose(wanted, wish.snapshot.as_deref(), before, partial, now);
         let (snapshot, partial) = match (chosen, &wish.snapshot) {
             ((Some(snapshot), partial), _) => (snapshot, partial),
             ((None, _), None) if since.0.is_some() => {
@@ -209,7 +210,7 @@ impl Restores {
                 seconds(latest)
             ),
         };
-        let is_since = began.is_some_and(|began| snapshot.time >= began);
+        let is_since = is_since(&snapshot);
         let (vault, since) = (friend.clone(), since.0.filter(|_| !is_since));
         Ok(Some(SnapshotOffer {
             vault,

@@ -6,6 +6,7 @@ use crate::clock::unix_ms;
 use crate::testing::Friend;
 use thermidor_backup::restore::STAGING;
 use thermidor_model::backup::{BackupRecord, Subject};
+use thermidor_model::backup_order::BackupOrder;
 use thermidor_model::restore::RestoreOptions;
 use thermidor_model::testing::mail;
 
@@ -72,4 +73,22 @@ async fn a_restore_does_not_take_a_backup_that_was_made_while_it_waited() {
     home.order(from(&alice)).await;
     home.until_stage(Some(RestoreStage::Swapped)).await;
     assert_eq!(home.read("a").as_deref(), Some("intact"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_backup_of_the_recovered_home_does_not_pass_for_the_lost_data_if_the_loss_is_dated_too_late() {
+    let home = MailHome::new().await;
+    let alice = home.add_friend("alice").await;
+    home.put("a", "old");
+    let old = home.back_up_next(&alice, unix_ms() - 60_000).await;
+    let mut state = (*home.state()).clone();
+    state.generation += 1;
+    state.unrestored.insert(mail(), unix_ms() + 12 * 3_600_000);
+    home.put("a", "new");
+    let order = BackupOrder { generation: state.generation, number: 1, restore: 0 };
+    let new = home.back_up_in_order(&alice, unix_ms(), Some(order)).await;
+    let restore = Restore::new(1, RestoreOptions::default(), false, unix_ms());
+    let asked = home.restores.do_stage(&state, &mail(), &restore).await.unwrap_err().to_string();
+    assert!(asked.contains(&format!("--snapshot {old}` puts what it had before")), "{asked}");
+    assert!(asked.contains(&format!("--snapshot {}`", &new[..8])), "{asked}");
 }
