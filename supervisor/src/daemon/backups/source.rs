@@ -9,12 +9,14 @@ use crate::daemon::volumes::write_back;
 use anyhow::Context as _;
 use futures::future::join_all;
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 use thermidor_model::backup::{BackupMode, Subject};
 use thermidor_model::state::State;
 use thermidor_model::{ServiceName, SnapshotName, VolumeName};
 use thermidor_services::host_path::Folder;
 use thermidor_services::volume::control::VolumeControl;
+use tokio::sync::watch;
 
 /// Prefix of the snapshots that backups take: each backup removes those that no other one reads.
 const PREFIX: &str = "backup-";
@@ -183,6 +185,21 @@ impl BackupSource {
         None
     }
 
+    /// Waits until a restore begins to exchange the files of a folder that is read in place. `earlier` is the state in
+    /// which the backup began. Never ends for snapshots and copies.
+    pub async fn until_exchanged(
+        &self,
+        mut states: watch::Receiver<Arc<State>>,
+        earlier: &State,
+        service: &ServiceName,
+    ) {
+        let is_in_place = self.copies.is_none() && self.volumes.len() > self.snapshots.len();
+        if is_in_place && states.wait_for(|state| state.has_swapped_since(earlier, service)).await.is_ok() {
+            return;
+        }
+        std::future::pending().await
+    }
+
     /// Removes snapshots and copies. A snapshot that cannot be removed now is removed by the next backup.
     pub async fn release(self) {
         for (_, control) in &self.snapshots {
@@ -199,5 +216,30 @@ async fn remove(control: &VolumeControl, name: SnapshotName) {
     let unmounted = control.unmount_snapshot(name.clone()).await;
     if let Err(e) = control.remove_snapshot(name.clone()).await {
         tracing::warn!(snapshot = %name, ?unmounted, "can't remove the snapshot of a backup: {e}");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use futures::FutureExt as _;
+    use thermidor_model::restore::{Restore, RestoreStage};
+    use thermidor_model::testing::{box_volume, mail, serving_home};
+
+    #[tokio::test]
+    async fn a_folder_that_is_read_in_place_is_given_up_when_a_restore_exchanges_its_files() {
+        let earlier = serving_home(3, 2);
+        let ends = |source: &BackupSource, stage| {
+            let mut state = earlier.clone();
+            state.restores.insert(mail(), Restore { stage, ..Restore::new(1, Default::default(), false, 0) });
+            let (_sender, states) = watch::channel(Arc::new(state));
+            source.until_exchanged(states, &earlier, &mail()).now_or_never().is_some()
+        };
+        let mut source = BackupSource::empty(&BackupQueue::default()).unwrap();
+        source.volumes.push((box_volume(), "folder".into()));
+        assert!(!ends(&source, RestoreStage::Filling { held: false }));
+        assert!(ends(&source, RestoreStage::Swapping) && ends(&source, RestoreStage::Undoing));
+        source.copies = Some("copies".into());
+        assert!(!ends(&source, RestoreStage::Swapping));
     }
 }

@@ -352,7 +352,15 @@ impl JobContext<'_> {
             folder_name: work.folder.clone(),
             challenges: super::challenge_file(&backups.paths.data, &work.folder, friend),
         };
+        let exchanged = async {
+            let (Some(source), Subject::Service(service)) = (self.source, &work.subject) else {
+                return std::future::pending().await;
+            };
+            source.until_exchanged(backups.node.state(), state, service).await;
+            format!("a restore has exchanged the files of {service} while they were read")
+        };
         let mut record = tokio::select! {
+            why = exchanged => return failed(was, FailureEnds::ByItself, why),
             record = self.carried_out(work, &round, &connection, was) => record,
             // restic would retry for minutes, although that cannot help.
             why = connection.wait_for_refusal() => {
