@@ -11,6 +11,7 @@ use crate::context_files::ContextFiles;
 use crate::daemon::friends::vault_connection::{KitConnector, VaultConnection};
 use crate::paths::Paths;
 use clap::Args;
+use std::cell::Cell;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{IsTerminal, Read};
@@ -113,7 +114,13 @@ struct RecoverGoal {
 /// Finds the home's export at a friend and recreates the home here. Returns the report for the user.
 async fn recover(paths: &Paths, wanted: RecoverGoal) -> Result<String, CommandError> {
     let RecoverGoal { kit, friends, listed, as_of, accept_older, radiator, listen } = wanted;
-    let desk = ExportSearch { dir: paths.data.join("recover"), kit: &kit, as_of, accept_older };
+    let desk = ExportSearch {
+        dir: paths.data.join("recover"),
+        kit: &kit,
+        as_of,
+        accept_older,
+        last_generation: Cell::new(0),
+    };
     let found = desk.find(&friends, &listed).await;
     // The folder holds the home's state unencrypted.
     let cleaned = std::fs::remove_dir_all(&desk.dir);
@@ -129,6 +136,8 @@ async fn recover(paths: &Paths, wanted: RecoverGoal) -> Result<String, CommandEr
             "warning: this machine's clock is more than a day ahead of the friends', so theirs was used: check it"
         );
     }
+    // An export from before an earlier recovery must not found that generation a second time.
+    found.state.generation = found.state.generation.max(desk.last_generation.get());
     move_contexts_to_files(paths, &mut found.state);
     let options = RecoverOptions {
         data: paths.data.clone(),
@@ -197,6 +206,8 @@ struct ExportSearch<'a> {
     kit: &'a Kit,
     as_of: Option<u64>,
     accept_older: bool,
+    /// The highest generation that has made one of the snapshots seen so far.
+    last_generation: Cell<u64>,
 }
 
 #[derive(Default)]
@@ -397,6 +408,8 @@ impl ExportSearch<'_> {
             Err(ResticError::Missing) => Vec::new(),
             snapshots => snapshots.map_err(|e| connection.last_error().unwrap_or_else(|| e.to_string()))?,
         };
+        let generations = snapshots.iter().filter_map(Snapshot::order).map(|order| order.generation);
+        self.last_generation.set(generations.fold(self.last_generation.get(), u64::max));
         let is_wanted = |snapshot: &Snapshot| {
             view.is_some()
                 || self.as_of.is_none_or(|end| i128::from(snapshot.time.as_second()) <= i128::from(end))

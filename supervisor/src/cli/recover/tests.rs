@@ -412,3 +412,16 @@ async fn an_export_of_last_month_is_found_by_its_date_although_the_vault_has_no_
     recover(&paths, RecoverGoal { as_of, ..stage.wanted(&[&alice]) }).await.unwrap();
     assert_eq!(generation_of(&data), 4);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_export_from_before_an_earlier_recovery_founds_a_generation_after_that_one() {
+    let mut stage = RecoverFixture::new();
+    let alice = Friend::new("alice", &stage.kit, 3).await;
+    stage.home.state.backups.insert(Subject::HomeItself, Default::default());
+    stage.kept(40, &alice, |_| {}).await;
+    stage.keep(&alice, |home| home.state.generation = 4).await;
+    let (paths, data) = stage.bare_machine();
+    let as_of = Some(unix_ms() / 1000 - 30 * 86_400);
+    recover(&paths, RecoverGoal { as_of, ..stage.wanted(&[&alice]) }).await.unwrap();
+    assert_eq!(generation_of(&data), 5);
+}
