@@ -1,6 +1,7 @@
 //! The backups from which a service can be restored, as commands show them.
 
 use serde::{Deserialize, Serialize};
+use thermidor_model::backup_order::BackupOrder;
 use thermidor_model::name::UnixMs;
 use thermidor_model::restore::RestoreSource;
 
@@ -38,4 +39,7 @@ pub struct StoredBackupLine {
     pub bytes: Option<u64>,
     /// How many more files it has than the one before it at this friend.
     pub files_change: Option<i64>,
+    /// Its place among the backups at all friends; `None`: an earlier version made it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub order: Option<BackupOrder>,
 }

@@ -110,15 +110,16 @@ impl Restores {
             false => offer.since.as_ref(),
         });
         let since = since.max_by_key(|snapshot| snapshot.rank(now)).cloned();
-        let best = offers.into_iter().max_by_key(|offer| (!offer.is_since, offer.snapshot.rank(now)));
+        let is_announced = |snapshot: &Snapshot| is_announced(state, service, wish, purpose, snapshot);
+        let best = offers
+            .into_iter()
+            .max_by_key(|offer| (is_announced(&offer.snapshot), !offer.is_since, offer.snapshot.rank(now)));
         let Some(mut best) = best else { return Err(nothing(service, wish, lost, &seen)) };
         let absent =
             seen.iter().filter(|seen| seen.is_meant && seen.shown.is_err() && wish.snapshot.is_none());
         best.absent = absent.map(|seen| seen.friend.clone()).collect();
         // A restore that goes on is not held up by a friend that has got a backup since, and then went away.
-        let chosen = state.fetching_restore_of(service, wish).and_then(|restore| restore.source.as_ref());
-        let goes_on = purpose == ReadPurpose::Home
-            && chosen.is_some_and(|source| source.snapshot == short_id(&best.snapshot));
+        let goes_on = is_announced(&best.snapshot);
         // Somebody who names a snapshot knows which one is wanted.
         if wish.is_open() && !goes_on {
             let before = match lost {
@@ -179,6 +180,12 @@ impl Restores {
                 .snapshots
                 .retain(|s| s.order().is_none_or(|order| order.restore != restore.first_number()));
         }
+        // So may be an upload that began before, and has ended since the restore has named its backup.
+        if let Some(at) =
+            backups.snapshots.iter().position(|s| is_announced(state, service, wish, purpose, s))
+        {
+            backups.snapshots.truncate(at + 1);
+        }
         let (snapshots, partial, now) = (backups.snapshots.clone(), &backups.partial, backups.now);
         if snapshots.is_empty() {
             return Ok(None);
@@ -224,6 +231,18 @@ impl Restores {
             backups,
         }))
     }
+}
+
+/// Whether the restore that is fetching these files has told a person that it takes this snapshot.
+fn is_announced(
+    state: &State,
+    service: &ServiceName,
+    wish: &RestoreOptions,
+    purpose: ReadPurpose,
+    snapshot: &Snapshot,
+) -> bool {
+    let source = state.fetching_restore_of(service, wish).and_then(|restore| restore.source.as_ref());
+    purpose == ReadPurpose::Home && source.is_some_and(|source| source.snapshot == short_id(snapshot))
 }
 
 /// A time after all snapshots of the home's earlier generations, whatever their clocks showed; 0 if there is none.

@@ -56,7 +56,7 @@ impl Restores {
                 .with_hint("`thermidor backup ls` shows the last backup at each friend without asking it"));
         }
         all.warnings.extend(failures);
-        all.items.sort_by_key(|line| line.made_ms);
+        all.items.sort_by_key(|line| (line.order, line.made_ms));
         Ok(all)
     }
 
@@ -93,6 +93,7 @@ impl Restores {
                 files,
                 bytes,
                 files_change: files.zip(before).map(|(now, before): (u64, u64)| now as i64 - before as i64),
+                order: snapshot.order(),
             });
             before = files;
         }

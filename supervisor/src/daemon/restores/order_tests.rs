@@ -7,7 +7,7 @@ use crate::testing::Friend;
 use thermidor_backup::restore::STAGING;
 use thermidor_model::backup::{BackupRecord, Subject};
 use thermidor_model::backup_order::BackupOrder;
-use thermidor_model::restore::RestoreOptions;
+use thermidor_model::restore::{RestoreOptions, RestoreSource};
 use thermidor_model::testing::mail;
 
 const YEAR_MS: u64 = 365 * 86_400_000;
@@ -51,6 +51,8 @@ async fn the_last_backup_of_all_friends_is_the_newest_whatever_the_clocks_showed
 
     let behind = home.back_up_next(&carol, unix_ms() - YEAR_MS).await;
     assert_eq!(home.newest().await, behind);
+    let listed = home.restores.history(&home.state(), &Subject::Service(mail())).await.unwrap();
+    assert!(listed.items[2].snapshot.starts_with(&behind), "{listed:?}");
     carol.task.abort();
     let restore = Restore::new(1, RestoreOptions::default(), false, unix_ms());
     let asked = home.restores.do_stage(&home.state(), &mail(), &restore).await.unwrap_err().to_string();
@@ -91,4 +93,23 @@ async fn a_backup_of_the_recovered_home_does_not_pass_for_the_lost_data_if_the_l
     let asked = home.restores.do_stage(&state, &mail(), &restore).await.unwrap_err().to_string();
     assert!(asked.contains(&format!("--snapshot {old}` puts what it had before")), "{asked}");
     assert!(asked.contains(&format!("--snapshot {}`", &new[..8])), "{asked}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restore_keeps_to_the_backup_that_it_has_named_although_an_earlier_upload_ends_meanwhile() {
+    let home = MailHome::new().await;
+    let (alice, carol) = (home.add_friend("alice").await, home.add_friend("carol").await);
+    home.put("a", "intact");
+    let snapshot = home.back_up_next(&alice, unix_ms()).await;
+    home.put("a", "spoilt");
+    for friend in [&alice, &carol] {
+        home.back_up_next(friend, unix_ms() + 2000).await;
+    }
+    let source = RestoreSource { friend: alice.name.clone(), snapshot, made_ms: 0, remarks: Vec::new() };
+    let restore =
+        Restore { source: Some(source), ..Restore::new(1, RestoreOptions::default(), false, unix_ms()) };
+    let mut state = (*home.state()).clone();
+    state.restores.insert(mail(), restore.clone());
+    home.restores.do_stage(&state, &mail(), &restore).await.unwrap();
+    assert_eq!(home.read(&format!("{STAGING}/volumes/box/a")).as_deref(), Some("intact"));
 }
