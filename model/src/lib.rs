@@ -15,6 +15,7 @@ pub mod heat;
 pub mod invariants;
 pub mod lease;
 pub mod name;
+mod next_backup_order;
 pub mod placement;
 pub mod reconcile;
 pub mod replication;
