@@ -172,7 +172,7 @@ pub fn difference(old: Option<&HomeSpec>, new: &HomeSpec, state: &State) -> Diff
     overrides(new, state, &mut out);
     out.refusals.extend(unknown_subpath(new, state));
     out.refusals.extend(super::radiator::unknown_to_a_member(new, state));
-    out.refusals.extend(networks::unknown_lan(new, state));
+    out.refusals.extend(unknown_lan(new, state));
     out.refusals.extend(hidden_files(old, new, state));
     out.refusals.extend(state.interrupted_restores(new));
     out.refusals.extend(state.services_without_complete_radiator(new));
@@ -374,7 +374,27 @@ fn source_text(service: &ServiceSpec) -> String {
     }
 }
 
+/// From this feature level on, every member knows `lan:` and the networks of services.
+const OWN_NETWORKS_FROM: u32 = 6;
+
 const RESTARTS: &str = "the service restarts";
+
+fn lan_field(name: &ServiceName, was: &ServiceSpec, now: &ServiceSpec, out: &mut Difference) {
+    let text = |service: &ServiceSpec| service.lan.map_or_else(String::new, |lan| lan.to_string());
+    let consequence = if was.reaches_lan() == now.reaches_lan() { "" } else { RESTARTS };
+    out.field(format!("services.{name}.lan"), text(was), text(now), consequence);
+}
+
+/// Why `lan:` can't be used yet, during an upgrade.
+fn unknown_lan(new: &HomeSpec, state: &State) -> Option<String> {
+    let (name, _) = new.services.iter().find(|(_, service)| service.lan.is_some())?;
+    (state.home.is_some() && state.feature_level < OWN_NETWORKS_FROM).then(|| {
+        format!(
+            "`services.{name}.lan`: a radiator with an older version does not know it: upgrade those that \
+             `thermidor status` names. Until then every service reaches the LAN"
+        )
+    })
+}
 
 fn service_fields(name: &ServiceName, was: &ServiceSpec, now: &ServiceSpec, out: &mut Difference) {
     let what = |key: &str| format!("services.{name}.{key}");
@@ -403,7 +423,7 @@ fn service_fields(name: &ServiceName, was: &ServiceSpec, now: &ServiceSpec, out:
     for ((key, from), (_, to)) in restarting(was).into_iter().zip(restarting(now)) {
         out.field(what(key), from, to, RESTARTS);
     }
-    networks::lan(name, was, now, out);
+    lan_field(name, was, now, out);
     set(what("ports"), &was.ports, &now.ports, port_text, "", out);
     let quiet = |s: &ServiceSpec| {
         [

@@ -1,13 +1,9 @@
 //! When services get networks of their own. Earlier versions had all on the engine's default bridge, with the LAN open,
 //! and an upgrade alone does not change that.
 
-use super::{Difference, RESTARTS};
-use crate::name::ServiceName;
-use crate::spec::{HomeSpec, ServiceSpec};
+use super::{Difference, OWN_NETWORKS_FROM, RESTARTS};
+use crate::spec::HomeSpec;
 use crate::state::State;
-
-/// From this feature level on, every member knows `lan:` and the networks of services.
-const OWN_NETWORKS_FROM: u32 = 6;
 
 impl HomeSpec {
     /// Gives every service its own network, and adds those that run without one to the plan. If the plan is empty they
@@ -37,21 +33,4 @@ impl HomeSpec {
             }
         }
     }
-}
-
-pub(super) fn lan(name: &ServiceName, was: &ServiceSpec, now: &ServiceSpec, out: &mut Difference) {
-    let text = |service: &ServiceSpec| service.lan.map_or_else(String::new, |lan| lan.to_string());
-    let consequence = if was.reaches_lan() == now.reaches_lan() { "" } else { RESTARTS };
-    out.field(format!("services.{name}.lan"), text(was), text(now), consequence);
-}
-
-/// Why `lan:` can't be used yet, during an upgrade.
-pub(super) fn unknown_lan(new: &HomeSpec, state: &State) -> Option<String> {
-    let (name, _) = new.services.iter().find(|(_, service)| service.lan.is_some())?;
-    (state.home.is_some() && state.feature_level < OWN_NETWORKS_FROM).then(|| {
-        format!(
-            "`services.{name}.lan`: a radiator with an older version does not know it: upgrade those that \
-             `thermidor status` names. Until then every service reaches the LAN"
-        )
-    })
 }
