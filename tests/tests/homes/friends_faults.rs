@@ -189,7 +189,7 @@ fn no_lock(homes: &FriendHomes) -> Result<()> {
 /// The current data stays unchanged until the backup has arrived completely, and nothing that has arrived is lost.
 fn cut_while_restoring(homes: &FriendHomes) -> Result<()> {
     homes.run_ok(&["backup", "run", NOTES, "--to", "alpes"])?;
-    homes.set_terms("alpes", "lend: 64m, down: 2m")?;
+    homes.set_terms("alpes", "lend: 64m, down: 1m")?;
     let backed_up = homes.checksums()?;
     homes.in_notes("echo changed > /data/1; rm /data/2; echo new > /data/new; sync")?;
     let now = homes.checksums()?;
