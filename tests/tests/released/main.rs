@@ -47,6 +47,11 @@ fn version_0317cea_opens_whole() {
     opens_whole("0317cea").unwrap();
 }
 
+#[test]
+fn version_7e5ce08_opens_whole() {
+    opens_whole("7e5ce08").unwrap();
+}
+
 /// The JSON output of a version, by command.
 type Answers = BTreeMap<String, Value>;
 
