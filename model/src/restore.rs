@@ -19,6 +19,8 @@ pub const RESTORES_END: u32 = 2;
 pub const RESTORES_NAME_SOURCE: u32 = 3;
 /// From this feature level on, a restore can finish without damaged files, and its source can have a remark.
 pub const RESTORES_ACCEPT_DAMAGE: u32 = 4;
+/// From this feature level on, each undo has an event of its own, which says which files are in use.
+pub const UNDO_NAMES_FILES: u32 = 6;
 
 /// What a person asked to restore.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -100,9 +102,9 @@ pub enum RestoreStage {
     Merging,
     /// The service is stopped while files are swapped.
     Swapping,
-    /// The service runs on the restored files; the replaced ones are kept until a person decides.
+    /// The service runs on one set of files, and the other is kept until a person decides: see [`Restore::is_undone`].
     Swapped,
-    /// The service is stopped while the replaced files are put back.
+    /// The service is stopped while the two sets change places.
     Undoing,
     /// Files that are no longer needed are deleted.
     Cleaning,
@@ -115,7 +117,7 @@ pub enum RestoreOrder {
     Begin { wish: RestoreOptions },
     /// `thermidor restore --undo`: puts the replaced files back, and keeps the restored ones instead.
     Undo,
-    /// `thermidor restore --keep`: deletes the replaced files.
+    /// `thermidor restore --keep`: deletes the files that are set aside.
     Keep,
     /// `thermidor restore --cancel`: gives up a restore that has changed nothing yet. A service that waited for it
     /// starts with empty volumes, and [`State::unrestored`] remembers that its earlier data is missing.
@@ -196,6 +198,34 @@ impl Restore {
         }
     }
 
+    /// Whether the earlier files are in use, or are being put back, and the restored ones are set aside.
+    pub fn is_undone(&self) -> bool {
+        !self.turn.is_multiple_of(2)
+    }
+
+    /// Which files are in use and which are set aside, and the commands that decide about them.
+    pub fn choice_text(&self, service: &ServiceName) -> String {
+        let (used, aside) = self.files_used_and_aside();
+        format!(
+            "{service} runs with {used}. Set aside are {aside}: `thermidor restore {service} --keep` deletes those for \
+             good, `--undo` swaps the two sets"
+        )
+    }
+
+    /// Names for the files that the service uses after the swap, and for those that `--keep` deletes.
+    pub fn files_used_and_aside(&self) -> (&'static str, &'static str) {
+        match self.is_undone() {
+            false => (
+                "the restored files",
+                "the files from before the restore, with everything newer than the backup",
+            ),
+            true => (
+                "the files from before the restore",
+                "the restored files, with everything that arrived while they were in use",
+            ),
+        }
+    }
+
     /// The number that marks the backups made since these files were first asked for.
     pub fn first_number(&self) -> u64 {
         self.replaces.unwrap_or(self.number)
@@ -224,7 +254,7 @@ impl State {
     pub(crate) fn restores_everything(&self, service: &ServiceName) -> bool {
         self.restores.get(service).is_some_and(|restore| {
             let brings_all = match &restore.wish.path {
-                None => !restore.stage.is_before_the_swap() && restore.turn.is_multiple_of(2),
+                None => !restore.stage.is_before_the_swap() && !restore.is_undone(),
                 Some(path) => {
                     restore.stage == RestoreStage::Cleaning && self.mailboxes(service).as_ref() == Some(path)
                 }
@@ -308,11 +338,15 @@ impl State {
 
     /// Why a restore keeps a service from running: its volumes are attached, but no container runs.
     pub fn blocked_by_restore(&self, service: &ServiceName) -> Option<&'static str> {
-        let stage = self.restores.get(service)?.stage;
-        match stage {
+        let restore = self.restores.get(service)?;
+        match restore.stage {
             RestoreStage::Filling { held: true } => Some("waits until its data is restored from a friend"),
-            RestoreStage::Swapping => Some("waits while restored files are swapped in"),
-            RestoreStage::Undoing => Some("waits while its earlier files are put back"),
+            RestoreStage::Undoing if restore.is_undone() => {
+                Some("waits while its earlier files are put back")
+            }
+            RestoreStage::Swapping | RestoreStage::Undoing => {
+                Some("waits while restored files are swapped in")
+            }
             _ => None,
         }
     }

@@ -166,16 +166,15 @@ impl State {
         let torn = |(name, volume): (&VolumeName, &Volume)| {
             let service = &volume.service;
             // A restore that has changed nothing yet is given up with its service.
-            let stage = self.restores.get(service)?.stage;
-            if stage == (RestoreStage::Filling { held: false }) {
+            let restore = self.restores.get(service)?;
+            if restore.stage == (RestoreStage::Filling { held: false }) {
                 return None;
             }
             let other = declared_service_of(spec, name).filter(|user| *user != service)?;
-            let first = match stage {
-                RestoreStage::Swapped => format!(
-                    "it still holds the files from before the last restore; run `thermidor restore {service} --keep` \
-                     to delete them, or `--undo` to put them back"
-                ),
+            let first = match restore.stage {
+                RestoreStage::Swapped => {
+                    format!("decide about the last restore first. {}", restore.choice_text(service))
+                }
                 _ => format!(
                     "it is being restored from backups of {service}; wait until `thermidor \
                      status` shows that this is done"

@@ -4,7 +4,9 @@ use super::{Applied, invalid, stale};
 use crate::backup_order::BACKUPS_ARE_ORDERED;
 use crate::command::Outcome;
 use crate::name::{ServiceName, UnixMs};
-use crate::restore::{Restore, RestoreOptions, RestoreOrder, RestoreStage, event_key, impossible_event_key};
+use crate::restore::{
+    Restore, RestoreOptions, RestoreOrder, RestoreStage, UNDO_NAMES_FILES, event_key, impossible_event_key,
+};
 use crate::state::{State, Weight};
 
 impl State {
@@ -46,13 +48,13 @@ impl State {
             return invalid(format!("{service} has no volume: there is nothing to restore"));
         }
         let known = self.restores.get(service).cloned();
-        let held = match known.as_ref().map(|r| r.stage) {
+        let held = match known.as_ref().map(|restore| (restore, restore.stage)) {
             None => false,
-            Some(RestoreStage::Filling { held }) => held,
-            Some(RestoreStage::Swapped) => {
+            Some((_, RestoreStage::Filling { held })) => held,
+            Some((restore, RestoreStage::Swapped)) => {
                 return invalid(format!(
-                    "the files that the last restore of {service} replaced are still kept: run \
-                     `thermidor restore {service} --undo` to put them back, or `--keep` to delete them"
+                    "decide about the last restore first. {}",
+                    restore.choice_text(service)
                 ));
             }
             Some(_) => {
@@ -151,6 +153,15 @@ impl State {
         else {
             return stale(format!("that restore of {service} is at another stage by now"));
         };
+        if stage == RestoreStage::Undoing && self.feature_level >= UNDO_NAMES_FILES {
+            restore.stage = RestoreStage::Swapped;
+            restore.trouble.clear();
+            // Under the restore's key it would not be mailed within the hour, and the last mail would name the wrong files.
+            let key = format!("{}/undo/{number}.{}", event_key(service), restore.turn);
+            let text = restore.choice_text(service);
+            self.record_event(at, Weight::Mail, &key, text);
+            return Ok(Outcome::Done);
+        }
         let merges = restore.wish.path.is_some();
         let source = restore.source.as_ref().filter(|_| stage != RestoreStage::Undoing);
         let remarks = source.iter().flat_map(|source| &source.remarks);
@@ -261,6 +272,35 @@ mod tests {
         assert_eq!(stage(&state), None);
         order(&mut state, RestoreOrder::Begin { wish: wish(None) });
         assert_eq!(state.restores[&mail()].number, 2);
+    }
+
+    #[test]
+    fn each_undo_says_which_files_are_in_use_and_which_would_be_deleted() {
+        let mut state = serving_home(3, 1);
+        state.feature_level = UNDO_NAMES_FILES;
+        order(&mut state, RestoreOrder::Begin { wish: wish(None) });
+        ended(&mut state, 1, false);
+        ended(&mut state, 1, true);
+        let mut keys = vec![state.events.back().unwrap().key.clone()];
+        for (waits, words) in [
+            (
+                "earlier files",
+                "runs with the files from before the restore. Set aside are the restored files",
+            ),
+            (
+                "restored files",
+                "runs with the restored files. Set aside are the files from before the restore",
+            ),
+        ] {
+            order(&mut state, RestoreOrder::Undo);
+            assert!(state.blocked_by_restore(&mail()).unwrap().contains(waits));
+            ended(&mut state, 1, true);
+            let event = state.events.back().unwrap().clone();
+            assert!(event.text.contains(words) && event.weight == Weight::Mail, "{event:?}");
+            assert!(!keys.contains(&event.key), "it would not be mailed");
+            keys.push(event.key);
+            refused(order(&mut state, RestoreOrder::Begin { wish: wish(None) }), words);
+        }
     }
 
     #[test]

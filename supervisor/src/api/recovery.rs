@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 use thermidor_model::State;
 use thermidor_model::friends::{Friend, KitAcceptance, KitSplit};
 use thermidor_model::name::{HomeName, UnixMs};
-use thermidor_model::restore::{RestoreSource, RestoreStage};
+use thermidor_model::restore::{Restore, RestoreSource, RestoreStage};
 
 /// The result of `kit print`. A secret.
 #[derive(Clone, Serialize, Deserialize)]
@@ -88,6 +88,9 @@ pub struct RestoreLine {
     pub held: bool,
     /// Whether the restore is done, and the user has to decide whether to keep or undo it.
     pub waits_for_a_person: bool,
+    /// Whether the files from before the restore are in use again, and the restored ones are set aside.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub undone: bool,
     /// Why it makes no progress; empty: it does.
     pub trouble: String,
     /// Whether no friend has ever had a backup of the service.
@@ -166,36 +169,40 @@ pub fn unconfirmed_kit_text(line: &UnconfirmedKitLine) -> String {
 }
 
 pub fn restore_lines(state: &State) -> Vec<RestoreLine> {
-    let line = |(service, restore): (&thermidor_model::ServiceName, &thermidor_model::restore::Restore)| {
-        RestoreLine {
-            service: service.to_string(),
-            from: restore.wish.from.as_ref().map(ToString::to_string),
-            begun_ms: restore.begun_ms,
-            state: words_of(restore.stage).into(),
-            held: restore.stage.holds(),
-            waits_for_a_person: restore.stage == RestoreStage::Swapped,
-            trouble: restore.trouble.clone(),
-            never_kept: restore.never_kept,
-            brings: matches!(restore.stage, RestoreStage::Filling { .. }),
-            progress: None,
-            left_s: None,
-            source: restore.source.clone(),
-        }
+    let line = |(service, restore): (&thermidor_model::ServiceName, &Restore)| RestoreLine {
+        service: service.to_string(),
+        from: restore.wish.from.as_ref().map(ToString::to_string),
+        begun_ms: restore.begun_ms,
+        state: words_of(restore).into(),
+        held: restore.stage.holds(),
+        waits_for_a_person: restore.stage == RestoreStage::Swapped,
+        undone: restore.is_undone(),
+        trouble: restore.trouble.clone(),
+        never_kept: restore.never_kept,
+        brings: matches!(restore.stage, RestoreStage::Filling { .. }),
+        progress: None,
+        left_s: None,
+        source: restore.source.clone(),
     };
     // One whose service is out of home.yaml goes on when that comes back.
     state.restores.iter().filter(|(service, _)| state.services.contains_key(*service)).map(line).collect()
 }
 
-fn words_of(stage: RestoreStage) -> &'static str {
-    match stage {
+fn words_of(restore: &Restore) -> &'static str {
+    match restore.stage {
         RestoreStage::Filling { held: true } => "copying files; the service starts when they are complete",
         RestoreStage::Filling { held: false } => "copying files; the service keeps running",
         RestoreStage::Merging => "merging the files with the current ones",
         RestoreStage::Swapping => "replacing the current files",
+        RestoreStage::Swapped if restore.is_undone() => {
+            "undone; the files from before it are in use, and the restored ones are set aside (`restore --keep` deletes \
+             the restored ones, `--undo` puts them back)"
+        }
         RestoreStage::Swapped => {
             "done; the files it replaced are kept (`restore --undo` puts them back, `--keep` deletes them)"
         }
-        RestoreStage::Undoing => "putting the replaced files back",
+        RestoreStage::Undoing if restore.is_undone() => "putting the replaced files back",
+        RestoreStage::Undoing => "putting the restored files back",
         RestoreStage::Cleaning => "deleting files that are no longer needed",
     }
 }
@@ -236,8 +243,23 @@ fn rounded_time(seconds: u64) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use thermidor_model::restore::{Restore, RestoreOptions};
+    use thermidor_model::restore::RestoreOptions;
     use thermidor_model::testing::{mail, serving_home};
+
+    #[test]
+    fn an_undone_restore_is_shown_as_undone() {
+        let shown = |stage, turn| {
+            let mut state = serving_home(3, 2);
+            let restore = Restore::new(1, RestoreOptions::default(), false, 5);
+            state.restores.insert(mail(), Restore { stage, turn, ..restore });
+            restore_lines(&state).remove(0)
+        };
+        for (turn, begins, puts) in [(1, "undone; ", "replaced"), (2, "done; ", "restored")] {
+            let line = shown(RestoreStage::Swapped, turn);
+            assert!(line.state.starts_with(begins) && line.undone == (turn == 1), "{line:?}");
+            assert_eq!(shown(RestoreStage::Undoing, turn).state, format!("putting the {puts} files back"));
+        }
+    }
 
     #[test]
     fn a_restore_shows_its_progress_while_files_are_copied() {

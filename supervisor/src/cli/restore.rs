@@ -14,13 +14,13 @@ use std::io::{IsTerminal, Write};
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 use thermidor_model::name::HomeName;
-use thermidor_model::restore::RestoreOptions;
+use thermidor_model::restore::{Restore, RestoreOptions, RestoreStage};
 use thermidor_model::{ServiceName, State};
 
 /// How often the progress is read.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 /// How long this radiator may take to receive what another one has decided.
-const HEARD_WITHIN: Duration = Duration::from_secs(5);
+const HEARD_WITHIN: Duration = Duration::from_secs(30);
 
 #[derive(Debug, Args)]
 pub struct RestoreArgs {
@@ -53,20 +53,20 @@ pub struct RestoreArgs {
     /// Finish without the files that are damaged in the backup, and name them.
     #[arg(long, conflicts_with_all = ["to", "keep", "undo", "cancel"])]
     accept_damaged: bool,
-    /// Keep the result of the last restore, and delete the files that it replaced.
-    #[arg(long, conflicts_with_all = ["undo", "cancel", "from", "snapshot", "as_of", "path", "to"])]
+    /// Keep the files that are in use, and delete for good those that the last restore or --undo has set aside.
+    #[arg(long, group = "asks", conflicts_with_all = ["undo", "cancel", "from", "snapshot", "as_of", "path", "to"])]
     keep: bool,
-    /// Undo the last restore: the files that it replaced come back, and the current ones are kept instead.
+    /// Undo the last restore: the files that it replaced come back, and the current ones are set aside. A second --undo swaps them again.
     #[arg(long, conflicts_with_all = ["cancel", "from", "snapshot", "as_of", "path", "to"])]
     undo: bool,
     /// Stop a restore that has changed nothing yet.
     ///
     /// In a recovered home, a service that waits for its data then starts EMPTY. On a terminal you are asked first; a
     /// script is not. The backups stay with your friends, and a later restore brings the data back.
-    #[arg(long, conflicts_with_all = ["from", "snapshot", "as_of", "path", "to"])]
+    #[arg(long, group = "asks", conflicts_with_all = ["from", "snapshot", "as_of", "path", "to"])]
     cancel: bool,
-    /// With --cancel: do not ask for confirmation.
-    #[arg(long, requires = "cancel")]
+    /// With --keep or --cancel: do not ask for confirmation.
+    #[arg(long, requires = "asks")]
     yes: bool,
     /// Start the restore and exit; it continues in the home.
     #[arg(long)]
@@ -107,7 +107,10 @@ pub fn main(paths: &Paths, args: RestoreArgs) -> Result<(), CommandError> {
             RestoreRequest::Begin { wish }
         }
     };
-    let begins = matches!(ask, RestoreRequest::Begin { .. });
+    let before: State = client::ask_for(paths, &Request::State)?;
+    if args.keep && !args.yes && std::io::stdin().is_terminal() {
+        confirm_keep(&before, &service)?;
+    }
     let waits = if args.cancel { waits_for_its_data(paths, &service)? } else { None };
     // Without any backup there is nothing to wait for, and so nothing to warn about.
     let starts_empty = waits.is_some_and(|line| !line.never_kept);
@@ -122,7 +125,7 @@ pub fn main(paths: &Paths, args: RestoreArgs) -> Result<(), CommandError> {
             )));
         }
     }
-    client::ask(paths, &Request::Restore { service: service.clone(), ask })?;
+    client::ask(paths, &Request::Restore { service: service.clone(), ask: ask.clone() })?;
     if is_source_unknown {
         eprintln!(
             "Can't tell yet which backup will be used. The restore has begun, and `thermidor status` names the backup \
@@ -139,7 +142,87 @@ pub fn main(paths: &Paths, args: RestoreArgs) -> Result<(), CommandError> {
         eprintln!("The home carries this out; `thermidor status` shows the progress.");
         return Ok(());
     }
-    follow(paths, &service, begins)
+    wait_until_heard(paths, &service, &ask, &before)?;
+    follow(paths, &service, &ask, &before)
+}
+
+/// Says which files `--keep` deletes, and asks. If none are set aside, the home refuses the request.
+fn confirm_keep(state: &State, service: &ServiceName) -> Result<(), CommandError> {
+    let swapped = state.restores.get(service).filter(|restore| restore.stage == RestoreStage::Swapped);
+    let Some((used, aside)) = swapped.map(Restore::files_used_and_aside) else { return Ok(()) };
+    eprintln!("{service} runs with {used}, and keeps them.");
+    match crate::cli::output::confirmed(&format!("Delete for good {aside}?"))? {
+        true => Ok(()),
+        false => Err(CommandError::new("nothing was changed")),
+    }
+}
+
+/// The home has accepted the request, but this radiator may still show the restore as it was before.
+fn wait_until_heard(
+    paths: &Paths,
+    service: &ServiceName,
+    ask: &RestoreRequest,
+    before: &State,
+) -> Result<(), CommandError> {
+    let asked = Instant::now();
+    while !is_heard(service, ask, before, &client::ask_for::<State>(paths, &Request::State)?) {
+        if asked.elapsed() > HEARD_WITHIN {
+            return Err(CommandError::new(
+                "the home carries this out, but this radiator hears nothing of it",
+            )
+            .with_hint("`thermidor status` on another radiator shows the progress"));
+        }
+        std::thread::sleep(LOOK_EVERY / 4);
+    }
+    Ok(())
+}
+
+/// Whether `now` has the effect of a request that was accepted after `before`.
+fn is_heard(service: &ServiceName, ask: &RestoreRequest, before: &State, now: &State) -> bool {
+    let swap = |state: &State| state.restores.get(service).map(|restore| (restore.number, restore.turn));
+    let has_changed = swap(now) != swap(before);
+    let stage = now.restores.get(service).map(|restore| restore.stage);
+    match ask {
+        // It may have ended already. A higher number alone may be that of another service's restore.
+        RestoreRequest::Begin { .. } => {
+            now.restores_begun > before.restores_begun && (has_changed || stage.is_none())
+        }
+        RestoreRequest::Undo => has_changed,
+        RestoreRequest::Keep => has_changed || stage != Some(RestoreStage::Swapped),
+        RestoreRequest::Cancel => has_changed || stage.is_none(),
+    }
+}
+
+/// The last line, once the service has no restore any more.
+fn end_text(
+    service: &ServiceName,
+    ask: &RestoreRequest,
+    before: &State,
+    now: &State,
+) -> Result<String, CommandError> {
+    let earlier = before.restores.get(service);
+    Ok(match (ask, earlier) {
+        (RestoreRequest::Begin { .. }, _) => {
+            if let Some(why) = now.impossible_restore(service) {
+                return Err(CommandError::new(why));
+            }
+            let event = now.last_restore_event(service);
+            event.map_or_else(|| format!("The restore of {service} has ended"), |event| event.text.clone())
+        }
+        (RestoreRequest::Cancel, Some(restore)) if restore.stage.holds() => {
+            format!("The restore of {service} is cancelled, and {service} starts with empty volumes")
+        }
+        (RestoreRequest::Cancel, _) => {
+            format!("The restore of {service} is cancelled; its data is unchanged")
+        }
+        (RestoreRequest::Keep, Some(restore)) => {
+            let (used, aside) = restore.files_used_and_aside();
+            format!("{service} keeps {used}. Deleted are {aside}")
+        }
+        (RestoreRequest::Keep | RestoreRequest::Undo, _) => {
+            format!("The files of {service} that were set aside are deleted")
+        }
+    })
 }
 
 /// Says which backup will be used, and returns whether that is known yet. Fails if it lacks what is wanted, before
@@ -191,36 +274,22 @@ fn with_hint(line: &RestoreLine) -> CommandError {
 }
 
 /// Shows each stage until the restore ends. Ctrl-C ends only the display.
-fn follow(paths: &Paths, service: &ServiceName, begins: bool) -> Result<(), CommandError> {
+fn follow(
+    paths: &Paths,
+    service: &ServiceName,
+    ask: &RestoreRequest,
+    before: &State,
+) -> Result<(), CommandError> {
     let (mut said, asked) = (String::new(), Instant::now());
     let mut meter = ProgressBar::new(std::io::stderr().is_terminal());
     loop {
         let home = home(paths)?;
         let Some(line) = home.restores.iter().find(|r| r.service == service.as_str()) else {
-            if begins && said.is_empty() && asked.elapsed() < HEARD_WITHIN {
-                std::thread::sleep(LOOK_EVERY / 4);
-                continue;
-            }
             eprint!("{}", meter.clear());
-            if begins {
-                let state: State = client::ask_for(paths, &Request::State)?;
-                if let Some(why) = state.impossible_restore(service) {
-                    return Err(CommandError::new(why));
-                }
-                if let Some(event) = state.last_restore_event(service) {
-                    eprintln!("Done. {}.", event.text);
-                    return Ok(());
-                }
-            }
-            eprintln!("Done: no restore of {service} is running.");
+            let now: State = client::ask_for(paths, &Request::State)?;
+            eprintln!("Done. {}.", end_text(service, ask, before, &now)?);
             return Ok(());
         };
-        let is_at_rest = line.waits_for_a_person || !line.trouble.is_empty();
-        if is_at_rest && !begins && asked.elapsed() < HEARD_WITHIN {
-            // This may still be the state from before the request.
-            std::thread::sleep(LOOK_EVERY / 4);
-            continue;
-        }
         let words = stage_text(line);
         if words != said {
             eprintln!("{}{words}", meter.clear());
@@ -234,13 +303,11 @@ fn follow(paths: &Paths, service: &ServiceName, begins: bool) -> Result<(), Comm
             let _ = std::io::stderr().flush();
         }
         if line.waits_for_a_person {
-            let source = line.source.as_ref().filter(|_| begins);
-            let data = source.map_or("the restored data".into(), |source| format!("the data of {source}"));
-            eprintln!(
-                "{service} runs with {data}. The files that it had before, with everything that arrived \
-                 since that backup, are kept: `thermidor restore {service} --undo` puts them back, `--keep` deletes \
-                 them for good."
-            );
+            let now: State = client::ask_for(paths, &Request::State)?;
+            if let Some(restore) = now.restores.get(service) {
+                eprintln!("{}.", restore.choice_text(service));
+            }
+            let source = line.source.as_ref().filter(|_| matches!(ask, RestoreRequest::Begin { .. }));
             source.iter().flat_map(|source| &source.remarks).for_each(|remark| eprintln!("{remark}."));
             return Ok(());
         }
@@ -323,6 +390,56 @@ fn parse_moment_s(text: &str, time_of_day: jiff::civil::Time) -> Result<u64, Com
 #[cfg(test)]
 mod tests {
     use super::*;
+    use thermidor_model::testing::mail;
+
+    const FILLING: RestoreStage = RestoreStage::Filling { held: false };
+
+    fn state_with(number: u64, stage: RestoreStage, turn: u32) -> State {
+        let mut state = State::default();
+        let restore = Restore::new(number, RestoreOptions::default(), false, 0);
+        state.restores.insert(mail(), Restore { stage, turn, ..restore });
+        state.restores_begun = number;
+        state
+    }
+
+    #[test]
+    fn a_state_from_before_the_request_is_not_followed() {
+        let begin = RestoreRequest::Begin { wish: RestoreOptions::default() };
+        let (filling, swapped) = (state_with(1, FILLING, 0), state_with(1, RestoreStage::Swapped, 0));
+        let mut ended = state_with(2, FILLING, 0);
+        ended.restores.clear();
+        for (ask, before, after) in [
+            (&begin, &filling, &state_with(2, FILLING, 0)),
+            (&begin, &filling, &ended),
+            (&begin, &State::default(), &ended),
+            (&RestoreRequest::Cancel, &filling, &ended),
+            (&RestoreRequest::Undo, &swapped, &state_with(1, RestoreStage::Swapped, 1)),
+            (&RestoreRequest::Keep, &swapped, &state_with(1, RestoreStage::Cleaning, 0)),
+        ] {
+            assert!(!is_heard(&mail(), ask, before, before), "{ask:?}");
+            assert!(is_heard(&mail(), ask, before, after), "{ask:?}");
+        }
+        let mut of_another_service = filling.clone();
+        of_another_service.restores_begun += 1;
+        assert!(!is_heard(&mail(), &begin, &filling, &of_another_service));
+    }
+
+    #[test]
+    fn keeping_and_cancelling_say_what_they_did() {
+        let said = |ask, stage, turn| {
+            end_text(&mail(), &ask, &state_with(1, stage, turn), &State::default()).unwrap()
+        };
+        let kept = |turn| said(RestoreRequest::Keep, RestoreStage::Swapped, turn);
+        assert!(kept(0).starts_with("mail keeps the restored files. Deleted are the files from before"));
+        assert!(
+            kept(1).starts_with("mail keeps the files from before the restore. Deleted are the restored")
+        );
+        assert_eq!(kept(2), kept(0));
+        assert!(said(RestoreRequest::Cancel, FILLING, 0).ends_with("cancelled; its data is unchanged"));
+        assert!(
+            said(RestoreRequest::Cancel, RestoreStage::Filling { held: true }, 0).ends_with("empty volumes")
+        );
+    }
 
     #[test]
     fn cancelling_is_not_suggested_for_a_service_that_waits_for_its_data() {
@@ -333,6 +450,7 @@ mod tests {
             state: String::new(),
             held: false,
             waits_for_a_person: false,
+            undone: false,
             trouble: "alpes can't be reached".into(),
             never_kept: false,
             brings: true,
