@@ -125,12 +125,15 @@ impl Restores {
             let needed = offer.backups.contents().await?.needed_space(&selection).await;
             let needed = needed.map_err(|e| offer.explain(service, e)).context(place.volume.clone())?;
             if only_deleted && needed.names == 0 {
-                let part = state.part_at(service, wish.path.as_deref().unwrap_or_default());
+                let part = match wish.path == state.mailboxes(service) {
+                    true => "the mailboxes".into(),
+                    false => state.part_at(service, wish.path.as_deref().unwrap_or_default()),
+                };
                 let damaged =
                     if needed.is_damaged { " Some of them are damaged: try `--from OTHER`." } else { "" };
                 return Err(MissingPath(format!(
-                    "nothing that {}'s backups since that time have of {part} is missing now.{damaged} If it was deleted \
-                     earlier, give an earlier time",
+                    "no file is missing from {part}, compared with {}'s backups since that time.{damaged} To look \
+                     further back, give an earlier time",
                     offer.vault
                 ))
                 .into());

@@ -161,7 +161,7 @@ async fn what_was_deleted_since_a_time_comes_back_from_all_backups_since_then_an
     let back = ["marie/cur/old:2,S", "marie/cur/read:2,S", "marie/cur/short-lived:2,"];
     assert_eq!(home.messages(), [&now[..], &back].concat());
     let again = home.restore(wish).await;
-    assert!(again.contains("have of marie is missing now"), "{again}");
+    assert!(again.contains("no file is missing from marie, compared with alice's backups"), "{again}");
 
     let listed = home.restores.history(&home.state(), &Subject::Service(mail())).await.unwrap();
     let counts: Vec<_> = listed.items.iter().map(|line| (line.files.unwrap(), line.files_change)).collect();
