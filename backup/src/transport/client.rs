@@ -192,13 +192,28 @@ fn why(error: io::Error) -> ConnectError {
             | Alert::CertificateRequired
             | Alert::UnknownCA,
         )) => ConnectError::NotKnown,
-        _ => ConnectError::NoVault(error),
+        _ => ConnectError::NoVault(in_plain_words(error)),
+    }
+}
+
+/// rustls reports a connection that just ends with a link to its own manual.
+pub(super) fn in_plain_words(error: io::Error) -> io::Error {
+    match error.kind() {
+        kind @ io::ErrorKind::UnexpectedEof => io::Error::new(kind, "the connection ended unexpectedly"),
+        _ => error,
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_connection_that_just_ends_is_reported_without_the_words_of_rustls() {
+        let error = io::Error::new(io::ErrorKind::UnexpectedEof, "no close_notify: https://docs.rs/rustls");
+        let said = DialError(vec![("alice.example".into(), why(error))]).to_string();
+        assert!(said.ends_with("(the connection ended unexpectedly)"), "{said}");
+    }
 
     #[test]
     fn an_address_without_a_port_gets_the_vault_port() {

@@ -3,7 +3,7 @@
 //! could fill the home's quota at the friend's.
 
 use super::certificate::OwnCertificate;
-use super::client::{VaultStream, dial_vault};
+use super::client::{VaultStream, dial_vault, in_plain_words};
 use super::greeting::Welcome;
 use super::local_user::local_user;
 use super::pins::Pin;
@@ -110,7 +110,8 @@ impl Forwarder {
         self.at
     }
 
-    /// Why the last connection failed. restic reports only that the vault is unreachable.
+    /// Why the last connection failed, as words that follow the friend's name. restic reports only that the vault is
+    /// unreachable.
     pub fn last_error(&self) -> Option<String> {
         self.status().trouble.clone()
     }
@@ -158,7 +159,9 @@ impl VaultRoute {
             // restic closes connections that it no longer needs, which is no error.
             tracing::debug!(%error, "a connection to a friend's vault broke");
             if error.kind() != io::ErrorKind::BrokenPipe {
-                self.update(|status| status.trouble = Some(format!("the connection broke: {error}")));
+                self.update(|status| {
+                    status.trouble = Some(format!("was cut off ({})", in_plain_words(error)))
+                });
             }
         }
     }
