@@ -1,19 +1,24 @@
 //! `join` and `init` on a machine that has an identity already: whether that still counts, and replacing it.
 
-use super::arguments::{name_here, refused};
-use super::checks::print_step;
+use super::arguments::{name_here, refused, runtime};
+use super::checks::{own_engine, print_step};
 use super::listen_address::{save_address, saved_address};
 use super::output::confirmed;
 use super::processes;
+use super::system::stop::end_containers;
 use crate::api::status::HomeStatus;
 use crate::api::{CommandError, Request, client, refusal};
 use crate::membership::{self, Preparation};
 use crate::paths::{HOME_PORT, Paths};
+use std::collections::BTreeSet;
 use std::io::IsTerminal;
 use std::net::SocketAddr;
 use std::path::Path;
+use thermidor_model::name::HomeName;
+use thermidor_model::state::Role;
 use thermidor_model::{RadiatorName, State};
 use thermidor_raft::{Identity, last_known_name};
+use thermidor_services::docker::{Engine, EngineConfig};
 
 /// What this machine knows about its place in the home that it has.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -125,7 +130,18 @@ pub fn take_identity(
     let units_run = preparation.units_run;
     save_address(preparation.dir(), listen)?;
     create(preparation.dir())?;
+    let earlier_home = home_with_containers(&paths.data);
+    let is_another_home = earlier_home != home_with_containers(preparation.dir());
     let former = preparation.finish().map_err(not_replaced)?;
+    // The daemon looks after the containers of its own home's name, and sees no others.
+    if let Some(home) = earlier_home.filter(|_| is_another_home)
+        && let Err(e) = remove_containers_of(&home, &former.dir())
+    {
+        eprintln!(
+            "warning: can't remove the containers and networks of {home}; `docker ps --all` and `docker network ls` \
+             list them: {e}"
+        );
+    }
     print_step(&format!("the earlier identity and log are kept in {}", former.dir().display()));
     let volumes = former.volumes().map_err(refused)?;
     if !volumes.is_empty() {
@@ -140,6 +156,27 @@ pub fn take_identity(
         );
     }
     Ok(units_run)
+}
+
+/// The home of the identity in this folder, unless that is a witness's or can't be read.
+fn home_with_containers(data: &Path) -> Option<HomeName> {
+    let identity = Identity::load(data).ok()?;
+    (identity.own.role != Role::Witness).then(|| identity.own.home.clone())
+}
+
+/// A container with data of its own stays, and so does its network.
+fn remove_containers_of(home: &HomeName, data: &Path) -> Result<(), CommandError> {
+    let socket = own_engine();
+    if !socket.exists() {
+        return Ok(());
+    }
+    let config = EngineConfig { socket, ..EngineConfig::new(home.to_string(), data) };
+    let removed = runtime()?.block_on(async {
+        let engine = Engine::new(config)?;
+        end_containers(&engine).await?;
+        engine.remove_networks_except(&BTreeSet::new()).await
+    });
+    removed.map_err(refused)
 }
 
 #[cfg(test)]

@@ -1,7 +1,7 @@
 //! `thermidor system`: the program and its systemd units on a machine that has no package of them.
 
 mod locations;
-mod stop;
+pub(super) mod stop;
 
 use self::locations::Locations;
 use super::lab;

@@ -53,6 +53,11 @@ fn start_over(home: &RecordHome, last: &str, others: &[&str]) -> Result<()> {
     ensure!(kept.blocks() * 512 > FILLED << 20, "the old data is kept");
     // No mount and no protection is left in the way of a person who deletes it.
     radiator.run("sh", &["-c", r#"cd "$THERMIDOR_DATA" && rm -r former.2 volumes/former.2"#])?;
+
+    // The daemon of a home of another name would never look at these.
+    home.home.run_here(&["init", "chalet", "--start-over"])?;
+    let left = radiator.run("sh", &["-c", "docker ps --all && docker network ls"])?;
+    ensure!(!left.contains("thermidor.maison."), "{left}");
     Ok(())
 }
 

@@ -16,7 +16,7 @@ use thermidor_services::volume::control::{ControlError, VolumeControl};
 const GRACE: Duration = Duration::from_secs(30);
 
 /// The daemon must have ended: it would start them again. What can't be ended is named in a warning.
-pub fn services(daemon: &Locations) -> Result<(), CommandError> {
+pub(super) fn services(daemon: &Locations) -> Result<(), CommandError> {
     let paths = &daemon.paths;
     if !Identity::exists(&paths.data) {
         return Ok(());
@@ -54,7 +54,17 @@ pub fn services(daemon: &Locations) -> Result<(), CommandError> {
 }
 
 async fn remove_containers(config: EngineConfig) -> Result<(), EngineError> {
-    let engine = &Engine::new(config)?;
+    let engine = Engine::new(config)?;
+    end_containers(&engine).await?;
+    // Only now: a container that could not be stopped keeps its rules.
+    if let Err(e) = remove_rules().await {
+        eprintln!("warning: the firewall rules of the services stay until the next reboot: {e}");
+    }
+    engine.remove_networks_except(&BTreeSet::new()).await
+}
+
+/// Stops the containers of the engine's home, and removes those that have no data of their own.
+pub async fn end_containers(engine: &Engine) -> Result<(), EngineError> {
     let services: Vec<_> = engine.list().await?.into_iter().map(|container| container.service).collect();
     let remove = |service| async move {
         // A slow engine may not have noticed yet that the guard has ended the container.
@@ -64,10 +74,5 @@ async fn remove_containers(config: EngineConfig) -> Result<(), EngineError> {
         }
         engine.remove_unless_it_has_data(service).await
     };
-    futures::future::try_join_all(services.iter().map(remove)).await?;
-    // Only now: a container that could not be stopped keeps its rules.
-    if let Err(e) = remove_rules().await {
-        eprintln!("warning: the firewall rules of the services stay until the next reboot: {e}");
-    }
-    engine.remove_networks_except(&BTreeSet::new()).await
+    futures::future::try_join_all(services.iter().map(remove)).await.map(drop)
 }
