@@ -116,6 +116,30 @@ YAML
   ps -o unit= -p "$(volume_process)" | grep '^thermidor-volume-notes-.*\.scope'
 }
 
+# A namespace with a public and a private address stands for the internet and the LAN. It has no route to the container,
+# so only what the engine masquerades is answered.
+reaches_what_it_may() {
+  ip netns add outside
+  ip link add outside type veth peer name inside netns outside
+  ip link set outside up
+  ip -n outside link set inside up
+  local network server
+  for network in 198.51.100 192.168.77; do
+    ip address add "$network.1/24" dev outside
+    ip -n outside address add "$network.2/24" dev inside
+  done
+  ip netns exec outside busybox nc -ll -p 80 -e busybox echo hello &
+  server=$!
+  soon is_greeted_by 198.51.100.2
+  ! is_greeted_by 192.168.77.2 || return 1
+  soon is_told 'kept from reaching 192.168.77.2:80/tcp'
+  kill "$server"
+  ip link delete outside
+  ip netns delete outside
+}
+is_greeted_by() { docker exec "$(container)" /bin/busybox nc -w 20 "$1" 80 | grep hello; }
+is_told() { thermidor status | grep "$1"; }
+
 another_process() { # unit, its process before
   local is
   is=$(main_process "$1")
@@ -285,7 +309,7 @@ nothing_hung() {
 
 waits_for_its_address() {
   soon systemctl is-active thermidor
-  soon warns
+  soon is_told 'waits for its address'
   # The wait must outlast WatchdogSec, two minutes since the daemon said that it is ready.
   local ready_s left_s
   ready_s=$(($(systemctl show -P ActiveEnterTimestampMonotonic thermidor) / 1000000))
@@ -294,7 +318,6 @@ waits_for_its_address() {
   systemctl is-active thermidor
   [ "$(systemctl show -P NRestarts thermidor)" = 0 ]
 }
-warns() { thermidor status | grep 'waits for its address'; }
 
 back_with_its_address() {
   ip address add 10.0.2.15/24 dev lan0
@@ -308,6 +331,7 @@ case "$(cat state 2>/dev/null)" in
     test_that a_service_with_a_volume_runs serve
     # The rest would fail too, and take long.
     [ ! -e failed ] || { result; exit 1; }
+    test_that a_service_reaches_the_internet_and_not_the_lan reaches_what_it_may
     test_that services_go_on_while_the_daemon_is_killed kill_the_daemon
     test_that a_daemon_that_hangs_is_restarted freeze_the_daemon
     test_that services_go_on_while_guard_and_ingress_are_killed kill_the_others
