@@ -19,7 +19,7 @@ use thermidor_backup::vault::BlobName;
 use thermidor_model::backup::Subject;
 use thermidor_model::backup_order::BackupOrder;
 use thermidor_model::name::{HomeName, UnixMs};
-use thermidor_model::restore::{RestoreOptions, RestoreSource};
+use thermidor_model::restore::{RestoreOptions, RestoreSource, RestoreStage};
 use thermidor_model::{ServiceName, State};
 
 /// Folder of a snapshot with the files of all volumes.
@@ -241,7 +241,12 @@ fn is_announced(
     purpose: ReadPurpose,
     snapshot: &Snapshot,
 ) -> bool {
-    let source = state.fetching_restore_of(service, wish).and_then(|restore| restore.source.as_ref());
+    let restore = state.restores.get(service);
+    let source = restore
+        .filter(|restore| {
+            matches!(restore.stage, RestoreStage::Filling { .. }) && restore.wish.path == wish.path
+        })
+        .and_then(|restore| restore.source.as_ref());
     purpose == ReadPurpose::Home && source.is_some_and(|source| source.snapshot == short_id(snapshot))
 }
 

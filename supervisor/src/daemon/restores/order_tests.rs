@@ -113,3 +113,23 @@ async fn a_restore_keeps_to_the_backup_that_it_has_named_although_an_earlier_upl
     home.restores.do_stage(&state, &mail(), &restore).await.unwrap();
     assert_eq!(home.read(&format!("{STAGING}/volumes/box/a")).as_deref(), Some("intact"));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_recovered_service_goes_on_with_its_backup_when_another_friend_goes_away() {
+    let home = MailHome::new().await;
+    let (alice, carol) = (home.add_friend("alice").await, home.add_friend("carol").await);
+    home.put("a", "older");
+    home.back_up_next(&carol, unix_ms() - 60_000).await;
+    home.put("a", "newest");
+    let snapshot = home.back_up_next(&alice, unix_ms() - 30_000).await;
+    carol.task.abort();
+    let mut state = (*home.state()).clone();
+    let mut restore = Restore::new(1, RestoreOptions::default(), true, unix_ms());
+    let asked = home.restores.do_stage(&state, &mail(), &restore).await.unwrap_err().to_string();
+    assert!(asked.contains("carol may have a newer backup"), "{asked}");
+    restore.source =
+        Some(RestoreSource { friend: alice.name.clone(), snapshot, made_ms: 0, remarks: Vec::new() });
+    state.restores.insert(mail(), restore.clone());
+    home.restores.do_stage(&state, &mail(), &restore).await.unwrap();
+    assert_eq!(home.read(&format!("{STAGING}/volumes/box/a")).as_deref(), Some("newest"));
+}
