@@ -123,13 +123,12 @@ reaches_what_it_may() {
   ip link add outside type veth peer name inside netns outside
   ip link set outside up
   ip -n outside link set inside up
-  local network server
-  for network in 198.51.100 192.168.77; do
-    ip address add "$network.1/24" dev outside
-    ip -n outside address add "$network.2/24" dev inside
-  done
+  ip address add 192.168.77.1/24 dev outside
+  ip -n outside address add 192.168.77.2/24 dev inside
+  ip -n outside address add 198.51.100.2/32 dev inside
+  ip route add 198.51.100.2 via 192.168.77.2
   ip netns exec outside busybox nc -ll -p 80 -e busybox echo hello &
-  server=$!
+  local server=$!
   soon is_greeted_by 198.51.100.2
   ! is_greeted_by 192.168.77.2 || return 1
   soon is_told 'kept from reaching 192.168.77.2:80/tcp'
