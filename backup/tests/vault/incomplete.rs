@@ -117,7 +117,13 @@ async fn a_snapshot_from_the_future_does_not_disturb_the_deletion_of_old_ones() 
     let Some(bob) = bob("a_snapshot_from_the_future_does_not_disturb_the_deletion_of_old_ones").await else {
         return;
     };
-    let mut record = bob.back_up(&BackupRecord::default(), clock()).await;
+    // Newer versions of restic keep the oldest snapshot too, so the one that must go is the second.
+    let oldest = bob.back_up(&BackupRecord::default(), clock()).await;
+    let others = async || {
+        let (left, _) = shown(&bob).await;
+        left.into_iter().filter(|name| !is(name, &oldest)).collect::<Vec<_>>()
+    };
+    let mut record = bob.back_up(&oldest, clock()).await;
     write_time(bob.dir.path(), 24 * 365);
     record = bob.back_up(&record, clock()).await;
     let ahead = record.clone();
@@ -133,7 +139,7 @@ async fn a_snapshot_from_the_future_does_not_disturb_the_deletion_of_old_ones() 
 
     let tidied = bob.round().delete_old_snapshots(&ONE_A_DAY, &record, clock).await;
     assert!(tidied.failure.is_none() && tidied.tidied.is_some(), "{tidied:?}");
-    let (left, _) = shown(&bob).await;
+    let left = others().await;
     assert_eq!(left.len(), 2, "the last one of today, and the one with an unknown time");
     assert!(left.iter().any(|name| is(name, &record)) && left.iter().any(|name| is(name, &ahead)));
     // After the time for which one a day is kept it is deleted too.
@@ -144,7 +150,7 @@ async fn a_snapshot_from_the_future_does_not_disturb_the_deletion_of_old_ones() 
     }
     let tidied = bob.round().delete_old_snapshots(&ONE_A_DAY, &tidied, clock).await;
     assert_eq!(tidied.failure, None);
-    let (left, _) = shown(&bob).await;
+    let left = others().await;
     assert!(left.len() == 1 && is(left.first().unwrap(), &record), "{left:?}");
 }
 
