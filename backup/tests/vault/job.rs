@@ -407,12 +407,15 @@ async fn old_snapshots_are_deleted_by_a_signed_list_without_a_reported_loss() {
     let bob = Bob::new().await;
     let record = bob.backed_up_thrice().await;
     let (keep, now) = (ONE_A_DAY, clock());
+    let all = bob.restic.snapshots(&bob.round().repository(None).unwrap()).await.unwrap();
     let tidied = bob.round().delete_old_snapshots(&keep, &record, || now).await;
     assert_eq!((tidied.failure.clone(), tidied.tidied), (None, Some(now)));
     let announced = bob.stage.vault.deletions(&home("bob"));
     assert_eq!(announced.len(), 1, "{announced:?}");
     let left = bob.restic.snapshots(&bob.round().repository(None).unwrap()).await.unwrap();
-    assert_eq!(left.len(), 1);
+    // Newer versions of restic keep the oldest snapshot too.
+    let left: Vec<_> = left.iter().map(|snapshot| &snapshot.id).filter(|id| **id != all[0].id).collect();
+    assert_eq!(left, [&all[2].id]);
     let next = bob.back_up(&tidied, now + 1000).await;
     assert_eq!(next.failure, None);
     // Nothing more to delete today except the previous one.
