@@ -193,6 +193,15 @@ fn is_heard(service: &ServiceName, ask: &RestoreRequest, before: &State, now: &S
     }
 }
 
+/// The last line of a restore that waits for `--keep` or `--undo`.
+fn swapped_text(service: &ServiceName, restore: &Restore) -> String {
+    let choice = restore.choice_text(service);
+    match &restore.source {
+        Some(source) => format!("{choice}. The restored files are from {source}"),
+        None => choice,
+    }
+}
+
 /// The last line, once the service has no restore any more.
 fn end_text(
     service: &ServiceName,
@@ -305,7 +314,7 @@ fn follow(
         if line.waits_for_a_person {
             let now: State = client::ask_for(paths, &Request::State)?;
             if let Some(restore) = now.restores.get(service) {
-                eprintln!("{}.", restore.choice_text(service));
+                eprintln!("{}.", swapped_text(service, restore));
             }
             let source = line.source.as_ref().filter(|_| matches!(ask, RestoreRequest::Begin { .. }));
             source.iter().flat_map(|source| &source.remarks).for_each(|remark| eprintln!("{remark}."));
@@ -422,6 +431,21 @@ mod tests {
         let mut of_another_service = filling.clone();
         of_another_service.restores_begun += 1;
         assert!(!is_heard(&mail(), &begin, &filling, &of_another_service));
+    }
+
+    #[test]
+    fn the_last_line_of_a_whole_restore_names_friend_and_date() {
+        let source = thermidor_model::restore::RestoreSource {
+            friend: HomeName::new("alpes").unwrap(),
+            snapshot: "2db4be9b".into(),
+            made_ms: 1_781_524_800_000,
+            remarks: Vec::new(),
+        };
+        let restore =
+            Restore { source: Some(source), ..Restore::new(1, RestoreOptions::default(), false, 0) };
+        let said = swapped_text(&mail(), &restore);
+        assert!(said.starts_with("mail runs with the restored files"), "{said}");
+        assert!(said.contains("from alpes's backup 2db4be9b of 2026-06-15"), "{said}");
     }
 
     #[test]
