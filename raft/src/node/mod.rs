@@ -2,6 +2,7 @@
 
 pub(crate) mod start;
 pub(crate) mod start_error;
+mod thread;
 
 use crate::codec;
 use crate::identity::Identity;
@@ -30,11 +31,14 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 use thermidor_model::{NodeId, State};
+use thread::ConsensusThread;
 use tokio::sync::watch;
+use tokio::task::JoinHandle;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 /// Answers a request of another member: takes its number and the request, and returns an answer or an error text.
+/// Those for `lease` and `report` run on the thread of consensus, and must not block.
 pub type Handler = Arc<dyn Fn(NodeId, Bytes) -> BoxFuture<'static, Result<Bytes, String>> + Send + Sync>;
 
 /// Whether this member still belongs to its home.
@@ -115,6 +119,7 @@ pub(crate) struct Inner {
     proposing: tokio::sync::RwLock<()>,
     log: LogStore,
     reserve: Reserve,
+    thread: ConsensusThread,
     stop: CancellationToken,
 }
 
@@ -125,6 +130,15 @@ pub struct Node(pub(crate) Arc<Inner>);
 impl Node {
     pub(crate) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
         tokio::spawn(self.0.stop.clone().run_until_cancelled_owned(task));
+    }
+
+    /// Spawns a task that may block or compute for long, and so must stay off the thread of consensus. Its result is
+    /// `None` if the member stops first.
+    pub(crate) fn spawn_aside<T: Send + 'static>(
+        &self,
+        task: impl Future<Output = T> + Send + 'static,
+    ) -> JoinHandle<Option<T>> {
+        self.0.thread.aside.spawn(self.0.stop.clone().run_until_cancelled_owned(task))
     }
 
     pub(crate) fn raft(&self) -> &Raft {
@@ -286,6 +300,7 @@ impl Node {
         if let Err(e) = tokio::task::spawn_blocking(move || log.close()).await {
             tracing::warn!(error = %e, "can't close the home's log");
         }
+        self.0.thread.end().await;
     }
 }
 

@@ -1,6 +1,7 @@
 //! The start of a member: opens its files and its listener, and starts all parts of this crate.
 
 use super::start_error::StartError;
+use super::thread::ConsensusThread;
 use super::{Handler, Inner, MemberStatus, Node};
 use crate::identity::{Identity, key_rotation, vouching};
 use crate::leadership::awaited_members::AwaitedMembers;
@@ -59,6 +60,10 @@ impl Node {
     /// that still lasts. So in the first `election_max_ms` after its start it grants no vote and is no candidate. A
     /// new leader relies on this when it calculates how long ago the old one can have granted a lease.
     pub async fn start(options: StartOptions) -> Result<Self, StartError> {
+        ConsensusThread::start(move |thread| Self::start_on(thread, options)).await
+    }
+
+    async fn start_on(thread: ConsensusThread, options: StartOptions) -> Result<Self, StartError> {
         let StartOptions { data, listen, advertise, handlers, snapshot_every, feature_level } = options;
         let started_ns = boottime_ns();
         rescue::finish(&data).map_err(io("can't finish an interrupted `thermidor rescue`"))?;
@@ -139,18 +144,19 @@ impl Node {
             handlers,
             log,
             reserve,
+            thread,
             stop: stop.clone(),
         }));
         members_file::follow(data, node.id(), addresses, credentials, state, stop.clone());
         node.spawn(server::serve(listener, node.clone()));
-        node.spawn(own_address::follow(node.clone()));
+        node.spawn_aside(own_address::follow(node.clone()));
         if !listen.ip().is_loopback() {
-            node.spawn(lan_discovery::follow(node.clone(), port));
+            node.spawn_aside(lan_discovery::follow(node.clone(), port));
         }
         node.spawn(learners::follow(node.clone()));
         node.spawn(previous_leaders::follow(node.clone()));
         node.spawn(own_status::watch(node.clone()));
-        node.spawn(feature_level::follow(node.clone()));
+        node.spawn_aside(feature_level::follow(node.clone()));
         bootstrap::bootstrap_if_new(&node).await?;
         node.spawn(own_address::publish(node.clone()));
         node.spawn(key_rotation::store_own_key(node.clone()));

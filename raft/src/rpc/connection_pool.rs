@@ -22,7 +22,10 @@ const WAYS: usize = 3;
 
 /// A longer request is large, bytes. It has a connection of its own, so that no other waits behind it, and is never
 /// repeated over a second one: on a slow line that would only take longer.
-const LARGE: usize = 32 << 10;
+pub(crate) const LARGE: usize = 32 << 10;
+
+/// A guard's request for its leases.
+pub(crate) const LEASE: &str = "lead/lease";
 
 /// How long the refusal of this member's certificate counts. Until a connection holds, it is tried again at least five
 /// times a second.

@@ -3,9 +3,10 @@
 
 use crate::node::Node;
 use crate::rpc::connection::{RequestError, write_frames};
+use crate::rpc::connection_pool::{LARGE, LEASE};
 use crate::rpc::dial::tune;
 use crate::rpc::dispatch;
-use crate::rpc::dispatch::Requester;
+use crate::rpc::dispatch::{LEADER, Requester};
 use crate::rpc::flow::FrameReader;
 use crate::rpc::frame::{FRAME_MAX, Frame, STRANGER_FRAME_MAX, framing};
 use bytes::Bytes;
@@ -84,12 +85,19 @@ async fn accept_connection(
     stream: TcpStream,
     acceptor: TlsAcceptor,
     node: Node,
-    places: &ConnectionPlaces,
+    places: &Arc<ConnectionPlaces>,
 ) -> Result<(), String> {
     tune(&stream).map_err(|e| e.to_string())?;
     let from = stream.peer_addr().map_err(|e| e.to_string())?;
-    let stream = timeout(slowness::stretched(HANDSHAKE_MAX), places.handshakes.run(acceptor.accept(stream)))
+    // Anyone in the network can ask for handshakes, which take more computing than anything else here.
+    let shared = places.clone();
+    let handshake = node.spawn_aside(async move {
+        timeout(slowness::stretched(HANDSHAKE_MAX), shared.handshakes.run(acceptor.accept(stream))).await
+    });
+    let stream = handshake
         .await
+        .map_err(|e| e.to_string())?
+        .ok_or("this member is shutting down")?
         .map_err(|_| "the handshake takes too long")?
         .ok_or("too many newer handshakes are under way")?
         .map_err(|e| format!("the handshake failed: {e}"))?;
@@ -163,17 +171,30 @@ async fn read_requests(
                 let time = Duration::from_millis(u64::from(deadline_ms)).min(REQUEST_MAX);
                 let deadline = Instant::now() + time;
                 let (answer, serving, asker) = (answer.clone(), node.clone(), asker.clone());
-                node.spawn(async move {
+                let stays = stays_with_consensus(&verb, body.len());
+                let answering = async move {
                     let result = dispatch::serve(&serving, &asker, &verb, body, deadline).await;
                     // Err: the connection has closed meanwhile; the other end counts the answer as lost.
                     drop(answer.send(frame_of(id, result).encode()).await);
                     drop(place);
-                });
+                };
+                if stays {
+                    node.spawn(answering);
+                } else {
+                    node.spawn_aside(answering);
+                }
             }
             _ => return Err("the other end sent an answer instead of a request".into()),
         }
     }
     Ok(())
+}
+
+/// Whether a request is answered on the thread of consensus: the frequent ones are, which neither block nor compute for
+/// long.
+fn stays_with_consensus(verb: &str, bytes: usize) -> bool {
+    bytes <= LARGE
+        && (verb.starts_with("raft/") || ["home/propose", LEADER, LEASE, "lead/report"].contains(&verb))
 }
 
 fn frame_of(id: u64, result: Result<Bytes, RequestError>) -> Frame {
@@ -185,5 +206,17 @@ fn frame_of(id: u64, result: Result<Bytes, RequestError>) -> Frame {
         Err(e @ (RequestError::NotSent(_) | RequestError::Lost(_))) => {
             Frame::Failure { id, text: e.to_string() }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn large_requests_and_the_daemons_handlers_stay_off_the_thread_of_consensus() {
+        assert!(stays_with_consensus("raft/append", LARGE) && stays_with_consensus(LEASE, 100));
+        assert!(!stays_with_consensus("raft/append", LARGE + 1));
+        assert!(!stays_with_consensus("app/logs", 100) && !stays_with_consensus("home/join", 100));
     }
 }

@@ -3,6 +3,7 @@
 use crate::harness::slow_link::three_slow;
 use crate::harness::*;
 use bytes::Bytes;
+use futures::FutureExt;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -56,6 +57,27 @@ async fn concurrent_read_index_calls_succeed_only_on_the_leader() {
     for node in nodes.iter().filter(|n| n.id() != lead.id()) {
         assert_eq!(node.read_index().await, Err(CallError::NotLeader(Some(lead.id()))));
         assert_eq!(node.read_index_by_heartbeat().await, Err(CallError::NotLeader(Some(lead.id()))));
+    }
+    shut_all(machines).await;
+}
+
+#[tokio::test]
+async fn consensus_goes_on_while_the_daemons_runtime_is_blocked() {
+    let machines = three(None).await;
+    let nodes: Vec<&Node> = machines.iter().map(|m| &m.node).collect();
+    let until = deadline();
+    loop {
+        let mut round = Box::pin(tokio::task::unconstrained(leader(&nodes).await.read_index()));
+        let proven = loop {
+            if let Some(proven) = round.as_mut().now_or_never() {
+                break proven;
+            }
+            assert!(Instant::now() < until, "a quorum round needs the runtime that this test blocks");
+            std::thread::sleep(Duration::from_millis(1));
+        };
+        if proven.is_ok() {
+            break;
+        }
     }
     shut_all(machines).await;
 }

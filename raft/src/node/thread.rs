@@ -1,0 +1,105 @@
+//! The thread on which a member's consensus runs. A heartbeat or a proposal passes through half a dozen tasks: on one
+//! thread none of them has to wake another thread, and a task of the daemon that blocks holds up none of them.
+
+use super::start_error::StartError;
+use std::io;
+use tokio::runtime::{Builder, Handle};
+use tokio::sync::oneshot;
+use tokio_util::sync::CancellationToken;
+
+#[derive(Clone)]
+pub(crate) struct ConsensusThread {
+    /// The runtime that started the member, for work that may block or compute for long.
+    pub(crate) aside: Handle,
+    stop: CancellationToken,
+    ended: CancellationToken,
+}
+
+fn not_started(error: io::Error) -> StartError {
+    StartError::Io("can't start the thread for consensus".into(), error)
+}
+
+impl ConsensusThread {
+    /// Runs `first` on a new thread. If that succeeds, the tasks that it has spawned go on until [`Self::end`], or until
+    /// the caller's runtime ends.
+    pub(crate) async fn start<T, F>(first: impl FnOnce(Self) -> F + Send + 'static) -> Result<T, StartError>
+    where
+        T: Send + 'static,
+        F: Future<Output = Result<T, StartError>> + 'static,
+    {
+        let this = Self {
+            aside: Handle::current(),
+            stop: CancellationToken::new(),
+            ended: CancellationToken::new(),
+        };
+        let (stop_on_drop, there) = (this.stop.clone().drop_guard(), this.clone());
+        let (answer, answered) = oneshot::channel();
+        let run = move || {
+            let _ended = there.ended.clone().drop_guard();
+            // An error of `send` means that the caller has stopped waiting, which has ended this thread too.
+            match Builder::new_current_thread().enable_all().build() {
+                Err(e) => drop(answer.send(Err(not_started(e)))),
+                Ok(runtime) => runtime.block_on(async move {
+                    let stop = there.stop.clone();
+                    drop(answer.send(first(there).await));
+                    stop.cancelled().await;
+                }),
+            }
+        };
+        std::thread::Builder::new().name("consensus".into()).spawn(run).map_err(not_started)?;
+        let started = answered.await.unwrap_or_else(|e| Err(not_started(io::Error::other(e))));
+        if started.is_ok() {
+            tokio::spawn(async move {
+                this.stop.cancelled().await;
+                drop(stop_on_drop);
+            });
+        } else {
+            this.end().await;
+        }
+        started
+    }
+
+    /// Drops the thread's tasks, and waits for the files that they were writing. Not for one of these tasks.
+    pub(crate) async fn end(&self) {
+        self.stop.cancel();
+        self.ended.cancelled().await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Starts a thread with a task that never ends; the receiver fails when that task is dropped.
+    async fn with_a_task(succeeds: bool) -> (Option<ConsensusThread>, oneshot::Receiver<()>) {
+        let (held, dropped) = oneshot::channel::<()>();
+        let started = ConsensusThread::start(move |thread| async move {
+            tokio::spawn(async move {
+                std::future::pending::<()>().await;
+                drop(held);
+            });
+            if succeeds { Ok(thread) } else { Err(StartError::Raft("refused".into())) }
+        });
+        (started.await.ok(), dropped)
+    }
+
+    #[tokio::test]
+    async fn tasks_end_with_the_thread_or_with_a_failed_start() {
+        let (thread, mut dropped) = with_a_task(true).await;
+        assert_eq!(dropped.try_recv(), Err(oneshot::error::TryRecvError::Empty));
+        thread.unwrap().end().await;
+        assert_eq!(dropped.try_recv(), Err(oneshot::error::TryRecvError::Closed));
+
+        let (thread, mut dropped) = with_a_task(false).await;
+        assert!(thread.is_none());
+        assert_eq!(dropped.try_recv(), Err(oneshot::error::TryRecvError::Closed));
+    }
+
+    #[test]
+    fn tasks_end_with_the_runtime_that_started_the_thread() {
+        let runtime = Builder::new_current_thread().build().unwrap();
+        let (_thread, dropped) = runtime.block_on(with_a_task(true));
+        drop(runtime);
+        assert!(dropped.blocking_recv().is_err());
+    }
+}
