@@ -21,6 +21,8 @@ pub(crate) fn config(home: &str, timing: &Timing, snapshot_every: u64) -> Result
         enable_leader_restore: Some(false),
         // Switched on once election_max_ms has passed since the start: see `Node::start`.
         enable_elect: false,
+        // `leadership::ticks` sends them.
+        enable_heartbeat: false,
         // `check_quorum` silences a leader without a quorum instead, and later than openraft would.
         quorum_loss_probe_interval: None,
         // A disk that was rolled back has lost a part of the log: the leader sends it again.

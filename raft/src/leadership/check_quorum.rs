@@ -88,23 +88,22 @@ async fn watch(raft: Raft, rhythm: CheckQuorumTiming, muted: Silenced) {
         };
         let Some(unanswered) = unanswered else {
             leading_since = None;
-            set(&raft, &muted, false);
+            set(&muted, false);
             if server.changed().await.is_err() {
                 return;
             }
             continue;
         };
         let (silent, left) = rhythm.at(unanswered);
-        set(&raft, &muted, silent);
+        set(&muted, silent);
         // During the silence a late answer may arrive, or another leader may be elected.
         let look = if silent { left.min(SILENT_LOOK) } else { left };
         sleep(look).await;
     }
 }
 
-fn set(raft: &Raft, muted: &Silenced, silent: bool) {
+fn set(muted: &Silenced, silent: bool) {
     if muted.0.swap(silent, Relaxed) != silent {
-        raft.runtime_config().heartbeat(!silent);
         let said = if silent {
             "no majority of the voters answers this leader: it stops sending, so that they can elect another"
         } else {

@@ -11,7 +11,7 @@ use std::time::Duration;
 use thermidor_model::NodeId;
 use tokio::time::{Instant, timeout};
 
-/// The longest time between two comparisons.
+/// The longest time between two comparisons on the leader.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 /// The longest that one change may take.
 const CHANGE_MAX: Duration = Duration::from_secs(5);
@@ -50,7 +50,7 @@ pub(crate) async fn follow(node: Node) {
                 changed = leadership.changed() => changed.is_ok(),
             }
         };
-        if timeout(LOOK_EVERY, change).await == Ok(false) {
+        if timeout(if leads { LOOK_EVERY } else { Duration::MAX }, change).await == Ok(false) {
             return;
         }
     }

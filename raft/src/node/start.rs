@@ -7,7 +7,7 @@ use crate::identity::{Identity, key_rotation, vouching};
 use crate::leadership::awaited_members::AwaitedMembers;
 use crate::leadership::last_append::LastAppend;
 use crate::leadership::linearizable::ReadIndexRounds;
-use crate::leadership::{check_quorum, previous_leaders, rolled_back_disk};
+use crate::leadership::{check_quorum, previous_leaders, rolled_back_disk, ticks};
 use crate::membership::{bootstrap, feature_level, lan_discovery, learners, own_address, own_status, rescue};
 use crate::raft_config::{SNAPSHOT_EVERY, config};
 use crate::rpc::connection_pool::ConnectionPool;
@@ -111,6 +111,8 @@ impl Node {
         };
         let handed = Arc::new(AtomicU64::new(0));
         let taken = Arc::new(LastAppend::since(started_ns));
+        let muted = check_quorum::start(raft.clone(), &timing, stop.clone());
+        let ticking = ticks::follow(raft.clone(), timing, taken.clone(), muted.clone());
         let node = Self(Arc::new(Inner {
             votes_from: Instant::now() + Duration::from_millis(timing.election_max_ms),
             state: state.clone(),
@@ -123,11 +125,7 @@ impl Node {
             feature_level,
             older: watch::Sender::default(),
             awaited_members,
-            read_index_rounds: ReadIndexRounds::start(
-                raft.clone(),
-                check_quorum::start(raft.clone(), &timing, stop.clone()),
-                stop.clone(),
-            ),
+            read_index_rounds: ReadIndexRounds::start(raft.clone(), muted, stop.clone()),
             changing: tokio::sync::Mutex::default(),
             proposing: tokio::sync::RwLock::default(),
             arriving: Mutex::default(),
@@ -148,6 +146,7 @@ impl Node {
             stop: stop.clone(),
         }));
         members_file::follow(data, node.id(), addresses, credentials, state, stop.clone());
+        node.spawn(ticking);
         node.spawn(server::serve(listener, node.clone()));
         node.spawn_aside(own_address::follow(node.clone()));
         if !listen.ip().is_loopback() {
