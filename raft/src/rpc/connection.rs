@@ -9,8 +9,8 @@ use futures::{SinkExt, StreamExt};
 use parking_lot::Mutex;
 use rustls::AlertDescription;
 use std::collections::HashMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use thermidor_host::slowness;
 use thermidor_model::NodeId;
@@ -36,7 +36,7 @@ const REACH_MAX: Duration = Duration::from_millis(500);
 const DIAL_PAUSE_MIN: Duration = Duration::from_millis(25);
 /// The same, after several failures.
 const DIAL_PAUSE_MAX: Duration = Duration::from_millis(200);
-/// How often a connection with requests in flight is pinged.
+/// How often a connection is pinged and checked for silence, from a late answer until no request is in flight.
 const PING_EVERY: Duration = Duration::from_millis(100);
 /// How soon, and then how often, a ping follows an unanswered request. TCP notices a lost packet only after 200 ms if
 /// no packet follows it, and at once if one does (RFC 8985). The pong does the same for a lost answer.
@@ -120,11 +120,18 @@ struct Silence {
     since: AtomicU64,
     /// When another connection first answered during this silence.
     suspected: AtomicU64,
+    /// Notified when an answer is late. Until then the connection has no timer.
+    late: Notify,
 }
 
 impl Silence {
     fn new() -> Self {
-        Self { opened: Instant::now(), since: AtomicU64::new(0), suspected: AtomicU64::new(0) }
+        Self {
+            opened: Instant::now(),
+            since: AtomicU64::new(0),
+            suspected: AtomicU64::new(0),
+            late: Notify::new(),
+        }
     }
 
     fn now(&self) -> u64 {
@@ -159,6 +166,7 @@ impl Link {
     /// Sends a ping after a waiting request; one ping serves all requests that wait.
     fn ping_for_request(&self) {
         self.silence.note_request();
+        self.silence.late.notify_one();
         let now = self.silence.now();
         let pause = slowness::stretched(NUDGE_EVERY).as_millis() as u64;
         let due = |last: u64| (last + pause <= now).then_some(now);
@@ -321,6 +329,7 @@ async fn wait_with_pings<T>(
     answer: oneshot::Receiver<T>,
 ) -> Result<T, oneshot::error::RecvError> {
     tokio::pin!(answer);
+    // A process that ends here closes its connections; one that is only slow would be slower with a new one.
     let pings = if link.is_here { 0 } else { NUDGES_MAX };
     for _ in 0..pings {
         if let Ok(answered) = timeout(slowness::stretched(NUDGE_EVERY), &mut answer).await {
@@ -389,10 +398,9 @@ fn start_tasks(stream: TlsStream<MonitoredStream<TcpStream>>, dial: &Dial) -> Ar
         }
         closed.cancel();
     });
-    // A process that ends here closes its connections; one that is only slow would be slower with a new one.
-    let silence_max = if is_here { Duration::MAX } else { lane.silence_max() };
     tokio::spawn(async move {
-        let reading = read_answers(read, &pending, &queue, (&silence, &flow), silence_max, &refused_at);
+        let reading =
+            read_answers(read, &pending, &queue, (&silence, &flow), lane.silence_max(), &refused_at);
         if let Some(why) = ending.run_until_cancelled(reading).await {
             tracing::debug!(member = target, ?lane, why, "a connection ended");
         }
@@ -419,15 +427,6 @@ pub(crate) async fn write_frames<W: tokio::io::AsyncWrite>(
     Ok(())
 }
 
-/// The next common time for checks: all connections of this process check at the same moments, so that an idle process
-/// wakes up once for all of them.
-fn next_common_check() -> Instant {
-    static FIRST: OnceLock<Instant> = OnceLock::new();
-    let first = *FIRST.get_or_init(Instant::now);
-    let past = first.elapsed().as_nanos() / PING_EVERY.as_nanos();
-    first + PING_EVERY * u32::try_from(past + 1).unwrap_or(u32::MAX)
-}
-
 /// Whether the other end has closed a connection because it does not accept this member's certificate.
 fn refuses_certificate(error: &std::io::Error) -> bool {
     let inner = error.get_ref().and_then(|inner| inner.downcast_ref::<rustls::Error>());
@@ -448,8 +447,9 @@ async fn read_answers(
 ) -> String {
     let mut frames = FramedRead::new(read, framing(FRAME_MAX));
     let mut last_received = Instant::now();
-    let mut tick = tokio::time::interval_at(next_common_check(), PING_EVERY);
+    let mut tick = tokio::time::interval(PING_EVERY);
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+    let mut is_watched = false;
     loop {
         tokio::select! {
             biased;
@@ -482,10 +482,16 @@ async fn read_answers(
                     drop(caller.send(result));
                 }
             }
-            _ = tick.tick() => {
+            () = silence.late.notified(), if !is_watched => {
+                is_watched = true;
+                tick.reset();
+                // The time in which nothing was asked is no silence.
+                last_received = last_received.max(Instant::now().checked_sub(PING_EVERY * 2).unwrap_or(last_received));
+            }
+            _ = tick.tick(), if is_watched => {
                 last_received = last_received.max(flow.last());
                 if pending.lock().is_empty() {
-                    last_received = last_received.max(Instant::now().checked_sub(PING_EVERY).unwrap_or(last_received));
+                    is_watched = false;
                 } else if last_received.elapsed() > silence_max {
                     return format!("silent for {} ms", last_received.elapsed().as_millis());
                 } else if queue.try_send(Frame::Ping.encode()).is_err() {
