@@ -278,11 +278,12 @@ impl Connection {
         }
     }
 
-    /// Sends a request and waits for its answer, until the deadline at most.
+    /// Sends a request and waits for its answer, until the deadline at most. The answer is not late during `grace`.
     pub(crate) async fn call(
         &self,
         verb: &str,
         body: Bytes,
+        grace: Duration,
         deadline: Instant,
     ) -> Result<Bytes, RequestError> {
         let link = self.link(deadline.min(Instant::now() + slowness::stretched(REACH_MAX))).await?;
@@ -315,7 +316,7 @@ impl Connection {
         if link.closed.is_cancelled() {
             return Err(RequestError::Lost("the connection closed".into()));
         }
-        match tokio::time::timeout_at(deadline, wait_with_pings(&link, answer)).await {
+        match tokio::time::timeout_at(deadline, wait_with_pings(&link, grace, answer)).await {
             Ok(Ok(result)) => result,
             Ok(Err(_)) => Err(RequestError::Lost("the connection closed".into())),
             Err(_) => Err(RequestError::Lost("timed out".into())),
@@ -326,15 +327,17 @@ impl Connection {
 /// Waits for an answer and sends pings after the request meanwhile.
 async fn wait_with_pings<T>(
     link: &Link,
+    mut grace: Duration,
     answer: oneshot::Receiver<T>,
 ) -> Result<T, oneshot::error::RecvError> {
     tokio::pin!(answer);
     // A process that ends here closes its connections; one that is only slow would be slower with a new one.
     let pings = if link.is_here { 0 } else { NUDGES_MAX };
     for _ in 0..pings {
-        if let Ok(answered) = timeout(slowness::stretched(NUDGE_EVERY), &mut answer).await {
+        if let Ok(answered) = timeout(grace + slowness::stretched(NUDGE_EVERY), &mut answer).await {
             return answered;
         }
+        grace = Duration::ZERO;
         link.ping_for_request();
     }
     answer.await

@@ -4,7 +4,7 @@ use crate::identity::{Identity, IdentityError};
 use crate::rpc::addresses::Addresses;
 use crate::rpc::connection::{Connection, Lane, RequestError};
 use crate::rpc::dial::Dial;
-use crate::rpc::hedge::hedged;
+use crate::rpc::hedge::{Punctuality, hedged};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use rustls::ClientConfig;
@@ -24,7 +24,7 @@ const WAYS: usize = 3;
 /// repeated over a second one: on a slow line that would only take longer.
 pub(crate) const LARGE: usize = 32 << 10;
 
-/// A guard's request for its leases.
+/// A guard's request for its leases. The leader answers it after its next heartbeat.
 pub(crate) const LEASE: &str = "lead/lease";
 
 /// How long the refusal of this member's certificate counts. Until a connection holds, it is tried again at least five
@@ -42,6 +42,7 @@ struct Lines {
     ways: [OnceLock<Connection>; WAYS],
     /// Index of the connection that last answered.
     quick: AtomicUsize,
+    leases: Punctuality,
 }
 
 impl Lines {
@@ -53,6 +54,12 @@ impl Lines {
     fn is_any_up(&self) -> bool {
         let others = self.once.get().into_iter().chain(self.large.get());
         others.chain(self.ways.iter().filter_map(OnceLock::get)).any(Connection::is_up)
+    }
+
+    /// Whether a request for leases may wait for a heartbeat before it is sent again. Otherwise it is repeated as soon as
+    /// any other, which also opens the spare connections before they are needed.
+    fn can_wait(&self) -> bool {
+        self.leases.is_punctual(Instant::now()) && (0..WAYS).all(|way| self.is_up(way))
     }
 
     /// The order in which to try them: connected ones first, and among these the one that last answered.
@@ -70,6 +77,7 @@ pub(crate) struct ConnectionPool {
     /// The member on this machine.
     here: NodeId,
     generation: u64,
+    heartbeat: Duration,
     pub(crate) addresses: Addresses,
     lines: Mutex<BTreeMap<(NodeId, Lane), Arc<Lines>>>,
     seen_generation: Arc<watch::Sender<u64>>,
@@ -87,6 +95,7 @@ impl ConnectionPool {
             tls: identity.client_config()?,
             here: identity.node(),
             generation: identity.generation,
+            heartbeat: Duration::from_millis(identity.own.timing.heartbeat_ms),
             addresses: identity.addresses().clone(),
             lines: Mutex::default(),
             seen_generation: Arc::new(seen_generation),
@@ -174,7 +183,7 @@ impl ConnectionPool {
             true => self.lines(target, lane).large.get_or_init(|| self.open(target, lane, true)).clone(),
             false => self.connection(target, lane),
         };
-        let answer = line.call(verb, body, deadline).await;
+        let answer = line.call(verb, body, Duration::ZERO, deadline).await;
         self.note_expelled(&answer);
         answer
     }
@@ -195,10 +204,22 @@ impl ConnectionPool {
         let lines = self.lines(target, lane);
         // While no connection reaches the member, only one of them keeps trying.
         let reached = |_| (0..WAYS).any(|way| lines.is_up(way));
+        let grace = if verb == LEASE && lines.can_wait() { self.heartbeat } else { Duration::ZERO };
+        let grace_ends = Instant::now() + grace;
         let ask = |way: usize| {
-            lines.ways[way].get_or_init(|| self.open(target, lane, false)).call(verb, body.clone(), deadline)
+            let left = grace_ends.saturating_duration_since(Instant::now());
+            lines.ways[way].get_or_init(|| self.open(target, lane, false)).call(
+                verb,
+                body.clone(),
+                left,
+                deadline,
+            )
         };
-        let (way, answer) = hedged(lines.order(), lane.hedge_after(), reached, ask).await;
+        let asking = hedged(lines.order(), grace, lane.hedge_after(), reached, ask);
+        let (way, answer) = match verb == LEASE {
+            true => lines.leases.watch(self.heartbeat + lane.hedge_after(), asking).await,
+            false => asking.await,
+        };
         if let Some(quick) = way {
             lines.quick.store(quick, Relaxed);
             let others = (0..WAYS).filter(|way| *way != quick).filter_map(|way| lines.ways[way].get());

@@ -6,15 +6,43 @@
 use crate::rpc::connection::RequestError;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
+use parking_lot::Mutex;
 use std::future::Future;
 use std::time::Duration;
-use tokio::time::{Instant, sleep_until};
+use tokio::time::{Instant, sleep_until, timeout};
+
+/// After a late answer, the network counts as losing packets for this long.
+const DOUBT: Duration = Duration::from_secs(10);
+
+/// Whether a member's answers come in time.
+#[derive(Default)]
+pub(crate) struct Punctuality {
+    late_at: Mutex<Option<Instant>>,
+}
+
+impl Punctuality {
+    pub(crate) fn is_punctual(&self, now: Instant) -> bool {
+        self.late_at.lock().is_none_or(|at| now >= at + DOUBT)
+    }
+
+    /// Waits for an answer, and notes as soon as it takes longer than `usual`.
+    pub(crate) async fn watch<T>(&self, usual: Duration, answer: impl Future<Output = T>) -> T {
+        tokio::pin!(answer);
+        if let Ok(answered) = timeout(usual, &mut answer).await {
+            return answered;
+        }
+        *self.late_at.lock() = Some(Instant::now());
+        answer.await
+    }
+}
 
 /// Sends a request over the first connection of `ways`, and over one more each time that `after` passes without an
 /// answer or an attempt fails. A connection for which `may` returns false is skipped until it returns true. Returns
-/// the first answer and the connection that it came over, or the last error if all attempts failed.
+/// the first answer and the connection that it came over, or the last error if all attempts failed. The first
+/// attempt has `grace` more time.
 pub(crate) async fn hedged<T, F>(
     ways: Vec<usize>,
+    grace: Duration,
     after: Duration,
     may: impl Fn(usize) -> bool,
     ask: impl Fn(usize) -> F,
@@ -32,7 +60,7 @@ where
         return (None, Err(RequestError::NotSent("there is no connection to the member".into())));
     }
     asked.push(by(left.remove(0)));
-    let mut next = Instant::now() + after;
+    let mut next = Instant::now() + grace + after;
     loop {
         let failed = tokio::select! {
             biased;
@@ -72,7 +100,7 @@ mod tests {
     ) -> (Option<usize>, Result<u32, RequestError>, Vec<usize>) {
         let asked = Mutex::new(Vec::new());
         let all: Vec<usize> = (0..ways.len()).collect();
-        let (way, answer) = hedged(all, AFTER, may, |way| {
+        let (way, answer) = hedged(all, Duration::ZERO, AFTER, may, |way| {
             asked.lock().unwrap().push(way);
             let (ms, answer) = ways[way].clone();
             async move {
@@ -100,11 +128,34 @@ mod tests {
     async fn a_failed_connection_is_followed_by_the_next_and_the_last_error_is_returned() {
         let far = Duration::from_secs(3600);
         let ask = |way: usize| async move { if way == 1 { Ok(way) } else { Err(lost()) } };
-        assert_eq!(hedged(vec![0, 1], far, |_| true, ask).await, (Some(1), Ok(1)));
+        assert_eq!(hedged(vec![0, 1], far, far, |_| true, ask).await, (Some(1), Ok(1)));
         let outcome =
             hedged_requests(&[(0, Err(RequestError::NotSent("refused".into()))), (0, Err(lost()))], |_| true)
                 .await;
         assert_eq!(outcome, (None, Err(lost()), vec![0, 1]));
+    }
+
+    #[tokio::test]
+    async fn a_request_is_not_repeated_during_its_grace() {
+        let ask = |way: usize| async move {
+            sleep(if way == 0 { AFTER * 3 } else { Duration::ZERO }).await;
+            Ok(way)
+        };
+        assert_eq!(
+            hedged(vec![0, 1], Duration::from_secs(3600), AFTER, |_| true, ask).await,
+            (Some(0), Ok(0))
+        );
+    }
+
+    #[tokio::test]
+    async fn an_answer_counts_as_late_before_it_comes_and_for_a_while() {
+        let member = Punctuality::default();
+        assert_eq!(member.watch(AFTER, async { 7 }).await, 7);
+        assert!(member.is_punctual(Instant::now()));
+        let never = member.watch(Duration::ZERO, std::future::pending::<()>());
+        assert!(timeout(AFTER, never).await.is_err());
+        assert!(!member.is_punctual(Instant::now()));
+        assert!(member.is_punctual(Instant::now() + DOUBT));
     }
 
     #[tokio::test]

@@ -47,7 +47,7 @@ pub(crate) async fn send(
     let mut answer = Bytes::new();
     for bytes in whole.chunks(PIECE) {
         let body = piece(&head, bytes)?;
-        answer = line.call("raft/snapshot", body, Instant::now() + PIECE_MAX).await?;
+        answer = line.call("raft/snapshot", body, Duration::ZERO, Instant::now() + PIECE_MAX).await?;
         head.offset += bytes.len() as u64;
     }
     codec::decode(&answer).map_err(|e| RequestError::Failed(e.to_string()))
