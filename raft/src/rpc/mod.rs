@@ -2,6 +2,7 @@
 
 pub(crate) mod addresses;
 pub(crate) mod call_error;
+pub(crate) mod commit_notices;
 pub(crate) mod connection;
 pub(crate) mod connection_pool;
 pub(crate) mod dial;

@@ -5,14 +5,16 @@ use crate::codec;
 use crate::leadership::awaited_members::AwaitedMembers;
 use crate::rpc::connection::{Lane, RequestError};
 use crate::rpc::connection_pool::ConnectionPool;
-use crate::rpc::snapshot_transfer;
+use crate::rpc::{commit_notices, snapshot_transfer};
 use crate::type_config::C;
 use bytes::Bytes;
+use futures::{Stream, StreamExt};
 use openraft::alias::{SnapshotOf, VoteOf};
+use openraft::base::{BoxFuture, BoxStream};
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
-use openraft::network::{Backoff, RPCOption};
+use openraft::network::{Backoff, RPCOption, stream_append_sequential};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest,
+    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult, TransferLeaderRequest,
     TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::{BasicNode, OptionalSend, RaftNetworkFactory, RaftNetworkV2};
@@ -129,6 +131,18 @@ impl RaftNetworkV2<C> for Peer {
         self.may_send()?;
         let time = if self.lane == Lane::Beat { option.hard_ttl() } else { slowness::stretched(APPEND_MAX) };
         self.ask(self.lane, "raft/append", &request, time).await
+    }
+
+    fn stream_append<'s, S>(
+        &'s mut self,
+        input: S,
+        option: RPCOption,
+    ) -> BoxFuture<'s, Result<BoxStream<'s, Result<StreamAppendResult<C>, RPCError<C>>>, RPCError<C>>>
+    where
+        S: Stream<Item = AppendEntriesRequest<C>> + OptionalSend + Unpin + 'static,
+    {
+        let appends = commit_notices::merged(input.boxed(), |append| append.entries.is_empty());
+        stream_append_sequential::<C, Self, _>(self, appends, option)
     }
 
     async fn vote(
