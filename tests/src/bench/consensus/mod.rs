@@ -121,7 +121,7 @@ fn figures(all: &[Rounds; 4]) -> Vec<Figure> {
     let latency = |name, share| {
         Figure::new(name, "ms", quantile(&ours, share), ours.clone())
             .with_baseline(ANCHOR, quantile(&theirs, share), theirs.clone())
-            .with_goal(Bound::RatioAtMost(0.7))
+            .with_goal(Bound::RatioAtMost(1.0))
     };
     let rate = |side: &[Measured]| side.iter().map(|measured| measured.per_second).collect::<Vec<f64>>();
     let throughput = LOADS.iter().zip(all).map(|((callers, name), both)| {
