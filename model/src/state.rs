@@ -22,7 +22,7 @@ pub const EVENTS_MAX: usize = 500;
 
 /// The highest feature level that this program understands: which commands it knows, and what they do to the state.
 /// `docs/compatibility.md` says when to raise it.
-pub const FEATURE_LEVEL: u32 = 6;
+pub const FEATURE_LEVEL: u32 = 7;
 
 /// How many results of [`Command::Once`](crate::Command::Once) are remembered. A command sent again after more others
 /// than that is applied again; in practice a sender gives up within seconds.

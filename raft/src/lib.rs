@@ -1,5 +1,5 @@
-//! The home's consensus: one Raft group of the household's radiators, stored with redb, secured by the home's own
-//! certificate authority. See DESIGN.md beside this crate's Cargo.toml.
+//! The home's consensus: one Raft group of the household's radiators, secured by the home's own certificate
+//! authority. See DESIGN.md beside this crate's Cargo.toml.
 
 #![forbid(unsafe_code)]
 

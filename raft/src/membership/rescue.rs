@@ -89,7 +89,7 @@ pub async fn rescue(options: &RescueOptions) -> Result<RescueReport, RescueError
     let authority = identity.authority()?;
     let me = identity.node();
     let mut stored = Stored::read(&raft_dir(data).join("snapshot"))?;
-    let mut log = LogStore::open(&raft_dir(data).join("log.redb"), &Reserve::open(data)?)?;
+    let mut log = LogStore::open(&raft_dir(data), &Reserve::open(data)?)?;
     let committed = log.read_committed().await?;
     let vote = log.read_vote().await?;
     let mut uncertain = 0;
@@ -166,7 +166,7 @@ pub(crate) async fn build_raft(data: &Path, stored: &Stored) -> io::Result<()> {
     durable_file::remove_dir_if_there(&building)?;
     durable_file::make_dir(&building)?;
     durable_file::write_atomic(&building.join("snapshot"), &codec::encode(stored)?)?;
-    let mut log = LogStore::open(&building.join("log.redb"), &Reserve::open(data)?)?;
+    let mut log = LogStore::open(&building, &Reserve::open(data)?)?;
     if let Some(id) = stored.applied {
         log.save_vote(&VoteOf::<C>::new(id.leader_id.term, id.leader_id.node_id)).await?;
         log.purge(id).await?;

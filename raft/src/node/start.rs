@@ -14,7 +14,7 @@ use crate::rpc::connection_pool::ConnectionPool;
 use crate::rpc::raft_network::Network;
 use crate::rpc::{listener, server};
 use crate::storage::disk_reserve::Reserve;
-use crate::storage::log_store::LogStore;
+use crate::storage::log_store::{FILE_FROM, LogStore};
 use crate::storage::state_machine::StateMachine;
 use crate::type_config::Raft;
 use crate::{leadership, members_file};
@@ -152,6 +152,7 @@ impl Node {
         if !listen.ip().is_loopback() {
             node.spawn_aside(lan_discovery::follow(node.clone(), port));
         }
+        node.spawn(convert_log(node.clone()));
         node.spawn(learners::follow(node.clone()));
         node.spawn(previous_leaders::follow(node.clone()));
         node.spawn(own_status::watch(node.clone()));
@@ -173,6 +174,15 @@ impl Node {
     }
 }
 
+/// Converts the log as soon as no earlier version can follow the home any more.
+async fn convert_log(node: Node) {
+    let mut state = node.state();
+    let is_due = state.wait_for(|state| state.feature_level >= FILE_FROM).await.is_ok();
+    if is_due && let Err(e) = node.0.log.convert().await {
+        tracing::warn!(error = %e, "can't convert the home's log; trying again at the next start");
+    }
+}
+
 /// Opens log and snapshot on a thread that may block.
 async fn open_storage(
     data: &std::path::Path,
@@ -181,7 +191,7 @@ async fn open_storage(
     let (dir, kept) = (rescue::raft_dir(data), reserve.clone());
     let opening = tokio::task::spawn_blocking(move || {
         durable_file::make_dir(&dir)?;
-        let log = LogStore::open(&dir.join("log.redb"), &kept)?;
+        let log = LogStore::open(&dir, &kept)?;
         Ok((log, StateMachine::open(dir.join("snapshot"), kept)?))
     });
     let opened = opening.await.map_err(std::io::Error::other).and_then(|result| result);

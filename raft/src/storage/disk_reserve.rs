@@ -13,7 +13,7 @@ use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::Path;
 use std::sync::Arc;
 
-/// The reserved space, bytes: enough for some ten thousand entries and their snapshots.
+/// The reserved space, bytes: enough for some thousand entries and their snapshots.
 pub const RESERVE_BYTES: u64 = 32 << 20;
 
 /// How much is released at a time, bytes.

@@ -1,15 +1,16 @@
-//! Raft's log and vote, stored with redb. One thread writes, with one fsync for a whole batch. Reads are answered from
-//! memory, which holds the whole (compacted) log too.
+//! Raft's log and vote. One thread writes, with one fsync for a whole batch. Reads are answered from memory, which
+//! holds the whole (compacted) log too.
 
 use crate::codec;
-use crate::storage::disk_reserve::{Backend, Reserve};
+use crate::storage::disk_reserve::Reserve;
+use crate::storage::log_change::{Change, Contents};
+use crate::storage::log_folder::LogFolder;
 use crate::type_config::C;
 use openraft::OptionalSend;
 use openraft::alias::{EntryOf, LogIdOf, VoteOf};
 use openraft::entry::RaftEntry;
 use openraft::storage::{IOFlushed, LogState, RaftLogReader, RaftLogStorage};
 use parking_lot::Mutex;
-use redb::{Database, Durability, ReadableDatabase, ReadableTable, TableDefinition};
 use serde::Serialize;
 use std::collections::BTreeMap;
 use std::fmt::Debug;
@@ -22,11 +23,8 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 use tokio::sync::oneshot;
 
-const ENTRIES: TableDefinition<u64, &[u8]> = TableDefinition::new("entries");
-const MARKS: TableDefinition<&str, &[u8]> = TableDefinition::new("marks");
-const VOTE: &str = "vote";
-const COMMITTED: &str = "committed";
-const PURGED: &str = "purged";
+/// The feature level from which the log is a file of records, and no longer in redb.
+pub(crate) const FILE_FROM: u32 = 7;
 
 /// Jobs queued for the writer; when the queue is full (the disk is slower than the network), appends wait.
 const JOBS_MAX: usize = 4096;
@@ -35,8 +33,6 @@ const BATCH_MAX: usize = 1024;
 /// Encoded bytes of the entries that are sent to a member at once. It confirms each batch, so on a slow line it keeps
 /// what it has when the line breaks. A longer entry is sent alone.
 const SEND_MAX: usize = 512 << 10;
-/// redb's page cache, bytes. Small, since the log is read from our own memory.
-const CACHE_BYTES: usize = 1 << 20;
 /// How long a new commit index waits for entries to be written with. It must be on the disk before a container has
 /// changed because of it: a daemon that starts acts on the state of that index.
 const MARK_WAIT: Duration = Duration::from_millis(20);
@@ -46,16 +42,8 @@ type Done = oneshot::Sender<io::Result<()>>;
 
 enum Job {
     Append(Vec<EntryOf<C>>, IOFlushed<C>),
-    Vote(Vec<u8>, Done),
-    Truncate {
-        from: u64,
-        done: Done,
-    },
-    Purge {
-        up_to: u64,
-        mark: Vec<u8>,
-        done: Done,
-    },
+    Change(Change, Done),
+    Convert(Done),
     /// The commit index has risen.
     Committed,
     Close,
@@ -73,9 +61,30 @@ struct Memory {
     vote: Option<VoteOf<C>>,
     committed: Option<LogIdOf<C>>,
     purged: Option<LogIdOf<C>>,
+    /// The writer will look at the commit index within `MARK_WAIT`, so a new one need not wake it.
+    writer_will_look: bool,
 }
 
 impl Memory {
+    fn decode(contents: Contents) -> io::Result<Self> {
+        let mut memory = Self::default();
+        if let Some(bytes) = contents.vote {
+            memory.vote = codec::decode(&bytes)?;
+        }
+        if let Some(bytes) = contents.committed {
+            memory.committed = codec::decode(&bytes)?;
+        }
+        if let Some(bytes) = contents.purged {
+            memory.purged = codec::decode(&bytes)?;
+        }
+        for (index, bytes) in contents.entries {
+            memory.entries.insert(index, CachedEntry { entry: codec::decode(&bytes)?, bytes: bytes.len() });
+        }
+        // Earlier versions may have written a mark ahead of the entries. It says nothing about those that are here.
+        memory.committed = memory.committed.filter(|mark| memory.has_written(mark));
+        Ok(memory)
+    }
+
     /// Whether the writer has had this entry.
     fn has_written(&self, id: &LogIdOf<C>) -> bool {
         let is_it = |kept: &CachedEntry| kept.entry.log_id() == *id && kept.bytes > 0;
@@ -93,23 +102,23 @@ pub struct LogStore {
     commits: Arc<AtomicU64>,
 }
 
-fn other(error: impl std::error::Error + Send + Sync + 'static) -> io::Error {
-    io::Error::other(error)
-}
-
 impl LogStore {
-    /// Opens or creates the log and starts its writer. On a full disk, writes use the reserve.
-    pub fn open(path: &Path, reserve: &Reserve) -> io::Result<Self> {
-        let backend = Backend::open(path, reserve.clone()).map_err(other)?;
-        let mut builder = Database::builder();
-        let database = builder.set_cache_size(CACHE_BYTES).create_with_backend(backend).map_err(other)?;
-        let memory = Arc::new(Mutex::new(read_all(&database)?));
+    /// Opens or creates the log in a folder, and starts its writer. On a full disk, writes use the reserve.
+    pub fn open(dir: &Path, reserve: &Reserve) -> io::Result<Self> {
+        let (folder, contents) = LogFolder::open(dir, reserve)?;
+        let memory = Arc::new(Mutex::new(Memory::decode(contents)?));
         let (jobs, queue) = mpsc::sync_channel(JOBS_MAX);
         let commits = Arc::new(AtomicU64::new(0));
         let committed = memory.lock().committed;
-        let writer = Writer { database, memory: memory.clone(), commits: commits.clone(), committed };
+        let writer =
+            Writer { folder, memory: memory.clone(), commits: commits.clone(), committed, needs_seal: false };
         let thread = std::thread::Builder::new().name("raft-log".into()).spawn(move || writer.run(&queue))?;
         Ok(Self { memory, jobs, writer: Arc::new(Mutex::new(Some(thread))), commits })
+    }
+
+    /// Moves the log from redb to a file of records, which is faster. Versions below feature level 7 then refuse it.
+    pub async fn convert(&self) -> io::Result<()> {
+        self.write(Job::Convert).await
     }
 
     /// How many batches were written since the start.
@@ -117,7 +126,7 @@ impl LogStore {
         self.commits.load(Ordering::Relaxed)
     }
 
-    /// Stops the writer and closes the file, which redb locks. Blocks for one batch at most.
+    /// Stops the writer and unlocks the log. Blocks for one batch at most.
     pub fn close(&self) {
         if self.jobs.send(Job::Close).is_ok()
             && let Some(thread) = self.writer.lock().take()
@@ -136,7 +145,7 @@ impl LogStore {
             Err(mpsc::TrySendError::Full(job)) => {
                 let jobs = self.jobs.clone();
                 let sent = tokio::task::spawn_blocking(move || jobs.send(job).map_err(|_| ()));
-                sent.await.map_err(other)?.map_err(|()| gone())
+                sent.await.map_err(io::Error::other)?.map_err(|()| gone())
             }
         }
     }
@@ -144,7 +153,7 @@ impl LogStore {
     async fn write(&self, job: impl FnOnce(Done) -> Job) -> io::Result<()> {
         let (done, answer) = oneshot::channel();
         self.hand_over(job(done)).await?;
-        answer.await.map_err(other)?
+        answer.await.map_err(io::Error::other)?
     }
 
     /// All entries, oldest first; for `rescue`.
@@ -153,82 +162,67 @@ impl LogStore {
     }
 }
 
-/// Reads a whole log into memory; snapshots keep it short.
-fn read_all(database: &Database) -> io::Result<Memory> {
-    let transaction = database.begin_write().map_err(other)?;
-    transaction.open_table(ENTRIES).map_err(other)?;
-    transaction.open_table(MARKS).map_err(other)?;
-    transaction.commit().map_err(other)?;
-
-    let mut memory = Memory::default();
-    let reading = database.begin_read().map_err(other)?;
-    let marks = reading.open_table(MARKS).map_err(other)?;
-    if let Some(bytes) = marks.get(VOTE).map_err(other)? {
-        memory.vote = codec::decode(bytes.value())?;
-    }
-    if let Some(bytes) = marks.get(COMMITTED).map_err(other)? {
-        memory.committed = codec::decode(bytes.value())?;
-    }
-    if let Some(bytes) = marks.get(PURGED).map_err(other)? {
-        memory.purged = codec::decode(bytes.value())?;
-    }
-    for row in reading.open_table(ENTRIES).map_err(other)?.iter().map_err(other)? {
-        let (index, bytes) = row.map_err(other)?;
-        let (entry, bytes) = (codec::decode(bytes.value())?, bytes.value().len());
-        memory.entries.insert(index.value(), CachedEntry { entry, bytes });
-    }
-    // Earlier versions may have written a mark ahead of the entries. It says nothing about those that are here.
-    memory.committed = memory.committed.filter(|mark| memory.has_written(mark));
-    Ok(memory)
-}
-
 struct Writer {
-    database: Database,
+    folder: LogFolder,
     memory: Arc<Mutex<Memory>>,
     commits: Arc<AtomicU64>,
     /// The commit index that was last written.
     committed: Option<LogIdOf<C>>,
+    /// The last record has something that was acknowledged. Until another follows, damage to it looks like a torn write.
+    needs_seal: bool,
 }
 
 impl Writer {
     fn run(mut self, queue: &mpsc::Receiver<Job>) {
-        while let Ok(first) = queue.recv() {
-            let mut batch = vec![first];
-            while batch.len() < BATCH_MAX
-                && matches!(batch.last(), Some(Job::Committed))
-                && let Ok(job) = queue.recv_timeout(MARK_WAIT)
-            {
-                batch.push(job);
-            }
-            while batch.len() < BATCH_MAX
-                && let Ok(job) = queue.try_recv()
-            {
-                batch.push(job);
-            }
-            let last = batch.iter().position(|job| matches!(job, Job::Close));
-            batch.truncate(last.unwrap_or(batch.len()));
-            batch.retain(|job| !matches!(job, Job::Committed));
-            if !batch.is_empty() || self.new_mark().is_some() {
-                let result = self.commit(&batch).map_err(|e| {
-                    tracing::error!(error = %e, "can't write the home's log: this radiator stops taking part in consensus");
-                    (e.kind(), e.to_string())
-                });
-                self.commits.fetch_add(1, Ordering::Relaxed);
-                for job in batch {
-                    let result = result.clone().map_err(|(kind, text)| io::Error::new(kind, text));
-                    match job {
-                        Job::Append(_, flushed) => flushed.io_completed(result),
-                        Job::Vote(_, done) | Job::Truncate { done, .. } | Job::Purge { done, .. } => {
-                            // An error means that the caller was shut down while it waited.
-                            drop(done.send(result));
-                        }
-                        Job::Committed | Job::Close => {}
+        let mut next = queue.recv().ok();
+        while let Some(first) = next {
+            self.memory.lock().writer_will_look = true;
+            let mut batch = Vec::new();
+            for job in std::iter::once(first).chain(queue.try_iter()).take(BATCH_MAX) {
+                match job {
+                    Job::Append(..) | Job::Change(..) => batch.push(job),
+                    // An error means that the caller was shut down while it waited.
+                    Job::Convert(done) => drop(done.send(self.folder.convert())),
+                    Job::Committed => {}
+                    Job::Close => {
+                        self.write_and_answer(batch);
+                        self.settle();
+                        return;
                     }
                 }
             }
-            if last.is_some() {
-                return;
+            self.write_and_answer(batch);
+            self.folder.shorten();
+            next = queue.recv_timeout(MARK_WAIT).ok().or_else(|| {
+                self.settle();
+                queue.recv().ok()
+            });
+        }
+    }
+
+    fn write_and_answer(&mut self, batch: Vec<Job>) {
+        if batch.is_empty() {
+            return;
+        }
+        let result = self.encode(&batch).and_then(|changes| self.commit(changes));
+        let result = result.map_err(|e| (e.kind(), e.to_string()));
+        for job in batch {
+            let result = result.clone().map_err(|(kind, text)| io::Error::new(kind, text));
+            match job {
+                Job::Append(_, flushed) => flushed.io_completed(result),
+                Job::Change(_, done) => drop(done.send(result)),
+                Job::Convert(_) | Job::Committed | Job::Close => {}
             }
+        }
+    }
+
+    /// When no job has followed: writes the commit index alone, or an empty record as a seal.
+    fn settle(&mut self) {
+        self.memory.lock().writer_will_look = false;
+        if (self.needs_seal || self.new_mark().is_some())
+            && let Err(e) = self.commit(Vec::new())
+        {
+            tracing::debug!(error = %e, "the commit index was not written");
         }
     }
 
@@ -238,45 +232,37 @@ impl Writer {
         memory.committed.filter(|mark| Some(*mark) != self.committed && memory.has_written(mark))
     }
 
-    fn commit(&mut self, batch: &[Job]) -> io::Result<()> {
-        let mut transaction = self.database.begin_write().map_err(other)?;
-        transaction.set_durability(Durability::Immediate).map_err(other)?;
-        let mark;
-        {
-            let mut entries = transaction.open_table(ENTRIES).map_err(other)?;
-            let mut marks = transaction.open_table(MARKS).map_err(other)?;
-            for job in batch {
-                match job {
-                    Job::Append(added, _) => {
-                        // Encoded here, since a build context takes long and consensus waits for `append`.
-                        for entry in added {
-                            let (index, bytes) = (entry.index(), bytes_of(entry)?);
-                            entries.insert(index, bytes.as_slice()).map_err(other)?;
-                            if let Some(kept) = self.memory.lock().entries.get_mut(&index) {
-                                kept.bytes = bytes.len();
-                            }
+    /// Entries are encoded here, since a build context takes long and consensus waits for `append`.
+    fn encode(&self, batch: &[Job]) -> io::Result<Vec<Change>> {
+        let mut changes = Vec::new();
+        for job in batch {
+            match job {
+                Job::Append(added, _) => {
+                    for entry in added {
+                        let (index, bytes) = (entry.index(), bytes_of(entry)?);
+                        if let Some(kept) = self.memory.lock().entries.get_mut(&index) {
+                            kept.bytes = bytes.len();
                         }
+                        changes.push(Change::Entry { index, bytes });
                     }
-                    Job::Vote(bytes, _) => {
-                        marks.insert(VOTE, bytes.as_slice()).map_err(other)?;
-                    }
-                    Job::Truncate { from, .. } => {
-                        entries.retain_in(*from.., |_, _| false).map_err(other)?;
-                    }
-                    Job::Purge { up_to, mark, .. } => {
-                        entries.retain_in(..=*up_to, |_, _| false).map_err(other)?;
-                        marks.insert(PURGED, mark.as_slice()).map_err(other)?;
-                    }
-                    Job::Committed | Job::Close => {}
                 }
-            }
-            mark = self.new_mark();
-            if mark.is_some() {
-                marks.insert(COMMITTED, codec::encode(&mark)?.as_slice()).map_err(other)?;
+                Job::Change(change, _) => changes.push(change.clone()),
+                Job::Convert(_) | Job::Committed | Job::Close => {}
             }
         }
-        transaction.commit().map_err(other)?;
+        Ok(changes)
+    }
+
+    /// Writes the changes, and with them the commit index if it is new.
+    fn commit(&mut self, mut changes: Vec<Change>) -> io::Result<()> {
+        self.needs_seal = !changes.is_empty();
+        let mark = self.new_mark();
+        if mark.is_some() {
+            changes.push(Change::Committed(bytes_of(&mark)?));
+        }
+        self.folder.write(changes)?;
         self.committed = mark.or(self.committed);
+        self.commits.fetch_add(1, Ordering::Relaxed);
         Ok(())
     }
 }
@@ -325,14 +311,18 @@ impl RaftLogStorage<C> for LogStore {
 
     async fn save_vote(&mut self, vote: &VoteOf<C>) -> Result<(), io::Error> {
         let bytes = bytes_of(&Some(*vote))?;
-        self.write(|done| Job::Vote(bytes, done)).await?;
+        self.write(|done| Job::Change(Change::Vote(bytes), done)).await?;
         self.memory.lock().vote = Some(*vote);
         Ok(())
     }
 
     async fn save_committed(&mut self, committed: Option<LogIdOf<C>>) -> Result<(), io::Error> {
-        self.memory.lock().committed = committed;
-        self.hand_over(Job::Committed).await
+        let will_look = {
+            let mut memory = self.memory.lock();
+            memory.committed = committed;
+            std::mem::replace(&mut memory.writer_will_look, true)
+        };
+        if will_look { Ok(()) } else { self.hand_over(Job::Committed).await }
     }
 
     async fn read_committed(&mut self) -> Result<Option<LogIdOf<C>>, io::Error> {
@@ -354,7 +344,7 @@ impl RaftLogStorage<C> for LogStore {
     async fn truncate_after(&mut self, last: Option<LogIdOf<C>>) -> Result<(), io::Error> {
         let from = last.map_or(0, |id| id.index() + 1);
         self.memory.lock().entries.split_off(&from);
-        self.write(|done| Job::Truncate { from, done }).await
+        self.write(|done| Job::Change(Change::Truncate { from }, done)).await
     }
 
     async fn purge(&mut self, id: LogIdOf<C>) -> Result<(), io::Error> {
@@ -365,7 +355,7 @@ impl RaftLogStorage<C> for LogStore {
             memory.purged = Some(id);
         }
         let mark = bytes_of(&Some(id))?;
-        self.write(|done| Job::Purge { up_to, mark, done }).await
+        self.write(|done| Job::Change(Change::Purge { up_to, mark }, done)).await
     }
 }
 
@@ -374,68 +364,92 @@ mod tests {
     use super::*;
     use openraft::testing::log_id;
 
-    /// Writes a mark without looking at the entries, as earlier versions did.
-    fn plant_commit_mark(path: &Path, mark: LogIdOf<C>) {
-        let database = Database::open(path).unwrap();
-        let transaction = database.begin_write().unwrap();
-        let bytes = bytes_of(&Some(mark)).unwrap();
-        transaction.open_table(MARKS).unwrap().insert(COMMITTED, bytes.as_slice()).unwrap();
-        transaction.commit().unwrap();
+    fn open(dir: &Path) -> io::Result<LogStore> {
+        LogStore::open(dir, &Reserve::open(dir).unwrap())
+    }
+
+    /// A log with the entries 0 to 3, and a vote.
+    async fn filled(dir: &Path, is_file: bool) -> LogStore {
+        let mut log = open(dir).unwrap();
+        if is_file {
+            log.convert().await.unwrap();
+        }
+        let entries = (0..4).map(|index| EntryOf::<C>::new_blank(log_id::<C>(1, 1, index)));
+        log.append(entries, IOFlushed::noop()).await.unwrap();
+        log.save_vote(&VoteOf::<C>::new(1, 1)).await.unwrap();
+        log
+    }
+
+    async fn mark_after_restart(dir: &Path) -> Option<LogIdOf<C>> {
+        let mut log = open(dir).unwrap();
+        let mark = log.read_committed().await.unwrap();
+        log.close();
+        mark
+    }
+
+    async fn until(is_so: impl Fn() -> bool) {
+        let waiting = async {
+            while !is_so() {
+                tokio::time::sleep(MARK_WAIT).await;
+            }
+        };
+        tokio::time::timeout(Duration::from_secs(60), waiting).await.unwrap();
     }
 
     #[tokio::test]
     async fn a_commit_mark_ahead_of_the_log_is_ignored_after_a_restart() {
-        let dir = tempfile::tempdir().unwrap();
-        let reserve = Reserve::open(dir.path()).unwrap();
         for (mark, kept) in
             [(log_id::<C>(1, 1, 2), true), (log_id::<C>(2, 1, 2), false), (log_id::<C>(1, 1, 9), false)]
         {
-            let path = dir.path().join(format!("{mark}.redb"));
-            let mut log = LogStore::open(&path, &reserve).unwrap();
-            let entries = (0..4).map(|index| EntryOf::<C>::new_blank(log_id::<C>(1, 1, index)));
-            log.append(entries, IOFlushed::noop()).await.unwrap();
-            log.save_vote(&VoteOf::<C>::new(1, 1)).await.unwrap();
+            let dir = tempfile::tempdir().unwrap();
+            let log = filled(dir.path(), false).await;
+            // Without a look at the entries, as earlier versions wrote it.
+            let planted = Change::Committed(bytes_of(&Some(mark)).unwrap());
+            log.write(|done| Job::Change(planted, done)).await.unwrap();
             log.close();
-            plant_commit_mark(&path, mark);
-            let mut log = LogStore::open(&path, &reserve).unwrap();
-            assert_eq!(log.read_committed().await.unwrap(), Some(mark).filter(|_| kept), "{mark}");
-            log.close();
+            assert_eq!(mark_after_restart(dir.path()).await, Some(mark).filter(|_| kept), "{mark}");
         }
     }
 
     #[tokio::test]
     async fn the_commit_mark_is_written_although_no_entry_follows_and_never_goes_back() {
-        let dir = tempfile::tempdir().unwrap();
-        let reserve = Reserve::open(dir.path()).unwrap();
-        let (path, after_crash) = (dir.path().join("log.redb"), dir.path().join("copy.redb"));
-        let mut log = LogStore::open(&path, &reserve).unwrap();
-        let entries = (0..4).map(|index| EntryOf::<C>::new_blank(log_id::<C>(1, 1, index)));
-        log.append(entries, IOFlushed::noop()).await.unwrap();
-        log.save_vote(&VoteOf::<C>::new(1, 1)).await.unwrap();
-        let (mark, before) = (Some(log_id::<C>(1, 1, 3)), log.commits());
-        log.save_committed(mark).await.unwrap();
-        let written = async {
-            while log.commits() == before {
-                tokio::time::sleep(MARK_WAIT).await;
-            }
-        };
-        tokio::time::timeout(Duration::from_secs(60), written).await.unwrap();
-        std::fs::copy(&path, &after_crash).unwrap();
+        let (dir, after_crash) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+        let mut log = filled(dir.path(), true).await;
+        // The first while the writer still waits for more jobs, the second when it sleeps.
+        for index in [2, 3] {
+            until(|| index == 2 || !log.memory.lock().writer_will_look).await;
+            let mark = Some(log_id::<C>(1, 1, index));
+            log.save_committed(mark).await.unwrap();
+            until(|| !log.memory.lock().writer_will_look).await;
+            // This writes nothing, and is answered after what the writer is doing.
+            log.convert().await.unwrap();
+            std::fs::copy(dir.path().join("log"), after_crash.path().join("log")).unwrap();
+            assert_eq!(mark_after_restart(after_crash.path()).await, mark);
+        }
         log.save_committed(Some(log_id::<C>(1, 1, 9))).await.unwrap();
         log.save_vote(&VoteOf::<C>::new(2, 1)).await.unwrap();
         log.close();
-        for path in [after_crash, path] {
-            let mut log = LogStore::open(&path, &reserve).unwrap();
-            assert_eq!(log.read_committed().await.unwrap(), mark, "{}", path.display());
-            log.close();
-        }
+        assert_eq!(mark_after_restart(dir.path()).await, Some(log_id::<C>(1, 1, 3)));
+    }
+
+    #[tokio::test]
+    async fn damage_to_the_last_vote_is_an_error_and_no_forgotten_vote() {
+        let dir = tempfile::tempdir().unwrap();
+        filled(dir.path(), true).await.close();
+        let path = dir.path().join("log");
+        let (mut bytes, vote) =
+            (std::fs::read(&path).unwrap(), bytes_of(&Some(VoteOf::<C>::new(1, 1))).unwrap());
+        let at = bytes.windows(vote.len()).position(|found| found == vote.as_slice()).unwrap();
+        bytes[at] ^= 1;
+        std::fs::write(&path, bytes).unwrap();
+        let error = open(dir.path()).err().unwrap();
+        assert!(error.to_string().contains("the log is damaged"), "{error}");
     }
 
     #[tokio::test]
     async fn batches_of_entries_are_limited_by_size_and_a_larger_entry_is_sent_alone() {
         let dir = tempfile::tempdir().unwrap();
-        let reserve = Reserve::open(dir.path()).unwrap();
-        let mut log = LogStore::open(&dir.path().join("log.redb"), &reserve).unwrap();
+        let mut log = open(dir.path()).unwrap();
         let lengths = [SEND_MAX / 2, SEND_MAX / 2, 1, SEND_MAX * 2, 1, 1];
         for (index, bytes) in (0..).zip(lengths) {
             let entry = EntryOf::<C>::new_blank(log_id::<C>(1, 1, index));

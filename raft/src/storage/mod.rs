@@ -1,5 +1,10 @@
 //! Raft's log and state machine on disk.
 
 pub mod disk_reserve;
+mod log_change;
+mod log_file;
+mod log_folder;
+mod log_records;
+mod log_redb;
 pub mod log_store;
 pub mod state_machine;

@@ -83,6 +83,30 @@ async fn a_member_that_was_off_during_an_upgrade_follows_the_home_when_it_return
     shut_all(machines).await;
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_log_stays_in_redb_for_as_long_as_the_previous_version_may_be_put_back() {
+    let dir = initialised(timing());
+    let data = dir.path().join("data");
+    let (file, limit) = (data.join("raft/log"), data.join(FEATURE_LEVEL_LIMIT_FILE));
+    std::fs::write(&limit, "6").unwrap();
+    // The previous version, the new one on trial, and the previous one again.
+    for level in [Some(6), None, Some(6)] {
+        let node = start_with(data.clone(), any(), None, level).await;
+        done(&node, event(format!("{level:?}"))).await;
+        node.shutdown().await;
+        assert!(!file.exists());
+    }
+    std::fs::remove_file(&limit).unwrap();
+    let node = start_with(data.clone(), any(), None, None).await;
+    eventually("the log is converted", || file.exists()).await;
+    done(&node, event("converted")).await;
+    let events = state(&node).events.clone();
+    node.shutdown().await;
+    let node = start_with(data, any(), None, None).await;
+    eventually("nothing is lost", || events.iter().all(|event| state(&node).events.contains(event))).await;
+    node.shutdown().await;
+}
+
 fn machine_of<'a>(machines: &'a [Machine], upgraded: &BTreeSet<u64>) -> &'a Node {
     let is_upgraded = |machine: &&Machine| upgraded.contains(&machine.node.id());
     &machines.iter().find(is_upgraded).expect("one is upgraded").node

@@ -231,7 +231,7 @@ async fn a_member_that_was_away_receives_a_snapshot() {
     // Its log begins after the snapshot, and it restarts from that snapshot.
     back.shutdown().await;
     let data = away.dir.path().join("data");
-    let log = LogStore::open(&data.join("raft/log.redb"), &Reserve::open(&data).unwrap()).unwrap();
+    let log = LogStore::open(&data.join("raft"), &Reserve::open(&data).unwrap()).unwrap();
     let cut = log.clone().get_log_state().await.unwrap().last_purged_log_id;
     assert!(cut.is_some_and(|id| id.index() > 300), "{cut:?}");
     log.close();

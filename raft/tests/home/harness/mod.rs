@@ -117,12 +117,12 @@ pub async fn new_home(snapshot_every: Option<u64>) -> Machine {
     new_home_with(timing(), snapshot_every).await
 }
 
-pub async fn new_home_with(timing: Timing, snapshot_every: Option<u64>) -> Machine {
+/// The folder of a home's first member, which has not started yet.
+pub fn initialised(timing: Timing) -> TempDir {
     init_logging();
     let dir = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
-    let data = dir.path().join("data");
     let options = InitOptions {
-        data: data.clone(),
+        data: dir.path().join("data"),
         home: HomeName::new("maison").unwrap(),
         radiator: name("salon"),
         listen: any(),
@@ -130,7 +130,12 @@ pub async fn new_home_with(timing: Timing, snapshot_every: Option<u64>) -> Machi
         timing,
     };
     init(&options).expect("a home");
-    let node = start(data, snapshot_every).await;
+    dir
+}
+
+pub async fn new_home_with(timing: Timing, snapshot_every: Option<u64>) -> Machine {
+    let dir = initialised(timing);
+    let node = start(dir.path().join("data"), snapshot_every).await;
     Machine { dir, node }
 }
 
