@@ -1,5 +1,6 @@
 //! Raft's log and state machine on disk.
 
+mod burst;
 pub mod disk_reserve;
 mod log_change;
 mod log_file;
@@ -7,4 +8,5 @@ mod log_folder;
 mod log_records;
 mod log_redb;
 pub mod log_store;
+mod published_state;
 pub mod state_machine;

@@ -3,6 +3,7 @@
 
 use crate::codec;
 use crate::storage::disk_reserve::Reserve;
+use crate::storage::published_state::PublishedState;
 use crate::type_config::C;
 use bytes::Bytes;
 use futures::{Stream, TryStreamExt};
@@ -19,6 +20,7 @@ use thermidor_host::durable_file;
 use thermidor_model::state::{FEATURE_LEVEL, STATE_VERSION};
 use thermidor_model::{Command, Outcome, Proposal, Refusal, State};
 use tokio::sync::watch;
+use tokio::time::Instant;
 
 /// A snapshot, as it is sent and stored.
 #[derive(Clone, Serialize, Deserialize)]
@@ -106,7 +108,7 @@ pub struct StateMachine {
     saved: Arc<Mutex<Option<LogIdOf<C>>>>,
     file: PathBuf,
     reserve: Reserve,
-    published: Arc<watch::Sender<Arc<State>>>,
+    published: Arc<PublishedState>,
     /// The highest feature level that this member understands.
     feature_level: u32,
 }
@@ -116,13 +118,13 @@ impl StateMachine {
     /// writing a snapshot uses the reserve.
     pub fn open(file: PathBuf, reserve: Reserve) -> io::Result<Self> {
         let stored = Stored::read(&file)?;
-        let (published, _) = watch::channel(stored.state.clone());
+        let published = PublishedState::new(stored.state.clone());
         Ok(Self {
             saved: Arc::new(Mutex::new(stored.applied)),
             held: Arc::new(Mutex::new(stored)),
             file,
             reserve,
-            published: Arc::new(published),
+            published,
             feature_level: FEATURE_LEVEL,
         })
     }
@@ -187,11 +189,7 @@ impl RaftStateMachine<C> for StateMachine {
         }
         // Published before the callers are answered, so that a caller with an answer sees its effect in the state.
         let state = self.held.lock().state.clone();
-        self.published.send_if_modified(|shown| {
-            let changed = !Arc::ptr_eq(shown, &state);
-            *shown = state;
-            changed
-        });
+        self.published.publish(state, Instant::now());
         for (responder, outcome) in answers {
             responder.send(outcome);
         }
@@ -210,7 +208,7 @@ impl RaftStateMachine<C> for StateMachine {
             Ok::<_, io::Error>(stored)
         });
         let stored = installing.await.map_err(io::Error::other)??;
-        self.published.send_replace(stored.state.clone());
+        self.published.publish(stored.state.clone(), Instant::now());
         *self.held.lock() = stored;
         Ok(())
     }

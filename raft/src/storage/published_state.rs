@@ -1,0 +1,81 @@
+//! The applied state for the rest of the daemon. Readers always see the latest one. In a burst, the many tasks that wait
+//! for changes are woken once for several.
+
+use crate::storage::burst::Burst;
+use parking_lot::Mutex;
+use std::sync::Arc;
+use std::time::Duration;
+use thermidor_model::State;
+use tokio::sync::watch;
+use tokio::time::Instant;
+
+/// How long after a change in a burst the waiting tasks are woken.
+const WAKE_AFTER: Duration = Duration::from_millis(10);
+
+pub(super) struct PublishedState {
+    sender: watch::Sender<Arc<State>>,
+    pace: Mutex<Pace>,
+}
+
+#[derive(Default)]
+struct Pace {
+    burst: Burst,
+    /// A task will wake the others.
+    will_wake: bool,
+}
+
+impl PublishedState {
+    pub(super) fn new(state: Arc<State>) -> Arc<Self> {
+        Arc::new(Self { sender: watch::Sender::new(state), pace: Mutex::default() })
+    }
+
+    pub(super) fn subscribe(&self) -> watch::Receiver<Arc<State>> {
+        self.sender.subscribe()
+    }
+
+    pub(super) fn publish(self: &Arc<Self>, state: Arc<State>, now: Instant) {
+        if Arc::ptr_eq(&self.sender.borrow(), &state) {
+            return;
+        }
+        let mut pace = self.pace.lock();
+        let is_burst = pace.burst.note(now);
+        self.sender.send_if_modified(|shown| {
+            *shown = state;
+            !is_burst
+        });
+        if is_burst && !pace.will_wake {
+            pace.will_wake = true;
+            tokio::spawn(self.clone().wake_later());
+        }
+    }
+
+    async fn wake_later(self: Arc<Self>) {
+        tokio::time::sleep(WAKE_AFTER).await;
+        self.pace.lock().will_wake = false;
+        self.sender.send_modify(|_| ());
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::storage::burst::FEW;
+
+    #[tokio::test]
+    async fn every_change_is_seen_at_once_and_those_of_a_burst_wake_together() {
+        let published = PublishedState::new(Arc::default());
+        let (mut seen, now) = (published.subscribe(), Instant::now());
+        let mut next_event = 1000;
+        for expected in [FEW, 0] {
+            let mut woken = 0;
+            for _ in 0..3 * FEW {
+                next_event += 1;
+                published.publish(Arc::new(State { next_event, ..State::default() }), now);
+                woken += u32::from(seen.has_changed().unwrap());
+                assert_eq!(seen.borrow_and_update().next_event, next_event);
+            }
+            assert_eq!(woken, expected);
+            tokio::time::timeout(Duration::from_secs(60), seen.changed()).await.unwrap().unwrap();
+        }
+    }
+}
