@@ -1,7 +1,7 @@
 //! Sends mail notifications while this member leads.
 
 use crate::clock::unix_ms;
-use crate::clock::within;
+use crate::clock::{tick, within};
 use crate::daemon::home_keys;
 use crate::mail_notifications;
 use std::time::Duration;
@@ -20,7 +20,7 @@ const AGAIN_MAX: Duration = Duration::from_secs(600);
 pub async fn run(node: Node) {
     let mut again = AGAIN_FIRST;
     loop {
-        tokio::time::sleep(LOOK_EVERY).await;
+        tick(LOOK_EVERY).await;
         if !node.leadership().borrow().is_me {
             again = AGAIN_FIRST;
             continue;

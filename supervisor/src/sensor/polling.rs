@@ -2,6 +2,7 @@
 //! would start no service there, not even after a failure.
 
 use super::{Kind, Sensor};
+use crate::clock::tick;
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
@@ -35,7 +36,11 @@ impl PolledSensor {
             loop {
                 let read = sensor.read(0.0).await.map_err(|e| format!("{:#}", anyhow::Error::new(e)));
                 sender.send_replace(Some(read.map(|reading| reading.celsius)));
-                tokio::time::sleep(every).await;
+                match sensor.kind {
+                    Kind::File { .. } => tick(every).await,
+                    // One that is slow to answer gets its whole pause.
+                    _ => tokio::time::sleep(every).await,
+                }
             }
         });
         if tokio::time::timeout(FIRST_MAX, latest.changed()).await.is_err() {

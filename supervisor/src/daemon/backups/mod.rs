@@ -20,7 +20,7 @@ pub use commands::{answer, backup_statuses, list, start_backups};
 pub use holds::Holds;
 pub(super) use wanted::{home_backup_radiator, retry_ms, subjects_at};
 
-use crate::clock::unix_ms;
+use crate::clock::{tick, unix_ms};
 use crate::daemon::build_contexts::BuildContexts;
 use crate::daemon::leader::Leader;
 use crate::daemon::node::container_specs::ContainerSpecs;
@@ -81,7 +81,7 @@ pub async fn run(backups: Backups) {
             jobs.spawn(async move { work.run(&backups, &state).await });
         }
         tokio::select! {
-            _ = tokio::time::sleep(EVERY) => {}
+            _ = tick(EVERY) => {}
             _ = backups.queue.wake.notified() => {}
             Some(_) = jobs.join_next() => tidied = None,
         }

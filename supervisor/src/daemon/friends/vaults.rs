@@ -3,7 +3,7 @@
 use super::pairing::receive_guest;
 use super::vault_of;
 use crate::clock::unix_ms;
-use crate::clock::within;
+use crate::clock::{next_tick, tick, within};
 use crate::daemon::node::observed::SharedObserved;
 use crate::paths::Paths;
 use bytes::Bytes;
@@ -72,7 +72,7 @@ impl Drop for Listening {
 /// Runs as long as the daemon.
 pub(in crate::daemon) async fn run(node: Node, paths: Paths, shared: SharedObserved) {
     let mut listening: BTreeMap<ServiceName, Listening> = BTreeMap::new();
-    let mut asked = Instant::now();
+    let mut ask_at = next_tick(ASK_EVERY);
     let mut applied = node.state();
     loop {
         let state = applied.borrow_and_update().clone();
@@ -88,12 +88,12 @@ pub(in crate::daemon) async fn run(node: Node, paths: Paths, shared: SharedObser
                 }
             }
         }
-        if asked.elapsed() >= ASK_EVERY {
-            asked = Instant::now();
+        if Instant::now() >= ask_at {
+            ask_at = next_tick(ASK_EVERY);
             record_friend_status(&node, &paths, &shared, &state).await;
         }
         if vaults(&state).next().is_some() {
-            tokio::time::sleep(LOOK).await;
+            tick(LOOK).await;
         } else if applied.changed().await.is_err() {
             return;
         }

@@ -2,6 +2,7 @@
 //! the networks of services that have left.
 
 use super::containers::Containers;
+use crate::clock::{next_tick, tick};
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::time::Duration;
@@ -9,7 +10,7 @@ use thermidor_host::slowness;
 use thermidor_model::{ServiceName, State};
 use thermidor_services::network::{Firewall, FirewallRules, RefusedTarget, RulesetChanges, kernel_routes};
 use thermidor_services::recipe;
-use tokio::time::{MissedTickBehavior, interval, sleep};
+use tokio::time::{Instant, sleep_until};
 use tracing::{debug, warn};
 
 /// How often refusals are read while a container runs, and what has failed is tried again.
@@ -34,18 +35,22 @@ pub async fn before_start(containers: &Containers) {
 pub async fn keep_rules(containers: Containers) {
     let mut changes = RulesetChanges::open().inspect_err(warn_of_no_changes).ok();
     let mut state = containers.node.state();
-    let mut look = interval(slowness::stretched_less(LOOK_EVERY));
-    look.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let (mut look_at, mut rested_at) = (Instant::now(), Instant::now());
     let mut has_failed = false;
     loop {
         let must_verify = tokio::select! {
-            _ = look.tick() => has_failed || !running(&containers).is_empty(),
+            () = sleep_until(look_at) => {
+                look_at = next_tick(slowness::stretched_less(LOOK_EVERY));
+                has_failed || !running(&containers).is_empty()
+            }
             () = next_change(&mut changes), if !has_failed => true,
             changed = state.changed() => match changed {
                 Ok(()) => false,
                 Err(_) => return,
             },
         };
+        sleep_until(rested_at).await;
+        state.mark_unchanged();
         let mut firewall = containers.firewall.lock().await;
         match wanted_rules(&containers, &firewall) {
             Some(rules) if must_verify => firewall.verify(&rules).await,
@@ -56,7 +61,7 @@ pub async fn keep_rules(containers: Containers) {
         let problems = problems(&containers, &firewall);
         drop(firewall);
         containers.shared.lock().network_troubles = problems;
-        sleep(ROUND_EVERY).await;
+        rested_at = Instant::now() + ROUND_EVERY;
     }
 }
 
@@ -148,7 +153,7 @@ pub async fn remove_unused(containers: Containers) {
                 Err(e) => warn!("{e}"),
             }
         }
-        sleep(slowness::stretched_less(LOOK_EVERY)).await;
+        tick(slowness::stretched_less(LOOK_EVERY)).await;
     }
 }
 

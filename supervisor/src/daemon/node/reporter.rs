@@ -6,7 +6,7 @@ use super::image_age;
 use super::observed::{Observed, SharedObserved};
 use super::own_volumes;
 use super::thermostat::{Measurements, Thermostat};
-use crate::clock::{unix_ms, within};
+use crate::clock::{next_tick, unix_ms, within};
 use crate::daemon::leader::Leader;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -46,15 +46,15 @@ pub async fn run(
             delivered = deliver(&node, &leader, report) => delivered,
             () = another_leads(&mut leadership, told) => continue,
         };
-        let pause = match delivered {
-            Ok(()) => every,
+        let due = match delivered {
+            Ok(()) => next_tick(every),
             Err(e) => {
                 tracing::debug!("can't send the report to the leader: {e}");
-                AGAIN
+                within(AGAIN)
             }
         };
         tokio::select! {
-            _ = tokio::time::sleep(pause) => {}
+            _ = tokio::time::sleep_until(due) => {}
             _ = shared.report_now.notified() => tokio::time::sleep(Duration::from_millis(20)).await,
             () = another_leads(&mut leadership, told) => {}
         }

@@ -5,7 +5,7 @@ pub(in crate::daemon) mod health;
 pub(in crate::daemon) mod vault;
 
 use crate::clock::unix_ms;
-use crate::clock::within;
+use crate::clock::{tick, within};
 use crate::daemon::node::mail_config::{mail_authority, probe_password};
 use crate::daemon::node::observed::SharedObserved;
 use crate::paths::Paths;
@@ -63,7 +63,7 @@ pub async fn run(probes: Probes) {
     let mut told = BTreeMap::new();
     loop {
         tokio::select! {
-            _ = tokio::time::sleep(LOOK_EVERY) => {}
+            _ = tick(LOOK_EVERY) => {}
             Some((service, of, probed)) = ended.recv() => {
                 under_way.remove(&service);
                 probes.note_probe(&service, &of, probed);

@@ -5,7 +5,7 @@ use super::super::backups::{challenge_file, home_backup_radiator, subjects_at};
 use super::super::friends::vault_connection::{VaultConnection, connect_with_kit, pinned_key};
 use super::{kit, previous_kit};
 use crate::clock::unix_ms;
-use crate::clock::within;
+use crate::clock::{tick, within};
 use crate::daemon::backups::queue::BackupQueue;
 use crate::daemon::friends::transport_identity;
 use crate::paths::Paths;
@@ -60,7 +60,7 @@ pub async fn run(node: Node, paths: Paths, queue: BackupQueue) {
     let mut admitted = Admitted::new();
     let mut wait = SOON;
     loop {
-        tokio::time::sleep(wait).await;
+        tick(wait).await;
         let state = node.state().borrow().clone();
         if state.kit_change.is_none() || state.superseded_by().is_some() {
             admitted.clear();

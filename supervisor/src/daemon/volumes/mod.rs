@@ -11,6 +11,7 @@ pub(in crate::daemon) mod trim;
 pub(in crate::daemon) mod write_back;
 
 use super::node::observed::SharedObserved;
+use crate::clock::tick;
 use crate::paths::{Paths, this_program};
 use crate::replaced_program::runs_replaced_program;
 use crate::systemd;
@@ -253,7 +254,7 @@ impl Volumes {
                     self.shared.wake.notify_one();
                 }
             }
-            tokio::time::sleep(FOLDER_EVERY).await;
+            tick(FOLDER_EVERY).await;
         }
     }
 

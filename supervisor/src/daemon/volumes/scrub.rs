@@ -4,7 +4,7 @@
 use super::super::command_support::{find_volume, to_json};
 use crate::api::CommandError;
 use crate::api::scrub::StartedCheck;
-use crate::clock::within;
+use crate::clock::{tick, within};
 use crate::daemon::node::observed::SharedObserved;
 use crate::paths::Paths;
 use bytes::Bytes;
@@ -94,7 +94,7 @@ fn sentences(state: &State, volume: &VolumeName, record: &ScrubRecord) -> Vec<St
 pub async fn run(node: Node, shared: SharedObserved) {
     let mut told = BTreeSet::new();
     loop {
-        tokio::time::sleep(EVERY).await;
+        tick(EVERY).await;
         if let Err(e) = record_findings(&node, &shared, &mut told).await {
             tracing::debug!("can't record what a comparison found yet: {e:#}");
         }

@@ -1,6 +1,7 @@
 //! Writes back what programs did not fsync: before each snapshot, wherever that is taken, and every few seconds. The
 //! kernel alone would keep it in the active radiator's memory for half a minute.
 
+use crate::clock::next_tick;
 use crate::paths::Paths;
 use bytes::Bytes;
 use futures::future::join_all;
@@ -14,7 +15,7 @@ use thermidor_model::{NodeId, ServiceName, State, VolumeName};
 use thermidor_raft::Node;
 use thermidor_services::volume::file_system::FileSystem;
 use thermidor_services::volume::loop_device::VolumePaths;
-use tokio::time::{Instant, MissedTickBehavior, interval_at};
+use tokio::time::{MissedTickBehavior, interval_at};
 use tracing::warn;
 
 /// How long a snapshot waits for the active radiator.
@@ -73,7 +74,7 @@ async fn repeat<F: Future<Output = io::Result<()>>>(
     write_back: impl Fn(VolumeName) -> F,
 ) {
     let (mut busy, mut failing, mut running) = (BTreeSet::new(), BTreeSet::new(), FuturesUnordered::new());
-    let mut due = interval_at(Instant::now() + every, every);
+    let mut due = interval_at(next_tick(every), every);
     due.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         tokio::select! {
