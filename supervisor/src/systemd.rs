@@ -72,6 +72,7 @@ pub(crate) async fn run(node: Node) {
     let (mut state, mut leadership) = (node.state(), node.leadership());
     let every = watchdog_interval();
     let mut told = String::new();
+    let mut alive_at = tokio::time::Instant::now();
     notify("READY=1");
     loop {
         let now = state.borrow_and_update().clone();
@@ -82,9 +83,12 @@ pub(crate) async fn run(node: Node) {
             notify(&format!("STATUS={does}"));
             told = does;
         }
-        notify("WATCHDOG=1");
+        if tokio::time::Instant::now() >= alive_at {
+            notify("WATCHDOG=1");
+            alive_at = tokio::time::Instant::now() + every;
+        }
         tokio::select! {
-            () = tokio::time::sleep(every) => {}
+            () = tokio::time::sleep_until(alive_at) => {}
             changed = state.changed() => if changed.is_err() { return },
             changed = leadership.changed() => if changed.is_err() { return },
         }

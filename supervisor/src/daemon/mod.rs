@@ -12,6 +12,7 @@ mod leader;
 mod no_quorum;
 mod node;
 mod notifier;
+mod placement_changes;
 mod probes;
 mod readdress;
 mod recovery_kit;

@@ -7,6 +7,7 @@ mod requests;
 use crate::api::status::LeaderView;
 use crate::clock::unix_ms;
 use crate::clock::within;
+use crate::daemon::placement_changes::placement_changed;
 use futures::future::join_all;
 use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
@@ -253,13 +254,15 @@ impl Leader {
     pub async fn run(self) {
         let mut state = self.node.state();
         let mut leadership = self.node.leadership();
+        let mut seen = Arc::new(State::default());
         loop {
             tokio::select! {
                 _ = tokio::time::sleep(self.look_in()) => {}
                 _ = self.wake.notified() => {}
-                changed = state.changed() => if changed.is_err() { return },
+                lives = placement_changed(&mut state, &seen) => if !lives { return },
                 changed = leadership.changed() => if changed.is_err() { return },
             }
+            seen = state.borrow().clone();
             if let Ok(leading) = self.leadership()
                 && let Err(why) = self.look(&leading).await
             {

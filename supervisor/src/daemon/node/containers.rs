@@ -185,6 +185,7 @@ impl Containers {
             self.shared.lock().containers = registered;
         }
         if self.shared.lock().note_engine_failure(why.to_string(), Instant::now(), lives) {
+            self.shared.containers_changed.send_modify(|n| *n += 1);
             self.shared.wake.notify_one();
             self.shared.report_now.notify_one();
         }

@@ -5,6 +5,8 @@ use super::containers::Containers;
 use super::executor;
 use super::lease_page::GuardLeasePage;
 use super::observed::SharedObserved;
+use crate::clock::next_tick;
+use crate::daemon::placement_changes::placement_changed;
 use crate::daemon::volumes::Volumes;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,9 +16,10 @@ use thermidor_host::slowness;
 use thermidor_model::reconcile::{Step, WAITS_FOR_LEASE, reconcile};
 use thermidor_model::{NodeId, ServiceName, State};
 use tokio::sync::{Notify, mpsc};
+use tokio::time::sleep_until;
 use tracing::{debug, warn};
 
-/// How often the lease page is read: nothing reports that it has changed.
+/// How often the lease page is read while this radiator has a service: nothing reports that it has changed.
 const PAGE_EVERY: Duration = Duration::from_millis(100);
 
 /// How often everything is compared when nothing has happened.
@@ -46,17 +49,24 @@ pub async fn run(containers: Containers, volumes: Volumes) {
     let mut state = node.state();
     let mut waits: Option<Instant> = None;
     let mut last_comparison = LastComparison::default();
+    let mut home = Arc::new(State::default());
     loop {
         let soon = waits.is_some_and(|since| since.elapsed() < LEASE_SOON);
+        let stands_by = busy.is_empty() && last_comparison.stands_by(&home, node.id());
+        let due = match (soon, stands_by) {
+            (true, _) => tokio::time::Instant::now() + slowness::stretched_less(LEASE_EVERY),
+            (false, false) => next_tick(slowness::stretched_less(PAGE_EVERY)),
+            (false, true) => next_tick(LOOK_EVERY),
+        };
         tokio::select! {
-            _ = tokio::time::sleep(if soon { slowness::stretched_less(LEASE_EVERY) } else { slowness::stretched_less(PAGE_EVERY) }) => {
+            () = sleep_until(due) => {
                 let leases = held_leases(&containers.page, &state.borrow());
-                if !soon && busy.is_empty() && !last_comparison.is_due(&leases) {
+                if !soon && !stands_by && busy.is_empty() && !last_comparison.is_due(&leases) {
                     continue;
                 }
             }
             _ = shared.wake.notified() => {}
-            changed = state.changed() => if changed.is_err() { return },
+            lives = placement_changed(&mut state, &home) => if !lives { return },
             Some((service, well)) = ended.recv() => {
                 match well {
                     true => busy.remove(&service),
@@ -66,7 +76,7 @@ pub async fn run(containers: Containers, volumes: Volumes) {
         }
         let now = Instant::now();
         busy.retain(|_, rest| rest.is_none_or(|until| until > now));
-        let home = state.borrow_and_update().clone();
+        home = state.borrow_and_update().clone();
         let leases = held_leases(&containers.page, &home);
         if last_comparison.note(&leases, now) {
             shared.leases_changed.notify_one();
@@ -119,6 +129,12 @@ impl LastComparison {
         let now = Instant::now();
         let old = self.at.is_none_or(|at| now.duration_since(at) >= LOOK_EVERY);
         old || self.leases != *leases || self.again.is_some_and(|again| now >= again)
+    }
+
+    /// Whether the lease page is of no concern here, and no pause has to end on time.
+    fn stands_by(&self, state: &State, node: NodeId) -> bool {
+        let is_active = state.services.values().any(|service| service.active == Some(node));
+        !is_active && self.leases.is_empty() && self.again.is_none()
     }
 
     /// Stores the present leases; returns whether they have changed.
@@ -187,6 +203,20 @@ fn note_step(shared: &SharedObserved, service: &ServiceName, step: &Step, failed
 #[cfg(test)]
 mod tests {
     use super::*;
+    use thermidor_model::testing::{mail, serving_home};
+
+    #[test]
+    fn the_lease_page_is_left_alone_only_without_service_lease_and_pause() {
+        let (state, now) = (serving_home(3, 1), Instant::now());
+        let mut last_comparison = LastComparison::default();
+        assert!(last_comparison.stands_by(&state, 2));
+        assert!(!last_comparison.stands_by(&state, 1), "its lease is about to come");
+        last_comparison.again = Some(now);
+        assert!(!last_comparison.stands_by(&state, 2));
+        last_comparison.again = None;
+        last_comparison.note(&[(mail(), 4)].into(), now);
+        assert!(!last_comparison.stands_by(&state, 2), "it still has a lease");
+    }
 
     #[test]
     fn reconciling_is_due_after_lease_changes_and_pauses_and_periodically() {

@@ -2,6 +2,8 @@
 
 use super::guard_client::GuardConnection;
 use super::observed::SharedObserved;
+use crate::clock::tick;
+use crate::daemon::placement_changes::placement_changed;
 use crate::paths::{Paths, TUNNEL_PORT};
 use crate::replaced_program::running_process;
 use std::net::SocketAddr;
@@ -12,8 +14,11 @@ use thermidor_raft::Node;
 use thermidor_services::ingress::{PortRoute, Route, Routes};
 use tracing::warn;
 
-/// How soon writing the table is tried again after a failure.
+/// How soon the table is drawn again after a failure, and while ingress or engine are away.
 const AGAIN: Duration = Duration::from_millis(500);
+
+/// The same otherwise: nothing reports that another ingress has started.
+const LOOK_EVERY: Duration = Duration::from_secs(5);
 
 /// How long clients wait for a service that has a radiator: a small machine needs that long to stop and start one.
 const RESTART_MAX_MS: u64 = 60_000;
@@ -32,26 +37,32 @@ pub async fn run(node: Node, paths: Paths, shared: SharedObserved, guard: GuardC
         let mut table = draw(&home, node.id(), |service| shared.lock().backend(service));
         table.leaving_address = *leaving.borrow_and_update();
         // Versions whose ingress has no such file may refuse a table with fields that they don't know.
-        if running_process(&paths, "ingress").is_none() {
+        let lacks_ingress = running_process(&paths, "ingress").is_none();
+        if lacks_ingress {
             keep_to_first_fields(&mut table);
         }
+        let mut is_troubled = lacks_ingress || shared.lock().engine_trouble.is_some();
         if written.as_ref() != Some(&table) {
             match table.save(&paths.run) {
                 Ok(()) => written = Some(table),
-                Err(e) => warn!("can't write the routing table of the ingress: {e}"),
+                Err(e) => {
+                    warn!("can't write the routing table of the ingress: {e}");
+                    is_troubled = true;
+                }
             }
         }
         if let Some(address) = home.spec().map(|s| s.address) {
             let (ip, prefix) = address.map_or((None, 0), |a| (Some(a.ip), a.prefix));
             if let Err(e) = guard.set_floating_address(ip, prefix).await {
                 tracing::debug!("can't register the floating address with the guard: {e:#}");
+                is_troubled = true;
             }
         }
         tokio::select! {
-            changed = state.changed() => if changed.is_err() { return },
+            lives = placement_changed(&mut state, &home) => if !lives { return },
             changed = seen.changed() => if changed.is_err() { return },
             changed = leaving.changed() => if changed.is_err() { return },
-            _ = tokio::time::sleep(AGAIN) => {}
+            () = tick(if is_troubled { AGAIN } else { LOOK_EVERY }) => {}
         }
     }
 }

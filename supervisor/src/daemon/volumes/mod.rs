@@ -374,13 +374,13 @@ impl Volumes {
     }
 
     /// Keeps one volume's process running and configured, and reads its status.
-    async fn keep(mut self, volume: VolumeName) {
+    async fn keep(self, volume: VolumeName) {
         former_images::reuse(&self.paths, self.node, &volume, self.state.clone()).await;
         let mut given: Option<Configuration> = None;
         let mut pid = None;
         let mut silent: Option<Instant> = None;
         loop {
-            self.state.mark_unchanged();
+            let mut known = configuration(&self.state.borrow(), self.node, &volume);
             let asked = Instant::now();
             let mut seen = match self.check(&volume).await {
                 ProcessAnswer::Is(status) => {
@@ -409,9 +409,9 @@ impl Volumes {
                 if pid.replace(pid_now) != Some(pid_now) {
                     given = None;
                 }
-                let wanted = configuration(&self.state.borrow_and_update(), self.node, &volume);
-                if given != wanted
-                    && let Some(configuration) = wanted
+                known = configuration(&self.state.borrow(), self.node, &volume);
+                if given != known
+                    && let Some(configuration) = known.clone()
                 {
                     match self.control(&volume).configure(configuration.clone()).await {
                         Ok(()) => given = Some(configuration),
@@ -430,9 +430,10 @@ impl Volumes {
                 }
             }
             let mut state = self.state.clone();
+            let is_new = |now: &Arc<State>| configuration(now, self.node, &volume) != known;
             tokio::select! {
                 () = self.changed(&volume, seen) => {}
-                changed = state.changed() => if changed.is_err() { return },
+                changed = state.wait_for(is_new) => if changed.is_err() { return },
             }
         }
     }
