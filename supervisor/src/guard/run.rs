@@ -18,6 +18,7 @@ use thermidor_services::floating_address::{AddressController, AddressStatus, Flo
 use thermidor_services::lease_page::{ADDRESS, LeasePage, PageLease};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
 
 /// A radiator that holds nothing asks only every so many renewals: its daemon reports when there is a lease to request,
@@ -29,7 +30,7 @@ const ASKS_MAX: usize = 8;
 const CALLS_MAX: usize = 32;
 /// Time limit of one attempt to empty a control group; it is repeated until it succeeds.
 const KILL_MAX: Duration = Duration::from_secs(1);
-/// If the loop stood still for this long beyond the time between two renewals, that is logged: it explains a lost
+/// If the loop stood still for this long beyond its pause, that is logged: it explains a lost
 /// lease.
 const HELD_UP: Duration = Duration::from_millis(200);
 const MS: u64 = 1_000_000;
@@ -81,10 +82,13 @@ where
     let mut renew = tokio::time::interval(Duration::from_millis(guard.options.timing.renew_ms));
     renew.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     let mut turned_ns = boottime_ns();
+    let (mut asked, mut rests) = (Instant::now(), false);
+    let calm_pause = renew.period() * CALM_EVERY;
     loop {
         // Before anything else, also after a freeze: what has lost its lease is fenced.
         guard.tick();
-        turned_ns = guard.log_delay(turned_ns);
+        turned_ns = log_delay(turned_ns, if rests { calm_pause } else { renew.period() });
+        rests = guard.may_rest();
         let mut due = guard.until_due();
         if guard.ask_now {
             due = Duration::ZERO;
@@ -101,7 +105,7 @@ where
                 Err(e) => tracing::error!(error = %e, "a request to the leader failed"),
             },
             Some(kept) = guard.keeper.changed() => guard.kept(kept),
-            _ = renew.tick() => {
+            _ = renew.tick(), if !rests => {
                 guard.renew();
                 guard.sweep();
             }
@@ -109,11 +113,13 @@ where
                 // The caller may have disconnected; the call was carried out anyway.
                 let _ = reply.send(guard.call(call));
             }
+            () = sleep_until(asked + calm_pause), if rests && !guard.ask_now => guard.ask_now = true,
             () = tokio::time::sleep(due) => {}
         }
         if guard.ask_now && asks.len() < ASKS_MAX {
             guard.ask_now = false;
             guard.skipped = 0;
+            asked = Instant::now();
             let sent_ns = boottime_ns();
             let answer = ask(guard.holder.request(sent_ns));
             let ask_max = guard.options.request_timeout();
@@ -126,6 +132,17 @@ where
         }
     }
     Ok(())
+}
+
+/// Logs a warning if the loop's last turn was too long ago: frozen, or kept waiting for a processor. Returns the present
+/// time.
+fn log_delay(turned_ns: u64, pause: Duration) -> u64 {
+    let now = boottime_ns();
+    let ms = now.saturating_sub(turned_ns) / MS;
+    if Duration::from_millis(ms) > pause + HELD_UP {
+        tracing::warn!("the guard did not run for {ms} ms: the machine was frozen or overloaded");
+    }
+    now
 }
 
 /// The outcome of emptying a control group.
@@ -219,21 +236,18 @@ impl Guard {
         self.obey(changes);
     }
 
-    /// Logs a warning if the loop's last turn was too long ago: frozen, or kept waiting for a processor. Returns the
-    /// present time.
-    fn log_delay(&self, turned_ns: u64) -> u64 {
-        let now = boottime_ns();
-        let ms = now.saturating_sub(turned_ns) / MS;
-        if ms > self.options.timing.renew_ms + HELD_UP.as_millis() as u64 {
-            tracing::warn!("the guard did not run for {ms} ms: the machine was frozen or overloaded");
-        }
-        now
+    fn is_calm(&self) -> bool {
+        self.unanswered.is_none() && self.holder.scopes().next().is_none()
+    }
+
+    /// Whether the turns between two requests have nothing to do: no lease to renew, no control group to sweep.
+    fn may_rest(&self) -> bool {
+        self.is_calm() && self.registry.services.is_empty()
     }
 
     /// It is time to renew. While a lease is held or the leader does not answer, every turn sends a request.
     fn renew(&mut self) {
-        let calm = self.unanswered.is_none() && self.holder.scopes().next().is_none();
-        self.skipped = if calm { self.skipped + 1 } else { CALM_EVERY };
+        self.skipped = if self.is_calm() { self.skipped + 1 } else { CALM_EVERY };
         self.ask_now |= self.skipped >= CALM_EVERY;
     }
 

@@ -3,6 +3,7 @@
 
 use super::address_release::AddressRelease;
 use super::observed::SharedObserved;
+use crate::clock::{next_tick, within};
 use crate::guard::{Call, GuardClient, GuardReply, StatusReply, end_unguarded};
 use anyhow::{Context as _, bail};
 use std::collections::BTreeMap;
@@ -17,8 +18,11 @@ use thermidor_services::lease_page::ADDRESS;
 use tokio::sync::{Mutex, watch};
 use tracing::warn;
 
-/// How often the daemon sends a sign of life and asks for the status when nothing has happened.
-const HELLO_EVERY: Duration = Duration::from_millis(500);
+/// How often the daemon asks for the status when nothing has happened.
+const STATUS_EVERY: Duration = Duration::from_millis(500);
+
+/// How many signs of life it sends within the time for which the guard does without one.
+const HELLOS: u64 = 30;
 
 /// The same while the floating address is drained: new clients wait for its move.
 const DRAIN_EVERY: Duration = Duration::from_millis(25);
@@ -169,13 +173,18 @@ impl GuardConnection {
         let mut asked = Rights::default();
         let mut release = AddressRelease::default();
         let (mut known, began) = (None, Instant::now());
+        let mut hello_at = began;
         loop {
             let rights = Rights::of(&state.borrow_and_update(), node);
             let leader = leadership.borrow_and_update().leader;
             let is_new_leader = leader.is_some() && leader != known;
             let hello = if is_new_leader || rights.has_more_than(&asked) { Call::Ask } else { Call::Hello };
             let looked = async {
-                self.done(&hello).await?;
+                if hello == Call::Ask || Instant::now() >= hello_at {
+                    self.done(&hello).await?;
+                    let absent_max_ms = state.borrow().timing.daemon_absent_max_ms;
+                    hello_at = Instant::now() + Duration::from_millis(absent_max_ms / HELLOS);
+                }
                 asked = rights;
                 known = leader.or(known);
                 let status = self.status().await?;
@@ -203,10 +212,10 @@ impl GuardConnection {
             }
             let others = |s: &Arc<State>| Rights::of(s, node) != asked;
             let another = |l: &Leadership| l.leader.is_some() && l.leader != known;
-            let pause = if release.leaving().is_some() { DRAIN_EVERY } else { HELLO_EVERY };
+            let due = if release.leaving().is_some() { within(DRAIN_EVERY) } else { next_tick(STATUS_EVERY) };
             // A lease is requested or given back at once: a client waits for it.
             tokio::select! {
-                _ = tokio::time::sleep(pause) => {}
+                _ = tokio::time::sleep_until(due) => {}
                 _ = self.shared.leases_changed.notified() => {}
                 changed = state.wait_for(others) => if changed.is_err() { return },
                 changed = leadership.wait_for(another) => if changed.is_err() { return },
