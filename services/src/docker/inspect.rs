@@ -192,7 +192,7 @@ impl Engine {
     }
 
     /// The services that have a container of this home here, sorted.
-    pub(super) async fn services(&self) -> Result<Vec<ServiceName>, EngineError> {
+    pub async fn services(&self) -> Result<Vec<ServiceName>, EngineError> {
         let listed = self.labelled(LABEL_HOME).await?;
         let mut services: Vec<ServiceName> = listed
             .into_iter()

@@ -131,11 +131,8 @@ pub(super) async fn command(argv: &[String]) -> Fresh {
 /// Returns the number at the beginning of a file; its modification time dates the reading.
 pub(super) async fn file(path: &str) -> Fresh {
     let failed = |source| SensorError::File { path: path.to_string(), source };
-    let work = async {
-        let file = tokio::fs::File::open(path).await?;
-        let modified = file.metadata().await?.modified()?;
-        Ok((bounded(file).await?, modified))
-    };
+    let owned = path.to_owned();
+    let work = async { tokio::task::spawn_blocking(move || content_and_time(&owned)).await? };
     let read: std::io::Result<_> = match tokio::time::timeout(READ_TIMEOUT, work).await {
         Ok(read) => read,
         Err(_) => return Err(SensorError::Slow { from: path.to_string() }),
@@ -148,4 +145,14 @@ pub(super) async fn file(path: &str) -> Fresh {
     let age = SystemTime::now().duration_since(modified).unwrap_or_default();
     let celsius = number(&String::from_utf8_lossy(&bytes)).and_then(plausible);
     celsius.map(|celsius| (celsius, age)).map_err(|why| SensorError::Garbage { from: path.to_string(), why })
+}
+
+/// The beginning of a file, and when it was written. It blocks.
+fn content_and_time(path: &str) -> std::io::Result<(Vec<u8>, SystemTime)> {
+    use std::io::Read;
+    let file = std::fs::File::open(path)?;
+    let modified = file.metadata()?.modified()?;
+    let mut bytes = Vec::new();
+    Read::take(file, ANSWER_MAX as u64 + 1).read_to_end(&mut bytes)?;
+    Ok((bytes, modified))
 }

@@ -10,6 +10,9 @@ use thermidor_model::ServiceName;
 /// Clock ticks of `/proc/stat` per second: fixed at 100 for user space on Linux.
 const TICKS_PER_S: f64 = 100.0;
 
+/// How often the cores are counted: that reads several files of the control groups.
+const CORES_EVERY: Duration = Duration::from_secs(60);
+
 /// Why the power is unknown.
 #[derive(Debug, thiserror::Error)]
 pub enum PowerError {
@@ -121,6 +124,8 @@ pub struct PowerMeter {
     shared: bool,
     last: Option<EnergySample>,
     last_cpu: Option<(Instant, BTreeMap<ServiceName, Duration>)>,
+    /// The number of cores, and when they were counted.
+    cores: Option<(u32, Instant)>,
 }
 
 /// What a radiator's computing takes, and what is left of its memory and cores.
@@ -147,7 +152,7 @@ impl PowerMeter {
     /// Reads below `sysfs` and `procfs`, which are `/sys` and `/proc` except in tests.
     pub fn new(sysfs: &Path, procfs: &Path) -> Self {
         let rapl = Rapl::find(sysfs);
-        Self { rapl, procfs: procfs.to_path_buf(), shared: false, last: None, last_cpu: None }
+        Self { rapl, procfs: procfs.to_path_buf(), shared: false, last: None, last_cpu: None, cores: None }
     }
 
     /// For the machine that this runs on.
@@ -175,7 +180,9 @@ impl PowerMeter {
         declared_w: f64,
         cpu: &BTreeMap<ServiceName, Duration>,
     ) -> Measured {
-        let cores = std::thread::available_parallelism().map_or(1, |n| n.get() as u32);
+        self.cores.take_if(|(_, at)| now.saturating_duration_since(*at) >= CORES_EVERY);
+        let count = || (std::thread::available_parallelism().map_or(1, |n| n.get() as u32), now);
+        let cores = self.cores.get_or_insert_with(count).0;
         let mut measured = Measured { cores, ..Measured::default() };
         match memory_free_bytes(&self.procfs.join("meminfo")) {
             Ok(bytes) => measured.memory_free_bytes = bytes,

@@ -6,7 +6,7 @@ use super::lease_page::GuardLeasePage;
 use super::observed::{ObservedContainer, SharedObserved};
 use super::own_volumes;
 use crate::clock::unix_ms;
-use crate::clock::within;
+use crate::clock::{next_tick, within};
 use crate::daemon::build_contexts::ON_ITS_WAY;
 use crate::guard::FenceRegistry;
 use crate::paths::Paths;
@@ -23,12 +23,16 @@ use thermidor_model::{NodeId, ServiceName, State};
 use thermidor_raft::Node;
 use thermidor_services::docker::{ContainerEvent, ContainerStatus, Engine, EngineError, cgroup_of};
 use thermidor_services::network::Firewall;
+use tokio::time::sleep_until;
 use tracing::{debug, info, warn};
 
 /// How often the engine is asked, beside its events and changes of the home's state.
 const LOOK_EVERY: Duration = Duration::from_secs(3);
 
-/// The same while it does not answer.
+/// How often each container is inspected while none runs; in between the engine is only asked which there are.
+const STANDBY_EVERY: Duration = Duration::from_secs(30);
+
+/// How often the engine is asked while it does not answer.
 const TROUBLE_EVERY: Duration = Duration::from_millis(500);
 
 /// Least time between two requests after changes of the state: a busy home applies hundreds of commands a second.
@@ -276,12 +280,31 @@ pub async fn run(containers: Containers) {
         state.borrow_and_update();
         containers.refresh().await;
         remove_strays(&containers).await;
-        let troubled = containers.shared.lock().engine_trouble.is_some();
-        let pause = if troubled { TROUBLE_EVERY } else { slowness::stretched_less(LOOK_EVERY) };
-        tokio::time::sleep(APPLIED_EVERY).await;
+        let rested_at = within(APPLIED_EVERY);
         tokio::select! {
-            _ = tokio::time::sleep(pause - APPLIED_EVERY) => {}
-            changed = state.changed() => if changed.is_err() { return },
+            () = until_refresh_is_due(&containers) => {}
+            changed = state.changed() => match changed {
+                Ok(()) => sleep_until(rested_at).await,
+                Err(_) => return,
+            },
+        }
+    }
+}
+
+/// Returns when the containers have to be inspected although no event has come.
+async fn until_refresh_is_due(containers: &Containers) {
+    let began = Instant::now();
+    loop {
+        let troubled = containers.shared.lock().engine_trouble.is_some();
+        let every = if troubled { TROUBLE_EVERY } else { slowness::stretched_less(LOOK_EVERY) };
+        sleep_until(next_tick(every)).await;
+        let state = containers.node.state().borrow().clone();
+        let standbys = containers.shared.lock().standbys(&state, containers.node.id());
+        let Some(standbys) = standbys.filter(|_| began.elapsed() < STANDBY_EVERY) else { return };
+        match containers.engine.services().await {
+            Ok(listed) if listed == standbys => {}
+            Ok(_) => return,
+            Err(e) => return containers.note_engine_failure(&e),
         }
     }
 }
@@ -344,7 +367,7 @@ async fn look_after_each(
                 }
                 echo = Some(within(ECHO));
             }
-            () = tokio::time::sleep_until(at), if echo.is_some() => echo = None,
+            () = sleep_until(at), if echo.is_some() => echo = None,
         }
         containers.refresh().await;
     }

@@ -3,15 +3,15 @@
 
 use super::observed::SharedObserved;
 use super::volume_space;
+use crate::clock::tick;
 use crate::daemon::volumes::former_images;
+use crate::daemon::volumes::write_back::served_by;
 use crate::paths::Paths;
 use std::collections::BTreeMap;
 use std::io;
-use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::path::Path;
 use std::time::Duration;
 use thermidor_host::disk_space::{DiskSpace, FILES_LOW, FILES_MIN};
-use thermidor_model::{State, VolumeName};
 use thermidor_raft::{Node, Reserve};
 
 const EVERY: Duration = Duration::from_secs(2);
@@ -66,41 +66,36 @@ fn files_trouble(space: DiskSpace, data: &impl std::fmt::Display) -> Option<Stri
 
 /// Checks for as long as the daemon lives.
 pub async fn run(node: Node, paths: Paths, shared: SharedObserved) {
-    let mut ticks = tokio::time::interval(EVERY);
-    ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {
-        ticks.tick().await;
-        let (data, reserve) = (paths.data.clone(), node.reserve().clone());
-        let looking = tokio::task::spawn_blocking(move || look(&data, &reserve));
-        let trouble = match looking.await.map_err(io::Error::other).and_then(|looked| looked) {
-            Ok(trouble) => trouble,
-            Err(e) => Some(format!("can't read the free space of the disk: {e}")),
-        };
-        tell(&shared, trouble);
-        let space = space_for_volumes(paths.data.clone()).await;
-        shared.lock().disk = space;
         let state = node.state().borrow().clone();
-        let reusable = reusable_bytes(paths.clone(), state).await;
+        let (on_disk, of, reserve) = (paths.clone(), state.clone(), node.reserve().clone());
+        let looking = tokio::task::spawn_blocking(move || {
+            // An image that can't be read is no room for anything; the new replica logs why.
+            let reusable = former_images::reusable_bytes(&on_disk, &of).unwrap_or_default();
+            (look(&on_disk.data, &reserve), space_for_volumes(&on_disk.data), reusable)
+        });
+        let (looked, space, reusable) =
+            looking.await.unwrap_or_else(|e| (Err(io::Error::other(e)), None, BTreeMap::new()));
+        tell(&shared, looked.unwrap_or_else(|e| Some(format!("can't read the free space of the disk: {e}"))));
+        shared.lock().disk = space;
         shared.lock().reusable_bytes = reusable;
-        let (state, me, paths) = (node.state().borrow().clone(), node.id(), paths.clone());
-        match tokio::task::spawn_blocking(move || volume_space::troubles(&state, me, &paths)).await {
+        let (me, paths) = (node.id(), paths.clone());
+        let serves = served_by(&state, me).next().is_some();
+        let troubles = match serves {
+            true => tokio::task::spawn_blocking(move || volume_space::troubles(&state, me, &paths)).await,
+            false => Ok(Vec::new()),
+        };
+        match troubles {
             Ok(troubles) => shared.lock().full_volumes = troubles,
             Err(e) => tracing::warn!("can't read the free space of the volumes: {e}"),
         }
+        tick(EVERY).await;
     }
 }
 
-/// An image that can't be read is no room for anything; the new replica logs why.
-async fn reusable_bytes(paths: Paths, state: Arc<State>) -> BTreeMap<VolumeName, u64> {
-    let looking = tokio::task::spawn_blocking(move || former_images::reusable_bytes(&paths, &state));
-    looking.await.ok().and_then(Result::ok).unwrap_or_default()
-}
-
 /// Volumes may be on a disk of their own.
-async fn space_for_volumes(data: PathBuf) -> Option<DiskSpace> {
-    let look = move || DiskSpace::of(&data.join("volumes")).or_else(|_| DiskSpace::of(&data));
-    let looking = tokio::task::spawn_blocking(look).await;
-    looking.ok()?.ok()
+fn space_for_volumes(data: &Path) -> Option<DiskSpace> {
+    DiskSpace::of(&data.join("volumes")).or_else(|_| DiskSpace::of(data)).ok()
 }
 
 fn look(data: &Path, reserve: &Reserve) -> io::Result<Option<String>> {

@@ -9,7 +9,7 @@ use thermidor_host::disk_space::DiskSpace;
 use thermidor_model::placement::{ENGINE_AWAY_MAX_MS, ENGINE_RESTART_MAX_MS};
 use thermidor_model::reconcile::{Actual, Container, Device};
 use thermidor_model::telemetry::{Instance, MissingGuard, Readiness, ReplicaReport};
-use thermidor_model::{ServiceName, VolumeName};
+use thermidor_model::{NodeId, ServiceName, State, VolumeName};
 use thermidor_services::docker;
 use thermidor_services::ingress::LeavingAddress;
 use tokio::sync::{Notify, watch};
@@ -303,6 +303,14 @@ impl Observed {
         self.ends.values().map(|e| e.rest_until).filter(|until| *until > now).min()
     }
 
+    /// The services that have a container here, sorted, if all of these are ready and only wait.
+    pub fn standbys(&self, state: &State, node: NodeId) -> Option<Vec<ServiceName>> {
+        let is_active = state.services.values().any(|service| service.active == Some(node));
+        let waits = |seen: &ObservedContainer| seen.current && !seen.awaits_image && !seen.found.running;
+        let all_wait = !is_active && self.engine_trouble.is_none() && self.containers.values().all(waits);
+        all_wait.then(|| self.containers.keys().cloned().collect())
+    }
+
     /// The address at which the ingress reaches a service that runs here.
     pub fn backend(&self, service: &ServiceName) -> Option<std::net::IpAddr> {
         self.containers.get(service).filter(|s| s.found.running).and_then(|s| s.ip)
@@ -506,6 +514,19 @@ mod tests {
         assert_eq!(found.readiness(&service(), now + ENGINE_AWAY_MAX), Readiness::Ready);
         assert_eq!(ended_count(&found, now), 0, "it did not crash");
         assert_eq!(found.engine_away_ms(now + ENGINE_AWAY_MAX), 0);
+    }
+
+    #[test]
+    fn containers_only_wait_while_none_runs_or_is_to_run_and_the_engine_answers() {
+        let (mut found, now) = (Observed::default(), Instant::now());
+        let state = thermidor_model::testing::serving_home(3, 1);
+        found.update_containers(seen(false, None), now);
+        assert_eq!(found.standbys(&state, 2), Some(vec![service()]));
+        assert_eq!(found.standbys(&state, 1), None, "a service is active there");
+        found.note_engine_failure("Docker is gone".into(), now, |_| false);
+        assert_eq!(found.standbys(&state, 2), None);
+        found.update_containers(seen(true, Some("08:00")), now);
+        assert_eq!(found.standbys(&state, 2), None);
     }
 
     #[test]
