@@ -3,8 +3,11 @@
 //! service running.
 //!
 //! It is a file of fixed slots on a memory file system. A slot is read with one `pread` and has a checksum, so a torn
-//! read is noticed and repeated. That needs neither shared memory nor unsafe code.
+//! read is noticed and repeated. That needs neither shared memory nor unsafe code. Slots are used from the first
+//! one on without gaps, and a lease stays in its slot until it has ended.
 
+use parking_lot::Mutex;
+use std::collections::BTreeMap;
 use std::fs::{File, OpenOptions};
 use std::io;
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
@@ -15,7 +18,11 @@ use thermidor_host::clock::boottime_ns;
 
 const SLOT: usize = 80;
 const NAME: usize = 48;
-const SLOTS: usize = 64;
+/// The slots of a new page. It gets more only when all are in use, because earlier versions read just these, and resume
+/// no page of another length.
+const FIRST_SLOTS: usize = 64;
+const FIRST_BYTES: u64 = (SLOT * FIRST_SLOTS) as u64;
+const SLOTS_MAX: usize = 2048;
 /// Attempts to read a torn slot before it is an error.
 const TRIES: u32 = 11;
 /// The first pause between two of them. Each is twice the one before, 20 ms in all: the guard may have lost its
@@ -35,15 +42,24 @@ pub struct PageLease {
 
 /// The lease page. Cheap to clone.
 #[derive(Clone, Debug)]
-pub struct LeasePage(Arc<File>);
+pub struct LeasePage {
+    file: Arc<File>,
+    /// Where each name was found last. The slot itself says whether it is still there.
+    known_slots: Arc<Mutex<BTreeMap<String, usize>>>,
+}
 
 impl LeasePage {
+    fn of(file: File) -> Self {
+        Self { file: Arc::new(file), known_slots: Arc::default() }
+    }
+
     /// Opens the page for writing and empties it: a new guard holds no lease. Only for the guard.
     pub fn create(path: &Path) -> io::Result<Self> {
         let file =
             OpenOptions::new().read(true).write(true).create(true).truncate(false).mode(0o600).open(path)?;
-        file.write_all_at(&[0; SLOT * SLOTS], 0)?;
-        Ok(Self(Arc::new(file)))
+        file.write_all_at(&[0; SLOT * FIRST_SLOTS], 0)?;
+        file.set_len(FIRST_BYTES)?;
+        Ok(Self::of(file))
     }
 
     /// Opens the page for writing as an earlier guard of this radiator left it, and returns its leases (`until_ns` 0:
@@ -51,60 +67,96 @@ impl LeasePage {
     pub fn resume(path: &Path) -> io::Result<(Self, Vec<(String, PageLease)>)> {
         let file =
             OpenOptions::new().read(true).write(true).create(true).truncate(false).mode(0o600).open(path)?;
-        let whole = file.metadata()?.len() == (SLOT * SLOTS) as u64;
-        let page = Self(Arc::new(file));
-        let slots = (0..SLOTS).map(|slot| page.read(slot)).collect::<io::Result<Vec<_>>>();
-        match slots {
-            Ok(slots) if whole => Ok((page, slots.into_iter().flatten().collect())),
-            _ => Ok((Self::create(path)?, Vec::new())),
+        let bytes = file.metadata()?.len() as usize;
+        let count = bytes / SLOT;
+        let whole = count * SLOT == bytes && (FIRST_SLOTS..=SLOTS_MAX).contains(&count);
+        let page = Self::of(file);
+        let slots = whole.then(|| (0..count).map(|slot| page.read(slot)).collect::<io::Result<Vec<_>>>());
+        let Some(Ok(mut slots)) = slots else { return Ok((Self::create(path)?, Vec::new())) };
+        // A guard of an earlier version empties only the first slots.
+        if slots[..FIRST_SLOTS].contains(&None) {
+            page.file.set_len(FIRST_BYTES)?;
+            slots.truncate(FIRST_SLOTS);
         }
+        Ok((page, slots.into_iter().flatten().collect()))
     }
 
     /// Opens the page for reading.
     pub fn open(path: &Path) -> io::Result<Self> {
-        Ok(Self(Arc::new(File::open(path)?)))
+        Ok(Self::of(File::open(path)?))
     }
 
     /// Writes a lease; `until_ns` 0 ends it.
     pub fn set(&self, name: &str, held: PageLease) -> io::Result<()> {
-        let (mut free, mut ended) = (None, None);
-        for slot in 0..SLOTS {
-            match self.read(slot)? {
-                Some((known, _)) if known == name => return self.write(slot, name, held),
-                Some((_, old)) if old.until_ns == 0 => ended = ended.or(Some(slot)),
-                None => free = free.or(Some(slot)),
-                _ => {}
-            }
+        if let Some((slot, _)) = self.in_known_slot(name) {
+            return self.write(slot, name, held);
         }
-        match free.or(ended) {
-            Some(slot) => self.write(slot, name, held),
-            None => {
-                Err(io::Error::other(format!("no free slot for the lease of {name}: all {SLOTS} are in use")))
-            }
-        }
+        let slot = self.slot_for(name)?;
+        self.known_slots.lock().insert(name.to_owned(), slot);
+        self.write(slot, name, held)
     }
 
     /// The lease of that name at `now_ns`; `None`: none, or it has ended.
     pub fn held(&self, name: &str, now_ns: u64) -> Option<PageLease> {
-        let used = (0..SLOTS).map(|slot| self.read(slot)).take_while(|slot| !matches!(slot, Ok(None)));
-        used.filter_map(|slot| slot.ok().flatten())
-            .find(|(known, _)| known == name)
-            .map(|(_, held)| held)
-            .filter(|held| held.until_ns > now_ns)
+        let found = self.in_known_slot(name).map(|(_, held)| held).or_else(|| self.search(name));
+        found.filter(|held| held.until_ns > now_ns)
+    }
+
+    /// All leases at `now_ns`, by name.
+    pub fn all_held(&self, now_ns: u64) -> BTreeMap<String, PageLease> {
+        let whole = self.used_slots().filter_map(|(_, read)| read.ok());
+        whole.filter(|(_, held)| held.until_ns > now_ns).collect()
     }
 
     /// Whether no lease at all is held at `now_ns`.
     pub fn is_idle(&self, now_ns: u64) -> bool {
-        (0..SLOTS).all(|slot| match self.read(slot) {
-            Ok(lease) => lease.is_none_or(|(_, held)| held.until_ns <= now_ns),
-            Err(_) => false,
-        })
+        self.used_slots().all(|(_, read)| read.is_ok_and(|(_, held)| held.until_ns <= now_ns))
     }
 
     /// Whether the lease is held now, in exactly this epoch.
     pub fn holds(&self, name: &str, epoch: u64) -> bool {
         // The clock is read last, since reading the page may wait.
         self.held(name, 0).is_some_and(|held| held.epoch == epoch && held.until_ns > boottime_ns())
+    }
+
+    /// The slots in use with their numbers, the damaged ones as errors.
+    fn used_slots(&self) -> impl Iterator<Item = (usize, io::Result<(String, PageLease)>)> {
+        (0..SLOTS_MAX).map_while(move |slot| Some((slot, self.read(slot).transpose()?)))
+    }
+
+    /// The slot and lease of a name that is still where it was found last. This takes one read.
+    fn in_known_slot(&self, name: &str) -> Option<(usize, PageLease)> {
+        let slot = *self.known_slots.lock().get(name)?;
+        let (known, held) = self.read(slot).ok().flatten()?;
+        (known == name).then_some((slot, held))
+    }
+
+    fn search(&self, name: &str) -> Option<PageLease> {
+        let mut whole = self.used_slots().filter_map(|(slot, read)| Some((slot, read.ok()?)));
+        let (slot, (known, held)) = whole.find(|(_, (known, _))| known == name)?;
+        self.known_slots.lock().insert(known, slot);
+        Some(held)
+    }
+
+    /// The slot that has this name, or in which it may be written.
+    fn slot_for(&self, name: &str) -> io::Result<usize> {
+        let (mut free, mut ended) = (0, None);
+        for (slot, read) in self.used_slots() {
+            let (known, held) = read?;
+            if known == name {
+                return Ok(slot);
+            }
+            if held.until_ns == 0 {
+                ended = ended.or(Some(slot));
+            }
+            free = slot + 1;
+        }
+        let slot = ended.filter(|_| free >= FIRST_SLOTS).unwrap_or(free);
+        if slot == SLOTS_MAX {
+            let why = format!("no free slot for the lease of {name}: all {SLOTS_MAX} are in use");
+            return Err(io::Error::other(why));
+        }
+        Ok(slot)
     }
 
     fn write(&self, slot: usize, name: &str, held: PageLease) -> io::Result<()> {
@@ -118,7 +170,7 @@ impl LeasePage {
         bytes[NAME + 8..NAME + 16].copy_from_slice(&held.until_ns.to_le_bytes());
         let sum = blake3::hash(&bytes[..NAME + 16]);
         bytes[NAME + 16..].copy_from_slice(&sum.as_bytes()[..SLOT - NAME - 16]);
-        self.0.write_all_at(&bytes, (slot * SLOT) as u64)
+        self.file.write_all_at(&bytes, (slot * SLOT) as u64)
     }
 
     fn read(&self, slot: usize) -> io::Result<Option<(String, PageLease)>> {
@@ -136,7 +188,10 @@ impl LeasePage {
                 // The guard is in the middle of writing.
                 pause(TORN_PAUSE * 2_u32.pow(attempt - 1));
             }
-            self.0.read_exact_at(&mut bytes, (slot * SLOT) as u64)?;
+            match self.file.read_exact_at(&mut bytes, (slot * SLOT) as u64) {
+                Err(e) if e.kind() == io::ErrorKind::UnexpectedEof && slot >= FIRST_SLOTS => return Ok(None),
+                read => read?,
+            }
             if bytes == [0; SLOT] {
                 return Ok(None);
             }
@@ -187,10 +242,10 @@ mod tests {
         let (again, left) = LeasePage::resume(&path).unwrap();
         assert_eq!(left, [("notes".to_string(), ended), ("mail".to_string(), held)]);
         assert!(again.holds("mail", 3));
-        again.0.write_all_at(&[9], 2).unwrap();
+        again.file.write_all_at(&[9], 2).unwrap();
         let (torn, left) = LeasePage::resume(&path).unwrap();
         assert!(left.is_empty() && !torn.holds("mail", 3), "nothing on a torn page is trusted");
-        again.0.set_len(100).unwrap();
+        again.file.set_len(100).unwrap();
         assert_eq!(LeasePage::resume(&path).unwrap().1, []);
     }
 
@@ -200,14 +255,78 @@ mod tests {
         let path = dir.path().join("leases");
         let guard = LeasePage::create(&path).unwrap();
         let held = PageLease { epoch: 1, until_ns: u64::MAX };
-        for number in 0..SLOTS {
+        for number in 0..FIRST_SLOTS {
             guard.set(&format!("service-{number}"), held).unwrap();
         }
-        assert!(guard.set("one-more", held).is_err());
         guard.set("service-7", PageLease { epoch: 1, until_ns: 0 }).unwrap();
         guard.set("one-more", held).unwrap();
-        guard.0.write_all_at(&[9], 2).unwrap();
-        assert!(guard.holds("one-more", 1) && guard.holds("service-9", 1) && !guard.holds("service-7", 1));
+        assert_eq!(guard.file.metadata().unwrap().len(), FIRST_BYTES, "earlier versions can resume it");
+        guard.file.write_all_at(&[9], 2).unwrap();
+        let reader = LeasePage::open(&path).unwrap();
+        assert!(reader.holds("one-more", 1) && reader.holds("service-9", 1) && !reader.holds("service-7", 1));
+        assert!(!guard.holds("service-7", 1), "its slot belongs to another name");
+    }
+
+    const LASTING: PageLease = PageLease { epoch: 1, until_ns: u64::MAX };
+
+    /// A page with lasting leases for `service-0` to `service-99`.
+    fn page_of_a_hundred(path: &Path) -> LeasePage {
+        let guard = LeasePage::create(path).unwrap();
+        for number in 0..100 {
+            guard.set(&format!("service-{number}"), LASTING).unwrap();
+        }
+        guard
+    }
+
+    #[test]
+    fn a_hundred_leases_are_held_resumed_and_ended() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("leases");
+        page_of_a_hundred(&path);
+        let reader = LeasePage::open(&path).unwrap();
+        let (guard, left) = LeasePage::resume(&path).unwrap();
+        assert_eq!((left.len(), reader.all_held(0).len()), (100, 100));
+        for number in 0..99 {
+            guard.set(&format!("service-{number}"), PageLease { epoch: 1, until_ns: 5 }).unwrap();
+        }
+        assert_eq!(reader.all_held(5), BTreeMap::from([("service-99".to_string(), LASTING)]));
+        assert!(reader.holds("service-99", 1) && !reader.holds("service-98", 1) && !reader.is_idle(5));
+        LeasePage::create(&path).unwrap();
+        assert!(!reader.holds("service-99", 1) && reader.is_idle(0), "a new guard holds nothing");
+    }
+
+    #[test]
+    fn a_lease_that_was_found_once_is_read_and_renewed_without_a_search() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("leases");
+        let guard = page_of_a_hundred(&path);
+        let reader = LeasePage::open(&path).unwrap();
+        assert!(reader.holds("service-99", 1));
+        // A search would end at the first slot now.
+        guard.file.write_all_at(&[0; SLOT], 0).unwrap();
+        guard.set("service-99", PageLease { epoch: 2, ..LASTING }).unwrap();
+        assert!(reader.holds("service-99", 2) && !reader.holds("service-98", 1));
+    }
+
+    #[test]
+    fn slots_that_a_guard_of_an_earlier_version_did_not_empty_are_not_resumed() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("leases");
+        let earlier = page_of_a_hundred(&path);
+        earlier.file.write_all_at(&[0; SLOT * FIRST_SLOTS], 0).unwrap();
+        earlier.write(0, "mail", LASTING).unwrap();
+        assert_eq!(LeasePage::resume(&path).unwrap().1, [("mail".to_string(), LASTING)]);
+        assert!(!earlier.holds("service-99", 1));
+    }
+
+    #[test]
+    fn a_full_page_refuses_another_lease() {
+        let dir = tempfile::tempdir().unwrap();
+        let guard = LeasePage::create(&dir.path().join("leases")).unwrap();
+        for slot in 0..SLOTS_MAX {
+            guard.write(slot, &format!("service-{slot}"), LASTING).unwrap();
+        }
+        assert!(guard.set("one-more", LASTING).is_err());
     }
 
     #[test]
@@ -216,7 +335,7 @@ mod tests {
         let guard = LeasePage::create(&dir.path().join("leases")).unwrap();
         let held = PageLease { epoch: 3, until_ns: u64::MAX };
         guard.set("mail", held).unwrap();
-        guard.0.write_all_at(&[9], (NAME + 8) as u64).unwrap();
+        guard.file.write_all_at(&[9], (NAME + 8) as u64).unwrap();
         let mut waited = Duration::ZERO;
         let read = guard.read_with(0, |pause: Duration| {
             waited += pause;
@@ -233,7 +352,7 @@ mod tests {
         let path = dir.path().join("leases");
         let guard = LeasePage::create(&path).unwrap();
         guard.set("mail", PageLease { epoch: 3, until_ns: u64::MAX }).unwrap();
-        guard.0.write_all_at(&[9], (NAME + 2) as u64).unwrap();
+        guard.file.write_all_at(&[9], (NAME + 2) as u64).unwrap();
         assert!(!guard.holds("mail", 3));
     }
 }

@@ -1,5 +1,6 @@
 //! The guard's lease page, as the daemon reads it.
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::OnceLock;
 use thermidor_services::lease_page::{LeasePage, PageLease};
@@ -17,13 +18,18 @@ impl GuardLeasePage {
 
     /// The lease that is held under a name.
     pub fn held(&self, name: &str, now_ns: u64) -> Option<PageLease> {
-        let page = match self.open.get() {
-            Some(page) => page,
-            None => {
-                let page = LeasePage::open(&self.path).ok()?;
-                self.open.get_or_init(|| page)
-            }
-        };
-        page.held(name, now_ns)
+        self.page()?.held(name, now_ns)
+    }
+
+    /// All leases that are held, by name.
+    pub fn all_held(&self, now_ns: u64) -> BTreeMap<String, PageLease> {
+        self.page().map(|page| page.all_held(now_ns)).unwrap_or_default()
+    }
+
+    fn page(&self) -> Option<&LeasePage> {
+        self.open.get().or_else(|| {
+            let page = LeasePage::open(&self.path).ok()?;
+            Some(self.open.get_or_init(|| page))
+        })
     }
 }

@@ -168,8 +168,8 @@ fn next_steps(
 }
 
 fn held_leases(page: &GuardLeasePage, state: &State) -> BTreeMap<ServiceName, u64> {
-    let now = boottime_ns();
-    state.services.keys().filter_map(|s| Some((s.clone(), page.held(s.as_str(), now)?.epoch))).collect()
+    let held = page.all_held(boottime_ns());
+    state.services.keys().filter_map(|s| Some((s.clone(), held.get(s.as_str())?.epoch))).collect()
 }
 
 /// A step that does something.
