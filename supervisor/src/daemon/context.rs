@@ -63,6 +63,7 @@ impl Context {
             engine: engine.clone(),
             specs: specs.clone(),
             firewall: Arc::default(),
+            listing: Arc::default(),
             guard: GuardConnection::new(paths.run.clone(), shared.clone()),
             page: Arc::new(GuardLeasePage::new(paths.lease_page())),
             shared: shared.clone(),

@@ -5,15 +5,14 @@ use super::guard_client::GuardConnection;
 use super::lease_page::GuardLeasePage;
 use super::observed::{ObservedContainer, SharedObserved};
 use super::own_volumes;
+use super::shared_listing::{ListingEnd, SharedListing, list_after_events};
 use crate::clock::unix_ms;
 use crate::clock::{next_tick, within};
 use crate::daemon::build_contexts::ON_ITS_WAY;
 use crate::guard::FenceRegistry;
 use crate::paths::Paths;
 use anyhow::{Context as _, bail};
-use futures::{Stream, StreamExt};
 use std::collections::{BTreeMap, BTreeSet};
-use std::pin::pin;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use thermidor_host::slowness;
@@ -21,7 +20,7 @@ use thermidor_model::spec::RecipeSpec;
 use thermidor_model::telemetry::Readiness;
 use thermidor_model::{NodeId, ServiceName, State};
 use thermidor_raft::Node;
-use thermidor_services::docker::{ContainerEvent, ContainerStatus, Engine, EngineError, cgroup_of};
+use thermidor_services::docker::{ContainerStatus, Engine, EngineError, cgroup_of};
 use thermidor_services::network::Firewall;
 use tokio::time::sleep_until;
 use tracing::{debug, info, warn};
@@ -37,10 +36,6 @@ const TROUBLE_EVERY: Duration = Duration::from_millis(500);
 
 /// Least time between two requests after changes of the state: a busy home applies hundreds of commands a second.
 const APPLIED_EVERY: Duration = Duration::from_millis(200);
-
-/// After an event the engine is asked at once and again after this time, because it may send the event before it shows
-/// the change.
-const ECHO: Duration = Duration::from_millis(200);
 
 /// How far back events are requested when the connection for them is opened again, s.
 const EVENTS_BACK_S: u64 = 1;
@@ -62,6 +57,7 @@ pub struct Containers {
     pub engine: Engine,
     pub specs: ContainerSpecs,
     pub firewall: Arc<tokio::sync::Mutex<Firewall>>,
+    pub listing: Arc<SharedListing>,
     pub guard: GuardConnection,
     /// The guard's lease page.
     pub page: Arc<GuardLeasePage>,
@@ -117,10 +113,18 @@ impl Containers {
 
     /// Asks the engine which containers there are.
     pub async fn refresh(&self) {
+        self.listing.request(self.list()).await;
+    }
+
+    async fn list(&self) -> ListingEnd {
         let plans = self.specs.plans();
         let listed = match self.engine.list().await {
             Ok(listed) => listed,
-            Err(e) => return self.note_engine_failure(&e),
+            Err(e) => {
+                self.note_engine_failure(&e);
+                let is_slow = matches!(e, EngineError::Slow { .. });
+                return if is_slow { ListingEnd::TimedOut } else { ListingEnd::Answered };
+            }
         };
         let state = self.node.state().borrow().clone();
         let mut awaiting = BTreeSet::new();
@@ -180,6 +184,7 @@ impl Containers {
             self.shared.wake.notify_one();
             self.shared.report_now.notify_one();
         }
+        ListingEnd::Answered
     }
 
     /// Stores that the engine does not answer, and what still runs according to the kernel.
@@ -338,7 +343,7 @@ async fn follow_events(containers: Containers) {
         containers.refresh().await;
         match containers.engine.events(since_s).await {
             Ok(events) => {
-                let why = look_after_each(&containers, events).await;
+                let why = list_after_events(events, || containers.refresh()).await;
                 debug!("lost the engine's event stream: {why}");
                 // The engine may have stopped, and its containers with it.
                 containers.refresh().await;
@@ -346,30 +351,6 @@ async fn follow_events(containers: Containers) {
             Err(e) => debug!("can't follow the engine's events: {e}"),
         }
         tokio::time::sleep(EVENTS_AGAIN).await;
-    }
-}
-
-/// Asks the engine after each event, at once and again a moment later. Returns why the stream ended.
-async fn look_after_each(
-    containers: &Containers,
-    events: impl Stream<Item = Result<ContainerEvent, EngineError>>,
-) -> String {
-    let mut events = pin!(events);
-    let mut echo: Option<tokio::time::Instant> = None;
-    loop {
-        let at = echo.unwrap_or_else(|| within(ECHO));
-        tokio::select! {
-            event = events.next() => {
-                match event {
-                    Some(Ok(event)) => debug!(service = %event.service, action = %event.action, "engine"),
-                    Some(Err(e)) => return e.to_string(),
-                    None => return "the engine closed it".into(),
-                }
-                echo = Some(within(ECHO));
-            }
-            () = sleep_until(at), if echo.is_some() => echo = None,
-        }
-        containers.refresh().await;
     }
 }
 

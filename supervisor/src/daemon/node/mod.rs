@@ -18,6 +18,7 @@ pub(in crate::daemon) mod reconciler;
 pub(in crate::daemon) mod reporter;
 pub(in crate::daemon) mod routes;
 pub(in crate::daemon) mod service_logs;
+mod shared_listing;
 pub(in crate::daemon) mod thermostat;
 pub(in crate::daemon) mod vault_config;
 mod volume_space;
