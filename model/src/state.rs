@@ -501,11 +501,14 @@ impl State {
         &'a self,
         service: &'a ServiceName,
     ) -> impl Iterator<Item = (&'a VolumeName, &'a Volume)> + 'a {
-        let declared = self.spec().and_then(|spec| spec.services.get(service));
-        self.volumes.iter().filter(move |(name, volume)| match declared {
-            Some(declared) => uses(declared, name),
-            None => volume.service == *service,
-        })
+        let volumes: BTreeMap<&VolumeName, &Volume> = match self.spec().and_then(|s| s.services.get(service))
+        {
+            Some(declared) => {
+                declared.volumes.iter().filter_map(|m| self.volumes.get_key_value(&m.volume)).collect()
+            }
+            None => self.volumes.iter().filter(|(_, volume)| volume.service == *service).collect(),
+        };
+        volumes.into_iter()
     }
 
     /// The volumes that are attached for a service's present active. After a change of home.yaml they differ from

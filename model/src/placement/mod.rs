@@ -129,7 +129,7 @@ pub fn plan(state: &State, observed: &Observed, now: Now) -> Plan {
     let mut plan = Plan::default();
     members::members(state, observed, now, &mut plan.actions);
     let Some(spec) = state.spec() else { return plan };
-    let view = View { state, observed, now, spec };
+    let view = View::new(state, observed, now, spec);
     if let Some(outlived) = state.superseded_by() {
         service::stand_down(&view, outlived, &mut plan);
         return plan;
@@ -144,7 +144,7 @@ pub fn plan(state: &State, observed: &Observed, now: Now) -> Plan {
 pub fn small_disks(state: &State, observed: &Observed, now: Now) -> Vec<String> {
     // A home that stands down creates no replicas.
     let spec = state.spec().filter(|_| state.superseded_by().is_none());
-    spec.map_or_else(Vec::new, |spec| replicas::small_disks(&View { state, observed, now, spec }))
+    spec.map_or_else(Vec::new, |spec| replicas::small_disks(&View::new(state, observed, now, spec)))
 }
 
 #[cfg(test)]

@@ -47,30 +47,13 @@ pub fn worth_w(demand_w: Option<f64>, others_w: f64, power_w: f64, heats: Heats)
 
 /// Heat that other services already give on a radiator, W.
 fn others_w(view: &View<'_>, service: &ServiceName, node: NodeId) -> f64 {
-    let Some(report) = view.report(node) else { return 0.0 };
-    report
-        .service_w
-        .iter()
-        .filter(|(name, _)| *name != service)
-        .filter(|(name, _)| view.state.services.get(*name).is_some_and(|s| s.active == Some(node)))
-        .map(|(_, w)| *w)
-        .sum()
+    view.load(node).heat_w - view.heat_w(service, node)
 }
 
 pub(super) fn worth_on(view: &View<'_>, service: &ServiceName, node: NodeId) -> Option<f64> {
     let spec = view.spec.radiators.get(&view.state.members.get(&node)?.name)?;
     let demand = view.report(node)?.demand_w.filter(|w| w.is_finite());
     worth_w(demand, others_w(view, service, node), spec.power_w, spec.heats)
-}
-
-/// Whether no radiator that is on is known to want heat, and at least one is known to want none.
-pub(super) fn is_summer(view: &View<'_>) -> bool {
-    let mut known = view
-        .radiators()
-        .filter(|(_, m)| m.off.is_none())
-        .filter_map(|(id, _)| view.report(id)?.demand_w.filter(|w| w.is_finite()))
-        .peekable();
-    known.peek().is_some() && known.all(|w| w <= 0.0)
 }
 
 fn rounded_watts(watts: f64) -> i64 {
@@ -82,13 +65,13 @@ pub(super) fn rank(view: &View<'_>, service: &ServiceName, spec: &ServiceSpec, n
     let member = view.state.members.get(&node)?;
     let declared = view.spec.radiators.get(&member.name);
     let present = view.state.services.get(service)?;
-    let summer = is_summer(view);
+    let summer = view.is_summer;
     let worth = worth_on(view, service, node);
     let demand = view.report(node).and_then(|r| r.demand_w).filter(|w| w.is_finite());
     let left = demand.map_or(0.0, |w| w - others_w(view, service, node));
     let too_warm = rounded_watts((-worth.unwrap_or(0.0)).max(0.0));
     let avoided = present.avoid.get(&node).is_some_and(|until| is_avoided(view.now, *until));
-    let awake = view.state.services.iter().any(|(name, s)| name != service && s.active == Some(node));
+    let awake = view.load(node).services > usize::from(present.active == Some(node));
     Some(Rank {
         must_leave: member.off.is_some()
             || avoided

@@ -57,12 +57,6 @@ pub fn replica_id(state: &State, volume: &VolumeName, node: NodeId, set_version:
     ReplicaId(u64::from_le_bytes(id))
 }
 
-/// Disk space that a volume takes, as its in-sync replicas report it; 0 if unknown.
-fn used_bytes(view: &View<'_>, name: &VolumeName, volume: &Volume) -> u64 {
-    let used = |node: &NodeId| Some(view.report(*node)?.replicas.get(name)?.used_bytes);
-    volume.in_sync.iter().filter_map(used).max().unwrap_or(0)
-}
-
 /// Warnings about disks that are too small for replicas that the home lacks and can create nowhere else.
 pub(super) fn small_disks(view: &View<'_>) -> Vec<String> {
     let mut warnings = Vec::new();
@@ -104,15 +98,9 @@ pub(super) fn why_too_small(
     if report.disk_free_files.is_some_and(|files| files < FILES_MIN) {
         return Some("it has no room for more files".into());
     }
-    let lacks = |(name, volume): (&VolumeName, &Volume)| {
-        let there = report.replicas.get(name).map_or(0, |replica| replica.used_bytes);
-        used_bytes(view, name, volume).saturating_sub(there)
-    };
-    let awaited =
-        view.state.volumes.iter().filter(|(_, v)| v.replicas.contains_key(&node) && !v.driver.is_folder());
     let reusable = report.reusable_bytes.get(name).copied().unwrap_or(0);
-    let free = report.disk_free_bytes?.saturating_add(reusable).saturating_sub(awaited.map(lacks).sum());
-    let used = used_bytes(view, name, volume);
+    let free = report.disk_free_bytes?.saturating_add(reusable).saturating_sub(view.load(node).awaited_bytes);
+    let used = view.used_bytes(name, volume);
     // The volume grows while it is copied.
     let needed = used + used / ROOM_BESIDE_SHARE;
     (free < needed).then(|| {

@@ -33,7 +33,7 @@ pub fn move_obstacle(
     service: &ServiceName,
     to: NodeId,
 ) -> Option<MoveObstacle> {
-    let view = View { state, observed, now, spec: state.spec().filter(|_| state.superseded_by().is_none())? };
+    let view = View::new(state, observed, now, state.spec().filter(|_| state.superseded_by().is_none())?);
     let (spec, present) = (view.spec.services.get(service)?, state.services.get(service)?);
     view.radiators().find(|(id, member)| *id == to && member.off.is_none())?;
     let lasting = |why: String, hint: String| Some(MoveObstacle::Lasting { why, hint });
@@ -77,7 +77,8 @@ pub(super) fn is_confined(view: &View<'_>, spec: &ServiceSpec, node: NodeId) -> 
 /// Warnings about services that are active on a radiator and have no other one to go to when it is off.
 pub fn confined_services(state: &State, now: Now, node: NodeId, power_off: bool) -> Vec<String> {
     let Some(spec) = state.spec() else { return Vec::new() };
-    let view = View { state, observed: &Observed::default(), now, spec };
+    let observed = Observed::default();
+    let view = View::new(state, &observed, now, spec);
     let here = view.name(node);
     let is_here = |name: &ServiceName| state.services.get(name).is_some_and(|s| s.active == Some(node));
     let confined =

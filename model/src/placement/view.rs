@@ -1,16 +1,31 @@
 //! What the planner asks about the state and the reports.
 
 use super::{AVOID_MS, Now, PORT_BLOCKED_MAX_MS};
-use crate::name::{NodeId, ServiceName, UnixMs};
+use crate::name::{NodeId, ServiceName, UnixMs, VolumeName};
 use crate::spec::{HomeSpec, RecipeSpec, ServiceSpec};
-use crate::state::{Member, Role, State};
+use crate::state::{Member, Role, State, Volume};
 use crate::telemetry::{BlockedPort, Observed, ReplicaState, Report};
+use std::collections::BTreeMap;
 
 pub(super) struct View<'a> {
     pub state: &'a State,
     pub observed: &'a Observed,
     pub now: Now,
     pub spec: &'a HomeSpec,
+    /// Whether no radiator that is on is known to want heat, and at least one is known to want none.
+    pub is_summer: bool,
+    loads: BTreeMap<NodeId, Load>,
+}
+
+/// Sums over all services or volumes of a radiator. They are made once for a plan, because every rank needs them.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Load {
+    /// How many services are active there.
+    pub services: usize,
+    /// The heat that they give, W.
+    pub heat_w: f64,
+    /// Space that its unfinished replicas still need, bytes.
+    pub awaited_bytes: u64,
 }
 
 /// Whether less than `span_ms` has passed since `since`. A time in the future (the clock was set back) counts as long
@@ -34,6 +49,56 @@ pub(crate) fn silence_ms(observed: &Observed, node: NodeId) -> u64 {
 }
 
 impl<'a> View<'a> {
+    pub fn new(state: &'a State, observed: &'a Observed, now: Now, spec: &'a HomeSpec) -> Self {
+        let view = Self { state, observed, now, spec, is_summer: false, loads: BTreeMap::new() };
+        Self { is_summer: view.nobody_wants_heat(), loads: view.sum_loads(), ..view }
+    }
+
+    fn nobody_wants_heat(&self) -> bool {
+        let mut known = self
+            .radiators()
+            .filter(|(_, m)| m.off.is_none())
+            .filter_map(|(id, _)| self.report(id)?.demand_w.filter(|w| w.is_finite()))
+            .peekable();
+        known.peek().is_some() && known.all(|w| w <= 0.0)
+    }
+
+    fn sum_loads(&self) -> BTreeMap<NodeId, Load> {
+        let mut loads = BTreeMap::<NodeId, Load>::new();
+        for (name, service) in &self.state.services {
+            let Some(node) = service.active else { continue };
+            let load = loads.entry(node).or_default();
+            load.services += 1;
+            load.heat_w += self.heat_w(name, node);
+        }
+        for (name, volume) in self.state.volumes.iter().filter(|(_, v)| !v.driver.is_folder()) {
+            let used = self.used_bytes(name, volume);
+            for node in volume.replicas.keys() {
+                let there = self.report(*node).and_then(|r| r.replicas.get(name)).map_or(0, |r| r.used_bytes);
+                let load = loads.entry(*node).or_default();
+                load.awaited_bytes = load.awaited_bytes.saturating_add(used.saturating_sub(there));
+            }
+        }
+        loads
+    }
+
+    pub fn load(&self, node: NodeId) -> Load {
+        self.loads.get(&node).copied().unwrap_or_default()
+    }
+
+    /// The heat that a service gives on a radiator, W; 0 unless it is active there.
+    pub fn heat_w(&self, service: &ServiceName, node: NodeId) -> f64 {
+        let is_active = self.state.services.get(service).is_some_and(|s| s.active == Some(node));
+        let reported = self.report(node).and_then(|report| report.service_w.get(service));
+        reported.copied().filter(|w| is_active && w.is_finite()).unwrap_or(0.0)
+    }
+
+    /// Disk space that a volume takes, as its in-sync replicas report it; 0 if unknown.
+    pub fn used_bytes(&self, name: &VolumeName, volume: &Volume) -> u64 {
+        let used = |node: &NodeId| Some(self.report(*node)?.replicas.get(name)?.used_bytes);
+        volume.in_sync.iter().filter_map(used).max().unwrap_or(0)
+    }
+
     /// All radiators that have joined the home.
     pub fn radiators(&self) -> impl Iterator<Item = (NodeId, &'a Member)> + use<'a> {
         self.state.members.iter().filter(|(_, m)| m.role == Role::Radiator).map(|(id, m)| (*id, m))

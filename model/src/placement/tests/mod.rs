@@ -6,6 +6,7 @@ mod decisions;
 mod edited_home;
 mod engine_away;
 mod fixture;
+mod many_services;
 mod missing_guard;
 mod naive;
 mod no_restart;
