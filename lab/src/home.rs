@@ -8,6 +8,7 @@ use serde::Deserialize;
 use std::io::Write;
 use std::process::{Output, Stdio};
 use std::time::Duration;
+use thermidor_model::voters::VOTERS_MAX;
 use thermidor_supervisor::api::{Reply, Request, client};
 
 /// The port of a member's listener.
@@ -202,8 +203,11 @@ impl Home {
             self.start_units(name, true)?;
             self.wait(60, &format!("{name} to be on"), |s| s.member(name).is_some_and(|m| m.state == "on"))?;
         }
-        // A home never has exactly two voters: of two radiators only one votes.
-        let votes = if names.len() == 2 { 1 } else { names.len() };
+        let votes = match names.len() {
+            1 | 2 => 1,
+            3 | 4 => 3,
+            _ => VOTERS_MAX,
+        };
         self.wait(60, &format!("{votes} voters"), |s| s.voters() == votes)?;
         Ok(())
     }

@@ -27,14 +27,18 @@ impl Group {
         self.figures_named(&setting(variable, String::new())?).context(variable)
     }
 
-    /// The figures in a list with commas; all if it is empty.
+    /// The figures in a list with commas; all if it is empty. `disk` names all figures that begin with `disk_`.
     pub(super) fn figures_named(&self, list: &str) -> Result<Vec<&'static str>> {
         let names: Vec<&str> = list.split(',').map(str::trim).filter(|name| !name.is_empty()).collect();
+        let means = |name: &str, figure: &str| {
+            figure.strip_prefix(name).is_some_and(|rest| rest.is_empty() || rest.starts_with('_'))
+        };
         for name in &names {
-            let is_known = self.figures.contains(name);
+            let is_known = self.figures.iter().any(|figure| means(name, figure));
             ensure!(is_known, "there is no figure `{name}`; there are: {}", self.figures.join(", "));
         }
-        Ok(self.figures.iter().copied().filter(|name| names.is_empty() || names.contains(name)).collect())
+        let is_named = |figure: &&str| names.is_empty() || names.iter().any(|name| means(name, figure));
+        Ok(self.figures.iter().copied().filter(is_named).collect())
     }
 }
 

@@ -12,6 +12,7 @@ pub mod friends;
 mod group;
 pub mod install;
 pub mod processes;
+pub mod scale;
 pub mod vault;
 pub mod volumes;
 
@@ -32,6 +33,7 @@ pub const GROUPS: &[Group] = &[
     backup::GROUP,
     friends::GROUP,
     footprint::GROUP,
+    scale::GROUP,
     install::GROUP,
 ];
 
