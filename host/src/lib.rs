@@ -7,5 +7,7 @@ pub mod clock;
 pub mod descriptors;
 pub mod disk_space;
 pub mod durable_file;
+pub mod ip_routes;
 pub mod memory_cgroup;
 pub mod slowness;
+pub mod tcp_sockets;

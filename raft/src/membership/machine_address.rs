@@ -2,6 +2,7 @@
 
 use std::io;
 use std::net::{IpAddr, UdpSocket};
+use thermidor_host::ip_routes::IpRoute;
 
 /// Addresses outside of every home (RFC 5737, RFC 3849), and from which to ask. Nothing is sent there: the kernel is asked
 /// which of this machine's addresses it would use.
@@ -27,7 +28,7 @@ pub(crate) fn missing_address_warning(ip: IpAddr) -> Option<String> {
 
 /// The address that this machine uses towards other networks; one of IPv6 if it has no other.
 pub fn outbound_ip() -> Option<IpAddr> {
-    let routes = std::fs::read_to_string("/proc/net/route").unwrap_or_default();
+    let routes = IpRoute::all().unwrap_or_default();
     let own = |(from, to): (&str, &str)| {
         let socket = UdpSocket::bind(from).ok()?;
         socket.connect(to).ok()?;
@@ -37,18 +38,12 @@ pub fn outbound_ip() -> Option<IpAddr> {
     ELSEWHERE.into_iter().find_map(own)
 }
 
-/// Whether an address is that of a container engine's bridge, by the table in `/proc/net/route`. The kernel uses one for
-/// other networks while the machine has a route there and no address of its own yet.
-fn is_for_containers(ip: IpAddr, routes: &str) -> bool {
+/// Whether an address is that of a container engine's bridge. The kernel uses one for other networks while the machine
+/// has a route there and no address of its own yet.
+fn is_for_containers(ip: IpAddr, routes: &[IpRoute]) -> bool {
     let IpAddr::V4(ip) = ip else { return false };
-    let covers = |line: &str| {
-        let fields: Vec<&str> = line.split_whitespace().collect();
-        let number = |at: usize| u32::from_str_radix(fields.get(at)?, 16).ok();
-        let (network, mask) = (number(1)?, number(7)?);
-        let is_bridge = CONTAINER_BRIDGES.iter().any(|name| fields[0].starts_with(name));
-        Some(is_bridge && mask != 0 && u32::from_ne_bytes(ip.octets()) & mask == network)
-    };
-    routes.lines().any(|line| covers(line) == Some(true))
+    let is_bridge = |route: &IpRoute| CONTAINER_BRIDGES.iter().any(|name| route.interface.starts_with(name));
+    routes.iter().any(|route| is_bridge(route) && route.prefix() > 0 && route.leads_to(ip))
 }
 
 #[cfg(test)]
@@ -62,6 +57,7 @@ mod tests {
             lan0 0002000A 00000000 0001 0 0 0 00FFFFFF\n\
             docker0 000011AC 00000000 0001 0 0 0 0000FFFF\n\
             br-thm0123abcde 08F010AC 00000000 0001 0 0 0 F8FFFFFF\n";
+        let routes = &IpRoute::parse_table(routes);
         assert!(is_for_containers([172, 16, 240, 9].into(), routes));
         assert!(is_for_containers([172, 17, 0, 1].into(), routes));
         assert!(!is_for_containers([10, 0, 2, 15].into(), routes));

@@ -4,9 +4,7 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::fs;
 use std::path::Path;
-
-/// The state of a listening socket in /proc/net/tcp.
-const LISTENING: &str = "0A";
+use thermidor_host::tcp_sockets::TcpSocket;
 
 /// A program that listens on a port.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -62,12 +60,9 @@ impl PortHolder {
 
 /// The sockets that listen on a port, as the links in /proc/PID/fd name them.
 fn sockets_on(table: &str, port: u16) -> Vec<String> {
-    let on_port = format!(":{port:04X}");
-    let lines = table.lines().skip(1).map(|line| line.split_whitespace().collect::<Vec<_>>());
-    let listening = lines.filter(|fields| {
-        fields.get(1).is_some_and(|local| local.ends_with(&on_port)) && fields.get(3) == Some(&LISTENING)
-    });
-    listening.filter_map(|fields| Some(format!("socket:[{}]", fields.get(9)?))).collect()
+    let sockets = table.lines().filter_map(TcpSocket::parse);
+    let listening = sockets.filter(|socket| socket.is_listening && socket.local.port() == port);
+    listening.map(|socket| format!("socket:[{}]", socket.inode)).collect()
 }
 
 fn has_socket(pid: u32, sockets: &BTreeSet<String>) -> bool {

@@ -2,6 +2,7 @@
 
 use std::net::Ipv4Addr;
 use std::{fmt, io};
+use thermidor_host::ip_routes::IpRoute;
 
 /// Where the subnets of services come from, the best first. The first is in 172.16.0.0/12, where images expect a proxy,
 /// and outside of the pools from which Docker and Podman take their own.
@@ -84,17 +85,15 @@ pub struct KernelRoute {
 
 /// The routes of the main table, without those to the internet.
 pub fn kernel_routes() -> io::Result<Vec<KernelRoute>> {
-    Ok(parse_routes(&std::fs::read_to_string("/proc/net/route")?))
+    Ok(to_networks(&IpRoute::all()?))
 }
 
-fn parse_routes(table: &str) -> Vec<KernelRoute> {
-    let route = |line: &str| {
-        let fields: Vec<&str> = line.split_whitespace().collect();
-        let number = |at: usize| u32::from_str_radix(fields.get(at)?, 16).ok();
-        let to = Subnet::new(number(1)?.to_ne_bytes(), number(7)?.count_ones() as u8);
-        Some(KernelRoute { to, on_link: number(2)? == 0 })
+fn to_networks(routes: &[IpRoute]) -> Vec<KernelRoute> {
+    let of = |route: &IpRoute| KernelRoute {
+        to: Subnet::new(route.network.octets(), route.prefix()),
+        on_link: route.on_link,
     };
-    table.lines().filter_map(route).filter(|route| route.to.prefix >= NETWORK_PREFIX_MIN).collect()
+    routes.iter().filter(|route| route.prefix() >= NETWORK_PREFIX_MIN).map(of).collect()
 }
 
 #[cfg(test)]
@@ -142,6 +141,9 @@ mod tests {
             lan0 0001A8C0 00000000 0001 0 0 0 00FFFFFF\n\
             lan0 0000000A 0201A8C0 0003 0 0 0 000000FF\n";
         let route = |to: &str, on_link| KernelRoute { to: subnet(to), on_link };
-        assert_eq!(parse_routes(table), [route("192.168.1.0/24", true), route("10.0.0.0/8", false)]);
+        assert_eq!(
+            to_networks(&IpRoute::parse_table(table)),
+            [route("192.168.1.0/24", true), route("10.0.0.0/8", false)]
+        );
     }
 }
