@@ -99,21 +99,7 @@ impl VaultJob<'_> {
         Folder::new(&self.folder_name).ok_or_else(|| JobError::Folder(self.folder_name.clone()))
     }
 
-    /// Backs up a folder that was frozen at `taken`, and proves the backup. `was` is the record so far, `now` the
-    /// clock.
-    pub async fn back_up(
-        &self,
-        dir: &Path,
-        taken: UnixMs,
-        was: &BackupRecord,
-        me: NodeId,
-        now: impl Fn() -> UnixMs,
-        progress: &watch::Sender<Progress>,
-    ) -> BackupRecord {
-        self.back_up_files(&FrozenFiles { dir, taken, order: None, by: me, progress }, was, now).await
-    }
-
-    /// The same for files that may have an order.
+    /// Backs up frozen files, and proves the backup. `was` is the record so far, `now` the clock.
     pub async fn back_up_files(
         &self,
         files: &FrozenFiles<'_>,

@@ -272,13 +272,16 @@ impl Restic {
 
     /// Removes locks of dead processes of this machine, and locks that were not renewed for half an hour.
     pub async fn unlock(&self, repository: &Repository) -> Result<(), ResticError> {
-        let ended = self.run(repository, vec!["unlock".into()], None, |_| LineUse::Kept).await?;
-        ended.into_output(repository).map(drop)
+        self.remove_locks(repository, &[]).await
     }
 
     /// Removes every lock, also those that look alive.
     pub async fn unlock_all(&self, repository: &Repository) -> Result<(), ResticError> {
-        let arguments = vec!["unlock".into(), "--remove-all".into()];
+        self.remove_locks(repository, &["--remove-all"]).await
+    }
+
+    async fn remove_locks(&self, repository: &Repository, options: &[&str]) -> Result<(), ResticError> {
+        let arguments = std::iter::once(&"unlock").chain(options).map(OsString::from).collect();
         self.run(repository, arguments, None, |_| LineUse::Kept).await?.into_output(repository).map(drop)
     }
 

@@ -7,7 +7,7 @@ use crate::restic::skip;
 use jiff::tz::TimeZone;
 use std::collections::BTreeSet;
 use std::path::PathBuf;
-use thermidor_backup::job::{Forget, VaultJob};
+use thermidor_backup::job::{Forget, FrozenFiles, VaultJob};
 use thermidor_backup::restic::Progress;
 use thermidor_backup::schedule::{BackupSchedule, Task, decide};
 use thermidor_model::ServiceName;
@@ -62,7 +62,8 @@ async fn a_head_signed_in_the_future_does_not_stop_other_services() {
     let notes = notes(&bob);
     let round = VaultJob { subject: service("notes"), folder_name: "notes".into(), ..bob.round() };
     let progress = watch::Sender::new(Progress::default());
-    let after = round.back_up(&notes, NOW, &BackupRecord::default(), 2, || NOW, &progress).await;
+    let files = FrozenFiles { dir: &notes, taken: NOW, order: None, by: 2, progress: &progress };
+    let after = round.back_up_files(&files, &BackupRecord::default(), || NOW).await;
     assert_eq!(after.failure.map(|failure| failure.why), None, "the clock is right again");
 }
 
@@ -77,7 +78,8 @@ async fn deletions_are_announced_although_another_service_sent_a_future_number()
     let round = VaultJob { subject: service("notes"), folder_name: "notes".into(), ..bob.round() };
     let progress = watch::Sender::new(Progress::default());
     let (taken, now) = (clock() + YEAR, || clock() + YEAR);
-    let ahead = round.back_up(&notes, taken, &BackupRecord::default(), 2, now, &progress).await;
+    let files = FrozenFiles { dir: &notes, taken, order: None, by: 2, progress: &progress };
+    let ahead = round.back_up_files(&files, &BackupRecord::default(), now).await;
     assert_eq!(ahead.failure, None);
     let tidied = bob.round().delete_old_snapshots(&ONE_A_DAY, &record, clock).await;
     assert_eq!(tidied.failure, None);
@@ -110,7 +112,6 @@ async fn nothing_is_deleted_for_its_age_by_a_clock_that_the_vault_does_not_confi
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_backup_follows_those_in_the_vault_although_the_record_has_lost_them() {
-    use thermidor_backup::job::FrozenFiles;
     use thermidor_model::backup_order::BackupOrder;
     if skip("a_backup_follows_those_in_the_vault_although_the_record_has_lost_them") {
         return;

@@ -6,7 +6,7 @@ use crate::fixture::{VaultFixture, home, listen, random_bytes, terms};
 use crate::restic::skip;
 use crate::restic_process::{processes, restic};
 use std::path::{Path, PathBuf};
-use thermidor_backup::job::VaultJob;
+use thermidor_backup::job::{FrozenFiles, VaultJob};
 use thermidor_backup::recovery_kit::Kit;
 use thermidor_backup::restic::{Progress, Restic, Restore, RetentionPolicy};
 use thermidor_backup::vault::{Caller, Terms};
@@ -80,7 +80,8 @@ impl Bob {
 
     pub async fn back_up(&self, was: &BackupRecord, now: u64) -> BackupRecord {
         let progress = watch::Sender::new(Progress::default());
-        self.round().back_up(&self.mail, now - 5, was, 2, || now, &progress).await
+        let files = FrozenFiles { dir: &self.mail, taken: now - 5, order: None, by: 2, progress: &progress };
+        self.round().back_up_files(&files, was, || now).await
     }
 
     /// Three backups, each with one more message; returns the record after the last.

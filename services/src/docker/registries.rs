@@ -12,6 +12,7 @@ use std::path::PathBuf;
 use std::process::Stdio;
 use std::time::{Duration, Instant};
 use thermidor_model::base64_bytes::SharedBytes;
+use thermidor_model::telemetry::without_last_output;
 use tokio::io::AsyncWriteExt;
 use tokio::process::Command;
 
@@ -273,7 +274,7 @@ impl Registries {
 fn refusal(error: &EngineError) -> Option<String> {
     match error {
         EngineError::Refused { why, .. } | EngineError::Image { why, .. } => {
-            why.split("; last output: ").next().map(str::to_owned)
+            Some(without_last_output(why).to_owned())
         }
         _ => None,
     }

@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
-use thermidor_backup::job::VaultJob;
+use thermidor_backup::job::{FrozenFiles, VaultJob};
 use thermidor_backup::restic::{Progress, Restic, ResticSettings};
 use thermidor_backup::restore::{Contents, FetchProgress, Selection};
 use thermidor_backup::vault::VaultClient;
@@ -79,7 +79,9 @@ async fn back_up(job: &VaultJob<'_>, files: &Path, record_file: &Path) -> Result
         false => BackupRecord::default(),
     };
     let now = || jiff::Timestamp::now().as_millisecond().unsigned_abs();
-    let record = job.back_up(files, now(), &was, 1, now, &watch::Sender::new(Progress::default())).await;
+    let progress = watch::Sender::new(Progress::default());
+    let frozen = FrozenFiles { dir: files, taken: now(), order: None, by: 1, progress: &progress };
+    let record = job.back_up_files(&frozen, &was, now).await;
     if let Some(failure) = &record.failure {
         bail!("the backup failed: {}", failure.why);
     }

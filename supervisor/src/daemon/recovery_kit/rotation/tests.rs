@@ -8,6 +8,7 @@ use crate::testing::Friend as Lender;
 use std::ops::Deref;
 use std::path::Path;
 use std::time::Instant;
+use thermidor_backup::job::FrozenFiles;
 use thermidor_backup::recovery_kit::rotation::NewKeys;
 use thermidor_backup::restic::{Progress, ResticError};
 use thermidor_model::backup::BackupRecord;
@@ -51,7 +52,8 @@ impl KitHome {
             challenges: challenge_file(&self.paths.data, subject.as_str(), &lender.name),
         };
         let (was, progress) = (self.record(lender), watch::Sender::new(Progress::default()));
-        let record = round.back_up(source, unix_ms(), &was, 1, unix_ms, &progress).await;
+        let files = FrozenFiles { dir: source, taken: unix_ms(), order: None, by: 1, progress: &progress };
+        let record = round.back_up_files(&files, &was, unix_ms).await;
         let (friend, was, noted) = (lender.name.clone(), Box::new(was), Box::new(record.clone()));
         self.apply(Command::NoteBackup { subject, friend, was, record: noted }).await;
         record
