@@ -118,6 +118,7 @@ impl Containers {
 
     async fn list(&self) -> ListingEnd {
         let plans = self.specs.plans();
+        let asked = Instant::now();
         let listed = match self.engine.list().await {
             Ok(listed) => listed,
             Err(e) => {
@@ -148,7 +149,7 @@ impl Containers {
                 current.insert(found.service.clone());
             }
         }
-        let seen: BTreeMap<ServiceName, ObservedContainer> = listed
+        let mut seen: BTreeMap<ServiceName, ObservedContainer> = listed
             .into_iter()
             .map(|found| {
                 let current = match plans.get(&found.service) {
@@ -162,6 +163,7 @@ impl Containers {
             })
             .collect();
         let mut found = self.shared.lock();
+        found.keep_later_starts(&mut seen, asked);
         for (service, ready) in &seen {
             match plans.get(service) {
                 Some(Err(why)) => found.readiness.insert(service.clone(), readiness_without_plan(why)),
@@ -180,11 +182,21 @@ impl Containers {
         found.update_containers(seen, Instant::now());
         drop(found);
         if news {
-            self.shared.containers_changed.send_modify(|n| *n += 1);
-            self.shared.wake.notify_one();
-            self.shared.report_now.notify_one();
+            self.announce_change();
         }
         ListingEnd::Answered
+    }
+
+    /// Stores what the engine has answered to a start, so that clients get through before other containers have started.
+    pub async fn note_started(&self, started: &ContainerStatus) {
+        let runs = self.shared.lock().note_running(started, Instant::now());
+        if runs { self.announce_change() } else { self.refresh().await }
+    }
+
+    fn announce_change(&self) {
+        self.shared.containers_changed.send_modify(|n| *n += 1);
+        self.shared.wake.notify_one();
+        self.shared.report_now.notify_one();
     }
 
     /// Stores that the engine does not answer, and what still runs according to the kernel.

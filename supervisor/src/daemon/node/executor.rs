@@ -144,7 +144,10 @@ async fn start(containers: &Containers, service: &ServiceName, epoch: u64) -> an
     containers.shared.lock().note_start(service);
     let started = containers.engine.start(service, epoch).await;
     containers.shared.lock().note_start_returned(service);
-    containers.refresh().await;
+    match &started {
+        Ok(started) => containers.note_started(started).await,
+        Err(_) => containers.refresh().await,
+    }
     if let Err(refused @ EngineError::Refused { .. }) = &started {
         let mut found = containers.shared.lock();
         found.note_failed_start(service, epoch, refused.to_string(), Instant::now());

@@ -1,5 +1,7 @@
 //! The observed state of this radiator: several tasks write it, the reconciler reads it.
 
+mod started;
+
 use super::super::probes::health::Health;
 use parking_lot::{Mutex, MutexGuard};
 use std::collections::{BTreeMap, BTreeSet};
@@ -105,6 +107,8 @@ pub struct Observed {
     starting: BTreeSet<ServiceName>,
     /// Those of them whose request is not answered yet.
     start_asked: BTreeSet<ServiceName>,
+    /// When each container was last stored as the engine described it after a start.
+    seen_started: BTreeMap<ServiceName, Instant>,
 }
 
 /// Shared by the tasks of one daemon; each locks it for a moment only.
@@ -395,11 +399,11 @@ fn last_words(found: &docker::ContainerStatus) -> String {
 mod tests {
     use super::*;
 
-    fn service() -> ServiceName {
+    pub(super) fn service() -> ServiceName {
         ServiceName::new("lamp").unwrap()
     }
 
-    fn seen(running: bool, started_at: Option<&str>) -> BTreeMap<ServiceName, ObservedContainer> {
+    pub(super) fn seen(running: bool, started_at: Option<&str>) -> BTreeMap<ServiceName, ObservedContainer> {
         let found = docker::ContainerStatus {
             service: service(),
             id: "1".into(),
@@ -420,7 +424,7 @@ mod tests {
         [(service(), ObservedContainer { found, current: true, awaits_image: false, ip: None })].into()
     }
 
-    fn ended_count(found: &Observed, now: Instant) -> u32 {
+    pub(super) fn ended_count(found: &Observed, now: Instant) -> u32 {
         found.instance(&service(), now).map_or(0, |i| i.ended_count)
     }
 
