@@ -4,9 +4,10 @@ use super::containers::Containers;
 use super::networks;
 use crate::clock::within;
 use crate::daemon::restores::{start_covered, uncover_volume};
-use crate::daemon::volumes::Volumes;
+use crate::daemon::volumes::{VolumeError, Volumes};
 use crate::guard::FenceRegistry;
 use anyhow::{Context as _, bail};
+use futures::future::join_all;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 use thermidor_host::clock::boottime_ns;
@@ -64,24 +65,29 @@ pub async fn execute(
     service: &ServiceName,
     step: &Step,
 ) -> anyhow::Result<()> {
+    let began = Instant::now();
     match step {
         Step::Rest(_) => {}
         Step::Prepare => containers.prepare(service).await?,
         Step::Attach { epoch, volumes: wanted } => {
             refresh_in_sync_set(containers, wanted).await?;
+            let mut attaching = Vec::new();
             for (volume, volume_epoch) in wanted {
-                match volumes.attach(volume, *volume_epoch, *epoch).await {
-                    // The process knows that it was attached in this epoch before: something crashed after that.
-                    Err(e) if e.is_spent_epoch() => {
-                        return give_back(containers, service, *epoch).await;
-                    }
-                    attached => attached.with_context(|| format!("attaching {volume}"))?,
-                }
+                attaching.push(volumes.attach(volume, *volume_epoch, *epoch));
             }
+            let outcomes = join_all(attaching).await;
+            // A process knows that it was attached in this epoch before: something crashed after that.
+            if outcomes.iter().any(|outcome| outcome.as_ref().is_err_and(VolumeError::is_spent_epoch)) {
+                return give_back(containers, service, *epoch).await;
+            }
+            for (volume, outcome) in wanted.keys().zip(outcomes) {
+                outcome.with_context(|| format!("attaching {volume}"))?;
+            }
+            tracing::info!(%service, epoch = *epoch, ms = elapsed_ms(began), "attached its volumes");
         }
         Step::Start { epoch } => {
             let state = containers.node.state().borrow().clone();
-            let starting = start(containers, service, *epoch);
+            let starting = start(containers, service, *epoch, began);
             start_covered(&containers.paths, &containers.shared, &state, service, starting).await?;
         }
         Step::Stop { epoch } => stop(containers, service, *epoch).await?,
@@ -133,7 +139,16 @@ async fn give_back(containers: &Containers, service: &ServiceName, epoch: u64) -
     Ok(())
 }
 
-async fn start(containers: &Containers, service: &ServiceName, epoch: u64) -> anyhow::Result<()> {
+fn elapsed_ms(began: Instant) -> u64 {
+    began.elapsed().as_millis() as u64
+}
+
+async fn start(
+    containers: &Containers,
+    service: &ServiceName,
+    epoch: u64,
+    began: Instant,
+) -> anyhow::Result<()> {
     networks::before_start(containers).await;
     containers.shared.lock().stopping.remove(service);
     // Registered before the start: if the lease ends from now on, the guard kills what the start produces.
@@ -153,6 +168,7 @@ async fn start(containers: &Containers, service: &ServiceName, epoch: u64) -> an
         found.note_failed_start(service, epoch, refused.to_string(), Instant::now());
     }
     started.context("starting the container")?;
+    tracing::info!(%service, epoch, ms = elapsed_ms(began), "started its container");
     let expected = containers.register_cgroup(service, epoch).await;
     if expected.is_err() && !ended_by_itself(containers, service, epoch).await {
         // The lease ended during the start: nothing else would stop the container now.
