@@ -70,6 +70,8 @@ struct LeaderMemory {
     ledger: GrantedLeases,
     reports: BTreeMap<NodeId, (Report, u64)>,
     known: KnownSince,
+    /// When the last round began, ns.
+    looked_ns: u64,
     reasons: BTreeMap<ServiceName, Reason>,
     /// Actions that failed, and when.
     failed: Vec<(Action, Instant)>,
@@ -87,11 +89,17 @@ impl LeaderMemory {
             ledger,
             reports: BTreeMap::new(),
             known: KnownSince::default(),
+            looked_ns: 0,
             reasons: BTreeMap::new(),
             failed: Vec::new(),
             warned: None,
             at_rest: false,
         }
+    }
+
+    /// The time until the next lease ends whose end the last round has not seen.
+    fn until_lease_ends(&self, now_ns: u64) -> Option<Duration> {
+        self.ledger.next_end_ns(self.looked_ns).map(|end| Duration::from_nanos(end.saturating_sub(now_ns)))
     }
 }
 
@@ -281,11 +289,11 @@ impl Leader {
         } else {
             slowness::stretched_less(LOOK_EVERY)
         };
-        let end = book.ledger.next_end_ns(now);
-        end.map_or(pause, |end| Duration::from_nanos(end - now).min(pause))
+        book.until_lease_ends(now).map_or(pause, |left| left.min(pause))
     }
 
     async fn look(&self, leadership: &Leadership) -> Result<(), String> {
+        self.book(leadership)?.looked_ns = boottime_ns();
         let state: Arc<State> = self.node.state().borrow().clone();
         let observed = self.observe(leadership)?;
         let plan = plan(&state, &observed, now());
@@ -428,6 +436,8 @@ pub fn now() -> Now {
 
 #[cfg(test)]
 mod late_answer_tests;
+#[cfg(test)]
+mod lease_end_tests;
 #[cfg(test)]
 mod reported_end_tests;
 
