@@ -1,5 +1,6 @@
 //! Creates containers before they are needed, so that a failover only has to start one.
 
+use super::network::ListedNetwork;
 use super::{
     BindMount, ContainerSpec, ContainerStatus, Engine, EngineConfig, EngineError, LABEL_HOME,
     LABEL_IMAGE_VERSION, LABEL_INHERITS, LABEL_INIT, LABEL_MOUNTS, LABEL_NETWORK, LABEL_PLAN, LABEL_SERVICE,
@@ -45,9 +46,10 @@ impl Engine {
             }
             self.ensure_image(&plan.image).await?;
             // Before the present container goes: without a network there would be no next one.
-            if found.is_some() && !plan.reach.is_default_bridge() {
-                self.ensure_network(&plan.service).await?;
-            }
+            let network = match plan.reach.is_default_bridge() {
+                true => None,
+                false => Some(self.ensure_network(&plan.service).await?),
+            };
             if found.as_ref().is_some_and(|found| found.running) {
                 return Ok(Readiness::Preparing(
                     "a container with older settings still runs: the new one is created once it has stopped"
@@ -61,9 +63,9 @@ impl Engine {
                 if found.is_some() {
                     self.remove_keeping_data(&plan.service).await?;
                 }
-                self.create(&self.container(&plan.service), plan, &hash, own_volumes).await
+                self.create(&self.container(&plan.service), plan, &hash, network, own_volumes).await
             } else {
-                self.replace(plan, &hash, own_volumes).await
+                self.replace(plan, &hash, network, own_volumes).await
             };
             match created {
                 Ok(()) => {
@@ -85,12 +87,13 @@ impl Engine {
         &self,
         plan: &ContainerSpec,
         hash: &str,
+        network: Option<ListedNetwork>,
         own_volumes: Vec<Mount>,
     ) -> Result<(), EngineError> {
         let successor = self.successor(&plan.service);
         // An interrupted replacement may have left one.
         self.remove_named(&successor, &successor, false).await?;
-        self.create(&successor, plan, hash, own_volumes).await?;
+        self.create(&successor, plan, hash, network, own_volumes).await?;
         self.remove_keeping_data(&plan.service).await?;
         self.promote_successor(&plan.service).await.map(drop)
     }
@@ -118,6 +121,7 @@ impl Engine {
         name: &str,
         plan: &ContainerSpec,
         hash: &str,
+        network: Option<ListedNetwork>,
         own_volumes: Vec<Mount>,
     ) -> Result<(), EngineError> {
         let client = self.client().await?;
@@ -131,8 +135,7 @@ impl Engine {
         ]);
         plan.mounts.iter().try_for_each(super::subpath::create)?;
         let mut network_mode = None;
-        if !plan.reach.is_default_bridge() {
-            let network = self.ensure_network(&plan.service).await?;
+        if let Some(network) = network {
             labels.insert(LABEL_NETWORK.to_owned(), network.id);
             network_mode = Some(network.name);
         }

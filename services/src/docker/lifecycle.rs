@@ -6,6 +6,7 @@ use super::{
     populate_volume, subpath,
 };
 use crate::mountinfo;
+use crate::threads::blocking;
 use bollard::query_parameters::{
     KillContainerOptionsBuilder, RemoveContainerOptionsBuilder, StartContainerOptions,
     StopContainerOptionsBuilder,
@@ -86,7 +87,8 @@ impl Engine {
                 self.seed(&name, HashMap::new(), &inspected, &bind).await?;
             }
         }
-        self.epochs.write(service, &found.id, epoch)?;
+        let (epochs, owner, id) = (self.epochs.clone(), service.clone(), found.id.clone());
+        blocking(move || epochs.write(&owner, &id, epoch)).await?;
         let client = self.client().await?;
         let what = format!("start {service}");
         let started = client.start_container(&found.id, None::<StartContainerOptions>);
