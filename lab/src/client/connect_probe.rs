@@ -45,6 +45,9 @@ pub struct ConnectReport {
     pub longest_wait_ms: u64,
     /// Longest time between two greetings, ms.
     pub longest_gap_ms: u64,
+    /// When that time ended, Unix ms.
+    #[serde(default)]
+    pub longest_gap_end_ms: i64,
     /// Not tried, because too many were open.
     pub skipped: u64,
 }
@@ -127,8 +130,11 @@ pub fn run_with_progress(
         connected.count(&outcome);
         if outcome.fared.is_ok() {
             let gap = last_greeting.map(|last| outcome.at.saturating_duration_since(last));
-            connected.longest_gap_ms =
-                connected.longest_gap_ms.max(gap.unwrap_or_default().as_millis() as u64);
+            let gap_ms = gap.unwrap_or_default().as_millis() as u64;
+            if gap_ms > connected.longest_gap_ms {
+                connected.longest_gap_ms = gap_ms;
+                connected.longest_gap_end_ms = outcome.began_ms + outcome.waited.as_millis() as i64;
+            }
             last_greeting = Some(outcome.at);
         }
         progress(connected);

@@ -6,4 +6,4 @@ pub mod packaged;
 pub mod recovery;
 pub mod thief;
 pub mod three_radiators;
-mod timeline;
+pub(crate) mod timeline;

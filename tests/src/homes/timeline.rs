@@ -11,7 +11,7 @@ const BEFORE_MS: i64 = 15_000;
 const AFTER_MS: i64 = 3_000;
 
 /// Unix ms, and what happened then.
-type Line = (i64, String);
+pub type Line = (i64, String);
 
 /// Every event, and the logs around these connections. Their own lines begin with `>>>`.
 pub fn around(lab: &Lab, failed: &[&FailedConnection]) -> String {
@@ -36,7 +36,7 @@ pub fn around(lab: &Lab, failed: &[&FailedConnection]) -> String {
 }
 
 /// The lines of a radiator's logs that begin with a time.
-fn logged(radiator: &Radiator) -> Vec<Line> {
+pub fn logged(radiator: &Radiator) -> Vec<Line> {
     let entries = |folder: &str| fs::read_dir(radiator.dir().join(folder)).into_iter().flatten().flatten();
     let of_units = entries("logs").map(|file| (file.file_name(), file.path()));
     let of_volumes = entries("data/volumes").map(|folder| (folder.file_name(), folder.path().join("log")));

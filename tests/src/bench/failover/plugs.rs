@@ -1,26 +1,26 @@
 //! A home of three in which radiators lose their power and services move, and clients that measure the interruptions.
 
+use super::greetings::{Gap, GreetedClient};
 use crate::options;
 use anyhow::{Context, Result, ensure};
+use rand::Rng;
 use std::time::{Duration, Instant};
-use thermidor_lab::client::connect_probe::ConnectReport;
 use thermidor_lab::client::load::DeliveryReport;
 use thermidor_lab::home::{Home, Status};
 use thermidor_lab::home_images;
 use thermidor_lab::{ClientProcess, Lab, Radiator};
+use thermidor_model::timing::Timing;
 
 const RADIATORS: [&str; 3] = ["salon", "bureau", "ballon"];
 /// How long steps that are not measured may take, s.
 const PATIENCE_S: u64 = 120;
-/// Time between two connections of a client, ms.
-const EVERY_MS: &str = "10";
-/// How long a client runs before and after each event.
+/// How long lines are written before a standby fails; three times as long afterwards.
 const WATCH: Duration = Duration::from_secs(1);
 
 /// A service and its port.
 #[derive(Debug, Clone, Copy)]
 pub struct Probed {
-    name: &'static str,
+    pub name: &'static str,
     port: u16,
     yaml: &'static str,
     volume: bool,
@@ -76,7 +76,7 @@ pub enum Victim {
 }
 
 pub struct PowerCutHome {
-    home: Home,
+    pub home: Home,
     services: Vec<Probed>,
 }
 
@@ -111,7 +111,7 @@ impl PowerCutHome {
         Ok(plugs)
     }
 
-    fn wait_until_healed(&self) -> Result<Status> {
+    pub fn wait_until_healed(&self) -> Result<Status> {
         self.home.wait(PATIENCE_S, "the home to heal", |s| {
             self.services.iter().all(|p| s.runs_on(p.name).is_some())
                 && RADIATORS.iter().all(|r| s.in_sync(r))
@@ -119,17 +119,37 @@ impl PowerCutHome {
         })
     }
 
-    /// Moves all services and the address to one radiator.
-    fn gather(&self, to: &str) -> Result<()> {
-        for service in &self.services {
-            if self.wait_until_healed()?.runs_on(service.name) != Some(to) {
-                self.home.run_here(&["move", service.name, to])?;
-            }
+    /// Where the first service runs, and what kind of victim that radiator would be.
+    pub fn active(&self) -> Result<(String, Victim)> {
+        let status = self.wait_until_healed()?;
+        let first = self.services.first().context("a service")?;
+        let active = status.runs_on(first.name).context("it runs")?.to_owned();
+        let leads = status.leader.as_deref() == Some(&*active);
+        Ok((active, if leads { Victim::ActiveAndLeader } else { Victim::Active }))
+    }
+
+    /// Has all services and the address on one radiator of that kind, and returns it. They stay if they are on one: the
+    /// address follows a move only after five seconds.
+    fn gather(&self, kind: Victim) -> Result<String> {
+        let (active, present) = self.active()?;
+        let status = self.wait_until_healed()?;
+        let leader = status.leader.as_deref().context("a leader")?;
+        let to = match kind {
+            _ if kind == present => active.as_str(),
+            Victim::ActiveAndLeader => leader,
+            Victim::Active => RADIATORS.into_iter().find(|r| *r != leader).context("a standby")?,
+        };
+        for service in self.services.iter().filter(|service| status.runs_on(service.name) != Some(to)) {
+            self.home.run_here(&["move", service.name, to])?;
         }
         let all = |s: &Status| {
             self.services.iter().all(|p| s.runs_on(p.name) == Some(to)) && s.address_holder() == Some(to)
         };
-        self.home.wait(PATIENCE_S, "everything on one radiator", all).map(drop)
+        if !all(&status) {
+            self.home.wait(PATIENCE_S, "everything on one radiator", all)?;
+            ensure!(self.active()? == (to.to_owned(), kind), "another leads by now");
+        }
+        Ok(to.to_owned())
     }
 
     fn run_commands_away_from(&mut self, name: &str) -> Result<()> {
@@ -138,42 +158,41 @@ impl PowerCutHome {
         Ok(())
     }
 
-    /// Cuts the power; returns for each service how long no client was greeted, s.
-    pub fn pull_active(&mut self, whose: Victim) -> Result<Vec<f64>> {
-        let leader = self.wait_until_healed()?.leader.context("a leader")?;
-        let dead = match whose {
-            Victim::ActiveAndLeader => leader,
-            Victim::Active => RADIATORS.iter().find(|r| **r != leader).context("a standby")?.to_string(),
-        };
-        self.gather(&dead)?;
+    /// Cuts the power; returns for each service the time in which no client was greeted.
+    pub fn pull_active(&mut self, kind: Victim) -> Result<Vec<Gap>> {
+        let dead = self.gather(kind)?;
         self.run_commands_away_from(&dead)?;
-        let leads = self.wait_until_healed()?.leader.as_deref() == Some(&*dead);
-        ensure!(leads == (whose == Victim::ActiveAndLeader), "another leads by now");
-        let clients: Vec<ClientProcess> =
+        let clients: Vec<GreetedClient> =
             self.services.iter().map(|service| self.client(service)).collect::<Result<_>>()?;
-        std::thread::sleep(WATCH);
+        // At any moment between two renewals of the lease, and between two reports.
+        let phase_ms = rand::rng().random_range(0..Timing::default().report_ms);
+        std::thread::sleep(Duration::from_millis(phase_ms));
         self.radiator(&dead)?.power_off()?;
         self.home.wait(PATIENCE_S, "the services to run elsewhere", |s| {
             self.services.iter().all(|p| s.runs_on(p.name).is_some_and(|on| on != dead))
         })?;
-        std::thread::sleep(WATCH);
-        let gaps = clients.into_iter().map(gap).collect::<Result<_>>()?;
-        self.radiator(&dead)?.power_on()?;
-        self.wait_until_healed()?;
+        let gaps = clients.into_iter().map(GreetedClient::longest_gap).collect::<Result<_>>()?;
+        self.power_on(&dead)?;
         Ok(gaps)
     }
 
-    /// Moves the greeter; returns how long no client was greeted, s. No connection may be refused.
+    /// Returns once the radiator could take the services again.
+    fn power_on(&self, name: &str) -> Result<Status> {
+        let radiator = self.radiator(name)?;
+        radiator.power_on()?;
+        radiator.engine_ready()?;
+        self.wait_until_healed()
+    }
+
+    /// Moves the greeter; returns how long no client was greeted, s.
     pub fn move_greeter(&mut self) -> Result<f64> {
         let status = self.wait_until_healed()?;
         let from = status.runs_on(GREETER.name).context("it runs")?.to_owned();
         let to = *RADIATORS.iter().find(|r| **r != from).context("another radiator")?;
         let client = self.client(&GREETER)?;
-        std::thread::sleep(WATCH);
         self.home.run_here(&["move", GREETER.name, to])?;
         self.home.wait(PATIENCE_S, "it to move", |s| s.runs_on(GREETER.name) == Some(to))?;
-        std::thread::sleep(WATCH);
-        gap(client)
+        Ok(client.longest_gap()?.seconds())
     }
 
     /// How long the engine takes to stop a container like the greeter and start it until it greets again, s.
@@ -209,11 +228,10 @@ impl PowerCutHome {
     /// Cuts the power of a standby, which is the leader or not, while lines are written. Returns how long no line was
     /// acknowledged, s. The service must not move.
     pub fn pull_standby(&mut self, leads: bool) -> Result<f64> {
+        let active = self.gather(Victim::Active)?;
         let leader = self.wait_until_healed()?.leader.context("a leader")?;
-        let other = RADIATORS.iter().find(|r| **r != leader).context("another")?.to_string();
-        let third = RADIATORS.iter().find(|r| **r != leader && **r != other).context("a third")?.to_string();
-        let (dead, active) = if leads { (leader, other) } else { (third, other) };
-        self.gather(&active)?;
+        let third = RADIATORS.iter().find(|r| **r != leader && **r != active).context("a third")?.to_string();
+        let dead = if leads { leader } else { third };
         self.run_commands_away_from(&dead)?;
         let to = format!("{}:{}", self.home.lab.floating(), RECORD.port);
         let prefix = format!("stall-{}", jiff::Timestamp::now().as_millisecond());
@@ -223,8 +241,7 @@ impl PowerCutHome {
         self.radiator(&dead)?.power_off()?;
         std::thread::sleep(WATCH * 3);
         let delivered: DeliveryReport = writer.stop()?;
-        self.radiator(&dead)?.power_on()?;
-        let status = self.wait_until_healed()?;
+        let status = self.power_on(&dead)?;
         ensure!(status.runs_on(RECORD.name) == Some(&*active), "a standby's loss moved the service");
         Ok(delivered.longest_gap_ms as f64 / 1000.0)
     }
@@ -233,15 +250,8 @@ impl PowerCutHome {
         Ok(self.home.lab.radiator(name)?)
     }
 
-    fn client(&self, service: &Probed) -> Result<ClientProcess> {
-        let to = format!("{}:{}", self.home.lab.floating(), service.port);
-        Ok(ClientProcess::start(&self.home.lab, &["connect", "--to", &to, "--every-ms", EVERY_MS], &[])?)
+    /// A client of a service, once it is being greeted.
+    pub fn client(&self, service: &Probed) -> Result<GreetedClient> {
+        GreetedClient::start(&self.home.lab, (self.home.lab.floating(), service.port).into())
     }
-}
-
-/// The longest time without a greeting, s.
-fn gap(client: ClientProcess) -> Result<f64> {
-    let connected: ConnectReport = client.stop()?;
-    ensure!(connected.greeted > 0, "no connection got a greeting: {connected:?}");
-    Ok(connected.longest_gap_ms as f64 / 1000.0)
 }

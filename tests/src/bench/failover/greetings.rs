@@ -1,0 +1,75 @@
+//! A client that connects again and again, and whose report can be read while it runs. Connections to a radiator that
+//! has lost its power end only after many seconds, and nothing waits for them.
+
+use anyhow::Result;
+use parking_lot::Mutex;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+use thermidor_lab::Lab;
+use thermidor_lab::client::Stop;
+use thermidor_lab::client::connect_probe::{ConnectReport, run_with_progress};
+use thermidor_lab::command::until;
+
+/// Time between two connections.
+const EVERY: Duration = Duration::from_millis(10);
+/// So many greetings show that a service answers.
+const GREETINGS: u64 = 10;
+/// How long they may take.
+const PATIENCE: Duration = Duration::from_secs(120);
+
+/// A time between two greetings, Unix ms.
+#[derive(Debug, Clone, Copy)]
+pub struct Gap {
+    pub from_ms: i64,
+    pub until_ms: i64,
+}
+
+impl Gap {
+    pub fn seconds(&self) -> f64 {
+        (self.until_ms - self.from_ms) as f64 / 1000.0
+    }
+}
+
+/// It stops when this is dropped.
+pub struct GreetedClient {
+    report: Arc<Mutex<ConnectReport>>,
+    stop: Stop,
+}
+
+impl GreetedClient {
+    /// Starts it on the client's machine, and waits until it is greeted.
+    pub fn start(lab: &Lab, to: SocketAddr) -> Result<Self> {
+        let client = Self { report: Arc::default(), stop: Stop::default() };
+        let (report, stop) = (client.report.clone(), client.stop.clone());
+        let connect = move || {
+            run_with_progress(to, EVERY, Duration::MAX, &stop, |now| report.lock().clone_from(now));
+        };
+        // A thread is in the network of the one that starts it.
+        lab.as_client(|| drop(std::thread::spawn(connect)))?;
+        client.wait_for_greetings()?;
+        Ok(client)
+    }
+
+    /// Waits until it is greeted again, and returns the longest time without a greeting.
+    pub fn longest_gap(self) -> Result<Gap> {
+        let ConnectReport { longest_gap_ms, longest_gap_end_ms: until_ms, .. } = self.wait_for_greetings()?;
+        Ok(Gap { from_ms: until_ms - longest_gap_ms as i64, until_ms })
+    }
+
+    fn wait_for_greetings(&self) -> Result<ConnectReport> {
+        let wanted = self.report.lock().greeted + GREETINGS;
+        let greeted = || {
+            let report = self.report.lock();
+            Ok((report.greeted >= wanted).then(|| report.clone()))
+        };
+        Ok(until(PATIENCE, "the service's greetings", greeted)?)
+    }
+}
+
+impl Drop for GreetedClient {
+    fn drop(&mut self) {
+        self.stop.store(true, Ordering::Relaxed);
+    }
+}
