@@ -1,26 +1,31 @@
 //! Resources of processes, from the kernel: memory, processor time, writes to the disk.
 
+use super::threads::{Scheduled, ThreadCounts};
+use crate::bench::BenchEnvironment;
 use anyhow::{Context, Result, ensure};
 use std::fs;
 use std::time::{Duration, Instant};
 use thermidor_lab::Radiator;
 
-/// A radiator's own processes: daemon, guard, ingress.
-pub const VERBS: [&str; 3] = ["run", "guard", "ingress"];
+/// The commands of daemon, guard and ingress.
+pub const UNITS: [&str; 3] = ["run", "guard", "ingress"];
+/// The same with those of volumes: all that run on a radiator at rest.
+pub const ALL: [&str; 5] = ["run", "guard", "ingress", "volume-process", "volume-watchdog"];
 
 /// Clock ticks per second in `/proc`; the same on every Linux machine.
 pub const TICKS: f64 = 100.0;
 
-/// The resources of one process.
+/// The resources of one process, since its start.
 #[derive(Debug, Clone, Copy, PartialEq, Default)]
 struct Used {
-    /// The process id; 0 for the sum of several processes.
-    pid: u32,
     /// Resident private memory, KiB.
     own_kib: u64,
     /// Resident memory of mapped files, i.e. of the program, KiB.
     file_kib: u64,
+    threads: Scheduled,
     ticks: u64,
+    /// Of its children that have ended. The kernel has this only in ticks.
+    children_ticks: u64,
     /// Written to disks, bytes.
     written: u64,
 }
@@ -28,19 +33,34 @@ struct Used {
 /// The resources of a radiator during a measurement.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Usage {
-    /// Resident memory, MiB. The program's pages, which all three processes share, are counted once.
+    /// Resident memory, MiB. The program's pages, which all processes share, are counted once.
     pub memory_mib: f64,
     /// Processor time, % of a core.
     pub cpu_percent: f64,
     /// Written to disks, KB/s.
     pub written_kb_s: f64,
-    /// A text with the values of each process.
-    pub each: String,
+    /// A line with the values of each process.
+    pub each: Vec<String>,
+}
+
+impl Usage {
+    /// Prints it under a heading.
+    pub fn log(&self, ground: &BenchEnvironment, heading: &str) {
+        let Self { memory_mib, cpu_percent, written_kb_s, each } = self;
+        ground.log(format!(
+            "{heading}: {memory_mib:.1} MiB, {cpu_percent:.2} % of a core, {written_kb_s:.1} KB/s written"
+        ));
+        each.iter().for_each(|line| ground.log(format!("  {line}")));
+    }
 }
 
 impl Used {
-    fn resident_kib(&self) -> u64 {
-        self.own_kib + self.file_kib
+    /// Processor time since then, with that of ended children, s.
+    fn cpu_s_since(&self, before: &Self) -> f64 {
+        let of_threads = self.threads.cpu_ns.saturating_sub(before.threads.cpu_ns) as f64 / 1e9;
+        // A thread that lives between two looks shows only in the ticks. User and kernel time may each be one too high.
+        let at_least = (self.ticks - before.ticks).saturating_sub(2) as f64 / TICKS;
+        of_threads.max(at_least) + (self.children_ticks - before.children_ticks) as f64 / TICKS
     }
 }
 
@@ -51,80 +71,101 @@ pub fn field(text: &str, name: &str) -> Result<u64> {
     word.and_then(|word| word.parse().ok()).with_context(|| format!("no number at {name}"))
 }
 
-/// Time in user and kernel mode, from fields 14 and 15 of `/proc/PID/stat`. The second field may contain spaces and
-/// parentheses.
+/// Time in user and kernel mode, from fields 14 and 15 of `/proc/PID/stat`.
 pub fn ticks(stat: &str) -> Result<u64> {
+    ticks_from(stat, 14)
+}
+
+/// The sum of that field and the next. The second field may contain spaces and parentheses.
+fn ticks_from(stat: &str, field: usize) -> Result<u64> {
     let (_, rest) = stat.rsplit_once(')').context("no name in stat")?;
-    let words: Vec<&str> = rest.split_whitespace().collect();
-    let number = |at: usize| words.get(at).and_then(|word| word.parse::<u64>().ok());
-    Ok(number(11).context("no user time in stat")? + number(12).context("no kernel time in stat")?)
+    let number =
+        |field: usize| rest.split_whitespace().nth(field - 3).and_then(|word| word.parse::<u64>().ok());
+    Ok(number(field).context("no user time in stat")?
+        + number(field + 1).context("no kernel time in stat")?)
 }
 
-fn used(pid: u32) -> Result<Used> {
-    let read = |name: &str| {
-        let path = format!("/proc/{pid}/{name}");
-        fs::read_to_string(&path).with_context(|| format!("read {path}"))
-    };
-    let status = read("status")?;
-    Ok(Used {
-        pid,
-        own_kib: field(&status, "RssAnon")? + field(&status, "RssShmem")?,
-        file_kib: field(&status, "RssFile")?,
-        ticks: ticks(&read("stat")?)?,
-        written: field(&read("io")?, "write_bytes")?,
-    })
+/// A process, and what each look at it has shown.
+struct WatchedProcess {
+    verb: &'static str,
+    pid: u32,
+    threads: ThreadCounts,
+    looks: Vec<Used>,
 }
 
-/// The sum of the three processes, with shared file pages counted once.
-fn together(three: &[Used]) -> Used {
-    three.iter().fold(Used::default(), |sum, one| Used {
-        pid: 0,
-        own_kib: sum.own_kib + one.own_kib,
-        file_kib: sum.file_kib.max(one.file_kib),
-        ticks: sum.ticks + one.ticks,
-        written: sum.written + one.written,
-    })
-}
-
-/// A radiator's three processes, in the order of [`VERBS`].
-fn three(radiator: &Radiator) -> Result<Vec<Used>> {
-    let of = |verb: &&str| {
-        let pids = radiator.pids_of(verb);
-        ensure!(pids.len() == 1, "{} runs {} processes of {verb}", radiator.name(), pids.len());
-        used(pids[0])
-    };
-    VERBS.iter().map(of).collect()
-}
-
-/// Measures radiators for this time. Memory is the maximum of one measurement per second.
-pub fn watch(radiators: &[Radiator], window: Duration) -> Result<Vec<Usage>> {
-    let look = || radiators.iter().map(three).collect::<Result<Vec<_>>>();
-    let (began, before) = (Instant::now(), look()?);
-    let mut looks = vec![before.clone()];
-    while began.elapsed() < window {
-        std::thread::sleep(Duration::from_secs(1).min(window));
-        looks.push(look()?);
+impl WatchedProcess {
+    fn new(verb: &'static str, pid: u32) -> Self {
+        Self { verb, pid, threads: ThreadCounts::default(), looks: Vec::new() }
     }
-    let seconds = began.elapsed().as_secs_f64();
-    let pids = |look: &[Vec<Used>]| look.iter().flatten().map(|used| used.pid).collect::<Vec<_>>();
-    ensure!(pids(&before) == pids(&looks[looks.len() - 1]), "a process was restarted while it was watched");
-    let usages = before.iter().enumerate().map(|(radiator, before)| {
-        let most_kib = looks.iter().map(|look| together(&look[radiator]).resident_kib()).max();
-        let after = &looks[looks.len() - 1][radiator];
-        let (from, to) = (together(before), together(after));
-        let cpu_percent = |from: Used, to: Used| (to.ticks - from.ticks) as f64 / TICKS / seconds * 100.0;
-        let each = VERBS.iter().zip(before.iter().zip(after)).map(|(verb, (from, to))| {
-            let (own, file) = (to.own_kib as f64 / 1024.0, to.file_kib as f64 / 1024.0);
-            format!("{verb} {own:.1} + {file:.1} MiB, {:.2} %", cpu_percent(*from, *to))
+
+    fn look(&mut self) -> Result<()> {
+        let (verb, pid) = (self.verb, self.pid);
+        let read = |name: &str| {
+            let path = format!("/proc/{pid}/{name}");
+            fs::read_to_string(&path).with_context(|| format!("read {path}: has `{verb}` ended?"))
+        };
+        let (status, stat) = (read("status")?, read("stat")?);
+        self.looks.push(Used {
+            own_kib: field(&status, "RssAnon")? + field(&status, "RssShmem")?,
+            file_kib: field(&status, "RssFile")?,
+            threads: self.threads.read(pid)?,
+            ticks: ticks(&stat)?,
+            children_ticks: ticks_from(&stat, 16)?,
+            written: field(&read("io")?, "write_bytes")?,
         });
-        Usage {
-            memory_mib: most_kib.unwrap_or_default() as f64 / 1024.0,
-            cpu_percent: cpu_percent(from, to),
-            written_kb_s: (to.written - from.written) as f64 / 1000.0 / seconds,
-            each: each.collect::<Vec<_>>().join("; "),
+        Ok(())
+    }
+}
+
+/// A radiator's processes with these commands.
+fn processes(radiator: &Radiator, verbs: &[&'static str]) -> Result<Vec<WatchedProcess>> {
+    let mut found = Vec::new();
+    for &verb in verbs {
+        let pids = radiator.pids_of(verb);
+        let (name, count) = (radiator.name(), pids.len());
+        ensure!(count == 1 || !UNITS.contains(&verb), "{name} runs {count} processes of {verb}");
+        found.extend(pids.into_iter().map(|pid| WatchedProcess::new(verb, pid)));
+    }
+    Ok(found)
+}
+
+/// What processes have used together between their first look and their last.
+fn together(processes: &[WatchedProcess], seconds: f64) -> Usage {
+    let resident_kib = |look: usize| {
+        let all = || processes.iter().map(|process| process.looks[look]);
+        all().map(|used| used.own_kib).sum::<u64>() + all().map(|used| used.file_kib).max().unwrap_or(0)
+    };
+    let looks = processes.first().map_or(0, |process| process.looks.len());
+    let memory_mib = (0..looks).map(resident_kib).max().unwrap_or(0) as f64 / 1024.0;
+    let mut usage = Usage { memory_mib, cpu_percent: 0.0, written_kb_s: 0.0, each: Vec::new() };
+    for process in processes {
+        let (from, to) = (&process.looks[0], &process.looks[looks - 1]);
+        let cpu_percent = to.cpu_s_since(from) / seconds * 100.0;
+        usage.cpu_percent += cpu_percent;
+        usage.written_kb_s += (to.written - from.written) as f64 / 1000.0 / seconds;
+        usage.each.push(format!(
+            "{:<15} {:>4.1} MiB own, {:>4.1} MiB of the program, {cpu_percent:.3} %, {:.1} wake-ups/s",
+            process.verb,
+            to.own_kib as f64 / 1024.0,
+            to.file_kib as f64 / 1024.0,
+            to.threads.wakeups.saturating_sub(from.threads.wakeups) as f64 / seconds
+        ));
+    }
+    usage
+}
+
+/// Measures the radiators' processes with these commands for this time. Memory is the maximum of one look per second.
+pub fn watch(radiators: &[Radiator], verbs: &[&'static str], window: Duration) -> Result<Vec<Usage>> {
+    let mut all = radiators.iter().map(|radiator| processes(radiator, verbs)).collect::<Result<Vec<_>>>()?;
+    let began = Instant::now();
+    loop {
+        let passed = began.elapsed();
+        all.iter_mut().flatten().try_for_each(WatchedProcess::look)?;
+        if passed > window {
+            return Ok(all.iter().map(|own| together(own, passed.as_secs_f64())).collect());
         }
-    });
-    Ok(usages.collect())
+        std::thread::sleep(Duration::from_secs(1));
+    }
 }
 
 #[cfg(test)]
@@ -133,8 +174,9 @@ mod tests {
 
     #[test]
     fn kernel_statistics_are_parsed() {
-        let stat = "42 (a) b (c) S 1 42 42 0 -1 4194560 100 0 0 0 250 50 0 0 20 0 9 0 100 1 2";
+        let stat = "42 (a) b (c) S 1 42 42 0 -1 4194560 100 0 0 0 250 50 3 4 20 0 9 0 100 1 2";
         assert_eq!(ticks(stat).unwrap(), 300);
+        assert_eq!(ticks_from(stat, 16).unwrap(), 7);
         assert!(ticks("42 nonsense").is_err());
         let status = "Name:\tx\nRssAnon:\t    4100 kB\nRssFile:\t   900 kB\n";
         assert_eq!(field(status, "RssAnon").unwrap(), 4100);
@@ -143,22 +185,25 @@ mod tests {
     }
 
     #[test]
-    fn pages_of_the_program_count_once() {
-        let one = Used { pid: 4, own_kib: 10, file_kib: 100, ticks: 3, written: 7 };
-        let other = Used { pid: 5, own_kib: 20, file_kib: 90, ticks: 4, written: 0 };
-        assert_eq!(
-            together(&[one, other]),
-            Used { pid: 0, own_kib: 30, file_kib: 100, ticks: 7, written: 7 }
-        );
+    fn pages_of_the_program_count_once_and_the_time_of_all_adds_up() {
+        let process = |last: Used| WatchedProcess {
+            looks: vec![Used::default(), last],
+            ..WatchedProcess::new("run", 1)
+        };
+        let threads = Scheduled { cpu_ns: 250_000_000, wakeups: 30 };
+        let one =
+            Used { own_kib: 1024, file_kib: 8192, threads, ticks: 26, children_ticks: 25, written: 2000 };
+        let with_unseen_threads = Used { own_kib: 2048, file_kib: 4096, ticks: 52, ..Used::default() };
+        let usage = together(&[process(one), process(with_unseen_threads)], 2.0);
+        assert_eq!((usage.memory_mib, usage.cpu_percent, usage.written_kb_s), (11.0, 50.0, 1.0));
+        assert!(usage.each[0].ends_with("25.000 %, 15.0 wake-ups/s"), "{:?}", usage.each);
     }
 
     #[test]
-    fn this_process_is_read_and_its_time_grows() {
-        let before = used(std::process::id()).unwrap();
-        let began = Instant::now();
-        while used(std::process::id()).unwrap().ticks == before.ticks {
-            assert!(began.elapsed() < Duration::from_secs(30), "no time passes");
-        }
-        assert!(before.own_kib > 0 && before.file_kib > 0);
+    fn this_process_is_read() {
+        let mut process = WatchedProcess::new("test", std::process::id());
+        process.look().unwrap();
+        let used = process.looks[0];
+        assert!(used.own_kib > 0 && used.file_kib > 0 && used.threads.cpu_ns > 0, "{used:?}");
     }
 }
