@@ -1,5 +1,6 @@
 //! Figures with their limits, and the file that stores the last value of each.
 
+use super::spread::Spread;
 use anyhow::{Context, Result};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -57,7 +58,7 @@ pub struct Figure {
     /// The comparison value, if there is one.
     pub anchor: Option<Baseline>,
     /// The same measurement in a plain folder on the disk, if possible.
-    pub plain: Option<f64>,
+    pub plain: Option<Baseline>,
     /// All measurements from which the value was computed.
     pub samples: Vec<f64>,
     /// A goal: it is reported if it is missed.
@@ -80,8 +81,8 @@ impl Figure {
 
     /// Adds the value of a plain folder.
     #[must_use]
-    pub fn with_plain_folder(mut self, value: f64) -> Self {
-        self.plain = Some(value);
+    pub fn with_plain_folder(mut self, value: f64, samples: Vec<f64>) -> Self {
+        self.plain = Some(Baseline { name: "a plain folder".to_owned(), value, samples });
         self
     }
 
@@ -104,7 +105,16 @@ impl Figure {
     }
 
     pub fn ratio_plain(&self) -> Option<f64> {
-        self.plain.filter(|plain| *plain > 0.0).map(|plain| self.value / plain)
+        self.plain.as_ref().filter(|plain| plain.value > 0.0).map(|plain| self.value / plain.value)
+    }
+
+    /// Of the ratios to the comparison value. Equally many samples on both sides count as rounds that pair up.
+    pub fn ratio_spread(&self) -> Option<Spread> {
+        Spread::of_ratios(&self.samples, &self.anchor.as_ref()?.samples)
+    }
+
+    pub fn ratio_plain_spread(&self) -> Option<Spread> {
+        Spread::of_ratios(&self.samples, &self.plain.as_ref()?.samples)
     }
 }
 
@@ -132,6 +142,16 @@ struct Kept {
     plain_value: Option<f64>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     ratio_plain: Option<f64>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    spread: Option<Spread>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    anchor_spread: Option<Spread>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    ratio_spread: Option<Spread>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    plain_spread: Option<Spread>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    ratio_plain_spread: Option<Spread>,
     n: usize,
     commit: String,
     time: String,
@@ -144,6 +164,8 @@ struct Samples<'a> {
     unit: &'a str,
     ours: &'a [f64],
     anchor: Option<&'a [f64]>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    plain: Option<&'a [f64]>,
 }
 
 /// `figures.json` and the folder with all samples, both in the build's folder.
@@ -179,11 +201,12 @@ impl Figures {
         let mut kept = self.read()?;
         for figure in figures {
             let path = self.samples_of(figure.name);
-            let anchor = figure.anchor.as_ref();
+            let (anchor, plain) = (figure.anchor.as_ref(), figure.plain.as_ref());
             let samples = Samples {
                 unit: figure.unit,
                 ours: &figure.samples,
                 anchor: anchor.map(|anchor| anchor.samples.as_slice()),
+                plain: plain.map(|plain| plain.samples.as_slice()),
             };
             replace(&path, &serde_json::to_vec(&samples)?)?;
             let entry = Kept {
@@ -192,8 +215,13 @@ impl Figures {
                 anchor: anchor.map(|anchor| anchor.name.clone()),
                 anchor_value: anchor.map(|anchor| anchor.value),
                 ratio: figure.ratio(),
-                plain_value: figure.plain,
+                plain_value: plain.map(|plain| plain.value),
                 ratio_plain: figure.ratio_plain(),
+                spread: Spread::of(&figure.samples),
+                anchor_spread: anchor.and_then(|anchor| Spread::of(&anchor.samples)),
+                ratio_spread: figure.ratio_spread(),
+                plain_spread: plain.and_then(|plain| Spread::of(&plain.samples)),
+                ratio_plain_spread: figure.ratio_plain_spread(),
                 n: figure.samples.len(),
                 commit: commit.to_owned(),
                 time: time.to_owned(),
@@ -256,6 +284,7 @@ mod tests {
         let wanted = serde_json::json!({
             "value": 1.2, "unit": "ms", "anchor": "etcd 3.4", "anchor_value": 2.4, "ratio": 0.5, "n": 3,
             "commit": "abc", "time": "2026-01-01T00:00:00Z", "samples": samples,
+            "spread": { "least": 1.0, "most": 1.4 }, "anchor_spread": { "least": 2.4, "most": 2.4 },
         });
         assert_eq!(kept["put_latency_p50"], wanted);
         assert_eq!(kept["idle_rss"]["anchor"], serde_json::Value::Null);
@@ -270,11 +299,13 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let mail = Figure::new("volume_mail", "1/s", 400.0, vec![400.0])
             .with_baseline("GlusterFS 10.3", 100.0, vec![100.0])
-            .with_plain_folder(800.0);
+            .with_plain_folder(800.0, vec![800.0]);
         Figures::of(dir.path()).store(&[mail], "abc", "now").unwrap();
         let kept = &read(dir.path())["volume_mail"];
         assert_eq!((kept["ratio"].as_f64(), kept["ratio_plain"].as_f64()), (Some(4.0), Some(0.5)));
         assert_eq!(kept["plain_value"].as_f64(), Some(800.0));
+        assert_eq!(kept["ratio_spread"], serde_json::json!({ "least": 4.0, "most": 4.0 }));
+        assert_eq!(kept["ratio_plain_spread"], serde_json::json!({ "least": 0.5, "most": 0.5 }));
     }
 
     #[test]

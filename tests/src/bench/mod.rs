@@ -13,6 +13,7 @@ mod group;
 pub mod install;
 pub mod processes;
 pub mod scale;
+pub mod spread;
 pub mod vault;
 pub mod volumes;
 
@@ -21,6 +22,7 @@ pub use group::{BenchEnvironment, Group, setting};
 use anyhow::{Context, Result, bail, ensure};
 use comfy_table::{CellAlignment, ContentArrangement, Table};
 use figures::{Figure, Figures};
+use spread::Spread;
 use std::path::Path;
 use std::process::Command;
 
@@ -127,29 +129,53 @@ fn table(figures: &[Figure]) -> Table {
     let mut table = Table::new();
     table.load_style(comfy_table::presets::UTF8_HORIZONTAL_ONLY);
     table.set_content_arrangement(ContentArrangement::Disabled);
-    table.set_header(["figure", "value", "unit", "compared with", "its value", "ratio", "n", "goal", ""]);
+    table.set_header([
+        "figure",
+        "value",
+        "unit",
+        "compared with",
+        "its value",
+        "ratio",
+        "to a folder",
+        "n",
+        "goal",
+        "",
+    ]);
     for figure in figures {
         let anchor = figure.anchor.as_ref();
         let bound = figure.required.or(figure.aim);
         let verdict = bound.map_or("", |bound| if bound.is_met(figure) { "reached" } else { "MISSED" });
         table.add_row([
             figure.name.to_owned(),
-            number(figure.value),
+            with_spread(figure.value, Spread::of(&figure.samples)),
             figure.unit.to_owned(),
             anchor.map_or_else(String::new, |a| a.name.clone()),
-            anchor.map_or_else(String::new, |a| number(a.value)),
-            figure.ratio().map_or_else(String::new, |ratio| format!("{ratio:.2}")),
+            anchor.map_or_else(String::new, |a| with_spread(a.value, Spread::of(&a.samples))),
+            figure.ratio().map_or_else(String::new, |ratio| with_spread(ratio, figure.ratio_spread())),
+            figure
+                .ratio_plain()
+                .map_or_else(String::new, |ratio| with_spread(ratio, figure.ratio_plain_spread())),
             figure.samples.len().to_string(),
             bound.map_or_else(String::new, |bound| bound.to_string()),
             verdict.to_owned(),
         ]);
     }
-    for column in [1, 4, 5, 6] {
+    for column in [1, 4, 5, 6, 7] {
         if let Some(column) = table.column_mut(column) {
             column.set_cell_alignment(CellAlignment::Right);
         }
     }
     table
+}
+
+/// Formats a value with the least and the most of its samples, if they differ.
+fn with_spread(value: f64, spread: Option<Spread>) -> String {
+    match spread {
+        Some(Spread { least, most }) if least < most => {
+            format!("{} ({}..{})", number(value), number(least), number(most))
+        }
+        _ => number(value),
+    }
 }
 
 /// Formats a number with three significant digits.
@@ -183,6 +209,19 @@ mod tests {
         );
         assert_eq!(chosen(&[]).unwrap().len(), GROUPS.len());
         assert_eq!(chosen(&["footprint".into()]).unwrap()[0].name, "footprint");
+    }
+
+    #[test]
+    fn the_table_shows_the_spread_of_both_sides_and_of_their_ratio() {
+        let figure = Figure::new("one", "1/s", 300.0, vec![200.0, 300.0, 800.0]).with_baseline(
+            "peer",
+            150.0,
+            vec![100.0, 150.0, 200.0],
+        );
+        let text = table(&[figure]).to_string();
+        for cell in ["300 (200..800)", "150 (100..200)", "2.00 (2.00..4.00)"] {
+            assert!(text.contains(cell), "{text}");
+        }
     }
 
     #[test]

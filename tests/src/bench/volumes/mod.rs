@@ -113,10 +113,10 @@ fn figures(report: &Report) -> Result<Vec<Figure>> {
         };
         let (ours, samples) = of(Storage::Volume)?;
         let (theirs, their_samples) = of(Storage::Gluster)?;
-        let (plain, _) = of(Storage::Directory)?;
+        let (plain, plain_samples) = of(Storage::Directory)?;
         let figure = Figure::new(name, unit, ours, samples)
             .with_baseline(&gluster, theirs, their_samples)
-            .with_plain_folder(plain);
+            .with_plain_folder(plain, plain_samples);
         figures.push(match aim(measure, report) {
             Some(aim) => figure.with_goal(aim),
             None => figure,
