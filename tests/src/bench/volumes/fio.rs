@@ -1,16 +1,14 @@
-//! Workloads of fio, on one file in a folder.
+//! Workloads of fio, each on one file.
 
 use anyhow::{Context, Result, ensure};
 use serde::Deserialize;
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::process::Command;
+use std::time::Duration;
 
-pub const FILE: &str = "fio";
 /// The file's size, MiB.
 const SIZE_MIB: u64 = 256;
-/// How long each random workload runs, s.
-const TIME_S: u64 = 3;
 
 /// The fields of fio's report that are used here.
 #[derive(Debug, Deserialize)]
@@ -53,13 +51,13 @@ pub struct Random {
     pub sync_p99_ms: f64,
 }
 
-fn run(dir: &Path, args: &[&str]) -> Result<Job> {
+fn run(file: &Path, args: &[&str]) -> Result<Job> {
     let mut command = Command::new("fio");
     command.args(["--name=bench", "--ioengine=psync", "--output-format=json", "--filename"]);
-    command.arg(dir.join(FILE)).arg(format!("--size={SIZE_MIB}m")).args(args);
+    command.arg(file).arg(format!("--size={SIZE_MIB}m")).args(args);
     let said = command.output().context("start fio")?;
     let error = String::from_utf8_lossy(&said.stderr).trim().to_owned();
-    ensure!(said.status.success(), "fio in {}: {error}", dir.display());
+    ensure!(said.status.success(), "fio on {}: {error}", file.display());
     parse(&String::from_utf8_lossy(&said.stdout))
 }
 
@@ -73,14 +71,14 @@ fn parse(text: &str) -> Result<Job> {
 }
 
 /// Writes the file sequentially in blocks of 1 MiB and fsyncs it; returns MB/s, including the fsync.
-pub fn seq_write(dir: &Path) -> Result<f64> {
-    let job = run(dir, &["--rw=write", "--bs=1m", "--end_fsync=1", "--fallocate=none"])?;
+pub fn seq_write(file: &Path) -> Result<f64> {
+    let job = run(file, &["--rw=write", "--bs=1m", "--end_fsync=1", "--fallocate=none"])?;
     megabytes(job.write.io_bytes, job.job_runtime)
 }
 
 /// Reads the file sequentially in blocks of 1 MiB; returns MB/s.
-pub fn seq_read(dir: &Path) -> Result<f64> {
-    let job = run(dir, &["--rw=read", "--bs=1m"])?;
+pub fn seq_read(file: &Path) -> Result<f64> {
+    let job = run(file, &["--rw=read", "--bs=1m"])?;
     megabytes(job.read.io_bytes, job.job_runtime)
 }
 
@@ -94,10 +92,24 @@ fn megabytes(bytes: f64, ms: f64) -> Result<f64> {
     Ok(bytes / ms / 1000.0)
 }
 
-/// Writes random blocks of 4 KiB, with an fsync after each `writes_per_fsync` of them.
-pub fn random(dir: &Path, writes_per_fsync: u32) -> Result<Random> {
-    let (time, fsync) = (format!("--runtime={TIME_S}"), format!("--fsync={writes_per_fsync}"));
-    let job = run(dir, &["--rw=randwrite", "--bs=4k", "--time_based", "--overwrite=1", &time, &fsync])?;
+fn runtime(time: Duration) -> String {
+    format!("--runtime={}ms", time.as_millis())
+}
+
+/// Appends blocks of 4 KiB to a new file, with an fsync after each; returns writes/s.
+pub fn append(file: &Path, time: Duration) -> Result<f64> {
+    let time = runtime(time);
+    let job =
+        run(file, &["--rw=write", "--bs=4k", "--fallocate=none", "--create_on_open=1", "--fsync=1", &time])?;
+    let (length, written) = (std::fs::metadata(file)?.len() as f64, job.write.io_bytes);
+    ensure!(written > 0.0 && length == written, "fio appended {written} bytes, and the file has {length}");
+    Ok(job.write.iops)
+}
+
+/// Overwrites random blocks of 4 KiB in a file from [`seq_write`], with an fsync after each `writes_per_fsync` of them.
+pub fn random(file: &Path, writes_per_fsync: u32, time: Duration) -> Result<Random> {
+    let (time, fsync) = (runtime(time), format!("--fsync={writes_per_fsync}"));
+    let job = run(file, &["--rw=randwrite", "--bs=4k", "--time_based", "--overwrite=1", &time, &fsync])?;
     let percentile = |name: &str| {
         let ns = job.sync.lat_ns.percentile.get(name).copied();
         Ok::<_, anyhow::Error>(ns.with_context(|| format!("fio reported no {name} for fsync"))? / 1e6)

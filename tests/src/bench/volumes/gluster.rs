@@ -2,11 +2,11 @@
 //! default settings otherwise. It runs in a lab and uses the lab's folders instead of the system's, so its mounts and
 //! processes end with the lab.
 
+use super::tool::tool;
 use crate::bench::processes::ChildProcess;
 use anyhow::{Context, Result, ensure};
 use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 use std::time::{Duration, Instant};
 
 const VOLUME: &str = "bench";
@@ -18,19 +18,6 @@ const PATIENCE: Duration = Duration::from_secs(60);
 pub struct Gluster {
     dir: PathBuf,
     _daemon: ChildProcess,
-}
-
-fn tool(program: &str, args: &[&str]) -> Result<String> {
-    let said = Command::new(program).args(args).output().with_context(|| format!("start {program}"))?;
-    let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).trim().to_owned();
-    ensure!(
-        said.status.success(),
-        "`{program} {}`: {} {}",
-        args.join(" "),
-        text(&said.stdout),
-        text(&said.stderr)
-    );
-    Ok(text(&said.stdout))
 }
 
 impl Gluster {
@@ -90,10 +77,12 @@ impl Gluster {
         (1..=3).map(|n| self.dir.join(format!("brick{n}"))).collect()
     }
 
-    pub fn version() -> Result<String> {
+    /// Its name in the figures, with the version.
+    pub fn name() -> Result<String> {
         let said = tool("glusterfs", &["--version"])?;
         let first = said.lines().next().unwrap_or_default();
-        Ok(first.split_whitespace().nth(1).context("no version")?.to_owned())
+        let version = first.split_whitespace().nth(1).context("no version")?;
+        Ok(format!("GlusterFS {version}, replica 3"))
     }
 }
 

@@ -184,7 +184,8 @@ impl VolumeHome {
         self.configure(node)
     }
 
-    fn record(&self) -> Result<Volume> {
+    /// What the home knows of the volume.
+    pub fn record(&self) -> Result<Volume> {
         self.raft.volume(&volume()?)
     }
 

@@ -1,102 +1,115 @@
-//! The measurement on the lab's machine: all sides in turn, then the failovers. Mounts, loop devices and processes
-//! belong to that machine and end with it in any case.
+//! The measurement of the group `volumes` on the lab's machine: each workload on all sides in turn, then the failovers.
 
-use super::report::{Measure, Report, Storage};
+use super::gluster::Gluster;
+use super::machine::Orders;
+use super::report::{Report, Storage, TAKEOVER};
+use super::rounds::{in_turn, rounds};
 use super::sides::Sides;
+use super::workloads::DiskWorkload;
 use super::{failover, fio, load, postfix};
 use crate::bench::footprint::usage::{TICKS, field, ticks};
 use crate::bench::setting;
 use anyhow::{Context, Result, ensure};
 use std::fs;
 use std::io::{Read, Write};
-use std::net::{Ipv4Addr, TcpListener, TcpStream};
-use std::path::{Path, PathBuf};
-use std::time::Instant;
+use std::net::{TcpListener, TcpStream};
+use std::num::NonZeroU64;
+use std::time::{Duration, Instant};
 
-/// The command with which this program runs the measurement.
-pub const INSIDE: &str = "volumes-inside";
-/// How often each workload runs on each side; `THERMIDOR_BENCH_ROUNDS` overrides it.
-const ROUNDS: usize = 3;
 /// How often the active process is killed; `THERMIDOR_BENCH_RUNS` overrides it.
 const RUNS: usize = 20;
+/// How long fio writes blocks of 4 KiB, s; `THERMIDOR_BENCH_SECONDS` overrides it.
+const FIO_S: NonZeroU64 = NonZeroU64::new(2).unwrap();
 /// Measured network round trips.
 const ROUND_TRIPS: usize = 2000;
+/// The file that stays for all rounds and is overwritten.
+const OVERWRITTEN: &str = "overwritten";
+/// The file of a workload that makes its own.
+const NEW: &str = "new";
 
-/// The arguments of the measurement.
-#[derive(Debug, clap::Args)]
-pub struct Orders {
-    /// A folder on the measured disk.
-    dir: PathBuf,
-    /// This machine's address.
-    address: Ipv4Addr,
-    /// The file for the report.
-    report: PathBuf,
-}
-
-/// Measures everything and writes the report.
-pub fn run(orders: &Orders) -> Result<()> {
+/// Measures the wanted figures.
+pub fn run(orders: &Orders) -> Result<Report> {
     let say = |text: &str| println!("  {text}");
-    let mut report = Report {
-        round_trip_ms: round_trips()?,
-        gluster: super::gluster::Gluster::version()?,
-        ..Report::default()
-    };
+    let wanted = orders.wanted();
+    let workloads = DiskWorkload::needed_for(&wanted);
+    let time = Duration::from_secs(setting("THERMIDOR_BENCH_SECONDS", FIO_S)?.get());
+    let mut report = Report { round_trip_ms: round_trips()?, gluster: Gluster::name()?, ..Report::default() };
     let mut sides = Sides::make(&orders.dir, orders.address)?;
-    let rounds = setting("THERMIDOR_BENCH_ROUNDS", ROUNDS)?;
-    for round in 1..=rounds {
+    if workloads.contains(&DiskWorkload::Overwrite) || workloads.contains(&DiskWorkload::Overwrite32) {
         for side in Storage::ALL {
-            let began = Instant::now();
-            one_round(&mut sides, side, &mut report)?;
-            let last = |measure| report.of(measure, side).last().copied().unwrap_or_default();
-            say(&format!(
-                "round {round}, {side:?}: fsync {:.0}/s, {:.0}/s after 32, p50 {:.2} ms, write {:.0} MB/s, \
-                 read {:.0} MB/s, mail {:.0}/s, small files {:.0}/s, Postfix {:.0}/s ({:.0} s)",
-                last(Measure::FsyncIops),
-                last(Measure::Fsync32Iops),
-                last(Measure::FsyncP50),
-                last(Measure::SeqWrite),
-                last(Measure::SeqRead),
-                last(Measure::Mail),
-                last(Measure::SmallFiles),
-                last(Measure::Postfix),
-                began.elapsed().as_secs_f64(),
-            ));
+            prepare_overwrites(&sides, side)?;
         }
-        sides.home.check_running()?;
+    }
+    for round in rounds()? {
+        for &workload in &workloads {
+            let mut line = format!("round {round}, {workload:?}:");
+            for side in in_turn(round, Storage::ALL) {
+                let values = one_turn(&sides, side, workload, time, &mut report)
+                    .with_context(|| format!("{workload:?} on {side:?}"))?;
+                line.push_str(&format!(" {side:?} {:.0}", values[0]));
+                for (measure, value) in workload.measures().iter().zip(values) {
+                    report.add(*measure, side, value);
+                }
+            }
+            say(&line);
+            sides.check_replicas()?;
+        }
     }
     report.rss_mib = sides.home.pids().into_iter().map(most_memory).collect::<Result<_>>()?;
-    let mount = sides.dir(Storage::Volume);
-    report.failovers = failover::run(&mut sides.home, mount, setting("THERMIDOR_BENCH_RUNS", RUNS)?, &say)?;
-    let text = serde_json::to_vec(&report)?;
-    fs::write(&orders.report, text).with_context(|| format!("write {}", orders.report.display()))
+    if wanted.contains(&TAKEOVER) {
+        let (mount, runs) = (sides.dir(Storage::Volume), setting("THERMIDOR_BENCH_RUNS", RUNS)?);
+        report.failovers = failover::run(&mut sides.home, mount, runs, &say)?;
+    }
+    Ok(report)
 }
 
-/// Runs all workloads on one side.
-fn one_round(sides: &mut Sides, side: Storage, report: &mut Report) -> Result<()> {
-    let dir = sides.dir(side);
-    let mut add = |measure, value: Result<f64>| -> Result<()> {
-        let value = value.with_context(|| format!("{measure:?} on {side:?}"))?;
-        report.add(measure, side, value);
-        Ok(())
-    };
-    let before = processor_time(&sides.home.pids())?;
-    add(Measure::SeqWrite, fio::seq_write(&dir))?;
-    let spent = processor_time(&sides.home.pids())? - before;
-    sides.drop_from_cache(side, fio::FILE)?;
-    add(Measure::SeqRead, fio::seq_read(&dir))?;
-    let random = fio::random(&dir, 1).with_context(|| format!("fsync on {side:?}"))?;
-    add(Measure::FsyncIops, Ok(random.iops))?;
-    add(Measure::FsyncP50, Ok(random.sync_p50_ms))?;
-    add(Measure::FsyncP99, Ok(random.sync_p99_ms))?;
-    add(Measure::Fsync32Iops, fio::random(&dir, 32).map(|random| random.iops))?;
-    fs::remove_file(dir.join(fio::FILE)).context("remove fio's file")?;
-    add(Measure::Mail, load::mail(&dir))?;
-    add(Measure::SmallFiles, load::small_files(&dir))?;
-    add(Measure::Postfix, postfix::accepted_per_second(&dir))?;
-    if side == Storage::Volume {
-        report.cpu_s_per_gb.push(spent / fio::gigabytes());
-    }
+/// Writes every block of the file, so that no side allocates later, and reads it into empty caches.
+fn prepare_overwrites(sides: &Sides, side: Storage) -> Result<()> {
+    let file = sides.dir(side).join(OVERWRITTEN);
+    fio::seq_write(&file)?;
+    sides.drop_from_cache(side, OVERWRITTEN)?;
+    fio::seq_read(&file)?;
     Ok(())
+}
+
+/// Runs a workload on one side, and returns the values of its measures.
+fn one_turn(
+    sides: &Sides,
+    side: Storage,
+    workload: DiskWorkload,
+    time: Duration,
+    report: &mut Report,
+) -> Result<Vec<f64>> {
+    let dir = sides.dir(side);
+    let (overwritten, new) = (dir.join(OVERWRITTEN), dir.join(NEW));
+    // Without replication, a quarter of the time gives as many writes.
+    let time = if matches!(side, Storage::Directory | Storage::Loop) { time / 4 } else { time };
+    Ok(match workload {
+        DiskWorkload::Sequence => {
+            let before = processor_time(&sides.home.pids())?;
+            let write = fio::seq_write(&new)?;
+            if side == Storage::Volume {
+                report.cpu_s_per_gb.push((processor_time(&sides.home.pids())? - before) / fio::gigabytes());
+            }
+            sides.drop_from_cache(side, NEW)?;
+            let read = fio::seq_read(&new)?;
+            fs::remove_file(&new).context("remove fio's file")?;
+            vec![write, read]
+        }
+        DiskWorkload::Overwrite => {
+            let random = fio::random(&overwritten, 1, time)?;
+            vec![random.iops, random.sync_p50_ms, random.sync_p99_ms]
+        }
+        DiskWorkload::Overwrite32 => vec![fio::random(&overwritten, 32, time)?.iops],
+        DiskWorkload::Append => {
+            let iops = fio::append(&new, time)?;
+            fs::remove_file(&new).context("remove fio's file")?;
+            vec![iops]
+        }
+        DiskWorkload::Mail => vec![load::mail(&dir)?],
+        DiskWorkload::SmallFiles => vec![load::small_files(&dir)?],
+        DiskWorkload::Postfix => vec![postfix::accepted_per_second(&dir)?],
+    })
 }
 
 /// Processor time of these processes, s.
@@ -132,9 +145,4 @@ fn round_trips() -> Result<Vec<f64>> {
     drop(near);
     ensure!(echo.join().is_ok(), "the other end of the round trips failed");
     Ok(samples)
-}
-
-pub fn read(path: &Path) -> Result<Report> {
-    let text = fs::read(path).with_context(|| format!("read {}", path.display()))?;
-    serde_json::from_slice(&text).with_context(|| format!("{} is not a report", path.display()))
 }

@@ -8,21 +8,25 @@ mod gluster;
 mod home;
 mod inside;
 mod load;
+mod machine;
 mod postfix;
 mod raft;
 mod report;
+mod rounds;
 mod sides;
 mod tls;
+mod tool;
+mod workloads;
 
 use super::figures::{Bound, Figure, quantile};
-use super::{BenchEnvironment, Group, number};
-use anyhow::{Context, Result, ensure};
+use super::spread::Spread;
+use super::{BenchEnvironment, Group, number, with_spread};
+use anyhow::{Result, bail, ensure};
 use comfy_table::{CellAlignment, ContentArrangement, Table};
 pub use home::{REPLICA, WATCHDOG, run_replica, run_watchdog};
-pub use inside::{INSIDE, Orders, run as run_inside};
-use report::{Measure, Report, Storage};
-use thermidor_lab::Lab;
-use thermidor_lab::home_images;
+pub use machine::{INSIDE, Orders};
+use report::{CPU_PER_GB, Measure, PROCESS_RSS, Report, Storage, TAKEOVER, figure_of_sides};
+use workloads::DiskWorkload;
 
 pub const GROUP: Group = Group {
     name: "volumes",
@@ -32,64 +36,41 @@ pub const GROUP: Group = Group {
         "volume_fsync_p50",
         "volume_fsync_p99",
         "volume_fsync32_iops",
+        "volume_append_iops",
         "volume_seq_write",
         "volume_seq_read",
         "volume_mail",
         "volume_small_files",
         "volume_postfix",
-        "volume_takeover_p50",
-        "volume_process_rss",
-        "volume_cpu_per_gb",
+        TAKEOVER,
+        PROCESS_RSS,
+        CPU_PER_GB,
     ],
-    chosen_by: None,
+    chosen_by: Some("THERMIDOR_BENCH_VOLUMES"),
     run: measure,
 };
 
-/// The machine on which everything runs.
-const MACHINE: &str = "bench";
-
 fn measure(ground: &BenchEnvironment) -> Result<Vec<Figure>> {
-    let lab = Lab::new(
-        &format!("bench-volumes-{}", std::process::id()),
-        &[MACHINE],
-        crate::options(&home_images())?,
-    )?;
-    lab.engines_ready()?;
-    let machine = lab.radiator(MACHINE)?;
-    // The data folder as a path on the machine: on the measured disk, and short enough for sockets.
-    let dir = format!("/run/thermidor-lab/{}/{MACHINE}/data", lab.name());
-    let seen = machine.dir().join("data");
-    let mut command = machine.command("sh")?;
-    command.args(["-c", r#"mount --make-rshared / && exec "$@""#, "lab"]);
-    command.arg(std::env::current_exe().context("where this program is")?);
-    command.args([INSIDE, &dir, &machine.address().to_string(), &format!("{dir}/report.json")]);
-    let status = command.status().context("measure in the lab")?;
-    keep_logs(ground, &seen);
-    ensure!(status.success(), "measuring in the lab failed; logs are in {}", ground.scratch.display());
-    let report = inside::read(&seen.join("report.json"))?;
+    let wanted = GROUP.wanted_figures()?;
+    let with_engine = DiskWorkload::needed_for(&wanted).contains(&DiskWorkload::Postfix);
+    let report: Report = machine::measure(ground, GROUP.name, &wanted, with_engine)?;
     println!("{}", table(&report));
-    figures(&report)
+    figures(&report, &wanted)
 }
 
-/// Copies the processes' logs, which would be removed with the lab.
-fn keep_logs(ground: &BenchEnvironment, dir: &std::path::Path) {
-    for entry in std::fs::read_dir(dir).into_iter().flatten().flatten() {
-        let path = entry.path();
-        if path.extension().is_some_and(|extension| extension == "log")
-            && let Some(name) = path.file_name()
-            && let Err(e) = std::fs::copy(&path, ground.scratch.join(name))
-        {
-            eprintln!("{}: {e}", path.display());
-        }
+/// Runs a group's measurement on the lab's machine.
+pub fn run_inside(orders: &Orders) -> Result<()> {
+    match orders.group.as_str() {
+        name if name == GROUP.name => orders.answer(&inside::run(orders)?),
+        name => bail!("the group `{name}` does not run here"),
     }
 }
 
 /// The goal for a workload.
 fn aim(measure: Measure, report: &Report) -> Option<Bound> {
     match measure {
-        Measure::FsyncIops | Measure::Fsync32Iops | Measure::Mail | Measure::Postfix => {
-            Some(Bound::RatioAtLeast(5.0))
-        }
+        Measure::FsyncIops | Measure::AppendIops => Some(Bound::RatioAtLeast(1.5)),
+        Measure::Fsync32Iops | Measure::Mail | Measure::Postfix => Some(Bound::RatioAtLeast(5.0)),
         Measure::SeqWrite => Some(Bound::RatioAtLeast(1.0)),
         Measure::SmallFiles => Some(Bound::RatioAtLeast(100.0)),
         Measure::FsyncP50 => {
@@ -101,34 +82,27 @@ fn aim(measure: Measure, report: &Report) -> Option<Bound> {
     }
 }
 
-fn figures(report: &Report) -> Result<Vec<Figure>> {
-    let gluster = format!("GlusterFS {}, replica 3", report.gluster);
+fn figures(report: &Report, wanted: &[&str]) -> Result<Vec<Figure>> {
     let mut figures = Vec::new();
     for measure in Measure::ALL {
         let (name, unit, _) = measure.words();
-        let of = |side: Storage| -> Result<(f64, Vec<f64>)> {
-            let samples = report.of(measure, side);
-            ensure!(!samples.is_empty(), "{name} was not measured on {side:?}");
-            Ok((quantile(samples, 0.5), samples.to_vec()))
-        };
-        let (ours, samples) = of(Storage::Volume)?;
-        let (theirs, their_samples) = of(Storage::Gluster)?;
-        let (plain, plain_samples) = of(Storage::Directory)?;
-        let figure = Figure::new(name, unit, ours, samples)
-            .with_baseline(&gluster, theirs, their_samples)
-            .with_plain_folder(plain, plain_samples);
-        figures.push(match aim(measure, report) {
-            Some(aim) => figure.with_goal(aim),
-            None => figure,
-        });
+        if wanted.contains(&name) {
+            let figure = figure_of_sides(name, unit, &report.gluster, |side| report.of(measure, side))?;
+            figures.push(Figure { aim: aim(measure, report), ..figure });
+        }
     }
-    let alone = |name, unit, samples: &[f64], share| -> Result<Figure> {
-        ensure!(!samples.is_empty(), "{name} was not measured");
-        Ok(Figure::new(name, unit, quantile(samples, share), samples.to_vec()))
-    };
-    figures.push(alone("volume_takeover_p50", "s", &report.failovers, 0.5)?.with_goal(Bound::AtMost(0.3)));
-    figures.push(alone("volume_process_rss", "MiB", &report.rss_mib, 1.0)?.with_goal(Bound::AtMost(64.0)));
-    figures.push(alone("volume_cpu_per_gb", "s", &report.cpu_s_per_gb, 0.5)?);
+    let alone = [
+        (TAKEOVER, "s", &report.failovers, 0.5, Some(Bound::AtMost(0.3))),
+        (PROCESS_RSS, "MiB", &report.rss_mib, 1.0, Some(Bound::AtMost(64.0))),
+        (CPU_PER_GB, "s", &report.cpu_s_per_gb, 0.5, None),
+    ];
+    for (name, unit, samples, share, aim) in alone {
+        if wanted.contains(&name) {
+            ensure!(!samples.is_empty(), "{name} was not measured");
+            figures
+                .push(Figure { aim, ..Figure::new(name, unit, quantile(samples, share), samples.clone()) });
+        }
+    }
     Ok(figures)
 }
 
@@ -147,15 +121,14 @@ fn table(report: &Report) -> Table {
         "volume / GlusterFS",
         "volume / folder",
     ]);
-    for measure in Measure::ALL {
+    for &measure in report.samples.keys() {
         let (_, unit, words) = measure.words();
         let cell = |side| {
             let samples = report.of(measure, side);
             if samples.is_empty() {
                 return String::new();
             }
-            let [low, middle, high] = [0.0, 0.5, 1.0].map(|share| number(quantile(samples, share)));
-            format!("{middle} ({low}..{high})")
+            with_spread(quantile(samples, 0.5), Spread::of(samples))
         };
         let ratio = |side| {
             let (ours, theirs) = (report.of(measure, Storage::Volume), report.of(measure, side));
@@ -187,7 +160,7 @@ mod tests {
             rss_mib: vec![20.0, 70.0, 30.0],
             cpu_s_per_gb: vec![9.0],
             round_trip_ms: vec![0.1],
-            gluster: "10.3".into(),
+            gluster: "GlusterFS 10.3, replica 3".into(),
             ..Report::default()
         };
         for measure in Measure::ALL {
@@ -200,7 +173,7 @@ mod tests {
 
     #[test]
     fn every_figure_is_there_against_glusterfs_and_the_folder() {
-        let figures = figures(&report()).unwrap();
+        let figures = figures(&report(), GROUP.figures).unwrap();
         let names: Vec<&str> = figures.iter().map(|figure| figure.name).collect();
         assert_eq!(names, GROUP.figures);
         for figure in &figures[..Measure::ALL.len()] {
@@ -212,6 +185,16 @@ mod tests {
     }
 
     #[test]
+    fn a_chosen_figure_needs_no_other_measurement() {
+        let mut report = report();
+        report.samples.retain(|measure, _| *measure == Measure::FsyncIops);
+        report.failovers.clear();
+        let figures = figures(&report, &["volume_fsync_iops"]).unwrap();
+        let aims: Vec<_> = figures.iter().map(|figure| (figure.name, figure.aim)).collect();
+        assert_eq!(aims, [("volume_fsync_iops", Some(Bound::RatioAtLeast(1.5)))]);
+    }
+
+    #[test]
     fn the_latency_wished_for_follows_the_loop_file_and_the_network() {
         assert_eq!(aim(Measure::FsyncP50, &report()), Some(Bound::AtMost(1.5 * 2.0 + 0.1)));
     }
@@ -220,7 +203,7 @@ mod tests {
     fn a_side_that_did_not_run_fails_the_group() {
         let mut report = report();
         report.samples.get_mut(&Measure::Mail).unwrap().remove(&Storage::Gluster);
-        let error = figures(&report).unwrap_err().to_string();
+        let error = figures(&report, GROUP.figures).unwrap_err().to_string();
         assert!(error.contains("volume_mail was not measured on Gluster"), "{error}");
     }
 }

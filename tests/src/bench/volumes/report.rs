@@ -1,5 +1,8 @@
 //! The report of the measurement in the lab.
 
+use super::rounds::compared;
+use crate::bench::figures::{Figure, quantile};
+use anyhow::{Result, ensure};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -15,21 +18,40 @@ pub enum Storage {
 }
 
 impl Storage {
-    /// All sides, in the order of measurement.
+    /// All sides, in the order of the first round.
     pub const ALL: [Storage; 4] = [Storage::Directory, Storage::Loop, Storage::Volume, Storage::Gluster];
+}
+
+pub const TAKEOVER: &str = "volume_takeover_p50";
+pub const PROCESS_RSS: &str = "volume_process_rss";
+pub const CPU_PER_GB: &str = "volume_cpu_per_gb";
+
+/// The figure for the rounds of the volume, beside those of GlusterFS, which has this name, and of the folder.
+pub fn figure_of_sides<'a>(
+    name: &'static str,
+    unit: &'static str,
+    gluster: &str,
+    of: impl Fn(Storage) -> &'a [f64],
+) -> Result<Figure> {
+    let plain = of(Storage::Directory);
+    ensure!(!plain.is_empty(), "{name} was not measured in a folder");
+    let figure = compared(name, unit, of(Storage::Volume), gluster, of(Storage::Gluster))?;
+    Ok(figure.with_plain_folder(quantile(plain, 0.5), plain.to_vec()))
 }
 
 /// The measured values of each side.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Measure {
-    /// Random writes of 4 KiB with an fsync after each, 1/s.
+    /// Random overwrites of 4 KiB with an fsync after each, 1/s.
     FsyncIops,
     /// Median time of these fsyncs, ms.
     FsyncP50,
     /// 99th percentile of these fsyncs, ms.
     FsyncP99,
-    /// Random writes of 4 KiB with an fsync after every 32, 1/s.
+    /// Random overwrites of 4 KiB with an fsync after every 32, 1/s.
     Fsync32Iops,
+    /// Appends of 4 KiB with an fsync after each, 1/s.
+    AppendIops,
     /// Sequential writes with a final fsync, MB/s.
     SeqWrite,
     /// Sequential reads without the page cache, MB/s.
@@ -43,11 +65,12 @@ pub enum Measure {
 }
 
 impl Measure {
-    pub const ALL: [Measure; 9] = [
+    pub const ALL: [Measure; 10] = [
         Measure::FsyncIops,
         Measure::FsyncP50,
         Measure::FsyncP99,
         Measure::Fsync32Iops,
+        Measure::AppendIops,
         Measure::SeqWrite,
         Measure::SeqRead,
         Measure::Mail,
@@ -58,10 +81,11 @@ impl Measure {
     /// The figure's name, its unit, and a description.
     pub fn words(self) -> (&'static str, &'static str, &'static str) {
         match self {
-            Measure::FsyncIops => ("volume_fsync_iops", "1/s", "4k random write, fsync each"),
+            Measure::FsyncIops => ("volume_fsync_iops", "1/s", "4k overwrite, fsync each"),
             Measure::FsyncP50 => ("volume_fsync_p50", "ms", "its fsync, median"),
             Measure::FsyncP99 => ("volume_fsync_p99", "ms", "its fsync, 99 of 100"),
-            Measure::Fsync32Iops => ("volume_fsync32_iops", "1/s", "4k random write, fsync after 32"),
+            Measure::Fsync32Iops => ("volume_fsync32_iops", "1/s", "4k overwrite, fsync after 32"),
+            Measure::AppendIops => ("volume_append_iops", "1/s", "4k append, fsync each"),
             Measure::SeqWrite => ("volume_seq_write", "MB/s", "sequential write"),
             Measure::SeqRead => ("volume_seq_read", "MB/s", "sequential read"),
             Measure::Mail => ("volume_mail", "1/s", "mail-like, messages"),

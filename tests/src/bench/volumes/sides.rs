@@ -4,6 +4,7 @@
 use super::gluster::Gluster;
 use super::home::VolumeHome;
 use super::report::Storage;
+use super::tool::tool;
 use anyhow::{Context, Result, ensure};
 use rustix::fs::{Advice, fadvise};
 use std::fs::File;
@@ -20,19 +21,14 @@ pub struct Sides {
     looped: Looped,
     directory: PathBuf,
     volume: PathBuf,
+    /// The version of the in-sync set once it had all three replicas.
+    set_version: u64,
 }
 
 /// ext4 on a loop device over a plain file.
 struct Looped {
     file: PathBuf,
     point: PathBuf,
-}
-
-fn tool(program: &str, args: &[&str]) -> Result<()> {
-    let said = Command::new(program).args(args).output().with_context(|| format!("start {program}"))?;
-    let text = String::from_utf8_lossy(&said.stderr).trim().to_owned();
-    ensure!(said.status.success(), "`{program} {}`: {text}", args.join(" "));
-    Ok(())
 }
 
 impl Looped {
@@ -43,7 +39,7 @@ impl Looped {
         File::create(&file)?.set_len(SIZE_BYTES)?;
         let (path, at) = (file.to_string_lossy(), point.to_string_lossy());
         let lazy = "lazy_itable_init=1,lazy_journal_init=1";
-        tool("mkfs.ext4", &["-q", "-F", "-m", "0", "-i", "65536", "-E", lazy, "-J", "size=64", &path])?;
+        tool("mkfs.ext4", &["-q", "-F", "-m", "0", "-i", "16384", "-E", lazy, "-J", "size=32", &path])?;
         let device = Command::new("losetup").args(["--find", "--show", "--direct-io=on", &path]).output()?;
         let device = String::from_utf8(device.stdout).context("the loop device's name")?;
         ensure!(!device.trim().is_empty(), "no loop device for {path}");
@@ -77,7 +73,18 @@ impl Sides {
         let home = VolumeHome::start(root, SIZE_BYTES)?;
         let volume = home.promote(1, None)?;
         home.until_in_sync()?;
-        Ok(Self { home, gluster, looped, directory, volume })
+        let set_version = home.record()?.set_version;
+        Ok(Self { home, gluster, looped, directory, volume, set_version })
+    }
+
+    /// An error if the volume has been without one of its replicas, which would have spared it work.
+    pub fn check_replicas(&mut self) -> Result<()> {
+        self.home.check_running()?;
+        ensure!(
+            self.home.record()?.set_version == self.set_version,
+            "a replica left the in-sync set during the measurement"
+        );
+        Ok(())
     }
 
     /// The folder for a side's workloads.

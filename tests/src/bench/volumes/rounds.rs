@@ -1,0 +1,46 @@
+//! Rounds in which the compared sides take turns, and the figure that results.
+
+use crate::bench::figures::{Figure, quantile};
+use crate::bench::setting;
+use anyhow::{Result, ensure};
+use std::num::NonZeroUsize;
+use std::ops::RangeInclusive;
+
+const ROUNDS: NonZeroUsize = NonZeroUsize::new(5).unwrap();
+
+/// The numbers of the rounds; `THERMIDOR_BENCH_ROUNDS` sets how many.
+pub fn rounds() -> Result<RangeInclusive<usize>> {
+    Ok(1..=setting("THERMIDOR_BENCH_ROUNDS", ROUNDS)?.get())
+}
+
+/// The sides in the order of this round. It is reversed in every second one, so that no side always follows the same.
+pub fn in_turn<T, const N: usize>(round: usize, mut sides: [T; N]) -> [T; N] {
+    if round.is_multiple_of(2) {
+        sides.reverse();
+    }
+    sides
+}
+
+/// The median of our rounds beside that of the peer's.
+pub fn compared(
+    name: &'static str,
+    unit: &'static str,
+    ours: &[f64],
+    peer: &str,
+    theirs: &[f64],
+) -> Result<Figure> {
+    ensure!(!ours.is_empty(), "{name} was not measured");
+    ensure!(!theirs.is_empty(), "{name} was not measured on {peer}");
+    let figure = Figure::new(name, unit, quantile(ours, 0.5), ours.to_vec());
+    Ok(figure.with_baseline(peer, quantile(theirs, 0.5), theirs.to_vec()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_order_alternates() {
+        assert_eq!([1, 2, 3].map(|round| in_turn(round, ['a', 'b'])), [['a', 'b'], ['b', 'a'], ['a', 'b']]);
+    }
+}
