@@ -32,6 +32,7 @@ pub const GROUPS: &[Group] = &[
     events::GROUP,
     consensus::GROUP,
     volumes::GROUP,
+    volumes::database::GROUP,
     backup::GROUP,
     friends::GROUP,
     footprint::GROUP,
@@ -203,10 +204,7 @@ mod tests {
     #[test]
     fn an_unknown_group_is_refused_with_the_names_there_are() {
         let error = chosen(&["consensus".into(), "consensu".into()]).err().unwrap().to_string();
-        assert!(
-            error.contains("`consensu`") && error.contains("consensus, volumes, backup, friends, footprint"),
-            "{error}"
-        );
+        assert!(error.contains("`consensu`") && error.contains("consensus, volumes"), "{error}");
         assert_eq!(chosen(&[]).unwrap().len(), GROUPS.len());
         assert_eq!(chosen(&["footprint".into()]).unwrap()[0].name, "footprint");
     }

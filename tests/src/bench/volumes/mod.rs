@@ -2,6 +2,7 @@
 //! loop file. Workloads are synced writes, mail, small files, sequential access and real Postfix. Also the time of a
 //! failover.
 
+pub mod database;
 mod failover;
 mod fio;
 mod gluster;
@@ -10,6 +11,7 @@ mod inside;
 mod load;
 mod machine;
 mod postfix;
+mod postgres;
 mod raft;
 mod report;
 mod rounds;
@@ -62,6 +64,7 @@ fn measure(ground: &BenchEnvironment) -> Result<Vec<Figure>> {
 pub fn run_inside(orders: &Orders) -> Result<()> {
     match orders.group.as_str() {
         name if name == GROUP.name => orders.answer(&inside::run(orders)?),
+        name if name == database::GROUP.name => orders.answer(&database::run(orders)?),
         name => bail!("the group `{name}` does not run here"),
     }
 }
