@@ -33,6 +33,7 @@ pub const GROUPS: &[Group] = &[
     consensus::GROUP,
     volumes::GROUP,
     volumes::database::GROUP,
+    volumes::sync::GROUP,
     backup::GROUP,
     friends::GROUP,
     footprint::GROUP,

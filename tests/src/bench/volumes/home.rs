@@ -15,6 +15,7 @@ use std::time::{Duration, Instant};
 use thermidor_model::replication::scrub::Pace;
 use thermidor_model::spec::OnDegraded;
 use thermidor_model::state::{Member, Role, Volume};
+use thermidor_model::telemetry::ReplicaState;
 use thermidor_model::{Command, NodeId, Outcome, RadiatorName, ReplicaId, ServiceName, State, VolumeName};
 use thermidor_services::lease_page::{LeasePage, PageLease};
 use thermidor_services::volume::control::{Configuration, VolumeControl};
@@ -30,6 +31,9 @@ const PORT: u16 = 47_113;
 const REPLICA_TIMEOUT_MS: u64 = 500;
 /// How long steps that are not measured may take.
 const PATIENCE: Duration = Duration::from_secs(60);
+/// How often a step is checked whose time is not measured, and one whose time is.
+const LOOK: Duration = Duration::from_millis(20);
+const LOOK_TIMED: Duration = Duration::from_millis(2);
 const SERVICE: &str = "mail";
 
 /// The command with which this program runs as a volume process.
@@ -39,6 +43,11 @@ pub const WATCHDOG: &str = "volumes-watchdog";
 
 fn volume() -> Result<VolumeName> {
     VolumeName::new("mail").map_err(|e| anyhow::anyhow!("{e}"))
+}
+
+/// A radiator's address.
+pub fn address(node: NodeId) -> IpAddr {
+    IpAddr::V4(Ipv4Addr::new(127, 0, 77, node as u8))
 }
 
 /// A radiator's folders. They are where a lab's radiator has its volumes, so that the lab removes them at its end.
@@ -92,6 +101,15 @@ pub fn run_watchdog(arguments: &[OsString]) -> Result<()> {
     Ok(())
 }
 
+/// Records a replica with a new identity.
+fn add_replica(raft: &Raft, node: NodeId) -> Result<()> {
+    let set_was = raft.volume(&volume()?)?.set_version;
+    let id = ReplicaId(77_000 + set_was);
+    let added = raft.apply(Command::AddReplica { volume: volume()?, set_was, node, id });
+    ensure!(matches!(added, Outcome::Set(_)), "a replica was refused: {added:?}");
+    Ok(())
+}
+
 struct Radiator {
     ip: IpAddr,
     places: VolumePaths,
@@ -132,7 +150,7 @@ impl VolumeHome {
         state.volumes.insert(volume()?, record);
         let mut radiators = BTreeMap::new();
         for node in NODES {
-            let ip = IpAddr::V4(Ipv4Addr::new(127, 0, 77, node as u8));
+            let ip = address(node);
             let name = RadiatorName::new(format!("r{node}")).map_err(|e| anyhow::anyhow!("{e}"))?;
             state
                 .members
@@ -148,10 +166,7 @@ impl VolumeHome {
         }
         let raft = Arc::new(Raft::new(state));
         for node in NODES {
-            let set_was = raft.volume(&volume()?)?.set_version;
-            let id = ReplicaId(77_000 + node);
-            let added = raft.apply(Command::AddReplica { volume: volume()?, set_was, node, id });
-            ensure!(matches!(added, Outcome::Set(_)), "a replica was refused: {added:?}");
+            add_replica(&raft, node)?;
         }
         let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
         let listener = {
@@ -180,7 +195,7 @@ impl VolumeHome {
         let radiator = self.radiators.get_mut(&node).with_context(|| format!("no radiator {node}"))?;
         radiator.child = Some(child);
         let control = radiator.control.clone();
-        self.until("a volume process to answer", || Ok(self.runtime.block_on(control.is_running())))?;
+        self.until("a volume process to answer", LOOK, || Ok(self.runtime.block_on(control.is_running())))?;
         self.configure(node)
     }
 
@@ -225,10 +240,47 @@ impl VolumeHome {
     }
 
     pub fn until_in_sync(&self) -> Result<()> {
-        self.until("all three to be in sync", || {
+        self.until("all three to be in sync", LOOK, || {
             self.configure_all()?;
             Ok(self.record()?.in_sync.len() == NODES.len())
         })
+    }
+
+    /// Kills a standby's process, and waits until its replica has left the in-sync set.
+    pub fn lose(&mut self, node: NodeId) -> Result<()> {
+        self.kill9(node)?;
+        self.until("a replica to be dropped", LOOK, || Ok(!self.record()?.in_sync.contains(&node)))
+    }
+
+    /// Deletes a lost replica, and records a new one on the same radiator.
+    pub fn replace_replica(&self, node: NodeId) -> Result<()> {
+        let set_was = self.record()?.set_version;
+        let removed = self.raft.apply(Command::RemoveReplica { volume: volume()?, set_was, node });
+        ensure!(!self.record()?.replicas.contains_key(&node), "a replica was not removed: {removed:?}");
+        self.configure_all()?;
+        let places = &self.radiator(node)?.places;
+        places.unprotect()?;
+        std::fs::remove_dir_all(&places.dir).with_context(|| format!("remove {}", places.dir.display()))?;
+        add_replica(&self.raft, node)?;
+        self.configure_all()
+    }
+
+    /// Starts a lost radiator's process. Returns the time from the active's connection until the replica is in the
+    /// in-sync set, which it joins only with everything on its disk.
+    pub fn time_sync(&mut self, node: NodeId) -> Result<Duration> {
+        self.launch(node)?;
+        let control = &self.radiator(node)?.control;
+        self.until("the active to connect", LOOK_TIMED, || {
+            let state = self.runtime.block_on(control.status())?.state;
+            Ok(matches!(state, ReplicaState::Resyncing | ReplicaState::Following))
+        })?;
+        let began = Instant::now();
+        self.until("a replica to be in sync", LOOK_TIMED, || Ok(self.record()?.in_sync.contains(&node)))?;
+        Ok(began.elapsed())
+    }
+
+    pub fn image(&self, node: NodeId) -> Result<PathBuf> {
+        Ok(self.radiator(node)?.places.image())
     }
 
     /// The image files of all radiators.
@@ -252,11 +304,11 @@ impl VolumeHome {
         Ok(())
     }
 
-    fn until(&self, what: &str, mut now: impl FnMut() -> Result<bool>) -> Result<()> {
+    fn until(&self, what: &str, look: Duration, mut now: impl FnMut() -> Result<bool>) -> Result<()> {
         let began = Instant::now();
         while !now()? {
             ensure!(began.elapsed() < PATIENCE, "after {} s still waiting for {what}", PATIENCE.as_secs());
-            std::thread::sleep(Duration::from_millis(20));
+            std::thread::sleep(look);
         }
         Ok(())
     }

@@ -1,6 +1,6 @@
 //! `volumes`: a replicated volume compared with GlusterFS (three replicas), a folder on the same disk, and ext4 on a
 //! loop file. Workloads are synced writes, mail, small files, sequential access and real Postfix. Also the time of a
-//! failover.
+//! failover. The groups [`database`] and [`sync`] use the same volume processes.
 
 pub mod database;
 mod failover;
@@ -8,14 +8,17 @@ mod fio;
 mod gluster;
 mod home;
 mod inside;
+mod link;
 mod load;
 mod machine;
 mod postfix;
 mod postgres;
 mod raft;
+mod random_data;
 mod report;
 mod rounds;
 mod sides;
+pub mod sync;
 mod tls;
 mod tool;
 mod workloads;
@@ -65,6 +68,7 @@ pub fn run_inside(orders: &Orders) -> Result<()> {
     match orders.group.as_str() {
         name if name == GROUP.name => orders.answer(&inside::run(orders)?),
         name if name == database::GROUP.name => orders.answer(&database::run(orders)?),
+        name if name == sync::GROUP.name => orders.answer(&sync::run(orders)?),
         name => bail!("the group `{name}` does not run here"),
     }
 }

@@ -1,5 +1,5 @@
 //! A replacement for a home's Raft group: one state in this process, and a socket for the changes that volume processes
-//! propose. It answers at once, and no changes are proposed during measurements.
+//! propose. It answers at once.
 
 use anyhow::{Context, Result, ensure};
 use parking_lot::{Mutex, MutexGuard};
