@@ -14,6 +14,8 @@ const AS_POSTGRES: [&str; 5] =
     ["--reuid=postgres", "--regid=postgres", "--clear-groups", "--pdeathsig=KILL", "--"];
 /// A branch for each of the most clients, so that they seldom wait for each other's rows.
 const SCALE: &str = "--scale=16";
+/// pgbench would take the name of the user who starts it.
+const DATABASE: &str = "postgres";
 const PATIENCE: Duration = Duration::from_secs(60);
 const SUMS: &str = "SELECT (SELECT sum(abalance) FROM pgbench_accounts), (SELECT sum(tbalance) FROM pgbench_tellers), \
     (SELECT sum(bbalance) FROM pgbench_branches), (SELECT sum(delta) FROM pgbench_history), \
@@ -74,7 +76,7 @@ impl Postgres {
         let postgres = Self { programs, data, socket_dir, committed: 0, _server: server };
         let is_ready = wait_until(PATIENCE, || postgres.client("pg_isready", &[]).is_ok());
         ensure!(is_ready, "PostgreSQL does not answer; see {}", log.display());
-        postgres.client("pgbench", &["--initialize", "--quiet", SCALE])?;
+        postgres.client("pgbench", &["--initialize", "--quiet", SCALE, DATABASE])?;
         postgres.settle()?;
         Ok(postgres)
     }
@@ -85,7 +87,7 @@ impl Postgres {
     }
 
     fn query(&self, sql: &str) -> Result<String> {
-        self.client("psql", &["--no-psqlrc", "--no-align", "--tuples-only", "--command", sql])
+        self.client("psql", &["--no-psqlrc", "--no-align", "--tuples-only", "--command", sql, DATABASE])
     }
 
     /// Leaves the server nothing to write while another one is measured.
@@ -99,7 +101,8 @@ impl Postgres {
     pub fn pgbench(&mut self, clients: u32, seconds: u32) -> Result<f64> {
         let (clients, time) = (format!("--client={clients}"), format!("--time={seconds}"));
         // Its own vacuum would empty the history, which is checked at the end.
-        let text = self.client("pgbench", &["--builtin=tpcb-like", "--no-vacuum", &clients, &time])?;
+        let text =
+            self.client("pgbench", &["--builtin=tpcb-like", "--no-vacuum", &clients, &time, DATABASE])?;
         let (committed, per_second) = parse(&text).with_context(|| format!("pgbench printed: {text}"))?;
         self.committed += committed;
         self.settle()?;
