@@ -49,7 +49,7 @@ mutants:
 
 # Measures, beside other programs in the same run; BENCH=consensus runs one group.
 bench:
-	scripts/setup etcd:etcd-server etcdctl:etcd-client /usr/bin/time:time glusterd:glusterfs-server fio:fio
+	scripts/setup etcd:etcd-server etcdctl:etcd-client /usr/bin/time:time glusterd:glusterfs-server fio:fio haproxy:haproxy
 	scripts/setup --only pg_createcluster:postgresql socat:socat
 	cargo build --release --workspace --bins
 	target/release/thermidor-bench $(BENCH)

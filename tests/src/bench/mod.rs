@@ -10,6 +10,7 @@ pub mod figures;
 pub mod footprint;
 pub mod friends;
 mod group;
+pub mod ingress;
 pub mod install;
 pub mod processes;
 pub mod scale;
@@ -38,6 +39,7 @@ pub const GROUPS: &[Group] = &[
     friends::GROUP,
     footprint::GROUP,
     scale::GROUP,
+    ingress::GROUP,
     install::GROUP,
 ];
 

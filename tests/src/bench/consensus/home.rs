@@ -126,6 +126,11 @@ impl RaftHome {
         index.context("the leader is no member")
     }
 
+    /// A member's data folder.
+    pub fn data(&self, index: usize) -> &Path {
+        &self.members[index].paths.data
+    }
+
     /// Kills a member's daemon (-9).
     pub fn kill9(&mut self, index: usize) -> Result<()> {
         let Some(mut daemon) = self.members[index].daemon.take() else { bail!("it does not run") };

@@ -2,7 +2,7 @@
 
 mod etcd;
 mod etcd_client;
-mod home;
+pub(super) mod home;
 mod load;
 mod losses;
 
