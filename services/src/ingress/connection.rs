@@ -1,6 +1,6 @@
 //! One client's connection: reach the service, park while that is impossible, then copy data.
 
-use super::copy::{SessionEnd, copy_both_ways};
+use super::copy::{SessionEnd, copy_both_ways, splice_both_ways};
 use super::routes::{Destination, Routes};
 use super::session_registry::{SessionGuard, SessionLease};
 use super::tunnel::{self, TunnelRequest};
@@ -63,10 +63,19 @@ impl ConnectError {
 trait ByteStream: AsyncRead + AsyncWrite + Unpin + Send {
     /// Says whether what is not sent yet is dropped when this is closed, also by the end of the process.
     fn drop_unsent_on_close(&self, _drop: bool) {}
+
+    /// The socket, if bytes pass through it unchanged.
+    fn plain(&mut self) -> Option<&mut TcpStream> {
+        None
+    }
 }
 
 /// To a container on this machine nothing stays unsent for long.
-impl ByteStream for TcpStream {}
+impl ByteStream for TcpStream {
+    fn plain(&mut self) -> Option<&mut TcpStream> {
+        Some(self)
+    }
+}
 
 impl ByteStream for tokio_rustls::client::TlsStream<TcpStream> {
     fn drop_unsent_on_close(&self, drop: bool) {
@@ -138,13 +147,19 @@ pub async fn serve(
     if client.write_all(&greeting).await.is_err() {
         return;
     }
-    drop(waiting);
+    drop((waiting, greeting));
     // A command that hangs in a cut network must not arrive after its client has begun again elsewhere.
     upstream.drop_unsent_on_close(true);
+    let passing = async {
+        if let Some(container) = upstream.plain() {
+            return splice_both_ways(&mut client, container, &seat, &shared.leases, &shared.pipes).await;
+        }
+        copy_both_ways(&mut client, &mut upstream, &seat, &shared.leases).await
+    };
     let end = tokio::select! {
         biased;
         () = shared.departures.clone().wait_for_removal(server.ip()) => SessionEnd::Cut,
-        end = copy_both_ways(&mut client, &mut upstream, &seat, &shared.leases) => end,
+        end = passing => end,
     };
     match end {
         SessionEnd::Cut => reset(&client),

@@ -12,6 +12,7 @@ mod proxy_protocol;
 mod retry_gate;
 mod routes;
 mod session_registry;
+mod splice_pipes;
 mod tunnel;
 mod waiting_clients;
 
@@ -29,6 +30,7 @@ use routes::RoutesFile;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use serde::{Deserialize, Serialize};
 use session_registry::{Leases, SessionRegistry};
+use splice_pipes::{PIPES_MAX, SplicePipes};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -137,6 +139,7 @@ struct Shared {
     cuts: SessionRegistry,
     table: watch::Receiver<Arc<Routes>>,
     gates: Arc<Gates>,
+    pipes: Arc<SplicePipes>,
     waiting: WaitingClients,
     /// Cancelled when the waiting clients are to go to the next ingress.
     handing_over: CancellationToken,
@@ -176,6 +179,7 @@ pub async fn run_until_handover(
         cuts: SessionRegistry::new(&options.run_dir),
         table,
         gates: Arc::default(),
+        pipes: Arc::new(SplicePipes::new(PIPES_MAX)),
         waiting: WaitingClients::default(),
         handing_over: CancellationToken::new(),
         dials: Arc::new(Semaphore::new(DIALS_MAX)),
