@@ -1,11 +1,11 @@
 //! One client's connection: reach the service, park while that is impossible, then copy data.
 
 use super::copy::{SessionEnd, copy_both_ways, splice_both_ways};
-use super::routes::{Destination, Routes};
+use super::routes::{Destination, Route, Routes};
 use super::session_registry::{SessionGuard, SessionLease};
 use super::tunnel::{self, TunnelRequest};
 use super::waiting_clients::WaitingClient;
-use super::{Shared, proxy_protocol};
+use super::{Shared, proxy_protocol, tcp};
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -84,21 +84,9 @@ impl ByteStream for tokio_rustls::client::TlsStream<TcpStream> {
     }
 }
 
-/// Connects, with small packets sent at once.
 pub(super) async fn dial(address: SocketAddr) -> Result<TcpStream, ConnectError> {
-    let unreached = |source| ConnectError::Unreached { address, source };
-    let dialled = tokio::time::timeout(slowness::stretched(DIAL_MAX), TcpStream::connect(address)).await;
-    let stream = dialled.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())).map_err(unreached)?;
-    stream.set_nodelay(true).map_err(unreached)?;
-    keep_alive(&stream).map_err(unreached)?;
-    Ok(stream)
-}
-
-/// Detects a vanished peer within half a minute, also on idle connections.
-fn keep_alive(stream: &TcpStream) -> io::Result<()> {
-    let alive =
-        socket2::TcpKeepalive::new().with_time(Duration::from_secs(15)).with_interval(Duration::from_secs(5));
-    socket2::SockRef::from(stream).set_tcp_keepalive(&alive.with_retries(3))
+    let dialled = tcp::connect(address, slowness::stretched(DIAL_MAX)).await;
+    dialled.map_err(|source| ConnectError::Unreached { address, source })
 }
 
 /// Connects to a container and sends it the client's address if it expects a PROXY header.
@@ -125,7 +113,7 @@ pub async fn serve(
     server: SocketAddr,
     waiting: WaitingClient,
 ) {
-    if client.set_nodelay(true).and_then(|()| keep_alive(&client)).is_err() {
+    if tcp::set_options_unless_inherited(&client).is_err() {
         return; // The client has already gone.
     }
     let parked = tokio::select! {
@@ -200,6 +188,10 @@ async fn park(shared: &Shared, client: &TcpStream, from: SocketAddr, server: Soc
             tried = async {
                 let reached = reach(shared, &routes, from, server, published, attempt).await?;
                 let mut connecting = std::pin::pin!(connect(shared, reached, client));
+                if turn.is_none() {
+                    // Nobody waits for this one, so it needs no timer.
+                    return connecting.await;
+                }
                 let connected = match tokio::time::timeout(READY, &mut connecting).await {
                     Ok(connected) => connected?,
                     // It holds the connection and may wait for the client to send first.
@@ -250,14 +242,11 @@ async fn route_changed(
     routes: &Routes,
     published: u16,
 ) {
-    let of = |routes: &Routes| {
-        let found = routes.by_port(published).map(|(route, port)| (route.clone(), port));
-        let address =
-            found.as_ref().and_then(|(route, _)| route.active).and_then(|a| routes.members.get(&a).copied());
-        (found, address)
-    };
-    let known = of(routes);
-    if table.wait_for(|now| of(now) != known).await.is_err() {
+    fn of(routes: &Routes, published: u16) -> Option<(&Route, Option<&SocketAddr>)> {
+        let (route, _) = routes.by_port(published)?;
+        Some((route, route.active.and_then(|active| routes.members.get(&active))))
+    }
+    if table.wait_for(|now| of(now, published) != of(routes, published)).await.is_err() {
         std::future::pending::<()>().await;
     }
 }
@@ -298,7 +287,8 @@ async fn reach(
             let opening = TunnelRequest { service, published, epoch: route.epoch, client: from, server };
             let _turn =
                 shared.dials.acquire().await.map_err(|_| ConnectError::Nowhere("the ingress is ending"))?;
-            let (tls, epoch) = tunnel::open(&shared.link, node, address, &opening).await?;
+            // Boxed, or every client's task would have room for a handshake.
+            let (tls, epoch) = Box::pin(tunnel::open(&shared.link, node, address, &opening)).await?;
             (under.epoch, under.leased) = (epoch, false);
             Box::new(tls)
         }

@@ -2,7 +2,7 @@
 
 use super::address_drain::syn_filter;
 use super::connection_limits::{ClientLimits, ClientOrigin};
-use super::{PortHolder, Shared, connection, tunnel};
+use super::{PortHolder, Shared, connection, tcp, tunnel};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -158,7 +158,7 @@ impl Listeners {
     pub fn adopt(&self, shared: &Shared, client: std::net::TcpStream) {
         let adopted = client.peer_addr().and_then(|from| Ok((TcpStream::from_std(client)?, from)));
         match adopted {
-            Ok((stream, from)) => spawn_client(shared, &self.clients, stream, from),
+            Ok((stream, from)) => spawn_client(Arc::new(shared.clone()), &self.clients, stream, from),
             Err(e) => tracing::debug!(error = %e, "a client of the previous ingress has gone"),
         }
     }
@@ -216,22 +216,25 @@ impl Listeners {
 
 /// While the port has no room, further connections wait in the kernel's backlog.
 async fn accept_clients(shared: Shared, listener: Arc<TcpListener>, at: SocketAddr, limits: ClientLimits) {
+    let shared = Arc::new(shared);
+    if let Err(e) = tcp::set_options(&*listener) {
+        tracing::debug!(address = %at, error = %e, "can't set the clients' options on their listener");
+    }
     loop {
         limits.wait_for_room(at.port()).await;
         let (stream, from) = accept(&listener, at).await;
-        spawn_client(&shared, &limits, stream, from);
+        spawn_client(shared.clone(), &limits, stream, from);
     }
 }
 
 /// Counts a client at once, and serves it in a task of its own.
-fn spawn_client(shared: &Shared, limits: &ClientLimits, stream: TcpStream, from: SocketAddr) {
+fn spawn_client(shared: Arc<Shared>, limits: &ClientLimits, stream: TcpStream, from: SocketAddr) {
     let Ok(server) = stream.local_addr() else { return };
     // It can't wait: those behind it in the backlog would wait too.
     let Some(place) = limits.admit(ClientOrigin::new(server.port(), from.ip())) else {
         return tracing::debug!(%from, address = %server, "closed a connection: its source has too many");
     };
     let waiting = shared.waiting.enter(server.ip());
-    let shared = shared.clone();
     tokio::spawn(async move {
         shared.ending.run_until_cancelled(connection::serve(&shared, stream, from, server, waiting)).await;
         drop(place);

@@ -13,6 +13,7 @@ mod retry_gate;
 mod routes;
 mod session_registry;
 mod splice_pipes;
+mod tcp;
 mod tunnel;
 mod waiting_clients;
 
