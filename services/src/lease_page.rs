@@ -115,8 +115,14 @@ impl LeasePage {
 
     /// Whether the lease is held now, in exactly this epoch.
     pub fn holds(&self, name: &str, epoch: u64) -> bool {
+        self.held_until(name, epoch).is_some()
+    }
+
+    /// The same, with the lease's end, CLOCK_BOOTTIME ns.
+    pub fn held_until(&self, name: &str, epoch: u64) -> Option<u64> {
         // The clock is read last, since reading the page may wait.
-        self.held(name, 0).is_some_and(|held| held.epoch == epoch && held.until_ns > boottime_ns())
+        let held = self.held(name, 0).filter(|held| held.epoch == epoch && held.until_ns > boottime_ns());
+        held.map(|held| held.until_ns)
     }
 
     /// The slots in use with their numbers, the damaged ones as errors.

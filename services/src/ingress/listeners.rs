@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
@@ -234,6 +235,7 @@ fn spawn_client(shared: Arc<Shared>, limits: &ClientLimits, stream: TcpStream, f
     let Some(place) = limits.admit(ClientOrigin::new(server.port(), from.ip())) else {
         return tracing::debug!(%from, address = %server, "closed a connection: its source has too many");
     };
+    shared.idle.store(false, Ordering::Relaxed);
     let waiting = shared.waiting.enter(server.ip());
     tokio::spawn(async move {
         shared.ending.run_until_cancelled(connection::serve(&shared, stream, from, server, waiting)).await;
@@ -245,6 +247,7 @@ fn spawn_client(shared: Arc<Shared>, limits: &ClientLimits, stream: TcpStream, f
 async fn accept_tunnels(shared: Shared, listener: Arc<TcpListener>, at: SocketAddr, permits: Arc<Semaphore>) {
     while let Ok(permit) = permits.clone().acquire_owned().await {
         let (stream, from) = accept(&listener, at).await;
+        shared.idle.store(false, Ordering::Relaxed);
         let shared = shared.clone();
         tokio::spawn(async move {
             shared.ending.run_until_cancelled(tunnel::accept(&shared, stream, from)).await;

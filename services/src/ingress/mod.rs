@@ -5,7 +5,8 @@ mod address_drain;
 mod connection;
 mod connection_limits;
 mod copy;
-mod folder_watch;
+mod kernel_events;
+mod lease_watch;
 mod listeners;
 mod port_holder;
 mod proxy_protocol;
@@ -24,7 +25,7 @@ pub use routes::{LeavingAddress, PortRoute, ROUTES_FILE, ROUTES_VERSION, Route, 
 use crate::floating_address::RemovedAddresses;
 use crate::peer_tls::PeerTls;
 use address_drain::AddressDrain;
-use folder_watch::FolderWatch;
+use kernel_events::KernelEvents;
 use listeners::{ListenPort, Listeners};
 use retry_gate::Gates;
 use routes::RoutesFile;
@@ -51,7 +52,7 @@ use waiting_clients::WaitingClients;
 /// The file in the run folder with the ingress's status: where it listens and where it cannot.
 pub const STATUS_FILE: &str = "ingress.json";
 
-/// How often leases are checked while sessions are open.
+/// How often everything is checked during a drain or a handover, and without inotify while sessions are open.
 const LOOK_BUSY: Duration = Duration::from_millis(10);
 /// How often the routing table is checked without inotify.
 const LOOK_UNWATCHED: Duration = Duration::from_millis(25);
@@ -148,6 +149,8 @@ struct Shared {
     /// Those on the tunnel port.
     handshakes: UnfinishedHandshakes,
     departures: RemovedAddresses,
+    /// [`IngressOptions::idle`]; whoever accepts a connection clears it.
+    idle: Arc<AtomicBool>,
     ending: CancellationToken,
 }
 
@@ -171,7 +174,7 @@ pub async fn run_until_handover(
     raise_file_limit();
     let (publish, table) = watch::channel(Arc::new(Routes::default()));
     let (departures, following) = RemovedAddresses::follow();
-    // In a set, so that the task ends with this future, in whichever way.
+    // In a set, so that the tasks end with this future, in whichever way.
     let mut followers = JoinSet::new();
     followers.spawn(following);
     let shared = Shared {
@@ -186,9 +189,11 @@ pub async fn run_until_handover(
         dials: Arc::new(Semaphore::new(DIALS_MAX)),
         handshakes: UnfinishedHandshakes::default(),
         departures,
+        idle: options.idle.clone(),
         // A child token ends the sessions also when this future is dropped.
         ending: ending.child_token(),
     };
+    followers.spawn(lease_watch::run(shared.cuts.clone(), shared.leases.clone(), shared.table.clone()));
     let _end_sessions = shared.ending.clone().drop_guard();
     let mut file = RoutesFile::new(&options.run_dir);
     let (listening, clients): (Vec<OwnedFd>, Vec<OwnedFd>) =
@@ -200,7 +205,7 @@ pub async fn run_until_handover(
     }
     let (mut written, mut table_fault, mut drain) = (None, None, None);
     // Starts before the first read, so that no change is missed between the two.
-    let watch = FolderWatch::start(&options.run_dir)
+    let watch = KernelEvents::of_folder(&options.run_dir)
         .inspect_err(
             |e| tracing::warn!(error = %e, "can't watch the run folder: polling for a new routing table"),
         )
@@ -236,7 +241,7 @@ pub async fn run_until_handover(
             drain: drain.as_ref().map(AddressDrain::status),
         };
         write_status(&options.run_dir, status, &mut written);
-        let busy = shared.cuts.sessions() > 0 || drain.is_some();
+        let busy = drain.is_some() || (watch.is_none() && shared.cuts.sessions() > 0);
         options.idle.store(listeners.are_idle(), Ordering::Relaxed);
         let pause = match &watch {
             _ if busy => slowness::stretched(LOOK_BUSY),
@@ -247,7 +252,6 @@ pub async fn run_until_handover(
             () = ending.cancelled() => return None,
             () = handover.requested.cancelled() => break,
             () = tokio::time::sleep(pause) => {}
-            () = shared.cuts.wait_for_session(), if !busy => {}
             () = changed(watch.as_ref()) => {}
         }
     }
@@ -319,9 +323,9 @@ async fn hand_over(
 }
 
 /// Returns when something was written into the run folder; never without a watch.
-async fn changed(watch: Option<&FolderWatch>) {
+async fn changed(watch: Option<&KernelEvents>) {
     let result = match watch {
-        Some(watch) => watch.changed().await,
+        Some(watch) => watch.wait().await,
         None => std::future::pending().await,
     };
     if let Err(e) = result {

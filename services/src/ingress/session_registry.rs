@@ -27,14 +27,22 @@ impl Leases {
         Self { path: Arc::new(path.to_path_buf()), page: Arc::new(OnceLock::new()) }
     }
 
+    pub fn path(&self) -> &Path {
+        &self.path
+    }
+
     /// Whether this radiator holds that service's lease in that epoch now.
     pub fn hold(&self, service: &ServiceName, epoch: u64) -> bool {
+        self.held_until(service, epoch).is_some()
+    }
+
+    fn held_until(&self, service: &ServiceName, epoch: u64) -> Option<u64> {
         if self.page.get().is_none()
             && let Ok(page) = LeasePage::open(&self.path)
         {
             self.page.get_or_init(|| page);
         }
-        self.page.get().is_some_and(|page| page.holds(service.as_str(), epoch))
+        self.page.get()?.held_until(service.as_str(), epoch)
     }
 }
 
@@ -106,21 +114,23 @@ impl SessionRegistry {
     /// Fails if the service's volumes can't be watched: nothing would end the session when one of them fails.
     pub fn enter(&self, under: SessionLease) -> io::Result<SessionGuard> {
         let volumes = self.volumes_of(&under)?;
-        let (token, volumes) = self.with(|cuts| {
+        let (token, volumes, is_first) = self.with(|cuts| {
             let cut = cuts.entry(under.clone()).or_insert_with(|| Cut {
                 token: CancellationToken::new(),
                 sessions: 0,
                 volumes,
             });
             cut.sessions += 1;
-            (cut.token.clone(), cut.volumes.clone())
+            (cut.token.clone(), cut.volumes.clone(), cut.sessions == 1)
         });
-        self.entered.notify_one();
+        if is_first {
+            self.entered.notify_one();
+        }
         Ok(SessionGuard { cuts: self.clone(), under, token, volumes })
     }
 
-    /// Returns once a session was added since the last call.
-    pub async fn wait_for_session(&self) {
+    /// Returns once a service and epoch without sessions got one since the last call. For one task only.
+    pub async fn wait_for_first_session(&self) {
         self.entered.notified().await;
     }
 
@@ -129,20 +139,27 @@ impl SessionRegistry {
         self.with(|cuts| cuts.values().map(|cut| cut.sessions).sum())
     }
 
-    /// Cuts sessions whose lease has ended, and those of an older epoch than the routing table's.
-    pub fn sweep(&self, routes: &Routes, leases: &Leases) {
+    /// Cuts sessions whose lease has ended, and those of an older epoch than the routing table's. Returns when the
+    /// first lease of the others will end, CLOCK_BOOTTIME ns; `None`: they need none.
+    pub fn sweep(&self, routes: &Routes, leases: &Leases) -> Option<u64> {
+        let mut first_end_ns: Option<u64> = None;
         self.with(|cuts| {
             cuts.retain(|under, cut| {
                 let older = routes.service(&under.service).is_none_or(|route| route.epoch > under.epoch);
-                let lost = older || (under.leased && !leases.hold(&under.service, under.epoch));
+                let until_ns =
+                    if under.leased { leases.held_until(&under.service, under.epoch) } else { None };
+                let lost = older || (under.leased && until_ns.is_none());
                 let lost = lost || !cut.volumes.are_served();
                 if lost {
                     tracing::info!(service = %under.service, epoch = under.epoch, sessions = cut.sessions, "cut all sessions: the lease ended, a volume failed, or a newer epoch began");
                     cut.token.cancel();
+                } else {
+                    first_end_ns = until_ns.into_iter().chain(first_end_ns).min();
                 }
                 !lost
             });
         });
+        first_end_ns
     }
 }
 
@@ -207,11 +224,11 @@ mod tests {
         let under = |epoch, leased| SessionLease { service: mail.clone(), epoch, leased };
         let (here, through) = (cuts.enter(under(4, true)).unwrap(), cuts.enter(under(4, false)).unwrap());
         drop(cuts.enter(under(4, true)).unwrap());
-        cuts.sweep(&table(4), &leases);
+        assert_eq!(cuts.sweep(&table(4), &leases), Some(u64::MAX));
         assert!(here.open(&leases) && through.open(&leases) && cuts.sessions() == 2);
         page.set("mail", PageLease { epoch: 4, until_ns: 0 }).unwrap();
         assert!(!here.open(&leases), "shut before any sweep");
-        cuts.sweep(&table(4), &leases);
+        assert_eq!(cuts.sweep(&table(4), &leases), None, "a tunnel needs no lease here");
         assert!(here.token.is_cancelled() && through.open(&leases));
         let next = cuts.enter(under(5, false)).unwrap();
         drop(here);
