@@ -1,6 +1,7 @@
 //! The order of operations on the local image, for both roles: an extent is marked and noted before it is written,
 //! overlapping writes happen in order, and a sync waits for the writes that it covers.
 
+use super::mark_allowance::MarkAllowance;
 use super::messages::{EXTENT_BYTES, Extents, Image, ImageHeader, ImageHistory, Op, OpKind, Position};
 use super::scrub::{ExtentScan, ScrubRecord};
 use super::{Limits, Rules};
@@ -123,6 +124,9 @@ pub(super) struct LocalImage {
     pub everywhere: u64,
     marked_max: usize,
     noted_max: usize,
+    allowance: MarkAllowance,
+    /// Whether a mark or map entry may have the number `UNKNOWN`.
+    has_unknown: bool,
     mark_first: bool,
     /// Marked extents, by the number of their last write.
     marked: BTreeMap<u64, u64>,
@@ -171,6 +175,8 @@ impl LocalImage {
             everywhere: 0,
             marked_max: limits.marked_max,
             noted_max: limits.noted_max,
+            allowance: MarkAllowance::new(limits.marked_more_max),
+            has_unknown: touched == UNKNOWN,
             mark_first: rules.mark_first,
             marked: image.marked.into_iter().map(|extent| (extent, touched)).collect(),
             noted: image.noted.into_iter().map(|extent| (extent, touched)).collect(),
@@ -243,10 +249,30 @@ impl LocalImage {
         self.save_header();
     }
 
-    /// Starts numbering again: the numbers of marks and map entries no longer apply.
-    pub fn begin_epoch(&mut self) {
+    /// Promises a new epoch and starts numbering again: the numbers of marks and map entries no longer apply. Marks that
+    /// were no longer needed go, so that the new primary need not compare their extents.
+    pub fn begin_epoch(&mut self, epoch: u64) {
+        let needless: Vec<u64> = self.needless_marks().collect();
+        self.header.promised = epoch;
         (self.clean, self.durable, self.everywhere, self.looked) = (0, 0, 0, 0);
         self.renumber_marks(true, UNKNOWN);
+        self.sweep |= !needless.is_empty();
+        self.marked.extend(needless.into_iter().map(|extent| (extent, 0)));
+    }
+
+    /// Whether marks could go that the next epoch would otherwise compare.
+    pub fn has_needless_marks(&self) -> bool {
+        self.needless_marks().next().is_some()
+    }
+
+    fn needless_marks(&self) -> impl Iterator<Item = u64> + '_ {
+        let clean = self.recorded_clean();
+        self.marked.iter().filter(move |(_, touched)| **touched <= clean).map(|(extent, _)| *extent)
+    }
+
+    /// The number up to which marks may go. A queued write may be durable everywhere else, and still needs its mark.
+    fn recorded_clean(&self) -> u64 {
+        self.recorded_part(self.past.members, self.clean.min(self.durable))
     }
 
     /// Queues the scrub of an extent, between the changes before and after it.
@@ -335,6 +361,10 @@ impl LocalImage {
     /// Sets the number of marks and map entries whose last write is unknown, or of all with a lower number (`UNKNOWN`:
     /// forget all numbers). A higher number stays, because `seq` does not cover that change.
     pub fn renumber_marks(&mut self, all: bool, seq: u64) {
+        // This is called for each flush, and the map may be long.
+        if !std::mem::replace(&mut self.has_unknown, seq == UNKNOWN) && !all {
+            return;
+        }
         let under_way =
             self.marking.iter_mut().flat_map(|m| m.marks.values_mut().chain(m.notes.values_mut()));
         for touched in self.marked.values_mut().chain(self.noted.values_mut()).chain(under_way) {
@@ -391,6 +421,7 @@ impl LocalImage {
         self.syncing = None;
         self.marking = None;
         self.adopted.clear();
+        self.clean = 0;
         self.sweep = false;
         (self.save, self.saving) = (false, false);
     }
@@ -468,10 +499,10 @@ impl LocalImage {
     }
 
     fn update_marks(&mut self, out: &mut Vec<LocalEffect>) {
-        // A queued write may already be durable everywhere else, but it still needs its mark here.
-        let clean = self.recorded_part(self.past.members, self.clean.min(self.durable));
+        let clean = self.recorded_clean();
         let everywhere = self.recorded_part(self.past.replicas, self.everywhere.min(self.durable));
-        let long = self.noted.len() + self.to_note.len() > self.noted_max && everywhere > self.looked;
+        let noted_max = self.noted_max + self.allowance.extents();
+        let long = self.noted.len() + self.to_note.len() > noted_max && everywhere > self.looked;
         let nothing_to_do = self.to_mark.is_empty() && self.to_note.is_empty() && !self.sweep && !long;
         if nothing_to_do || self.marking.is_some() || !self.header_saved() {
             return;
@@ -480,12 +511,15 @@ impl LocalImage {
         let notes = std::mem::take(&mut self.to_note);
         let sweep = std::mem::take(&mut self.sweep);
         let kept = |max: usize| if sweep { 0 } else { max };
-        let unmark = take_oldest(&mut self.marked, marks.len(), kept(self.marked_max), clean);
+        marks.keys().for_each(|extent| self.allowance.marked(*extent));
+        let marked_max = self.marked_max + self.allowance.extents();
+        let unmark = take_oldest(&mut self.marked, marks.len(), kept(marked_max), clean);
+        self.allowance.unmarked(&unmark);
         let mut forget = Vec::new();
         // This goes through the whole map, which may be long while a replica is away.
         if sweep || long {
             self.looked = everywhere;
-            forget = take_oldest(&mut self.noted, notes.len(), kept(self.noted_max), everywhere);
+            forget = take_oldest(&mut self.noted, notes.len(), kept(noted_max), everywhere);
         }
         let keys = |extents: &BTreeMap<u64, u64>| extents.keys().copied().collect::<Vec<_>>();
         let (mark, note) = (keys(&marks), keys(&notes));

@@ -25,8 +25,8 @@
 //!    power failure would have left it.
 //! 5. Session ids are never reused within a process. After `Close` or `Closed` nothing of that session is sent or
 //!    delivered. The primary's shell connects again, with growing pauses.
-//! 6. Every event carries the CLOCK_BOOTTIME milliseconds at which it was taken from the queue. A `Tick` comes at least
-//!    every 50 ms. Reads go to the local image, and only while [`Primary::serving`] allows them.
+//! 6. Every event carries the CLOCK_BOOTTIME milliseconds at which it was taken from the queue. A primary gets a `Tick` at
+//!    least every 50 ms. Reads go to the local image, and only while [`Primary::serving`] allows them.
 //! 7. The search for bit rot starts with one [`PrimaryEvent::Scrub`]. A [`Frame::Extent`] carries its bytes as a `Copy` does;
 //!    the primary's shell reports them as [`PrimaryEvent::Fetched`] and keeps them like those of a request.
 //! 8. `SaveHeader` first makes the image as long as the header says. The new part is zero, whatever the file had beyond
@@ -49,6 +49,7 @@
 //! ```
 
 mod local_image;
+mod mark_allowance;
 mod messages;
 mod primary;
 pub mod scrub;
@@ -86,6 +87,8 @@ pub struct Limits {
     /// Extents that may stay marked; beyond this the least recently written clean ones are unmarked. With twice as many
     /// dirty ones the device waits for a flush.
     pub marked_max: usize,
+    /// So many more may stay marked, and in the map, while the device keeps returning to them, as a database does.
+    pub marked_more_max: usize,
     /// Extents that may stay in the map although every replica has them. So many are compared needlessly when a replica
     /// returns, and so many can be written again without a durable write for the map.
     pub noted_max: usize,
@@ -108,6 +111,7 @@ impl Default for Limits {
             ring_bytes: 16 << 20,
             window_bytes: 8 << 20,
             marked_max: 128,
+            marked_more_max: 384,
             noted_max: 256,
             copies_max: 4,
             resync_percent: 50,

@@ -4,6 +4,7 @@
 //! `SEED=17 cargo test -p thermidor-model --test replication whatever -- --nocapture`.
 
 mod home_scenarios;
+mod mark_scenarios;
 mod model_checker;
 mod primary_fixture;
 mod primary_scenarios;

@@ -151,6 +151,9 @@ impl Secondary {
             self.out.push(SecondaryEffect::Close { session: session.id, why: None });
         }
         self.local.drop_queued();
+        if self.local.has_needless_marks() {
+            self.local.clear_durable_marks();
+        }
         self.advance();
         std::mem::take(&mut self.out)
     }
@@ -282,8 +285,7 @@ impl Secondary {
         }
         self.local.drop_queued();
         if epoch != self.local.header.promised {
-            self.local.header.promised = epoch;
-            self.local.begin_epoch();
+            self.local.begin_epoch(epoch);
             self.local.save_header();
         }
         // In a new epoch the device may be shorter. No flush of an earlier epoch covered what lies beyond its end.

@@ -28,6 +28,7 @@ pub const LIMITS: Limits = Limits {
     ring_bytes: 10 * BLOCK,
     window_bytes: 8 * BLOCK,
     marked_max: 3,
+    marked_more_max: 2,
     noted_max: 4,
     copies_max: 2,
     resync_percent: 50,
