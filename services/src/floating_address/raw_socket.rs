@@ -1,5 +1,5 @@
-//! Sends one frame out of one interface. This is the only unsafe code of the crate: neither std, rustix nor socket2 can
-//! build a link-layer address, which is one zeroed C struct.
+//! Sends one frame out of one interface. The code is unsafe because neither std, rustix nor socket2 can build a
+//! link-layer address, which is one zeroed C struct.
 
 use std::io;
 use std::mem::{size_of, zeroed};

@@ -17,6 +17,9 @@ use thermidor_model::replication::{LocalEffect, LocalEvent};
 /// Longest queue of a thread; the protocol has only a few jobs outstanding.
 const JOBS_MAX: usize = 256;
 
+/// After so many bytes without a flush the disk begins to write them, while more arrive.
+const WRITE_OUT_BYTES: u64 = 8 << 20;
+
 /// A job for one of the threads.
 type Job = Box<dyn FnOnce(&Image) + Send>;
 
@@ -31,6 +34,8 @@ pub struct Disk {
     /// Whether a write failed because the disk was full.
     full: Arc<AtomicBool>,
     headers: Headers,
+    /// Bytes stored since the disk last began to write.
+    unwritten: Arc<AtomicU64>,
     /// The file with the progress of the search for bit rot.
     progress: PathBuf,
 }
@@ -102,6 +107,7 @@ impl Disk {
             words: Arc::default(),
             full: Arc::default(),
             headers: Headers::default(),
+            unwritten: Arc::default(),
             progress,
         };
         for name in ["volume-sync", "volume-mark", "volume-hash", "volume-scrub"] {
@@ -168,11 +174,14 @@ impl Disk {
         let words = self.error_text();
         match effect {
             LocalEffect::Store { id, op } => {
-                return Some(finish(self.image.store(&op, payload), LocalEvent::Stored { id }));
+                let stored = self.image.store(&op, payload);
+                self.write_out_if_due(payload.len() as u64);
+                return Some(finish(stored, LocalEvent::Stored { id }));
             }
             LocalEffect::Sync { id, header } => {
-                let writer = self.headers.writer();
+                let (writer, unwritten) = (self.headers.writer(), self.unwritten.clone());
                 self.queue(SYNCS, move |image| {
+                    unwritten.store(0, Ordering::Relaxed);
                     let noted = writer(image, &mut || image.note(|h| h.image = header.clone()));
                     answer(finish(noted.and_then(|()| image.sync()), LocalEvent::Synced { id }));
                 });
@@ -209,6 +218,18 @@ impl Disk {
             }
         }
         None
+    }
+
+    /// Otherwise the time of a long stream and that of its flush would add up.
+    fn write_out_if_due(&self, stored_bytes: u64) {
+        let before = self.unwritten.fetch_add(stored_bytes, Ordering::Relaxed);
+        if before < WRITE_OUT_BYTES && before + stored_bytes >= WRITE_OUT_BYTES {
+            let unwritten = self.unwritten.clone();
+            self.queue(SYNCS, move |image| {
+                unwritten.store(0, Ordering::Relaxed);
+                image.begin_to_write_out();
+            });
+        }
     }
 
     /// Hashes whole extents of the image.

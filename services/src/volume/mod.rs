@@ -31,6 +31,7 @@ pub mod snapshot;
 mod status;
 mod trim;
 pub mod watchdog;
+mod watched;
 
 use futures::future::BoxFuture;
 use std::sync::Arc;

@@ -6,6 +6,7 @@ use super::control::{AWAIT_MAX, Refused, Reply, Request, Status, read_line, sock
 use super::image::delete;
 use super::loop_device::VolumePaths;
 use super::role::Process;
+use super::watched::next_change;
 use crate::error_chain::chain;
 use crate::peer_tls::PeerTls;
 use crate::threads::blocking;
@@ -18,7 +19,6 @@ use std::sync::Arc;
 use std::time::Duration;
 use thermidor_host::durable_file::remove_if_there;
 use thermidor_host::memory_cgroup;
-use thermidor_host::slowness;
 use thermidor_model::replication::scrub::Pace;
 use thermidor_model::{NodeId, VolumeName};
 use tokio::io::AsyncReadExt;
@@ -29,8 +29,6 @@ use tokio::signal::unix::{SignalKind, signal};
 const ALONE_WITHIN: Duration = Duration::from_secs(10);
 /// Pause before the lock of another process, or a failing socket, is tried again.
 const AGAIN: Duration = Duration::from_millis(50);
-/// How often the status is checked for callers that wait for a change.
-const CHANGED_EVERY: Duration = Duration::from_millis(25);
 /// After this time a waiting caller also gets the mere progress of a resync.
 const PROGRESS_EVERY: Duration = Duration::from_millis(500);
 /// How long a control connection may take to send its request.
@@ -257,13 +255,20 @@ impl Process {
     /// Returns the status once it differs from `seen`.
     async fn changed(&self, seen: &Status) -> Status {
         let began = tokio::time::Instant::now();
+        let mut changes = self.changes.subscribe();
         loop {
             let now = self.status();
             let goes_on = now.behind_bytes != seen.behind_bytes && began.elapsed() >= PROGRESS_EVERY;
             if !now.equals_except_progress(seen) || goes_on || began.elapsed() >= AWAIT_MAX {
                 return now;
             }
-            tokio::time::sleep(slowness::stretched(CHANGED_EVERY)).await;
+            // Progress is not announced.
+            let resyncs = now.behind_bytes > 0 || seen.behind_bytes > 0;
+            let left = AWAIT_MAX.saturating_sub(began.elapsed());
+            tokio::select! {
+                () = next_change(&mut changes) => {}
+                () = tokio::time::sleep(if resyncs { left.min(PROGRESS_EVERY) } else { left }) => {}
+            }
         }
     }
 

@@ -1,16 +1,17 @@
 //! A session between the primary and one secondary: frames over the home's mutual TLS, on threads of its own. A change
 //! of thread costs a flush more than its bytes do, so a small frame is written at once by the thread that sends it. The
 //! session's writer thread sends large frames, frames that must first be read from the disk, and whatever the
-//! connection does not accept at once.
+//! connection does not accept at once. Small writes are held back until another frame follows: they count only with
+//! their flush, and together they wake the replica once. At the latest a ping takes them along.
 
 use super::framing::{Outgoing, decode, encode};
 use super::image::Image;
 use bytes::{Bytes, BytesMut};
-use parking_lot::{Condvar, Mutex};
+use parking_lot::{Condvar, Mutex, MutexGuard};
 use rustix::event::{PollFd, PollFlags, poll};
-use rustix::net::{SendFlags, send};
+use rustix::net::{SendAncillaryBuffer, SendFlags, send, sendmsg};
 use std::collections::VecDeque;
-use std::io::{self, BufRead, Read, Write};
+use std::io::{self, BufRead, IoSlice, Read, Write};
 use std::net::{Shutdown, TcpStream};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -21,8 +22,8 @@ use tokio_rustls::TlsStream;
 
 /// Longest queue of frames; the protocol's window limits their bytes.
 const QUEUE_MAX: usize = 16_384;
-/// Frames with payloads up to this size are written by the thread that sends them, bytes.
-const AT_ONCE_BYTES: usize = 16 << 10;
+/// Frames with payloads up to this size are written by the thread that sends them, and so much is held back, bytes.
+const AT_ONCE_BYTES: usize = 48 << 10;
 /// How much the writer encrypts at once, bytes: the reader never waits for more.
 const PIECE_BYTES: usize = 64 << 10;
 const READ_BYTES: usize = 128 << 10;
@@ -64,6 +65,11 @@ impl Session {
     pub fn send(&self, outgoing: Outgoing) -> bool {
         self.wire.send(outgoing)
     }
+
+    /// Sends the writes that are held back for their flush.
+    pub fn hurry(&self) {
+        self.wire.send_held(self.wire.line.lock());
+    }
 }
 
 impl Drop for Session {
@@ -95,6 +101,9 @@ impl Drop for SessionHandle {
 /// The queue of frames to send.
 #[derive(Debug, Default)]
 struct Line {
+    /// Encoded writes that wait for their flush. They come before `frames`, and there are none while the writer has a
+    /// frame.
+    held: Vec<u8>,
     frames: VecDeque<Outgoing>,
     /// The writer is busy, so new frames are queued.
     busy: bool,
@@ -169,6 +178,7 @@ impl Wire {
     fn end(&self, done: io::Result<()>) {
         let mut line = self.line.lock();
         line.ended = true;
+        line.held.clear();
         line.frames.clear();
         if let Some(end_sender) = line.end_sender.take() {
             // Fails if nobody waits for the end.
@@ -195,11 +205,23 @@ impl Wire {
             self.more.notify_one();
             return true;
         }
-        let mut buffer = Vec::with_capacity(64 + outgoing.payload.len());
-        let sent = encode(&outgoing.frame, &mut buffer).and_then(|()| {
-            buffer.extend_from_slice(payload_of(&outgoing.frame, &outgoing.payload));
-            self.put(&buffer, is_followed(&outgoing.frame))
-        });
+        if let Err(e) = encode(&outgoing.frame, &mut line.held) {
+            drop(line);
+            self.end(Err(e));
+            return false;
+        }
+        line.held.extend_from_slice(payload_of(&outgoing.frame, &outgoing.payload));
+        let may_wait = matches!(outgoing.frame, Frame::Op { .. }) && line.held.len() < AT_ONCE_BYTES;
+        may_wait || self.send_held(line)
+    }
+
+    /// Returns false if that ended the session.
+    fn send_held(&self, mut line: MutexGuard<'_, Line>) -> bool {
+        if line.held.is_empty() {
+            return true;
+        }
+        let sent = self.put(&line.held);
+        line.held.clear();
         match sent {
             Ok(true) => {}
             Ok(false) => {
@@ -215,19 +237,16 @@ impl Wire {
         true
     }
 
-    /// Encrypts data and sends as much as the connection accepts. Returns whether that was all. `more`: the kernel may
-    /// wait for further data before it sends.
-    fn put(&self, plain: &[u8], more: bool) -> io::Result<bool> {
+    /// Encrypts data and sends as much as the connection accepts. Returns whether that was all.
+    fn put(&self, plain: &[u8]) -> io::Result<bool> {
         let mut tls = self.tls.lock();
         tls.writer().write_all(plain)?;
-        self.drain(&mut tls, more)
+        self.drain(&mut tls)
     }
 
-    fn drain(&self, tls: &mut rustls::Connection, more: bool) -> io::Result<bool> {
-        let flags = SendFlags::DONTWAIT | SendFlags::NOSIGNAL;
-        let flags = if more { flags | SendFlags::MORE } else { flags };
+    fn drain(&self, tls: &mut rustls::Connection) -> io::Result<bool> {
         while tls.wants_write() {
-            match tls.write_tls(&mut NonBlockingWriter(&self.socket, flags)) {
+            match tls.write_tls(&mut NonBlockingWriter(&self.socket)) {
                 Ok(_) => {}
                 Err(e) if e.kind() == io::ErrorKind::WouldBlock => return Ok(false),
                 Err(e) => return Err(e),
@@ -239,7 +258,7 @@ impl Wire {
     /// Sends all encrypted data, waiting for the connection.
     fn drain_all(&self) -> io::Result<()> {
         loop {
-            if self.drain(&mut self.tls.lock(), false)? {
+            if self.drain(&mut self.tls.lock())? {
                 return Ok(());
             }
             let mut fds = [PollFd::new(&self.socket, PollFlags::OUT)];
@@ -273,11 +292,13 @@ impl Wire {
                 if line.busy {
                     continue;
                 }
+                self.put(&std::mem::take(&mut line.held))?;
                 drop(line);
                 self.tls.lock().send_close_notify();
                 return self.drain_all();
             };
             line.busy = true;
+            buffer.append(&mut line.held);
             drop(line);
             loop {
                 self.write(next, image, &mut buffer)?;
@@ -289,7 +310,7 @@ impl Wire {
                     None => break,
                 }
             }
-            self.put(&buffer, false)?;
+            self.put(&buffer)?;
             buffer.clear();
         }
     }
@@ -314,10 +335,10 @@ impl Wire {
             buffer.extend_from_slice(payload);
             return Ok(());
         }
-        self.put(buffer, false)?;
+        self.put(buffer)?;
         buffer.clear();
         for piece in payload.chunks(PIECE_BYTES) {
-            self.put(piece, false)?;
+            self.put(piece)?;
             self.drain_all()?;
         }
         Ok(())
@@ -345,7 +366,7 @@ impl Wire {
     fn fetch(&self, extent: u64, buffer: &mut Vec<u8>) -> io::Result<Bytes> {
         *self.fetched.lock() = Some((extent, None));
         encode(&Frame::Fetch { extent }, buffer)?;
-        self.put(buffer, false)?;
+        self.put(buffer)?;
         buffer.clear();
         self.drain_all()?;
         let since = Instant::now();
@@ -442,18 +463,19 @@ fn payload_of<'a>(frame: &Frame, payload: &'a [u8]) -> &'a [u8] {
     if frame.payload() == 0 { &[] } else { payload }
 }
 
-/// Whether another frame surely follows soon. A write only counts with its flush, and if both arrive together they wake
-/// the replica only once. Otherwise the kernel waits 200 ms at most.
-fn is_followed(frame: &Frame) -> bool {
-    matches!(frame, Frame::Op { .. })
-}
-
 /// Sends only what the connection accepts without waiting.
-struct NonBlockingWriter<'a>(&'a TcpStream, SendFlags);
+struct NonBlockingWriter<'a>(&'a TcpStream);
+
+const SEND_FLAGS: SendFlags = SendFlags::DONTWAIT.union(SendFlags::NOSIGNAL);
 
 impl Write for NonBlockingWriter<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        Ok(send(self.0, bytes, self.1)?)
+        Ok(send(self.0, bytes, SEND_FLAGS)?)
+    }
+
+    /// Otherwise each record of 16 KiB would be a system call.
+    fn write_vectored(&mut self, pieces: &[IoSlice<'_>]) -> io::Result<usize> {
+        Ok(sendmsg(self.0, pieces, &mut SendAncillaryBuffer::default(), SEND_FLAGS)?)
     }
 
     fn flush(&mut self) -> io::Result<()> {
@@ -577,6 +599,35 @@ mod tests {
         near_life.ended().await.unwrap();
         far_life.ended().await.unwrap();
         assert!(!far.send(op(0, &Bytes::new())), "it has ended");
+    }
+
+    #[tokio::test]
+    async fn a_write_waits_for_the_next_frame_unless_it_is_hurried_or_the_last() {
+        let dir = tempfile::tempdir().unwrap();
+        let image = image(dir.path());
+        let [near, far] = pair().await;
+        let ((near_sender, near_receiver), (far_sender, far_receiver)) = (channel(), channel());
+        let _near_life = start(near, image.clone(), Listener(near_sender)).unwrap();
+        let _far_life = start(far, image, Listener(far_sender)).unwrap();
+        let (near, _far) = (opened(&near_receiver), opened(&far_receiver));
+        let (payload, next) = (Bytes::from_static(b"abc"), || far_receiver.recv().unwrap());
+        // The writer is busy while the end of the handshake is sent.
+        let mut seq = 0;
+        let mut hold_one = || loop {
+            seq += 1;
+            assert!(near.send(op(seq, &payload)));
+            if !near.wire.line.lock().held.is_empty() {
+                return seq;
+            }
+            assert!(seq < 1000 && matches!(next(), Received::Frame(Frame::Op { .. }, _)));
+        };
+        let first = hold_one();
+        near.hurry();
+        assert!(matches!(next(), Received::Frame(Frame::Op { seq, .. }, _) if seq == first));
+        let last = hold_one();
+        drop(near);
+        assert!(matches!(next(), Received::Frame(Frame::Op { seq, .. }, _) if seq == last));
+        assert!(matches!(next(), Received::Closed));
     }
 
     #[tokio::test]

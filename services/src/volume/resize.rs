@@ -6,6 +6,7 @@ use super::io_threads::Disk;
 use super::loop_device::{DeviceError, VolumePaths, loops_of, step, tool};
 use super::primary::Primary;
 use super::role::{Process, Role};
+use super::watched::next_change;
 use crate::error_chain::chain;
 use crate::threads::blocking;
 use crate::volume::device::Fault;
@@ -15,11 +16,8 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-use thermidor_host::slowness;
 use thermidor_model::replication::PrimaryEvent;
 
-/// How often to check whether a volume must grow.
-const LOOK: Duration = Duration::from_millis(100);
 /// Pause before a failed attempt is repeated.
 const AGAIN: Duration = Duration::from_secs(5);
 /// How long enlarging the image may take.
@@ -199,11 +197,10 @@ impl Process {
     /// Grows an attached device to the volume's size, once per attachment and size. Nothing is attached or detached
     /// meanwhile.
     pub(super) async fn grow_when_needed(self: Arc<Self>) {
-        let mut done = None;
+        let (mut done, mut changes) = (None, self.changes.subscribe());
         loop {
-            tokio::time::sleep(slowness::stretched_less(LOOK)).await;
-            if self.growing(done).is_none() {
-                continue;
+            while self.growing(done).is_none() {
+                next_change(&mut changes).await;
             }
             let step = self.steps.lock().await;
             let Some(Growing { epoch, wanted_bytes, disk, grower }) = self.growing(done) else { continue };

@@ -12,6 +12,7 @@ use super::process::VolumeOptions;
 use super::secondary::SecondaryHandle;
 use super::snapshot::mount::MountedSnapshot;
 use super::trim::Trimming;
+use super::watched::{Changes, Watched, next_change};
 use crate::error_chain::chain;
 use crate::lease_page::LeasePage;
 use crate::threads::blocking;
@@ -33,8 +34,6 @@ use tokio::task::AbortHandle;
 const CONNECTED_POLL: Duration = Duration::from_millis(5);
 /// How often a full disk is checked for space.
 const ROOM_LOOK: Duration = Duration::from_secs(1);
-/// How often to check for a device that was cut off.
-const LOOK: Duration = Duration::from_millis(50);
 
 /// The current role.
 #[derive(Default)]
@@ -79,7 +78,8 @@ type CutOffHandle = Box<dyn Fn(&str) + Send + Sync>;
 pub(super) struct Process {
     pub(super) options: VolumeOptions,
     pub(super) places: VolumePaths,
-    pub(super) state: Mutex<RoleState>,
+    pub(super) changes: Changes,
+    pub(super) state: Watched<RoleState>,
     /// Held while the role changes.
     pub(super) steps: tokio::sync::Mutex<()>,
     /// Cuts the attached device off, even while the role is changing.
@@ -90,25 +90,27 @@ pub(super) struct Process {
     /// Their mountpoints; locked only briefly.
     pub(super) mounted: Mutex<BTreeMap<SnapshotName, PathBuf>>,
     /// Why the attached device could not grow to the volume's size.
-    pub(super) not_grown: Mutex<Option<String>>,
+    pub(super) not_grown: Watched<Option<String>>,
     pub(super) trimming: Trimming,
     pub(super) last_check: Mutex<Option<LastCheck>>,
 }
 
 impl Process {
     pub(super) fn new(options: VolumeOptions, places: VolumePaths) -> Self {
+        let changes = Changes::default();
         Self {
             options,
             places,
-            state: Mutex::new(RoleState::default()),
+            state: Watched::new(&changes),
             steps: tokio::sync::Mutex::new(()),
             cut_off_handle: Mutex::new(None),
             quit: Notify::new(),
             snapshots: tokio::sync::Mutex::default(),
             mounted: Mutex::default(),
-            not_grown: Mutex::default(),
+            not_grown: Watched::new(&changes),
             trimming: Trimming::default(),
             last_check: Mutex::default(),
+            changes,
         }
     }
 
@@ -205,7 +207,7 @@ impl Process {
         state.role = if let Some(words) = given_up {
             Role::Idle(format!("the image is marked as failed: {words}"))
         } else {
-            match SecondaryHandle::start(disk.clone(), self.limits()) {
+            match SecondaryHandle::start(disk.clone(), self.limits(), self.changes.clone()) {
                 Ok(secondary) => Role::Secondary(secondary),
                 Err(e) => Role::Idle(format!("can't start the replica's main thread: {e}")),
             }
@@ -287,13 +289,15 @@ impl Process {
 
     /// Reopens an image once its full disk has free space.
     pub(super) async fn reopen_when_space(self: Arc<Self>) {
+        let mut changes = self.changes.subscribe();
         loop {
+            while !self.state.lock().disk.as_ref().is_some_and(|(_, disk)| disk.is_full()) {
+                next_change(&mut changes).await;
+            }
             tokio::time::sleep(ROOM_LOOK).await;
-            if self.state.lock().disk.as_ref().is_some_and(|(_, disk)| disk.is_full()) {
-                let _step = self.steps.lock().await;
-                if let Err(e) = self.reopen_if_space().await {
-                    tracing::error!(error = %e, "can't reopen the image");
-                }
+            let _step = self.steps.lock().await;
+            if let Err(e) = self.reopen_if_space().await {
+                tracing::error!(error = %e, "can't reopen the image");
             }
         }
     }
@@ -348,6 +352,7 @@ impl Process {
             limits: self.limits(),
             pace: self.options.pace,
             runtime: tokio::runtime::Handle::current(),
+            changes: self.changes.clone(),
         };
         let attached = self.become_primary(disk, setting, epoch, service_epoch).await;
         if attached.is_err() {
@@ -463,13 +468,16 @@ impl Process {
 
     /// Removes a device after it was cut off.
     pub(super) async fn remove_cut_off_device(self: Arc<Self>) {
+        let mut changes = self.changes.subscribe();
         loop {
-            tokio::time::sleep(slowness::stretched_less(LOOK)).await;
             let why = match &self.state.lock().role {
                 Role::Primary { primary, .. } => primary.view().fenced,
                 _ => None,
             };
-            let Some(why) = why else { continue };
+            let Some(why) = why else {
+                next_change(&mut changes).await;
+                continue;
+            };
             self.cut(&why);
             let _step = self.steps.lock().await;
             let still = matches!(&self.state.lock().role, Role::Primary { primary, .. } if primary.view().fenced.is_some());

@@ -5,22 +5,21 @@ use super::framing::Outgoing;
 use super::io_threads::{Disk, failed};
 use super::owner_lock::OwnerLock;
 use super::replica_session::Session;
+use super::watched::Changes;
 use crate::error_chain::chain;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::io;
 use std::sync::Arc;
-use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel};
+use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 use thermidor_host::clock::boottime_ns;
-use thermidor_host::slowness;
 use thermidor_model::replication::{
-    Frame, Limits, Secondary, SecondaryEffect, SecondaryEvent, SessionRefusal,
+    Frame, Limits, LocalEvent, Secondary, SecondaryEffect, SecondaryEvent, SessionRefusal,
 };
 
-const TICK: Duration = Duration::from_millis(20);
 /// How long the state machine may take to become idle when its role ends.
 const REST_MAX: Duration = Duration::from_secs(10);
 /// How often that is checked.
@@ -62,8 +61,13 @@ pub struct SecondaryView {
     pub short: Option<String>,
     /// Frames received, of all streams.
     pub frames: u64,
-    /// Counts the updates of this view. The second update after an operation was stored surely includes it.
-    pub shows: u64,
+}
+
+impl SecondaryView {
+    /// Without what each frame changes.
+    fn without_position(&self) -> Self {
+        Self { stream: None, frames: 0, ..self.clone() }
+    }
 }
 
 /// A replica's position in the stream of its primary.
@@ -125,7 +129,7 @@ pub struct SecondaryHandle {
 
 impl SecondaryHandle {
     /// Starts to follow a primary with this image.
-    pub fn start(disk: Arc<Disk>, limits: Limits) -> io::Result<Self> {
+    pub fn start(disk: Arc<Disk>, limits: Limits, changes: Changes) -> io::Result<Self> {
         let (stop, stopped) = sync_channel(1);
         let view = Arc::<Mutex<SecondaryView>>::default();
         let owner_lock = OwnerLock::new(|owner_lock| SecondaryOwner {
@@ -136,13 +140,15 @@ impl SecondaryHandle {
             payloads: HashMap::new(),
             handles: 0,
             view: view.clone(),
+            announced: None,
+            changes,
             stream: None,
             last_logged: None,
             stopping: None,
         });
-        let ticked = owner_lock.clone();
+        let ending = owner_lock.clone();
         let thread =
-            std::thread::Builder::new().name("volume-follow".into()).spawn(move || run(&ticked, &stopped))?;
+            std::thread::Builder::new().name("volume-follow".into()).spawn(move || run(&ending, &stopped))?;
         Ok(Self { owner_lock, stop, thread, view })
     }
 
@@ -154,6 +160,13 @@ impl SecondaryHandle {
         self.view.lock().clone()
     }
 
+    /// Returns a function that waits for the owner, and so gets a view with everything that was stored before. `None`:
+    /// the role has ended.
+    pub fn latest_view(&self) -> impl FnOnce() -> Option<SecondaryView> + use<> {
+        let owner_lock = self.owner_lock.clone();
+        move || owner_lock.deliver((), |owner, ()| owner.view.lock().clone()).ok()
+    }
+
     /// Ends the role once the state machine is idle. Blocks for a few disk writes.
     pub fn stop(self) {
         drop(self.stop);
@@ -163,30 +176,23 @@ impl SecondaryHandle {
     }
 }
 
-/// Ticks for as long as the role lasts.
+/// Sleeps until the role is to end, and ends it. A secondary needs no ticks: it never waits for time to pass.
 fn run(owner_lock: &OwnerLock<SecondaryOwner>, stopped: &Receiver<()>) {
-    loop {
-        let stop = match stopped.recv_timeout(slowness::stretched_less(TICK)) {
-            Err(RecvTimeoutError::Disconnected) => true,
-            Ok(()) | Err(RecvTimeoutError::Timeout) => false,
-        };
-        let ended = owner_lock.end_if(|owner| {
-            if let Some(error) = owner.disk.image().take_send_error() {
-                owner.handle(SecondaryEvent::Local(failed(&error)));
-            }
-            if stop && owner.stopping.is_none() {
-                owner.retire();
-            }
-            owner.handle(SecondaryEvent::Tick);
+    let show = |owner: &mut SecondaryOwner| {
+        owner.update_view();
+        false
+    };
+    owner_lock.end_if(show);
+    while stopped.recv().is_ok() {}
+    let is_over = |owner: &mut SecondaryOwner| {
+        if owner.stopping.is_none() {
+            owner.retire();
             owner.update_view();
-            owner.is_over()
-        });
-        if ended.is_some() {
-            return;
         }
-        if stop {
-            std::thread::sleep(REST_LOOK);
-        }
+        owner.is_over()
+    };
+    while owner_lock.end_if(is_over).is_none() {
+        std::thread::sleep(REST_LOOK);
     }
 }
 
@@ -202,6 +208,9 @@ pub(super) struct SecondaryOwner {
     payloads: HashMap<u64, (u64, Bytes)>,
     handles: u64,
     view: Arc<Mutex<SecondaryView>>,
+    /// The view when a change was last announced.
+    announced: Option<SecondaryView>,
+    changes: Changes,
     stream: Option<StreamPosition>,
     /// Why the last session was refused; logged once, not at every attempt.
     last_logged: Option<SessionRefusal>,
@@ -229,6 +238,10 @@ impl SecondaryOwner {
     }
 
     pub(super) fn handle_input(&mut self, arrived: SecondaryInput) {
+        // Such an error ends its session, so an input follows it.
+        if let Some(error) = self.disk.image().take_send_error() {
+            self.handle(SecondaryEvent::Local(failed(&error)));
+        }
         match arrived {
             SecondaryInput::Accepted { session, writer } if self.stopping.is_none() => {
                 self.sessions.insert(session, writer);
@@ -267,6 +280,10 @@ impl SecondaryOwner {
             self.execute(effect, &mut events);
         }
         while let Some(event) = events.pop_front() {
+            // The status also shows the header on disk, and a full disk.
+            if matches!(event, SecondaryEvent::Local(LocalEvent::HeaderSaved | LocalEvent::Full { .. })) {
+                self.changes.send_replace(());
+            }
             for effect in self.machine.handle(boottime_ns() / 1_000_000, event) {
                 self.execute(effect, &mut events);
             }
@@ -354,7 +371,7 @@ impl SecondaryOwner {
         }
     }
 
-    fn update_view(&self) {
+    fn update_view(&mut self) {
         let header = self.machine.header();
         let mut view = self.view.lock();
         view.epoch = header.epoch;
@@ -366,7 +383,11 @@ impl SecondaryOwner {
         }
         view.stream = self.stream.filter(|_| view.connected).map(|s| s.at(header.epoch, header.durable_seq));
         view.frames = self.handles;
-        view.shows += 1;
+        let shown = Some(view.without_position());
+        if self.announced != shown {
+            self.announced = shown;
+            self.changes.send_replace(());
+        }
     }
 }
 

@@ -20,12 +20,13 @@ use checksums::Checksums;
 use direct_read::DirectFile;
 use header::{BadHeader, DATA_OFFSET, HEADER_VERSION, Header, SLOT_BYTES};
 use parking_lot::Mutex;
-use rustix::fs::{FallocateFlags, fallocate};
+use rustix::fs::{AtFlags, FallocateFlags, Statx, StatxFlags, fallocate, statx};
 use rustix::io::{ReadWriteFlags, pwritev2};
 use std::collections::BTreeSet;
 use std::fs::{File, OpenOptions};
 use std::io::{self, IoSlice};
-use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt};
+use std::os::fd::AsRawFd;
+use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use thermidor_host::clock::boottime_ns;
@@ -267,7 +268,7 @@ impl Image {
 
     /// Allocated space on the disk, bytes.
     pub fn used_bytes(&self) -> io::Result<u64> {
-        Ok(self.file.metadata()?.blocks() * 512)
+        Ok(self.stat()?.stx_blocks * 512)
     }
 
     /// Changes the header durably.
@@ -523,15 +524,31 @@ impl Image {
         Ok(())
     }
 
+    /// Lets the disk begin with what was written so far. An error of the disk is left for the next [`Self::sync`].
+    #[allow(unsafe_code, reason = "rustix does not have this call")]
+    pub fn begin_to_write_out(&self) {
+        // SAFETY: the descriptor is open, and the call touches no memory of this process.
+        if unsafe { libc::sync_file_range(self.file.as_raw_fd(), 0, 0, libc::SYNC_FILE_RANGE_WRITE) } != 0 {
+            tracing::debug!(error = %io::Error::last_os_error(), "can't begin to write the image out");
+        }
+    }
+
+    /// Asks for no times. Once somebody has seen them, Linux 6.13 and later changes the inode with the next write, and
+    /// the flush after it may have to write that too.
+    fn stat(&self) -> io::Result<Statx> {
+        let wanted = StatxFlags::NLINK | StatxFlags::SIZE | StatxFlags::BLOCKS;
+        Ok(statx(&self.file, "", AtFlags::EMPTY_PATH, wanted)?)
+    }
+
     fn is_whole(&self) -> io::Result<()> {
-        let (found, needed) = (self.file.metadata()?, DATA_OFFSET + self.size_bytes());
-        if found.nlink() == 0 {
+        let (found, needed) = (self.stat()?, DATA_OFFSET + self.size_bytes());
+        if found.stx_nlink == 0 {
             return Err(io::Error::other("the image was deleted"));
         }
-        if found.len() < needed {
+        if found.stx_size < needed {
             return Err(io::Error::other(format!(
                 "the image was truncated to {} of {needed} bytes",
-                found.len()
+                found.stx_size
             )));
         }
         Ok(())

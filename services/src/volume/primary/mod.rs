@@ -7,6 +7,7 @@ use super::Propose;
 use super::io_threads::Disk;
 use super::owner_lock::OwnerLock;
 use super::replica_session::Session;
+use super::watched::Changes;
 use crate::lease_page::LeasePage;
 use crate::volume::device::{Device, Done, Fault};
 use crate::volume_locks::VolumeLock;
@@ -102,6 +103,16 @@ pub struct PrimaryView {
     pub beats: u64,
 }
 
+impl PrimaryView {
+    /// Whether all replicas are connected and equal, so that nothing but pings depends on the time.
+    fn is_at_rest(&self) -> bool {
+        let follows = |replica: &Progress| replica.connected && replica.counted && replica.extents_left == 0;
+        !self.in_doubt
+            && self.progress.values().all(follows)
+            && !self.scrub.as_ref().is_some_and(|s| s.running)
+    }
+}
+
 pub struct Primary {
     owner_lock: OwnerLock<PrimaryOwner>,
     /// For callers that must not wait for the owner's lock.
@@ -180,6 +191,7 @@ pub struct PrimarySettings {
     pub pace: Pace,
     /// The runtime that waits for proposals.
     pub runtime: tokio::runtime::Handle,
+    pub changes: Changes,
 }
 
 impl Primary {
@@ -188,7 +200,8 @@ impl Primary {
         let (queue, arrivals) = sync_channel(QUEUE_MAX);
         let state = disk.image().state();
         let now = boottime_ns() / 1_000_000;
-        let PrimarySettings { node, volume, record, right, lock, propose, limits, pace, runtime } = setting;
+        let PrimarySettings { node, volume, record, right, lock, propose, limits, pace, runtime, changes } =
+            setting;
         let started =
             replication::Primary::start(node, &volume, &record, state, right.until_ms(), limits, now);
         let (machine, effects) = match started {
@@ -207,6 +220,7 @@ impl Primary {
             stopping: None,
             fenced: fenced.clone(),
             view: view.clone(),
+            changes,
             propose,
             runtime,
             pace,

@@ -6,6 +6,7 @@ use super::super::image::FailedRead;
 use super::super::io_threads::{Disk, error_text, failed};
 use super::super::owner_lock::OwnerLock;
 use super::super::replica_session::Session;
+use super::super::watched::Changes;
 use super::super::{Propose, Unknown};
 use super::{Fence, HeldLease, PrimaryInput, PrimaryView, deliver, enqueue};
 use crate::volume::device::{Done, Fault};
@@ -19,11 +20,13 @@ use thermidor_host::clock::boottime_ns;
 use thermidor_host::slowness;
 use thermidor_model::replication::scrub::{Pace, ScrubRecord};
 use thermidor_model::replication::{
-    self, DeviceOp, Frame, LocalEffect, PrimaryEffect, PrimaryEvent, ProposalResult,
+    self, DeviceOp, Frame, LocalEffect, PrimaryEffect, PrimaryEvent, Progress, ProposalResult,
 };
 use thermidor_model::{Command, NodeId, Outcome};
 
 const TICK: Duration = Duration::from_millis(20);
+/// The tick while nothing is written and all replicas are equal.
+const TICK_AT_REST: Duration = Duration::from_millis(50);
 /// Longest time before a change is flushed even if no program asks for it, as on an idle volume: a secondary's snapshot
 /// waits for that flush.
 const UNFLUSHED_MAX: Duration = Duration::from_secs(2);
@@ -46,6 +49,7 @@ pub(in crate::volume) struct PrimaryOwner {
     pub(in crate::volume) stopping: Option<Instant>,
     pub(in crate::volume) fenced: Arc<Fence>,
     pub(in crate::volume) view: Arc<Mutex<PrimaryView>>,
+    pub(in crate::volume) changes: Changes,
     pub(in crate::volume) propose: Propose,
     pub(in crate::volume) runtime: tokio::runtime::Handle,
     pub(in crate::volume) pace: Pace,
@@ -75,14 +79,16 @@ pub(in crate::volume) fn run(
     if owner_lock.deliver(record, begin).is_err() {
         return;
     }
-    let mut ticked = Instant::now();
+    let (mut ticked, mut tick, mut requests) = (Instant::now(), TICK, 0);
     loop {
-        let arrived = match arrivals.recv_timeout(slowness::stretched_less(TICK)) {
+        let arrived = match arrivals.recv_timeout(slowness::stretched_less(tick)) {
             Ok(arrived) => Some(arrived),
             Err(RecvTimeoutError::Timeout) => None,
             Err(RecvTimeoutError::Disconnected) => Some(PrimaryInput::Stop),
         };
         let ended = owner_lock.end_if(|owner| {
+            let is_quiet =
+                arrived.is_none() && std::mem::replace(&mut requests, owner.requests) == owner.requests;
             match arrived {
                 Some(arrived) => owner.handle_input(arrived),
                 None => owner.update_lease(),
@@ -94,6 +100,8 @@ pub(in crate::volume) fn run(
                 owner.flush_old_writes();
                 owner.update_view();
             }
+            let at_rest = is_quiet && owner.waiting.is_empty() && owner.view.lock().is_at_rest();
+            tick = if at_rest { TICK_AT_REST } else { TICK };
             owner.is_over()
         });
         if let Some(owner) = ended {
@@ -216,6 +224,7 @@ impl PrimaryOwner {
             self.revoked = true;
             self.fenced.set();
             self.view.lock().fenced.get_or_insert_with(|| why.to_string());
+            self.changes.send_replace(());
             self.handle([PrimaryEvent::Lease { until_ms: 0 }]);
         }
     }
@@ -277,6 +286,10 @@ impl PrimaryOwner {
             LocalEffect::Store { id, .. } => self.payloads.get(id).cloned().unwrap_or_default(),
             _ => Bytes::new(),
         };
+        if matches!(&local, LocalEffect::Mark { mark, .. } if !mark.is_empty()) {
+            // The replicas need the same mark, and can write it meanwhile.
+            self.sessions.values().for_each(Session::hurry);
+        }
         if let LocalEffect::SaveHeader { header, .. } = &local
             && header.failed
             && let Some(why) = &self.view.lock().fenced
@@ -331,17 +344,23 @@ impl PrimaryOwner {
     }
 
     fn update_view(&self) {
-        if self.machine.is_known_current() {
-            self.disk.image().set_known_current();
+        let (image, progress) = (self.disk.image(), self.machine.progress());
+        let (in_sync, scrub) = (self.machine.in_sync(), self.machine.scrub_record());
+        let is_proved = self.machine.is_known_current() && !image.is_known_current();
+        if is_proved {
+            image.set_known_current();
         }
         let mut view = self.view.lock();
-        view.in_doubt = self.machine.in_doubt();
-        view.progress = self.machine.progress();
-        view.in_sync.clone_from(self.machine.in_sync());
-        let scrub = self.machine.scrub_record();
-        if view.scrub.as_ref() != Some(scrub) {
-            view.scrub = Some(scrub.clone());
+        let standing = |(node, p): (&NodeId, &Progress)| (*node, p.connected, p.counted, p.extents_left > 0);
+        let is_same = view.progress.iter().map(standing).eq(progress.iter().map(standing))
+            && view.in_sync == *in_sync
+            && view.scrub.as_ref() == Some(scrub);
+        if is_proved || !is_same {
+            (view.in_sync, view.scrub) = (in_sync.clone(), Some(scrub.clone()));
+            self.changes.send_replace(());
         }
+        view.in_doubt = self.machine.in_doubt();
+        view.progress = progress;
         view.beats += 1;
     }
 }

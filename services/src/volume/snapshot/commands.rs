@@ -9,6 +9,7 @@ use crate::volume::image::Image;
 use crate::volume::primary::Primary;
 use crate::volume::role::{Process, Role};
 use crate::volume::secondary::{SecondaryView, StreamPosition};
+use crate::volume::watched::next_change;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -106,50 +107,42 @@ impl Process {
             kept
         });
         outcome.await?;
+        self.changes.send_replace(());
         let view = snapshot.view();
         tracing::info!(snapshot = %view.name, way = %view.way, held_us = view.held_us, "took a snapshot");
         Ok(view)
     }
 
-    fn secondary_view(&self) -> Result<SecondaryView, Refused> {
-        match &self.state.lock().role {
-            Role::Secondary(secondary) => Ok(secondary.view()),
-            _ => Err(not_now("this radiator became active meanwhile: try again")),
-        }
+    /// A view that includes everything that was stored before this call.
+    async fn secondary_view(&self) -> Result<SecondaryView, Refused> {
+        let changed = || not_now("this radiator became active meanwhile: try again");
+        let latest_view = match &self.state.lock().role {
+            Role::Secondary(secondary) => secondary.latest_view(),
+            _ => return Err(changed()),
+        };
+        let view = tokio::time::timeout(FLUSHED_WITHIN, blocking(latest_view)).await;
+        view.map_err(|_| not_now("the disk does not answer"))?.ok_or_else(changed)
     }
 
     /// Checks that no frames have arrived since: the first frames of a primary may be those of a resync.
     async fn ensure_idle(&self, frames: u64) -> Result<(), Refused> {
-        let first = self.secondary_view()?.shows;
-        loop {
-            let now = self.secondary_view()?;
-            if now.frames != frames {
-                return Err(not_now("another radiator became active meanwhile: try again"));
-            }
-            if now.shows > first {
-                return Ok(());
-            }
-            tokio::time::sleep(POLL).await;
+        if self.secondary_view().await?.frames != frames {
+            return Err(not_now("another radiator became active meanwhile: try again"));
         }
+        Ok(())
     }
 
     /// Waits until everything that was stored at the time of `began` is flushed: only then does the home surely keep
     /// it.
     async fn wait_until_flushed(&self, began: &StreamPosition) -> Result<(), Refused> {
         let since = Instant::now();
-        let mut stored: Option<(u64, u64)> = None;
+        let mut stored = None;
         loop {
-            let now = self.secondary_view()?;
+            let now = self.secondary_view().await?;
             let Some(stream) = now.stream.filter(|s| s.is_of(began) && s.whole && !now.torn) else {
                 return Err(not_now("the connection to the active radiator broke off meanwhile: try again"));
             };
-            match stored {
-                // The next update of the view includes everything that was stored before the first one.
-                None => stored = Some((now.shows, u64::MAX)),
-                Some((shows, u64::MAX)) if now.shows > shows => stored = Some((shows, stream.received)),
-                Some(_) => {}
-            }
-            if stored.is_some_and(|(_, received)| stream.durable >= received) {
+            if stream.durable >= *stored.get_or_insert(stream.received) {
                 return Ok(());
             }
             if since.elapsed() > FLUSHED_WITHIN {
@@ -225,7 +218,11 @@ impl Process {
     /// Gives up snapshots that are too old or need too much space, and unmounts them. This is a task of its own,
     /// because a command about a snapshot may take seconds.
     pub(in crate::volume) async fn look_after_snapshots(self: Arc<Self>) {
+        let mut changes = self.changes.subscribe();
         loop {
+            while self.snapshot_views().is_empty() && self.mounted.lock().is_empty() {
+                next_change(&mut changes).await;
+            }
             tokio::time::sleep(LOOK).await;
             let Ok(image) = self.image() else { continue };
             blocking(move || image.snapshots().drop_if_old_or_large()).await;
