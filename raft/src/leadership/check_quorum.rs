@@ -2,6 +2,8 @@
 //! CheckQuorum). Without this, if its messages arrive but the answers are lost, the others would follow it for ever.
 //! openraft has such a mechanism (`quorum_loss_probe_interval`), but it starts too early: a leader that was frozen for
 //! 400 ms would stop sending before it could receive an answer again.
+//!
+//! A leader whose daemon hangs stops sending too: it would plan no failover and accept no connection.
 
 use crate::type_config::Raft;
 use crate::type_config::elapsed;
@@ -11,6 +13,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 use thermidor_model::timing::Timing;
+use tokio::runtime::Handle;
+use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
@@ -34,6 +38,8 @@ struct CheckQuorumTiming {
     patience: Duration,
     /// After that it is silent for this long, sends for this long, and so on. Long enough for an election.
     period: Duration,
+    /// A daemon that has not run a new task for this long hangs.
+    turn_max: Duration,
 }
 
 impl CheckQuorumTiming {
@@ -41,6 +47,7 @@ impl CheckQuorumTiming {
         Self {
             patience: Duration::from_millis(timing.election_max_ms * 2),
             period: Duration::from_millis(timing.election_max_ms * 2 + timing.election_min_ms),
+            turn_max: Duration::from_millis(timing.election_max_ms * 3),
         }
     }
 
@@ -56,15 +63,31 @@ impl CheckQuorumTiming {
     }
 }
 
+/// Tries the daemon's runtime with empty tasks, one at a time.
+struct DaemonProbe {
+    runtime: Handle,
+    last: Option<(JoinHandle<()>, Instant)>,
+}
+
+impl DaemonProbe {
+    /// How long the last task has waited for its turn. If it has had it, the next one is spawned.
+    fn waited(&mut self) -> Duration {
+        self.last.take_if(|(task, _)| task.is_finished());
+        let (_, since) = self.last.get_or_insert_with(|| (self.runtime.spawn(async {}), Instant::now()));
+        since.elapsed()
+    }
+}
+
 /// Starts the check; it runs until the member stops.
-pub(crate) fn start(raft: Raft, timing: &Timing, stop: CancellationToken) -> Silenced {
+pub(crate) fn start(raft: Raft, timing: &Timing, daemon: Handle, stop: CancellationToken) -> Silenced {
     let muted = Silenced::default();
-    let watching = watch(raft, CheckQuorumTiming::of(timing), muted.clone());
+    let probe = DaemonProbe { runtime: daemon, last: None };
+    let watching = watch(raft, CheckQuorumTiming::of(timing), probe, muted.clone());
     tokio::spawn(stop.run_until_cancelled_owned(watching));
     muted
 }
 
-async fn watch(raft: Raft, rhythm: CheckQuorumTiming, muted: Silenced) {
+async fn watch(raft: Raft, rhythm: CheckQuorumTiming, mut probe: DaemonProbe, muted: Silenced) {
     let metrics = raft.metrics();
     let mut server = raft.server_metrics();
     // The term in which this member leads, and since when.
@@ -88,28 +111,31 @@ async fn watch(raft: Raft, rhythm: CheckQuorumTiming, muted: Silenced) {
         };
         let Some(unanswered) = unanswered else {
             leading_since = None;
-            set(&muted, false);
+            set(&muted, None);
             if server.changed().await.is_err() {
                 return;
             }
             continue;
         };
         let (silent, left) = rhythm.at(unanswered);
-        set(&muted, silent);
+        let hangs = probe.waited() > rhythm.turn_max;
+        let why = match hangs {
+            true => Some("the voters have a leader whose daemon hangs"),
+            false => silent.then_some("no majority of the voters answers this leader"),
+        };
+        set(&muted, why);
         // During the silence a late answer may arrive, or another leader may be elected.
-        let look = if silent { left.min(SILENT_LOOK) } else { left };
+        let look = if why.is_some() { left.min(SILENT_LOOK) } else { left };
         sleep(look).await;
     }
 }
 
-fn set(muted: &Silenced, silent: bool) {
-    if muted.0.swap(silent, Relaxed) != silent {
-        let said = if silent {
-            "no majority of the voters answers this leader: it stops sending, so that they can elect another"
-        } else {
-            "this leader sends again"
-        };
-        tracing::info!("{said}");
+/// Silences the leader for a reason, or lets it send.
+fn set(muted: &Silenced, why: Option<&str>) {
+    match (muted.0.swap(why.is_some(), Relaxed), why) {
+        (false, Some(why)) => tracing::info!("{why}: it stops sending, so that they can elect another"),
+        (true, None) => tracing::info!("this leader sends again"),
+        _ => {}
     }
 }
 

@@ -111,7 +111,7 @@ impl Node {
         };
         let handed = Arc::new(AtomicU64::new(0));
         let taken = Arc::new(LastAppend::since(started_ns));
-        let muted = check_quorum::start(raft.clone(), &timing, stop.clone());
+        let muted = check_quorum::start(raft.clone(), &timing, thread.aside.clone(), stop.clone());
         let ticking = ticks::follow(raft.clone(), timing, taken.clone(), muted.clone());
         let node = Self(Arc::new(Inner {
             votes_from: Instant::now() + Duration::from_millis(timing.election_max_ms),

@@ -61,23 +61,37 @@ async fn concurrent_read_index_calls_succeed_only_on_the_leader() {
     shut_all(machines).await;
 }
 
+/// Whether a quorum round succeeds while the caller's runtime is blocked.
+fn proves_while_blocked(node: &Node, until: Instant) -> bool {
+    let mut round = Box::pin(tokio::task::unconstrained(node.read_index()));
+    loop {
+        if let Some(proven) = round.as_mut().now_or_never() {
+            return proven.is_ok();
+        }
+        assert!(Instant::now() < until, "a quorum round needs the runtime that this test blocks");
+        std::thread::sleep(Duration::from_millis(1));
+    }
+}
+
 #[tokio::test]
-async fn consensus_goes_on_while_the_daemons_runtime_is_blocked() {
+async fn consensus_goes_on_while_the_daemons_runtime_is_blocked_but_a_daemon_that_hangs_stops_leading() {
     let machines = three(None).await;
     let nodes: Vec<&Node> = machines.iter().map(|m| &m.node).collect();
     let until = deadline();
-    loop {
-        let mut round = Box::pin(tokio::task::unconstrained(leader(&nodes).await.read_index()));
-        let proven = loop {
-            if let Some(proven) = round.as_mut().now_or_never() {
-                break proven;
-            }
-            assert!(Instant::now() < until, "a quorum round needs the runtime that this test blocks");
-            std::thread::sleep(Duration::from_millis(1));
-        };
-        if proven.is_ok() {
-            break;
+    let leading = loop {
+        let leading = leader(&nodes).await;
+        if proves_while_blocked(leading, until) {
+            break leading;
         }
+        tokio::task::yield_now().await;
+    };
+    while proves_while_blocked(leading, until) {
+        assert!(Instant::now() < until, "it leads on without a planner");
+        std::thread::sleep(Duration::from_millis(50));
+    }
+    while leader(&nodes).await.read_index().await.is_err() {
+        assert!(Instant::now() < until, "nobody leads after the daemons have come back");
+        tokio::time::sleep(Duration::from_millis(50)).await;
     }
     shut_all(machines).await;
 }
