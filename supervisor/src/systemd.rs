@@ -67,7 +67,8 @@ pub async fn in_own_unit(name: &str, description: &str, properties: &[&str]) -> 
     words.chain(options).chain(["--".into()]).map(OsString::from).collect()
 }
 
-/// Says that the daemon is ready; then that it lives and what it does, for as long as its tasks get their turn.
+/// Says that the daemon is ready; then that it lives and what it does, for as long as its tasks and those of
+/// consensus get their turn.
 pub(crate) async fn run(node: Node) {
     let (mut state, mut leadership) = (node.state(), node.leadership());
     let every = watchdog_interval();
@@ -84,6 +85,7 @@ pub(crate) async fn run(node: Node) {
             told = does;
         }
         if tokio::time::Instant::now() >= alive_at {
+            node.consensus_turn().await;
             notify("WATCHDOG=1");
             alive_at = tokio::time::Instant::now() + every;
         }

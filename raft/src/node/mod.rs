@@ -288,6 +288,11 @@ impl Node {
         self.0.log.commits()
     }
 
+    /// Returns when the thread of consensus has run a task, or has ended: never while it hangs.
+    pub async fn consensus_turn(&self) {
+        self.0.thread.turn().await;
+    }
+
     /// Stops this member at once, like a crash: leadership is not transferred. Returns when the data folder can be
     /// opened again.
     pub async fn shutdown(&self) {

@@ -4,13 +4,15 @@
 use super::start_error::StartError;
 use std::io;
 use tokio::runtime::{Builder, Handle};
-use tokio::sync::oneshot;
+use tokio::sync::{mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
 
 #[derive(Clone)]
 pub(crate) struct ConsensusThread {
     /// The runtime that started the member, for work that may block or compute for long.
     pub(crate) aside: Handle,
+    /// The thread answers by dropping what it is sent.
+    turns: mpsc::Sender<oneshot::Sender<()>>,
     stop: CancellationToken,
     ended: CancellationToken,
 }
@@ -27,8 +29,10 @@ impl ConsensusThread {
         T: Send + 'static,
         F: Future<Output = Result<T, StartError>> + 'static,
     {
+        let (turns, mut asked) = mpsc::channel(1);
         let this = Self {
             aside: Handle::current(),
+            turns,
             stop: CancellationToken::new(),
             ended: CancellationToken::new(),
         };
@@ -41,6 +45,7 @@ impl ConsensusThread {
                 Err(e) => drop(answer.send(Err(not_started(e)))),
                 Ok(runtime) => runtime.block_on(async move {
                     let stop = there.stop.clone();
+                    tokio::spawn(async move { while asked.recv().await.is_some() {} });
                     drop(answer.send(first(there).await));
                     stop.cancelled().await;
                 }),
@@ -57,6 +62,14 @@ impl ConsensusThread {
             this.end().await;
         }
         started
+    }
+
+    /// Returns when the thread has run a task, or has ended.
+    pub(crate) async fn turn(&self) {
+        let (asking, answered) = oneshot::channel();
+        if self.turns.send(asking).await.is_ok() {
+            drop(answered.await);
+        }
     }
 
     /// Drops the thread's tasks, and waits for the files that they were writing. Not for one of these tasks.
@@ -93,6 +106,26 @@ mod tests {
         let (thread, mut dropped) = with_a_task(false).await;
         assert!(thread.is_none());
         assert_eq!(dropped.try_recv(), Err(oneshot::error::TryRecvError::Closed));
+    }
+
+    #[tokio::test]
+    async fn a_thread_has_no_turn_while_it_is_blocked() {
+        let (release, released) = std::sync::mpsc::channel::<()>();
+        let (block, blocks) = oneshot::channel::<()>();
+        let started = ConsensusThread::start(move |thread| async move {
+            tokio::spawn(async move {
+                block.send(()).unwrap();
+                released.recv().unwrap();
+            });
+            Ok(thread)
+        });
+        let thread = started.await.unwrap();
+        blocks.await.unwrap();
+        assert!(tokio::time::timeout(std::time::Duration::from_millis(50), thread.turn()).await.is_err());
+        release.send(()).unwrap();
+        thread.turn().await;
+        thread.end().await;
+        thread.turn().await;
     }
 
     #[test]
