@@ -10,6 +10,7 @@ use rustix::io::Errno;
 use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
+use std::thread::JoinHandle;
 use thermidor_host::durable_file;
 
 /// The file during the conversion. It is the log from the moment at which redb's is retired.
@@ -26,6 +27,8 @@ pub(super) struct LogFolder {
     reserve: Reserve,
     /// Why nothing more is written: after a failed write or flush it is unknown what the disk has.
     failure: Option<String>,
+    /// The thread that compacts redb's file after the conversion.
+    compacting: Option<JoinHandle<()>>,
     /// Last, so that it is released after the files are closed.
     _lock: Lock,
 }
@@ -58,7 +61,14 @@ impl LogFolder {
         let lock = Lock::take(dir)?;
         let (form, contents) = open_form(dir, reserve)?;
         Ok((
-            Self { form, dir: dir.to_owned(), reserve: reserve.clone(), failure: None, _lock: lock },
+            Self {
+                form,
+                dir: dir.to_owned(),
+                reserve: reserve.clone(),
+                failure: None,
+                compacting: None,
+                _lock: lock,
+            },
             contents,
         ))
     }
@@ -88,15 +98,25 @@ impl LogFolder {
         let (dir, reserve) = (self.dir.clone(), self.reserve.clone());
         let records = Records::create(&dir.join(CONVERTED), old.read()?, &reserve)?;
         durable_file::sync_dir(&dir)?;
+        let mut retired = None;
         self.unless_failed(|form| {
             if let Form::Redb(old) = form {
                 old.retire()?;
             }
             std::fs::rename(dir.join(CONVERTED), dir.join(log_file::NAME))?;
             durable_file::sync_dir(&dir)?;
-            *form = Form::File(Box::new(LogFile::new(&dir, records, reserve)));
+            let file = Form::File(Box::new(LogFile::new(&dir, records, reserve)));
+            retired = Some(std::mem::replace(form, file));
             Ok(())
-        })
+        })?;
+        // All members convert at the same time, and answers to heartbeats wait for entries that wait for the writer.
+        if let Some(Form::Redb(old)) = retired {
+            match std::thread::Builder::new().name("raft-compact".into()).spawn(move || old.compact()) {
+                Ok(thread) => self.compacting = Some(thread),
+                Err(e) => tracing::warn!(error = %e, "can't release the space of the log in redb"),
+            }
+        }
+        Ok(())
     }
 
     fn check(&self) -> io::Result<()> {
@@ -111,6 +131,17 @@ impl LogFolder {
             self.failure = Some(e.to_string());
         }
         result
+    }
+}
+
+impl Drop for LogFolder {
+    /// Waits for the thread, which has redb's file locked.
+    fn drop(&mut self) {
+        if let Some(thread) = self.compacting.take()
+            && thread.join().is_err()
+        {
+            tracing::error!("the thread that compacts the log in redb had panicked");
+        }
     }
 }
 
@@ -176,6 +207,21 @@ mod tests {
         assert!(refusal.to_string().ends_with("install the newer thermidor"), "{refusal}");
         std::fs::remove_file(dir.path().join(log_file::NAME)).unwrap();
         assert_eq!(open(dir.path()).err().unwrap().kind(), io::ErrorKind::NotFound);
+    }
+
+    #[test]
+    fn another_thread_releases_the_space_in_redb_before_the_log_is_closed() {
+        let dir = tempfile::tempdir().unwrap();
+        let redb_bytes = || std::fs::metadata(dir.path().join("log.redb")).unwrap().len();
+        let mut log = in_redb(dir.path());
+        log.write((3..70).map(|index| entry(index, 60_000)).collect()).unwrap();
+        let before = redb_bytes();
+        log.convert().unwrap();
+        assert!(log.compacting.is_some());
+        log.write(vec![entry(70, 10)]).unwrap();
+        drop(log);
+        assert!(redb_bytes() < before / 2, "{} of {before} bytes", redb_bytes());
+        assert_eq!(open(dir.path()).unwrap().1.entries.len(), 70);
     }
 
     #[test]

@@ -83,11 +83,14 @@ impl RedbLog {
     }
 
     /// Removes all entries, and makes the file one that no version takes for a log.
-    pub(super) fn retire(&mut self) -> io::Result<()> {
-        self.write(&[Change::Truncate { from: 0 }, Change::Vote(RETIRED.to_vec())])?;
+    pub(super) fn retire(&self) -> io::Result<()> {
+        self.write(&[Change::Truncate { from: 0 }, Change::Vote(RETIRED.to_vec())])
+    }
+
+    /// Releases the space of removed entries and closes the file, which takes many flushes.
+    pub(super) fn compact(mut self) {
         if let Err(e) = self.0.compact() {
             tracing::warn!(error = %e, "can't release the space of {NAME}");
         }
-        Ok(())
     }
 }

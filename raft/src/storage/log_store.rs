@@ -126,7 +126,7 @@ impl LogStore {
         self.commits.load(Ordering::Relaxed)
     }
 
-    /// Stops the writer and unlocks the log. Blocks for one batch at most.
+    /// Stops the writer and unlocks the log. Blocks for one batch, and for a thread that releases space.
     pub fn close(&self) {
         if self.jobs.send(Job::Close).is_ok()
             && let Some(thread) = self.writer.lock().take()
