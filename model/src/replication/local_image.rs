@@ -262,7 +262,8 @@ impl LocalImage {
 
     /// Whether marks could go that the next epoch would otherwise compare.
     pub fn has_needless_marks(&self) -> bool {
-        self.needless_marks().next().is_some()
+        // Marks from `begin_epoch` have the number 0. They go anyway, unless the image was abandoned.
+        self.clean > 0 && self.needless_marks().next().is_some()
     }
 
     fn needless_marks(&self) -> impl Iterator<Item = u64> + '_ {

@@ -110,3 +110,14 @@ fn a_replica_that_becomes_primary_keeps_only_what_may_not_be_durable_on_all_memb
     assert!(follower.replica.follower.is_idle());
     assert_eq!(follower.marked(), [9]);
 }
+
+#[test]
+fn a_replica_whose_disk_was_full_at_a_new_epoch_writes_nothing_when_it_retires() {
+    let mut follower = Follower::new(16, 0);
+    follower.write_and_flush(0..10);
+    let effects = local(&follower.replica.hello(2, EPOCH + 1));
+    assert!(matches!(&effects[..], [LocalEffect::SaveHeader { .. }]), "{effects:?}");
+    follower.replica.disk(LocalEvent::Full { error: "no space".into() });
+    assert_eq!(follower.replica.follower.retire(), []);
+    assert!(follower.replica.follower.is_idle());
+}
