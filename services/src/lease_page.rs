@@ -7,7 +7,7 @@
 //! one on without gaps, and a lease stays in its slot until it has ended.
 
 use parking_lot::Mutex;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{File, OpenOptions};
 use std::io;
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
@@ -78,7 +78,9 @@ impl LeasePage {
             page.file.set_len(FIRST_BYTES)?;
             slots.truncate(FIRST_SLOTS);
         }
-        Ok((page, slots.into_iter().flatten().collect()))
+        // If it has filled them again, a name may be there twice. Its first slot is the one in use.
+        let mut names = BTreeSet::new();
+        Ok((page, slots.into_iter().flatten().filter(|(name, _)| names.insert(name.clone())).collect()))
     }
 
     /// Opens the page for reading.
@@ -98,7 +100,11 @@ impl LeasePage {
 
     /// The lease of that name at `now_ns`; `None`: none, or it has ended.
     pub fn held(&self, name: &str, now_ns: u64) -> Option<PageLease> {
-        let found = self.in_known_slot(name).map(|(_, held)| held).or_else(|| self.search(name));
+        // A guard of an earlier version leaves the later slots as they are, and writes the name into an earlier one.
+        let known = self
+            .in_known_slot(name)
+            .filter(|(slot, held)| *slot < FIRST_SLOTS || held.until_ns > boottime_ns());
+        let found = known.map(|(_, held)| held).or_else(|| self.search(name));
         found.filter(|held| held.until_ns > now_ns)
     }
 
@@ -323,6 +329,22 @@ mod tests {
         earlier.write(0, "mail", LASTING).unwrap();
         assert_eq!(LeasePage::resume(&path).unwrap().1, [("mail".to_string(), LASTING)]);
         assert!(!earlier.holds("service-99", 1));
+    }
+
+    #[test]
+    fn a_slot_that_a_guard_of_an_earlier_version_left_hides_no_later_lease() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("leases");
+        let earlier = page_of_a_hundred(&path);
+        let reader = LeasePage::open(&path).unwrap();
+        assert!(reader.holds("service-99", 1));
+        earlier.set("service-99", PageLease { epoch: 1, until_ns: 5 }).unwrap();
+        let later = PageLease { epoch: 2, ..LASTING };
+        earlier.write(0, "service-99", later).unwrap();
+        assert!(reader.holds("service-99", 2));
+        let (_, mut left) = LeasePage::resume(&path).unwrap();
+        left.retain(|(name, _)| name == "service-99");
+        assert_eq!(left, [("service-99".to_string(), later)]);
     }
 
     #[test]
