@@ -51,7 +51,8 @@ pub fn link(root: &Path, node: NodeId) -> PeerTls {
                 let file = refusal(&root, node, from.unwrap());
                 Box::pin(async move {
                     while !file.exists() {
-                        tokio::time::sleep(Duration::from_millis(10)).await;
+                        // Seldom, because a test counts how often an idle process wakes.
+                        tokio::time::sleep(Duration::from_millis(500)).await;
                     }
                 })
             })
