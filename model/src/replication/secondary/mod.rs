@@ -34,7 +34,6 @@ pub enum SecondaryEvent {
         /// Size of the device, bytes.
         size_bytes: u64,
     },
-    Tick,
 }
 
 /// What the shell has to do, in this order.
@@ -183,7 +182,6 @@ impl Secondary {
             SecondaryEvent::Local(event) => self.answered(&event),
             SecondaryEvent::Hashed { session, hashes } => self.send(session, Frame::Hashes { hashes }),
             SecondaryEvent::Room { size_bytes } => self.room_bytes = size_bytes,
-            SecondaryEvent::Tick => {}
         }
         self.advance();
         std::mem::take(&mut self.out)
