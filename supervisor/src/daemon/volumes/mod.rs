@@ -183,7 +183,8 @@ impl Volumes {
             match self.control(volume).changed(&seen).await {
                 Ok(status) => {
                     self.note(volume, Some(status.clone()));
-                    if !status.equals_except_progress(&seen) {
+                    // An outdated process restarts once no backup reads it, and the volume's record does not show that.
+                    if !status.equals_except_progress(&seen) || is_read(&status) != is_read(&seen) {
                         return;
                     }
                     seen = status;
@@ -487,9 +488,12 @@ impl Volumes {
 /// Whether a process runs a program that an upgrade has replaced. One with a mounted snapshot does not count yet: a
 /// backup may be reading it.
 fn is_outdated(status: &Status) -> bool {
-    status.snapshots.iter().all(|snapshot| snapshot.mounted.is_none())
-        && runs_replaced_program(&status.pid.to_string())
-        && !runs_replaced_program("self")
+    !is_read(status) && runs_replaced_program(&status.pid.to_string()) && !runs_replaced_program("self")
+}
+
+/// Whether one of its snapshots is mounted.
+fn is_read(status: &Status) -> bool {
+    status.snapshots.iter().any(|snapshot| snapshot.mounted.is_some())
 }
 
 fn device_of(status: &Status) -> Device {
@@ -512,68 +516,4 @@ fn configuration(state: &State, node: NodeId, volume: &VolumeName) -> Option<Con
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use thermidor_model::testing::{box_volume, serving_home};
-
-    #[test]
-    fn an_image_may_be_made_only_where_no_acknowledged_write_can_have_been() {
-        let mut state = serving_home(3, 1);
-        assert!(!configuration(&state, 2, &box_volume()).unwrap().create, "in sync: it must be there");
-        let volume = state.volumes.get_mut(&box_volume()).unwrap();
-        volume.in_sync.remove(&2);
-        assert!(configuration(&state, 2, &box_volume()).unwrap().create);
-        assert_eq!(configuration(&state, 2, &box_volume()).unwrap().members.len(), 3);
-    }
-
-    #[tokio::test]
-    async fn a_process_that_does_not_answer_is_left_as_it_was_and_one_that_is_gone_is_not() {
-        let dir = tempfile::tempdir().unwrap();
-        let paths = Paths { data: dir.path().into(), run: dir.path().into() };
-        let path = thermidor_services::volume::control::socket(&paths.run, &box_volume());
-        let deaf = tokio::net::UnixListener::bind(&path).unwrap();
-        let (_keep, state) = watch::channel(Arc::new(serving_home(3, 1)));
-        let volumes = Volumes::new(1, paths, SharedObserved::default(), state);
-        let device = || volumes.shared.lock().devices.get(&box_volume()).copied();
-        volumes.shared.lock().devices.insert(box_volume(), Device::Attached(4));
-        assert!(matches!(volumes.check(&box_volume()).await, ProcessAnswer::Silent));
-        assert_eq!(device(), Some(Device::Attached(4)), "what it serves is not ended for its silence");
-        drop(deaf);
-        assert!(matches!(volumes.check(&box_volume()).await, ProcessAnswer::Gone));
-        assert_eq!(device(), Some(Device::Absent));
-    }
-
-    #[test]
-    fn a_device_that_was_cut_is_broken_even_while_it_is_mounted() {
-        let mut status = Status {
-            pid: 1,
-            state: ReplicaState::Active,
-            epoch: 4,
-            mounted: Some("/mnt".into()),
-            behind_bytes: 0,
-            used_bytes: 0,
-            size_bytes: 0,
-            replicas: BTreeMap::new(),
-            set_version: 1,
-            fenced: None,
-            snapshots: vec![],
-            short: None,
-            blocked_port: None,
-            in_sync: BTreeSet::new(),
-            scrub: None,
-            unproved: false,
-            torn: false,
-            disk_full: false,
-        };
-        assert_eq!(device_of(&status), Device::Attached(4));
-        let seen = status.clone();
-        status.behind_bytes = 7;
-        assert!(status.equals_except_progress(&seen), "how far it has got is no change");
-        status.fenced = Some("the lease ended".into());
-        assert_eq!(device_of(&status), Device::Broken(4));
-        assert!(!status.equals_except_progress(&seen));
-        status.mounted = None;
-        status.state = ReplicaState::Waiting;
-        assert_eq!(device_of(&status), Device::Detached(4));
-    }
-}
+mod tests;
