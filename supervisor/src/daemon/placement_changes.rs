@@ -1,38 +1,44 @@
-//! Tells changes of what runs where from the other changes of the home's state: secrets, accounts, events and records of
-//! backups give most loops nothing to do.
+//! Tells changes that may bear on what runs where from those that come in bursts and give most loops nothing to do:
+//! secrets, accounts, build contexts and records of backups.
 
 use std::sync::Arc;
 use thermidor_model::State;
 use tokio::sync::watch;
 
-/// Waits until what is to run, or where, differs from `seen`. `false`: the daemon is ending.
+/// Waits until what is to run, or where, may differ from `seen`. `false`: the daemon is ending.
 pub(super) async fn placement_changed(state: &mut watch::Receiver<Arc<State>>, seen: &State) -> bool {
-    state.wait_for(|now| !is_placed_alike(now, seen)).await.is_ok()
+    state.wait_for(|now| !std::ptr::eq(Arc::as_ptr(now), seen) && !is_placed_alike(now, seen)).await.is_ok()
 }
 
+/// Every field is named, so that a new one does not compile until it is compared or left out.
 fn is_placed_alike(a: &State, b: &State) -> bool {
-    a.services == b.services
-        && a.volumes == b.volumes
-        && a.address == b.address
-        && a.members == b.members
-        && a.restores == b.restores
-        && a.overrides == b.overrides
-        && a.spare_images == b.spare_images
-        && (a.feature_level, a.generation, a.timing) == (b.feature_level, b.generation, b.timing)
-        && a.outlived == b.outlived
-        && a.declared == b.declared
+    macro_rules! alike {
+        (compared: $($field:ident),+; left_out: $($other:ident),+) => {{
+            let State { $($field,)+ $($other: _,)+ } = a;
+            $(*$field == b.$field)&&+
+        }};
+    }
+    // `next_event` stands for `events`. What a container gets of the others reaches `reconcile` through the listing of
+    // the containers, which follows every change.
+    alike! {
+        compared: next_event, services, volumes, address, members, restores, overrides, declared, version,
+            feature_level, home, generation, generation_ms, outlived, timing, authority_pem, keys, next_node, tokens,
+            retired_epochs, retired_versions, removed_images, spare_images, former_replicas, restores_begun,
+            unrestored, friends, parted, pairing, kit, kit_change, backup_folders;
+        left_out: events, notified, once, secrets, mail_accounts, contexts, backups
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use futures::FutureExt;
-    use thermidor_model::state::Weight;
-    use thermidor_model::testing::{box_volume, mail, serving_home};
-    use thermidor_model::{Command, Proposal};
+    use thermidor_model::Command;
+    use thermidor_model::state::{Sealed, Weight};
+    use thermidor_model::testing::{box_volume, done, mail, serving_home};
 
     #[test]
-    fn an_event_ends_no_wait_but_a_change_of_what_runs_where_does() {
+    fn a_secret_ends_no_wait_but_what_the_planner_reads_does() {
         let seen = serving_home(3, 1);
         let ends_wait = |change: fn(&mut State)| {
             let mut now = seen.clone();
@@ -42,13 +48,26 @@ mod tests {
             placement_changed(&mut state, &seen).now_or_never() == Some(true)
         };
         assert!(!ends_wait(|state| {
-            let command = Command::Tell { weight: Weight::Mail, key: "key".into(), text: "said".into() };
-            state.apply(&Proposal { at_ms: 1, command });
+            let sealed = Some(Sealed { nonce: [0; 12], bytes: vec![1], key: state.keys.sealed_under });
+            done(state, Command::SetSecret { name: "token".into(), sealed });
         }));
+        assert!(ends_wait(|state| {
+            done(state, Command::Tell { weight: Weight::Mail, key: "key".into(), text: "said".into() });
+        }));
+        assert!(ends_wait(|state| state.authority_pem.push('x')));
         assert!(ends_wait(|state| state.services.get_mut(&mail()).unwrap().wish = Some(2)));
         assert!(ends_wait(|state| state.volumes.get_mut(&box_volume()).unwrap().epoch += 1));
         assert!(ends_wait(|state| state.address.epoch += 1));
         assert!(ends_wait(|state| state.members.clear()));
         assert!(ends_wait(|state| state.declared = None));
+    }
+
+    #[test]
+    fn the_state_that_was_seen_is_not_compared_with_itself() {
+        let mut unequal_to_itself = serving_home(3, 1);
+        unequal_to_itself.overrides.targets_c.insert("salon".parse().unwrap(), f64::NAN);
+        let seen = Arc::new(unequal_to_itself);
+        let (_sender, mut state) = watch::channel(seen.clone());
+        assert_eq!(placement_changed(&mut state, &seen).now_or_never(), None);
     }
 }

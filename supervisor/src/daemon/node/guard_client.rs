@@ -21,11 +21,11 @@ use tracing::warn;
 /// How often the daemon asks for the status when nothing has happened.
 const STATUS_EVERY: Duration = Duration::from_millis(500);
 
-/// How many signs of life it sends within the time for which the guard does without one.
-const HELLOS: u64 = 30;
-
 /// The same while the floating address is drained: new clients wait for its move.
 const DRAIN_EVERY: Duration = Duration::from_millis(25);
+
+/// How many signs of life the daemon sends within the time for which the guard does without one.
+const HELLOS: u64 = 30;
 
 /// How soon a guard that did not answer is asked again.
 const AGAIN: Duration = Duration::from_millis(100);
