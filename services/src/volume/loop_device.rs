@@ -2,6 +2,8 @@
 //! leaves nothing behind.
 
 use crate::mountinfo;
+use rustix::fs::{FlockOperation, flock};
+use rustix::io::Errno;
 use rustix::mount::{MountFlags, mount};
 use std::ffi::OsStr;
 use std::fs::File;
@@ -18,6 +20,11 @@ pub(super) const RELEASE_MAX: Duration = Duration::from_secs(5);
 /// The same when a device is removed by force: if it is held, it disappears with its last user.
 const RELEASE_BY_FORCE_MAX: Duration = Duration::from_millis(300);
 const POLL: Duration = Duration::from_millis(5);
+/// Locked while a free loop device is taken.
+const LOOP_CONTROL: &str = "/dev/loop-control";
+/// How long to wait for that lock, and how often to try it: whoever has it may hang on a failed volume.
+const TURN_MAX: Duration = Duration::from_millis(500);
+const TURN_EVERY: Duration = Duration::from_millis(1);
 const MIB: u64 = 1 << 20;
 /// After an error ext4 stops writing.
 const MOUNT_DATA: &std::ffi::CStr = c"errors=remount-ro,data_err=abort";
@@ -184,6 +191,9 @@ impl VolumePaths {
         let exported = self.exported();
         let arguments =
             [OsStr::new("--find"), OsStr::new("--show"), OsStr::new("--direct-io=on"), exported.as_os_str()];
+        // Two that run at once find the same free device, and the one that loses it sleeps for 200 ms.
+        let _turn = take_turn(Path::new(LOOP_CONTROL), TURN_MAX)
+            .inspect_err(|e| tracing::debug!(error = %e, "taking a loop device out of turn"));
         tool("losetup", arguments).map(PathBuf::from)
     }
 
@@ -257,6 +267,18 @@ impl VolumePaths {
                 return Err(DeviceError::Held(device.clone()));
             }
             std::thread::sleep(POLL);
+        }
+    }
+}
+
+/// Locks a file until the result is dropped.
+fn take_turn(path: &Path, within: Duration) -> io::Result<File> {
+    let (file, deadline) = (File::open(path)?, Instant::now() + within);
+    loop {
+        match flock(&file, FlockOperation::NonBlockingLockExclusive) {
+            Ok(()) => return Ok(file),
+            Err(Errno::WOULDBLOCK) if Instant::now() < deadline => std::thread::sleep(TURN_EVERY),
+            Err(e) => return Err(e.into()),
         }
     }
 }
@@ -370,7 +392,7 @@ pub fn abort(point: &Path, minor: u32) -> io::Result<()> {
         Some(path) => std::fs::write(path, "1"),
         // A forced unmount aborts it too, even if it fails because the mount is busy.
         None => match rustix::mount::unmount(point, rustix::mount::UnmountFlags::FORCE) {
-            Ok(()) | Err(rustix::io::Errno::BUSY | rustix::io::Errno::INVAL) => Ok(()),
+            Ok(()) | Err(Errno::BUSY | Errno::INVAL) => Ok(()),
             Err(e) => Err(e.into()),
         },
     }
@@ -388,6 +410,19 @@ mod tests {
     #[test]
     fn a_file_without_a_loop_device_has_none() {
         assert_eq!(loops_of(Path::new("/nonexistent/device")).unwrap(), Vec::<PathBuf>::new());
+    }
+
+    #[test]
+    fn one_has_the_turn_at_a_time_and_nobody_waits_for_it_forever() {
+        let control = tempfile::NamedTempFile::new().unwrap();
+        let first = take_turn(control.path(), Duration::ZERO).unwrap();
+        let refused = take_turn(control.path(), 3 * TURN_EVERY).unwrap_err();
+        assert_eq!(refused.kind(), io::ErrorKind::WouldBlock);
+        std::thread::scope(|scope| {
+            let second = scope.spawn(|| take_turn(control.path(), Duration::from_secs(60)));
+            drop(first);
+            second.join().unwrap().unwrap();
+        });
     }
 
     #[test]
