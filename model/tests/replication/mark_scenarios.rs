@@ -1,8 +1,10 @@
 //! How many marks a replica keeps, and which of them the next epoch has to compare.
 
-use crate::primary_fixture::{EPOCH, image, write};
+use crate::primary_fixture::{EPOCH, PrimaryFixture, config, image, write};
 use crate::secondary_fixture::{SecondaryFixture, local, sent};
-use thermidor_model::replication::{Frame, Limits, LocalEffect, LocalEvent, Secondary, SecondaryEffect};
+use thermidor_model::replication::{
+    Frame, Limits, LocalEffect, LocalEvent, PrimaryEvent, Secondary, SecondaryEffect,
+};
 
 /// A secondary whose disk answers at once.
 struct Follower {
@@ -120,4 +122,24 @@ fn a_replica_whose_disk_was_full_at_a_new_epoch_writes_nothing_when_it_retires()
     follower.replica.disk(LocalEvent::Full { error: "no space".into() });
     assert_eq!(follower.replica.follower.retire(), []);
     assert!(follower.replica.follower.is_idle());
+}
+
+#[test]
+fn the_time_that_a_slow_disk_takes_to_compare_marks_does_not_count_against_its_flush() {
+    let mut primary = PrimaryFixture::try_new(config(&[1, 2], &[1, 2]), image(1, &[3])).unwrap();
+    primary.connect(2, image(2, &[4]));
+    primary.write(0);
+    primary.flush();
+    let answer_pings = |primary: &mut PrimaryFixture, seconds: u64| {
+        for _ in 0..seconds * 10 {
+            primary.receive(2, Frame::Ack { frames: 0, durable: 0 });
+            primary.wait(100);
+        }
+    };
+    answer_pings(&mut primary, 4);
+    primary.handle(PrimaryEvent::Compared { replica: 2, session: 2, differing: vec![] });
+    answer_pings(&mut primary, 4);
+    assert_eq!(primary.proposed(), []);
+    answer_pings(&mut primary, 2);
+    assert_eq!(primary.proposed().len(), 1, "it has not flushed for six seconds");
 }

@@ -42,7 +42,8 @@ impl Primary {
             }
             let silent = self.now_ms >= peer.heard_ms + self.limits.replica_timeout_ms;
             let owes = self.flushes.front().is_some_and(|flush| {
-                flush.seq > peer.durable && self.now_ms >= flush.since_ms + self.limits.flush_timeout_ms
+                let since_ms = flush.since_ms.max(peer.compared_ms);
+                flush.seq > peer.durable && self.now_ms >= since_ms + self.limits.flush_timeout_ms
             });
             peer.failed || silent || owes
         })

@@ -26,6 +26,8 @@ pub(super) struct Peer {
     pub heard_ms: u64,
     /// When its session began or last delivered a frame.
     pub alive_ms: u64,
+    /// When extents of it were last compared. Until that is over it can't answer a flush.
+    pub compared_ms: u64,
     /// Flushes wait for it already, but its addition to the set is not proposed yet.
     pub joining: bool,
 }
@@ -44,6 +46,7 @@ impl Peer {
             is_later: false,
             heard_ms: now_ms,
             alive_ms: now_ms,
+            compared_ms: 0,
             joining: false,
         }
     }

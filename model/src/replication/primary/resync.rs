@@ -295,10 +295,12 @@ impl Primary {
 
     pub(super) fn compared(&mut self, node: NodeId, session: u64, differing: &[u64]) {
         let last_change = &self.last_change;
-        let Some(stream) = self.peers.get_mut(&node).and_then(|p| p.stream_of(session)) else { return };
+        let Some(peer) = self.peers.get_mut(&node) else { return };
+        let Some(stream) = peer.stream_of(session) else { return };
         let Some((asked, seq)) = stream.asked.take() else { return };
         let changed = |x: &u64| last_change.get(x).is_some_and(|last| *last > seq);
         stream.dirty.extend(asked.into_iter().filter(|x| changed(x) || differing.contains(x)));
+        peer.compared_ms = self.now_ms;
     }
 
     /// Continues comparing and copying. Replicas that lack nothing more get a flush.
