@@ -3,7 +3,7 @@
 use crate::primary_fixture::{EPOCH, PrimaryFixture, config, image, write};
 use crate::secondary_fixture::{SecondaryFixture, local, sent};
 use thermidor_model::replication::{
-    Frame, Limits, LocalEffect, LocalEvent, PrimaryEvent, Secondary, SecondaryEffect,
+    Frame, Limits, LocalEffect, LocalEvent, PrimaryEvent, Rules, Secondary, SecondaryEffect,
 };
 
 /// A secondary whose disk answers at once.
@@ -142,4 +142,29 @@ fn the_time_that_a_slow_disk_takes_to_compare_marks_does_not_count_against_its_f
     assert_eq!(primary.proposed(), []);
     answer_pings(&mut primary, 2);
     assert_eq!(primary.proposed().len(), 1, "it has not flushed for six seconds");
+}
+
+/// Whether the header that ends a resync is written while a mark, which may remove entries from the map, is under way.
+fn adopts_a_map_during_a_mark(rules: Rules) -> bool {
+    let follower = Secondary::with_rules(image(2, &[]), Limits::default(), rules);
+    let mut replica = SecondaryFixture { follower, handle: 0 };
+    replica.hello(1, EPOCH);
+    replica.disk(LocalEvent::HeaderSaved);
+    replica.handle(1, Frame::Begin { torn: false });
+    replica.handle(1, Frame::Map { line: 9, noted: [7].into_iter().collect(), replicas: None });
+    replica.handle(1, Frame::Flush { seq: 5, all_durable: 0, everywhere: 0 });
+    let marking = replica.handle(1, Frame::Op { seq: 6, op: write(3) });
+    assert!(matches!(local(&marking)[..], [LocalEffect::Mark { .. }]));
+    let adopts = |effects: Vec<SecondaryEffect>| {
+        local(&effects).iter().any(|e| matches!(e, LocalEffect::SaveHeader { note, .. } if note == &[7]))
+    };
+    let during = adopts(replica.disk(LocalEvent::Synced { id: 5 }));
+    assert_ne!(during, adopts(replica.disk(LocalEvent::Marked)), "it is adopted once");
+    during
+}
+
+#[test]
+fn a_map_is_adopted_only_after_removals_from_it_have_ended() {
+    assert!(!adopts_a_map_during_a_mark(Rules::default()));
+    assert!(adopts_a_map_during_a_mark(Rules { adopt_after_removals: false, ..Rules::default() }));
 }

@@ -1,6 +1,6 @@
 //! Creates containers before they are needed, so that a failover only has to start one.
 
-use super::network::ListedNetwork;
+use super::listed_network::ListedNetwork;
 use super::{
     BindMount, ContainerSpec, ContainerStatus, Engine, EngineConfig, EngineError, LABEL_HOME,
     LABEL_IMAGE_VERSION, LABEL_INHERITS, LABEL_INIT, LABEL_MOUNTS, LABEL_NETWORK, LABEL_PLAN, LABEL_SERVICE,

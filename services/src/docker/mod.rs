@@ -16,6 +16,7 @@ mod image;
 mod image_version;
 mod inspect;
 mod lifecycle;
+mod listed_network;
 mod logs_and_stats;
 mod network;
 mod own_volume;

@@ -2,10 +2,10 @@
 
 use super::inspect::Inspected;
 use super::lifecycle::ignore_statuses;
+use super::listed_network::ListedNetwork;
 use super::{Engine, EngineError, LABEL_HOME, LABEL_NETWORK, LABEL_SERVICE};
 use crate::network::{Subnet, bridge_name, free_subnet, kernel_routes};
 use bollard::models::{Ipam, IpamConfig, NetworkCreateRequest};
-use serde::Deserialize;
 use serde::de::IgnoredAny;
 use serde_json::{Value, json};
 use std::collections::{BTreeSet, HashMap};
@@ -16,29 +16,6 @@ const OPTION_BRIDGE_NAME: &str = "com.docker.network.bridge.name";
 const PODMANS_CREATE: &str = "/v4.0.0/libpod/networks/create";
 
 const LIST_TRIES: u32 = 3;
-
-/// A network as the engine lists it.
-#[derive(Debug, Default, Deserialize)]
-#[serde(rename_all = "PascalCase", default)]
-pub(super) struct ListedNetwork {
-    pub id: String,
-    pub name: String,
-    labels: Option<HashMap<String, String>>,
-    #[serde(rename = "IPAM")]
-    addresses: ListedAddresses,
-}
-
-#[derive(Debug, Default, Deserialize)]
-#[serde(rename_all = "PascalCase", default)]
-struct ListedAddresses {
-    config: Option<Vec<ListedSubnet>>,
-}
-
-#[derive(Debug, Default, Deserialize)]
-#[serde(rename_all = "PascalCase", default)]
-struct ListedSubnet {
-    subnet: String,
-}
 
 impl ListedNetwork {
     /// The service of this home that it was created for.

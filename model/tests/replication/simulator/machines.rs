@@ -1,7 +1,7 @@
 //! The processes on each radiator: which machine runs, and what its effects do to the disk.
 
 use crate::simulator::disk::{BLOCK, Disk, Job, blocks};
-use crate::simulator::world::{LIMITS, MS, Machine, SimulatedEvent, World};
+use crate::simulator::world::{MS, Machine, SimulatedEvent, World};
 use std::rc::Rc;
 use thermidor_model::NodeId;
 use thermidor_model::replication::scrub::{ChecksumState, ExtentScan};
@@ -80,18 +80,19 @@ impl World {
         node.buffers.clear();
         node.requests.clear();
         let (life, until_ms) = (node.life, node.lease.1 / MS);
+        let limits = self.limits;
         if view.active == Some(id) && leased {
             // No time passes here: the daemon reads the home's state before it attaches the volume.
             let is_current = view.set_version == self.raft.volume().set_version;
             if rules.ask_who_is_in_sync && image.opened_ms.is_some() && !is_current {
                 self.note(|| format!("{id} does not know yet who is in sync"));
                 self.node(id).machine =
-                    Machine::Follower(Box::new(Secondary::with_rules(image, LIMITS, rules)));
+                    Machine::Follower(Box::new(Secondary::with_rules(image, limits, rules)));
                 return;
             }
             self.lengthen(id, &mut image);
             let started =
-                Primary::with_rules(id, &box_volume(), &view, image.clone(), until_ms, LIMITS, rules, now_ms);
+                Primary::with_rules(id, &box_volume(), &view, image.clone(), until_ms, limits, rules, now_ms);
             match started {
                 Ok((active, effects)) => {
                     self.node(id).machine = Machine::Active(Box::new(active));
@@ -107,7 +108,7 @@ impl World {
                 Err(why) => self.note(|| format!("{id} can't serve: {why}")),
             }
         }
-        self.node(id).machine = Machine::Follower(Box::new(Secondary::with_rules(image, LIMITS, rules)));
+        self.node(id).machine = Machine::Follower(Box::new(Secondary::with_rules(image, limits, rules)));
     }
 
     pub fn handle_primary(&mut self, id: NodeId, event: PrimaryEvent) {

@@ -20,7 +20,7 @@ pub const LEASE_MS: u64 = 150;
 pub const MARGIN_MS: u64 = 10;
 
 /// Small limits, so that all of them are reached.
-pub const LIMITS: Limits = Limits {
+const LIMITS: Limits = Limits {
     replica_timeout_ms: 100,
     flush_timeout_ms: 800,
     doubt_ms: 5_000,
@@ -28,7 +28,7 @@ pub const LIMITS: Limits = Limits {
     ring_bytes: 10 * BLOCK,
     window_bytes: 8 * BLOCK,
     marked_max: 3,
-    marked_more_max: 2,
+    marked_more_max: 0,
     noted_max: 4,
     copies_max: 2,
     resync_percent: 50,
@@ -120,6 +120,7 @@ pub struct World {
     /// Of the largest device in this run.
     pub size_bytes: u64,
     pub rules: Rules,
+    pub limits: Limits,
     pub rot: Rot,
     pub connections: BTreeMap<u64, Connection>,
     agenda: BTreeMap<(u64, u64), SimulatedEvent>,
@@ -163,6 +164,7 @@ impl World {
             failovers: 0,
             size_bytes: most_bytes,
             rules,
+            limits: Limits { marked_more_max: if seed % 3 == 1 { 2 } else { 0 }, ..LIMITS },
             rot: Rot::new(seed % 4 == 3),
             connections: BTreeMap::new(),
             agenda: BTreeMap::new(),

@@ -1,0 +1,163 @@
+//! Sessions over real TLS on loopback.
+
+use super::*;
+use rustls::pki_types::{PrivateKeyDer, ServerName};
+use rustls::{ClientConfig, RootCertStore, ServerConfig};
+use std::sync::mpsc::{Receiver, Sender, channel};
+use thermidor_model::replication::{Op, OpKind};
+use thermidor_model::{ReplicaId, VolumeName};
+use tokio::net::{TcpListener, TcpStream as Stream};
+use tokio_rustls::{TlsAcceptor, TlsConnector};
+
+#[allow(clippy::large_enum_variant)] // a test receives few
+enum Received {
+    Opened(Session),
+    Frame(Frame, Bytes),
+    Closed,
+}
+
+struct Listener(Sender<Received>);
+
+impl FrameHandler for Listener {
+    fn opened(&mut self, session: Session) -> bool {
+        self.0.send(Received::Opened(session)).is_ok()
+    }
+
+    fn frame(&mut self, frame: Frame, payload: Bytes) -> bool {
+        self.0.send(Received::Frame(frame, payload)).is_ok()
+    }
+
+    fn closed(&mut self) {
+        self.0.send(Received::Closed).ok();
+    }
+}
+
+async fn pair() -> [TlsStream<Stream>; 2] {
+    let rcgen::CertifiedKey { cert, signing_key } =
+        rcgen::generate_simple_self_signed(vec!["radiator.test".into()]).unwrap();
+    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let mut roots = RootCertStore::empty();
+    roots.add(cert.der().clone()).unwrap();
+    let server = ServerConfig::builder_with_provider(provider.clone())
+        .with_safe_default_protocol_versions()
+        .unwrap()
+        .with_no_client_auth()
+        .with_single_cert(
+            vec![cert.der().clone()],
+            PrivateKeyDer::try_from(signing_key.serialize_der()).unwrap(),
+        )
+        .unwrap();
+    let client = ClientConfig::builder_with_provider(provider)
+        .with_safe_default_protocol_versions()
+        .unwrap()
+        .with_root_certificates(roots)
+        .with_no_client_auth();
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let near = Stream::connect(listener.local_addr().unwrap()).await.unwrap();
+    let far = listener.accept().await.unwrap().0;
+    tune(&near).unwrap();
+    let name = ServerName::try_from("radiator.test").unwrap();
+    let (connector, acceptor) = (TlsConnector::from(Arc::new(client)), TlsAcceptor::from(Arc::new(server)));
+    let (near, far) = tokio::join!(connector.connect(name, near), acceptor.accept(far));
+    [near.unwrap().into(), far.unwrap().into()]
+}
+
+fn image(dir: &std::path::Path) -> Arc<Image> {
+    let name = VolumeName::new("mail").unwrap();
+    Arc::new(Image::create(&dir.join("image"), &name, ReplicaId(1), 1 << 20).unwrap())
+}
+
+fn op(seq: u64, payload: &Bytes) -> Outgoing {
+    let op = Op { kind: OpKind::Write, offset: 0, len: payload.len() as u64 };
+    Outgoing { frame: Frame::Op { seq, op }, payload: payload.clone() }
+}
+
+fn opened(receiver: &Receiver<Received>) -> Session {
+    match receiver.recv().unwrap() {
+        Received::Opened(session) => session,
+        Received::Frame(..) | Received::Closed => panic!("it was not opened first"),
+    }
+}
+
+#[tokio::test]
+async fn frames_of_all_sizes_arrive_in_order_before_the_session_ends() {
+    let dir = tempfile::tempdir().unwrap();
+    let image = image(dir.path());
+    let [near, far] = pair().await;
+    let ((near_sender, near_receiver), (far_sender, far_receiver)) = (channel(), channel());
+    let near_life = start(near, image.clone(), Listener(near_sender)).unwrap();
+    let far_life = start(far, image, Listener(far_sender)).unwrap();
+    let (near, far) = (opened(&near_receiver), opened(&far_receiver));
+    let sizes = [1, 4096, 1 << 20, 3, AT_ONCE_BYTES, AT_ONCE_BYTES + 1, 7, 700_000, 0, 5];
+    let payloads: Vec<Bytes> =
+        (0..400u64).map(|n| vec![n as u8; sizes[n as usize % sizes.len()]].into()).collect();
+    let sent = payloads.clone();
+    let sender = std::thread::spawn(move || {
+        for (n, payload) in sent.iter().enumerate() {
+            assert!(near.send(op(n as u64, payload)), "frame {n}");
+        }
+        assert!(near.send(Outgoing { frame: Frame::Ping, payload: Bytes::new() }));
+        // Dropped while much of it is still unsent.
+    });
+    for (n, payload) in payloads.iter().enumerate() {
+        let Received::Frame(frame, bytes) = far_receiver.recv().unwrap() else {
+            panic!("ended before frame {n}")
+        };
+        assert_eq!((frame, bytes.len()), (op(n as u64, payload).frame, payload.len()));
+        assert!(bytes == payload, "frame {n} has other bytes");
+    }
+    assert!(matches!(far_receiver.recv().unwrap(), Received::Frame(Frame::Ping, _)));
+    assert!(matches!(far_receiver.recv().unwrap(), Received::Closed));
+    sender.join().unwrap();
+    assert!(matches!(near_receiver.recv().unwrap(), Received::Closed));
+    near_life.ended().await.unwrap();
+    far_life.ended().await.unwrap();
+    assert!(!far.send(op(0, &Bytes::new())), "it has ended");
+}
+
+#[tokio::test]
+async fn a_write_waits_for_the_next_frame_unless_it_is_hurried_or_the_last() {
+    let dir = tempfile::tempdir().unwrap();
+    let image = image(dir.path());
+    let [near, far] = pair().await;
+    let ((near_sender, near_receiver), (far_sender, far_receiver)) = (channel(), channel());
+    let _near_life = start(near, image.clone(), Listener(near_sender)).unwrap();
+    let _far_life = start(far, image, Listener(far_sender)).unwrap();
+    let (near, _far) = (opened(&near_receiver), opened(&far_receiver));
+    let (payload, next) = (Bytes::from_static(b"abc"), || far_receiver.recv().unwrap());
+    // The writer is busy while the end of the handshake is sent.
+    let mut seq = 0;
+    let mut hold_one = || loop {
+        seq += 1;
+        assert!(near.send(op(seq, &payload)));
+        if !near.wire.line.lock().held.is_empty() {
+            return seq;
+        }
+        assert!(seq < 1000 && matches!(next(), Received::Frame(Frame::Op { .. }, _)));
+    };
+    let first = hold_one();
+    near.hurry();
+    assert!(matches!(next(), Received::Frame(Frame::Op { seq, .. }, _) if seq == first));
+    let last = hold_one();
+    drop(near);
+    assert!(matches!(next(), Received::Frame(Frame::Op { seq, .. }, _) if seq == last));
+    assert!(matches!(next(), Received::Closed));
+}
+
+#[tokio::test]
+async fn a_dropped_session_ends_on_both_sides_even_if_one_does_not_read() {
+    let dir = tempfile::tempdir().unwrap();
+    let image = image(dir.path());
+    let [near, far] = pair().await;
+    let (sender, receiver) = channel();
+    let life = start(near, image, Listener(sender)).unwrap();
+    let session = opened(&receiver);
+    let large = Bytes::from(vec![1; 1 << 20]);
+    for n in 0..64 {
+        assert!(session.send(op(n, &large)), "more than the connection takes is queued");
+    }
+    drop(life);
+    assert!(matches!(receiver.recv().unwrap(), Received::Closed));
+    assert!(!session.send(op(64, &large)));
+    drop(far);
+}
