@@ -1,6 +1,7 @@
 //! One client's connection: reach the service, park while that is impossible, then copy data.
 
 use super::copy::{SessionEnd, copy_both_ways, splice_both_ways};
+use super::rare_event::rare_event;
 use super::routes::{Destination, Route, Routes};
 use super::session_registry::{SessionGuard, SessionLease};
 use super::tunnel::{self, TunnelRequest};
@@ -146,7 +147,7 @@ pub async fn serve(
     };
     let end = tokio::select! {
         biased;
-        () = shared.departures.clone().wait_for_removal(server.ip()) => SessionEnd::Cut,
+        () = rare_event(shared.departures.clone().wait_for_removal(server.ip())) => SessionEnd::Cut,
         end = passing => end,
     };
     match end {

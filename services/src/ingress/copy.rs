@@ -1,5 +1,6 @@
 //! Passes bytes both ways between two streams, half-closed ones included, while the session's lease is held.
 
+use super::rare_event::rare_event;
 use super::session_registry::{Leases, SessionGuard};
 use super::splice_pipes::SplicePipes;
 use std::future::poll_fn;
@@ -63,7 +64,7 @@ async fn until_cut(
     let both = async { tokio::try_join!(forth, back) };
     tokio::select! {
         biased;
-        () = seat.wait_for_cut() => SessionEnd::Cut,
+        () = rare_event(seat.wait_for_cut()) => SessionEnd::Cut,
         done = both => match done {
             Err(e) if e.kind() == io::ErrorKind::PermissionDenied => SessionEnd::Cut,
             Ok(_) | Err(_) => SessionEnd::Closed,

@@ -2,6 +2,7 @@
 
 use super::address_drain::syn_filter;
 use super::connection_limits::{ClientLimits, ClientOrigin};
+use super::rare_event::rare_event;
 use super::{PortHolder, Shared, connection, tcp, tunnel};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use std::collections::{BTreeMap, BTreeSet};
@@ -237,10 +238,15 @@ fn spawn_client(shared: Arc<Shared>, limits: &ClientLimits, stream: TcpStream, f
     };
     shared.idle.store(false, Ordering::Relaxed);
     let waiting = shared.waiting.enter(server.ip());
-    tokio::spawn(async move {
-        shared.ending.run_until_cancelled(connection::serve(&shared, stream, from, server, waiting)).await;
+    // Boxed, because the runtime moves a task's future many times.
+    tokio::spawn(Box::pin(async move {
+        tokio::select! {
+            biased;
+            () = rare_event(shared.ending.cancelled()) => {}
+            () = connection::serve(&shared, stream, from, server, waiting) => {}
+        }
         drop(place);
-    });
+    }));
 }
 
 /// Without a free permit, further connections wait in the kernel's backlog.

@@ -10,6 +10,7 @@ mod lease_watch;
 mod listeners;
 mod port_holder;
 mod proxy_protocol;
+mod rare_event;
 mod retry_gate;
 mod routes;
 mod session_registry;
