@@ -5,6 +5,8 @@
 mod failed_volume;
 #[path = "ingress/floating.rs"]
 mod floating;
+#[path = "ingress/half_closed.rs"]
+mod half_closed;
 #[path = "ingress/handover.rs"]
 mod handover;
 #[path = "ingress/limits.rs"]
@@ -279,26 +281,6 @@ async fn rest(stream: &mut TcpStream) -> (Vec<u8>, bool) {
     let mut bytes = Vec::new();
     let clean = soon("the end", stream.read_to_end(&mut bytes)).await.is_ok();
     (bytes, clean)
-}
-
-#[tokio::test]
-async fn bytes_pass_directly_and_through_a_tunnel_with_half_closed_connections() {
-    let (backend, _) = echo("hello").await;
-    let home = Home::new(backend, false);
-    for node in [1, 2, 3] {
-        let mut client = home.connect(node).await;
-        reads(&mut client, "hello").await;
-        let sent: Vec<u8> = (0..300_000u32).map(|n| (n % 251) as u8).collect();
-        let (mut read, mut write) = client.split();
-        let wrote = async {
-            write.write_all(&sent).await.unwrap();
-            write.shutdown().await.unwrap();
-        };
-        let mut got = Vec::new();
-        let (_, end) = tokio::join!(wrote, soon("the echo", read.read_to_end(&mut got)));
-        end.unwrap();
-        assert!(got[..got.len() - 3] == sent[..] && got.ends_with(b"bye"), "{} bytes on {node}", got.len());
-    }
 }
 
 #[tokio::test]

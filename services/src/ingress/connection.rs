@@ -1,6 +1,6 @@
 //! One client's connection: reach the service, park while that is impossible, then copy data.
 
-use super::copy::{SessionEnd, copy_both_ways, splice_both_ways};
+use super::copy::{SessionEnd, copy_both_ways, read_chunk, splice_both_ways};
 use super::rare_event::rare_event;
 use super::routes::{Destination, Route, Routes};
 use super::session_registry::{SessionGuard, SessionLease};
@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use thermidor_host::slowness;
 use thermidor_model::{NodeId, ServiceName};
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::Instant;
 
@@ -316,17 +316,13 @@ async fn wait_for_greeting(
     upstream: &mut Box<dyn ByteStream>,
     seat: &SessionGuard,
 ) -> Result<Vec<u8>, ConnectError> {
-    let mut greeting = vec![0; GREETING_MAX];
     let mut peeked = [0; 1];
     tokio::select! {
         biased;
         () = seat.wait_for_cut() => Err(ConnectError::Nowhere("the lease ended before the greeting")),
-        read = upstream.read(&mut greeting) => match read {
-            Ok(0) | Err(_) => Err(ConnectError::NoGreeting),
-            Ok(count) => {
-                greeting.truncate(count);
-                Ok(greeting)
-            }
+        read = read_chunk::<GREETING_MAX, _>(upstream) => match read {
+            Ok(greeting) if !greeting.is_empty() => Ok(greeting),
+            Ok(_) | Err(_) => Err(ConnectError::NoGreeting),
         },
         _ = client.peek(&mut peeked) => Ok(Vec::new()),
     }

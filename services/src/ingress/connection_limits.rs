@@ -88,21 +88,26 @@ impl ClientLimits {
 
     /// Returns when a port may accept another connection. Nothing is reserved: each listener may exceed the limit by one.
     pub async fn wait_for_room(&self, port: u16) {
+        if self.0.borrow().has_room(port) {
+            return;
+        }
         // It can't fail while `self` is the sender.
         drop(self.0.subscribe().wait_for(|open| open.has_room(port)).await);
     }
 
     /// Counts an accepted connection; `None`: its source has its share already.
     pub fn admit(&self, origin: ClientOrigin) -> Option<ClientPlace> {
-        let is_admitted = self.0.send_if_modified(|open| {
-            let admits = open.admits(origin);
-            if admits {
+        let mut is_admitted = false;
+        self.0.send_if_modified(|open| {
+            is_admitted = open.admits(origin);
+            if is_admitted {
                 open.all += 1;
                 open.ports.add(origin.port);
                 open.sources.add(origin.source);
                 open.origins.add(origin);
             }
-            admits
+            // Nobody waits for less room.
+            false
         });
         is_admitted.then(|| ClientPlace(self.clone(), origin))
     }
@@ -111,11 +116,13 @@ impl ClientLimits {
 impl Drop for ClientPlace {
     fn drop(&mut self) {
         let ClientPlace(limits, origin) = &*self;
-        limits.0.send_modify(|open| {
+        limits.0.send_if_modified(|open| {
             open.all -= 1;
             open.ports.remove(origin.port);
             open.sources.remove(origin.source);
             open.origins.remove(*origin);
+            // Asked under the lock: a listener that subscribes later sees the new counts.
+            limits.0.receiver_count() > 0
         });
     }
 }
@@ -123,6 +130,7 @@ impl Drop for ClientPlace {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use futures::FutureExt;
 
     /// As many connections to a port as it takes from these addresses.
     fn fill(limits: &ClientLimits, port: u16, from: impl Fn(u16) -> String) -> Vec<ClientPlace> {
@@ -138,6 +146,16 @@ mod tests {
         assert!(limits.0.borrow().has_room(993) && !limits.is_idle());
         drop(held);
         assert!(limits.is_idle() && limits.0.borrow().origins.0.is_empty());
+    }
+
+    #[tokio::test]
+    async fn a_full_port_gets_room_when_a_client_leaves() {
+        let limits = ClientLimits::new(64);
+        let mut held = fill(&limits, 25, |n| format!("192.0.2.{n}"));
+        let mut room = std::pin::pin!(limits.wait_for_room(25));
+        assert!(room.as_mut().now_or_never().is_none());
+        drop(held.pop());
+        assert!(room.now_or_never().is_some());
     }
 
     #[test]

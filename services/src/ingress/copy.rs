@@ -7,6 +7,7 @@ use std::future::poll_fn;
 use std::io;
 use std::mem::MaybeUninit;
 use std::pin::Pin;
+use std::sync::atomic::{AtomicBool, Ordering};
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, ReadBuf};
 use tokio::net::TcpStream;
 use tokio::net::tcp::{ReadHalf, WriteHalf};
@@ -37,7 +38,8 @@ where
     until_cut(seat, forth, back).await
 }
 
-/// The same between two sockets without TLS, where bulk data is spliced.
+/// The same between two sockets without TLS, where bulk data is spliced. The caller must close both afterwards: only
+/// that passes on the end of the direction that finishes last.
 pub async fn splice_both_ways(
     a: &mut TcpStream,
     b: &mut TcpStream,
@@ -47,8 +49,9 @@ pub async fn splice_both_ways(
 ) -> SessionEnd {
     let ((a_read, a_write), (b_read, b_write)) = (a.split(), b.split());
     let check = || check_open(seat, leases);
-    let forth = flow_with_pipes(a_read, b_write, pipes, &check);
-    let back = flow_with_pipes(b_read, a_write, pipes, &check);
+    let is_half_closed = AtomicBool::new(false);
+    let forth = flow_with_pipes(a_read, b_write, pipes, &is_half_closed, &check);
+    let back = flow_with_pipes(b_read, a_write, pipes, &is_half_closed, &check);
     until_cut(seat, forth, back).await
 }
 
@@ -78,7 +81,7 @@ where
     W: AsyncWrite + Unpin,
 {
     while copy_chunk(from, to, check).await? > 0 {}
-    Ok(())
+    to.shutdown().await
 }
 
 /// Splices for as long as chunks are large. Small ones are copied, which takes fewer system calls.
@@ -86,12 +89,14 @@ async fn flow_with_pipes(
     mut from: ReadHalf<'_>,
     mut to: WriteHalf<'_>,
     pipes: &SplicePipes,
+    is_half_closed: &AtomicBool,
     check: &impl Fn() -> io::Result<()>,
 ) -> io::Result<()> {
     loop {
         let mut length = copy_chunk(&mut from, &mut to, check).await?;
         if length == 0 {
-            return Ok(());
+            let is_last = is_half_closed.swap(true, Ordering::Relaxed);
+            return if is_last { Ok(()) } else { to.shutdown().await };
         }
         while length >= CHUNK {
             let Some(chunk) = pipes.receive(from.as_ref()).await? else { break };
@@ -100,28 +105,31 @@ async fn flow_with_pipes(
     }
 }
 
-/// Passes one chunk on and returns its length, or else the end of the stream and returns 0.
+/// Passes one chunk on and returns its length; 0: the stream has ended, and that may be passed on.
 async fn copy_chunk<R, W>(from: &mut R, to: &mut W, check: &impl Fn() -> io::Result<()>) -> io::Result<usize>
 where
     R: AsyncRead + Unpin,
     W: AsyncWrite + Unpin,
 {
-    // Into the thread's stack, so that a silent session has no buffer.
-    let read = poll_fn(|context| {
-        let mut space = [const { MaybeUninit::<u8>::uninit() }; CHUNK];
-        let mut buffer = ReadBuf::uninit(&mut space);
-        let read = Pin::new(&mut *from).poll_read(context, &mut buffer);
-        read.map_ok(|()| buffer.filled().to_vec())
-    });
-    let chunk = read.await?;
+    let chunk = read_chunk::<CHUNK, R>(from).await?;
     check()?;
-    if chunk.is_empty() {
-        to.shutdown().await?;
-    } else {
+    if !chunk.is_empty() {
         to.write_all(&chunk).await?;
         to.flush().await?;
     }
     Ok(chunk.len())
+}
+
+/// Reads up to `MAX` bytes; none at the end of the stream.
+pub async fn read_chunk<const MAX: usize, R: AsyncRead + Unpin>(from: &mut R) -> io::Result<Vec<u8>> {
+    // Into the thread's stack, so that a silent session has no buffer.
+    let read = poll_fn(|context| {
+        let mut space = [const { MaybeUninit::<u8>::uninit() }; MAX];
+        let mut buffer = ReadBuf::uninit(&mut space);
+        let read = Pin::new(&mut *from).poll_read(context, &mut buffer);
+        read.map_ok(|()| buffer.filled().to_vec())
+    });
+    read.await
 }
 
 #[cfg(test)]
@@ -161,7 +169,8 @@ mod tests {
             if checks.get() <= allowed { Ok(()) } else { Err(io::Error::other("the lease has ended")) }
         };
         let flowing = async {
-            let flowed = flow_with_pipes(from.split().0, to.split().1, pipes, &check).await;
+            let is_half_closed = AtomicBool::new(false);
+            let flowed = flow_with_pipes(from.split().0, to.split().1, pipes, &is_half_closed, &check).await;
             assert_eq!(flowed.is_ok(), checks.get() <= allowed, "{flowed:?}");
             drop(to);
         };
