@@ -7,6 +7,7 @@ use crate::rpc::witness_limits::{self, is_witness, may_propose};
 use bytes::Bytes;
 use openraft::errors::{ClientWriteError, RaftError};
 use serde::{Deserialize, Serialize};
+use std::pin::pin;
 use std::time::Duration;
 use thermidor_host::clock::unix_ms;
 use thermidor_model::name::UnixMs;
@@ -193,7 +194,9 @@ impl Node {
         let Ok(_under_way) = timeout_at(deadline, self.proposal_lock().read()).await else {
             return Attempt::Elsewhere(None, "leadership is being transferred".into());
         };
-        match timeout_at(deadline, self.raft().client_write(proposal)).await {
+        // Pinned where it is made: this future has several KiB, which each move would copy.
+        let writing = pin!(self.raft().client_write(proposal));
+        match timeout_at(deadline, writing).await {
             Ok(Ok(response)) => Attempt::Over(Ok(response.data)),
             Ok(Err(RaftError::APIError(ClientWriteError::ForwardToLeader(to)))) => {
                 Attempt::Elsewhere(to.leader_id, "it is no longer the leader".into())
@@ -207,14 +210,17 @@ impl Node {
     pub(crate) async fn handle_proposal(
         &self,
         from: NodeId,
-        bytes: &[u8],
+        bytes: Bytes,
         deadline: Instant,
     ) -> Result<Bytes, RequestError> {
         let failed = |e: codec::CodecError| RequestError::Failed(e.to_string());
-        let proposal: Proposal = codec::decode(bytes).map_err(failed)?;
+        let proposal: Proposal = codec::decode(&bytes).map_err(failed)?;
         let is_allowed = !is_witness(&self.state().borrow(), from) || may_propose(from, &proposal.command);
         let attempt = match is_allowed {
-            true => self.propose_here(proposal, deadline).await,
+            true => {
+                let proposing = pin!(self.propose_here(proposal, deadline));
+                proposing.await
+            }
             false => Attempt::Over(Ok(refused_to_witness())),
         };
         let reply = match attempt {

@@ -9,8 +9,11 @@ use crate::rpc::connection::RequestError;
 use crate::rpc::witness_limits::{self, is_witness};
 use crate::type_config::C;
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use openraft::alias::VoteOf;
 use openraft::raft::{AppendEntriesRequest, TransferLeaderRequest, VoteRequest};
+use std::future::ready;
+use std::pin::pin;
 use std::sync::Arc;
 use thermidor_host::clock::boottime_ns;
 use thermidor_model::{NodeId, State};
@@ -67,28 +70,38 @@ fn admit(asker: &Requester, verb: &str, ours: u64, state: &State, credentials: &
     }
 }
 
-/// Answers one request, by its deadline at the latest.
-pub(crate) async fn serve(
-    node: &Node,
+/// An answer that is being worked out.
+type Answering<'a> = BoxFuture<'a, Result<Bytes, RequestError>>;
+
+fn at_once<'a>(answer: Result<Bytes, RequestError>) -> Answering<'a> {
+    Box::pin(ready(answer))
+}
+
+/// Answers one request, by its deadline at the latest. Each kind has a box of its own: one future for all would be as
+/// large as the largest, and be copied whole into each future around it.
+pub(crate) fn serve<'a>(
+    node: &'a Node,
     asker: &Requester,
-    verb: &str,
+    verb: &'a str,
     body: Bytes,
     deadline: Instant,
-) -> Result<Bytes, RequestError> {
+) -> Answering<'a> {
     let identity = node.identity();
     let ours = identity.generation;
     let state = node.state().borrow().clone();
-    let failed = |text: &str| Err(RequestError::Failed(text.into()));
+    let failed = |text: &str| -> Answering<'a> { at_once(Err(RequestError::Failed(text.into()))) };
     let from = match admit(asker, verb, ours, &state, identity.credentials()) {
         Admission::Member(member) => {
             node.0.contacted.lock().insert(member);
             member
         }
         Admission::Newcomer if verb == join_code::VERB => {
-            return join_code::answer(node, &body).map(Bytes::from);
+            return at_once(join_code::answer(node, &body).map(Bytes::from));
         }
-        Admission::Newcomer if verb == identity_status::VERB => return identity_status::answer(node, &body),
-        Admission::Newcomer => return join::admit(node, &body, deadline).await,
+        Admission::Newcomer if verb == identity_status::VERB => {
+            return at_once(identity_status::answer(node, &body));
+        }
+        Admission::Newcomer => return Box::pin(async move { join::admit(node, &body, deadline).await }),
         Admission::WeAreOld(generation) => {
             node.pool().note_generation(generation);
             return failed("this member belongs to an older generation of the home");
@@ -96,19 +109,21 @@ pub(crate) async fn serve(
         Admission::TheyAreOld => {
             return failed("the home was rescued or recovered without this member: it must join again");
         }
-        Admission::Left => return Err(RequestError::Expelled),
+        Admission::Left => return at_once(Err(RequestError::Expelled)),
         Admission::Unknown => return failed("the caller has no valid certificate of this home"),
     };
     match verb {
-        "home/propose" => node.handle_proposal(from, &body, deadline).await,
+        "home/propose" => Box::pin(node.handle_proposal(from, body, deadline)),
         "home/unborn" if is_witness(&state, from) => failed(witness_limits::REFUSAL),
-        "raft/append" | "raft/vote" | "raft/pre-vote" | "raft/transfer" | "raft/snapshot" => {
-            raft(node, from, verb, body).await
+        "raft/append" => Box::pin(append(node, body)),
+        "raft/vote" | "raft/pre-vote" | "raft/transfer" | "raft/snapshot" => {
+            Box::pin(raft(node, from, verb, body))
         }
-        _ => {
-            let answer = timeout_at(deadline, self::answer(node, from, verb, body)).await;
-            answer.unwrap_or_else(|_| failed("timed out"))
-        }
+        _ => Box::pin(async move {
+            let answering = pin!(answer(node, from, verb, body));
+            let answered = timeout_at(deadline, answering).await;
+            answered.unwrap_or_else(|_| Err(RequestError::Failed("timed out".into())))
+        }),
     }
 }
 
@@ -140,6 +155,14 @@ pub(crate) async fn answer(
     }
 }
 
+async fn append(node: &Node, body: Bytes) -> Result<Bytes, RequestError> {
+    let request: AppendEntriesRequest<C> = decode(&body)?;
+    node.note_append(&request.vote);
+    let appending = pin!(node.raft().append_entries(request));
+    let response = appending.await.map_err(|e| RequestError::Failed(e.to_string()))?;
+    encode(&response)
+}
+
 async fn raft(node: &Node, from: NodeId, verb: &str, body: Bytes) -> Result<Bytes, RequestError> {
     let raft = node.raft();
     let failed = |e: &dyn std::error::Error| RequestError::Failed(e.to_string());
@@ -150,11 +173,6 @@ async fn raft(node: &Node, from: NodeId, verb: &str, body: Bytes) -> Result<Byte
         false => Err(RequestError::Failed("this member has just started and can't vote yet".into())),
     };
     match verb {
-        "raft/append" => {
-            let request: AppendEntriesRequest<C> = decode(&body)?;
-            node.note_append(&request.vote);
-            encode(&raft.append_entries(request).await.map_err(|e| failed(&e))?)
-        }
         "raft/vote" => {
             let request: VoteRequest<C> = decode(&body)?;
             may_vote(request.leadership_transfer)?;

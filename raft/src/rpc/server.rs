@@ -18,7 +18,7 @@ use thermidor_host::slowness;
 use thermidor_tls::UnfinishedHandshakes;
 use tokio::io::ReadHalf;
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::{Semaphore, mpsc};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio::time::{Instant, timeout};
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
@@ -170,24 +170,50 @@ async fn read_requests(
                 let Ok(place) = places.clone().acquire_owned().await else { return Ok(()) };
                 let time = Duration::from_millis(u64::from(deadline_ms)).min(REQUEST_MAX);
                 let deadline = Instant::now() + time;
-                let (answer, serving, asker) = (answer.clone(), node.clone(), asker.clone());
                 let stays = stays_with_consensus(&verb, body.len());
-                let answering = async move {
-                    let result = dispatch::serve(&serving, &asker, &verb, body, deadline).await;
-                    // Err: the connection has closed meanwhile; the other end counts the answer as lost.
-                    drop(answer.send(frame_of(id, result).encode()).await);
-                    drop(place);
+                let request = Request {
+                    node: node.clone(),
+                    asker: asker.clone(),
+                    id,
+                    verb,
+                    body,
+                    deadline,
+                    answer: answer.clone(),
+                    place,
                 };
                 if stays {
-                    node.spawn(answering);
+                    // It ends with this thread, so it need not watch for the member's stop.
+                    tokio::spawn(request.respond());
                 } else {
-                    node.spawn_aside(answering);
+                    node.spawn_aside(request.respond());
                 }
             }
             _ => return Err("the other end sent an answer instead of a request".into()),
         }
     }
     Ok(())
+}
+
+/// A request that was read and is not answered yet.
+struct Request {
+    node: Node,
+    asker: Requester,
+    id: u64,
+    verb: String,
+    body: Bytes,
+    deadline: Instant,
+    answer: mpsc::Sender<Bytes>,
+    place: OwnedSemaphorePermit,
+}
+
+impl Request {
+    async fn respond(self) {
+        let result = dispatch::serve(&self.node, &self.asker, &self.verb, self.body, self.deadline).await;
+        let frame = frame_of(self.id, result).encode();
+        // Err: the connection has closed meanwhile; the other end counts the answer as lost.
+        drop(self.answer.send(frame).await);
+        drop(self.place);
+    }
 }
 
 /// Whether a request is answered on the thread of consensus: the frequent ones are, which neither block nor compute for
@@ -212,6 +238,15 @@ fn frame_of(id: u64, result: Result<Bytes, RequestError>) -> Frame {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_task_of_a_request_is_small_since_spawning_copies_it() {
+        fn size_of_result<F>(_: impl Fn(Request) -> F) -> usize {
+            size_of::<F>()
+        }
+        let bytes = size_of_result(Request::respond);
+        assert!(bytes < 2048, "{bytes} bytes");
+    }
 
     #[test]
     fn large_requests_and_the_daemons_handlers_stay_off_the_thread_of_consensus() {
