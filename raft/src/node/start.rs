@@ -18,6 +18,7 @@ use crate::storage::log_store::{FILE_FROM, LogStore};
 use crate::storage::state_machine::StateMachine;
 use crate::type_config::Raft;
 use crate::{leadership, members_file};
+use futures::future::BoxFuture;
 use parking_lot::{Mutex, RwLock};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -59,8 +60,10 @@ impl Node {
     /// A voter that follows a leader votes for no other one for a while, and a restarted voter does not know how long
     /// that still lasts. So in the first `election_max_ms` after its start it grants no vote and is no candidate. A
     /// new leader relies on this when it calculates how long ago the old one can have granted a lease.
-    pub async fn start(options: StartOptions) -> Result<Self, StartError> {
-        ConsensusThread::start(move |thread| Self::start_on(thread, options)).await
+    #[inline(never)]
+    pub fn start(options: StartOptions) -> BoxFuture<'static, Result<Self, StartError>> {
+        // Not an `async fn`: that is compiled in the crate that awaits it, with openraft and all that it spawns.
+        Box::pin(ConsensusThread::start(move |thread| Self::start_on(thread, options)))
     }
 
     async fn start_on(thread: ConsensusThread, options: StartOptions) -> Result<Self, StartError> {
