@@ -5,6 +5,7 @@ use crate::leadership::check_quorum::Silenced;
 use crate::rpc::call_error::CallError;
 use crate::type_config::{C, Raft};
 use openraft::alias::InstantOf;
+use openraft::async_runtime::watch::WatchReceiver;
 use openraft::errors::{LinearizableReadError, RaftError};
 use openraft::{Instant, RaftMetrics, ReadPolicy, ServerState};
 use std::time::Duration;
@@ -64,14 +65,30 @@ pub(crate) async fn heartbeat_proves(raft: &Raft, wait: Duration) -> bool {
         let acked = m.last_quorum_acked.is_some_and(|at| at.into_inner() > called);
         // A leader knows what is committed only once an entry of its own term is.
         let knows = m.cluster_committed.is_some_and(|log_id| log_id.leader_id.term == m.current_term);
-        m.state == ServerState::Leader && acked && knows
+        (m.state == ServerState::Leader && acked && knows).then_some(m.cluster_committed)
     };
-    let Ok(then) = raft.wait(Some(wait)).metrics(proven, "a heartbeat's proof").await else { return false };
-    if then.last_applied >= then.cluster_committed {
-        return true;
-    }
-    let applied = |m: &RaftMetrics<C>| m.last_applied >= then.cluster_committed;
-    raft.wait(Some(wait)).metrics(applied, "what was committed").await.is_ok()
+    let Some(committed) = find_in_metrics(raft, wait, proven).await else { return false };
+    let applied = |m: &RaftMetrics<C>| (m.last_applied >= committed).then_some(());
+    find_in_metrics(raft, wait, applied).await.is_some()
+}
+
+/// Waits until `find` finds something, for `wait` at most. openraft's own `wait` would copy the metrics and set a new
+/// timer at each of their changes.
+async fn find_in_metrics<T>(
+    raft: &Raft,
+    wait: Duration,
+    find: impl Fn(&RaftMetrics<C>) -> Option<T>,
+) -> Option<T> {
+    let mut metrics = raft.metrics();
+    let looking = async move {
+        loop {
+            let found = find(&metrics.borrow_and_update());
+            if found.is_some() || metrics.changed().await.is_err() {
+                return found;
+            }
+        }
+    };
+    tokio::time::timeout(wait, looking).await.ok().flatten()
 }
 
 async fn round(raft: &Raft) -> Result<u64, CallError> {

@@ -24,6 +24,8 @@ fn rest(timing: &Timing, silence: Duration, is_only_voter: bool) -> Option<Durat
 pub(crate) async fn follow(raft: Raft, timing: Timing, taken: Arc<LastAppend>, muted: Silenced) {
     // They change with each message of a leader, which so puts the timer off before it wakes the thread.
     let mut metrics = raft.metrics();
+    // A leader has only its next heartbeat to wait for, and the end of its leadership.
+    let mut server = raft.server_metrics();
     let mut heartbeat_at = Instant::now();
     loop {
         let (leads, is_only_voter) = {
@@ -43,7 +45,8 @@ pub(crate) async fn follow(raft: Raft, timing: Timing, taken: Arc<LastAppend>, m
         };
         raft.runtime_config().tick(due.is_none());
         tokio::select! {
-            changed = metrics.changed() => if changed.is_err() { return },
+            changed = server.changed(), if leads => if changed.is_err() { return },
+            changed = metrics.changed(), if !leads => if changed.is_err() { return },
             () = sleep_until(due.unwrap_or(now)), if due.is_some() => {}
         }
     }
