@@ -17,7 +17,8 @@ use thermidor_model::NodeId;
 use tokio::io::{ReadHalf, WriteHalf};
 use tokio::net::TcpStream;
 use tokio::sync::{Notify, mpsc, oneshot, watch};
-use tokio::time::{Instant, sleep_until, timeout};
+use tokio::time::error::Elapsed;
+use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 use tokio_rustls::client::TlsStream;
 use tokio_util::codec::{FramedRead, FramedWrite};
 use tokio_util::sync::{CancellationToken, DropGuard};
@@ -271,7 +272,7 @@ impl Connection {
                 }
             }
         };
-        match tokio::time::timeout_at(deadline, wait).await {
+        match timeout_at(deadline, wait).await {
             Ok(Some(link)) => Ok(link),
             Ok(None) => Err(RequestError::NotSent("this member is shutting down".into())),
             Err(_) => Err(RequestError::NotSent(last)),
@@ -286,7 +287,10 @@ impl Connection {
         grace: Duration,
         deadline: Instant,
     ) -> Result<Bytes, RequestError> {
-        let link = self.link(deadline.min(Instant::now() + slowness::stretched(REACH_MAX))).await?;
+        let link = match self.open_link() {
+            Some(link) => link,
+            None => self.link(deadline.min(Instant::now() + slowness::stretched(REACH_MAX))).await?,
+        };
         let id = link.next.fetch_add(1, Ordering::Relaxed);
         let left = deadline.saturating_duration_since(Instant::now()).as_millis();
         let deadline_ms = u32::try_from(left).unwrap_or(u32::MAX);
@@ -316,7 +320,7 @@ impl Connection {
         if link.closed.is_cancelled() {
             return Err(RequestError::Lost("the connection closed".into()));
         }
-        match tokio::time::timeout_at(deadline, wait_with_pings(&link, grace, answer)).await {
+        match wait_with_pings(&link, grace, deadline, answer).await {
             Ok(Ok(result)) => result,
             Ok(Err(_)) => Err(RequestError::Lost("the connection closed".into())),
             Err(_) => Err(RequestError::Lost("timed out".into())),
@@ -324,23 +328,27 @@ impl Connection {
     }
 }
 
-/// Waits for an answer and sends pings after the request meanwhile.
+/// Waits for an answer until the deadline, with one timer at a time, and sends pings after the request meanwhile.
 async fn wait_with_pings<T>(
     link: &Link,
     mut grace: Duration,
-    answer: oneshot::Receiver<T>,
-) -> Result<T, oneshot::error::RecvError> {
-    tokio::pin!(answer);
+    deadline: Instant,
+    mut answer: oneshot::Receiver<T>,
+) -> Result<Result<T, oneshot::error::RecvError>, Elapsed> {
     // A process that ends here closes its connections; one that is only slow would be slower with a new one.
     let pings = if link.is_here { 0 } else { NUDGES_MAX };
     for _ in 0..pings {
-        if let Ok(answered) = timeout(grace + slowness::stretched(NUDGE_EVERY), &mut answer).await {
-            return answered;
+        let ping_at = Instant::now() + grace + slowness::stretched(NUDGE_EVERY);
+        if ping_at > deadline {
+            break;
+        }
+        if let Ok(answered) = timeout_at(ping_at, &mut answer).await {
+            return Ok(answered);
         }
         grace = Duration::ZERO;
         link.ping_for_request();
     }
-    answer.await
+    timeout_at(deadline, answer).await
 }
 
 /// Connects when a request needs it, and again after the connection has ended.
