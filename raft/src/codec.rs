@@ -29,7 +29,8 @@ impl From<CodecError> for io::Error {
 }
 
 pub fn encode<T: Serialize + ?Sized>(value: &T) -> Result<Vec<u8>, CodecError> {
-    let mut bytes = Vec::with_capacity(256);
+    // Room for a usual entry or proposal.
+    let mut bytes = Vec::with_capacity(1024);
     bytes.push(VERSION);
     serde_json::to_writer(&mut bytes, value)?;
     Ok(bytes)

@@ -41,7 +41,7 @@ const MARK_WAIT: Duration = Duration::from_millis(20);
 type Done = oneshot::Sender<io::Result<()>>;
 
 enum Job {
-    Append(Vec<EntryOf<C>>, IOFlushed<C>),
+    Append(Vec<Arc<EntryOf<C>>>, IOFlushed<C>),
     Change(Change, Done),
     Convert(Done),
     /// The commit index has risen.
@@ -50,9 +50,16 @@ enum Job {
 }
 
 struct CachedEntry {
-    entry: EntryOf<C>,
+    /// Shared with the writer.
+    entry: Arc<EntryOf<C>>,
     /// Encoded length; 0 until the entry is written.
     bytes: usize,
+}
+
+impl CachedEntry {
+    fn to_entry(&self) -> EntryOf<C> {
+        Arc::as_ref(&self.entry).clone()
+    }
 }
 
 #[derive(Default)]
@@ -78,7 +85,9 @@ impl Memory {
             memory.purged = codec::decode(&bytes)?;
         }
         for (index, bytes) in contents.entries {
-            memory.entries.insert(index, CachedEntry { entry: codec::decode(&bytes)?, bytes: bytes.len() });
+            memory
+                .entries
+                .insert(index, CachedEntry { entry: Arc::new(codec::decode(&bytes)?), bytes: bytes.len() });
         }
         // Earlier versions may have written a mark ahead of the entries. It says nothing about those that are here.
         memory.committed = memory.committed.filter(|mark| memory.has_written(mark));
@@ -158,7 +167,7 @@ impl LogStore {
 
     /// All entries, oldest first; for `rescue`.
     pub(crate) fn entries(&self) -> Vec<EntryOf<C>> {
-        self.memory.lock().entries.values().map(|kept| kept.entry.clone()).collect()
+        self.memory.lock().entries.values().map(CachedEntry::to_entry).collect()
     }
 }
 
@@ -239,7 +248,7 @@ impl Writer {
             match job {
                 Job::Append(added, _) => {
                     for entry in added {
-                        let (index, bytes) = (entry.index(), bytes_of(entry)?);
+                        let (index, bytes) = (entry.index(), bytes_of(Arc::as_ref(entry))?);
                         if let Some(kept) = self.memory.lock().entries.get_mut(&index) {
                             kept.bytes = bytes.len();
                         }
@@ -277,7 +286,7 @@ impl RaftLogReader<C> for LogStore {
         range: RB,
     ) -> Result<Vec<EntryOf<C>>, io::Error> {
         let bounds = (range.start_bound().cloned(), range.end_bound().cloned());
-        Ok(self.memory.lock().entries.range(bounds).map(|(_, kept)| kept.entry.clone()).collect())
+        Ok(self.memory.lock().entries.range(bounds).map(|(_, kept)| kept.to_entry()).collect())
     }
 
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> Result<Vec<EntryOf<C>>, io::Error> {
@@ -288,7 +297,7 @@ impl RaftLogReader<C> for LogStore {
             *nth == 0 || bytes <= SEND_MAX
         };
         let entries = memory.entries.range(start..end).enumerate().take_while(fits);
-        Ok(entries.map(|(_, (_, kept))| kept.entry.clone()).collect())
+        Ok(entries.map(|(_, (_, kept))| kept.to_entry()).collect())
     }
 
     async fn read_vote(&mut self) -> Result<Option<VoteOf<C>>, io::Error> {
@@ -334,7 +343,7 @@ impl RaftLogStorage<C> for LogStore {
         I: IntoIterator<Item = EntryOf<C>> + OptionalSend,
         I::IntoIter: OptionalSend,
     {
-        let added: Vec<EntryOf<C>> = entries.into_iter().collect();
+        let added: Vec<Arc<EntryOf<C>>> = entries.into_iter().map(Arc::new).collect();
         let kept = added.iter().map(|entry| (entry.index(), CachedEntry { entry: entry.clone(), bytes: 0 }));
         // Entries must be readable on return; they are durable when `flushed` is called.
         self.memory.lock().entries.extend(kept);
@@ -452,7 +461,7 @@ mod tests {
         let mut log = open(dir.path()).unwrap();
         let lengths = [SEND_MAX / 2, SEND_MAX / 2, 1, SEND_MAX * 2, 1, 1];
         for (index, bytes) in (0..).zip(lengths) {
-            let entry = EntryOf::<C>::new_blank(log_id::<C>(1, 1, index));
+            let entry = Arc::new(EntryOf::<C>::new_blank(log_id::<C>(1, 1, index)));
             log.memory.lock().entries.insert(index, CachedEntry { entry, bytes });
         }
         let mut sent = Vec::new();
