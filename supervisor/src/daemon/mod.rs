@@ -45,7 +45,7 @@ use tracing::{info, warn};
 /// Runs until a signal ends it. Services go on without it for as long as their leases can be renewed.
 pub async fn run(options: RunOptions) -> anyhow::Result<()> {
     options.paths.create().with_context(|| options.paths.data.display().to_string())?;
-    let here: Arc<OnceLock<Context>> = Arc::default();
+    let here: Arc<OnceLock<Arc<Context>>> = Arc::default();
     let node = Node::start(StartOptions {
         data: options.paths.data.clone(),
         listen: options.listen,
@@ -58,7 +58,7 @@ pub async fn run(options: RunOptions) -> anyhow::Result<()> {
     info!(node = node.id(), address = %node.address(), "this radiator is up");
 
     let context = Context::new(options, node.clone())?;
-    let context = here.get_or_init(|| context).clone();
+    here.get_or_init(|| Arc::new(context.clone()));
     let listener = api_server::listen(&context.paths).context("opening the command socket")?;
     refusal::forget(&context.paths);
     let paths = context.paths.clone();
@@ -127,7 +127,7 @@ fn start_radiator(tasks: &mut JoinSet<()>, context: Context) {
 }
 
 /// The requests that this member answers for others, besides consensus.
-fn handlers(here: &Arc<OnceLock<Context>>) -> BTreeMap<&'static str, Handler> {
+fn handlers(here: &Arc<OnceLock<Arc<Context>>>) -> BTreeMap<&'static str, Handler> {
     use node::service_logs;
     use volumes::{failed_volume, scrub, snapshots, trim, write_back};
     BTreeMap::from([
@@ -158,8 +158,8 @@ fn handlers(here: &Arc<OnceLock<Context>>) -> BTreeMap<&'static str, Handler> {
 
 /// A handler that refuses requests until the daemon's parts are put together.
 fn handler<F>(
-    here: &Arc<OnceLock<Context>>,
-    answer: impl Fn(Context, NodeId, Bytes) -> F + Send + Sync + 'static,
+    here: &Arc<OnceLock<Arc<Context>>>,
+    answer: impl Fn(Arc<Context>, NodeId, Bytes) -> F + Send + Sync + 'static,
 ) -> Handler
 where
     F: Future<Output = Result<Bytes, String>> + Send + 'static,

@@ -18,7 +18,7 @@ const PATIENCE: Duration = Duration::from_secs(60);
 struct TestMember {
     parts: Context,
     /// Until this is set, the member votes but refuses the daemon's requests.
-    here: Arc<OnceLock<Context>>,
+    here: Arc<OnceLock<Arc<Context>>>,
     _dir: TempDir,
 }
 
@@ -39,7 +39,7 @@ impl TestMember {
             let options = InitOptions { data, home, radiator: name, listen, advertise: None, timing };
             thermidor_raft::init(&options).unwrap();
         }
-        let here: Arc<OnceLock<Context>> = Arc::default();
+        let here: Arc<OnceLock<Arc<Context>>> = Arc::default();
         let start = StartOptions {
             data: paths.data.clone(),
             listen,
@@ -54,7 +54,7 @@ impl TestMember {
     }
 
     fn answer_from_now_on(&self) {
-        self.here.get_or_init(|| self.parts.clone());
+        self.here.get_or_init(|| Arc::new(self.parts.clone()));
     }
 
     fn contexts(&self) -> &BuildContexts {
