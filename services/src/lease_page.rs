@@ -18,6 +18,8 @@ use thermidor_host::clock::boottime_ns;
 
 const SLOT: usize = 80;
 const NAME: usize = 48;
+/// A slot that was never used.
+const EMPTY: [u8; SLOT] = [0; SLOT];
 /// The slots of a new page. It gets more only when all are in use, because earlier versions read just these, and resume
 /// no page of another length.
 const FIRST_SLOTS: usize = 64;
@@ -40,12 +42,19 @@ pub struct PageLease {
     pub until_ns: u64,
 }
 
+/// Where a name was found last. The slot itself says whether it is still there.
+#[derive(Clone, Copy, Debug)]
+struct KnownSlot {
+    slot: usize,
+    /// Bytes whose checksum was right, or [`EMPTY`]. A slot is read far more often than it changes.
+    verified: [u8; SLOT],
+}
+
 /// The lease page. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct LeasePage {
     file: Arc<File>,
-    /// Where each name was found last. The slot itself says whether it is still there.
-    known_slots: Arc<Mutex<BTreeMap<String, usize>>>,
+    known_slots: Arc<Mutex<BTreeMap<String, KnownSlot>>>,
 }
 
 impl LeasePage {
@@ -94,7 +103,7 @@ impl LeasePage {
             return self.write(slot, name, held);
         }
         let slot = self.slot_for(name)?;
-        self.known_slots.lock().insert(name.to_owned(), slot);
+        self.known_slots.lock().insert(name.to_owned(), KnownSlot { slot, verified: EMPTY });
         self.write(slot, name, held)
     }
 
@@ -138,15 +147,21 @@ impl LeasePage {
 
     /// The slot and lease of a name that is still where it was found last. This takes one read.
     fn in_known_slot(&self, name: &str) -> Option<(usize, PageLease)> {
-        let slot = *self.known_slots.lock().get(name)?;
-        let (known, held) = self.read(slot).ok().flatten()?;
-        (known == name).then_some((slot, held))
+        let KnownSlot { slot, verified } = *self.known_slots.lock().get(name)?;
+        let bytes = self.read_verified(slot, &verified, std::thread::sleep).ok().flatten()?;
+        if bytes != verified
+            && let Some(known) = self.known_slots.lock().get_mut(name)
+        {
+            known.verified = bytes;
+        }
+        let (found, held) = decode(&bytes);
+        (found == name.as_bytes()).then_some((slot, held))
     }
 
     fn search(&self, name: &str) -> Option<PageLease> {
         let mut whole = self.used_slots().filter_map(|(slot, read)| Some((slot, read.ok()?)));
         let (slot, (known, held)) = whole.find(|(_, (known, _))| known == name)?;
-        self.known_slots.lock().insert(known, slot);
+        self.known_slots.lock().insert(known, KnownSlot { slot, verified: EMPTY });
         Some(held)
     }
 
@@ -186,14 +201,18 @@ impl LeasePage {
     }
 
     fn read(&self, slot: usize) -> io::Result<Option<(String, PageLease)>> {
-        self.read_with(slot, std::thread::sleep)
+        let Some(bytes) = self.read_verified(slot, &EMPTY, std::thread::sleep)? else { return Ok(None) };
+        let (name, held) = decode(&bytes);
+        Ok(Some((String::from_utf8_lossy(name).into_owned(), held)))
     }
 
-    fn read_with(
+    /// The bytes of a slot in use, once their checksum is right. It is not computed again if they equal `verified`.
+    fn read_verified(
         &self,
         slot: usize,
+        verified: &[u8; SLOT],
         mut pause: impl FnMut(Duration),
-    ) -> io::Result<Option<(String, PageLease)>> {
+    ) -> io::Result<Option<[u8; SLOT]>> {
         let mut bytes = [0; SLOT];
         for attempt in 0..TRIES {
             if attempt > 0 {
@@ -204,19 +223,27 @@ impl LeasePage {
                 Err(e) if e.kind() == io::ErrorKind::UnexpectedEof && slot >= FIRST_SLOTS => return Ok(None),
                 read => read?,
             }
-            if bytes == [0; SLOT] {
+            if bytes == EMPTY {
                 return Ok(None);
             }
-            let sum = blake3::hash(&bytes[..NAME + 16]);
-            if bytes[NAME + 16..] == sum.as_bytes()[..SLOT - NAME - 16] {
-                let number = |at: usize| u64::from_le_bytes(bytes[at..at + 8].try_into().unwrap_or_default());
-                let end = bytes[..NAME].iter().position(|b| *b == 0).unwrap_or(NAME);
-                let name = String::from_utf8_lossy(&bytes[..end]).into_owned();
-                return Ok(Some((name, PageLease { epoch: number(NAME), until_ns: number(NAME + 8) })));
+            if bytes == *verified || has_right_checksum(&bytes) {
+                return Ok(Some(bytes));
             }
         }
         Err(io::Error::other("a slot of the lease page is damaged"))
     }
+}
+
+fn has_right_checksum(bytes: &[u8; SLOT]) -> bool {
+    let sum = blake3::hash(&bytes[..NAME + 16]);
+    bytes[NAME + 16..] == sum.as_bytes()[..SLOT - NAME - 16]
+}
+
+/// The name and the lease in a slot.
+fn decode(bytes: &[u8; SLOT]) -> (&[u8], PageLease) {
+    let number = |at: usize| u64::from_le_bytes(bytes[at..at + 8].try_into().unwrap_or_default());
+    let end = bytes[..NAME].iter().position(|b| *b == 0).unwrap_or(NAME);
+    (&bytes[..end], PageLease { epoch: number(NAME), until_ns: number(NAME + 8) })
 }
 
 #[cfg(test)]
@@ -365,13 +392,13 @@ mod tests {
         guard.set("mail", held).unwrap();
         guard.file.write_all_at(&[9], (NAME + 8) as u64).unwrap();
         let mut waited = Duration::ZERO;
-        let read = guard.read_with(0, |pause: Duration| {
+        let read = guard.read_verified(0, &EMPTY, |pause: Duration| {
             waited += pause;
             if waited >= Duration::from_millis(15) {
                 guard.write(0, "mail", held).unwrap();
             }
         });
-        assert_eq!(read.unwrap(), Some(("mail".to_string(), held)));
+        assert_eq!(decode(&read.unwrap().unwrap()), ("mail".as_bytes(), held));
     }
 
     #[test]
@@ -380,7 +407,10 @@ mod tests {
         let path = dir.path().join("leases");
         let guard = LeasePage::create(&path).unwrap();
         guard.set("mail", PageLease { epoch: 3, until_ns: u64::MAX }).unwrap();
-        guard.file.write_all_at(&[9], (NAME + 2) as u64).unwrap();
+        assert!(guard.holds("mail", 3));
+        // In the lease's end, which would still be far away.
+        guard.file.write_all_at(&[9], (NAME + 8) as u64).unwrap();
         assert!(!guard.holds("mail", 3));
+        assert!(!guard.holds("mail", 3), "damaged bytes are not remembered as verified");
     }
 }
