@@ -9,7 +9,7 @@ use crate::rpc::{commit_notices, snapshot_transfer};
 use crate::type_config::C;
 use bytes::Bytes;
 use futures::{Stream, StreamExt};
-use openraft::alias::{SnapshotOf, VoteOf};
+use openraft::alias::{EntryOf, SnapshotOf, VoteOf};
 use openraft::base::{BoxFuture, BoxStream};
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::{Backoff, RPCOption, stream_append_sequential};
@@ -17,13 +17,13 @@ use openraft::raft::{
     AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult, TransferLeaderRequest,
     TransferLeaderResponse, VoteRequest, VoteResponse,
 };
-use openraft::{BasicNode, OptionalSend, RaftNetworkFactory, RaftNetworkV2};
+use openraft::{BasicNode, EntryPayload, OptionalSend, RaftNetworkFactory, RaftNetworkV2};
 use serde::{Serialize, de::DeserializeOwned};
 use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 use thermidor_host::slowness;
-use thermidor_model::NodeId;
+use thermidor_model::{Command, NodeId};
 use tokio::time::Instant;
 
 /// The longest that appending entries may take once they have arrived: the other member's disk may be a slow SD card.
@@ -82,6 +82,16 @@ fn time_on_the_line(lane: Lane, bytes: usize) -> Duration {
     }
 }
 
+/// Whether an entry contains a whole declaration or state, which may have build contexts inside.
+fn may_be_large(entry: &EntryOf<C>) -> bool {
+    let EntryPayload::Normal(proposal) = &entry.payload else { return false };
+    let command = match &proposal.command {
+        Command::Once { command, .. } => command,
+        command => command,
+    };
+    matches!(command, Command::Declare { .. } | Command::RaiseFeatureLevel { .. })
+}
+
 /// After `Unreachable` openraft pauses before it tries again; after a network error it does not.
 fn rpc_error(error: &RequestError) -> RPCError<C> {
     match error {
@@ -112,6 +122,16 @@ impl Peer {
         time: Duration,
     ) -> Result<A, RPCError<C>> {
         let body = codec::encode(request).map_err(|e| RPCError::from(Unreachable::new(&e)))?;
+        self.send(lane, verb, body, time).await
+    }
+
+    async fn send<A: DeserializeOwned>(
+        &self,
+        lane: Lane,
+        verb: &str,
+        body: Vec<u8>,
+        time: Duration,
+    ) -> Result<A, RPCError<C>> {
         let deadline = Instant::now() + time + time_on_the_line(lane, body.len());
         // Raft's messages are idempotent, so they can be hedged.
         let answer = self.pool.call_hedged(self.target, lane, verb, Bytes::from(body), deadline).await;
@@ -130,7 +150,14 @@ impl RaftNetworkV2<C> for Peer {
     ) -> Result<AppendEntriesResponse<C>, RPCError<C>> {
         self.may_send()?;
         let time = if self.lane == Lane::Beat { option.hard_ttl() } else { slowness::stretched(APPEND_MAX) };
-        self.ask(self.lane, "raft/append", &request, time).await
+        if !request.entries.iter().any(may_be_large) {
+            return self.ask(self.lane, "raft/append", &request, time).await;
+        }
+        // On the thread of consensus, encoding megabytes would hold up the heartbeats.
+        let encoded = tokio::task::spawn_blocking(move || codec::encode(&request)).await;
+        let encoded = encoded.map_err(|e| RPCError::from(Unreachable::new(&e)))?;
+        let body = encoded.map_err(|e| RPCError::from(Unreachable::new(&e)))?;
+        self.send(self.lane, "raft/append", body, time).await
     }
 
     fn stream_append<'s, S>(
