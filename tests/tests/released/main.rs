@@ -52,6 +52,11 @@ fn version_7e5ce08_opens_whole() {
     opens_whole("7e5ce08").unwrap();
 }
 
+#[test]
+fn version_1b352da_opens_whole() {
+    opens_whole("1b352da").unwrap();
+}
+
 /// The JSON output of a version, by command.
 type Answers = BTreeMap<String, Value>;
 
