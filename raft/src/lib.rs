@@ -13,6 +13,7 @@ pub mod node;
 mod propose;
 mod raft_config;
 mod rpc;
+mod run_length;
 pub mod storage;
 pub mod type_config;
 

@@ -1,6 +1,7 @@
 //! After each commit openraft sends every member an append without entries, and the next entries wait for its answer.
 //! While one write follows another, such a notice waits a moment instead: the next entries tell the same.
 
+use crate::run_length::Run;
 use futures::StreamExt;
 use futures::stream::{self, BoxStream};
 use std::time::Duration;
@@ -13,27 +14,13 @@ const PAUSE_MAX: Duration = Duration::from_millis(20);
 /// Notices wait only in a run of this many, so that the few writes of a failover take effect at once.
 const RUN_MIN: u32 = 16;
 
-/// The latest appends with entries.
-#[derive(Clone, Copy)]
-struct Run {
-    length: u32,
-    last: Instant,
-}
-
-impl Run {
-    fn extended(self, now: Instant) -> Self {
-        let before = if now <= self.last + PAUSE_MAX { self.length } else { 0 };
-        Self { length: before.saturating_add(1), last: now }
-    }
-}
-
 /// The same appends, without the notices that a later one replaces. None is taken before the caller asks for the next,
 /// so an answer never counts for an append that openraft made after the answered one was sent.
 pub(crate) fn merged<T: Send + 'static>(
     appends: BoxStream<'static, T>,
     is_notice: fn(&T) -> bool,
 ) -> BoxStream<'static, T> {
-    merged_in(Run { length: 0, last: Instant::now() }, appends, is_notice)
+    merged_in(Run::default(), appends, is_notice)
 }
 
 fn merged_in<T: Send + 'static>(
@@ -50,7 +37,7 @@ fn merged_in<T: Send + 'static>(
             append = later;
         }
         if !is_notice(&append) {
-            run = run.extended(Instant::now());
+            run = run.extended(Instant::now(), PAUSE_MAX);
         }
         Some((append, (appends, run)))
     });
@@ -63,7 +50,7 @@ mod tests {
 
     /// The first appends that are sent in a run of this length, when openraft makes these and then waits; 0 is a notice.
     async fn sent(length: u32, made: Vec<u8>, count: usize) -> Vec<u8> {
-        let run = Run { length, last: Instant::now() + Duration::from_secs(3600) };
+        let run = Run { length, last: Some(Instant::now() + Duration::from_secs(3600)) };
         let made = stream::iter(made).chain(stream::pending()).boxed();
         merged_in(run, made, |append| *append == 0).take(count).collect().await
     }
@@ -76,8 +63,9 @@ mod tests {
 
     #[test]
     fn a_pause_ends_a_run() {
-        let run = Run { length: 7, last: Instant::now() };
-        assert_eq!(run.extended(run.last + PAUSE_MAX).length, 8);
-        assert_eq!(run.extended(run.last + PAUSE_MAX * 2).length, 1);
+        let last = Instant::now();
+        let run = Run { length: 7, last: Some(last) };
+        assert_eq!(run.extended(last + PAUSE_MAX, PAUSE_MAX).length, 8);
+        assert_eq!(run.extended(last + PAUSE_MAX * 2, PAUSE_MAX).length, 1);
     }
 }

@@ -1,5 +1,6 @@
 //! Tells a long, close series of changes from the few that a home makes otherwise.
 
+use crate::run_length::Run;
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -9,17 +10,13 @@ const GAP_MAX: Duration = Duration::from_millis(10);
 pub(super) const FEW: u32 = 32;
 
 #[derive(Default)]
-pub(super) struct Burst {
-    last: Option<Instant>,
-    length: u32,
-}
+pub(super) struct Burst(Run);
 
 impl Burst {
     /// Counts a change, and returns whether it is part of a burst.
     pub(super) fn note(&mut self, now: Instant) -> bool {
-        let follows = self.last.replace(now).is_some_and(|last| now.duration_since(last) <= GAP_MAX);
-        self.length = if follows { self.length.saturating_add(1) } else { 1 };
-        self.length > FEW
+        self.0 = self.0.extended(now, GAP_MAX);
+        self.0.length > FEW
     }
 }
 
