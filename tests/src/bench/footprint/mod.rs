@@ -3,7 +3,7 @@
 
 mod idle;
 mod storm;
-mod threads;
+pub mod threads;
 pub mod usage;
 
 use super::figures::{Bound, Figure, quantile};

@@ -6,6 +6,7 @@ mod proxies;
 
 use super::consensus::home::RaftHome;
 use super::figures::{Bound, Figure, quantile};
+use super::footprint::threads::ThreadCounts;
 use super::{BenchEnvironment, Group};
 use anyhow::{Context, Result, anyhow, ensure};
 use backend::{AnswerClient, AnswerServer, SMALL};
@@ -157,27 +158,14 @@ fn at_rest(pid: u32, rounds: usize) -> Result<[Figure; 2]> {
     let mut sessions: Vec<AnswerClient> =
         (0..SILENT_SESSIONS).map(|_| AnswerClient::connect(INGRESS_PORT)).collect::<Result<_>>()?;
     sessions.iter_mut().try_for_each(|session| session.fetch(SMALL))?;
-    let (mut percent, mut wakeups) = (Vec::new(), Vec::new());
+    let (mut percent, mut wakeups, mut threads) = (Vec::new(), Vec::new(), ThreadCounts::default());
     for _ in 0..rounds {
-        let (began, before) = (Instant::now(), processor_use(pid)?);
+        let (began, before) = (Instant::now(), threads.read(pid)?);
         std::thread::sleep(IDLE_TIME);
-        let (after, seconds) = (processor_use(pid)?, began.elapsed().as_secs_f64());
-        percent.push((after.0 - before.0) / seconds * 100.0);
-        wakeups.push((after.1 - before.1) / seconds);
+        let (after, seconds) = (threads.read(pid)?, began.elapsed().as_secs_f64());
+        percent.push((after.cpu_ns - before.cpu_ns) as f64 / 1e9 / seconds * 100.0);
+        wakeups.push((after.wakeups - before.wakeups) as f64 / seconds);
     }
     sessions.iter_mut().try_for_each(|session| session.fetch(SMALL)).context("a silent session was ended")?;
     Ok([median("ingress_idle_cpu", "%", percent), median("ingress_idle_wakeups", "1/s", wakeups)])
-}
-
-/// For how many seconds the threads of a process have run, and how often they got a processor.
-fn processor_use(pid: u32) -> Result<(f64, f64)> {
-    let (mut seconds, mut turns) = (0.0, 0.0);
-    for thread in fs::read_dir(format!("/proc/{pid}/task")).context("list the threads of the ingress")? {
-        let text = fs::read_to_string(thread?.path().join("schedstat")).context("read a thread's times")?;
-        let numbers: Vec<f64> = text.split_whitespace().map(str::parse).collect::<Result<_, _>>()?;
-        ensure!(numbers.len() == 3, "a thread's times are `{text}`");
-        seconds += numbers[0] / 1e9;
-        turns += numbers[2];
-    }
-    Ok((seconds, turns))
 }
