@@ -22,7 +22,10 @@ pub const EVENTS_MAX: usize = 500;
 
 /// The highest feature level that this program understands: which commands it knows, and what they do to the state.
 /// `docs/compatibility.md` says when to raise it.
-pub const FEATURE_LEVEL: u32 = 7;
+pub const FEATURE_LEVEL: u32 = 8;
+
+/// From this feature level on, every member knows the keys, modes and records of making heat.
+pub const HEATING_IS_KNOWN: u32 = 8;
 
 /// How many results of [`Command::Once`](crate::Command::Once) are remembered. A command sent again after more others
 /// than that is applied again; in practice a sender gives up within seconds.
@@ -265,6 +268,9 @@ pub struct Overrides {
     /// `thermidor service stop`
     #[serde(default)]
     pub stopped: BTreeSet<ServiceName>,
+    /// `thermidor mode`
+    #[serde(default, skip_serializing_if = "crate::spec::is_default")]
+    pub mode: crate::heat::ModeOverride,
 }
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]

@@ -63,6 +63,9 @@ pub struct Report {
     /// Services with a published port that its ingress can't open.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub blocked_ports: BTreeMap<ServiceName, BlockedPort>,
+    /// `None` from a version that makes no heat.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub heat: Option<crate::heat::HeatReport>,
     /// Problems of the radiator, for people.
     pub troubles: Vec<String>,
 }

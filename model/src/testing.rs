@@ -91,7 +91,13 @@ pub fn volume_spec(size_bytes: u64, replicas: u32) -> VolumeSpec {
 
 /// A declaration with the service `mail`.
 pub fn home_spec(radiators: usize) -> HomeSpec {
-    let radiator = RadiatorSpec { heats: Heats::Room, power_w: 250.0, sensor: None, comfort: None };
+    let radiator = RadiatorSpec {
+        heats: Heats::Room,
+        power_w: 250.0,
+        sensor: None,
+        comfort: None,
+        heating: Default::default(),
+    };
     let volume = volume_spec(64 << 20, 3.min(radiators as u32));
     HomeSpec {
         home: HomeName::new("maison").expect("a name"),
@@ -105,6 +111,7 @@ pub fn home_spec(radiators: usize) -> HomeSpec {
         volumes: [(box_volume(), volume)].into(),
         notify: None,
         backup_up: Vec::new(),
+        heating: Default::default(),
         formerly: None,
     }
 }

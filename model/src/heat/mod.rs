@@ -1,11 +1,15 @@
 //! Heat: how much a radiator wants, and how rooms and tanks react.
 
 mod controller;
+mod decision;
 mod estimator;
+mod prices;
 pub mod simulation;
 
 pub use controller::{Controller, Sample};
+pub use decision::{Activity, Air, ByClass, Decision, HeatReport, Inputs, Mode, ModeOverride};
 pub use estimator::RoomEstimator;
+pub use prices::{PriceSlot, Prices};
 
 use crate::name::RadiatorName;
 use crate::spec::HomeSpec;

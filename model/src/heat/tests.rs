@@ -166,7 +166,13 @@ fn a_manual_target_overrides_the_schedule() {
     let salon = RadiatorName::new("salon").unwrap();
     let night = ComfortSpan { from_minute: 22 * 60, until_minute: 6 * 60, target_c: 17.0 };
     let comfort = ComfortSpec { target_c: 20.0, schedule: vec![night] };
-    let radiator = RadiatorSpec { heats: Heats::Room, power_w: 250.0, sensor: None, comfort: Some(comfort) };
+    let radiator = RadiatorSpec {
+        heats: Heats::Room,
+        power_w: 250.0,
+        sensor: None,
+        comfort: Some(comfort),
+        heating: Default::default(),
+    };
     let spec = HomeSpec {
         home: crate::name::HomeName::new("maison").unwrap(),
         address: None,
@@ -176,6 +182,7 @@ fn a_manual_target_overrides_the_schedule() {
         volumes: Default::default(),
         notify: None,
         backup_up: Vec::new(),
+        heating: Default::default(),
         formerly: None,
     };
     let mut state = State::default();

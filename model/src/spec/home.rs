@@ -97,6 +97,7 @@ fn read(root: &Node, outside: &SpecInputs<'_>, findings: &mut Findings) -> Optio
         volumes: drafts.volumes.into_iter().filter_map(|(n, (_, v))| Some((n, v?))).collect(),
         notify,
         backup_up,
+        heating: Default::default(),
     })
 }
 

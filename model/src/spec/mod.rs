@@ -10,6 +10,7 @@ mod diagnostics;
 mod diff;
 mod environment;
 mod fields;
+mod heating;
 mod home;
 mod interpolate;
 mod ports;
@@ -26,6 +27,10 @@ mod yaml_tree;
 pub use addition::{Addition, Entry, adds_only, extended};
 pub use diagnostics::{Notice, Place, Problem, SpecErrors};
 pub use diff::{Change, Difference, Kind, difference};
+pub use heating::{
+    AirMailSpec, AirSpec, ElementSpec, EnergySpec, FillerSpec, HomeHeating, MqttSpec, PriceSpec,
+    RadiatorHeating, RoomSpec, SwitchSpec,
+};
 pub use home::parse;
 pub use interpolate::parse_env_file;
 pub use recipe::{
@@ -65,6 +70,13 @@ pub struct HomeSpec {
     /// `backup.up:`; empty: no limit.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub backup_up: Vec<UploadLimit>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub heating: HomeHeating,
+}
+
+/// What is as it was before its key existed is not stored, so that older versions store the same.
+pub(crate) fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
 }
 
 /// An address and the prefix length of its network: `192.168.1.50/24`.
@@ -82,6 +94,8 @@ pub struct RadiatorSpec {
     /// Without a sensor the heat demand is unknown.
     pub sensor: Option<SensorSpec>,
     pub comfort: Option<ComfortSpec>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub heating: RadiatorHeating,
 }
 
 /// What a radiator heats.
@@ -94,7 +108,7 @@ pub enum Heats {
     },
 }
 
-/// Source of a temperature.
+/// Source of a temperature, or of another value.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub enum SensorSpec {
     /// Requests a URL and takes a field of its JSON. An empty `path`: the whole body is the number.
@@ -124,6 +138,25 @@ pub enum SensorSpec {
         /// A reading older than this is ignored, s.
         stale_s: u64,
     },
+    /// The messages of a topic at the home's broker.
+    Mqtt {
+        topic: String,
+        /// Dotted path into JSON; empty: the whole message, or the usual key of the value.
+        path: String,
+        /// A reading older than this is ignored, s.
+        stale_s: u64,
+    },
+    /// An input of one of the kernel's hardware monitors.
+    Hwmon {
+        /// Its `name`, such as `nct6775`.
+        chip: String,
+        /// A label such as `SYSTIN`, or `temp2`; empty: its first input.
+        input: String,
+    },
+    /// One of the kernel's thermal zones, by its `type`.
+    Thermal { zone: String },
+    /// Another sensor's number times `factor`, plus `offset`: `unit:` or `factor:`.
+    Converted { sensor: Box<SensorSpec>, factor: f64, offset: f64 },
     /// A simulated room or tank with one heat capacity, heated by the radiator's measured power.
     Simulated {
         /// Temperature at the start, °C.

@@ -43,6 +43,7 @@ pub(super) fn read(key: &Key, node: &Node, findings: &mut Findings) -> Option<Ra
         power_w: power_w?,
         sensor: flatten(sensor)?,
         comfort: flatten(comfort)?,
+        heating: Default::default(),
     })
 }
 

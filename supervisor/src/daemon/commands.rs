@@ -427,6 +427,7 @@ mod tests {
             missing_guard: None,
             address_trouble: None,
             blocked_ports: BTreeMap::new(),
+            heat: None,
             troubles: vec![],
         };
         let reports = [(2, report(2, 1, true)), (3, report(3, 1, false))].into();

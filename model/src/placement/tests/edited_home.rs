@@ -39,7 +39,13 @@ fn volume(name: &str) -> VolumeName {
 fn spec(wanted: Wanted<'_>, radiators: usize, replicas: u32) -> HomeSpec {
     let mut spec = home_spec();
     if radiators > 3 {
-        let heats = RadiatorSpec { heats: Heats::Room, power_w: 250.0, sensor: None, comfort: None };
+        let heats = RadiatorSpec {
+            heats: Heats::Room,
+            power_w: 250.0,
+            sensor: None,
+            comfort: None,
+            heating: Default::default(),
+        };
         spec.radiators.insert(radiator("grenier"), heats);
     }
     spec.services.clear();

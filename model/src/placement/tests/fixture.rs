@@ -43,7 +43,13 @@ pub fn service_spec(volume: Option<&str>) -> ServiceSpec {
 }
 
 pub fn home_spec() -> HomeSpec {
-    let heats = |heats| RadiatorSpec { heats, power_w: 250.0, sensor: None, comfort: None };
+    let heats = |heats| RadiatorSpec {
+        heats,
+        power_w: 250.0,
+        sensor: None,
+        comfort: None,
+        heating: Default::default(),
+    };
     HomeSpec {
         home: HomeName::new("maison").unwrap(),
         address: Some(AddressSpec { ip: [192, 168, 1, 50].into(), prefix: 24 }),
@@ -58,6 +64,7 @@ pub fn home_spec() -> HomeSpec {
         volumes: [(maildir(), testing::volume_spec(1 << 30, 3))].into(),
         notify: None,
         backup_up: Vec::new(),
+        heating: Default::default(),
         formerly: None,
     }
 }
@@ -229,6 +236,7 @@ impl Home {
         let used = |name: &VolumeName| self.used_bytes.get(name).copied().unwrap_or(0);
         let taken: u64 = replicas.clone().map(|(name, _)| used(name)).sum();
         Report {
+            heat: None,
             node,
             demand_w: self.demand_w.get(&node).copied(),
             temperature_c: None,

@@ -25,6 +25,12 @@ pub(super) fn sensor(sensor: &SensorSpec) -> String {
         }
         SensorSpec::Command { argv, stale_s } => format!("command {}, {}", line(argv), valid(stale_s)),
         SensorSpec::File { path, stale_s } => format!("file {path}, {}", valid(stale_s)),
+        SensorSpec::Mqtt { topic, path, stale_s } => format!("mqtt {topic} {path}, {}", valid(stale_s)),
+        SensorSpec::Hwmon { chip, input } => format!("hwmon {chip} {input}"),
+        SensorSpec::Thermal { zone } => format!("thermal {zone}"),
+        SensorSpec::Converted { sensor: inner, factor, offset } => {
+            format!("{}, times {factor} plus {offset}", self::sensor(inner))
+        }
         SensorSpec::Simulated { start_c, loss_w_per_k, capacity_kj_per_k, outdoor_c, speed } => format!(
             "simulated, {start_c} °C at the start and {outdoor_c} °C outdoors, {loss_w_per_k} W/K, \
              {capacity_kj_per_k} kJ/K, speed {speed}"

@@ -103,6 +103,7 @@ fn draw(node: NodeId, found: &Observed, state: &State, climate: Measurements) ->
         missing_guard: found.missing_guard.clone(),
         address_trouble: found.address_trouble.clone(),
         blocked_ports: BTreeMap::new(),
+        heat: None,
         troubles,
     }
 }

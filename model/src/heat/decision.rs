@@ -1,0 +1,160 @@
+//! What a radiator's regulator is told, and what it answers.
+
+use super::prices::Prices;
+use crate::name::UnixMs;
+use serde::{Deserialize, Serialize};
+
+/// How the whole home is heated.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Mode {
+    #[default]
+    Home,
+    /// Rooms have their `comfort.away`.
+    Away,
+    /// Rooms and tanks are only kept from freezing.
+    Holiday,
+    /// Rooms are only kept from freezing; tanks go on.
+    Summer,
+}
+
+/// A mode that a person has set.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ModeOverride {
+    pub mode: Mode,
+    /// From then on the mode is `Home` again, and the home is warm by then.
+    pub until_ms: Option<UnixMs>,
+}
+
+/// One moment of a radiator. `None` is unknown.
+#[derive(Debug, Clone, Copy, PartialEq)]
+pub struct Inputs<'a> {
+    /// The wall clock, which may jump.
+    pub unix_ms: UnixMs,
+    /// Minute of the local day, 0..1440.
+    pub minute_of_day: u16,
+    /// Time since the last inputs by a clock that never jumps, s.
+    pub seconds: f64,
+    /// Room or water, °C, not yet checked for plausibility.
+    pub temperature_c: Option<f64>,
+    pub outdoor_c: Option<f64>,
+    /// Air in the computer's case, °C.
+    pub case_c: Option<f64>,
+    /// A chip is near its critical temperature.
+    pub chip_hot: bool,
+    pub on_battery: bool,
+    pub window_open: Option<bool>,
+    /// Whether anybody is at home.
+    pub anybody_home: Option<bool>,
+    pub mode: ModeOverride,
+    /// A target that replaces the declared ones, °C.
+    pub override_c: Option<f64>,
+    /// `thermidor off`
+    pub off: bool,
+    /// The computer's power since the last inputs, W.
+    pub computer_w: f64,
+    /// The part of it that can't be throttled: idle power, steady services, other programs.
+    pub steady_w: f64,
+    /// The most that the computer could take with the filler that it has; `steady_w` without any.
+    pub reachable_w: f64,
+    /// The element's power since the last inputs, W.
+    pub element_w: f64,
+    pub prices: &'a Prices,
+    /// This radiator's share of the power that the house would send to the grid without filler and elements, W.
+    pub surplus_w: f64,
+}
+
+/// What a radiator should do now.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub struct Decision {
+    /// The temperature, if it is believed, °C.
+    pub temperature_c: Option<f64>,
+    /// The target in force, °C.
+    pub target_c: Option<f64>,
+    /// All the heat that is wanted, W; negative if it is too warm; `None` without a temperature or a target.
+    pub demand_w: Option<f64>,
+    /// The mean demand of the next hours, W.
+    pub outlook_w: Option<f64>,
+    /// What the computer should take in all, W. Filler makes what `steady_w` lacks to this.
+    pub computer_w: f64,
+    /// The most that the computer may take for heat now, W.
+    pub limit_w: f64,
+    pub element_on: bool,
+    pub activity: Activity,
+    /// What a person should know, each in words that stay the same for as long as it lasts.
+    pub troubles: Vec<String>,
+}
+
+/// Why a radiator heats as it does.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Activity {
+    Heating,
+    /// For a later, higher target.
+    Preheating,
+    /// Beyond the target, because power is cheap or one's own.
+    Storing,
+    Disinfecting,
+    FrostProtection,
+    /// Without a temperature.
+    Fallback,
+    WindowOpen,
+    /// Case, chip or tank are too hot.
+    TooHot,
+    OnBattery,
+    Off,
+    /// No heat is wanted. Also what a newer version reports and this one does not know.
+    #[default]
+    #[serde(other)]
+    Idle,
+}
+
+/// Power in W or energy in kWh, by what made the heat.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ByClass {
+    /// Steady services, and the machine itself.
+    pub services: f64,
+    /// Elastic services and volunteer computing.
+    pub useful_work: f64,
+    pub plain_load: f64,
+    pub element: f64,
+}
+
+impl ByClass {
+    pub fn total(&self) -> f64 {
+        self.services + self.useful_work + self.plain_load + self.element
+    }
+}
+
+/// How a radiator heats, in its report to the leader.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct HeatReport {
+    pub activity: Activity,
+    /// The mean demand of the next hours, W.
+    pub outlook_w: Option<f64>,
+    /// The most that the computer may take for heat now, W.
+    pub limit_w: f64,
+    /// W
+    pub given: ByClass,
+    /// All heat since the radiator began to count, kWh.
+    pub total_kwh: f64,
+    /// The end of a tank's last disinfection.
+    pub disinfected_ms: Option<UnixMs>,
+    /// As learned, W/K.
+    pub loss_w_per_k: Option<f64>,
+    /// As learned, kJ/K.
+    pub capacity_kj_per_k: Option<f64>,
+    pub air: Air,
+}
+
+/// The readings of a room's further sensors.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Air {
+    pub co2_ppm: Option<f64>,
+    pub humidity_percent: Option<f64>,
+    pub window_open: Option<bool>,
+    pub present: Option<bool>,
+}

@@ -1,0 +1,38 @@
+//! The price of power over time.
+
+use crate::backup::Window;
+use crate::name::UnixMs;
+
+/// Euros for a kWh.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub enum Prices {
+    #[default]
+    Unknown,
+    /// `usual`, except in these spans of the local day.
+    Daily { usual: f64, hours: Vec<(Window, f64)> },
+    /// In the order of time.
+    Published(Vec<PriceSlot>),
+}
+
+#[derive(Debug, Clone, Copy, PartialEq)]
+pub struct PriceSlot {
+    pub from_ms: UnixMs,
+    pub until_ms: UnixMs,
+    pub price: f64,
+}
+
+impl Prices {
+    /// The price at a time, which is at this minute of the local day.
+    pub fn at(&self, unix_ms: UnixMs, minute_of_day: u16) -> Option<f64> {
+        match self {
+            Self::Unknown => None,
+            Self::Daily { usual, hours } => Some(
+                hours.iter().find(|(span, _)| span.holds(minute_of_day)).map_or(*usual, |(_, price)| *price),
+            ),
+            Self::Published(slots) => {
+                let slot = slots.get(slots.partition_point(|slot| slot.until_ms <= unix_ms))?;
+                (slot.from_ms <= unix_ms).then_some(slot.price)
+            }
+        }
+    }
+}
