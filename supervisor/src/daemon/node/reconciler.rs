@@ -35,6 +35,10 @@ const FAILED_REST: Duration = Duration::from_millis(500);
 /// Size of the queue of finished steps: each service has at most one step in progress.
 const DONE_MAX: usize = 256;
 
+/// Most containers that the engine starts at a time. Each start runs several programs, so with more of them the first
+/// service would wait for the last one, and all would take longer.
+const STARTS_MAX: usize = 4;
+
 /// Reconciles for as long as the daemon lives.
 pub async fn run(containers: Containers, volumes: Volumes) {
     // Until the engine was asked, what runs here would look stopped.
@@ -87,7 +91,12 @@ pub async fn run(containers: Containers, volumes: Volumes) {
             true => Some(waits.unwrap_or(now)),
             false => None,
         };
-        for (service, step) in steps {
+        let starting =
+            begun.iter().filter(|(service, (step, _))| is_start(step) && busy.get(*service) == Some(&None));
+        let may_start = STARTS_MAX.saturating_sub(starting.count());
+        for (service, step) in
+            without_waiting_starts(steps, &home, may_start, |service| busy.contains_key(service))
+        {
             if busy.contains_key(&service) {
                 if let Some((present, given_up)) = begun.get(&service)
                     && present.gives_way_to(&step)
@@ -167,6 +176,28 @@ fn next_steps(
     (steps, found.next_retry(now))
 }
 
+fn is_start(step: &Step) -> bool {
+    matches!(step, Step::Start { .. })
+}
+
+/// Leaves out all new starts but so many. Services with volumes go first: they have what people wait for.
+fn without_waiting_starts(
+    mut steps: BTreeMap<ServiceName, Step>,
+    state: &State,
+    may_start: usize,
+    is_busy: impl Fn(&ServiceName) -> bool,
+) -> BTreeMap<ServiceName, Step> {
+    let new = steps.iter().filter(|(service, step)| is_start(step) && !is_busy(service));
+    let mut starts: Vec<ServiceName> = new.map(|(service, _)| service.clone()).collect();
+    starts.sort_by_key(|service| {
+        state.spec().and_then(|spec| spec.services.get(service)).is_none_or(|spec| spec.volumes.is_empty())
+    });
+    for service in starts.iter().skip(may_start) {
+        steps.remove(service);
+    }
+    steps
+}
+
 fn held_leases(page: &GuardLeasePage, state: &State) -> BTreeMap<ServiceName, u64> {
     let held = page.all_held(boottime_ns());
     state.services.keys().filter_map(|s| Some((s.clone(), held.get(s.as_str())?.epoch))).collect()
@@ -216,6 +247,21 @@ mod tests {
         last_comparison.again = None;
         last_comparison.note(&[(mail(), 4)].into(), now);
         assert!(!last_comparison.stands_by(&state, 2), "it still has a lease");
+    }
+
+    #[test]
+    fn only_so_many_containers_start_at_a_time_and_those_with_volumes_first() {
+        let start = || Step::Start { epoch: 1 };
+        let steps = [("a", start()), ("b", start()), ("busy", start()), ("mail", start()), ("z", Step::Kill)];
+        let steps = BTreeMap::from(steps.map(|(name, step)| (name.parse::<ServiceName>().unwrap(), step)));
+        let left = |may_start| -> Vec<String> {
+            let is_busy = |service: &ServiceName| service.as_str() == "busy";
+            let left = without_waiting_starts(steps.clone(), &serving_home(3, 1), may_start, is_busy);
+            left.keys().map(ToString::to_string).collect()
+        };
+        assert_eq!(left(0), ["busy", "z"]);
+        assert_eq!(left(1), ["busy", "mail", "z"]);
+        assert_eq!(left(2), ["a", "busy", "mail", "z"]);
     }
 
     #[test]
