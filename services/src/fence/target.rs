@@ -35,7 +35,7 @@ impl FenceTarget {
     pub fn is_same(&self, other: &Self) -> bool {
         match (self, other) {
             (Self::Cgroup(path), Self::Container(id)) | (Self::Container(id), Self::Cgroup(path)) => {
-                path.iter().any(|part| part.to_str().is_some_and(|part| names(part, id)))
+                is_in(path, id)
             }
             (one, other) => one == other,
         }
@@ -43,12 +43,12 @@ impl FenceTarget {
 
     /// Whether no process runs there. A missing cgroup is empty.
     pub fn is_empty(&self) -> Result<bool, FenceError> {
-        for cgroup in self.cgroups()? {
-            if !is_empty(&cgroup)? {
-                return Ok(false);
-            }
-        }
-        Ok(true)
+        all_empty(&self.cgroups()?)
+    }
+
+    /// For each target, whether a process may run there. One walk finds all containers.
+    pub fn occupied(targets: &[&Self]) -> Vec<bool> {
+        occupied(targets, |ids| search(&hierarchy(Path::new(ROOT)), ids))
     }
 
     /// Kills everything there and returns once nothing is left. After `within` it returns an error. Blocks.
@@ -74,7 +74,7 @@ impl FenceTarget {
             Self::Cgroup(path) => Ok(vec![path.clone()]),
             Self::Container(id) => {
                 let root = hierarchy(Path::new(ROOT));
-                search(&root, id).map_err(|source| FenceError::Kernel { path: root, source })
+                search(&root, &[id]).map_err(|source| FenceError::Kernel { path: root, source })
             }
         }
     }
@@ -87,6 +87,40 @@ impl fmt::Display for FenceTarget {
             Self::Container(id) => write!(f, "container {id}"),
         }
     }
+}
+
+fn all_empty<'a>(cgroups: impl IntoIterator<Item = &'a PathBuf>) -> Result<bool, FenceError> {
+    for cgroup in cgroups {
+        if !is_empty(cgroup)? {
+            return Ok(false);
+        }
+    }
+    Ok(true)
+}
+
+/// What can't be read counts as occupied: the attempt to kill it reports why.
+fn occupied(targets: &[&FenceTarget], search: impl FnOnce(&[&str]) -> io::Result<Vec<PathBuf>>) -> Vec<bool> {
+    let ids: Vec<&str> = targets
+        .iter()
+        .filter_map(|target| match target {
+            FenceTarget::Container(id) => Some(id.as_str()),
+            FenceTarget::Cgroup(_) => None,
+        })
+        .collect();
+    let found = if ids.is_empty() { Ok(Vec::new()) } else { search(&ids) };
+    let is_empty = |target: &FenceTarget| match (target, &found) {
+        (FenceTarget::Cgroup(path), _) => all_empty([path]).unwrap_or(false),
+        (FenceTarget::Container(id), Ok(found)) => {
+            all_empty(found.iter().filter(|path| is_in(path, id))).unwrap_or(false)
+        }
+        (FenceTarget::Container(_), Err(_)) => false,
+    };
+    targets.iter().map(|target| !is_empty(target)).collect()
+}
+
+/// Whether a cgroup is a container's, or below it.
+fn is_in(cgroup: &Path, id: &str) -> bool {
+    cgroup.iter().any(|part| part.to_str().is_some_and(|part| names(part, id)))
 }
 
 fn is_id(text: &str) -> bool {
@@ -105,8 +139,8 @@ fn hierarchy(root: &Path) -> PathBuf {
     if freezer.is_dir() { freezer } else { root.to_owned() }
 }
 
-/// The topmost cgroups of a container. Cgroups that disappear meanwhile are skipped.
-fn search(root: &Path, id: &str) -> io::Result<Vec<PathBuf>> {
+/// The topmost cgroups of these containers. Cgroups that disappear meanwhile are skipped.
+fn search(root: &Path, ids: &[&str]) -> io::Result<Vec<PathBuf>> {
     let mut found = Vec::new();
     let mut folders = vec![root.to_owned()];
     while let Some(folder) = folders.pop() {
@@ -124,7 +158,7 @@ fn search(root: &Path, id: &str) -> io::Result<Vec<PathBuf>> {
             if !entry.file_type().is_ok_and(|kind| kind.is_dir()) {
                 continue;
             }
-            if entry.file_name().to_str().is_some_and(|name| names(name, id)) {
+            if entry.file_name().to_str().is_some_and(|name| ids.iter().any(|id| names(name, id))) {
                 found.push(entry.path());
             } else {
                 folders.push(entry.path());
@@ -162,7 +196,7 @@ mod tests {
                     .unwrap();
                 let top = root.join(place.trim_end_matches("/container"));
                 let hierarchy = hierarchy(dir.path());
-                assert_eq!(search(&hierarchy, ID).unwrap(), std::slice::from_ref(&top));
+                assert_eq!(search(&hierarchy, &[ID]).unwrap(), std::slice::from_ref(&top));
                 let (known, described) =
                     (FenceTarget::Cgroup(root.join(&place)), FenceTarget::Container(ID.into()));
                 assert!(
@@ -173,6 +207,22 @@ mod tests {
                 assert!(!known.is_same(&FenceTarget::Container("f".repeat(64))));
             }
         }
+    }
+
+    #[test]
+    fn one_walk_tells_which_of_many_containers_have_processes() {
+        let dir = tempfile::tempdir().unwrap();
+        let ids = ["a", "b", "c"].map(|digit| digit.repeat(64));
+        for (id, processes) in [(&ids[0], ""), (&ids[1], "4242\n")] {
+            std::fs::create_dir_all(dir.path().join("docker").join(id)).unwrap();
+            std::fs::write(dir.path().join("docker").join(id).join("cgroup.procs"), processes).unwrap();
+        }
+        let known = FenceTarget::Cgroup(dir.path().join("docker").join(&ids[1]));
+        let [empty, running, missing] = ids.map(FenceTarget::Container);
+        let all = [&empty, &running, &missing, &known];
+        assert_eq!(occupied(&all, |ids| search(dir.path(), ids)), [false, true, false, true]);
+        assert_eq!(occupied(&[&missing], |_| Err(io::ErrorKind::PermissionDenied.into())), [true]);
+        assert_eq!(occupied(&[&known], |_| panic!("a known cgroup needs no walk")), [true]);
     }
 
     #[test]

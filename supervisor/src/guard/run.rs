@@ -358,16 +358,20 @@ impl Guard {
     /// happens there before it can be registered.
     fn sweep(&mut self) {
         let now = boottime_ns();
-        let mut lost = Vec::new();
+        let mut unserved = Vec::new();
         for (service, registered) in &self.registry.services {
             let right = LeaseScope::Service(service.clone());
             let lease_status = self.holder.status(&right, now);
             let served = matches!(lease_status, LeaseStatus::Held { epoch, .. } if epoch >= registered.epoch);
-            if self.killing.contains(service) || served {
-                continue;
+            if !self.killing.contains(service) && !served {
+                unserved.push((service, registered, lease_status));
             }
-            let fencing = matches!(lease_status, LeaseStatus::Fencing { .. });
-            if fencing || !registered.place.is_empty().unwrap_or(false) {
+        }
+        let places: Vec<&FenceTarget> = unserved.iter().map(|(_, registered, _)| &registered.place).collect();
+        let occupied = FenceTarget::occupied(&places);
+        let mut lost = Vec::new();
+        for ((service, registered, lease_status), occupied) in unserved.into_iter().zip(occupied) {
+            if occupied || matches!(lease_status, LeaseStatus::Fencing { .. }) {
                 let epoch = over_when_empty(lease_status, registered.epoch);
                 lost.push((service.clone(), epoch, registered.place.clone()));
             }
