@@ -1,8 +1,10 @@
 //! Memory and processor time of all `thermidor` processes of a home: daemons, guards, ingresses and those of volumes.
 
 use super::home::SizedHome;
-use crate::bench::footprint::usage::{TICKS, field, ticks};
+use crate::bench::footprint::threads::ThreadCounts;
+use crate::bench::footprint::usage::field;
 use anyhow::{Context, Result, ensure};
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
@@ -35,9 +37,13 @@ pub fn memory_mib(home: &SizedHome) -> Result<f64> {
 /// Watches both homes during the same seconds.
 pub fn idle_cpu_percent([small, large]: &[SizedHome; 2]) -> Result<[f64; 2]> {
     let (small, large) = (pids(small)?, pids(large)?);
-    let so_far = || -> Result<[u64; 2]> { Ok([sum(&small, "stat", ticks)?, sum(&large, "stat", ticks)?]) };
+    let mut counts: BTreeMap<u32, ThreadCounts> = BTreeMap::new();
+    let mut cpu_ns = |pids: &[u32]| -> Result<u64> {
+        pids.iter().map(|pid| Ok(counts.entry(*pid).or_default().read(*pid)?.cpu_ns)).sum()
+    };
+    let mut so_far = || -> Result<[u64; 2]> { Ok([cpu_ns(&small)?, cpu_ns(&large)?]) };
     let (began, before) = (Instant::now(), so_far()?);
     std::thread::sleep(IDLE);
     let (seconds, after) = (began.elapsed().as_secs_f64(), so_far()?);
-    Ok([0, 1].map(|home: usize| (after[home] - before[home]) as f64 / TICKS / seconds * 100.0))
+    Ok([0, 1].map(|home: usize| (after[home] - before[home]) as f64 / 1e9 / seconds * 100.0))
 }
