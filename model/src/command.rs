@@ -471,13 +471,19 @@ pub enum Refusal {
     Invalid(String),
 }
 
+impl Command {
+    /// The command itself, also if it is wrapped in [`Command::Once`].
+    pub fn inner(&self) -> &Self {
+        match self {
+            Self::Once { command, .. } => command,
+            command => command,
+        }
+    }
+}
+
 impl std::fmt::Display for Proposal {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let command = match &self.command {
-            Command::Once { command, .. } => command,
-            command => command,
-        };
-        let text = format!("{command:?}");
+        let text = format!("{:?}", self.command.inner());
         f.write_str(text.split([' ', '{']).next().unwrap_or_default())
     }
 }

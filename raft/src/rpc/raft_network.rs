@@ -85,11 +85,7 @@ fn time_on_the_line(lane: Lane, bytes: usize) -> Duration {
 /// Whether an entry contains a whole declaration or state, which may have build contexts inside.
 fn may_be_large(entry: &EntryOf<C>) -> bool {
     let EntryPayload::Normal(proposal) = &entry.payload else { return false };
-    let command = match &proposal.command {
-        Command::Once { command, .. } => command,
-        command => command,
-    };
-    matches!(command, Command::Declare { .. } | Command::RaiseFeatureLevel { .. })
+    matches!(proposal.command.inner(), Command::Declare { .. } | Command::RaiseFeatureLevel { .. })
 }
 
 /// After `Unreachable` openraft pauses before it tries again; after a network error it does not.
