@@ -127,8 +127,22 @@ const REFUSED: &[(&str, &str)] = &[
 ];
 
 /// Top-level keys that are read.
-pub(super) const READ_TOP_KEYS: &[&str] =
-    &["home", "address", "radiators", "placement", "services", "volumes", "notify", "formerly", "backup"];
+pub(super) const READ_TOP_KEYS: &[&str] = &[
+    "home",
+    "address",
+    "radiators",
+    "placement",
+    "services",
+    "volumes",
+    "notify",
+    "formerly",
+    "backup",
+    "mqtt",
+    "outdoor",
+    "presence",
+    "energy",
+    "filler",
+];
 
 const TOP_IGNORED: &[(&str, &str)] =
     &[("version", "the version of a Compose file has no meaning"), ("name", "the name is `home:`")];

@@ -1,5 +1,6 @@
 //! What `apply` would change, shown before it is done.
 
+mod heating;
 mod mounts;
 mod networks;
 mod settings;
@@ -162,6 +163,7 @@ pub fn difference(old: Option<&HomeSpec>, new: &HomeSpec, state: &State) -> Diff
         foreign_network(new, state).unwrap_or_else(|| "clients must use the new address".into());
     out.field("address".into(), address(old), address(Some(new)), &consequence);
     out.refusals.extend(taken_address(new, state));
+    heating::of_home(old, new, &mut out);
     radiators(old, new, state, &mut out);
     placement(old, new, &mut out);
     services(old, new, state, &mut out);
@@ -171,7 +173,7 @@ pub fn difference(old: Option<&HomeSpec>, new: &HomeSpec, state: &State) -> Diff
     out.field("backup.up".into(), old.map(up).unwrap_or_default(), up(new), "");
     overrides(new, state, &mut out);
     out.refusals.extend(unknown_subpath(new, state));
-    out.refusals.extend(super::radiator::unknown_to_a_member(new, state));
+    out.refusals.extend(heating::unknown_to_a_member(new, state));
     out.refusals.extend(unknown_lan(new, state));
     out.refusals.extend(hidden_files(old, new, state));
     out.refusals.extend(state.interrupted_restores(new));
@@ -216,6 +218,7 @@ fn radiators(old: Option<&HomeSpec>, new: &HomeSpec, state: &State, out: &mut Di
                 let consequence =
                     if joined { "" } else { "expected: it has not joined yet, see `thermidor invite`" };
                 out.add(format!("radiators.{name}"), radiator_text(radiator), consequence);
+                heating::of_radiator(name, &Default::default(), &radiator.heating, out);
             }
             Some(was) => {
                 let what = |key: &str| format!("radiators.{name}.{key}");
@@ -230,6 +233,7 @@ fn radiators(old: Option<&HomeSpec>, new: &HomeSpec, state: &State, out: &mut Di
                 for ((key, from), (_, to)) in fields(was).into_iter().zip(fields(radiator)) {
                     out.field(what(key), from, to, "");
                 }
+                heating::of_radiator(name, &was.heating, &radiator.heating, out);
             }
         }
     }

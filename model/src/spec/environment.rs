@@ -1,7 +1,7 @@
 //! `environment:` and `env_file:`, merged as in Compose, and references to secrets.
 
 use super::diagnostics::{Findings, Place};
-use super::fields::{Fields, items, non_empty_text, text};
+use super::fields::{Fields, items, last, non_empty_text, text};
 use super::interpolate::parse_env_file_after;
 use super::service::SpecInputs;
 use super::yaml_tree::{Node, Value};
@@ -147,7 +147,7 @@ pub(super) fn password(
     findings.conceal(node.place);
     findings
         .error(node.place, format!("`{path}` must not be in the file"))
-        .help(format!("run `thermidor secret set {suggest}` and write `password: secret:{suggest}`"));
+        .help(format!("run `thermidor secret set {suggest}` and write `{}: secret:{suggest}`", last(path)));
     None
 }
 

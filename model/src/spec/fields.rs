@@ -62,6 +62,12 @@ impl<'n> Fields<'n> {
         (!matches!(node.value, Value::Null)).then_some((key, node))
     }
 
+    /// The position of a key that has a value and is not taken yet.
+    pub fn place_of(&self, key: &str) -> Option<Place> {
+        let (key, node) = self.entries.iter().find(|(k, _)| k.text == key)?;
+        (!matches!(node.value, Value::Null)).then_some(key.place)
+    }
+
     /// Takes a required key.
     pub fn need(&mut self, key: &str, example: &str, findings: &mut Findings) -> Option<&'n Node> {
         let found = self.take(key);
@@ -105,7 +111,8 @@ pub(super) fn join(path: &str, key: &str) -> String {
     if path.is_empty() { key.to_string() } else { format!("{path}.{key}") }
 }
 
-fn last(path: &str) -> &str {
+/// The last key of a path.
+pub(super) fn last(path: &str) -> &str {
     path.rsplit('.').next().unwrap_or(path)
 }
 
@@ -169,6 +176,7 @@ pub(super) fn number(
     let Some(value) = given.trim().parse::<f64>().ok().filter(|v| v.is_finite()) else {
         let problem = findings.error(node.place, format!("`{path}` must be {of}, not `{given}`"));
         match leading_number(given) {
+            Some(n) if unit.is_empty() => problem.help(format!("write `{}: {n}`", last(path))),
             Some(n) => problem.help(format!("the unit is always {unit}: write `{}: {n}`", last(path))),
             None => problem.help(format!("write `{}: {}`", last(path), range.start())),
         };

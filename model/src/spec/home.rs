@@ -3,10 +3,16 @@
 use super::diagnostics::{Findings, Notice, SpecErrors};
 use super::environment::password;
 use super::fields::{Fields, boolean, duration, items, name, non_empty_text, number, text, whole};
+use super::sensor::SensorUse;
 use super::service::{Draft, SpecInputs};
 use super::yaml_tree::{Key, Node, Value};
-use super::{AddressSpec, HomeSpec, NotifySpec, PlacementSpec, RadiatorSpec, SmtpSpec, VolumeSpec};
-use super::{backup, compose, cross_checks, interpolate, radiator, service, volumes, yaml_tree};
+use super::{
+    AddressSpec, HomeHeating, HomeSpec, NotifySpec, PlacementSpec, RadiatorSpec, SmtpSpec, VolumeSpec,
+};
+use super::{
+    backup, compose, cross_checks, energy, filler, heat_checks, interpolate, mqtt, radiator, sensor, service,
+    volumes, yaml_tree,
+};
 use crate::name::{HomeName, RadiatorName, ServiceName, VolumeName};
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -84,10 +90,17 @@ fn read(root: &Node, outside: &SpecInputs<'_>, findings: &mut Findings) -> Optio
         .collect();
     let notify = fields.take_entry("notify").and_then(|(k, n)| notify(k, n, findings));
     let backup_up = fields.take("backup").map_or_else(Vec::new, |n| backup::upload_limits(n, findings));
+    let heating = HomeHeating {
+        mqtt: fields.take_entry("mqtt").and_then(|(k, n)| mqtt::read(k, n, findings)),
+        outdoor: sensor::take(&mut fields, "outdoor", SensorUse::Temperature, findings),
+        presence: sensor::take(&mut fields, "presence", SensorUse::YesOrNo, findings),
+        energy: fields.take("energy").and_then(|n| energy::read(n, findings)).unwrap_or_default(),
+        filler: fields.take("filler").map_or_else(Vec::new, |n| filler::read(n, &services, findings)),
+    };
     compose::report_unread_top_keys(fields, findings);
     let drafts = Drafts { radiators, services, volumes };
     cross_checks::check(&drafts, findings);
-    Some(HomeSpec {
+    let spec = HomeSpec {
         home: home?,
         formerly,
         address,
@@ -97,8 +110,10 @@ fn read(root: &Node, outside: &SpecInputs<'_>, findings: &mut Findings) -> Optio
         volumes: drafts.volumes.into_iter().filter_map(|(n, (_, v))| Some((n, v?))).collect(),
         notify,
         backup_up,
-        heating: Default::default(),
-    })
+        heating,
+    };
+    heat_checks::check(&spec, root, findings);
+    Some(spec)
 }
 
 /// The entries of a top-level section.

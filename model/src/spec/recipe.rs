@@ -6,8 +6,8 @@ use super::fields::{Fields, duration, items, name as name_of, non_empty_text, si
 use super::service::{SpecInputs, choice};
 use super::yaml_tree::{Key, Node, Value};
 use super::{
-    CertificateSpec, MailAccountSpec, MailSpec, PortSpec, RecipeSpec, SecretName, VaultSpec, VaultTermsSpec,
-    YacySpec,
+    CertificateSpec, MailAccountSpec, MailSpec, PROBE_EVERY_DEFAULT_S, PortSpec, RecipeSpec, SecretName,
+    VaultSpec, VaultTermsSpec, YacySpec,
 };
 use crate::friends::ADDRESSES_MAX;
 use crate::name::HomeName;
@@ -48,9 +48,6 @@ const YACY_STOP_S: u64 = 60;
 
 /// Default Java heap of YaCy, MiB.
 const YACY_HEAP_MIB: u64 = 600;
-
-/// Default interval of the mail probe, s.
-pub const PROBE_EVERY_DEFAULT_S: u64 = 300;
 
 /// The mailbox to which the mail probe sends its test messages; no account may have this name.
 pub const PROBE_ACCOUNT: &str = "thermidor-probe";

@@ -1,7 +1,7 @@
 //! The secrets to which a home.yaml refers.
 
 use super::suggest::nearest;
-use super::{EnvValue, HomeSpec, RecipeSpec, SecretName, ServiceSpec};
+use super::{EnvValue, FillerSpec, HomeSpec, RecipeSpec, SecretName, SensorSpec, ServiceSpec, SwitchSpec};
 use std::collections::{BTreeMap, BTreeSet};
 
 impl HomeSpec {
@@ -13,12 +13,11 @@ impl HomeSpec {
         });
         let of_notify = self.notify.iter().filter_map(|notify| notify.smtp.password.as_ref());
         let of_notify = of_notify.map(|secret| ("notify.smtp.password".to_string(), secret));
-        let of_sensors = self.radiators.iter().flat_map(|(name, radiator)| {
-            let at = move |(key, secret)| (format!("radiators.{name}.sensor.{key}"), secret);
-            radiator.sensor.iter().flat_map(super::radiator::sensor_secrets).map(at)
+        let of_sensors = self.sensors().into_iter().flat_map(|(path, sensor)| {
+            of_sensor(sensor).into_iter().map(move |(key, secret)| (format!("{path}.{key}"), secret))
         });
         let mut used: BTreeMap<&str, Vec<String>> = BTreeMap::new();
-        for (path, secret) in of_services.chain(of_notify).chain(of_sensors) {
+        for (path, secret) in of_services.chain(of_notify).chain(of_sensors).chain(of_heating(self)) {
             used.entry(&secret.0).or_default().push(path);
         }
         used
@@ -68,6 +67,36 @@ fn of_service(service: &ServiceSpec) -> Vec<(String, &SecretName)> {
             used.extend(yacy.password.iter().map(|secret| ("settings.password".to_string(), secret)));
         }
         Some(RecipeSpec::Vault(_)) | None => {}
+    }
+    used
+}
+
+fn of_sensor(sensor: &SensorSpec) -> Vec<(String, &SecretName)> {
+    let SensorSpec::Http { token, headers, .. } = sensor.source() else { return Vec::new() };
+    let of_headers = headers.iter().filter_map(|(name, value)| match value {
+        EnvValue::Secret(secret) => Some((format!("http.headers.{name}"), secret)),
+        EnvValue::Plain(_) => None,
+    });
+    token.iter().map(|secret| ("http.token".to_string(), secret)).chain(of_headers).collect()
+}
+
+/// Those of the broker, of filler and of elements.
+fn of_heating(spec: &HomeSpec) -> Vec<(String, &SecretName)> {
+    let password = spec.heating.mqtt.iter().filter_map(|mqtt| mqtt.password.as_ref());
+    let mut used: Vec<_> = password.map(|secret| ("mqtt.password".to_string(), secret)).collect();
+    for filler in &spec.heating.filler {
+        if let FillerSpec::Boinc { project, key } = filler {
+            used.extend([
+                ("filler.settings.project".to_string(), project),
+                ("filler.settings.key".to_string(), key),
+            ]);
+        }
+    }
+    for (name, radiator) in &spec.radiators {
+        let switch = radiator.heating.element.as_ref().map(|element| &element.switch);
+        if let Some(SwitchSpec::Http { token: Some(token), .. }) = switch {
+            used.push((format!("radiators.{name}.element.http.token"), token));
+        }
     }
     used
 }

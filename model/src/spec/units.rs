@@ -1,4 +1,10 @@
-//! Durations, sizes and times of day, as written in home.yaml and as shown.
+//! Durations, sizes, temperatures and times of day, as written in home.yaml and as shown.
+
+use crate::backup::Window;
+
+/// Each unit of a sensor's temperature, with the factor and the offset that lead to °C.
+pub(super) const TEMPERATURE_UNITS: &[(&str, f64, f64)] =
+    &[("C", 1.0, 0.0), ("F", 1.0 / 1.8, -32.0 / 1.8), ("K", 1.0, -273.15), ("mC", 0.001, 0.0)];
 
 /// Reads `1h30m`, `500ms`, `10s`; ms. `None` if it is not a duration with units.
 pub(super) fn duration_ms(text: &str) -> Option<u64> {
@@ -91,6 +97,11 @@ fn clock_minutes(text: &str) -> Option<u16> {
 /// Minutes of the day as `22:00`.
 pub(super) fn clock_text(minute: u16) -> String {
     format!("{:02}:{:02}", minute / 60, minute % 60)
+}
+
+/// A span of the day as `22:00-06:00`.
+pub(super) fn span_text(span: Window) -> String {
+    format!("{}-{}", clock_text(span.from), clock_text(span.to))
 }
 
 /// Milliseconds for people: `1h30m`, `500ms`.

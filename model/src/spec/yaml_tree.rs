@@ -19,6 +19,20 @@ pub(super) struct Node {
     pub value: Value,
 }
 
+impl Node {
+    /// Position of the key at a dotted path, if it has a value.
+    pub fn key_at(&self, path: &str) -> Option<Place> {
+        let Value::Map(entries) = &self.value else { return None };
+        let (first, rest) = path.split_once('.').unwrap_or((path, ""));
+        let (key, node) = entries.iter().find(|(key, _)| key.text == first)?;
+        if rest.is_empty() {
+            (!matches!(node.value, Value::Null)).then_some(key.place)
+        } else {
+            node.key_at(rest)
+        }
+    }
+}
+
 /// A key and its position.
 #[derive(Debug, Clone)]
 pub(super) struct Key {

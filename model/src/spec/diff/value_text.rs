@@ -1,7 +1,7 @@
 //! Values in the words of home.yaml, as differences show them. Different values have different words: a change without
 //! any would not be shown, and not be applied.
 
-use super::super::units::{clock_text, duration_text, exact_size_text};
+use super::super::units::{TEMPERATURE_UNITS, clock_text, duration_text, exact_size_text};
 use super::super::{
     BuildSpec, CertificateSpec, ComfortSpec, EnvValue, HealthSpec, HeatClass, OnDegraded, PlaceSpec,
     SensorSpec, VaultTermsSpec,
@@ -25,11 +25,23 @@ pub(super) fn sensor(sensor: &SensorSpec) -> String {
         }
         SensorSpec::Command { argv, stale_s } => format!("command {}, {}", line(argv), valid(stale_s)),
         SensorSpec::File { path, stale_s } => format!("file {path}, {}", valid(stale_s)),
-        SensorSpec::Mqtt { topic, path, stale_s } => format!("mqtt {topic} {path}, {}", valid(stale_s)),
-        SensorSpec::Hwmon { chip, input } => format!("hwmon {chip} {input}"),
+        SensorSpec::Mqtt { topic, path, stale_s } => match path.is_empty() {
+            true => format!("mqtt {topic}, {}", valid(stale_s)),
+            false => format!("{path} of mqtt {topic}, {}", valid(stale_s)),
+        },
+        SensorSpec::Hwmon { chip, input } => match input.is_empty() {
+            true => format!("hwmon {chip}"),
+            false => format!("{input} of hwmon {chip}"),
+        },
         SensorSpec::Thermal { zone } => format!("thermal {zone}"),
         SensorSpec::Converted { sensor: inner, factor, offset } => {
-            format!("{}, times {factor} plus {offset}", self::sensor(inner))
+            let conversion = match TEMPERATURE_UNITS.iter().find(|(.., its)| *offset != 0.0 && its == offset)
+            {
+                Some((unit, its, _)) if its == factor => format!("in {unit}"),
+                Some((unit, its, _)) => format!("times {} in {unit}", factor / its),
+                None => format!("times {factor}"),
+            };
+            format!("{}, {conversion}", self::sensor(inner))
         }
         SensorSpec::Simulated { start_c, loss_w_per_k, capacity_kj_per_k, outdoor_c, speed } => format!(
             "simulated, {start_c} °C at the start and {outdoor_c} °C outdoors, {loss_w_per_k} W/K, \

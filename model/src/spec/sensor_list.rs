@@ -1,0 +1,43 @@
+//! All sensors of a home, wherever its file has them.
+
+use super::{HomeSpec, PriceSpec, SensorSpec};
+
+impl HomeSpec {
+    /// Each sensor with its path, such as `radiators.salon.air.co2`.
+    pub(super) fn sensors(&self) -> Vec<(String, &SensorSpec)> {
+        let home = &self.heating;
+        let price = match &home.energy.price {
+            Some(PriceSpec::Read { from, .. }) => Some(from),
+            Some(PriceSpec::Fixed { .. }) | None => None,
+        };
+        let mut all = vec![
+            ("outdoor".to_string(), home.outdoor.as_ref()),
+            ("presence".to_string(), home.presence.as_ref()),
+            ("energy.price".to_string(), price),
+            ("energy.surplus".to_string(), home.energy.surplus.as_ref()),
+        ];
+        for (name, radiator) in &self.radiators {
+            let air = &radiator.heating.air;
+            let own = [
+                ("sensor", &radiator.sensor),
+                ("case", &radiator.heating.case),
+                ("air.co2", &air.co2),
+                ("air.humidity", &air.humidity),
+                ("air.window", &air.window),
+                ("air.presence", &air.presence),
+            ];
+            all.extend(own.map(|(key, sensor)| (format!("radiators.{name}.{key}"), sensor.as_ref())));
+        }
+        all.into_iter().filter_map(|(path, sensor)| Some((path, sensor?))).collect()
+    }
+}
+
+impl SensorSpec {
+    /// The sensor without its `unit:` and `factor:`.
+    pub(super) fn source(&self) -> &Self {
+        match self {
+            Self::Converted { sensor, .. } => sensor.source(),
+            other => other,
+        }
+    }
+}
