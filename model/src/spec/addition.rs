@@ -1,8 +1,9 @@
 //! New entries in the text of a home.yaml: all that is there stays as it is, comments, order and line ends included.
 
+use super::HomeSpec;
 use super::diagnostics::Findings;
 use super::yaml_tree::{self, Key, Node, Value};
-use super::{HomeSpec, ServiceName};
+use crate::name::ServiceName;
 
 /// Indentation of a section's entries where the file has no example.
 const STEP: usize = 2;
