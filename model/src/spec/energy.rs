@@ -44,5 +44,5 @@ fn price(node: &Node, findings: &mut Findings) -> Option<PriceSpec> {
         return Some(PriceSpec::Fixed { usual: usual?, hours });
     }
     let add = fields.take("add").and_then(|n| euros(n, &fields.at("add"), findings)).unwrap_or(0.0);
-    Some(PriceSpec::Read { from: sensor::read(fields, SensorUse::Price, &["add", "usual"], findings)?, add })
+    Some(PriceSpec::Read { from: sensor::read(fields, SensorUse::Price, &["add"], findings)?, add })
 }

@@ -104,7 +104,12 @@ pub(super) fn read(
     let sources: Vec<&str> = SOURCES.iter().copied().filter(|source| of.takes(source)).collect();
     let one_of = format!("give one of {}", sources.join(", "));
     let before = findings.problems.len();
-    fields.finish(&[sources.as_slice(), &["unit", "factor"], taken].concat(), findings);
+    let conversions: &[&str] = match of {
+        SensorUse::Own | SensorUse::Temperature | SensorUse::Power => &["unit", "factor"],
+        SensorUse::Price | SensorUse::Air => &["factor"],
+        SensorUse::YesOrNo => &[],
+    };
+    fields.finish(&[sources.as_slice(), conversions, taken].concat(), findings);
     match given.as_slice() {
         [(key, _)] if !of.takes(&key.text) => {
             let only = match key.text.as_str() {
@@ -122,7 +127,11 @@ pub(super) fn read(
             let unit = unit.map_or(Some((1.0, 0.0)), |n| conversion(n, &path, &key.text, of, findings));
             let factor = factor.map_or(Some(1.0), |n| own_factor(n, &path, &key.text, of, findings));
             let (of_unit, offset) = unit?;
-            Some(SensorSpec::Converted { sensor: Box::new(sensor?), factor: factor? * of_unit, offset })
+            Some(SensorSpec::Converted {
+                sensor: Box::new(sensor?),
+                factor: product(factor?, of_unit),
+                offset,
+            })
         }
         [] if findings.problems.len() > before => None,
         [] => {
@@ -137,6 +146,13 @@ pub(super) fn read(
             None
         }
     }
+}
+
+/// With at most 15 digits, unless it is the unit's own: a longer number may come back from JSON as another one, and the
+/// same file would then always differ from what is stored.
+fn product(factor: f64, of_unit: f64) -> f64 {
+    let exact = factor * of_unit;
+    if factor == 1.0 { exact } else { format!("{exact:.14e}").parse().unwrap_or(exact) }
 }
 
 /// Factor and offset of `unit:`.

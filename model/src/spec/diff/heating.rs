@@ -64,7 +64,7 @@ fn first_new_key(spec: &HomeSpec) -> Option<String> {
             SensorSpec::Mqtt { .. } => Some("sensor.mqtt"),
             SensorSpec::Hwmon { .. } => Some("sensor.hwmon"),
             SensorSpec::Thermal { .. } => Some("sensor.thermal"),
-            SensorSpec::Converted { .. } => Some("sensor` with `unit` or `factor"),
+            SensorSpec::Converted { .. } => Some("sensor"),
             SensorSpec::Http { .. }
             | SensorSpec::Command { .. }
             | SensorSpec::File { .. }

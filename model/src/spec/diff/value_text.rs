@@ -35,12 +35,12 @@ pub(super) fn sensor(sensor: &SensorSpec) -> String {
         },
         SensorSpec::Thermal { zone } => format!("thermal {zone}"),
         SensorSpec::Converted { sensor: inner, factor, offset } => {
-            let conversion = match TEMPERATURE_UNITS.iter().find(|(.., its)| *offset != 0.0 && its == offset)
-            {
-                Some((unit, its, _)) if its == factor => format!("in {unit}"),
-                Some((unit, its, _)) => format!("times {} in {unit}", factor / its),
-                None => format!("times {factor}"),
-            };
+            let conversion =
+                match TEMPERATURE_UNITS.iter().find(|unit| (unit.1, unit.2) == (*factor, *offset)) {
+                    _ if *offset == 0.0 => format!("times {factor}"),
+                    Some((unit, ..)) => format!("in {unit}"),
+                    None => format!("times {factor} plus {offset}"),
+                };
             format!("{}, {conversion}", self::sensor(inner))
         }
         SensorSpec::Simulated { start_c, loss_w_per_k, capacity_kj_per_k, outdoor_c, speed } => format!(
