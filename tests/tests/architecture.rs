@@ -37,7 +37,7 @@ const EMPTY_WORDS: [&str; 12] =
 const COMPOSITION: [&str; 4] = ["api_server.rs", "commands.rs", "context.rs", "mod.rs"];
 
 /// Its types are published in the schema of home.yaml under these names.
-const PUBLISHED: &str = "model/src/spec/schema.rs";
+const PUBLISHED: &str = "model/src/spec/schema";
 
 /// People change the simulated rooms in a file.
 const SIMULATED_ROOM: &str = "supervisor/src/sensor/simulated.rs";
@@ -156,7 +156,7 @@ fn defined_type(line: &str) -> Option<&str> {
 #[test]
 fn a_type_name_stands_once_in_a_crate() {
     let mut places: BTreeMap<(PathBuf, String), Vec<PathBuf>> = BTreeMap::new();
-    for (path, text) in rust().filter(|(path, _)| path != Path::new(PUBLISHED)) {
+    for (path, text) in rust().filter(|(path, _)| !path.starts_with(PUBLISHED)) {
         let Some(source) = path.ancestors().find(|part| part.ends_with("src")) else { continue };
         for name in text.lines().filter_map(defined_type) {
             places.entry((source.to_owned(), name.to_owned())).or_default().push(path.clone());

@@ -2,6 +2,9 @@
 //! other modules, which know positions. A test compares the keys of both.
 #![allow(dead_code, reason = "the types below are only described, never built")]
 
+mod heating;
+
+use heating::{Energy, Filler, Mqtt, Radiator, Sensor};
 use schemars::JsonSchema;
 use std::collections::BTreeMap;
 
@@ -45,6 +48,16 @@ struct Home {
     notify: Option<Notify>,
     /// What applies to all backups of the home.
     backup: Option<HomeBackup>,
+    /// The home's MQTT broker, or only its host.
+    mqtt: Option<TextOr<Mqtt>>,
+    /// Where the outdoor temperature is read.
+    outdoor: Option<Sensor>,
+    /// Where it is read whether anybody is at home.
+    presence: Option<Sensor>,
+    /// What power costs, and how much of it is one's own.
+    energy: Option<Energy>,
+    /// Work that is done for its heat, in this order: elastic services by name, the recipe `boinc`, and `load`.
+    filler: Option<TextOr<Vec<TextOr<Filler>>>>,
 }
 
 #[derive(JsonSchema)]
@@ -53,122 +66,6 @@ struct HomeBackup {
     /// Bytes a second that a radiator sends to all friends together: `1m`, or by times of the day:
     /// `{ "07:00-23:00": 256k }`. Default: no limit.
     up: Option<TextOr<BTreeMap<String, String>>>,
-}
-
-/// A radiator: a computer that heats a room or a tank.
-#[derive(JsonSchema)]
-#[schemars(deny_unknown_fields)]
-struct Radiator {
-    /// What it heats: `room` or `water`.
-    heats: Heats,
-    /// Size of the tank in litres, with `heats: water`.
-    tank: Option<f64>,
-    /// Electric power at full load, in watts.
-    power: f64,
-    /// Where its temperature is read.
-    sensor: Option<Sensor>,
-    /// The target temperature.
-    comfort: Option<Comfort>,
-}
-
-#[derive(JsonSchema)]
-#[schemars(rename_all = "lowercase")]
-enum Heats {
-    Room,
-    Water,
-}
-
-/// Where the temperature is read: one of these sources.
-#[derive(JsonSchema)]
-#[schemars(deny_unknown_fields)]
-struct Sensor {
-    /// A URL whose answer contains the number.
-    http: Option<TextOr<Http>>,
-    /// A file that contains the number.
-    file: Option<TextOr<File>>,
-    /// A program that prints the number.
-    command: Option<Command>,
-    /// A simulated room or tank, to try things out.
-    simulated: Option<Simulated>,
-}
-
-#[derive(JsonSchema)]
-#[schemars(untagged)]
-enum TextOr<T> {
-    Text(String),
-    Long(T),
-}
-
-#[derive(JsonSchema)]
-#[schemars(deny_unknown_fields)]
-struct Http {
-    /// `http://` or `https://`.
-    url: String,
-    /// Dotted path to the number in the JSON answer, `a.b.0.c`. Without it the whole answer is the number.
-    path: Option<String>,
-    /// Ignore a reading older than this. Default: 5m.
-    stale: Option<String>,
-    /// `secret:NAME`, sent as `Authorization: Bearer`, as Home Assistant wants it.
-    token: Option<String>,
-    /// Further headers of the request; a value may be `secret:NAME`.
-    headers: Option<BTreeMap<String, String>>,
-}
-
-#[derive(JsonSchema)]
-#[schemars(deny_unknown_fields)]
-struct File {
-    /// Absolute path.
-    path: String,
-    /// Ignore a reading older than this. Default: 10m.
-    stale: Option<String>,
-}
-
-#[derive(JsonSchema)]
-#[schemars(untagged)]
-enum Command {
-    Line(String),
-    Words(Vec<String>),
-    Long(CommandLong),
-}
-
-#[derive(JsonSchema)]
-#[schemars(deny_unknown_fields)]
-struct CommandLong {
-    /// Program and arguments.
-    run: Words,
-    /// Ignore a reading older than this. Default: 5m.
-    stale: Option<String>,
-}
-
-#[derive(JsonSchema)]
-#[schemars(untagged)]
-enum Words {
-    Line(String),
-    Words(Vec<String>),
-}
-
-#[derive(JsonSchema)]
-#[schemars(deny_unknown_fields)]
-struct Simulated {
-    /// Temperature at the start, °C.
-    start: f64,
-    /// Heat loss to outdoors, W/K.
-    loss_w_per_k: f64,
-    /// Heat capacity, kJ/K.
-    capacity_kj_per_k: f64,
-    /// Outdoor temperature, °C.
-    outdoor: f64,
-    /// How many times faster than real time it runs. Default: 1.
-    speed: Option<f64>,
-}
-
-#[derive(JsonSchema)]
-#[schemars(deny_unknown_fields)]
-struct Comfort {
-    /// Target temperature in °C: 5 to 30 in a room, 20 to 75 in a tank.
-    target: f64,
-    /// Other targets at times of the day: `"22:00-06:00": 17`.
-    schedule: Option<BTreeMap<String, f64>>,
 }
 
 #[derive(JsonSchema)]
@@ -180,6 +77,20 @@ struct Placement {
     minimum_stay: Option<String>,
     /// Most moves of one service for heat in 24 hours. Default: 6.
     moves_per_day: Option<u32>,
+}
+
+#[derive(JsonSchema)]
+#[schemars(untagged)]
+enum TextOr<T> {
+    Text(String),
+    Long(T),
+}
+
+#[derive(JsonSchema)]
+#[schemars(untagged)]
+enum Words {
+    Line(String),
+    Words(Vec<String>),
 }
 
 /// A service: fields of the Compose Specification, and Thermidor's own.
