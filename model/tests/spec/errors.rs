@@ -4,7 +4,7 @@ use proptest::prelude::*;
 use std::collections::BTreeMap;
 use thermidor_model::spec::{SpecErrors, parse};
 
-fn errors(text: &str) -> SpecErrors {
+pub(super) fn errors(text: &str) -> SpecErrors {
     match parse(text, "home.yaml", &BTreeMap::new(), &|_| Err("it is not there".to_string())) {
         Err(errors) => errors,
         Ok((spec, _)) => panic!("taken: {spec:?}\nfrom:\n{text}"),
@@ -127,7 +127,11 @@ fn radiators() {
         "2:91",
         &["05:00-07:00 overlaps 22:00-06:00"],
     );
-    one(&salon("heats: room, power: 250, sensor: { mqtt: x }"), "2:47", &["mqtt` is refused", "http:"]);
+    one(
+        &salon("heats: room, power: 250, sensor: { mqtt: x }"),
+        "2:47",
+        &["has no broker", "mqtt: broker.lan"],
+    );
     one(
         &salon("heats: room, power: 250, sensor: { file: /a, http: \"http://b\" }"),
         "2:57",

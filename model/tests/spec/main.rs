@@ -3,6 +3,8 @@
 mod difference;
 mod errors;
 mod golden;
+mod heating;
+mod heating_errors;
 mod home;
 mod networks;
 mod schema;
