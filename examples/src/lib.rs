@@ -7,6 +7,7 @@ pub const EXAMPLES: &[(&str, &str)] = &[
     ("home-minimal.yaml", include_str!("../home-minimal.yaml")),
     ("home-mail.yaml", include_str!("../home-mail.yaml")),
     ("home-yacy.yaml", include_str!("../home-yacy.yaml")),
+    ("home-heat.yaml", include_str!("../home-heat.yaml")),
     ("home-compose.yaml", include_str!("../home-compose.yaml")),
 ];
 
