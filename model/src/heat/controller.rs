@@ -2,22 +2,18 @@
 //! output is *all* the heat that the radiator should give now, in watts, whatever produces it. It is negative when the
 //! room is too warm.
 
-use super::estimator::RoomEstimator;
-
 /// Proportional gain: share of full power per kelvin (Versatile Thermostat uses 0.6 too).
-const GAIN_PER_K: f64 = 0.6;
+pub(super) const GAIN_PER_K: f64 = 0.6;
 const INTEGRAL_S: f64 = 3600.0;
-/// Limit of the integral, as a share of full power.
+/// Limit of the integral, as a share of full power. Without an outdoor temperature it is all of it.
 const INTEGRAL_MAX: f64 = 0.5;
 /// Assumed heat loss per watt of full power, until it is learned: 18 W/K with 500 W.
-const LOSS_PER_W: f64 = 0.036;
-/// A learned heat loss that differs by more than this factor from the assumed one is not used.
-const LOSS_FACTOR_MAX: f64 = 8.0;
+pub(super) const LOSS_PER_W: f64 = 0.036;
 /// A change of demand by this share of full power takes effect at once; a smaller one only when the hold is over.
 const HOLD_BAND: f64 = 0.1;
 /// Limit of the demand, positive and negative, as a multiple of full power.
-const DEMAND_MAX: f64 = 4.0;
-/// After a longer gap between two samples the observation of the room starts again, s.
+pub(super) const DEMAND_MAX: f64 = 4.0;
+/// A longer time between two samples counts as this, s.
 const GAP_S: f64 = 1800.0;
 
 /// A measurement.
@@ -40,7 +36,7 @@ pub struct Controller {
     seen_w: f64,
     hold_s: f64,
     integral_w: f64,
-    learned: RoomEstimator,
+    loss_w_per_k: f64,
     last_demand: Option<LastDemand>,
 }
 
@@ -60,7 +56,7 @@ impl Controller {
             seen_w: 0.0,
             hold_s,
             integral_w: 0.0,
-            learned: RoomEstimator::default(),
+            loss_w_per_k: power_w.max(1.0) * LOSS_PER_W,
             last_demand: None,
         }
     }
@@ -70,16 +66,23 @@ impl Controller {
         self.declared_w.max(self.seen_w)
     }
 
-    /// Heat loss to outdoors, W/K: learned, or assumed from the power.
-    pub fn loss_w_per_k(&self) -> f64 {
-        let assumed = self.declared_w * LOSS_PER_W;
-        let learned = self.learned.loss_w_per_k();
-        let sane = assumed / LOSS_FACTOR_MAX..=assumed * LOSS_FACTOR_MAX;
-        learned.filter(|loss| sane.contains(loss)).unwrap_or(assumed)
+    /// Replaces the heat loss to outdoors that is assumed from the power, W/K.
+    pub fn set_loss(&mut self, loss_w_per_k: f64) {
+        self.loss_w_per_k = loss_w_per_k;
     }
 
-    pub fn learned(&self) -> &RoomEstimator {
-        &self.learned
+    /// Takes over a room that something else has brought to its target, and that needs `holding_w` to stay there.
+    pub(super) fn take_over(&mut self, holding_w: f64, target_c: f64, outdoor_c: Option<f64>) {
+        let limit = self.integral_max_w(outdoor_c);
+        self.integral_w = (holding_w - self.forward_w(target_c, outdoor_c)).clamp(-limit, limit);
+    }
+
+    fn forward_w(&self, target_c: f64, outdoor_c: Option<f64>) -> f64 {
+        outdoor_c.map_or(0.0, |outdoor| self.loss_w_per_k * (target_c - outdoor))
+    }
+
+    fn integral_max_w(&self, outdoor_c: Option<f64>) -> f64 {
+        self.power_w() * if outdoor_c.is_some() { INTEGRAL_MAX } else { 1.0 }
     }
 
     /// The heat demand, W. `None` if the sample contains no valid numbers.
@@ -94,15 +97,11 @@ impl Controller {
             // Only part of the difference counts, so that one wrong reading does not become the power.
             self.seen_w = (power + 0.1 * (heat_w - power)).min(2.0 * self.declared_w);
         }
-        if seconds > GAP_S {
-            self.learned.gap();
-        } else if let Some(outdoor_c) = outdoor_c {
-            self.learned.observe(temperature_c, outdoor_c, heat_w, seconds);
-        }
         let error = target_c - temperature_c;
-        let forward = outdoor_c.map_or(0.0, |outdoor| self.loss_w_per_k() * (target_c - outdoor));
-        let plain = forward + GAIN_PER_K * power * error;
+        let plain = self.forward_w(target_c, outdoor_c) + GAIN_PER_K * power * error;
         self.integrate(plain, error, heat_w, power, seconds.min(GAP_S));
+        let integral_max_w = self.integral_max_w(outdoor_c);
+        self.integral_w = self.integral_w.clamp(-integral_max_w, integral_max_w);
         let limit = DEMAND_MAX * power;
         Some(self.hold((plain + self.integral_w).clamp(-limit, limit), target_c, seconds))
     }
@@ -116,8 +115,7 @@ impl Controller {
         let inside = wanted > 0.0 && wanted < power;
         let followed = heat_w >= 0.5 * wanted.max(0.0);
         if (inside && followed) || step * self.integral_w < 0.0 {
-            let limit = INTEGRAL_MAX * power;
-            self.integral_w = (self.integral_w + step).clamp(-limit, limit);
+            self.integral_w += step;
         } else if !followed {
             self.integral_w *= (-seconds / INTEGRAL_S).exp();
         }

@@ -1,94 +1,212 @@
-//! Estimates a room's heat loss and heat capacity from how its temperature reacts.
+//! Estimates a room's heat loss, heat capacity and free heat from how its temperature reacts.
 
-/// Length of one observation, s: short enough to see the room react, long enough to average out a sensor's steps of 0.1
-/// K.
+use serde::{Deserialize, Serialize};
+
+/// Length of one observation, s.
 const WINDOW_S: f64 = 900.0;
-/// Weight that an old observation keeps with each new one.
-const FORGET: f64 = 0.995;
-/// Observations before the estimate is used.
+/// After a longer time between two readings the observation starts again, s.
+const GAP_S: f64 = 1800.0;
+/// Observations before the estimate counts as learned.
 const WINDOWS_MIN: u32 = 16;
-/// Units that scale both unknowns to about one: 100 W and 10 K.
-const HEAT_UNIT_W: f64 = 100.0;
-const DIFFERENCE_UNIT_K: f64 = 10.0;
-/// Limit of the uncertainty, which would otherwise grow without end while the room's temperature is constant.
-const DOUBT_MAX: f64 = 1e4;
+/// An estimate counts as learned if its standard deviation is below this share of it.
+const DOUBT_MAX: f64 = 0.2;
+/// An estimate that differs by more than this factor from the assumed value is not used.
+const FACTOR_MAX: f64 = 16.0;
+/// Minutes of the day in which the sun may shine into a room.
+const DAYLIGHT: std::ops::Range<u16> = 6 * 60..21 * 60;
 
-/// Recursive least squares on `dT/dt = Q/C - (H/C)·(T - T_out)`.
+// The unknowns. `HEAT` and `LOSS` are 1/C and H/C as multiples of the assumed values; `GAINS` and `SUN` are in K/h.
+const TEMPERATURE: usize = 0;
+const HEAT: usize = 1;
+const LOSS: usize = 2;
+const GAINS: usize = 3;
+const SUN: usize = 4;
+
+/// What is known of a room.
+#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
+pub struct LearnedRoom {
+    /// W/K; it can't be learned without an outdoor temperature.
+    pub loss_w_per_k: Option<f64>,
+    pub capacity_kj_per_k: f64,
+}
+
+/// A Kalman filter on `dT/dt = Q/C - (H/C)·(T - T_out) + gains + sun`. The gains change over days, the sun within hours
+/// and only by day. Without an outdoor temperature the gains stand for the weather too.
 #[derive(Debug, Clone, PartialEq)]
 pub struct RoomEstimator {
-    /// The unknowns 1/C and H/C, in the units above and hours.
-    x: [f64; 2],
-    p: [[f64; 2]; 2],
+    assumed_loss_w_per_k: f64,
+    assumed_capacity_j_per_k: f64,
+    x: [f64; 5],
+    p: [[f64; 5]; 5],
     windows: u32,
-    begun_c: Option<f64>,
+    learned: Option<LearnedRoom>,
+    /// The latest, or the room's first temperature if there never was one.
+    outdoor_c: Option<f64>,
+    outdoor_is_measured: bool,
+    observation: Option<RoomObservation>,
+}
+
+#[derive(Debug, Clone, Copy, Default, PartialEq)]
+struct RoomObservation {
     seconds: f64,
     heat_j: f64,
     above_ks: f64,
 }
 
-impl Default for RoomEstimator {
-    fn default() -> Self {
-        Self {
-            x: [0.0; 2],
-            p: [[100.0, 0.0], [0.0, 100.0]],
+impl RoomEstimator {
+    /// Starts from what was learned earlier, or else from the assumed values.
+    pub fn new(loss_w_per_k: f64, capacity_j_per_k: f64, earlier: Option<LearnedRoom>) -> Self {
+        let (loss_w_per_k, capacity_j_per_k) = (loss_w_per_k.max(0.01), capacity_j_per_k.max(1.0));
+        let mut room = Self {
+            assumed_loss_w_per_k: loss_w_per_k,
+            assumed_capacity_j_per_k: capacity_j_per_k,
+            x: [0.0, 1.0, 1.0, 0.0, 0.0],
+            p: [[0.0; 5]; 5],
             windows: 0,
-            begun_c: None,
-            seconds: 0.0,
-            heat_j: 0.0,
-            above_ks: 0.0,
+            learned: None,
+            outdoor_c: None,
+            outdoor_is_measured: true,
+            observation: None,
+        };
+        (room.p[HEAT][HEAT], room.p[LOSS][LOSS], room.p[GAINS][GAINS]) = (1.0, 1.0, 0.003);
+        if let Some(earlier) = earlier {
+            let heat = capacity_j_per_k / (earlier.capacity_kj_per_k * 1e3);
+            let loss = heat * earlier.loss_w_per_k.map_or(1.0, |loss| loss / loss_w_per_k);
+            if is_sane(heat) && is_sane(loss / heat) {
+                (room.x[HEAT], room.x[LOSS], room.learned) = (heat, loss, Some(earlier));
+                room.p[HEAT][HEAT] = (0.1 * heat).powi(2);
+                room.p[LOSS][LOSS] = (loss * if earlier.loss_w_per_k.is_some() { 0.1 } else { 1.0 }).powi(2);
+            }
         }
+        room
+    }
+
+    /// Adds the last `seconds`: the heat given, the present temperature, and the temperature outdoors.
+    pub fn observe(
+        &mut self,
+        temperature_c: f64,
+        outdoor_c: Option<f64>,
+        heat_w: f64,
+        seconds: f64,
+        minute_of_day: u16,
+    ) {
+        if self.outdoor_is_measured != outdoor_c.is_some() {
+            self.outdoor_is_measured = outdoor_c.is_some();
+            self.p[GAINS][GAINS] += 0.25;
+        }
+        let outdoor_c = outdoor_c.or(self.outdoor_c).unwrap_or(temperature_c);
+        self.outdoor_c = Some(outdoor_c);
+        let Some(seen) = self.observation.as_mut().filter(|_| seconds <= GAP_S) else {
+            return self.begin_at(temperature_c);
+        };
+        seen.seconds += seconds;
+        seen.heat_j += heat_w * seconds;
+        seen.above_ks += (temperature_c - outdoor_c) * seconds;
+        if seen.seconds >= WINDOW_S {
+            let seen = std::mem::take(seen);
+            self.predict(seen, DAYLIGHT.contains(&minute_of_day));
+            self.correct(temperature_c);
+            self.conclude();
+        }
+    }
+
+    /// Drops the current observation, after a gap in the readings or while a window is open.
+    pub fn gap(&mut self) {
+        self.observation = None;
+    }
+
+    fn begin_at(&mut self, temperature_c: f64) {
+        self.x[TEMPERATURE] = temperature_c;
+        self.p[TEMPERATURE] = [0.0; 5];
+        for row in &mut self.p {
+            row[TEMPERATURE] = 0.0;
+        }
+        self.p[TEMPERATURE][TEMPERATURE] = 0.01;
+        self.observation = Some(RoomObservation::default());
+    }
+
+    fn predict(&mut self, seen: RoomObservation, daylight: bool) {
+        let hours = seen.seconds / 3600.0;
+        let heated_k = seen.heat_j / self.assumed_capacity_j_per_k;
+        let lost_k = seen.above_ks * self.assumed_loss_w_per_k / self.assumed_capacity_j_per_k;
+        let fading = 1.0 / (1.0 + hours * if daylight { 0.2 } else { 2.0 });
+        let advance = |v: &mut [f64; 5]| {
+            v[TEMPERATURE] += heated_k * v[HEAT] - lost_k * v[LOSS] + hours * (v[GAINS] + v[SUN]);
+            v[SUN] *= fading;
+        };
+        advance(&mut self.x);
+        self.p.iter_mut().for_each(advance);
+        self.p = std::array::from_fn(|i| std::array::from_fn(|j| self.p[j][i]));
+        self.p.iter_mut().for_each(advance);
+        // The variance that each unknown gains in an hour.
+        let gains = if self.outdoor_is_measured { 2e-6 } else { 5e-4 };
+        let drift = [1e-4, 4e-6, 4e-6, gains, if daylight { 2e-2 } else { 2e-4 }];
+        for (i, variance) in drift.into_iter().enumerate() {
+            self.p[i][i] += variance * hours;
+        }
+    }
+
+    fn correct(&mut self, temperature_c: f64) {
+        const SENSOR_VARIANCE: f64 = 0.0025;
+        let (shared, error) = (self.p[TEMPERATURE], temperature_c - self.x[TEMPERATURE]);
+        // What is far from the expected, such as a door left open, counts as a poor reading.
+        let weight = 1.0 / (shared[TEMPERATURE] + SENSOR_VARIANCE).max(error * error / 9.0);
+        for (i, row) in self.p.iter_mut().enumerate() {
+            self.x[i] += shared[i] * weight * error;
+            for (cell, other) in row.iter_mut().zip(shared) {
+                *cell -= shared[i] * other * weight;
+            }
+        }
+        if error.abs() > 1.0 {
+            self.begin_at(temperature_c);
+        }
+    }
+
+    fn conclude(&mut self) {
+        self.windows = self.windows.saturating_add(1);
+        let is_sure = |i: usize| self.p[i][i] < (DOUBT_MAX * self.x[i]).powi(2);
+        if self.windows >= WINDOWS_MIN && is_sure(HEAT) && is_sane(self.x[HEAT]) {
+            let knows_loss =
+                self.outdoor_is_measured && is_sure(LOSS) && is_sane(self.x[LOSS] / self.x[HEAT]);
+            let earlier = self.learned.and_then(|room| room.loss_w_per_k);
+            self.learned = Some(LearnedRoom {
+                loss_w_per_k: knows_loss.then(|| self.loss_w_per_k()).or(earlier),
+                capacity_kj_per_k: self.capacity_j_per_k() / 1e3,
+            });
+        }
+    }
+
+    /// The latest estimate that was sure and plausible.
+    pub fn learned(&self) -> Option<LearnedRoom> {
+        self.learned
+    }
+
+    /// The best guess, sure or not, W/K.
+    pub fn loss_w_per_k(&self) -> f64 {
+        self.assumed_loss_w_per_k * bounded(self.x[LOSS] / bounded(self.x[HEAT]))
+    }
+
+    /// The best guess, sure or not, J/K.
+    pub fn capacity_j_per_k(&self) -> f64 {
+        self.assumed_capacity_j_per_k / bounded(self.x[HEAT])
+    }
+
+    /// The heat that keeps the room at a temperature in the present weather without sun, W.
+    pub fn holding_w(&self, at_c: f64) -> f64 {
+        let lost_w = self.loss_w_per_k() * (at_c - self.outdoor_c.unwrap_or(at_c));
+        lost_w - self.x[GAINS] * self.capacity_j_per_k() / 3600.0
+    }
+
+    /// Heat that comes and goes within hours, W.
+    pub fn sun_w(&self) -> f64 {
+        self.x[SUN] * self.capacity_j_per_k() / 3600.0
     }
 }
 
-impl RoomEstimator {
-    /// Adds the last `seconds`: the heat given, the present temperature, and the temperature outdoors.
-    pub fn observe(&mut self, temperature_c: f64, outdoor_c: f64, heat_w: f64, seconds: f64) {
-        let Some(begun_c) = self.begun_c else {
-            self.begun_c = Some(temperature_c);
-            return;
-        };
-        self.seconds += seconds;
-        self.heat_j += heat_w * seconds;
-        self.above_ks += (temperature_c - outdoor_c) * seconds;
-        if self.seconds < WINDOW_S {
-            return;
-        }
-        let slope = (temperature_c - begun_c) / self.seconds * 3600.0;
-        let heat = self.heat_j / self.seconds / HEAT_UNIT_W;
-        let above = self.above_ks / self.seconds / DIFFERENCE_UNIT_K;
-        self.update([heat, -above], slope);
-        (self.begun_c, self.seconds, self.heat_j, self.above_ks) = (Some(temperature_c), 0.0, 0.0, 0.0);
-    }
+fn is_sane(factor: f64) -> bool {
+    (1.0 / FACTOR_MAX..=FACTOR_MAX).contains(&factor)
+}
 
-    /// Drops the current observation, after a gap in the readings.
-    pub fn gap(&mut self) {
-        (self.begun_c, self.seconds, self.heat_j, self.above_ks) = (None, 0.0, 0.0, 0.0);
-    }
-
-    fn update(&mut self, phi: [f64; 2], y: f64) {
-        let p = self.p;
-        let p_phi = [p[0][0] * phi[0] + p[0][1] * phi[1], p[1][0] * phi[0] + p[1][1] * phi[1]];
-        let scale = FORGET + phi[0] * p_phi[0] + phi[1] * p_phi[1];
-        let error = y - (self.x[0] * phi[0] + self.x[1] * phi[1]);
-        for (i, gain) in p_phi.iter().map(|v| v / scale).enumerate() {
-            self.x[i] += gain * error;
-            for j in 0..2 {
-                let next = (p[i][j] - gain * p_phi[j]) / FORGET;
-                self.p[i][j] = next.clamp(-DOUBT_MAX, DOUBT_MAX);
-            }
-        }
-        self.windows = self.windows.saturating_add(1);
-    }
-
-    /// Heat loss to outdoors, W/K, once there are enough observations and the result is plausible.
-    pub fn loss_w_per_k(&self) -> Option<f64> {
-        let believed = self.windows >= WINDOWS_MIN && self.x.iter().all(|v| v.is_finite() && *v > 1e-6);
-        believed.then(|| self.x[1] / self.x[0] * HEAT_UNIT_W / DIFFERENCE_UNIT_K)
-    }
-
-    /// Heat capacity, J/K, under the same conditions.
-    pub fn capacity_j_per_k(&self) -> Option<f64> {
-        self.loss_w_per_k()?;
-        Some(3600.0 * HEAT_UNIT_W / self.x[0])
-    }
+fn bounded(factor: f64) -> f64 {
+    factor.clamp(1.0 / FACTOR_MAX, FACTOR_MAX)
 }

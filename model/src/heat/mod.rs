@@ -2,14 +2,30 @@
 
 mod controller;
 mod decision;
+mod disinfection;
+mod element;
 mod estimator;
+mod hot_water;
+mod limits;
+mod open_window;
+mod outlook;
+mod plausibility;
+mod preheating;
 mod prices;
+pub mod reference;
+mod regulator;
 pub mod simulation;
+mod surplus;
+mod targets;
+mod tariff;
 
 pub use controller::{Controller, Sample};
 pub use decision::{Activity, Air, ByClass, Decision, HeatReport, Inputs, Mode, ModeOverride};
-pub use estimator::RoomEstimator;
+pub use estimator::{LearnedRoom, RoomEstimator};
 pub use prices::{PriceSlot, Prices};
+pub use regulator::{Memory, Regulator};
+pub use surplus::{SurplusTurn, surplus_share};
+pub use targets::FROST_C;
 
 use crate::name::RadiatorName;
 use crate::spec::HomeSpec;

@@ -89,7 +89,7 @@ impl MassiveRoom {
 }
 
 /// Heat capacity of a litre of water, J/K.
-const LITRE_J_PER_K: f64 = 4186.0;
+pub(super) const LITRE_J_PER_K: f64 = 4186.0;
 
 /// A hot-water tank with two layers: heated at the bottom, drawn from the top.
 #[derive(Debug, Clone, Copy, PartialEq)]

@@ -1,0 +1,167 @@
+//! Whether a temperature can be believed: it is possible, has not jumped, and is not stuck.
+
+use super::limits::TANK_STOP_C;
+
+const HOUR_S: f64 = 3600.0;
+/// The step that a sensor is assumed to have until it shows a smaller one, K.
+const COARSE_K: f64 = 0.5;
+/// A new level is believed after this time if the reading moves, s.
+const SETTLED_S: f64 = 900.0;
+/// Colder water comes from no pipe, °C.
+const MAINS_MIN_C: f64 = 2.0;
+/// A tank that is warmer would cool by itself, °C.
+const LUKEWARM_C: f64 = 35.0;
+
+/// Why a reading is not believed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Disbelief {
+    Impossible,
+    Jumped,
+    Stuck,
+}
+
+impl Disbelief {
+    pub fn text(self) -> &'static str {
+        match self {
+            Self::Impossible => {
+                "the sensor's temperature is impossible, and is ignored: check the sensor and its `unit`"
+            }
+            Self::Jumped => {
+                "the sensor's temperature has jumped, and is ignored until it settles: check the sensor"
+            }
+            Self::Stuck => {
+                "the sensor's temperature no longer changes, and is ignored: check the sensor and its battery"
+            }
+        }
+    }
+}
+
+#[derive(Debug, Clone)]
+pub(super) struct Plausibility {
+    is_tank: bool,
+    /// The last reading that was believed, and its age, s.
+    believed: Option<(f64, f64)>,
+    latest_c: Option<f64>,
+    /// The smallest change that the sensor has shown, K.
+    step_k: f64,
+    unchanged_s: f64,
+    /// How far the heat should have raised the temperature since the reading last changed, K.
+    expected_k: f64,
+    /// How far the heat that a test has withheld should have lowered it, K.
+    withheld_k: f64,
+    stuck: bool,
+    /// How long the readings have been at a level to which they jumped, s.
+    new_level_s: Option<f64>,
+}
+
+impl Plausibility {
+    pub fn new(is_tank: bool) -> Self {
+        Self {
+            is_tank,
+            believed: None,
+            latest_c: None,
+            step_k: COARSE_K,
+            unchanged_s: 0.0,
+            expected_k: 0.0,
+            withheld_k: 0.0,
+            stuck: false,
+            new_level_s: None,
+        }
+    }
+
+    pub fn step_k(&self) -> f64 {
+        self.step_k
+    }
+
+    /// The last temperature that was believed, °C, and its age, s.
+    pub fn last_believed(&self) -> Option<(f64, f64)> {
+        self.believed
+    }
+
+    /// `expected_k` is the rise that the heat of the last `seconds` should have caused.
+    pub fn check(
+        &mut self,
+        reading_c: Option<f64>,
+        seconds: f64,
+        expected_k: f64,
+    ) -> Result<Option<f64>, Disbelief> {
+        if let Some((_, age_s)) = &mut self.believed {
+            *age_s += seconds;
+        }
+        let Some(reading_c) = reading_c else { return Ok(None) };
+        if !(-30.0..=if self.is_tank { 110.0 } else { 60.0 }).contains(&reading_c) {
+            return Err(Disbelief::Impossible);
+        }
+        let before_c = self.latest_c.replace(reading_c).unwrap_or(reading_c);
+        // A sensor may report only twice an hour.
+        let reported_s = seconds.max(self.unchanged_s.min(HOUR_S / 2.0));
+        let change_k = (reading_c - before_c).abs();
+        if change_k > 0.0 {
+            self.step_k = self.step_k.min(change_k);
+            (self.unchanged_s, self.expected_k, self.withheld_k) = (0.0, 0.0, 0.0);
+        } else {
+            self.unchanged_s += seconds;
+            self.expected_k = (self.expected_k + expected_k).max(0.0);
+        }
+        self.stuck = change_k == 0.0 && (self.stuck || self.is_stuck_at(reading_c));
+        if self.stuck {
+            return Err(Disbelief::Stuck);
+        }
+        if let Some((believed_c, age_s)) = self.believed {
+            // The time in which it was not believed must not excuse the jump.
+            let since_s = if self.new_level_s.is_some() { reported_s } else { reported_s.max(age_s) };
+            if !self.can_change(believed_c, reading_c, since_s) {
+                let stays = self.can_change(before_c, reading_c, reported_s);
+                let level_s = self.new_level_s.filter(|_| stays).map_or(0.0, |level_s| level_s + seconds);
+                self.new_level_s = Some(level_s);
+                if level_s < if self.unchanged_s < level_s { SETTLED_S } else { HOUR_S } {
+                    return Err(Disbelief::Jumped);
+                }
+            }
+        }
+        (self.believed, self.new_level_s) = (Some((reading_c, 0.0)), None);
+        Ok(Some(reading_c))
+    }
+
+    /// An open window cools a room faster than anything heats it, and a draw fills a tank with cold water at once.
+    fn can_change(&self, from_c: f64, to_c: f64, seconds: f64) -> bool {
+        let (rise_k, hours) = (to_c - from_c, seconds / HOUR_S);
+        if self.is_tank {
+            rise_k <= 15.0 + 20.0 * hours && (to_c >= MAINS_MIN_C || rise_k >= -2.0 - hours)
+        } else {
+            (-5.0 - 6.0 * hours..=3.0 + 6.0 * hours).contains(&rise_k)
+        }
+    }
+
+    fn is_fine(&self) -> bool {
+        self.step_k < 0.15
+    }
+
+    fn is_stuck_at(&self, reading_c: f64) -> bool {
+        let too_long = self.unchanged_s >= HOUR_S * if self.is_fine() { 12.0 } else { 24.0 };
+        if self.is_tank {
+            // Time alone must not condemn a cold tank: without heat its reading would never change again.
+            self.expected_k >= (TANK_STOP_C - reading_c).clamp(3.0, 25.0)
+                || (too_long && reading_c > LUKEWARM_C)
+        } else {
+            too_long || self.withheld_k >= 2.0 * self.step_k + 0.5
+        }
+    }
+
+    /// Whether a room should get less heat until its reading changes. One that is held well reads the same for hours,
+    /// like a sensor that is stuck; but it answers to less heat.
+    pub fn wants_test(&self) -> bool {
+        let patience_s = HOUR_S * if self.is_fine() { 3.0 } else { 8.0 };
+        !self.is_tank
+            && (self.unchanged_s >= patience_s || (self.unchanged_s >= HOUR_S && self.expected_k >= 2.0))
+    }
+
+    pub fn count_withheld(&mut self, kelvin: f64) {
+        self.withheld_k += kelvin;
+    }
+
+    /// Whether the reading has been the same for so long that nothing should be learned from it.
+    pub fn is_doubtful(&self) -> bool {
+        self.unchanged_s >= HOUR_S && (self.is_fine() || self.wants_test())
+    }
+}

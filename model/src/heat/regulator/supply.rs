@@ -1,0 +1,55 @@
+//! Divides the wanted heat between computer and element, within the limits.
+
+use super::{HeatOrder, Regulator};
+use crate::heat::decision::{Activity, Decision, Inputs};
+use crate::heat::limits::{Allowance, beside_element_w, computing_w, element_fits, strongest_w};
+
+impl Regulator {
+    pub(super) fn supply(
+        &mut self,
+        inputs: &Inputs<'_>,
+        mut order: HeatOrder,
+        allowance: Allowance,
+        decision: &mut Decision,
+    ) {
+        let alone_w = computing_w(inputs, allowance.computer_w);
+        let both_w = strongest_w(&self.spec, inputs, allowance.computer_w);
+        self.test_sensor(inputs, both_w, &mut order);
+        let wants_element = order.with_element_w > alone_w;
+        let element_may = both_w > alone_w
+            && allowance.stop.is_none()
+            && decision.target_c.is_some()
+            && match order.activity {
+                Activity::FrostProtection => true,
+                Activity::Off | Activity::WindowOpen => false,
+                _ if allowance.case_is_unknown => false,
+                _ => decision.temperature_c.is_some() || wants_element,
+            };
+        let share = if element_may { (order.with_element_w - alone_w) / (both_w - alone_w) } else { 0.0 };
+        let element_is_due = self.element.is_due(share, inputs.seconds) && element_may;
+        // The computer makes room on the socket first, and the element waits until that is measured.
+        self.element.switch(element_is_due && element_fits(&self.spec, inputs.computer_w));
+        decision.element_on = self.element.is_on();
+        decision.limit_w = allowance.computer_w;
+        if element_is_due || inputs.element_w > 0.0 {
+            decision.limit_w = decision.limit_w.min(beside_element_w(&self.spec));
+        }
+        decision.computer_w = order.heat_w.clamp(0.0, decision.limit_w);
+        decision.activity = match allowance.stop {
+            Some(stop) if self.makes_heat => stop,
+            _ if allowance.chip_rests && order.heat_w > 0.0 && !wants_element => Activity::TooHot,
+            _ => order.activity,
+        };
+    }
+
+    /// Halves the heat for a room whose reading may be stuck.
+    fn test_sensor(&mut self, inputs: &Inputs<'_>, most_w: f64, order: &mut HeatOrder) {
+        if self.plausibility.wants_test() && matches!(order.activity, Activity::Heating | Activity::Storing) {
+            let usual_w = order.heat_w.min(most_w);
+            order.heat_w = usual_w / 2.0;
+            order.with_element_w = order.with_element_w.min(order.heat_w);
+            let withheld_w = (usual_w - order.heat_w.max(inputs.steady_w)).max(0.0);
+            self.plausibility.count_withheld(withheld_w * inputs.seconds / self.room.capacity_j_per_k());
+        }
+    }
+}
