@@ -1,0 +1,258 @@
+//! All sensors of one radiator, except a simulated room.
+
+use super::machine::{MachineState, MachineWatch};
+use super::quantity::{Quantity, SensorValue};
+use super::running::{RunningSensor, SensorSetup};
+use super::headers::request_headers;
+use crate::mqtt::{Broker, Login};
+use anyhow::Context as _;
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::time::Duration;
+use thermidor_model::heat::{Air, Prices};
+use thermidor_model::spec::{HomeHeating, PriceSpec, RadiatorSpec, SecretName, SensorSpec};
+
+/// How long to wait for the first temperature, which decides where new services start.
+const FIRST_MAX: Duration = Duration::from_millis(500);
+
+/// What the sensors say now. `None`: not declared, not yet heard, or one of the troubles says why not.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub struct Readings {
+    /// Room or water, °C.
+    pub temperature_c: Option<f64>,
+    /// The first temperature is under way.
+    pub temperature_pending: bool,
+    pub outdoor_c: Option<f64>,
+    pub case_c: Option<f64>,
+    pub air: Air,
+    pub anybody_home: Option<bool>,
+    /// What the whole house sends to the grid, W; negative while it buys.
+    pub surplus_w: Option<f64>,
+    /// Declared or read.
+    pub prices: Prices,
+    pub chip_hot: bool,
+    pub on_battery: bool,
+    /// Each in words that stay the same for as long as it lasts.
+    pub troubles: Vec<String>,
+}
+
+/// What a sensor is declared for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum SensorRole {
+    Temperature,
+    Outdoor,
+    Case,
+    Co2,
+    Humidity,
+    Window,
+    InRoom,
+    AtHome,
+    Surplus,
+    Price,
+}
+
+impl SensorRole {
+    fn quantity(self) -> Quantity {
+        match self {
+            Self::Temperature | Self::Outdoor | Self::Case => Quantity::Temperature,
+            Self::Co2 => Quantity::Co2,
+            Self::Humidity => Quantity::Humidity,
+            Self::Window => Quantity::Open,
+            Self::InRoom | Self::AtHome => Quantity::Presence,
+            Self::Surplus => Quantity::Power,
+            Self::Price => Quantity::Price,
+        }
+    }
+
+    /// What stands before its troubles: its key in home.yaml.
+    fn prefix(self) -> &'static str {
+        match self {
+            Self::Temperature => "",
+            Self::Outdoor => "`outdoor`: ",
+            Self::Case => "`case`: ",
+            Self::Co2 => "`air.co2`: ",
+            Self::Humidity => "`air.humidity`: ",
+            Self::Window => "`air.window`: ",
+            Self::InRoom => "`air.presence`: ",
+            Self::AtHome => "`presence`: ",
+            Self::Surplus => "`energy.surplus`: ",
+            Self::Price => "`energy.price`: ",
+        }
+    }
+}
+
+/// Each declared sensor is read in a task of its own until this is dropped.
+pub struct Sensors {
+    sysfs: PathBuf,
+    running: BTreeMap<SensorRole, RunningSensor>,
+    /// There is one while a sensor needs it.
+    broker: Option<(Login, Broker)>,
+    machine: Option<MachineWatch>,
+}
+
+impl Sensors {
+    pub fn of_this_machine() -> Self {
+        Self::new(PathBuf::from("/sys"))
+    }
+
+    pub fn new(sysfs: PathBuf) -> Self {
+        Self { sysfs, running: BTreeMap::new(), broker: None, machine: None }
+    }
+
+    /// Follows the declaration and returns the latest readings. It waits only after starting a sensor, for half a second
+    /// at most. Chips and battery are read while `makes_heat`, and after that until they allow heat again. `open`
+    /// returns the value of a secret.
+    pub async fn read(
+        &mut self,
+        home: &HomeHeating,
+        radiator: &RadiatorSpec,
+        makes_heat: bool,
+        open: impl Fn(&SecretName) -> anyhow::Result<String>,
+    ) -> Readings {
+        let mut readings = Readings::default();
+        let started = self.follow(home, radiator, open, &mut readings.troubles);
+        let is_held_back = self.machine.as_ref().is_some_and(|watch| watch.state() != MachineState::default());
+        let starts_watch = makes_heat && self.machine.is_none();
+        if starts_watch {
+            self.machine = Some(MachineWatch::start(self.sysfs.clone()));
+        } else if !makes_heat && !is_held_back {
+            self.machine = None;
+        }
+        if started || starts_watch {
+            let first = async {
+                for role in [SensorRole::Temperature, SensorRole::Case] {
+                    if let Some(sensor) = self.running.get(&role).filter(|_| started) {
+                        sensor.heard().await;
+                    }
+                }
+                if let Some(watch) = &self.machine {
+                    watch.heard().await;
+                }
+            };
+            if tokio::time::timeout(FIRST_MAX, first).await.is_err() {
+                tracing::debug!("a sensor has not answered yet");
+            }
+        }
+        self.collect(home, &mut readings);
+        readings
+    }
+
+    /// Starts and ends sensors; whether one was started.
+    fn follow(
+        &mut self,
+        home: &HomeHeating,
+        radiator: &RadiatorSpec,
+        open: impl Fn(&SecretName) -> anyhow::Result<String>,
+        troubles: &mut Vec<String>,
+    ) -> bool {
+        let mut before = std::mem::take(&mut self.running);
+        let mut started = false;
+        for (role, spec) in declared(home, radiator) {
+            let setup = match setup(spec, home, &open) {
+                Ok(setup) => setup,
+                Err(why) => {
+                    troubles.push(format!("{}can't ask the sensor: {why:#}", role.prefix()));
+                    continue;
+                }
+            };
+            let sensor = before.remove(&role).filter(|sensor| *sensor.setup() == setup).unwrap_or_else(|| {
+                started = true;
+                let broker = setup.login.as_ref().map(|login| self.broker_at(login));
+                RunningSensor::start(setup, role.quantity(), broker, self.sysfs.clone())
+            });
+            self.running.insert(role, sensor);
+        }
+        if self.running.values().all(|sensor| sensor.setup().login.is_none()) {
+            self.broker = None;
+        }
+        started
+    }
+
+    fn broker_at(&mut self, login: &Login) -> Broker {
+        self.broker.take_if(|(known, _)| *known != *login);
+        let connect = || (login.clone(), Broker::connect(login.clone(), "thermidor-sensors", None));
+        self.broker.get_or_insert_with(connect).1.clone()
+    }
+
+    fn collect(&self, home: &HomeHeating, readings: &mut Readings) {
+        let mut values = BTreeMap::new();
+        for (role, sensor) in &self.running {
+            let (value, trouble) = sensor.latest();
+            if *role == SensorRole::Temperature {
+                readings.temperature_pending = value.is_none() && trouble.is_none();
+            }
+            readings.troubles.extend(trouble.map(|why| format!("{}{why}", role.prefix())));
+            values.extend(value.map(|value| (*role, value)));
+        }
+        let number = |role: SensorRole| values.get(&role).and_then(SensorValue::number);
+        let truth = |role: SensorRole| values.get(&role).and_then(SensorValue::truth);
+        readings.temperature_c = number(SensorRole::Temperature);
+        readings.outdoor_c = number(SensorRole::Outdoor);
+        readings.case_c = number(SensorRole::Case);
+        readings.air = Air {
+            co2_ppm: number(SensorRole::Co2),
+            humidity_percent: number(SensorRole::Humidity),
+            window_open: truth(SensorRole::Window),
+            present: truth(SensorRole::InRoom),
+        };
+        readings.anybody_home = truth(SensorRole::AtHome);
+        readings.surplus_w = number(SensorRole::Surplus);
+        readings.prices = match (&home.energy.price, values.remove(&SensorRole::Price)) {
+            (Some(PriceSpec::Fixed { usual, hours }), _) => Prices::Daily { usual: *usual, hours: hours.clone() },
+            (Some(PriceSpec::Read { add, .. }), Some(SensorValue::Number(price))) => {
+                Prices::Daily { usual: price + add, hours: Vec::new() }
+            }
+            (Some(PriceSpec::Read { add, .. }), Some(SensorValue::Slots(mut slots))) => {
+                for slot in &mut slots {
+                    slot.price += add;
+                }
+                Prices::Published(slots)
+            }
+            _ => Prices::Unknown,
+        };
+        let machine = self.machine.as_ref().map(MachineWatch::state).unwrap_or_default();
+        (readings.chip_hot, readings.on_battery) = (machine.chip_hot, machine.on_battery);
+    }
+}
+
+fn declared<'a>(
+    home: &'a HomeHeating,
+    radiator: &'a RadiatorSpec,
+) -> impl Iterator<Item = (SensorRole, &'a SensorSpec)> {
+    let air = &radiator.heating.air;
+    let price = match &home.energy.price {
+        Some(PriceSpec::Read { from, .. }) => Some(from),
+        _ => None,
+    };
+    let all = [
+        (SensorRole::Temperature, radiator.sensor.as_ref()),
+        (SensorRole::Outdoor, home.outdoor.as_ref()),
+        (SensorRole::Case, radiator.heating.case.as_ref()),
+        (SensorRole::Co2, air.co2.as_ref()),
+        (SensorRole::Humidity, air.humidity.as_ref()),
+        (SensorRole::Window, air.window.as_ref()),
+        (SensorRole::InRoom, air.presence.as_ref()),
+        (SensorRole::AtHome, home.presence.as_ref()),
+        (SensorRole::Surplus, home.energy.surplus.as_ref()),
+        (SensorRole::Price, price),
+    ];
+    let all = all.into_iter().filter_map(|(role, spec)| Some((role, spec?)));
+    all.filter(|(_, spec)| !matches!(spec, SensorSpec::Simulated { .. }))
+}
+
+fn setup(
+    mut spec: &SensorSpec,
+    home: &HomeHeating,
+    open: &impl Fn(&SecretName) -> anyhow::Result<String>,
+) -> anyhow::Result<SensorSetup> {
+    let mut conversions = Vec::new();
+    while let SensorSpec::Converted { sensor, factor, offset } = spec {
+        conversions.insert(0, (*factor, *offset));
+        spec = sensor.as_ref();
+    }
+    let login = match spec {
+        SensorSpec::Mqtt { .. } => Some(Login::of(home.mqtt.as_ref().context("home.yaml has no `mqtt:`")?, open)?),
+        _ => None,
+    };
+    Ok(SensorSetup { source: spec.clone(), conversions, headers: request_headers(spec, open)?, login })
+}
