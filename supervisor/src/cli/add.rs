@@ -6,7 +6,7 @@ mod preflight;
 mod startup_wait;
 
 use self::draft::Draft;
-use self::new_service::{Login, NewService, Recipe};
+use self::new_service::{FirstLogin, NewService, Recipe};
 use self::startup_wait::StartupWait;
 use super::apply::{self, Consent, Proposal};
 use super::arguments::duration_s;
@@ -211,7 +211,7 @@ enum Password {
 }
 
 impl Password {
-    fn of(login: &Login, state: &State) -> Result<Self, CommandError> {
+    fn of(login: &FirstLogin, state: &State) -> Result<Self, CommandError> {
         if state.secrets.contains_key(&login.secret) {
             eprintln!("The password of {} is the secret {}, which is set.", login.user, login.secret);
             return Ok(Self::Set);
@@ -245,7 +245,7 @@ fn carry_out(
     paths: &Paths,
     proposal: Proposal,
     text: &str,
-    login: &Login,
+    login: &FirstLogin,
     password: &Password,
 ) -> Result<(), CommandError> {
     let set = |value: Option<String>| {

@@ -1,7 +1,7 @@
 //! A heater behind a smart plug. It is on only for as long as that is asked for again and again.
 
 use crate::clock::within;
-use crate::mqtt::{Broker, Link, Login, Will};
+use crate::mqtt::{Broker, Link, Login, PublishError, Will};
 use crate::sensor::{bearer_header, external};
 use anyhow::Context as _;
 use reqwest::header::{AUTHORIZATION, CONTENT_TYPE, HeaderMap};
@@ -168,7 +168,11 @@ async fn drive(mut plug: Plug, mut wish: watch::Receiver<Option<Instant>>, tell:
         let sent = plug.send(on).await;
         let again_at = within(if sent.is_ok() { REPEAT_EVERY } else { RETRY_AFTER });
         state.on = on && sent.is_ok();
-        state.maybe_on = on || (state.maybe_on && sent.is_err());
+        let is_unsent = |why: &anyhow::Error| matches!(why.downcast_ref::<PublishError>(), Some(PublishError::Down(_)));
+        state.maybe_on = match &sent {
+            Ok(()) => on,
+            Err(why) => state.maybe_on || (on && !is_unsent(why)),
+        };
         let risk = if state.maybe_on { ", which may be on" } else { "" };
         state.trouble = match sent {
             Ok(()) => None,

@@ -105,7 +105,8 @@ impl Session {
                 match incoming {
                     Incoming::Message(message) => self.pass_on(&mut wire, message).await?,
                     Incoming::Other(Packet::PubAck(answer)) => {
-                        if receipts.remove(&answer.pkid).is_none_or(|taken| taken.send(()).is_err()) {
+                        let is_awaited = receipts.remove(&answer.pkid).is_some_and(|taken| taken.send(()).is_ok());
+                        if !is_awaited {
                             tracing::debug!("the MQTT broker has confirmed a message too late");
                         }
                     }

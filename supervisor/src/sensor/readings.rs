@@ -64,6 +64,16 @@ impl SensorRole {
         }
     }
 
+    /// The longest pause between two questions to a URL or a command.
+    fn pause(self) -> Duration {
+        Duration::from_secs(match self {
+            Self::Temperature | Self::Case | Self::Surplus => 5,
+            Self::Window | Self::InRoom | Self::AtHome => 10,
+            Self::Co2 | Self::Humidity => 30,
+            Self::Outdoor | Self::Price => 150,
+        })
+    }
+
     /// What stands before its troubles: its key in home.yaml.
     fn prefix(self) -> &'static str {
         match self {
@@ -158,7 +168,7 @@ impl Sensors {
             let sensor = before.remove(&role).filter(|sensor| *sensor.setup() == setup).unwrap_or_else(|| {
                 started = true;
                 let broker = setup.login.as_ref().map(|login| self.broker_at(login));
-                RunningSensor::start(setup, role.quantity(), broker, self.sysfs.clone())
+                RunningSensor::start(setup, role.quantity(), role.pause(), broker, self.sysfs.clone())
             });
             self.running.insert(role, sensor);
         }

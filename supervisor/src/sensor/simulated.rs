@@ -5,6 +5,7 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::time::Instant;
 use thermidor_model::heat::simulation::Room;
+use thermidor_model::spec::SensorSpec;
 
 /// File in the data folder that changes a simulated room while it runs: `{"outdoor_c": -5, "target_c": 21}`, where
 /// each field is optional.
@@ -31,6 +32,15 @@ pub struct SimulatedRoom {
 }
 
 impl SimulatedRoom {
+    /// `None` for a real sensor. `data` is the radiator's data folder, which has the [`CONTROL_FILE`].
+    pub fn of(spec: &SensorSpec, data: &Path) -> Option<Self> {
+        let SensorSpec::Simulated { start_c, loss_w_per_k, capacity_kj_per_k, outdoor_c, speed } = *spec else {
+            return None;
+        };
+        let room = Room { temperature_c: start_c, loss_w_per_k, capacity_j_per_k: capacity_kj_per_k * 1000.0 };
+        Some(Self::new(room, outdoor_c, speed, data))
+    }
+
     pub(super) fn new(room: Room, outdoor_c: f64, speed: f64, data: &Path) -> Self {
         let control_path = data.join(CONTROL_FILE);
         let control = Control::default();
@@ -38,7 +48,7 @@ impl SimulatedRoom {
     }
 
     /// Simulates the room until `now` with the radiator's measured power; returns its temperature, °C.
-    pub(super) fn advance(&mut self, now: Instant, heat_w: f64) -> f64 {
+    pub fn advance(&mut self, now: Instant, heat_w: f64) -> f64 {
         self.obey();
         let seconds = self.last.map_or(0.0, |last| now.saturating_duration_since(last).as_secs_f64());
         self.last = Some(now);

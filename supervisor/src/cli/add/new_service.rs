@@ -24,13 +24,13 @@ pub enum Recipe {
 pub struct NewService {
     pub service: ServiceName,
     pub entries: Vec<Entry>,
-    pub login: Login,
+    pub login: FirstLogin,
     pub endpoint: Endpoint,
 }
 
 /// Who can use the service first.
 #[derive(Debug)]
-pub struct Login {
+pub struct FirstLogin {
     pub user: String,
     /// Name of the secret with the password.
     pub secret: String,
@@ -78,7 +78,7 @@ impl Recipe {
                 let account = answer("Name of the first account", "--account", account, |given| {
                     account_of(given, &domain)
                 })?;
-                let login = Login { user: format!("{account}@{domain}"), secret: format!("mail/{account}") };
+                let login = FirstLogin { user: format!("{account}@{domain}"), secret: format!("mail/{account}") };
                 (
                     mail_lines(&domain, &account),
                     login,
@@ -93,7 +93,7 @@ impl Recipe {
                         ..CommandError::new("`--domain` and `--account` are for mail")
                     });
                 }
-                let login = Login { user: "admin".into(), secret: "yacy".into() };
+                let login = FirstLogin { user: "admin".into(), secret: "yacy".into() };
                 (yacy_lines(), login, Endpoint::Page { port: 8090 }, 50)
             }
         };

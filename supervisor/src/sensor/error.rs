@@ -1,0 +1,75 @@
+//! Why there is no reading.
+
+use std::time::Duration;
+
+/// Time limit of one reading.
+pub(super) const READ_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// `from` is the URL, command, file, topic or chip.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum SensorError {
+    #[error("can't set up the sensor's HTTP client")]
+    Client(#[source] reqwest::Error),
+    #[error("can't read {url}")]
+    Http {
+        url: String,
+        #[source]
+        source: reqwest::Error,
+    },
+    #[error("can't run `{command}`")]
+    Command {
+        command: String,
+        #[source]
+        source: std::io::Error,
+    },
+    #[error("`{command}` ended with {status}: {words}")]
+    Ended {
+        command: String,
+        status: std::process::ExitStatus,
+        /// The first line that it wrote to standard error.
+        words: String,
+    },
+    #[error("can't read {path}")]
+    File {
+        path: String,
+        #[source]
+        source: std::io::Error,
+    },
+    #[error("{from} did not answer within {} s", READ_TIMEOUT.as_secs())]
+    Slow { from: String },
+    #[error("the answer of {from} is longer than {max_bytes} bytes")]
+    Long { from: String, max_bytes: usize },
+    #[error("{from} did not return {what}: {flaw}")]
+    Unusable { from: String, what: &'static str, flaw: Flaw },
+    #[error("the last reading of {from} expired after {stale_s} s")]
+    Stale { from: String, stale_s: u64 },
+}
+
+/// What is wrong with an answer.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum Flaw {
+    /// It has no value, as many messages of a healthy device don't.
+    #[error("{0}")]
+    Absent(String),
+    #[error("{0}")]
+    Garbage(String),
+}
+
+impl SensorError {
+    pub(super) fn is_garbage(&self) -> bool {
+        matches!(self, Self::Long { .. } | Self::Unusable { flaw: Flaw::Garbage(_), .. })
+    }
+
+    /// Whether this is the same trouble, whatever its details are.
+    pub(super) fn is_like(&self, other: &Self) -> bool {
+        match (self, other) {
+            (Self::Http { source, .. }, Self::Http { source: other, .. }) => source.status() == other.status(),
+            _ => std::mem::discriminant(self) == std::mem::discriminant(other),
+        }
+    }
+
+    /// With its causes.
+    pub(super) fn words(&self) -> String {
+        anyhow::Chain::new(self).map(|cause| cause.to_string()).collect::<Vec<_>>().join(": ")
+    }
+}

@@ -1,0 +1,59 @@
+//! A sensor's last good reading, until when it counts, and what has gone wrong since. Times are counted from the
+//! machine's start, so a reading also ages while it sleeps.
+
+use super::error::SensorError;
+use super::quantity::SensorValue;
+use std::time::Duration;
+
+pub(super) fn since_boot() -> Duration {
+    Duration::from_nanos(thermidor_host::clock::boottime_ns())
+}
+
+#[derive(Default)]
+pub(super) struct LatestReading {
+    /// And the time until which it counts.
+    value: Option<(SensorValue, Duration)>,
+    /// The first of like failures in a row, so that the words stay the same.
+    failure: Option<SensorError>,
+    /// The failure is a trouble although the value still counts.
+    is_told: bool,
+}
+
+impl LatestReading {
+    pub(super) fn accept(&mut self, value: SensorValue, until: Duration) {
+        *self = Self { value: Some((value, until)), ..Self::default() };
+    }
+
+    /// Garbage is told when it comes again, or at once if it `stays`: a file is garbage while it is being written.
+    pub(super) fn fail(&mut self, error: SensorError, stays: bool) {
+        if matches!(error, SensorError::Stale { .. }) {
+            self.value = None;
+        }
+        let is_repeated = self.failure.as_ref().is_some_and(|first| first.is_like(&error));
+        let is_told = error.is_garbage() && (stays || is_repeated);
+        if !is_repeated || (is_told && !self.is_told) {
+            if !is_repeated {
+                tracing::warn!("no new reading: {}", error.words());
+            }
+            (self.failure, self.is_told) = (Some(error), is_told);
+        }
+    }
+
+    /// The value counts until then at most.
+    pub(super) fn limit(&mut self, latest: Duration) {
+        if let Some((_, until)) = &mut self.value {
+            *until = latest.min(*until);
+        }
+    }
+
+    pub(super) fn is_heard(&self) -> bool {
+        self.value.is_some() || self.failure.is_some()
+    }
+
+    /// The value if it counts, and the trouble. Neither, if it has expired without a failure.
+    pub(super) fn at(&self, now: Duration) -> (Option<SensorValue>, Option<String>) {
+        let value = self.value.as_ref().filter(|(_, until)| now <= *until).map(|(value, _)| value.clone());
+        let trouble = self.failure.as_ref().filter(|_| self.is_told || value.is_none()).map(SensorError::words);
+        (value, trouble)
+    }
+}

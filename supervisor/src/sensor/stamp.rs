@@ -1,0 +1,34 @@
+//! The times that devices write into their JSON.
+
+use jiff::Timestamp;
+use jiff::civil::DateTime;
+use jiff::tz::TimeZone;
+use serde_json::Value;
+use std::time::Duration;
+use thermidor_model::name::UnixMs;
+
+/// zigbee2mqtt's, Home Assistant's two, and Tasmota's.
+const STAMP_KEYS: [&str; 4] = ["last_seen", "last_reported", "last_updated", "Time"];
+
+/// A time before 2020 comes from a device whose clock was never set.
+const CLOCK_IS_SET_MS: UnixMs = 1_577_836_800_000;
+
+/// A date, or seconds or milliseconds since 1970. A date without an offset is taken to be in `zone`.
+pub(super) fn time_ms(stamp: &Value, zone: &TimeZone) -> Option<UnixMs> {
+    let ms = match stamp.as_str() {
+        Some(text) => {
+            let in_zone = || Some(text.parse::<DateTime>().ok()?.to_zoned(zone.clone()).ok()?.timestamp());
+            u64::try_from(text.parse::<Timestamp>().ok().or_else(in_zone)?.as_millisecond()).ok()?
+        }
+        None => stamp.as_f64().map(|number| if number < 1e11 { number * 1000.0 } else { number })? as u64,
+    };
+    (ms >= CLOCK_IS_SET_MS).then_some(ms)
+}
+
+/// How old an object is at least, by its stamp. Without a zone that may be the westernmost one: devices are rarely set
+/// to their own.
+pub(super) fn age(object: &Value, now_ms: UnixMs) -> Option<Duration> {
+    let westernmost = TimeZone::fixed(jiff::tz::offset(-12));
+    let stamp_ms = STAMP_KEYS.iter().find_map(|key| time_ms(object.get(*key)?, &westernmost))?;
+    Some(Duration::from_millis(now_ms.saturating_sub(stamp_ms)))
+}
