@@ -9,6 +9,7 @@ mod clock;
 mod context_files;
 pub mod daemon;
 pub mod element;
+pub mod filler;
 pub(crate) mod format;
 pub mod guard;
 pub mod mail_notifications;

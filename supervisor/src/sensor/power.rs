@@ -1,5 +1,5 @@
-//! The power that a radiator's computing takes, in watts: from the processor's own energy counters (RAPL), else the
-//! declared power times the share of its cores that is busy. All of it becomes heat.
+//! The power that a radiator's computing takes, in watts: from the processor's own energy counters (RAPL), else from
+//! the declared idle and full power and the share of its cores that is busy. All of it becomes heat.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -12,6 +12,9 @@ const TICKS_PER_S: f64 = 100.0;
 
 /// How often the cores are counted: that reads several files of the control groups.
 const CORES_EVERY: Duration = Duration::from_secs(60);
+
+/// A machine whose cores are busy for less than this share of the time is at rest.
+const REST_SHARE_MAX: f64 = 0.05;
 
 /// Why the power is unknown.
 #[derive(Debug, thiserror::Error)]
@@ -122,6 +125,11 @@ pub struct PowerMeter {
     rapl: Option<Rapl>,
     procfs: PathBuf,
     shared: bool,
+    idle_w: f64,
+    /// The least that the energy counters have shown at rest, W: the part of `idle_w` that they see.
+    counted_at_rest_w: Option<f64>,
+    /// Filler's processor time at the last measurement, and now.
+    filler_cpu: (Duration, Duration),
     last: Option<EnergySample>,
     last_cpu: Option<(Instant, BTreeMap<ServiceName, Duration>)>,
     /// The number of cores, and when they were counted.
@@ -133,6 +141,10 @@ pub struct PowerMeter {
 pub struct Measured {
     /// W
     pub power_w: f64,
+    /// False at the first measurement, and if it has failed.
+    pub is_known: bool,
+    /// How many cores were busy on average.
+    pub busy_cores: f64,
     /// The share of each service, W.
     pub service_w: BTreeMap<ServiceName, f64>,
     pub memory_free_bytes: u64,
@@ -151,8 +163,17 @@ struct EnergySample {
 impl PowerMeter {
     /// Reads below `sysfs` and `procfs`, which are `/sys` and `/proc` except in tests.
     pub fn new(sysfs: &Path, procfs: &Path) -> Self {
-        let rapl = Rapl::find(sysfs);
-        Self { rapl, procfs: procfs.to_path_buf(), shared: false, last: None, last_cpu: None, cores: None }
+        Self {
+            rapl: Rapl::find(sysfs),
+            procfs: procfs.to_path_buf(),
+            shared: false,
+            idle_w: 0.0,
+            counted_at_rest_w: None,
+            filler_cpu: (Duration::ZERO, Duration::ZERO),
+            last: None,
+            last_cpu: None,
+            cores: None,
+        }
     }
 
     /// For the machine that this runs on.
@@ -161,11 +182,23 @@ impl PowerMeter {
     }
 
     /// Whether other radiators share this machine (a demo): then only the processor time of this radiator's services
-    /// counts, otherwise each room would be warmed by all of them.
+    /// and filler counts, otherwise each room would be warmed by all of them.
     #[must_use]
     pub fn shared(mut self, shared: bool) -> Self {
         self.shared = shared;
         self
+    }
+
+    /// The machine's power without any work, W.
+    #[must_use]
+    pub fn with_idle(mut self, idle_w: f64) -> Self {
+        self.idle_w = idle_w;
+        self
+    }
+
+    /// Takes the processor time that filler other than services has used so far. Call it before each measurement.
+    pub fn count_filler(&mut self, cpu: Duration) {
+        self.filler_cpu.1 = cpu;
     }
 
     /// Power and the services' shares since the last call. `cpu` is the processor time that each service has used so
@@ -195,21 +228,32 @@ impl PowerMeter {
             Some((name.clone(), time.checked_sub(*before.get(name)?).unwrap_or_default()))
         };
         let took: BTreeMap<ServiceName, Duration> = cpu.iter().filter_map(took).collect();
-        if self.shared {
-            let busy: Duration = took.values().sum();
-            measured.power_w = cpu_watts(declared_w, busy, now.saturating_duration_since(since), cores);
-            measured.service_w = service_watts(measured.power_w, busy, &took);
-            return measured;
-        }
-        match self.sample(declared_w, now) {
+        let filler = self.filler_cpu.1.saturating_sub(self.filler_cpu.0);
+        self.filler_cpu.0 = self.filler_cpu.1;
+        let elapsed = now.saturating_duration_since(since);
+        let power = if self.shared {
+            let busy = filler + took.values().sum::<Duration>();
+            let watts = self.idle_w + cpu_watts(self.range_w(declared_w), busy, elapsed, cores);
+            Ok((!elapsed.is_zero()).then_some(Power { watts, busy, measured: false }))
+        } else {
+            self.sample(declared_w, now)
+        };
+        match power {
             Ok(Some(power)) => {
+                measured.is_known = true;
                 measured.power_w = power.watts;
-                measured.service_w = service_watts(power.watts, power.busy, &took);
+                measured.busy_cores = power.busy.as_secs_f64() / elapsed.as_secs_f64().max(0.001);
+                measured.service_w = service_watts((power.watts - self.idle_w).max(0.0), power.busy, &took);
             }
-            Ok(None) => {}
+            Ok(None) => measured.power_w = self.idle_w,
             Err(why) => measured.trouble = Some(why.to_string()),
         }
         measured
+    }
+
+    /// What full load adds to the idle power, W.
+    fn range_w(&self, declared_w: f64) -> f64 {
+        (declared_w - self.idle_w).max(0.0)
     }
 
     /// The power since the last call; `None` at the first call.
@@ -226,11 +270,16 @@ impl PowerMeter {
         let busy_time = Duration::from_secs_f64(busy as f64 / TICKS_PER_S);
         Ok(Some(match &self.rapl {
             Some(rapl) => {
-                let watts = rapl.joules(&before.counters, &after.counters) / seconds;
+                let counted_w = rapl.joules(&before.counters, &after.counters) / seconds;
+                if (busy as f64) < REST_SHARE_MAX * all as f64 {
+                    self.counted_at_rest_w = Some(self.counted_at_rest_w.map_or(counted_w, |w| w.min(counted_w)));
+                }
+                // The counters miss board, disks and power supply. Until the machine has rested, this is too much.
+                let watts = counted_w + (self.idle_w - self.counted_at_rest_w.unwrap_or(0.0)).max(0.0);
                 Power { watts, busy: busy_time, measured: true }
             }
             None => {
-                let watts = declared_w * busy as f64 / all as f64;
+                let watts = self.idle_w + self.range_w(declared_w) * busy as f64 / all as f64;
                 Power { watts, busy: busy_time, measured: false }
             }
         }))
@@ -294,4 +343,59 @@ pub fn service_watts(
     let all = busy.max(cpu.values().sum()).as_secs_f64();
     let share = |time: &Duration| if all > 0.0 { watts * time.as_secs_f64() / all } else { 0.0 };
     cpu.iter().map(|(name, time)| (name.clone(), share(time))).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::fs;
+
+    const SECOND: Duration = Duration::from_secs(1);
+
+    fn write_ticks(dir: &Path, busy: u64, idle: u64) {
+        fs::write(dir.join("stat"), format!("cpu  {busy} 0 0 {idle} 0 0 0 0\n")).unwrap();
+    }
+
+    #[test]
+    fn without_counters_the_power_lies_between_idle_and_full_and_idle_is_no_services() {
+        let (dir, begun) = (tempfile::tempdir().unwrap(), Instant::now());
+        let mail = ServiceName::new("mail").unwrap();
+        let cpu = |time| BTreeMap::from([(mail.clone(), time)]);
+        let mut meter = PowerMeter::new(dir.path(), dir.path()).with_idle(20.0);
+        write_ticks(dir.path(), 0, 0);
+        assert!(!meter.measure_at(begun, 100.0, &cpu(Duration::ZERO)).is_known);
+        write_ticks(dir.path(), 100, 300);
+        let measured = meter.measure_at(begun + SECOND, 100.0, &cpu(SECOND));
+        assert_eq!((measured.power_w, measured.service_w[&mail], measured.busy_cores), (40.0, 20.0, 1.0));
+    }
+
+    #[test]
+    fn what_counters_miss_of_the_idle_power_is_added() {
+        let (dir, begun) = (tempfile::tempdir().unwrap(), Instant::now());
+        let zone = dir.path().join("class/powercap/intel-rapl:0");
+        fs::create_dir_all(&zone).unwrap();
+        fs::write(zone.join("max_energy_range_uj"), "1000000000").unwrap();
+        fs::write(zone.join("energy_uj"), "0").unwrap();
+        let mut meter = PowerMeter::new(dir.path(), dir.path()).with_idle(12.0);
+        let mut watts = |second: u32, joules: u64, busy, idle| {
+            fs::write(zone.join("energy_uj"), (joules * 1_000_000).to_string()).unwrap();
+            write_ticks(dir.path(), busy, idle);
+            meter.sample(100.0, begun + second * SECOND).unwrap().map(|power| power.watts)
+        };
+        assert_eq!(watts(0, 0, 0, 0), None);
+        assert_eq!(watts(1, 30, 200, 0), Some(42.0), "not yet seen at rest");
+        assert_eq!(watts(2, 34, 200, 200), Some(12.0));
+        assert_eq!(watts(3, 64, 400, 200), Some(38.0));
+    }
+
+    #[test]
+    fn on_a_shared_machine_the_own_filler_counts() {
+        let (dir, begun) = (tempfile::tempdir().unwrap(), Instant::now());
+        let mut meter = PowerMeter::new(dir.path(), dir.path()).shared(true).with_idle(20.0);
+        meter.count_filler(7 * SECOND);
+        meter.measure_at(begun, 100.0, &BTreeMap::new());
+        meter.count_filler(8 * SECOND);
+        let measured = meter.measure_at(begun + 2 * SECOND, 100.0, &BTreeMap::new());
+        assert!((measured.power_w - 20.0 - 40.0 / f64::from(measured.cores)).abs() < 1e-9, "{measured:?}");
+    }
 }
