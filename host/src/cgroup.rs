@@ -79,6 +79,12 @@ fn names(list: &str, controller: &str) -> bool {
     list.split(',').any(|name| name == controller)
 }
 
+/// Docker and Podman put the container's id, 64 hexadecimal digits, into the path.
+pub fn is_container(path: &str) -> bool {
+    path.split(['/', '-', '.', ':'])
+        .any(|part| part.len() == 64 && part.bytes().all(|b| b.is_ascii_hexdigit()))
+}
+
 /// The processes of a group and of those below it; none once it is gone.
 pub fn processes(group: &Path) -> io::Result<Vec<Pid>> {
     let mut pids = Vec::new();

@@ -4,6 +4,7 @@
 
 pub mod cgroup;
 pub mod clock;
+pub mod cpu_cgroup;
 pub mod descriptors;
 pub mod disk_space;
 pub mod durable_file;

@@ -5,7 +5,7 @@ use rustix::process::Pid;
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
-use thermidor_host::cgroup::{Membership, processes};
+use thermidor_host::cgroup::{Membership, is_container, processes};
 
 /// A container's control group on this machine. It stays valid while the container runs, even if its first process
 /// ends.
@@ -41,12 +41,6 @@ fn parse(text: &str, root: &Path) -> Option<Cgroup> {
         });
     }
     groups.iter().find(|group| group.is_version_2()).map(|group| Cgroup::V2(root.join(&group.path)))
-}
-
-/// Docker and Podman put the container's id, 64 hexadecimal digits, into the path.
-fn is_container(path: &str) -> bool {
-    path.split(['/', '-', '.', ':'])
-        .any(|part| part.len() == 64 && part.bytes().all(|b| b.is_ascii_hexdigit()))
 }
 
 impl Cgroup {

@@ -1,13 +1,16 @@
 //! Inspects containers. Only the fields that are used here are parsed, because Docker's client library rejects a whole
 //! answer for one unknown word, such as Podman's state `stopped`.
 
-use super::{Engine, EngineError, LABEL_HOME, LABEL_INHERITS, LABEL_INIT, LABEL_SERVICE, OwnVolume};
+use super::{
+    Engine, EngineError, LABEL_HOME, LABEL_INHERITS, LABEL_INIT, LABEL_SERVICE, OwnVolume, cgroup_of,
+};
 use serde::Deserialize;
 use serde::de::{DeserializeOwned, IgnoredAny};
 use std::collections::HashMap;
 use std::fmt::Write;
 use std::io;
 use std::time::Duration;
+use thermidor_host::cpu_cgroup::CpuGroup;
 use thermidor_model::ServiceName;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::UnixStream;
@@ -28,18 +31,20 @@ pub(super) struct Inspected {
     pub state: ContainerState,
     pub network_settings: Networks,
     pub mounts: Option<Vec<ContainerMount>>,
-    pub host_config: RequestedMounts,
+    pub host_config: Requested,
 }
 
-/// The mounts that a container was created with. Podman lists all volumes under `binds`.
+/// What a container was created with. Podman lists all volumes under `binds`.
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
-pub(super) struct RequestedMounts {
+pub(super) struct Requested {
     pub mounts: Option<Vec<ContainerMount>>,
     pub binds: Option<Vec<String>>,
+    /// Billionths of a core; 0: no limit.
+    pub nano_cpus: Option<i64>,
 }
 
-impl RequestedMounts {
+impl Requested {
     fn has_volume(&self) -> bool {
         self.mounts.iter().flatten().any(|mount| mount.kind == "volume")
             || self.binds.iter().flatten().any(|bind| !bind.starts_with('/'))
@@ -126,6 +131,17 @@ impl Inspected {
         }
         let own = self.mounts.iter().flatten().filter(|mount| mount.kind == "volume");
         own.map(|mount| OwnVolume { name: mount.name.clone(), path: mount.destination.clone() }).collect()
+    }
+
+    /// Gives it its own limit of cores in place of filler's quota, if it has one.
+    pub(super) fn lift_quota(&self) {
+        let Some(cgroup) = u32::try_from(self.state.pid).ok().and_then(|pid| cgroup_of(pid).ok()) else {
+            return;
+        };
+        let own = self.host_config.nano_cpus.filter(|nano| *nano > 0).map(|nano| nano as f64 / 1e9);
+        if let Err(e) = CpuGroup::of_container(cgroup.folder()).release(own) {
+            tracing::warn!("can't lift the quota of a container that stops: {e}");
+        }
     }
 
     /// Whether it runs and ignores the signal to stop.

@@ -104,7 +104,11 @@ impl Engine {
     /// ended. A container that ignores the signal is killed at once. Fails once the engine leaves a question unanswered
     /// for [`Limits::ask`](super::Limits::ask), however long the grace period is.
     pub async fn stop(&self, service: &ServiceName, grace: Duration) -> Result<(), EngineError> {
-        match self.inspect(service).await {
+        let inspected = self.inspect(service).await;
+        if let Ok(Some(found)) = &inspected {
+            found.lift_quota();
+        }
+        match inspected {
             Ok(Some(found)) if found.ignores_sigterm() => return self.kill(service).await,
             Err(e) if e.is_temporary() => return Err(e),
             _ => {}

@@ -13,6 +13,7 @@ use std::io;
 use std::path::{Component, Path, PathBuf};
 use std::time::{Duration, Instant};
 use thermidor_host::cgroup::processes;
+use thermidor_host::cpu_cgroup::CpuGroup;
 
 /// Pause between two checks of a cgroup that is being emptied.
 const PAUSE: Duration = Duration::from_millis(2);
@@ -90,6 +91,8 @@ pub fn kill(cgroup: &Path, within: Duration) -> Result<(), FenceError> {
             // In version 1 a paused process dies only once it is resumed. If that fails, the time limit reports it.
             let _ = resume(cgroup);
         }
+        // Dying takes processor time, which filler's quota would withhold. If this fails, the time limit reports it.
+        let _ = CpuGroup::of_container(cgroup).release(None);
         if Instant::now() >= deadline {
             return Err(FenceError::Alive { path: cgroup.to_path_buf(), left: pids.len() });
         }
@@ -101,6 +104,9 @@ pub fn kill(cgroup: &Path, within: Duration) -> Result<(), FenceError> {
 /// is left. Returns once the cgroup is empty.
 pub async fn stop(cgroup: &Path, first_process: u32, grace: Duration) -> Result<(), FenceError> {
     check_path(cgroup)?;
+    if let Err(e) = CpuGroup::of_container(cgroup).release(None) {
+        tracing::warn!("can't lift the quota of a container that stops: {e}");
+    }
     let first = i32::try_from(first_process).ok().and_then(Pid::from_raw);
     // The number may belong to another process by now.
     let first = first.filter(|pid| processes(cgroup).is_ok_and(|pids| pids.contains(pid)));

@@ -1,0 +1,172 @@
+//! The processor's quota and weight of a control group, in versions 1 and 2.
+
+use crate::cgroup::{Hierarchy, Membership, is_container, is_gone};
+use std::fs::{self, OpenOptions};
+use std::io::{self, ErrorKind, Write};
+use std::path::{Path, PathBuf};
+
+/// The kernel's default period, which the engines keep, and its least quota, µs.
+const PERIOD_US: f64 = 100_000.0;
+const QUOTA_MIN_US: f64 = 1000.0;
+
+/// A file of version 2 and its counterpart in version 1, each with a value.
+type Setting<'a> = [(&'a str, &'a str); 2];
+
+const USUAL: Setting = [("cpu.weight", "100"), ("cpu.shares", "1024")];
+/// A twentieth of the usual weight. It also marks a group as throttled, for whoever finds it later.
+const THROTTLED: Setting = [("cpu.weight", "5"), ("cpu.shares", "51")];
+const LOWEST: Setting = [("cpu.weight", "1"), ("cpu.shares", "2")];
+const UNLIMITED: Setting = [("cpu.max", "max 100000"), ("cpu.cfs_quota_us", "-1")];
+
+/// A group in the hierarchy that has the `cpu` controller. Changing one that is gone is no error. A value is written
+/// only if it differs, so repeating a change is cheap, and mends what systemd has reset.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct CpuGroup(PathBuf);
+
+impl CpuGroup {
+    pub fn at(folder: PathBuf) -> Self {
+        Self(folder)
+    }
+
+    /// The group of a container, from that of one of its processes: in version 2's hierarchy, or in the freezer's.
+    pub fn of_container(folder: &Path) -> Self {
+        let names_it =
+            |group: &&Path| group.file_name().is_some_and(|name| is_container(&name.to_string_lossy()));
+        // Podman puts the processes one level lower, where a weight has nothing to compete with.
+        let group = folder.ancestors().find(names_it).unwrap_or(folder);
+        match group.strip_prefix("/sys/fs/cgroup/freezer") {
+            Ok(below) => Self(Path::new("/sys/fs/cgroup/cpu").join(below)),
+            Err(_) => Self(group.to_owned()),
+        }
+    }
+
+    /// The group of this process, if it lies right below the root and its name begins so. Otherwise the process moves
+    /// into such a group, but only in version 1: in version 2 it would leave its unit.
+    pub fn enter_top_level(name: &str) -> io::Result<Self> {
+        let hierarchies = Hierarchy::all()?;
+        if let Some(version_1) = hierarchies.iter().find(|hierarchy| hierarchy.has("cpu")) {
+            let group = version_1.root.join(name);
+            fs::create_dir_all(&group)?;
+            fs::write(group.join("cgroup.procs"), "0")?;
+            return Ok(Self(group));
+        }
+        let groups = Membership::parse_all(&fs::read_to_string("/proc/self/cgroup")?);
+        let own = groups.iter().find(|own| own.is_version_2() && own.path.starts_with(name));
+        match own.zip(hierarchies.iter().find(|hierarchy| hierarchy.is_version_2)) {
+            Some((own, hierarchy)) => Ok(Self(hierarchy.root.join(&own.path))),
+            None => Err(io::Error::other("it was not started in a unit of its own")),
+        }
+    }
+
+    pub fn folder(&self) -> &Path {
+        &self.0
+    }
+
+    /// Limits it to so many cores, and lets its siblings go first.
+    pub fn throttle(&self, cores: f64) -> io::Result<()> {
+        // An idle group has no weight.
+        if !self.has("cpu.idle", "1") {
+            self.set(THROTTLED)?;
+        }
+        self.limit(Some(cores))
+    }
+
+    /// Undoes [`Self::throttle`], leaving this limit. Does nothing to a group that is not throttled.
+    pub fn release(&self, cores: Option<f64>) -> io::Result<()> {
+        if !THROTTLED.iter().any(|(file, value)| self.has(file, value)) {
+            return Ok(());
+        }
+        self.limit(cores)?;
+        self.set(USUAL)
+    }
+
+    /// Lets it run only while its siblings don't; before Linux 5.15, gives it the lowest weight.
+    pub fn make_idle(&self) -> io::Result<()> {
+        self.set(if self.0.join("cpu.idle").exists() { [("cpu.idle", "1"); 2] } else { LOWEST })
+    }
+
+    /// Makes it idle, and limits it to so many cores.
+    pub fn idle_within(&self, cores: f64) -> io::Result<()> {
+        self.limit(Some(cores))?;
+        self.make_idle()
+    }
+
+    fn limit(&self, cores: Option<f64>) -> io::Result<()> {
+        let Some(cores) = cores else { return self.set(UNLIMITED) };
+        let quota_us = format!("{:.0}", (cores * PERIOD_US).max(QUOTA_MIN_US));
+        let with_period = format!("{quota_us} {PERIOD_US}");
+        self.set([("cpu.max", with_period.as_str()), ("cpu.cfs_quota_us", quota_us.as_str())])
+    }
+
+    fn has(&self, file: &str, value: &str) -> bool {
+        fs::read_to_string(self.0.join(file)).is_ok_and(|text| text.trim() == value)
+    }
+
+    fn set(&self, setting: Setting<'_>) -> io::Result<()> {
+        for (file, value) in setting {
+            if self.has(file, value) {
+                return Ok(());
+            }
+            let opened = OpenOptions::new().write(true).truncate(true).open(self.0.join(file));
+            match opened.and_then(|mut file| file.write_all(value.as_bytes())) {
+                Err(e) if is_gone(&e) => {}
+                written => return written,
+            }
+        }
+        if self.0.join("cgroup.procs").exists() {
+            let why = "the kernel does not limit processor time by control group";
+            return Err(io::Error::new(ErrorKind::Unsupported, why));
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_containers_group_is_found_for_every_engine() {
+        let id = "0123456789abcdef".repeat(4);
+        for (folder, expected) in [
+            ("freezer/docker/ID", "cpu/docker/ID"),
+            ("system.slice/docker-ID.scope", "system.slice/docker-ID.scope"),
+            ("machine.slice/libpod-ID.scope/container", "machine.slice/libpod-ID.scope"),
+        ] {
+            let path = |below: &str| Path::new("/sys/fs/cgroup").join(below.replace("ID", &id));
+            assert_eq!(CpuGroup::of_container(&path(folder)).folder(), path(expected));
+        }
+    }
+
+    #[test]
+    fn only_a_throttled_group_is_released_in_both_versions() {
+        for (files, [own, throttled, released]) in [
+            (["cpu.max", "cpu.weight"], [["7 7", "100"], ["25000 100000", "5"], ["150000 100000", "100"]]),
+            (["cpu.cfs_quota_us", "cpu.shares"], [["7", "1024"], ["25000", "51"], ["150000", "1024"]]),
+        ] {
+            let dir = tempfile::tempdir().unwrap();
+            let read = || files.map(|file| fs::read_to_string(dir.path().join(file)).unwrap());
+            for (file, value) in files.into_iter().zip(own) {
+                fs::write(dir.path().join(file), value).unwrap();
+            }
+            let group = CpuGroup::at(dir.path().to_owned());
+            group.release(None).unwrap();
+            assert_eq!(read(), own);
+            group.throttle(0.25).unwrap();
+            assert_eq!(read(), throttled);
+            group.release(Some(1.5)).unwrap();
+            assert_eq!(read(), released);
+        }
+    }
+
+    #[test]
+    fn a_missing_controller_is_an_error_and_a_missing_group_is_none() {
+        let dir = tempfile::tempdir().unwrap();
+        CpuGroup::at(dir.path().join("gone")).throttle(1.0).unwrap();
+        fs::write(dir.path().join("cgroup.procs"), "").unwrap();
+        assert_eq!(
+            CpuGroup::at(dir.path().to_owned()).throttle(1.0).unwrap_err().kind(),
+            ErrorKind::Unsupported
+        );
+    }
+}
