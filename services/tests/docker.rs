@@ -1,5 +1,7 @@
 //! Containers on a real Docker, and the errors when Docker itself fails.
 
+#[path = "containers/boinc.rs"]
+mod boinc;
 mod containers;
 mod engine;
 

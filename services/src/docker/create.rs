@@ -224,11 +224,19 @@ pub(super) fn body(
 /// Three quarters of the machine's memory, so that one service leaves some to the others. Services of earlier versions get
 /// it together with their own network.
 fn default_memory_limit(plan: &ContainerSpec) -> Option<i64> {
-    if plan.reach.is_default_bridge() || memory_cgroup::why_unavailable().is_some() {
+    if plan.reach.is_default_bridge() {
+        return None;
+    }
+    i64::try_from(memory_of_machine()? / 4 * 3).ok()
+}
+
+/// The machine's memory, bytes; `None` if the kernel can't limit a container's share of it.
+pub(crate) fn memory_of_machine() -> Option<u64> {
+    if memory_cgroup::why_unavailable().is_some() {
         return None;
     }
     let machine = rustix::system::sysinfo();
-    Some(i64::try_from(machine.totalram).ok()? * i64::from(machine.mem_unit) / 4 * 3)
+    u64::try_from(i64::try_from(machine.totalram).ok()? * i64::from(machine.mem_unit)).ok()
 }
 
 fn mount(bind: &BindMount) -> Result<Mount, EngineError> {

@@ -12,6 +12,7 @@ mod dockerignore;
 mod engine_socket;
 mod epoch_file;
 mod error;
+mod filler;
 mod image;
 mod image_version;
 mod inspect;
@@ -28,6 +29,7 @@ mod test_restore;
 pub use build_context::pack_context;
 pub use cgroup::{Cgroup, cgroup_of};
 pub use container_spec::{BindMount, CAPABILITIES, ContainerSpec, ImageSource, PIDS_MAX, Reach};
+pub(crate) use create::memory_of_machine;
 pub use engine_socket::{podman_socket, usual_socket};
 pub use error::EngineError;
 pub use inspect::ignores_sigterm;
@@ -45,7 +47,6 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 use thermidor_host::slowness;
-use thermidor_model::ServiceName;
 use tokio::sync::Mutex;
 
 /// Label: the home that a container belongs to, and where radiators share an engine also the radiator.
@@ -171,7 +172,7 @@ impl Engine {
     }
 
     /// The name of a service's container.
-    pub fn container(&self, service: &ServiceName) -> String {
+    pub fn container(&self, service: &impl std::fmt::Display) -> String {
         format!("thermidor.{}.{service}", self.config.home)
     }
 

@@ -9,6 +9,7 @@ use bollard::models::{Ipam, IpamConfig, NetworkCreateRequest};
 use serde::de::IgnoredAny;
 use serde_json::{Value, json};
 use std::collections::{BTreeSet, HashMap};
+use std::fmt::Display;
 use thermidor_model::ServiceName;
 
 const OPTION_BRIDGE_NAME: &str = "com.docker.network.bridge.name";
@@ -68,12 +69,15 @@ impl NewNetwork {
 
 impl Engine {
     /// The name of the interface of a service's network.
-    pub fn bridge(&self, service: &ServiceName) -> String {
+    pub fn bridge(&self, service: &impl Display) -> String {
         bridge_name(&self.config.home, service)
     }
 
     /// A service's network, which is created if there is none. It has the name of the container.
-    pub(super) async fn ensure_network(&self, service: &ServiceName) -> Result<ListedNetwork, EngineError> {
+    pub(super) async fn ensure_network(
+        &self,
+        service: &(impl Display + Sync),
+    ) -> Result<ListedNetwork, EngineError> {
         let _one_at_a_time = self.networking.lock().await;
         let name = self.container(service);
         let mut all = self.networks().await?;
@@ -105,7 +109,7 @@ impl Engine {
 
     fn new_network(
         &self,
-        service: &ServiceName,
+        service: &impl Display,
         others: &[ListedNetwork],
     ) -> Result<NewNetwork, EngineError> {
         let routes = kernel_routes()

@@ -67,10 +67,14 @@ impl Engine {
         service: &ServiceName,
         lines: usize,
     ) -> Result<Vec<String>, EngineError> {
+        self.last_lines(&self.test_container(service), lines).await
+    }
+
+    /// The last lines of the log of the container with that name.
+    pub(super) async fn last_lines(&self, name: &str, lines: usize) -> Result<Vec<String>, EngineError> {
         let client = self.client().await?;
-        let name = self.test_container(service);
         let options = LogsOptionsBuilder::default().stdout(true).stderr(true).tail(&lines.to_string());
-        let said = client.logs(&name, Some(options.build())).collect::<Vec<_>>();
+        let said = client.logs(name, Some(options.build())).collect::<Vec<_>>();
         let read = async { said.await.into_iter().collect::<Result<Vec<_>, _>>() };
         let said = self.call(&format!("read the log of {name}"), self.config.limits.ask, read).await?;
         let line = |out: bollard::container::LogOutput| {
@@ -98,7 +102,7 @@ impl Engine {
     }
 
     /// Waits until another process has removed a container.
-    async fn wait_gone(&self, id: &str) -> Result<(), EngineError> {
+    pub(super) async fn wait_gone(&self, id: &str) -> Result<(), EngineError> {
         let limit = self.config.limits.act;
         let gone = async {
             while self.inspect_named(id).await?.is_some() {
@@ -106,7 +110,7 @@ impl Engine {
             }
             Ok(())
         };
-        let slow = |_| EngineError::Slow { what: format!("remove the test container {id}"), limit };
+        let slow = |_| EngineError::Slow { what: format!("remove the container {id}"), limit };
         tokio::time::timeout(limit, gone).await.map_err(slow)?
     }
 

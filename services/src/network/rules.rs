@@ -4,7 +4,6 @@ use super::subnet::{KernelRoute, Subnet};
 use std::collections::BTreeSet;
 use std::fmt::Display;
 use std::net::Ipv4Addr;
-use thermidor_model::ServiceName;
 
 /// Family and name of the table in `rules.nft`.
 pub const TABLE: &str = "inet thermidor";
@@ -27,7 +26,7 @@ const PRIVATE: [Subnet; 5] = [
 const LAN_PREFIX_MIN: u8 = 16;
 
 /// The name of the interface of a service's network.
-pub fn bridge_name(home: &str, service: &ServiceName) -> String {
+pub fn bridge_name(home: &str, service: &impl Display) -> String {
     let hash = blake3::hash(format!("{home}/{service}").as_bytes()).to_hex();
     format!("{BRIDGES}{}", &hash[..NAME_MAX - BRIDGES.len()])
 }
@@ -69,6 +68,7 @@ fn elements(items: impl IntoIterator<Item = impl Display>) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use thermidor_model::ServiceName;
 
     fn route(to: &str, on_link: bool) -> KernelRoute {
         KernelRoute { to: Subnet::parse(to).unwrap(), on_link }

@@ -172,7 +172,8 @@ mod tests {
 
     #[test]
     fn a_wrong_secret_is_named_but_not_shown() {
-        let file = |project: &str, key: &str| BoincAccount { project: project.into(), key: key.into() }.file();
+        let file =
+            |project: &str, key: &str| BoincAccount { project: project.into(), key: key.into() }.file();
         assert!(file("https://example.org/\n", "12_ab\n").unwrap().contains("<authenticator>12_ab<"));
         for (project, key, named) in
             [("sesame", "1", "`project`"), ("http://x/", "", "`key`"), ("http://x/", "<sesame>", "`key`")]

@@ -89,6 +89,7 @@ impl Drop for TestEngine {
             let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
             runtime.block_on(async {
                 engine.remove_test_restores().await.unwrap();
+                engine.remove_filler(&thermidor_services::recipe::boinc::name()).await.unwrap();
                 for found in engine.list().await.unwrap() {
                     engine.remove(&found.service).await.unwrap();
                 }

@@ -10,6 +10,7 @@ use std::time::Duration;
 use thermidor_raft::Identity;
 use thermidor_services::docker::{Engine, EngineConfig, EngineError};
 use thermidor_services::network::remove_rules;
+use thermidor_services::recipe::boinc;
 use thermidor_services::volume::control::{ControlError, VolumeControl};
 
 /// How long a service may take to stop. Its lease lasts a minute without the daemon, unless this member is the only voter.
@@ -74,5 +75,6 @@ pub async fn end_containers(engine: &Engine) -> Result<(), EngineError> {
         }
         engine.remove_unless_it_has_data(service).await
     };
-    futures::future::try_join_all(services.iter().map(remove)).await.map(drop)
+    futures::future::try_join_all(services.iter().map(remove)).await?;
+    engine.remove_filler(&boinc::name()).await
 }

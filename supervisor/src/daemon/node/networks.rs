@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::time::Duration;
 use thermidor_host::slowness;
+use thermidor_model::spec::{FillerSpec, HomeSpec};
 use thermidor_model::{ServiceName, State};
 use thermidor_services::network::{Firewall, FirewallRules, RefusedTarget, RulesetChanges, kernel_routes};
 use thermidor_services::recipe;
@@ -82,10 +83,14 @@ fn running(containers: &Containers) -> BTreeSet<ServiceName> {
     found.containers.iter().filter(|(_, seen)| seen.found.running).map(|(name, _)| name.clone()).collect()
 }
 
-/// `None` while no service has had a network of its own: such a home needs no nft.
+/// `None` while no container has had a network of its own: such a home needs no nft.
 fn wanted_rules(containers: &Containers, firewall: &Firewall) -> Option<FirewallRules> {
     let state = containers.node.state().borrow().clone();
-    if !firewall.is_used() && !state.spec()?.services.values().any(|service| service.own_network) {
+    let has_networks = |spec: &HomeSpec| {
+        spec.services.values().any(|service| service.own_network)
+            || spec.heating.filler.iter().any(|filler| matches!(filler, FillerSpec::Boinc { .. }))
+    };
+    if !firewall.is_used() && !has_networks(state.spec()?) {
         return None;
     }
     let routes = kernel_routes().inspect_err(|e| warn!("can't read the table of routes: {e}"));

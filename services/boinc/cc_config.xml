@@ -1,0 +1,9 @@
+<cc_config>
+  <options>
+    <dont_contact_ref_site>1</dont_contact_ref_site>
+    <no_gpus>1</no_gpus>
+    <no_info_fetch>1</no_info_fetch>
+    <report_results_immediately>1</report_results_immediately>
+    <suppress_net_info>1</suppress_net_info>
+  </options>
+</cc_config>

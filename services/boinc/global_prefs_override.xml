@@ -1,0 +1,17 @@
+<global_preferences>
+  <run_on_batteries>1</run_on_batteries>
+  <run_if_user_active>1</run_if_user_active>
+  <suspend_cpu_usage>0</suspend_cpu_usage>
+  <start_hour>0</start_hour>
+  <end_hour>0</end_hour>
+  <max_ncpus_pct>100</max_ncpus_pct>
+  <cpu_usage_limit>100</cpu_usage_limit>
+  <work_buf_min_days>0.02</work_buf_min_days>
+  <work_buf_additional_days>0.02</work_buf_additional_days>
+  <disk_interval>300</disk_interval>
+  <disk_max_used_gb>10</disk_max_used_gb>
+  <disk_max_used_pct>100</disk_max_used_pct>
+  <disk_min_free_gb>10</disk_min_free_gb>
+  <ram_max_used_busy_pct>30</ram_max_used_busy_pct>
+  <ram_max_used_idle_pct>30</ram_max_used_idle_pct>
+</global_preferences>

@@ -1,0 +1,71 @@
+//! The container of a filler that is no service, such as BOINC. It has none of the labels by which services are found,
+//! so nothing adopts, fences, moves or publishes it. The engine removes it when it ends.
+
+use super::create::body;
+use super::lifecycle::ignore_statuses;
+use super::{ContainerSpec, Engine, EngineError};
+use bollard::query_parameters::{CreateContainerOptionsBuilder, StartContainerOptions};
+use std::collections::HashMap;
+use thermidor_model::ServiceName;
+
+/// Label: filler, and of which home.
+const LABEL_FILLER: &str = "thermidor.filler";
+/// The kernel kills this container first when memory is short.
+const OOM_SCORE: i64 = 1000;
+
+/// The owner of its network. No service has such a name.
+fn network_owner(filler: &ServiceName) -> String {
+    format!("filler.{filler}")
+}
+
+impl Engine {
+    pub fn filler_container(&self, filler: &ServiceName) -> String {
+        format!("thermidor-filler.{}.{filler}", self.config.home)
+    }
+
+    /// Starts a new container of this plan on a network of its own, in place of an earlier one. The image must be on
+    /// this machine. Returns its first process, unless that has ended already.
+    pub async fn start_filler(&self, plan: &ContainerSpec) -> Result<Option<u32>, EngineError> {
+        let name = self.filler_container(&plan.service);
+        self.remove_filler_container(&name).await?;
+        let network = self.ensure_network(&network_owner(&plan.service)).await?;
+        let labels = HashMap::from([(LABEL_FILLER.to_owned(), self.config.home.clone())]);
+        let mut body = body(plan, labels, &self.config)?;
+        if let Some(host) = &mut body.host_config {
+            host.network_mode = Some(network.name);
+            host.auto_remove = Some(true);
+            host.oom_score_adj = Some(OOM_SCORE);
+        }
+        let (client, limit) = (self.client().await?, self.config.limits.act);
+        let options = CreateContainerOptionsBuilder::default().name(&name).build();
+        self.call(&format!("create {name}"), limit, client.create_container(Some(options), body)).await?;
+        let started = client.start_container(&name, None::<StartContainerOptions>);
+        self.call(&format!("start {name}"), limit, started).await?;
+        let inspected = self.inspect_named(&name).await?;
+        Ok(inspected.and_then(|inspected| self.container_status(plan.service.clone(), &inspected).pid))
+    }
+
+    /// The last lines of its log.
+    pub async fn filler_logs(&self, filler: &ServiceName, lines: usize) -> Result<Vec<String>, EngineError> {
+        self.last_lines(&self.filler_container(filler), lines).await
+    }
+
+    /// Removes its container and its network, if they are there.
+    pub async fn remove_filler(&self, filler: &ServiceName) -> Result<(), EngineError> {
+        self.remove_filler_container(&self.filler_container(filler)).await?;
+        let (client, network) = (self.client().await?, self.container(&network_owner(filler)));
+        let what = format!("remove the network of {filler}");
+        ignore_statuses(
+            self.call(&what, self.config.limits.act, client.remove_network(&network)).await,
+            &[404],
+        )
+    }
+
+    async fn remove_filler_container(&self, name: &str) -> Result<(), EngineError> {
+        match self.remove_named(name, name, true).await {
+            // It has just ended, and the engine is removing it.
+            Err(e) if e.is_status(409) => self.wait_gone(name).await,
+            removed => removed,
+        }
+    }
+}
