@@ -267,6 +267,13 @@ enum CliCommand {
         /// What to watch, as the volume process describes it.
         arguments: Vec<std::ffi::OsString>,
     },
+    /// End filler when the daemon's orders stop; the daemon starts it.
+    #[command(hide = true)]
+    Filler {
+        /// Make plain load.
+        #[arg(long)]
+        load: bool,
+    },
     /// Print the completion script of a shell.
     Completions {
         /// Name of the shell.
@@ -498,6 +505,7 @@ fn run(paths: &Paths, verb: CliCommand) -> Result<(), CommandError> {
         CliCommand::VolumeProcess(args) => processes::volume(paths, args),
         CliCommand::VaultProcess => processes::vault(),
         CliCommand::VolumeWatchdog { arguments } => processes::volume_watchdog(&arguments),
+        CliCommand::Filler { load } => crate::filler::process::run(load).map_err(arguments::refused),
         CliCommand::Completions { shell } => {
             let mut text = Vec::new();
             clap_complete::generate(shell, &mut Cli::command(), "thermidor", &mut text);

@@ -18,7 +18,7 @@ use crate::paths::Paths;
 use boinc::Boinc;
 use child::{ChildRole, FillerChild};
 use elastic::ElasticServices;
-use feedback::{Consumer, Feedback, Moment};
+use feedback::{Appetite, Consumer, Feedback, Moment};
 use order::FillerOrder;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
@@ -85,7 +85,7 @@ impl Filler {
         let consumer = |entry: &FillerSpec| match entry {
             FillerSpec::Service(name) => self.elastic.consumer(name, cores),
             FillerSpec::Boinc { .. } => boinc,
-            FillerSpec::Load => Consumer { has_work: true, ..load },
+            FillerSpec::Load => Consumer { appetite: Appetite::Hungry, ..load },
         };
         let consumers: Vec<Consumer> = queue.iter().map(consumer).collect();
         let moment = moment(&wanted);
@@ -144,7 +144,7 @@ fn moment(wanted: &Wanted<'_>) -> Moment {
     let (full_w, idle_w) = wanted.radiator.map_or((0.0, 0.0), |spec| (spec.power_w, spec.heating.idle_w));
     let is_known = wanted.measured.is_known && wanted.radiator.is_some();
     Moment {
-        wanted_w: if is_known { wanted.computer_w.min(wanted.limit_w) } else { 0.0 },
+        wanted_w: if is_known { wanted.computer_w.max(0.0).min(wanted.limit_w) } else { 0.0 },
         measured_w: wanted.measured.power_w,
         busy_cores: wanted.measured.busy_cores,
         cores: f64::from(wanted.measured.cores.max(1)),

@@ -272,7 +272,8 @@ impl PowerMeter {
             Some(rapl) => {
                 let counted_w = rapl.joules(&before.counters, &after.counters) / seconds;
                 if (busy as f64) < REST_SHARE_MAX * all as f64 {
-                    self.counted_at_rest_w = Some(self.counted_at_rest_w.map_or(counted_w, |w| w.min(counted_w)));
+                    self.counted_at_rest_w =
+                        Some(self.counted_at_rest_w.map_or(counted_w, |w| w.min(counted_w)));
                 }
                 // The counters miss board, disks and power supply. Until the machine has rested, this is too much.
                 let watts = counted_w + (self.idle_w - self.counted_at_rest_w.unwrap_or(0.0)).max(0.0);

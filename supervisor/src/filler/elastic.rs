@@ -1,0 +1,152 @@
+//! The quotas of the elastic services that run here. They are written to the control groups, not through the engine:
+//! that may hang, and would keep a quota for the container's next start.
+
+use super::feedback::Consumer;
+use super::process_stat::ProcessStat;
+use super::usage::CpuUsage;
+use super::wanted::{RunningService, Wanted};
+use std::collections::BTreeMap;
+use std::io;
+use std::path::PathBuf;
+use std::time::{Duration, Instant};
+use thermidor_host::cgroup::is_gone;
+use thermidor_host::cpu_cgroup::CpuGroup;
+use thermidor_model::ServiceName;
+use thermidor_model::spec::HeatClass;
+use thermidor_services::docker::{Cgroup, cgroup_of};
+
+/// What a service always keeps, to answer probes and clients, cores.
+const FLOOR: f64 = 0.1;
+
+/// How long a start lasts at most: without a result of a probe, and while the probe fails.
+const START_UNPROBED: Duration = Duration::from_secs(30);
+const START_FAILING: Duration = Duration::from_secs(300);
+
+struct ElasticContainer {
+    pid: u32,
+    cgroup: Cgroup,
+    cpu: CpuGroup,
+    /// `cpus:`
+    own_max: Option<f64>,
+    has_started: bool,
+    usage: CpuUsage,
+}
+
+impl ElasticContainer {
+    fn of(pid: u32) -> io::Result<Self> {
+        let cgroup = cgroup_of(pid)?;
+        let cpu = CpuGroup::of_container(cgroup.folder());
+        Ok(Self { pid, cgroup, cpu, own_max: None, has_started: false, usage: CpuUsage::default() })
+    }
+
+    fn floor(&self) -> f64 {
+        FLOOR.min(self.own_max.unwrap_or(FLOOR))
+    }
+}
+
+#[derive(Default)]
+pub(super) struct ElasticServices {
+    /// Those that are throttled, or will be once they have started.
+    kept: BTreeMap<ServiceName, ElasticContainer>,
+    /// The first process of each other service that is known to have its own limit.
+    released: BTreeMap<ServiceName, u32>,
+}
+
+impl ElasticServices {
+    /// Measures the services to throttle. All others get their own limit back, also from an earlier daemon's quota.
+    pub fn observe(&mut self, wanted: &Wanted<'_>, now: Instant, troubles: &mut Vec<String>) {
+        let mut before = std::mem::take(&mut self.kept);
+        self.released.retain(|name, _| wanted.running.iter().any(|service| service.name == *name));
+        for service in &wanted.running {
+            let known = before.remove(&service.name).filter(|container| container.pid == service.pid);
+            if let Err(e) = self.observe_one(wanted, service, known, now)
+                && !is_gone(&e)
+            {
+                troubles.push(trouble(&service.name, &e));
+            }
+        }
+    }
+
+    fn observe_one(
+        &mut self,
+        wanted: &Wanted<'_>,
+        service: &RunningService,
+        known: Option<ElasticContainer>,
+        now: Instant,
+    ) -> io::Result<()> {
+        let spec = wanted.home.services.get(&service.name);
+        let own_max = spec.and_then(|spec| spec.cpus_max);
+        let is_elastic = spec.is_some_and(|spec| spec.heat == HeatClass::Elastic);
+        if !is_elastic || !wanted.has_target || service.stopping {
+            if self.released.get(&service.name) != Some(&service.pid) {
+                // Without a control group it was never throttled.
+                if let Ok(container) = ElasticContainer::of(service.pid) {
+                    container.cpu.release(own_max)?;
+                }
+                self.released.insert(service.name.clone(), service.pid);
+            }
+            return Ok(());
+        }
+        self.released.remove(&service.name);
+        let mut container = known.map_or_else(|| ElasticContainer::of(service.pid), Ok)?;
+        container.own_max = own_max;
+        container.usage.note(Some(Duration::from_nanos(container.cgroup.cpu_ns()?)), now);
+        let age = || ProcessStat::of(service.pid).map_or(Duration::ZERO, |stat| stat.age());
+        container.has_started = container.has_started || has_started(service.healthy, age());
+        if !container.has_started {
+            container.cpu.release(own_max)?;
+        }
+        self.kept.insert(service.name.clone(), container);
+        Ok(())
+    }
+
+    /// The services to throttle now.
+    pub fn names(&self) -> Vec<ServiceName> {
+        self.kept
+            .iter()
+            .filter(|(_, container)| container.has_started)
+            .map(|(name, _)| name.clone())
+            .collect()
+    }
+
+    /// One of [`Self::names`], on a machine with so many cores.
+    pub fn consumer(&self, name: &ServiceName, cores: f64) -> Consumer {
+        let container = &self.kept[name];
+        container.usage.consumer(container.floor(), container.own_max.unwrap_or(cores).min(cores))
+    }
+
+    pub fn grant(&mut self, name: &ServiceName, cores: f64, troubles: &mut Vec<String>) {
+        let Some(container) = self.kept.get_mut(name) else { return };
+        container.usage.granted = cores;
+        troubles.extend(container.cpu.throttle(cores).err().map(|e| trouble(name, &e)));
+    }
+
+    /// What each is throttled to if the daemon dies.
+    pub fn floors(&self) -> Vec<(PathBuf, f64)> {
+        self.kept.values().map(|container| (container.cpu.folder().to_owned(), container.floor())).collect()
+    }
+}
+
+fn has_started(healthy: Option<bool>, age: Duration) -> bool {
+    match healthy {
+        Some(true) => true,
+        Some(false) => age >= START_FAILING,
+        None => age >= START_UNPROBED,
+    }
+}
+
+fn trouble(service: &ServiceName, why: &io::Error) -> String {
+    format!("{service}: can't set its share of the processor: {why}")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_start_ends_with_the_first_good_probe_or_after_its_time() {
+        let after = |healthy, seconds| has_started(healthy, Duration::from_secs(seconds));
+        assert!(after(Some(true), 1) && after(None, 30) && after(Some(false), 300));
+        assert!(!after(None, 29) && !after(Some(false), 299));
+    }
+}

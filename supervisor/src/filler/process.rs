@@ -1,0 +1,93 @@
+//! `thermidor filler`: obeys the daemon's orders, and ends filler when they stop. The dead man's switch.
+
+use super::load::PlainLoad;
+use super::order::FillerOrder;
+use crate::element::Switch;
+use anyhow::{Context as _, bail};
+use std::io::{self, IsTerminal, Write};
+use std::time::{Duration, Instant};
+use thermidor_host::cpu_cgroup::CpuGroup;
+use thermidor_host::durable_file;
+use tokio::signal::unix::{SignalKind, signal};
+use tokio::sync::mpsc;
+
+/// For how long, and how often, an element that does not answer is switched off again.
+const SWITCHING_MAX: Duration = Duration::from_secs(600);
+const SWITCH_AGAIN: Duration = Duration::from_secs(5);
+
+/// Runs until the input ends or is silent, or a signal comes. Only with `makes_load` does it make plain load.
+pub fn run(makes_load: bool) -> anyhow::Result<()> {
+    if io::stdin().is_terminal() {
+        bail!("only the daemon runs this command");
+    }
+    let load = makes_load.then(PlainLoad::at_lowest_priority).transpose().context("lowering the priority")?;
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    runtime.block_on(async {
+        let mut order = FillerOrder::default();
+        let obeyed = obey(&mut order, load).await;
+        end(order).await.and(obeyed)
+    })
+}
+
+/// Leaves the last order in `order`.
+async fn obey(order: &mut FillerOrder, mut load: Option<PlainLoad>) -> anyhow::Result<()> {
+    let (mut terminate, mut interrupt) = (signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?);
+    let (sender, mut lines) = mpsc::channel(1);
+    // Not the runtime's own input, for which it would wait at its end.
+    std::thread::Builder::new()
+        .spawn(move || io::stdin().lines().all(|line| sender.blocking_send(line).is_ok()))?;
+    loop {
+        let line = tokio::select! {
+            line = lines.recv() => line,
+            () = tokio::time::sleep(order.silence_max()) => bail!("filler has ended, because the daemon is silent"),
+            _ = terminate.recv() => None,
+            _ = interrupt.recv() => None,
+        };
+        let Some(line) = line.transpose().context("reading an order")? else { return Ok(()) };
+        // The parser's message might quote a secret.
+        *order =
+            serde_json::from_str(&line).ok().context("filler has ended, because it got an invalid order")?;
+        if let Some(load) = &mut load {
+            load.make(order.load_cores, order.silence_max()).context("making plain load")?;
+        }
+        match io::stdout().write_all(b"\n") {
+            Err(e) if e.kind() == io::ErrorKind::BrokenPipe => return Ok(()),
+            answered => answered.context("answering the daemon")?,
+        }
+    }
+}
+
+/// Does every part, whichever fails.
+async fn end(order: FillerOrder) -> anyhow::Result<()> {
+    let mut failures = Vec::new();
+    if let Some(Err(e)) = order.lease.as_deref().map(durable_file::remove_if_there) {
+        failures.push(format!("can't remove BOINC's lease: {e}"));
+    }
+    for (folder, cores) in order.floors {
+        if let Err(e) = CpuGroup::at(folder).throttle(cores) {
+            failures.push(format!("can't throttle a container: {e}"));
+        }
+    }
+    if let Some(switch) = order.element
+        && let Err(why) = switch_off(&switch).await
+    {
+        failures.push(format!("can't switch the element off: {why:#}"));
+    }
+    if !failures.is_empty() {
+        bail!("{}", failures.join("; "));
+    }
+    Ok(())
+}
+
+async fn switch_off(switch: &Switch) -> anyhow::Result<()> {
+    let began = Instant::now();
+    loop {
+        match switch.switch_off().await {
+            Err(why) if began.elapsed() < SWITCHING_MAX => {
+                tracing::warn!("can't switch the element off yet: {why:#}")
+            }
+            done => return done,
+        }
+        tokio::time::sleep(SWITCH_AGAIN).await;
+    }
+}

@@ -1,0 +1,34 @@
+//! How many cores a consumer has used of its quota, from its processor time.
+
+use super::feedback::{Appetite, Consumer};
+use std::time::{Duration, Instant};
+
+/// Who uses this share of a quota would use more.
+const HUNGRY_SHARE: f64 = 0.9;
+
+#[derive(Debug, Default)]
+pub(super) struct CpuUsage {
+    last: Option<(Duration, Instant)>,
+    used: f64,
+    /// The quota in force, cores.
+    pub granted: f64,
+}
+
+impl CpuUsage {
+    /// Takes the processor time so far; `None`: it does not run.
+    pub fn note(&mut self, cpu: Option<Duration>, now: Instant) {
+        self.used = match (self.last, cpu) {
+            (Some((before, at)), Some(cpu)) if now > at => {
+                cpu.saturating_sub(before).div_duration_f64(now - at)
+            }
+            _ => 0.0,
+        };
+        self.last = cpu.map(|cpu| (cpu, now));
+    }
+
+    pub fn consumer(&self, floor: f64, most: f64) -> Consumer {
+        let is_hungry = self.used >= HUNGRY_SHARE * self.granted;
+        let appetite = if is_hungry { Appetite::Hungry } else { Appetite::Sated };
+        Consumer { floor, most, granted: self.granted, used: self.used, appetite }
+    }
+}
