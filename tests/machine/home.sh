@@ -162,6 +162,39 @@ kill_the_daemon() {
   [ "$(container)" = "$container" ]
 }
 
+# A cold room with an elastic service and plain load.
+declare_filler() { # limit in watts
+  sed -e "s/power: 250 }/power: 250, limit: $1, sensor: { command: { run: [ echo, '10' ] } }, comfort: { target: 25 } }/" \
+    -e 's/^services:/filler: [ load ]\n&\n  spin: { image: "notes:1", heat: elastic, cpus: 0.3, command: [ sh, -c, "while :; do :; done" ] }/' \
+    home.yaml >filler.yaml
+  thermidor apply filler.yaml --yes
+}
+quota_is() { grep -x "$1 100000" "/sys/fs/cgroup/system.slice/docker-$(docker inspect -f '{{.Id}}' thermidor.maison.spin).scope/cpu.max"; }
+plain_load() { pgrep -f '^[^ ]*thermidor filler --load'; }
+load_is_idle() { grep -x 1 /sys/fs/cgroup/thermidor-filler-*.scope/cpu.idle; }
+no_filler() { ! pgrep -af '^[^ ]*thermidor filler'; }
+
+make_heat() {
+  local load
+  declare_filler 1
+  soon quota_is 10000
+  declare_filler 250
+  soon quota_is 30000
+  soon load_is_idle
+  load=$(plain_load)
+  kill_unit thermidor
+  soon test ! -e "/proc/$load"
+  soon plain_load
+  systemctl stop thermidor
+  patience=30 soon no_filler
+  systemctl start thermidor
+  soon thermidor apply home.yaml --yes
+  soon no_filler
+  soon only_one_container
+  is_whole
+}
+only_one_container() { [ "$(docker ps --all --quiet | wc -l)" = 1 ]; }
+
 freeze_the_daemon() {
   local before
   before=$(main_process thermidor)
@@ -332,6 +365,7 @@ case "$(cat state 2>/dev/null)" in
     [ ! -e failed ] || { result; exit 1; }
     test_that a_service_reaches_the_internet_and_not_the_lan reaches_what_it_may
     test_that services_go_on_while_the_daemon_is_killed kill_the_daemon
+    test_that filler_follows_its_limit_and_ends_with_the_daemon make_heat
     test_that a_daemon_that_hangs_is_restarted freeze_the_daemon
     test_that services_go_on_while_guard_and_ingress_are_killed kill_the_others
     test_that a_service_returns_after_its_volume_process_was_killed kill_the_volume
