@@ -135,6 +135,10 @@ pub enum Command {
         service: ServiceName,
         to: NodeId,
     },
+    /// `thermidor mode`; from [`crate::state::HEATING_IS_KNOWN`] on.
+    SetMode {
+        mode: crate::heat::ModeOverride,
+    },
     /// `thermidor service stop` and `service start`; from feature level 2 on.
     SetStopped {
         service: ServiceName,

@@ -13,6 +13,7 @@ mod image_versions;
 mod key_rotation;
 mod kit_rotation;
 mod members;
+mod mode;
 mod placement;
 mod replicas;
 mod restore;
@@ -83,6 +84,7 @@ impl State {
             }
             Command::ContextPiece { hash, number, bytes } => self.keep_context_piece(hash, *number, bytes),
             Command::Target { radiator, celsius } => self.target(at, radiator, *celsius),
+            Command::SetMode { mode } => self.set_mode(at, *mode),
             Command::SetStopped { service, stopped } => self.set_stopped(at, service, *stopped),
             Command::AgreeImageVersion { service, epoch, image } => {
                 self.agree_image_version(service, *epoch, image)

@@ -97,6 +97,10 @@ pub enum Request {
         /// °C; `None` clears it.
         celsius: Option<f64>,
     },
+    /// Sets the mode of the whole home.
+    SetMode {
+        mode: thermidor_model::heat::ModeOverride,
+    },
     Move {
         service: ServiceName,
         radiator: RadiatorName,

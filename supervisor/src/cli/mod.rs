@@ -22,6 +22,7 @@ pub mod lab;
 mod leave;
 mod listen_address;
 mod mail;
+mod mode;
 pub(crate) mod output;
 mod problems;
 mod processes;
@@ -227,6 +228,8 @@ enum CliCommand {
         /// Temperature in °C, such as 20.5, or `yaml`.
         celsius: String,
     },
+    /// Show or set how the whole home is heated: home, away, holiday or summer.
+    Mode(mode::ModeArgs),
     /// Point to `service stop`.
     #[command(hide = true)]
     Stop {
@@ -496,6 +499,7 @@ fn run(paths: &Paths, verb: CliCommand) -> Result<(), CommandError> {
         }
         CliCommand::On { radiator } => radiator_control::on(paths, radiator),
         CliCommand::Target { radiator, celsius } => radiator_control::target(paths, radiator, &celsius),
+        CliCommand::Mode(args) => mode::main(paths, &args),
         CliCommand::Run(args) => processes::run(paths, args),
         CliCommand::Guard => processes::guard(paths),
         CliCommand::Ingress { inherit } => processes::ingress(paths, inherit),

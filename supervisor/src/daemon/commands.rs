@@ -2,6 +2,7 @@
 
 use super::command_support::{find_volume, member, older_member, propose_command, to_json};
 use super::leader::Leader;
+use super::mode::set_mode;
 use super::readdress::try_address;
 use super::revoke_member::leave_stolen;
 use super::volumes::failed_volume;
@@ -166,6 +167,7 @@ async fn execute(context: &Context, request: Request) -> Result<Value, CommandEr
         Request::Off { radiator, until_ms, power_off } => {
             leader.request_off(&radiator, Off { until_ms, power_off }).await
         }
+        Request::SetMode { mode } => set_mode(node, mode).await,
         Request::Trim { volume } => trim(node, &state, &volume).await,
         Request::Snapshot { volume, on, order } => snapshot(node, &state, &volume, on.as_ref(), order).await,
         Request::Logs { .. } | Request::Events { .. } | Request::RestoreTo { .. } | Request::RenewImages => {

@@ -9,6 +9,7 @@ mod context;
 pub(crate) mod friends;
 mod home_keys;
 mod leader;
+mod mode;
 mod no_quorum;
 mod node;
 mod notifier;

@@ -1,0 +1,108 @@
+//! The mode of the whole home. No home.yaml names it, so `apply` leaves it as it is.
+
+use super::{Applied, invalid};
+use crate::command::Outcome;
+use crate::heat::{Mode, ModeOverride};
+use crate::name::UnixMs;
+use crate::state::{HEATING_IS_KNOWN, State, Weight};
+
+impl Mode {
+    pub const ALL: [Self; 4] = [Self::Home, Self::Away, Self::Holiday, Self::Summer];
+
+    /// What people type and read.
+    pub fn word(self) -> &'static str {
+        match self {
+            Self::Home => "home",
+            Self::Away => "away",
+            Self::Holiday => "holiday",
+            Self::Summer => "summer",
+        }
+    }
+
+    pub fn from_word(word: &str) -> Option<Self> {
+        Self::ALL.into_iter().find(|mode| mode.word() == word)
+    }
+}
+
+impl State {
+    /// The mode that was set, unless its end has come.
+    pub fn mode_at(&self, now_ms: UnixMs) -> ModeOverride {
+        let set = self.overrides.mode;
+        if set.until_ms.is_some_and(|until| until <= now_ms) { ModeOverride::default() } else { set }
+    }
+
+    pub(super) fn set_mode(&mut self, at: UnixMs, wanted: ModeOverride) -> Applied {
+        let word = wanted.mode.word();
+        if self.feature_level < HEATING_IS_KNOWN {
+            return invalid("a radiator with an older version does not know modes yet: upgrade it first");
+        }
+        match wanted.until_ms {
+            Some(_) if wanted.mode == Mode::Home => {
+                return invalid("the mode home has no end: give `--until` with away, holiday or summer");
+            }
+            Some(until) if until <= at => return invalid(format!("the mode {word} can't end in the past")),
+            _ => {}
+        }
+        if std::mem::replace(&mut self.overrides.mode, wanted) != wanted {
+            let end = wanted.until_ms.map_or_else(String::new, |until| match (until - at).div_ceil(60_000) {
+                minutes @ 0..120 => format!(" for {minutes} min"),
+                minutes @ 120..2880 => format!(" for {} h", (minutes + 30) / 60),
+                minutes => format!(" for {} days", (minutes + 720) / 1440),
+            });
+            self.record_event(at, Weight::Note, "mode", format!("mode set to {word}{end}"));
+        }
+        Ok(Outcome::Done)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::disaster_recovery::Recoverer;
+    use crate::testing::{declare, done, home_of, home_spec};
+    use crate::{Command, Proposal};
+
+    const NOW: UnixMs = 1_000_000;
+    const HOLIDAY: ModeOverride = ModeOverride { mode: Mode::Holiday, until_ms: Some(NOW + 14 * 86_400_000) };
+
+    #[test]
+    fn a_mode_is_told_once_and_ends_by_itself() {
+        let mut state = home_of(1);
+        let before = state.events.len();
+        done(&mut state, Command::SetMode { mode: HOLIDAY });
+        done(&mut state, Command::SetMode { mode: HOLIDAY });
+        let told: Vec<&str> = state.events.iter().skip(before).map(|event| event.text.as_str()).collect();
+        assert_eq!(told, ["mode set to holiday for 14 days"]);
+        let end = HOLIDAY.until_ms.unwrap();
+        assert_eq!((state.mode_at(end - 1), state.mode_at(end)), (HOLIDAY, ModeOverride::default()));
+    }
+
+    #[test]
+    fn a_holiday_outlasts_an_apply_a_new_name_and_a_recovery() {
+        let mut state = home_of(1);
+        done(&mut state, Command::SetMode { mode: HOLIDAY });
+        let mut spec = home_spec(1);
+        spec.formerly = Some(std::mem::replace(&mut spec.home, "chalet".parse().unwrap()));
+        let renamed = declare(&state, spec);
+        done(&mut state, renamed);
+        let (radiator, address) = ("cave".parse().unwrap(), ([10, 0, 0, 9], 7470).into());
+        let (_, recovered) = state.recovered(NOW, &Recoverer { radiator, address, key: "key".into() });
+        assert_eq!(recovered.mode_at(NOW), HOLIDAY);
+    }
+
+    #[test]
+    fn an_end_that_makes_no_sense_and_a_home_with_an_older_member_are_refused() {
+        for (level, mode, until_ms, why) in [
+            (HEATING_IS_KNOWN, Mode::Away, Some(NOW), "can't end in the past"),
+            (HEATING_IS_KNOWN, Mode::Home, Some(NOW + 1), "has no end"),
+            (HEATING_IS_KNOWN - 1, Mode::Away, None, "older version"),
+        ] {
+            let before = State { feature_level: level, ..home_of(1) };
+            let mut state = before.clone();
+            let command = Command::SetMode { mode: ModeOverride { mode, until_ms } };
+            let outcome = state.apply(&Proposal { at_ms: NOW, command });
+            assert!(matches!(&outcome, Outcome::Refused(r) if r.to_string().contains(why)), "{outcome:?}");
+            assert_eq!(state, before);
+        }
+    }
+}
