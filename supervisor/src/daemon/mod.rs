@@ -1,5 +1,6 @@
 //! The daemon: decides, reconciles, stores. `run` starts its tasks, one module each.
 
+mod air_mail;
 mod api_server;
 mod backups;
 mod build_contexts;
