@@ -8,6 +8,7 @@ mod command_support;
 mod commands;
 mod context;
 pub(crate) mod friends;
+mod home_assistant;
 mod home_keys;
 mod leader;
 mod mode;

@@ -78,6 +78,8 @@ pub struct Observed {
     pub full_volumes: Vec<String>,
     /// That the firewall's rules can't be loaded, or what they have refused.
     pub network_troubles: Vec<String>,
+    /// Why Home Assistant's broker can't be reached.
+    pub assistant_trouble: Option<String>,
     /// What is wrong with the guard.
     pub guard_trouble: Option<String>,
     /// Why the guard can't add or remove the floating address.
@@ -351,6 +353,7 @@ impl Observed {
             .chain(&self.space_trouble)
             .chain(&self.full_volumes)
             .chain(&self.network_troubles)
+            .chain(&self.assistant_trouble)
             .cloned()
             .collect();
         words.extend(self.short.iter().map(|(volume, why)| format!("volume {volume}: {why}")));

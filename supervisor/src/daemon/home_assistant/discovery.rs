@@ -1,0 +1,116 @@
+//! The discovery messages: the entities that Home Assistant creates for a home and its radiators.
+
+use super::topics::{DECLARED_TARGET, DeviceTopics, RetainedPayloads, mode_when_on};
+use serde_json::{Value, json};
+use thermidor_model::State;
+use thermidor_model::heat::Mode;
+use thermidor_model::spec::Heats;
+use thermidor_model::state::Role;
+
+/// Component, name within its device, and the keys that are its own.
+type Entity = (&'static str, &'static str, Value);
+
+/// The topics of the declared radiators that have joined.
+pub fn radiators<'a>(
+    state: &'a State,
+    home: &'a DeviceTopics,
+) -> impl Iterator<Item = (&'a str, Heats, DeviceTopics)> {
+    state.members.values().filter(|member| member.role == Role::Radiator).filter_map(move |member| {
+        let heats = state.spec()?.radiators.get(&member.name)?.heats;
+        Some((member.name.as_str(), heats, home.of_radiator(&member.name)))
+    })
+}
+
+pub fn discovery(state: &State, prefix: &str, home: &DeviceTopics) -> RetainedPayloads {
+    let mut messages = RetainedPayloads::new();
+    let mut add = |topics: &DeviceTopics, device: Value, availability: Value, entities: Vec<Entity>| {
+        for (component, name, mut config) in entities {
+            let id = format!("{}_{name}", topics.id());
+            let object_id = id.trim_end_matches("_thermostat").replace('-', "_");
+            config["unique_id"] = json!(id);
+            // Older versions of Home Assistant know only the first.
+            config["object_id"] = json!(object_id);
+            config["default_entity_id"] = json!(format!("{component}.{object_id}"));
+            config["device"] = device.clone();
+            config["origin"] = json!({ "name": "Thermidor" });
+            config["availability"] = availability.clone();
+            config["availability_mode"] = json!("any");
+            messages.insert(format!("{prefix}/{component}/{}/{id}/config", home.id()), config.to_string());
+        }
+    };
+    let mut wills = Vec::new();
+    for (name, heats, topics) in radiators(state, home) {
+        let will = json!({ "topic": topics.state("availability") });
+        let device = json!({
+            "identifiers": [topics.id()], "name": name, "manufacturer": "Thermidor", "model": "Radiator",
+            "via_device": home.id(),
+        });
+        add(&topics, device, json!([will]), of_radiator(heats, &topics, home));
+        wills.push(will);
+    }
+    if !wills.is_empty() {
+        let device = json!({ "identifiers": [home.id()], "name": state.home, "manufacturer": "Thermidor", "model": "Home" });
+        add(home, device, json!(wills), of_home(home));
+    }
+    messages
+}
+
+fn of_home(home: &DeviceTopics) -> Vec<Entity> {
+    let control = |name: &str, what: &str| json!({ "name": name, "state_topic": home.state(what), "command_topic": home.command(what) });
+    let mut mode = control("Mode", "mode");
+    mode["options"] = json!(Mode::ALL.map(Mode::word));
+    vec![("select", "mode", mode), ("switch", "summer", control("Summer", "summer"))]
+}
+
+fn of_radiator(heats: Heats, topics: &DeviceTopics, home: &DeviceTopics) -> Vec<Entity> {
+    let text = |what: &'static str, name: &str| -> Entity {
+        ("sensor", what, json!({ "name": name, "state_topic": topics.state(what) }))
+    };
+    let figure = |what: &'static str, name: &str, unit: &str, state_class: &str| {
+        let mut sensor = text(what, name);
+        sensor.2["device_class"] = json!(what);
+        sensor.2["unit_of_measurement"] = json!(unit);
+        sensor.2["state_class"] = json!(state_class);
+        sensor
+    };
+    let schedule = json!({
+        "name": "Follow schedule", "command_topic": topics.command("target"), "payload_press": DECLARED_TARGET,
+    });
+    vec![
+        thermostat(heats, topics, home),
+        ("button", "schedule", schedule),
+        figure("temperature", "Temperature", "°C", "measurement"),
+        figure("power", "Power", "W", "measurement"),
+        figure("energy", "Energy", "kWh", "total_increasing"),
+        text("services", "Services"),
+        text("activity", "Activity"),
+    ]
+}
+
+fn thermostat(heats: Heats, topics: &DeviceTopics, home: &DeviceTopics) -> Entity {
+    let (component, min_c, max_c) = match heats {
+        Heats::Room => ("climate", 5, 30),
+        Heats::Water { .. } => ("water_heater", 20, 65),
+    };
+    let mut config = json!({
+        "name": null,
+        "current_temperature_topic": topics.state("temperature"),
+        "temperature_state_topic": topics.state("target"),
+        "temperature_command_topic": topics.command("target"),
+        "mode_state_topic": topics.state("mode"),
+        "mode_command_topic": topics.command("mode"),
+        "modes": ["off", mode_when_on(heats)],
+        "min_temp": min_c,
+        "max_temp": max_c,
+        "precision": 0.1,
+        "temperature_unit": "C",
+    });
+    if heats == Heats::Room {
+        config["temp_step"] = json!(0.5);
+        config["action_topic"] = json!(topics.state("action"));
+        config["preset_modes"] = json!([Mode::Away, Mode::Holiday, Mode::Summer].map(Mode::word));
+        config["preset_mode_state_topic"] = json!(home.state("preset"));
+        config["preset_mode_command_topic"] = json!(home.command("mode"));
+    }
+    (component, "thermostat", config)
+}

@@ -1,0 +1,65 @@
+//! What a message on a command topic asks for, in the terms of the command line.
+
+use super::topics::{DECLARED_TARGET, NO_PRESET};
+use thermidor_model::heat::Mode;
+use thermidor_model::name::UnixMs;
+use thermidor_model::{NodeId, State};
+
+/// A command topic.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Knob {
+    Target,
+    RadiatorMode,
+    HomeMode,
+    Summer,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq)]
+pub enum KnobOrder {
+    /// °C; `None`: as declared. The home checks its range.
+    Target(Option<f64>),
+    Off,
+    On,
+    Mode(Mode),
+    /// Leaves every other mode as it is.
+    EndSummer,
+}
+
+impl KnobOrder {
+    /// The order in a message, or why it is ignored.
+    pub fn read(knob: Knob, payload: &[u8], retained: bool) -> Result<Self, &'static str> {
+        if retained {
+            return Err("it is retained, so it may be old: publish commands without `retain`");
+        }
+        match (knob, std::str::from_utf8(payload).unwrap_or_default().trim()) {
+            (Knob::Target, DECLARED_TARGET) => Ok(Self::Target(None)),
+            (Knob::Target, text) => match text.parse::<f64>() {
+                // Home Assistant converts from °F with all digits.
+                Ok(c) if c.abs() < 1e6 => Ok(Self::Target(Some((c * 100.0).round() / 100.0))),
+                _ => Err("give °C such as 20.5, or `yaml`"),
+            },
+            (Knob::RadiatorMode, "off") => Ok(Self::Off),
+            (Knob::RadiatorMode, "heat" | "electric") => Ok(Self::On),
+            (Knob::RadiatorMode, _) => Err("give off, heat or electric"),
+            (Knob::HomeMode, NO_PRESET) => Ok(Self::Mode(Mode::Home)),
+            (Knob::HomeMode, text) => {
+                Mode::from_word(text).map(Self::Mode).ok_or("give home, away, holiday or summer")
+            }
+            (Knob::Summer, "ON") => Ok(Self::Mode(Mode::Summer)),
+            (Knob::Summer, "OFF") => Ok(Self::EndSummer),
+            (Knob::Summer, _) => Err("give ON or OFF"),
+        }
+    }
+
+    /// Automations repeat their commands. A repetition must not fill the log, nor remove the end of an `--until`.
+    pub fn is_in_force(self, state: &State, node: NodeId, now_ms: UnixMs) -> bool {
+        let Some(member) = state.members.get(&node) else { return false };
+        match self {
+            Self::Target(celsius) => state.overrides.targets_c.get(&member.name).copied() == celsius,
+            Self::Off => member.off.is_some(),
+            Self::On => member.off.is_none(),
+            Self::Mode(mode) => state.mode_at(now_ms).mode == mode,
+            Self::EndSummer => state.mode_at(now_ms).mode != Mode::Summer,
+        }
+    }
+}
