@@ -13,6 +13,7 @@ mod engine_and_disk_faults;
 mod fire_drill;
 mod friends;
 mod friends_faults;
+mod home_assistant;
 mod host_path_volumes;
 mod hostile_input;
 mod incomplete_backup;

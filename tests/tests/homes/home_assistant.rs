@@ -1,0 +1,117 @@
+//! A home as Home Assistant sees and steers it, through a real Mosquitto on the client's machine.
+
+use serde_json::Value;
+use std::sync::Arc;
+use std::time::Duration;
+use thermidor_lab::command::{output_and_status, until};
+use thermidor_lab::home::Home;
+use thermidor_lab::{CLIENT, switch};
+use thermidor_supervisor::mqtt::mosquitto::Mosquitto;
+use thermidor_tests::lab;
+
+const SUMMER: &str = "homeassistant/switch/thermidor_maison/thermidor_maison_summer/config";
+const CLIMATE: &str = "homeassistant/climate/thermidor_maison/thermidor_maison_bureau_thermostat/config";
+
+fn yaml(radiators: &[&str], home_assistant: bool) -> String {
+    let keys = "{ heats: room, power: 250, sensor: { command: [echo, \"18.5\"] }, comfort: { target: 20 } }";
+    let radiators: String = radiators.iter().map(|name| format!("  {name}: {keys}\n")).collect();
+    let host = switch::address(CLIENT);
+    let login = "user: thermidor, password: \"secret:mqtt\"";
+    format!(
+        "home: maison\nmqtt: {{ host: {host}, {login}, home_assistant: {home_assistant} }}\nradiators:\n{radiators}"
+    )
+}
+
+fn topic(below_home: &str) -> String {
+    format!("thermidor/maison/{below_home}")
+}
+
+/// Waits until `look` returns a text that is wanted.
+fn wait_for(what: &str, look: impl Fn() -> String, is_wanted: impl Fn(&str) -> bool) {
+    let found = until(Duration::from_secs(60), what, || {
+        std::thread::sleep(Duration::from_millis(200));
+        Ok(is_wanted(&look()).then_some(()))
+    });
+    assert!(found.is_ok(), "{what}: {}", look());
+}
+
+/// Empty if the topic has no message.
+fn payload(broker: &Mosquitto, topic: &str) -> String {
+    let said = output_and_status(broker.client("mosquitto_sub").args(["-t", topic, "-C", "1", "-W", "1"]));
+    String::from_utf8(said.unwrap().stdout).unwrap().trim().to_owned()
+}
+
+fn shows(broker: &Mosquitto, topic: &str, wanted: &str) {
+    wait_for(&format!("`{wanted}` on {topic}"), || payload(broker, topic), |text| text == wanted);
+}
+
+/// The discovery message on a topic, once it is there.
+fn discovered(broker: &Mosquitto, topic: &str) -> Value {
+    wait_for(topic, || payload(broker, topic), |text| !text.is_empty());
+    serde_json::from_str(&payload(broker, topic)).unwrap()
+}
+
+fn prints(home: &Home, args: &[&str], wanted: &str) {
+    wait_for(wanted, || home.run_here(args).unwrap(), |text| text.contains(wanted));
+}
+
+#[test]
+fn home_assistant_finds_and_steers_a_home_whose_broker_and_radiator_fail() {
+    let home = Arc::new(Home::new(lab("home-assistant", &["salon", "bureau"], &[]).unwrap(), "salon"));
+    let client = home.clone();
+    let launch = Box::new(move |program: &str| client.lab.client(program));
+    let address = (switch::address(CLIENT), 1883).into();
+    let mut broker = Mosquitto::start(address, Some(("thermidor", "sesame")), launch).unwrap();
+    broker.publish(&topic("salon/target/set"), "28", true).unwrap();
+    home.form().unwrap();
+    home.set_secret("mqtt", "sesame").unwrap();
+    home.apply(&yaml(&["salon", "bureau"], true)).unwrap();
+
+    let (climate, summer) = (discovered(&broker, CLIMATE), discovered(&broker, SUMMER));
+    let of_climate = |key: &str| climate[key].as_str().unwrap().to_owned();
+    shows(&broker, &of_climate("current_temperature_topic"), "18.5");
+    shows(&broker, &topic("salon/availability"), "online");
+    for bad in ["NaN", "warm", "200"] {
+        broker.publish(&topic("salon/target/set"), bad, false).unwrap();
+    }
+    prints(&home, &["events"], "a command from Home Assistant failed: 200 °C is out of range");
+    let events = home.run_here(&["events"]).unwrap();
+    assert!(!events.contains("target temperature of salon"), "a bad or retained command was obeyed");
+
+    let set_target = of_climate("temperature_command_topic");
+    broker.publish(&set_target, "22.5", false).unwrap();
+    prints(&home, &["radiator", "show", "bureau"], "22.5 °C");
+    shows(&broker, &of_climate("temperature_state_topic"), "22.5");
+    broker.publish(&set_target, "yaml", false).unwrap();
+    shows(&broker, &of_climate("temperature_state_topic"), "20.0");
+    for (mode, state) in [("off", "off"), ("heat", "on")] {
+        broker.publish(&of_climate("mode_command_topic"), mode, false).unwrap();
+        home.wait(30, mode, |s| s.member("bureau").is_some_and(|m| m.state == state)).unwrap();
+        shows(&broker, &of_climate("mode_state_topic"), mode);
+    }
+    broker.publish(summer["command_topic"].as_str().unwrap(), "ON", false).unwrap();
+    prints(&home, &["mode"], "summer: ");
+    home.run_here(&["mode", "holiday", "--until", "14d"]).unwrap();
+    shows(&broker, &of_climate("preset_mode_state_topic"), "holiday");
+
+    broker.publish(CLIMATE, "", true).unwrap();
+    broker.publish("homeassistant/status", "online", false).unwrap();
+    assert_eq!(discovered(&broker, CLIMATE), climate);
+
+    broker.kill().unwrap();
+    prints(&home, &["radiator", "show", "bureau"], "Home Assistant: the MQTT broker");
+    broker.restart().unwrap();
+    assert_eq!(discovered(&broker, CLIMATE), climate);
+    shows(&broker, &topic("preset"), "holiday");
+    shows(&broker, &topic("bureau/availability"), "online");
+
+    home.lab.radiator("bureau").unwrap().power_off().unwrap();
+    shows(&broker, &topic("bureau/availability"), "offline");
+    shows(&broker, &topic("salon/availability"), "online");
+
+    home.apply(&yaml(&["salon"], true)).unwrap();
+    shows(&broker, CLIMATE, "");
+    prints(&home, &["mode"], "holiday until ");
+    home.apply(&yaml(&["salon"], false)).unwrap();
+    shows(&broker, SUMMER, "");
+}
