@@ -49,14 +49,19 @@ pub fn discovery(state: &State, prefix: &str, home: &DeviceTopics) -> RetainedPa
         wills.push(will);
     }
     if !wills.is_empty() {
-        let device = json!({ "identifiers": [home.id()], "name": state.home, "manufacturer": "Thermidor", "model": "Home" });
+        let device = json!({
+            "identifiers": [home.id()], "name": state.home, "manufacturer": "Thermidor", "model": "Home",
+        });
         add(home, device, json!(wills), of_home(home));
     }
     messages
 }
 
 fn of_home(home: &DeviceTopics) -> Vec<Entity> {
-    let control = |name: &str, what: &str| json!({ "name": name, "state_topic": home.state(what), "command_topic": home.command(what) });
+    let control = |name: &str, what: &str| {
+        let (state, command) = (home.state(what), home.command(what));
+        json!({ "name": name, "state_topic": state, "command_topic": command })
+    };
     let mut mode = control("Mode", "mode");
     mode["options"] = json!(Mode::ALL.map(Mode::word));
     vec![("select", "mode", mode), ("switch", "summer", control("Summer", "summer"))]
