@@ -3,6 +3,7 @@
 
 use crate::backup::{BackupRecord, Subject};
 use crate::base64_bytes::SharedBytes;
+use crate::energy_ledger::Ledger;
 use crate::friends::{FriendIdentity, KitClaim, KitRecord, KitSplit, PairingInvitation, PublicKey};
 use crate::name::{HomeName, NodeId, RadiatorName, ReplicaId, ServiceName, UnixMs, VolumeName};
 use crate::replication::Position;
@@ -409,6 +410,11 @@ pub enum Command {
         was: Box<BackupRecord>,
         /// The record now.
         record: Box<BackupRecord>,
+    },
+    /// From a radiator: what it has counted beyond its ledger in the state. From feature level 8 on.
+    NoteEnergy {
+        node: NodeId,
+        ledger: Ledger,
     },
     /// This home was recovered or rescued elsewhere; the proposer has verified the notice, which the recovery kit has
     /// signed. All services stop, and none starts.

@@ -10,6 +10,8 @@ pub mod base64_bytes;
 mod build_contexts;
 pub mod command;
 pub mod disaster_recovery;
+pub mod energy;
+pub mod energy_ledger;
 pub mod friends;
 pub mod heat;
 pub mod invariants;

@@ -1,9 +1,10 @@
 //! The home's replicated state: what Raft agrees on, and nothing else. Reports from radiators stay out of it, so an
-//! idle home writes nothing to disk.
+//! idle home writes next to nothing to disk.
 
 use crate::backup::{BackupRecord, Subject};
 use crate::base64_bytes::SharedBytes;
 use crate::command::{ActivationReason, Outcome};
+use crate::energy_ledger::RadiatorLedger;
 use crate::friends::{Friend, KitChange, KitRecord, PairingInvitation};
 use crate::name::{HomeName, NodeId, RadiatorName, ReplicaId, ServiceName, UnixMs, VolumeName};
 use crate::replication::Position;
@@ -14,6 +15,7 @@ use crate::timing::Timing;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::SocketAddr;
+use std::sync::Arc;
 
 /// Version of [`State`] on disk; an older program refuses to open a newer one.
 pub const STATE_VERSION: u32 = 1;
@@ -126,6 +128,9 @@ pub struct State {
     /// Packed build contexts from before feature level 5, by their BLAKE3, hex. Later ones are files on the radiators,
     /// and are here only in the home's export.
     pub contexts: BTreeMap<String, SharedBytes>,
+    /// The energy of each radiator, also of former members. Copies of the state share it.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub energy: BTreeMap<NodeId, Arc<RadiatorLedger>>,
     /// Results of the last [`Command::Once`](crate::Command::Once) commands, oldest first, at most [`ONCE_MAX`].
     #[serde(default)]
     pub once: VecDeque<(u64, Outcome)>,
@@ -174,6 +179,7 @@ impl Default for State {
             backups: BTreeMap::new(),
             backup_folders: BTreeMap::new(),
             contexts: BTreeMap::new(),
+            energy: BTreeMap::new(),
             once: VecDeque::new(),
             events: VecDeque::new(),
             next_event: 1,

@@ -4,6 +4,7 @@
 mod backup_folders;
 mod context_pieces;
 mod declare;
+mod energy;
 mod feature_level;
 mod former_replicas;
 mod friends;
@@ -160,6 +161,7 @@ impl State {
             Command::NoteBackup { subject, friend, was, record } => {
                 self.note_backup(at, subject, friend, was, record)
             }
+            Command::NoteEnergy { node, ledger } => self.note_energy(*node, ledger),
             Command::StandDown { generation, since_ms, from } => {
                 self.stand_down(at, *generation, *since_ms, from)
             }

@@ -1,5 +1,5 @@
 //! Tells changes that may bear on what runs where from those that come in bursts and give most loops nothing to do:
-//! secrets, accounts, build contexts and records of backups.
+//! secrets, accounts, build contexts, and records of backups and energy.
 
 use std::sync::Arc;
 use thermidor_model::State;
@@ -25,7 +25,7 @@ fn is_placed_alike(a: &State, b: &State) -> bool {
             feature_level, home, generation, generation_ms, outlived, timing, authority_pem, keys, next_node, tokens,
             retired_epochs, retired_versions, removed_images, spare_images, former_replicas, restores_begun,
             unrestored, friends, parted, pairing, kit, kit_change, backup_folders;
-        left_out: events, notified, once, secrets, mail_accounts, contexts, backups
+        left_out: events, notified, once, secrets, mail_accounts, contexts, backups, energy
     }
 }
 

@@ -19,7 +19,7 @@ use thermidor_services::volume_locks;
 const PREFIX: &str = "former.";
 
 /// What belongs to one membership in the data folder, also with any extension. The identity goes last.
-const OF_MEMBERSHIP: [&str; 10] = [
+const OF_MEMBERSHIP: [&str; 11] = [
     "members",
     "found",
     "rescue",
@@ -27,6 +27,7 @@ const OF_MEMBERSHIP: [&str; 10] = [
     "listen",
     "refused",
     "epochs",
+    "energy",
     "services",
     context_files::FOLDER,
     "identity",

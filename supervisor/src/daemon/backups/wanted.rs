@@ -339,6 +339,9 @@ pub(super) mod tests {
             BackupRecord { made: Some(1), content: Some(content_hash(&state)), ..BackupRecord::default() };
         state.backups.entry(Subject::HomeItself).or_default().insert(home("alice"), record);
         assert_eq!(wanted_backups(&state)[1].every, HOME_EVERY_MS, "what is noted of a backup is no change");
+        let counted = thermidor_model::Command::NoteEnergy { node: 1, ledger: Default::default() };
+        thermidor_model::testing::done(&mut state, counted);
+        assert_eq!(wanted_backups(&state)[1].every, HOME_EVERY_MS, "nor is counted energy");
         state.overrides.targets_c.insert(thermidor_model::RadiatorName::new("salon").unwrap(), 21.0);
         assert_eq!(wanted_backups(&state)[1].every, SOON);
     }

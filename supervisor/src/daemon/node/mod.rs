@@ -5,6 +5,7 @@ mod blocked_ports;
 pub(in crate::daemon) mod container_specs;
 pub(in crate::daemon) mod containers;
 pub(in crate::daemon) mod disk_space;
+pub(in crate::daemon) mod energy;
 pub(in crate::daemon) mod executor;
 pub(in crate::daemon) mod guard_client;
 pub(in crate::daemon) mod image_age;

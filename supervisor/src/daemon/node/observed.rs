@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use thermidor_host::disk_space::DiskSpace;
+use thermidor_model::energy_ledger::Ledger;
 use thermidor_model::placement::{ENGINE_AWAY_MAX_MS, ENGINE_RESTART_MAX_MS};
 use thermidor_model::reconcile::{Actual, Container, Device};
 use thermidor_model::telemetry::{Instance, MissingGuard, Readiness, ReplicaReport};
@@ -98,6 +99,8 @@ pub struct Observed {
     pub quiet_friends: Vec<String>,
     /// Why this radiator does not get the build contexts of these services.
     pub missing_contexts: BTreeMap<ServiceName, String>,
+    /// The energy that this radiator has counted, up to its last sample.
+    pub energy: Ledger,
     ends: BTreeMap<ServiceName, CrashHistory>,
     /// Services whose container has ended by itself, and was not started or replaced since.
     ended_by_itself: BTreeSet<ServiceName>,

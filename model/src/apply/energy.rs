@@ -1,0 +1,85 @@
+//! The radiators' ledgers in the home's state.
+
+use super::{Applied, invalid, stale};
+use crate::command::Outcome;
+use crate::energy_ledger::{Ledger, RadiatorLedger};
+use crate::name::NodeId;
+use crate::state::{HEATING_IS_KNOWN, Role, State};
+use std::sync::Arc;
+
+/// Ledgers of members that have left; those of the earliest members go first.
+const FORMER_LEDGERS_MAX: usize = 16;
+
+impl State {
+    pub(super) fn note_energy(&mut self, node: NodeId, news: &Ledger) -> Applied {
+        if self.feature_level < HEATING_IS_KNOWN {
+            return invalid("the home keeps no energy until every member has the new version");
+        }
+        let Some(member) = self.members.get(&node).filter(|member| member.role == Role::Radiator) else {
+            return stale(format!("{} is no radiator of this home", self.name_of(node)));
+        };
+        if !news.is_bounded() {
+            return invalid(format!("the ledger of {} has too many months or services", member.name));
+        }
+        let first = || Arc::new(RadiatorLedger { radiator: member.name.clone(), ledger: Ledger::default() });
+        Arc::make_mut(self.energy.entry(node).or_insert_with(first)).ledger.merge(news);
+        let former: Vec<NodeId> =
+            self.energy.keys().copied().filter(|id| !self.members.contains_key(id)).collect();
+        for id in former.iter().rev().skip(FORMER_LEDGERS_MAX) {
+            self.energy.remove(id);
+        }
+        Ok(Outcome::Done)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::command::{Command, Proposal};
+    use crate::testing::{done, join, joined};
+
+    fn note(node: NodeId, total_kwh: f64) -> Command {
+        Command::NoteEnergy { node, ledger: Ledger { total_kwh, ..Ledger::default() } }
+    }
+
+    #[test]
+    fn a_note_changes_only_the_ledger_and_a_repeated_or_late_one_nothing() {
+        let before = joined(2);
+        let mut state = before.clone();
+        done(&mut state, note(2, 7.0));
+        let noted = state.clone();
+        assert!(Arc::ptr_eq(&noted.energy[&2], &state.energy[&2]));
+        done(&mut state, note(2, 7.0));
+        done(&mut state, note(2, 3.0));
+        assert_eq!(state, noted);
+        assert_eq!(state.energy[&2].ledger.total_kwh, 7.0);
+        assert_eq!(State { energy: Default::default(), ..state }, before);
+    }
+
+    #[test]
+    fn only_radiators_of_a_home_that_knows_heating_have_a_ledger() {
+        let mut state = joined(1);
+        let witness = join(&mut state, "pi", Role::Witness);
+        for (feature_level, node) in
+            [(HEATING_IS_KNOWN - 1, 1), (HEATING_IS_KNOWN, witness), (HEATING_IS_KNOWN, 9)]
+        {
+            state.feature_level = feature_level;
+            let outcome = state.apply(&Proposal { at_ms: 0, command: note(node, 1.0) });
+            assert!(matches!(outcome, Outcome::Refused(_)) && state.energy.is_empty(), "{outcome:?}");
+        }
+    }
+
+    #[test]
+    fn the_ledgers_of_the_latest_former_members_stay() {
+        let mut state = joined(1);
+        for _ in 0..FORMER_LEDGERS_MAX + 2 {
+            let node = join(&mut state, "bureau", Role::Radiator);
+            done(&mut state, note(node, 1.0));
+            done(&mut state, Command::Leave { node });
+        }
+        done(&mut state, note(1, 1.0));
+        let kept: Vec<NodeId> = state.energy.keys().copied().collect();
+        assert_eq!((kept.len(), kept[0], kept[1]), (FORMER_LEDGERS_MAX + 1, 1, 4));
+        assert_eq!(state.energy[&4].radiator.as_str(), "bureau");
+    }
+}

@@ -1,0 +1,258 @@
+//! A radiator's energy by month. Only that radiator counts into its ledger, so of two copies of a month the one that has
+//! counted for longer is the later one, and copies can be merged in any order and any number of times.
+
+use crate::energy::{ClassTallies, EnergySample, EnergyTally, amount};
+use crate::name::{RadiatorName, ServiceName};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use std::fmt;
+
+/// A month is kept until the radiator has counted for this long after it, s. No clock has a say in that.
+const KEPT_S: f64 = 731.0 * 86_400.0;
+
+/// Two years, and room for months that a wrong clock has named.
+const MONTHS_MAX: usize = 32;
+
+/// Further services of a month are only in the sums of their classes.
+const SERVICES_MAX: usize = 16;
+
+/// A clock that shows an earlier year has not been set.
+const FIRST_YEAR: u16 = 2020;
+
+/// A month of the local calendar, written as `2026-01`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(try_from = "String", into = "String")]
+pub struct CalendarMonth {
+    year: u16,
+    month: u8,
+}
+
+impl CalendarMonth {
+    pub fn of(date: jiff::civil::Date) -> Self {
+        Self { year: date.year().max(0).unsigned_abs(), month: date.month().unsigned_abs() }
+    }
+}
+
+impl std::str::FromStr for CalendarMonth {
+    type Err = String;
+    fn from_str(text: &str) -> Result<Self, String> {
+        let parsed = text
+            .split_once('-')
+            .and_then(|(year, month)| Some(Self { year: year.parse().ok()?, month: month.parse().ok()? }));
+        parsed
+            .filter(|parsed| parsed.year <= 9999 && (1..=12).contains(&parsed.month))
+            .filter(|parsed| parsed.to_string() == text)
+            .ok_or_else(|| "give a year and a month, such as 2026-01".into())
+    }
+}
+
+impl TryFrom<String> for CalendarMonth {
+    type Error = String;
+    fn try_from(text: String) -> Result<Self, String> {
+        text.parse()
+    }
+}
+
+impl From<CalendarMonth> for String {
+    fn from(month: CalendarMonth) -> String {
+        month.to_string()
+    }
+}
+
+impl fmt::Display for CalendarMonth {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:04}-{:02}", self.year, self.month)
+    }
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct MonthRecord {
+    /// How long the radiator has counted in this month, s.
+    pub counted_s: f64,
+    /// [`Ledger::counted_s`] after its last sample.
+    pub last_s: f64,
+    pub classes: ClassTallies,
+    /// Each one's share of [`ClassTallies::computing`].
+    pub services: BTreeMap<ServiceName, EnergyTally>,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Ledger {
+    /// How long the radiator has counted in all, s.
+    pub counted_s: f64,
+    /// Also of months that are not kept any more.
+    pub total_kwh: f64,
+    pub months: BTreeMap<CalendarMonth, MonthRecord>,
+}
+
+/// A ledger in the home's state, which outlasts the member.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct RadiatorLedger {
+    pub radiator: RadiatorName,
+    pub ledger: Ledger,
+}
+
+impl Ledger {
+    /// Counts a sample, in which the services took `service_w`. If the clock is not set, it goes to the month of the
+    /// sample before.
+    pub fn record(
+        &mut self,
+        month: CalendarMonth,
+        sample: &EnergySample,
+        service_w: &BTreeMap<ServiceName, f64>,
+    ) {
+        let month = if month.year < FIRST_YEAR { self.last_counted().unwrap_or(month) } else { month };
+        let (tallies, seconds) = (sample.tallies(), amount(sample.seconds));
+        if seconds == 0.0 {
+            return;
+        }
+        self.counted_s += seconds;
+        self.total_kwh += tallies.total().given_kwh;
+        let record = self.months.entry(month).or_default();
+        record.counted_s += seconds;
+        record.last_s = self.counted_s;
+        record.classes += tallies;
+        // Services and classes are not measured at the same instant.
+        let all_services_w: f64 = service_w.values().copied().map(amount).sum();
+        let computing_w =
+            (amount(sample.given.services) + amount(sample.given.useful_work)).max(all_services_w);
+        for (service, watts) in service_w.iter().filter(|(_, watts)| amount(**watts) > 0.0) {
+            if record.services.len() < SERVICES_MAX || record.services.contains_key(service) {
+                *record.services.entry(service.clone()).or_default() +=
+                    tallies.computing().share(watts / computing_w);
+            }
+        }
+        self.prune();
+    }
+
+    /// Adopts what another copy has counted beyond this one.
+    pub fn merge(&mut self, other: &Self) {
+        self.months.extend(other.beyond(self).months);
+        self.counted_s = self.counted_s.max(other.counted_s);
+        self.total_kwh = self.total_kwh.max(other.total_kwh);
+        self.prune();
+    }
+
+    /// This ledger with only the months that `known` lacks, or has an earlier copy of.
+    pub fn beyond(&self, known: &Self) -> Self {
+        let later = self.months.iter().filter(|(month, record)| {
+            known.months.get(*month).is_none_or(|copy| copy.counted_s < record.counted_s)
+        });
+        let months = later.map(|(month, record)| (*month, record.clone())).collect();
+        Self { counted_s: self.counted_s, total_kwh: self.total_kwh, months }
+    }
+
+    /// Whether it is no larger than [`Ledger::record`] makes one.
+    pub(crate) fn is_bounded(&self) -> bool {
+        self.months.len() <= MONTHS_MAX
+            && self.months.values().all(|record| record.services.len() <= SERVICES_MAX)
+    }
+
+    fn last_counted(&self) -> Option<CalendarMonth> {
+        self.months.iter().max_by(|a, b| a.1.last_s.total_cmp(&b.1.last_s)).map(|(month, _)| *month)
+    }
+
+    /// Of too many months the shortest go, because those are a wrong clock's.
+    fn prune(&mut self) {
+        let oldest_s = self.counted_s - KEPT_S;
+        self.months.retain(|_, record| record.last_s > oldest_s);
+        while self.months.len() > MONTHS_MAX {
+            let last = self.last_counted();
+            let others = self.months.iter().filter(|(month, _)| Some(**month) != last);
+            let shortest = others.min_by(|a, b| a.1.counted_s.total_cmp(&b.1.counted_s));
+            let Some(month) = shortest.map(|(month, _)| *month) else { return };
+            self.months.remove(&month);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::heat::ByClass;
+
+    const HOUR_S: f64 = 3600.0;
+
+    fn kilowatt(hours: f64) -> EnergySample {
+        let given = ByClass { services: 1000.0, ..ByClass::default() };
+        EnergySample { seconds: hours * HOUR_S, given, ..EnergySample::default() }
+    }
+
+    fn count(ledger: &mut Ledger, year: u16, month: u8, hours: f64) {
+        ledger.record(CalendarMonth { year, month }, &kilowatt(hours), &BTreeMap::new());
+    }
+
+    fn kwh(ledger: &Ledger, month: &str) -> Option<f64> {
+        Some(ledger.months.get(&month.parse::<CalendarMonth>().unwrap())?.classes.total().given_kwh)
+    }
+
+    fn three_years() -> Ledger {
+        let mut ledger = Ledger::default();
+        for year in 2026..=2028 {
+            (1..=12).for_each(|month| count(&mut ledger, year, month, 730.0));
+        }
+        ledger
+    }
+
+    #[test]
+    fn a_month_is_written_in_one_way() {
+        assert_eq!(CalendarMonth::of(jiff::civil::date(2026, 1, 31)).to_string(), "2026-01");
+        for bad in ["", "2026", "2026-1", "2026-00", "2026-13", "26-01", "+026-01", "12026-01", "2026-01-05"]
+        {
+            assert!(bad.parse::<CalendarMonth>().is_err(), "{bad}");
+        }
+    }
+
+    #[test]
+    fn two_years_are_kept_and_the_total_of_all() {
+        let ledger = three_years();
+        assert_eq!((kwh(&ledger, "2026-11"), kwh(&ledger, "2026-12")), (None, Some(730.0)));
+        assert_eq!((ledger.months.len(), ledger.total_kwh), (25, 36.0 * 730.0));
+        let stored = serde_json::to_string(&ledger).unwrap();
+        assert_eq!(serde_json::from_str::<Ledger>(&stored).unwrap(), ledger);
+    }
+
+    #[test]
+    fn wrong_clocks_evict_no_real_month() {
+        let real = three_years();
+        let mut ledger = real.clone();
+        count(&mut ledger, 1970, 1, 2.0);
+        assert_eq!((kwh(&ledger, "1970-01"), kwh(&ledger, "2028-12")), (None, Some(732.0)));
+        (2040..2100).for_each(|year| count(&mut ledger, year, 1, 0.25));
+        count(&mut ledger, 2029, 1, 0.125);
+        assert!(real.months.keys().all(|month| ledger.months.contains_key(month)));
+        assert_eq!((ledger.months.len(), kwh(&ledger, "2029-01")), (MONTHS_MAX, Some(0.125)));
+    }
+
+    #[test]
+    fn copies_are_merged_in_any_order_and_nothing_counts_twice() {
+        let early = three_years();
+        let mut late = early.clone();
+        count(&mut late, 2028, 12, 5.0);
+        count(&mut late, 2029, 1, 100.0);
+        let news = late.beyond(&early);
+        assert_eq!(news.months.len(), 2);
+        for copies in [[&early, &news, &news], [&news, &early, &early], [&late, &early, &news]] {
+            let mut merged = Ledger::default();
+            copies.into_iter().for_each(|copy| merged.merge(copy));
+            assert_eq!(merged, late);
+        }
+    }
+
+    #[test]
+    fn services_share_no_more_than_was_given_and_are_limited_in_number() {
+        let shares = |services: usize, watts: f64| {
+            let name = |number: usize| ServiceName::new(format!("s{number}")).unwrap();
+            let service_w: BTreeMap<_, _> = (0..services).map(|number| (name(number), watts)).collect();
+            let (mut ledger, month) = (Ledger::default(), CalendarMonth { year: 2026, month: 1 });
+            ledger.record(month, &kilowatt(1.0), &service_w);
+            ledger.months[&month].services.values().map(|tally| tally.given_kwh).collect::<Vec<_>>()
+        };
+        assert_eq!(shares(2, 250.0), [0.25; 2]);
+        assert_eq!(shares(2, 800.0), [0.5; 2]);
+        assert_eq!(shares(40, 1.0).len(), SERVICES_MAX);
+        assert!(shares(1, f64::NAN).is_empty());
+    }
+}
