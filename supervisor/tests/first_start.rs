@@ -182,6 +182,36 @@ fn once_it_works(dir: &Path, arguments: &[&str]) -> String {
 }
 
 #[test]
+fn a_declared_radiator_counts_its_energy_and_saves_it_when_it_stops() {
+    let folder = tempfile::tempdir().unwrap();
+    let dir = folder.path();
+    once_it_works(dir, &["init", "maison", "--radiator", "salon", "--listen", "127.0.0.1:0"]);
+    let mut daemon = start(dir);
+    assert!(once_it_works(dir, &["energy"]).starts_with("no energy was counted yet"));
+    let file = dir.join("home.yaml");
+    let salon = "salon: { heats: room, power: 250, idle: 20 }";
+    std::fs::write(&file, format!("home: maison\nradiators:\n  {salon}\n")).unwrap();
+    once_it_works(dir, &["apply", "--yes", file.to_str().unwrap()]);
+    let given_kwh = || {
+        let report: serde_json::Value =
+            serde_json::from_str(&once_it_works(dir, &["energy", "-o", "json"])).unwrap();
+        report["total"]["given_kwh"].as_f64().unwrap()
+    };
+    let mut attempts = (0..300).map(|_| {
+        std::thread::sleep(Duration::from_millis(100));
+        given_kwh()
+    });
+    let before = attempts.find(|kwh| *kwh > 0.0).expect("it counts");
+    rustix::process::kill_process(rustix::process::Pid::from_child(&daemon.0), rustix::process::Signal::TERM)
+        .unwrap();
+    assert!(daemon.0.wait().unwrap().success());
+    let saved: serde_json::Value =
+        serde_json::from_slice(&std::fs::read(dir.join("data/energy.json")).unwrap()).unwrap();
+    // The two sums are added in another order.
+    assert!(saved["ledger"]["total_kwh"].as_f64().unwrap() >= 0.999 * before, "{saved}");
+}
+
+#[test]
 fn a_machine_keeps_its_identity_until_it_has_left_and_a_good_token_has_given_it_another() {
     let (first, second) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let (salon, cave) = (first.path(), second.path());

@@ -4,6 +4,7 @@
 pub mod backup_change;
 pub mod backups;
 pub mod client;
+pub mod energy;
 pub mod friends;
 mod leader_view;
 pub mod peers;
@@ -18,6 +19,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use thermidor_model::backup::Subject;
 use thermidor_model::base64_bytes::SharedBytes;
+use thermidor_model::energy_ledger::CalendarMonth;
 use thermidor_model::name::HomeName;
 use thermidor_model::restore::RestoreOptions;
 use thermidor_model::spec::HomeSpec;
@@ -34,6 +36,11 @@ pub enum Request {
     /// Why a service runs where it does: [`status::Explanation`].
     Explain {
         service: ServiceName,
+    },
+    /// What the heat was good for and what it cost: [`energy::EnergyReport`].
+    Energy {
+        /// `None`: all that are kept.
+        month: Option<CalendarMonth>,
     },
     /// The replicated state as applied on this member.
     State,

@@ -3,14 +3,16 @@
 pub use super::leader_view::LeaderView;
 pub use super::recovery::{KitLine, KitPrint, KitReplaced, RestoreLine};
 use super::scrub::ScrubStatus;
-use crate::clock::timestamp;
+use crate::clock::{timestamp, unix_ms};
 pub use no_majority::MissingVoters;
+pub use radiators::RadiatorLine;
 use serde::{Deserialize, Serialize};
 pub use snapshots::{SnapshotLine, SnapshotList};
+use thermidor_model::heat::{Mode, ModeOverride};
 use thermidor_model::name::UnixMs;
 use thermidor_model::placement::Reason;
-use thermidor_model::spec::{Heats, RadiatorSpec, VolumeDriver};
-use thermidor_model::state::{FEATURE_LEVEL, Phase, Role, Service, State, Volume};
+use thermidor_model::spec::VolumeDriver;
+use thermidor_model::state::{FEATURE_LEVEL, Phase, Service, State, Volume};
 use thermidor_model::superseded::NewerGeneration;
 use thermidor_model::telemetry::{Instance, ProbeReport, Readiness, ReplicaState, ResyncProgress};
 use thermidor_model::{NodeId, ServiceName};
@@ -33,6 +35,9 @@ pub struct HomeStatus {
     pub leader: Option<String>,
     /// The floating address and the radiator that holds it.
     pub address: Option<AddressLine>,
+    /// The mode in force, unless that is `home`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub mode: Option<ModeOverride>,
     pub radiators: Vec<RadiatorLine>,
     pub services: Vec<ServiceLine>,
     pub volumes: Vec<VolumeLine>,
@@ -75,37 +80,6 @@ pub struct AddressLine {
     /// Why the radiator that should hold it does not.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub trouble: Option<String>,
-}
-
-#[derive(Debug, Clone, Serialize, Deserialize)]
-pub struct RadiatorLine {
-    pub name: String,
-    /// Address and port on which it listens; `None`: it has not joined yet.
-    #[serde(default)]
-    pub address: Option<String>,
-    /// `room`, `water`, `witness`, `not declared`.
-    pub heats: String,
-    /// `on`, `off`, `silent`, `expected`.
-    pub state: String,
-    /// When it counts as on again, Unix ms; `None`: it is on, or off until `thermidor on`.
-    #[serde(default)]
-    pub off_until_ms: Option<UnixMs>,
-    pub votes: bool,
-    /// °C
-    pub temperature_c: Option<f64>,
-    /// °C
-    pub target_c: Option<f64>,
-    /// W
-    pub demand_w: Option<f64>,
-    /// W
-    pub power_w: Option<f64>,
-    /// Time since its last report, ms.
-    pub silent_ms: Option<u64>,
-    /// Size of the disk with its volumes, bytes.
-    #[serde(default)]
-    pub disk_size_bytes: Option<u64>,
-    /// Problems that it reports.
-    pub troubles: Vec<String>,
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -286,7 +260,9 @@ impl HomeStatus {
             quorum: leader.is_some(),
             leader: leader.map(|l| state.name_of(l.leader)),
             address,
-            radiators: radiator_lines(state, leader),
+            mode: Some(state.overrides.mode)
+                .filter(|set| set.mode != Mode::Home && set.until_ms.is_none_or(|until| until > unix_ms())),
+            radiators: radiators::radiator_lines(state, leader),
             services,
             volumes,
             kit: super::recovery::kit_line(state),
@@ -355,73 +331,6 @@ fn outlived_words(state: &State) -> Option<String> {
              newer generation accept no backups from here: pair with them again"
         ),
     })
-}
-
-fn radiator_lines(state: &State, leader: Option<&LeaderView>) -> Vec<RadiatorLine> {
-    let spec = state.spec();
-    let mut lines: Vec<RadiatorLine> = state
-        .members
-        .iter()
-        .map(|(node, member)| {
-            let report = leader.and_then(|l| l.reports.get(node));
-            let declared = spec.and_then(|s| s.radiators.get(&member.name));
-            let heats = match (member.role, declared) {
-                (Role::Witness, _) => "witness",
-                (_, Some(declared)) => heats_word(declared),
-                (_, None) => "not declared",
-            };
-            let state_word = match (&member.off, leader, report) {
-                (Some(off), ..) => {
-                    if off.power_off {
-                        "powered off"
-                    } else {
-                        "off"
-                    }
-                }
-                (None, Some(_), None) if member.role == Role::Radiator => "silent",
-                _ => "on",
-            };
-            RadiatorLine {
-                name: member.name.to_string(),
-                address: Some(member.address.to_string()),
-                heats: heats.into(),
-                state: state_word.into(),
-                off_until_ms: member.off.and_then(|off| off.until_ms),
-                votes: leader.is_some_and(|l| l.voters.contains(node)),
-                temperature_c: report.and_then(|r| r.temperature_c),
-                target_c: report.and_then(|r| r.target_c),
-                demand_w: report.and_then(|r| r.demand_w),
-                power_w: report.map(|r| r.power_w),
-                silent_ms: leader.and_then(|l| l.silent_ms.get(node).copied()),
-                disk_size_bytes: report.and_then(|r| r.disk_size_bytes),
-                troubles: report.map(|r| r.troubles.clone()).unwrap_or_default(),
-            }
-        })
-        .collect();
-    let expected = spec.into_iter().flat_map(|s| &s.radiators).filter(|(n, _)| state.node(n).is_none());
-    lines.extend(expected.map(|(name, declared)| RadiatorLine {
-        name: name.to_string(),
-        address: None,
-        heats: heats_word(declared).into(),
-        state: "expected".into(),
-        off_until_ms: None,
-        votes: false,
-        temperature_c: None,
-        target_c: None,
-        demand_w: None,
-        power_w: None,
-        silent_ms: None,
-        disk_size_bytes: None,
-        troubles: vec![],
-    }));
-    lines
-}
-
-fn heats_word(declared: &RadiatorSpec) -> &'static str {
-    match declared.heats {
-        Heats::Room => "room",
-        Heats::Water { .. } => "water",
-    }
 }
 
 /// The warning about a service whose probe fails.
@@ -595,6 +504,7 @@ fn keys_missing(state: &State) -> Option<String> {
 mod different_images;
 mod no_majority;
 mod old_image;
+mod radiators;
 mod snapshots;
 #[cfg(test)]
 mod tests;

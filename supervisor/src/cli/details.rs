@@ -1,5 +1,6 @@
 //! `radiator show`, `service show`, `volume show`: one item with all its details.
 
+use super::heat_text;
 use crate::api::scrub::ScrubStatus;
 use crate::api::status::{RadiatorLine, ServiceLine, VolumeLine};
 use crate::cli::output::{celsius, local_time, probe_text, replica_state, watts};
@@ -34,7 +35,7 @@ pub fn radiator(r: &RadiatorLine, hosts: &[String]) -> String {
         Some(ms) => format!("{:.1} s ago", ms as f64 / 1000.0),
         None => "none since the current leader was elected".into(),
     };
-    sheet(&[
+    let mut lines = vec![
         ("radiator", r.name.clone()),
         ("address", or_dash(r.address.as_deref())),
         ("heats", r.heats.clone()),
@@ -45,9 +46,11 @@ pub fn radiator(r: &RadiatorLine, hosts: &[String]) -> String {
         ("target", celsius(r.target_c)),
         ("demand", watts(r.demand_w)),
         ("power", watts(r.power_w)),
-        ("services", or_dash(Some(&hosts.join(" ")))),
-        ("problems", or_dash(Some(&r.troubles.join("\n")))),
-    ])
+    ];
+    lines.extend(heat_text::facts(r));
+    lines.push(("services", or_dash(Some(&hosts.join(" ")))));
+    lines.push(("problems", or_dash(Some(&r.troubles.join("\n")))));
+    sheet(&lines)
 }
 
 pub fn service(s: &ServiceLine) -> String {

@@ -10,8 +10,10 @@ mod checks;
 mod details;
 mod doctor;
 mod earlier_home;
+mod energy;
 mod failed_volume;
 mod friends;
+mod heat_text;
 mod init;
 mod invite;
 mod join;
@@ -192,6 +194,8 @@ enum CliCommand {
         #[command(flatten)]
         output: Output,
     },
+    /// Show how much heat was given, wanted and wasted, and what it cost.
+    Energy(energy::EnergyArgs),
     /// Restart services although a newer copy of this home exists. Only if its recovery kit was stolen.
     Resume {
         /// Confirm that the newer copy was made by a thief, not by somebody of this home.
@@ -493,6 +497,7 @@ fn run(paths: &Paths, verb: CliCommand) -> Result<(), CommandError> {
         CliCommand::Logs { service, follow, tail } => show::logs(paths, service, follow, tail),
         CliCommand::Events { follow, output } => show::events(paths, follow, output.format),
         CliCommand::Top { once, output } => top::main(paths, once, output.format),
+        CliCommand::Energy(args) => energy::main(paths, &args),
         CliCommand::Move { service, radiator } => service_control::move_service(paths, service, radiator),
         CliCommand::Off { radiator, until, power_off } => {
             radiator_control::off(paths, radiator, until.as_deref(), power_off)

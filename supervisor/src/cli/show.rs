@@ -1,6 +1,6 @@
 //! Commands that only read: tables for people, JSON and YAML for programs.
 
-use super::details;
+use super::{details, heat_text};
 use crate::api::status::{
     AccountLine, EventLine, Explanation, HomeStatus, RadiatorLine, ServiceLine, VolumeLine,
 };
@@ -52,6 +52,7 @@ pub fn status_text(home: &HomeStatus) -> String {
             if address.trouble.is_some() { "is not there".into() } else { format!("held by {holder}") };
         head.push_str(&format!(", {} {place}", address.address));
     }
+    head.push_str(&heat_text::mode(home));
     let problems = problems(home);
     let mut parts = vec![head, radiator_table(&home.radiators)];
     if !home.services.is_empty() {
@@ -99,7 +100,8 @@ fn radiator_table(lines: &[RadiatorLine]) -> String {
             watts(r.power_w),
         ]
     };
-    table(["RADIATOR", "HEATS", "STATE", "VOTE", "TEMP", "TARGET", "DEMAND", "POWER"], lines.iter().map(row))
+    let header = ["RADIATOR", "HEATS", "STATE", "VOTE", "TEMP", "TARGET", "DEMAND", "POWER"];
+    format!("{}{}", table(header, lines.iter().map(row)), heat_text::below_table(lines))
 }
 
 fn service_table(lines: &[ServiceLine]) -> String {
@@ -155,7 +157,12 @@ pub fn radiators(paths: &Paths, name: Option<&str>, format: Format) -> Result<()
         let here = home.services.iter().filter(|s| s.active.as_deref() == Some(&r.name));
         here.map(|s| s.name.clone()).collect()
     };
+    let hint =
+        lines.first().filter(|_| name.is_some() && format == Format::Table).and_then(heat_text::cold_hint);
     show(lines, name, format, |r| details::radiator(r, &hosts(r)), radiator_table)?;
+    if let Some(hint) = hint {
+        eprintln!("\nhint: {hint}");
+    }
     require_quorum(&home)
 }
 

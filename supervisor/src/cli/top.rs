@@ -1,8 +1,9 @@
 //! `thermidor top`: power, temperatures and services, drawn again every two seconds.
 
+use super::heat_text;
 use super::show::home;
 use crate::api::CommandError;
-use crate::api::status::HomeStatus;
+use crate::api::status::{HomeStatus, RadiatorLine};
 use crate::cli::output::{Format, celsius, print, print_line, probe_text, table, watts};
 use crate::paths::Paths;
 use std::io::IsTerminal;
@@ -34,9 +35,11 @@ pub fn main(paths: &Paths, once: bool, format: Format) -> Result<(), CommandErro
 }
 
 fn text(home: &HomeStatus) -> String {
-    let heat: f64 = home.radiators.iter().filter_map(|r| r.power_w).fold(0.0, |sum, w| sum + w);
+    let given = |r: &RadiatorLine| r.heat.as_ref().map(|heat| heat.given.total()).or(r.power_w);
+    let missing = |r: &RadiatorLine| Some(r.demand_w? - given(r)?);
+    let heat: f64 = home.radiators.iter().filter_map(given).fold(0.0, |sum, w| sum + w);
     let wanted: f64 =
-        home.radiators.iter().filter_map(|r| r.demand_w).filter(|w| *w > 0.0).fold(0.0, |sum, w| sum + w);
+        home.radiators.iter().filter_map(missing).filter(|w| *w > 0.0).fold(0.0, |sum, w| sum + w);
     let leader = home.leader.as_deref().unwrap_or("none");
     let head =
         format!("{}: heating with {heat:.0} W, {wanted:.0} W more needed; leader: {leader}", home.home);
@@ -60,7 +63,8 @@ fn text(home: &HomeStatus) -> String {
         [s.name.clone(), active, s.state.clone(), watts(s.power_w), health]
     });
     let services = table(["SERVICE", "ACTIVE", "STATE", "POWER", "PROBE"], services);
-    format!("{head}\n\n{radiators}\n\n{services}")
+    let (mode, details) = (heat_text::mode(home), heat_text::below_table(&home.radiators));
+    format!("{head}{mode}\n\n{radiators}{details}\n\n{services}")
 }
 
 #[cfg(test)]

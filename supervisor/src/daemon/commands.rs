@@ -9,7 +9,7 @@ use super::volumes::failed_volume;
 use super::volumes::scrub::check_volume;
 use super::volumes::snapshots::snapshot;
 use super::volumes::trim::trim;
-use super::{backups, friends, home_keys, no_quorum, recovery_kit, restores, upgrade};
+use super::{backups, energy_report, friends, home_keys, no_quorum, recovery_kit, restores, upgrade};
 use crate::api::peers::PeerReport;
 use crate::api::status::{AccountLine, Explanation, HomeStatus, LeaderView, VERSION};
 use crate::api::{CommandError, Request, RestoreRequest, refusal};
@@ -90,6 +90,7 @@ async fn execute(context: &Context, request: Request) -> Result<Value, CommandEr
         }
         Request::BackupHistory { subject } => to_json(&context.restores.history(&state, &subject).await?),
         Request::Explain { service } => explain(leader, service).await,
+        Request::Energy { month } => to_json(&energy_report::report(node, &state, month).await),
         Request::State => to_json(&*state),
         Request::Secrets => to_json(&state.secrets.keys().collect::<Vec<_>>()),
         Request::MailAccounts { service } => mail_accounts(&state, &service),

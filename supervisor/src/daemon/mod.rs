@@ -7,6 +7,7 @@ mod build_contexts;
 mod command_support;
 mod commands;
 mod context;
+mod energy_report;
 pub(crate) mod friends;
 mod home_assistant;
 mod home_keys;
@@ -147,6 +148,7 @@ fn handlers(here: &Arc<OnceLock<Arc<Context>>>) -> BTreeMap<&'static str, Handle
             build_contexts::KIND,
             handler(here, |c, from, body| async move { c.build_contexts.answer(from, body).await }),
         ),
+        (energy_report::KIND, handler(here, |c, _, _| async move { energy_report::answer(&c.shared) })),
         ("trim", handler(here, |c, _, body| async move { trim::answer(&c.paths, body).await })),
         ("snapshot", handler(here, |c, _, body| async move { snapshots::answer(&c.paths, body).await })),
         ("write-back", handler(here, |c, _, body| async move { write_back::answer(&c.paths, body).await })),
