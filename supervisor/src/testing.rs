@@ -1,4 +1,4 @@
-//! A friend's vault for tests: runs the same code as in its container, on a port of its own.
+//! Servers for tests: a friend's vault, which runs the same code as in its container, and a device that speaks HTTP.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -9,6 +9,7 @@ use thermidor_backup::transport::{TransportKey, TransportKeyPair};
 use thermidor_backup::vault::HomeKey;
 use thermidor_backup::vault_process::{FriendConfig, FriendStatus, ProcessPaths, Status, VaultConfig, run};
 use thermidor_model::name::HomeName;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::task::JoinHandle;
 
 const PATIENCE: Duration = Duration::from_secs(30);
@@ -99,4 +100,38 @@ fn believing(name: &HomeName, own: &TransportKeyPair, kit: &Kit, generation: u64
     };
     let maison = HomeName::new("maison").unwrap();
     VaultConfig::new(name.clone(), 1, own, [(maison, agreed)].into())
+}
+
+/// The URL of a server that answers each request as `answer` says: a status and a body, or never.
+pub async fn http_device(answer: impl Fn(&str) -> Option<(String, String)> + Send + 'static) -> String {
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let url = format!("http://{}", listener.local_addr().unwrap());
+    tokio::spawn(async move {
+        let mut silent = Vec::new();
+        while let Ok((mut stream, _)) = listener.accept().await {
+            let mut request = String::new();
+            // A body is JSON.
+            while !request.ends_with(if request.starts_with("POST") { "}" } else { "\r\n\r\n" }) {
+                let mut part = [0; 4096];
+                let Ok(length @ 1..) = stream.read(&mut part).await else { break };
+                request.push_str(&String::from_utf8_lossy(&part[..length]));
+            }
+            let Some((status, body)) = answer(&request) else {
+                silent.push(stream);
+                continue;
+            };
+            let head = format!("HTTP/1.1 {status}\r\ncontent-length: {}\r\nconnection: close", body.len());
+            let _sent = stream.write_all(format!("{head}\r\n\r\n{body}").as_bytes()).await;
+        }
+    });
+    url
+}
+
+/// Waits until this is true.
+pub async fn eventually(what: &str, mut is_so: impl FnMut() -> bool) {
+    let until = Instant::now() + PATIENCE;
+    while !is_so() {
+        assert!(Instant::now() < until, "not so: {what}");
+        tokio::time::sleep(Duration::from_millis(10)).await;
+    }
 }

@@ -161,14 +161,19 @@ fn is_wished(until: Option<Instant>) -> bool {
 }
 
 /// Keeps the plug as it is wished, and switches it off when the sender of the wishes is dropped.
-async fn drive(mut plug: Plug, mut wish: watch::Receiver<Option<Instant>>, tell: watch::Sender<ElementState>) {
+async fn drive(
+    mut plug: Plug,
+    mut wish: watch::Receiver<Option<Instant>>,
+    tell: watch::Sender<ElementState>,
+) {
     let mut state = ElementState::default();
     let mut on = false;
     'driving: loop {
         let sent = plug.send(on).await;
         let again_at = within(if sent.is_ok() { REPEAT_EVERY } else { RETRY_AFTER });
         state.on = on && sent.is_ok();
-        let is_unsent = |why: &anyhow::Error| matches!(why.downcast_ref::<PublishError>(), Some(PublishError::Down(_)));
+        let is_unsent =
+            |why: &anyhow::Error| matches!(why.downcast_ref::<PublishError>(), Some(PublishError::Down(_)));
         state.maybe_on = match &sent {
             Ok(()) => on,
             Err(why) => state.maybe_on || (on && !is_unsent(why)),
@@ -176,7 +181,9 @@ async fn drive(mut plug: Plug, mut wish: watch::Receiver<Option<Instant>>, tell:
         let risk = if state.maybe_on { ", which may be on" } else { "" };
         state.trouble = match sent {
             Ok(()) => None,
-            Err(why) => state.trouble.take().or_else(|| Some(format!("can't switch the element{risk}: {why:#}"))),
+            Err(why) => {
+                state.trouble.take().or_else(|| Some(format!("can't switch the element{risk}: {why:#}")))
+            }
         };
         tell.send_replace(state.clone());
         let mut is_due = false;
@@ -250,7 +257,9 @@ impl Plug {
                 };
                 let url = if wanted { on } else { off };
                 let request = match body {
-                    Some(body) => client.post(url).header(CONTENT_TYPE, "application/json").body(body.clone()),
+                    Some(body) => {
+                        client.post(url).header(CONTENT_TYPE, "application/json").body(body.clone())
+                    }
                     None => client.get(url),
                 };
                 // Plugs take their password in the URL, so no error repeats it.

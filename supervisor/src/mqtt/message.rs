@@ -51,7 +51,9 @@ impl Link {
 
 /// A broker ends the connection of whoever subscribes to anything else.
 pub(super) fn is_filter(filter: &str) -> bool {
-    rumqttc::valid_filter(filter) && filter.len() <= usize::from(u16::MAX) && !filter.contains(char::is_control)
+    rumqttc::valid_filter(filter)
+        && filter.len() <= usize::from(u16::MAX)
+        && !filter.contains(char::is_control)
 }
 
 pub(super) fn is_match(topic: &str, filter: &str) -> bool {

@@ -62,7 +62,12 @@ impl Broker {
     }
 
     /// Sends a message over the present connection, without waiting.
-    pub fn publish(&self, topic: &str, payload: impl Into<Vec<u8>>, retain: bool) -> Result<(), PublishError> {
+    pub fn publish(
+        &self,
+        topic: &str,
+        payload: impl Into<Vec<u8>>,
+        retain: bool,
+    ) -> Result<(), PublishError> {
         self.queue(topic, payload.into(), retain, None)
     }
 
@@ -70,7 +75,10 @@ impl Broker {
     pub async fn deliver(&self, topic: &str, payload: &str, retain: bool) -> Result<(), PublishError> {
         let work = async {
             let mut link = self.link();
-            link.wait_for(|link| *link != Link::Connecting).await.map(drop).map_err(|_| PublishError::Silent)?;
+            link.wait_for(|link| *link != Link::Connecting)
+                .await
+                .map(drop)
+                .map_err(|_| PublishError::Silent)?;
             let (taken, receipt) = oneshot::channel();
             self.queue(topic, payload.into(), retain, Some(taken))?;
             receipt.await.map_err(|_| PublishError::Silent)

@@ -3,6 +3,7 @@
 use super::login::Login;
 use anyhow::{Context as _, Result, ensure};
 use std::fs;
+use std::io::Write as _;
 use std::net::{SocketAddr, TcpListener};
 use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
@@ -31,7 +32,8 @@ impl Mosquitto {
     /// On a free port of 127.0.0.1. If it is not installed, this prints SKIPPED, at which `make test` fails.
     pub fn on_loopback(user: Option<(&str, &str)>) -> Result<Option<Self>> {
         if !fs::exists(PROGRAM)? {
-            println!("SKIPPED: it takes Debian's mosquitto and mosquitto-clients");
+            // The test runner would hide what `println!` says in a test that passes.
+            std::io::stderr().write_all(b"SKIPPED: it takes Debian's mosquitto and mosquitto-clients\n")?;
             return Ok(None);
         }
         let address = TcpListener::bind("127.0.0.1:0")?.local_addr()?;
@@ -74,7 +76,10 @@ impl Mosquitto {
             if written.lines().any(|line| line.ends_with(" running")) {
                 return Ok(());
             }
-            ensure!(child.try_wait()?.is_none() && Instant::now() < until, "Mosquitto does not start: {written}");
+            ensure!(
+                child.try_wait()?.is_none() && Instant::now() < until,
+                "Mosquitto does not start: {written}"
+            );
             std::thread::sleep(Duration::from_millis(10));
         }
     }
@@ -122,7 +127,14 @@ impl Mosquitto {
     /// Its password, if it has one, is the secret `mqtt`.
     pub fn spec(&self) -> MqttSpec {
         let Login { host, port, tls, user, password } = self.login();
-        MqttSpec { host, port, tls, user, password: password.map(|_| SecretName("mqtt".into())), home_assistant: None }
+        MqttSpec {
+            host,
+            port,
+            tls,
+            user,
+            password: password.map(|_| SecretName("mqtt".into())),
+            home_assistant: None,
+        }
     }
 
     fn file(&self, name: &str) -> PathBuf {

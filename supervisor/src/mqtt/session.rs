@@ -92,7 +92,8 @@ impl Session {
     async fn serve(&mut self, mut wire: Wire) -> Result<(), LinkError> {
         self.connection += 1;
         self.subscribers.retain(|subscriber| !subscriber.messages.is_closed());
-        let filters: Vec<String> = self.subscribers.iter().map(|subscriber| subscriber.filter.clone()).collect();
+        let filters: Vec<String> =
+            self.subscribers.iter().map(|subscriber| subscriber.filter.clone()).collect();
         for filter in filters {
             self.subscribe(&mut wire, filter).await?;
         }
@@ -105,7 +106,8 @@ impl Session {
                 match incoming {
                     Incoming::Message(message) => self.pass_on(&mut wire, message).await?,
                     Incoming::Other(Packet::PubAck(answer)) => {
-                        let is_awaited = receipts.remove(&answer.pkid).is_some_and(|taken| taken.send(()).is_ok());
+                        let is_awaited =
+                            receipts.remove(&answer.pkid).is_some_and(|taken| taken.send(()).is_ok());
                         if !is_awaited {
                             tracing::debug!("the MQTT broker has confirmed a message too late");
                         }
@@ -113,7 +115,9 @@ impl Session {
                     Incoming::Other(Packet::SubAck(answer))
                         if answer.return_codes.contains(&SubscribeReasonCode::Failure) =>
                     {
-                        tracing::warn!("the MQTT broker refuses a subscription: check the user's rights there");
+                        tracing::warn!(
+                            "the MQTT broker refuses a subscription: check the user's rights there"
+                        );
                     }
                     Incoming::Other(_) => {}
                 }

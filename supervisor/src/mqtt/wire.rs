@@ -59,8 +59,9 @@ impl Wire {
         let mut wire = Self { stream, buffer: BytesMut::new(), skip: 0 };
         let mut connect = Connect::new(id);
         connect.keep_alive = KEEP_ALIVE.as_secs() as u16;
-        connect.last_will = will
-            .map(|will| LastWill::new(will.topic.as_str(), will.payload.as_str(), QoS::AtLeastOnce, will.retain));
+        connect.last_will = will.map(|will| {
+            LastWill::new(will.topic.as_str(), will.payload.as_str(), QoS::AtLeastOnce, will.retain)
+        });
         if let Some(user) = &login.user {
             connect.set_login(user.as_str(), login.password.as_deref().unwrap_or_default());
         }
@@ -74,7 +75,9 @@ impl Wire {
         };
         match code {
             ConnectReturnCode::Success => Ok(wire),
-            ConnectReturnCode::BadUserNamePassword | ConnectReturnCode::NotAuthorized => Err(LinkError::Login),
+            ConnectReturnCode::BadUserNamePassword | ConnectReturnCode::NotAuthorized => {
+                Err(LinkError::Login)
+            }
             other => Err(LinkError::Refused(other)),
         }
     }
@@ -146,11 +149,12 @@ async fn encrypted(tcp: TcpStream, host: &str) -> Result<Box<dyn Transport>, Lin
     }
     let mut roots = rustls::RootCertStore::empty();
     roots.add_parsable_certificates(found.certs);
-    let config = rustls::ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
-        .with_safe_default_protocol_versions()
-        .map_err(io::Error::other)?
-        .with_root_certificates(roots)
-        .with_no_client_auth();
+    let config =
+        rustls::ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
+            .with_safe_default_protocol_versions()
+            .map_err(io::Error::other)?
+            .with_root_certificates(roots)
+            .with_no_client_auth();
     let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
     match TlsConnector::from(Arc::new(config)).connect(name, tcp).await {
         Ok(stream) => Ok(Box::new(stream)),

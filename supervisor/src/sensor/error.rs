@@ -63,7 +63,9 @@ impl SensorError {
     /// Whether this is the same trouble, whatever its details are.
     pub(super) fn is_like(&self, other: &Self) -> bool {
         match (self, other) {
-            (Self::Http { source, .. }, Self::Http { source: other, .. }) => source.status() == other.status(),
+            (Self::Http { source, .. }, Self::Http { source: other, .. }) => {
+                source.status() == other.status()
+            }
             _ => std::mem::discriminant(self) == std::mem::discriminant(other),
         }
     }

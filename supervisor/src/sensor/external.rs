@@ -30,7 +30,11 @@ pub(crate) fn client(headers: &HeaderMap) -> Result<reqwest::Client, SensorError
         .map_err(SensorError::Client)
 }
 
-pub(super) async fn http(client: &reqwest::Client, url: &str, max_bytes: usize) -> Result<Vec<u8>, SensorError> {
+pub(super) async fn http(
+    client: &reqwest::Client,
+    url: &str,
+    max_bytes: usize,
+) -> Result<Vec<u8>, SensorError> {
     let failed = |source: reqwest::Error| match source.is_timeout() {
         true => SensorError::Slow { from: url.to_string() },
         false => SensorError::Http { url: url.to_string(), source: source.without_url() },

@@ -29,13 +29,13 @@ impl LatestReading {
         if matches!(error, SensorError::Stale { .. }) {
             self.value = None;
         }
-        let is_repeated = self.failure.as_ref().is_some_and(|first| first.is_like(&error));
-        let is_told = error.is_garbage() && (stays || is_repeated);
-        if !is_repeated || (is_told && !self.is_told) {
-            if !is_repeated {
-                tracing::warn!("no new reading: {}", error.words());
-            }
-            (self.failure, self.is_told) = (Some(error), is_told);
+        let first = self.failure.as_ref().filter(|first| first.is_like(&error));
+        let (is_repeated, was_garbage) = (first.is_some(), first.is_some_and(SensorError::is_garbage));
+        let is_garbage = error.is_garbage();
+        self.is_told = (is_repeated && self.is_told) || (is_garbage && (stays || was_garbage));
+        if !is_repeated || (is_garbage && !was_garbage) {
+            tracing::warn!("no new reading: {}", error.words());
+            self.failure = Some(error);
         }
     }
 
@@ -53,7 +53,8 @@ impl LatestReading {
     /// The value if it counts, and the trouble. Neither, if it has expired without a failure.
     pub(super) fn at(&self, now: Duration) -> (Option<SensorValue>, Option<String>) {
         let value = self.value.as_ref().filter(|(_, until)| now <= *until).map(|(value, _)| value.clone());
-        let trouble = self.failure.as_ref().filter(|_| self.is_told || value.is_none()).map(SensorError::words);
+        let trouble =
+            self.failure.as_ref().filter(|_| self.is_told || value.is_none()).map(SensorError::words);
         (value, trouble)
     }
 }

@@ -89,7 +89,8 @@ pub(super) fn is_chip_hot(sysfs: &Path, was_hot: bool) -> bool {
             let limit = celsius("crit").map(|critical| critical - MARGIN_K).or_else(maximum);
             limit.is_some_and(|limit| celsius("input").is_some_and(|now| now >= limit - cooling_k))
         };
-        !IGNORED_CHIPS.iter().any(|ignored| name.starts_with(*ignored)) && inputs(chip, "temp").iter().any(is_hot)
+        !IGNORED_CHIPS.iter().any(|ignored| name.starts_with(*ignored))
+            && inputs(chip, "temp").iter().any(is_hot)
     })
 }
 
@@ -100,9 +101,12 @@ pub(super) fn is_on_battery(sysfs: &Path) -> bool {
     supplies.retain(|supply| !is(supply, "scope", "Device"));
     let (batteries, chargers): (Vec<PathBuf>, Vec<PathBuf>) =
         supplies.into_iter().partition(|supply| is(supply, "type", "Battery") || is(supply, "type", "UPS"));
-    let has_mains = chargers.iter().any(|charger| attribute(charger, "online").is_some_and(|online| online != "0"));
+    let has_mains =
+        chargers.iter().any(|charger| attribute(charger, "online").is_some_and(|online| online != "0"));
     let is_low = |battery: &Path| {
-        attribute(battery, "capacity").and_then(|text| text.parse::<u32>().ok()).is_some_and(|left| left < CHARGE_LOW)
+        attribute(battery, "capacity")
+            .and_then(|text| text.parse::<u32>().ok())
+            .is_some_and(|left| left < CHARGE_LOW)
     };
     batteries.iter().any(|battery| match attribute(battery, "status").as_deref() {
         // Some laptops discharge a little at full load, or down to the level at which they keep their battery.

@@ -36,7 +36,8 @@ impl PayloadReader {
             let value = self.scalar(text.trim_matches('"'), key, unit_of_key(key), &self.topic)?;
             return Ok(SaidValue { value, age: None });
         }
-        let json: Value = serde_json::from_str(text).map_err(|e| Flaw::Garbage(format!("invalid JSON ({e})")))?;
+        let json: Value =
+            serde_json::from_str(text).map_err(|e| Flaw::Garbage(format!("invalid JSON ({e})")))?;
         self.in_json(&json, now_ms)
     }
 
@@ -66,6 +67,9 @@ impl PayloadReader {
             Value::String(text) => text.clone(),
             Value::Number(number) => number.to_string(),
             Value::Bool(truth) if self.quantity.is_truth() => truth.to_string(),
+            _ if steps.is_empty() => {
+                return Err(Flaw::Absent("its JSON has no value: name one with `path`".into()));
+            }
             Value::Null => return Err(Flaw::Absent(format!("`{}` is null", steps.join(".")))),
             _ => return Err(Flaw::Garbage(format!("`{}` is not a number", steps.join(".")))),
         };
@@ -94,7 +98,8 @@ impl PayloadReader {
                 Value::Array(items) => step.parse::<usize>().ok().and_then(|index| items.get(index)),
                 other => other.get(*step),
             };
-            at = next.ok_or_else(|| Flaw::Absent(format!("its JSON has no `{step}` (path `{}`)", self.path)))?;
+            at =
+                next.ok_or_else(|| Flaw::Absent(format!("its JSON has no `{step}` (path `{}`)", self.path)))?;
             chain.push(at);
         }
         Ok(chain)
@@ -118,8 +123,7 @@ impl PayloadReader {
                 true => text.trim() == "home",
                 false => truth(word, key).ok_or_else(|| is_not("neither on nor off"))?,
             };
-            let is_inverted = self.conversions.iter().any(|(factor, _)| *factor < 0.0);
-            return Ok(SensorValue::Truth(truth != is_inverted));
+            return Ok(SensorValue::Truth(truth));
         }
         let (number, written) = match word.parse::<f64>() {
             Ok(number) => (number, words.next().filter(|name| unit(name).is_some())),
@@ -149,7 +153,9 @@ fn truth(word: &str, key: &str) -> Option<bool> {
         // A contact is made while the window is closed.
         "true" => Some(key != "contact"),
         "false" => Some(key == "contact"),
-        "on" | "open" | "opened" | "tilted" | "home" | "yes" | "present" | "occupied" | "detected" => Some(true),
+        "on" | "open" | "opened" | "tilted" | "home" | "yes" | "present" | "occupied" | "detected" => {
+            Some(true)
+        }
         "off" | "closed" | "close" | "not_home" | "away" | "no" | "absent" | "clear" => Some(false),
         other => other.parse::<f64>().ok().filter(|number| number.is_finite()).map(|number| number != 0.0),
     }
@@ -182,6 +188,7 @@ fn usual_place(json: &Value, quantity: Quantity) -> Result<Vec<&str>, Flaw> {
         level = deeper;
     }
     let plain = ["value", "state"].into_iter().find(|key| json.get(*key).is_some());
-    let absent = || Flaw::Absent(format!("its JSON has no `{}`: name the key with `path`", quantity.usual_keys()[0]));
+    let absent =
+        || Flaw::Absent(format!("its JSON has no `{}`: name the key with `path`", quantity.usual_keys()[0]));
     plain.map(|key| vec![key]).ok_or_else(absent)
 }

@@ -31,7 +31,9 @@ pub(super) fn slots(
         [] => return Ok(None),
         [(_, entries)] => entries,
         [(one, _), (other, _), ..] => {
-            return Err(Flaw::Garbage(format!("it has the lists `{one}` and `{other}`: choose one with `path`")));
+            return Err(Flaw::Garbage(format!(
+                "it has the lists `{one}` and `{other}`: choose one with `path`"
+            )));
         }
     };
     let zone = TimeZone::system();

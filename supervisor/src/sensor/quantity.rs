@@ -100,7 +100,12 @@ impl Quantity {
     }
 
     /// A number in our unit. A unit that the sensor has `said` replaces a declared one; other factors apply after it.
-    pub(super) fn convert(self, number: f64, said: Option<&str>, declared: &[Conversion]) -> Result<f64, Flaw> {
+    pub(super) fn convert(
+        self,
+        number: f64,
+        said: Option<&str>,
+        declared: &[Conversion],
+    ) -> Result<f64, Flaw> {
         let apply = |number: f64, (factor, offset): Conversion| number * factor + offset;
         let number = match said.and_then(|name| Some((name, unit(name)?))) {
             None => declared.iter().copied().fold(number, apply),

@@ -1,9 +1,9 @@
 //! All sensors of one radiator, except a simulated room.
 
+use super::headers::request_headers;
 use super::machine::{MachineState, MachineWatch};
 use super::quantity::{Quantity, SensorValue};
 use super::running::{RunningSensor, SensorSetup};
-use super::headers::request_headers;
 use crate::mqtt::{Broker, Login};
 use anyhow::Context as _;
 use std::collections::BTreeMap;
@@ -121,7 +121,8 @@ impl Sensors {
     ) -> Readings {
         let mut readings = Readings::default();
         let started = self.follow(home, radiator, open, &mut readings.troubles);
-        let is_held_back = self.machine.as_ref().is_some_and(|watch| watch.state() != MachineState::default());
+        let is_held_back =
+            self.machine.as_ref().is_some_and(|watch| watch.state() != MachineState::default());
         let starts_watch = makes_heat && self.machine.is_none();
         if starts_watch {
             self.machine = Some(MachineWatch::start(self.sysfs.clone()));
@@ -165,11 +166,12 @@ impl Sensors {
                     continue;
                 }
             };
-            let sensor = before.remove(&role).filter(|sensor| *sensor.setup() == setup).unwrap_or_else(|| {
-                started = true;
-                let broker = setup.login.as_ref().map(|login| self.broker_at(login));
-                RunningSensor::start(setup, role.quantity(), role.pause(), broker, self.sysfs.clone())
-            });
+            let sensor =
+                before.remove(&role).filter(|sensor| *sensor.setup() == setup).unwrap_or_else(|| {
+                    started = true;
+                    let broker = setup.login.as_ref().map(|login| self.broker_at(login));
+                    RunningSensor::start(setup, role.quantity(), role.pause(), broker, self.sysfs.clone())
+                });
             self.running.insert(role, sensor);
         }
         if self.running.values().all(|sensor| sensor.setup().login.is_none()) {
@@ -208,7 +210,9 @@ impl Sensors {
         readings.anybody_home = truth(SensorRole::AtHome);
         readings.surplus_w = number(SensorRole::Surplus);
         readings.prices = match (&home.energy.price, values.remove(&SensorRole::Price)) {
-            (Some(PriceSpec::Fixed { usual, hours }), _) => Prices::Daily { usual: *usual, hours: hours.clone() },
+            (Some(PriceSpec::Fixed { usual, hours }), _) => {
+                Prices::Daily { usual: *usual, hours: hours.clone() }
+            }
             (Some(PriceSpec::Read { add, .. }), Some(SensorValue::Number(price))) => {
                 Prices::Daily { usual: price + add, hours: Vec::new() }
             }
@@ -261,7 +265,9 @@ fn setup(
         spec = sensor.as_ref();
     }
     let login = match spec {
-        SensorSpec::Mqtt { .. } => Some(Login::of(home.mqtt.as_ref().context("home.yaml has no `mqtt:`")?, open)?),
+        SensorSpec::Mqtt { .. } => {
+            Some(Login::of(home.mqtt.as_ref().context("home.yaml has no `mqtt:`")?, open)?)
+        }
         _ => None,
     };
     Ok(SensorSetup { source: spec.clone(), conversions, headers: request_headers(spec, open)?, login })

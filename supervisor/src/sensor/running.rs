@@ -111,16 +111,17 @@ impl RunningSensor {
     pub(super) fn latest(&self) -> (Option<SensorValue>, Option<String>) {
         let (latest, now) = (self.latest.borrow(), since_boot());
         let (value, trouble) = latest.at(now);
-        if value.is_some() || trouble.is_some() {
+        if value.is_some() {
             return (value, trouble);
         }
         let (from, stale) = self.setup.name_and_stale();
         let trouble = match self.link.as_ref().map(|link| link.borrow().clone()) {
             Some(Link::Down(why)) => Some(why),
+            _ if trouble.is_some() => trouble,
             _ if latest.is_heard() => Some(SensorError::Stale { from, stale_s: stale.as_secs() }.words()),
-            Some(_) if now > self.started + stale.min(SILENCE_MAX) => {
-                Some(format!("{from} has had no message: check its name, and let the device retain its messages"))
-            }
+            Some(_) if now > self.started + stale.min(SILENCE_MAX) => Some(format!(
+                "{from} has had no message: check its name, and let the device retain its messages"
+            )),
             _ => None,
         };
         (None, trouble)
@@ -190,7 +191,8 @@ impl SensorTask {
             SensorSpec::File { path, .. } => external::file(path, max_bytes).await?,
             source => {
                 let (root, source, quantity) = (root.to_owned(), source.clone(), self.reader.quantity);
-                let text = external::blocking(&self.from, move || sysfs::read(&root, &source, quantity)).await?;
+                let text =
+                    external::blocking(&self.from, move || sysfs::read(&root, &source, quantity)).await?;
                 (text.into_bytes(), Duration::ZERO)
             }
         };
@@ -260,7 +262,9 @@ impl SensorTask {
     }
 
     fn left(&self, age: Duration, age_max: Duration) -> Result<Duration, SensorError> {
-        age_max.checked_sub(age).ok_or_else(|| SensorError::Stale { from: self.from.clone(), stale_s: age_max.as_secs() })
+        age_max
+            .checked_sub(age)
+            .ok_or_else(|| SensorError::Stale { from: self.from.clone(), stale_s: age_max.as_secs() })
     }
 
     fn unusable(&self, flaw: Flaw) -> SensorError {

@@ -34,10 +34,12 @@ pub struct SimulatedRoom {
 impl SimulatedRoom {
     /// `None` for a real sensor. `data` is the radiator's data folder, which has the [`CONTROL_FILE`].
     pub fn of(spec: &SensorSpec, data: &Path) -> Option<Self> {
-        let SensorSpec::Simulated { start_c, loss_w_per_k, capacity_kj_per_k, outdoor_c, speed } = *spec else {
+        let SensorSpec::Simulated { start_c, loss_w_per_k, capacity_kj_per_k, outdoor_c, speed } = *spec
+        else {
             return None;
         };
-        let room = Room { temperature_c: start_c, loss_w_per_k, capacity_j_per_k: capacity_kj_per_k * 1000.0 };
+        let room =
+            Room { temperature_c: start_c, loss_w_per_k, capacity_j_per_k: capacity_kj_per_k * 1000.0 };
         Some(Self::new(room, outdoor_c, speed, data))
     }
 

@@ -26,7 +26,8 @@ pub(super) fn inputs(chip: &Path, kind: &str) -> Vec<String> {
         let (number, item) = name.strip_prefix(kind)?.split_once('_')?;
         number.parse().ok().filter(|_| item == "input" || item == "average")
     };
-    let mut numbers: Vec<u32> = std::fs::read_dir(chip).into_iter().flatten().flatten().filter_map(number).collect();
+    let mut numbers: Vec<u32> =
+        std::fs::read_dir(chip).into_iter().flatten().flatten().filter_map(number).collect();
     numbers.sort_unstable();
     numbers.dedup();
     numbers.into_iter().map(|number| format!("{kind}{number}")).collect()

@@ -78,7 +78,8 @@ impl Recipe {
                 let account = answer("Name of the first account", "--account", account, |given| {
                     account_of(given, &domain)
                 })?;
-                let login = FirstLogin { user: format!("{account}@{domain}"), secret: format!("mail/{account}") };
+                let login =
+                    FirstLogin { user: format!("{account}@{domain}"), secret: format!("mail/{account}") };
                 (
                     mail_lines(&domain, &account),
                     login,

@@ -1,0 +1,146 @@
+//! Plugs that follow, fail and are replaced.
+
+use super::{Element, ElementState, Plug, Switch, drive};
+use crate::clock::within;
+use crate::mqtt::mosquitto::Mosquitto;
+use crate::mqtt::{Broker, Message};
+use crate::testing::{eventually, http_device};
+use parking_lot::Mutex;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+use thermidor_model::spec::{ElementSpec, SecretName, SwitchSpec};
+use tokio::sync::{mpsc, watch};
+
+fn open(_: &SecretName) -> anyhow::Result<String> {
+    Ok("key\n".into())
+}
+
+fn declared(switch: SwitchSpec) -> ElementSpec {
+    ElementSpec { power_w: 1000.0, switch }
+}
+
+/// It appends its name and each state to a file.
+fn logging(log: &Path, name: &str) -> ElementSpec {
+    let argv = |state: &str| {
+        vec!["sh".to_owned(), "-c".to_owned(), format!("echo {name}-{state} >> {}", log.display())]
+    };
+    declared(SwitchSpec::Command { on: argv("on"), off: argv("off") })
+}
+
+fn logged(log: &Path) -> String {
+    std::fs::read_to_string(log).unwrap_or_default().trim().replace('\n', " ")
+}
+
+#[tokio::test]
+async fn an_element_is_off_at_first_before_another_is_used_and_when_it_is_dropped() {
+    let dir = tempfile::tempdir().unwrap();
+    let log = dir.path().join("log");
+    let mut element = Element::default();
+    for name in ["a", "a", "b"] {
+        element.follow(Some(&logging(&log, name)), None, open);
+        element.set(true);
+        eventually("it is on", || element.state().on).await;
+    }
+    drop(element);
+    eventually("each state was sent once", || logged(&log) == "a-off a-on a-off b-off b-on b-off").await;
+}
+
+#[tokio::test]
+async fn an_element_goes_off_when_nobody_asks_for_it_any_more() {
+    let dir = tempfile::tempdir().unwrap();
+    let log = dir.path().join("log");
+    let plug = Plug::new(Switch::of(&logging(&log, "a").switch, None, open).unwrap());
+    let (wish, wished) = watch::channel(None);
+    let (tell, state) = watch::channel(ElementState::default());
+    tokio::spawn(drive(plug, wished, tell));
+    eventually("it is on", || {
+        wish.send_replace(Some(within(Duration::from_millis(500))));
+        state.borrow().on
+    })
+    .await;
+    eventually("it is off", || *state.borrow() == ElementState::default()).await;
+    assert!(logged(&log).ends_with("a-on a-off"));
+}
+
+#[tokio::test]
+async fn a_plug_that_refuses_is_not_on_and_its_url_is_in_no_trouble() {
+    let requests = Arc::new(Mutex::new(Vec::<String>::new()));
+    let seen = requests.clone();
+    let url = http_device(move |request| {
+        seen.lock().push(request.to_owned());
+        let status = if request.starts_with("POST /on") { "500 Oops" } else { "200 OK" };
+        Some((status.into(), String::new()))
+    })
+    .await;
+    let spec = declared(SwitchSpec::Http {
+        on: format!("{url}/on?password=hidden"),
+        off: format!("{url}/off"),
+        body: Some(r#"{"entity_id":"switch.heater"}"#.into()),
+        token: Some(SecretName("ha".into())),
+    });
+    let mut element = Element::default();
+    element.follow(Some(&spec), None, |_| anyhow::bail!("no such secret"));
+    assert_eq!(element.state().trouble.unwrap(), "can't switch the element: no such secret");
+    element.follow(Some(&spec), None, open);
+    element.set(true);
+    eventually("it has failed", || element.state().trouble.is_some()).await;
+    let ElementState { on, maybe_on, trouble } = element.state();
+    let why = trouble.unwrap();
+    assert!(
+        !on && maybe_on && why.contains("may be on") && why.contains("500") && !why.contains("hidden"),
+        "{why}"
+    );
+    element.set(false);
+    eventually("it is off", || element.state() == ElementState::default()).await;
+    let piped = serde_json::to_string(element.switch().unwrap()).unwrap();
+    element.close().await;
+    requests.lock().clear();
+    serde_json::from_str::<Switch>(&piped).unwrap().switch_off().await.unwrap();
+    let request = requests.lock().concat();
+    assert!(
+        request.starts_with("POST /off ") && request.contains("authorization: Bearer key\r\n"),
+        "{request}"
+    );
+    assert!(request.ends_with(r#"{"entity_id":"switch.heater"}"#), "{request}");
+}
+
+async fn expect(commands: &mut mpsc::Receiver<Message>, payload: &str) {
+    let command = tokio::time::timeout(Duration::from_secs(30), commands.recv()).await.unwrap().unwrap();
+    assert!(command.payload == payload && !command.retained, "{command:?} instead of {payload}");
+}
+
+async fn subscribed(server: &Mosquitto) -> (Broker, mpsc::Receiver<Message>) {
+    let plug = Broker::connect(server.login(), "plug", None);
+    let commands = plug.subscribe("cmnd/plug/POWER");
+    plug.deliver("ready", "", false).await.unwrap();
+    (plug, commands)
+}
+
+#[tokio::test]
+async fn mosquitto_s_plug_follows_after_an_outage_and_goes_off_by_the_will() {
+    let Some(mut server) = Mosquitto::on_loopback(None).unwrap() else { return };
+    let (plug, mut commands) = subscribed(&server).await;
+    let spec =
+        declared(SwitchSpec::Mqtt { topic: "cmnd/plug/POWER".into(), on: "ON".into(), off: "OFF".into() });
+    let mut element = Element::default();
+    element.follow(Some(&spec), Some(&server.spec()), open);
+    element.set(true);
+    expect(&mut commands, "OFF").await;
+    expect(&mut commands, "ON").await;
+    eventually("it is on", || element.state().on).await;
+    drop(plug);
+    server.kill().unwrap();
+    eventually("it has failed", || element.state().trouble.is_some()).await;
+    assert!(!element.state().on && element.state().maybe_on);
+    server.restart().unwrap();
+    eventually("it is on again", || {
+        element.set(true);
+        element.state().on
+    })
+    .await;
+    // Nothing is retained, and a task that ends without its last `off` leaves the will.
+    let (_plug, mut commands) = subscribed(&server).await;
+    element.task.as_ref().unwrap().abort();
+    expect(&mut commands, "OFF").await;
+}
