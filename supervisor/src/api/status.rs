@@ -260,8 +260,7 @@ impl HomeStatus {
             quorum: leader.is_some(),
             leader: leader.map(|l| state.name_of(l.leader)),
             address,
-            mode: Some(state.overrides.mode)
-                .filter(|set| set.mode != Mode::Home && set.until_ms.is_none_or(|until| until > unix_ms())),
+            mode: Some(state.mode_at(unix_ms())).filter(|set| set.mode != Mode::Home),
             radiators: radiators::radiator_lines(state, leader),
             services,
             volumes,

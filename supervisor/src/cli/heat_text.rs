@@ -2,7 +2,7 @@
 
 use crate::api::status::{HomeStatus, RadiatorLine};
 use crate::cli::output::{local_time, watts};
-use thermidor_model::heat::{Activity, Air, HeatReport, Mode};
+use thermidor_model::heat::{Activity, Air, HeatReport};
 
 /// A room is cold if it is this far below its target, K.
 const COLD_K: f64 = 0.5;
@@ -13,14 +13,8 @@ const SHOWN_MIN_W: f64 = 0.5;
 /// The home's mode as the end of a headline; empty while it is `home`.
 pub fn mode(home: &HomeStatus) -> String {
     let Some(set) = home.mode else { return String::new() };
-    let word = match set.mode {
-        Mode::Home => return String::new(),
-        Mode::Away => "away",
-        Mode::Holiday => "holiday",
-        Mode::Summer => "summer",
-    };
     let until = set.until_ms.map(|ms| format!(" until {}", local_time(ms))).unwrap_or_default();
-    format!("; mode: {word}{until}")
+    format!("; mode: {}{until}", set.mode.word())
 }
 
 /// What follows a table of radiators: after an empty line, one line for each that has something to say.
@@ -126,7 +120,7 @@ fn listed<const N: usize>(parts: [Option<String>; N]) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use thermidor_model::heat::{ByClass, ModeOverride};
+    use thermidor_model::heat::{ByClass, Mode, ModeOverride};
     use thermidor_model::spec::FillerSpec;
     use thermidor_model::testing::{mail, serving_home};
 
