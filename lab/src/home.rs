@@ -8,6 +8,7 @@ use serde::Deserialize;
 use std::io::Write;
 use std::process::{Output, Stdio};
 use std::time::Duration;
+use thermidor_model::heat::HeatReport;
 use thermidor_model::voters::VOTERS_MAX;
 use thermidor_supervisor::api::{Reply, Request, client};
 
@@ -50,6 +51,8 @@ pub struct Member {
     pub temperature_c: Option<f64>,
     /// W
     pub demand_w: Option<f64>,
+    /// How it heats.
+    pub heat: Option<HeatReport>,
     /// Time since the leader last heard of it, ms.
     pub silent_ms: Option<u64>,
     /// Problems on this member.

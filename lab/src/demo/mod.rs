@@ -2,6 +2,7 @@
 //! power. Every claim that it prints is checked.
 
 mod claims;
+mod filler;
 mod friends;
 mod older_disk;
 mod rollback_attack;

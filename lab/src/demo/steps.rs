@@ -25,6 +25,7 @@ const PASSWORD: &str = "lavande-et-thym-7";
 /// The simulated rooms are this many times faster than real ones.
 const SPEED: u32 = 20;
 const MINIMUM_STAY_S: u32 = 15;
+const MOVE_GAIN_W: u32 = 60;
 
 /// The state of a running demo.
 pub struct Demo {
@@ -50,6 +51,7 @@ impl Demo {
         self.form()?;
         self.declare()?;
         self.first_mail()?;
+        self.heat_by_filler()?;
         self.follow_heat()?;
         let dead = self.pull_plug("in winter")?;
         self.read_without(&dead)?;
@@ -61,7 +63,8 @@ impl Demo {
 
     /// The home.yaml of the first half.
     pub(super) fn yaml(&self) -> String {
-        home_yaml(&self.home.lab.floating().to_string())
+        let rooms = RADIATORS.map(|name| usual_room(name, 20.0)).concat();
+        home_yaml(&self.home.lab.floating().to_string(), &rooms, MOVE_GAIN_W)
     }
 
     fn form(&mut self) -> Result<()> {
@@ -384,21 +387,25 @@ pub(super) fn errors_of(delivered: &DeliveryReport) -> String {
     text
 }
 
-fn home_yaml(address: &str) -> String {
-    let room = |name: &str, start: f64| {
-        format!(
-            "  {name}:\n    heats: room\n    power: 250\n    sensor: {{ simulated: {{ start: {start:.1}, loss_w_per_k: 10, \
-             capacity_kj_per_k: 837, outdoor: 5, speed: {SPEED} }} }}\n    comfort: {{ target: 20.0 }}\n"
-        )
+/// A radiator's lines in home.yaml.
+pub(super) fn usual_room(name: &str, target_c: f64) -> String {
+    let start = match name {
+        "salon" => 20.5,
+        "bureau" => 16.0,
+        _ => 20.2,
     };
     format!(
-        "home: maison\naddress: {address}/24\nradiators:\n{}{}{}\
-         placement: {{ move_gain_w: 60, minimum_stay: {MINIMUM_STAY_S}s, moves_per_day: 48 }}\n\
+        "  {name}:\n    heats: room\n    power: 250\n    sensor: {{ simulated: {{ start: {start:.1}, loss_w_per_k: 10, \
+         capacity_kj_per_k: 837, outdoor: 5, speed: {SPEED} }} }}\n    comfort: {{ target: {target_c:.1} }}\n"
+    )
+}
+
+pub(super) fn home_yaml(address: &str, rooms: &str, move_gain_w: u32) -> String {
+    format!(
+        "home: maison\naddress: {address}/24\nradiators:\n{rooms}\
+         placement: {{ move_gain_w: {move_gain_w}, minimum_stay: {MINIMUM_STAY_S}s, moves_per_day: 48 }}\n\
          services:\n  {SERVICE}:\n    recipe: mail\n    settings:\n      domain: maison.example\n      \
          accounts: {{ marie: {{ password: secret:{SECRET} }} }}\n    volumes: [ \"mail:/srv/mail\" ]\n\
-         volumes:\n  mail: {{ size: 1g, replicas: 3, durability: 2 }}\n",
-        room(RADIATORS[0], 20.5),
-        room(RADIATORS[1], 16.0),
-        room(RADIATORS[2], 20.2),
+         volumes:\n  mail: {{ size: 1g, replicas: 3, durability: 2 }}\n"
     )
 }
