@@ -39,7 +39,9 @@ impl Demo {
         self.home.run_here(&["target", &room, "yaml"])?;
         self.home.apply(&self.yaml())?;
         let rests = |s: &Status| {
-            RADIATORS.iter().all(|r| s.member(r).is_some_and(|m| m.heat.is_some()) && given(s, r).plain_load < 1.0)
+            RADIATORS
+                .iter()
+                .all(|r| s.member(r).is_some_and(|m| m.heat.is_some()) && given(s, r).plain_load < 1.0)
         };
         let ended = self.home.wait(30, "filler to end", rests);
         self.ledger.claim("without `filler:` no heat is made for its own sake", ended.is_ok(), "");
@@ -55,7 +57,8 @@ impl Demo {
         let filler = "filler: [ load ]\n";
         [filler, "radiators:\n", &cold].concat().lines().for_each(|line| println!("    {line}"));
         let rooms = RADIATORS.map(|name| if name == room { cold.clone() } else { usual_room(name, 10.0) });
-        self.home.apply(&(home_yaml(&self.home.lab.floating().to_string(), &rooms.concat(), NEVER_W) + filler))
+        self.home
+            .apply(&(home_yaml(&self.home.lab.floating().to_string(), &rooms.concat(), NEVER_W) + filler))
     }
 
     fn warm_up(&mut self, room: &str) -> Result<()> {
@@ -97,7 +100,9 @@ impl Demo {
             Ok(status) => {
                 let ByClass { services, plain_load, .. } = given(status, room);
                 let accepted = delivered.acknowledged.len();
-                format!("mail {services:.0} W, filler {plain_load:.0} W, limit {LIMIT_W} W; {accepted} messages accepted")
+                format!(
+                    "mail {services:.0} W, filler {plain_load:.0} W, limit {LIMIT_W} W; {accepted} messages accepted"
+                )
             }
             Err(error) => format!("{error:#}"),
         };
