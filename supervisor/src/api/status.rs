@@ -5,7 +5,7 @@ pub use super::recovery::{KitLine, KitPrint, KitReplaced, RestoreLine};
 use super::scrub::ScrubStatus;
 use crate::clock::{timestamp, unix_ms};
 pub use no_majority::MissingVoters;
-pub use radiators::RadiatorLine;
+pub use radiators::{RadiatorLine, has_filler};
 use serde::{Deserialize, Serialize};
 pub use snapshots::{SnapshotLine, SnapshotList};
 use thermidor_model::heat::{Mode, ModeOverride};

@@ -1,7 +1,8 @@
 //! Seals and opens secrets with the home's keys, as far as this member holds them: a witness has none.
 
 use anyhow::Context as _;
-use thermidor_model::state::Sealed;
+use thermidor_model::spec::SecretName;
+use thermidor_model::state::{Sealed, State};
 use thermidor_raft::Node;
 
 /// The number of the key that seals secrets now.
@@ -21,4 +22,10 @@ pub fn derive(node: &Node, purpose: &str) -> anyhow::Result<[u8; 32]> {
 pub fn open(node: &Node, name: &str, sealed: &Sealed) -> anyhow::Result<String> {
     let value = node.identity().open(name, sealed)?;
     String::from_utf8(value.to_vec()).context("the secret is not valid UTF-8 text")
+}
+
+/// The value of a secret that home.yaml names.
+pub fn open_named(node: &Node, state: &State, SecretName(name): &SecretName) -> anyhow::Result<String> {
+    let sealed = state.secrets.get(name).with_context(|| format!("run `thermidor secret set {name}`"))?;
+    open(node, name, sealed)
 }

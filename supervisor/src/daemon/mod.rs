@@ -43,6 +43,7 @@ use std::sync::{Arc, OnceLock};
 use thermidor_model::NodeId;
 use thermidor_model::state::Role;
 use thermidor_raft::{Handler, Node, StartOptions};
+use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tracing::{info, warn};
 
@@ -115,6 +116,7 @@ fn start_radiator(tasks: &mut JoinSet<()>, context: Context) {
     tasks.spawn(node::routes::run(node.clone(), paths.clone(), shared.clone(), guard));
     tasks.spawn(node::reconciler::run(containers, volumes));
     tasks.spawn(node::disk_space::run(node.clone(), paths.clone(), shared.clone()));
+    let thermostat = Thermostat::new(node.clone(), engine.clone(), &paths, shared.clone());
     let probes = Probes { node: node.clone(), paths: paths.clone(), engine, shared: shared.clone() };
     tasks.spawn(probes::run(probes));
     tasks.spawn(volumes::deletion::run(node.clone(), paths.clone()));
@@ -126,8 +128,10 @@ fn start_radiator(tasks: &mut JoinSet<()>, context: Context) {
     tasks.spawn(recovery_kit::rotation::run(node.clone(), paths.clone(), backups.queue.clone()));
     tasks.spawn(backups::lateness::run(node.clone()));
     tasks.spawn(backups::run(backups));
-    let climate = Thermostat::new(node.clone(), paths.data.clone(), shared.clone());
-    tasks.spawn(node::reporter::run(node, leader, paths.run, shared, climate));
+    let (reports, last_report) = watch::channel(None);
+    tasks.spawn(air_mail::run(node.clone(), last_report.clone()));
+    tasks.spawn(home_assistant::run(node.clone(), leader.clone(), shared.clone(), last_report));
+    tasks.spawn(node::reporter::run(node, leader, paths.run, shared, thermostat, reports));
 }
 
 /// The requests that this member answers for others, besides consensus.

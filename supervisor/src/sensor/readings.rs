@@ -36,6 +36,15 @@ pub struct Readings {
     pub troubles: Vec<String>,
 }
 
+impl Readings {
+    /// The key in home.yaml of the sensor that one of the troubles is about.
+    pub fn sensor_in(trouble: &str) -> &str {
+        let key = trouble.split_once(": ").map(|(before, _)| before);
+        // The words about a temperature may begin with a command, but go on after it.
+        key.filter(|key| key.starts_with('`') && key.ends_with('`')).unwrap_or("`sensor`")
+    }
+}
+
 /// What a sensor is declared for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum SensorRole {

@@ -122,7 +122,7 @@ fn heats_word(declared: &RadiatorSpec) -> &'static str {
 }
 
 /// Whether anything makes heat on demand on a member: filler, an elastic service that is active there, or an element.
-fn has_filler(state: &State, node: NodeId, declared: &RadiatorSpec) -> bool {
+pub fn has_filler(state: &State, node: NodeId, declared: &RadiatorSpec) -> bool {
     let Some(spec) = state.spec() else { return false };
     let mut here = state.services.iter().filter(|(_, service)| service.active == Some(node));
     declared.heating.element.is_some()

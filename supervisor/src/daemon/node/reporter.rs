@@ -1,11 +1,10 @@
 //! This radiator's reports to the leader: twice a second, and when something has happened.
 
-use super::super::leader::now;
 use super::blocked_ports::BlockedPorts;
 use super::image_age;
 use super::observed::{Observed, SharedObserved};
 use super::own_volumes;
-use super::thermostat::{Measurements, Thermostat};
+use super::thermostat::{Measurements, Thermostat, ThermostatDial};
 use crate::clock::{next_tick, unix_ms, within};
 use crate::daemon::leader::Leader;
 use std::collections::BTreeMap;
@@ -23,22 +22,38 @@ const REPORT_MAX: Duration = Duration::from_millis(800);
 /// How soon a new report is sent after a failure.
 const AGAIN: Duration = Duration::from_millis(100);
 
-/// Reports for as long as the daemon lives.
+/// Regulates and reports for as long as the daemon lives. The two loops share a task, so a tick wakes one thread.
+/// `reports` gets each report, whether or not a leader does.
 pub async fn run(
     node: Node,
     leader: Leader,
     run_dir: PathBuf,
     shared: SharedObserved,
-    mut climate: Thermostat,
+    thermostat: Thermostat,
+    reports: watch::Sender<Option<Report>>,
+) {
+    let dial = thermostat.dial();
+    futures::future::join(thermostat.run(), keep_reporting(node, leader, run_dir, shared, dial, reports))
+        .await;
+}
+
+async fn keep_reporting(
+    node: Node,
+    leader: Leader,
+    run_dir: PathBuf,
+    shared: SharedObserved,
+    mut dial: ThermostatDial,
+    reports: watch::Sender<Option<Report>>,
 ) {
     let every = Duration::from_millis(node.state().borrow().timing.report_ms);
     let mut leadership = node.leadership();
     let mut blocked_ports = BlockedPorts::default();
     loop {
         let state = node.state().borrow().clone();
-        let reading = climate.read(&state, now()).await;
+        let reading = dial.read(&state).await;
         let mut report = draw(node.id(), &shared.lock(), &state, reading);
         blocked_ports.add_to(&mut report, &run_dir, &state, Instant::now());
+        reports.send_replace(Some(report.clone()));
         let told = leadership.borrow_and_update().leader;
         // A new leader knows nothing and places nothing here before the first report, so a report that is still on its
         // way to the previous one is given up.
@@ -83,10 +98,10 @@ fn draw(node: NodeId, found: &Observed, state: &State, climate: Measurements) ->
         demand_w: climate.demand_w,
         temperature_c: climate.temperature_c,
         target_c: climate.target_c,
-        power_w: climate.power_w,
-        service_w: climate.service_w,
-        memory_free_bytes: climate.memory_free_bytes,
-        cores: climate.cores,
+        power_w: climate.machine.power_w,
+        service_w: climate.machine.service_w,
+        memory_free_bytes: climate.machine.memory_free_bytes,
+        cores: climate.machine.cores,
         disk_free_bytes: found.disk.map(|space| space.free),
         disk_size_bytes: found.disk.map(|space| space.size),
         engine_away_ms: found.engine_away_ms(at),
@@ -103,7 +118,7 @@ fn draw(node: NodeId, found: &Observed, state: &State, climate: Measurements) ->
         missing_guard: found.missing_guard.clone(),
         address_trouble: found.address_trouble.clone(),
         blocked_ports: BTreeMap::new(),
-        heat: None,
+        heat: climate.heat,
         troubles,
     }
 }
