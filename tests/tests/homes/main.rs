@@ -14,6 +14,7 @@ mod fire_drill;
 mod friends;
 mod friends_faults;
 mod home_assistant;
+mod heat;
 mod host_path_volumes;
 mod hostile_input;
 mod incomplete_backup;

@@ -1,0 +1,271 @@
+//! Radiators make heat on demand. Filler may get no processor time beside other tests, so these look at processes,
+//! quotas, switches and reports, not at its watts.
+
+use rustix::process::{Pid, Signal, kill_process};
+use serde_json::Value;
+use std::fs;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+use thermidor_host::cpu_cgroup::CpuGroup;
+use thermidor_lab::command::until;
+use thermidor_lab::home::{Home, Member};
+use thermidor_lab::{CLIENT, Radiator, home_images, switch};
+use thermidor_model::heat::{Activity, HeatReport};
+use thermidor_services::docker::cgroup_of;
+use thermidor_supervisor::mqtt::mosquitto::Mosquitto;
+use thermidor_tests::lab;
+
+const PATIENCE_S: u64 = 60;
+
+/// Filler and element must have ended this long after their daemon, s.
+const DEAD_MAN_S: u64 = 30;
+
+/// A room that stays at 15 °C. As a simulated one it counts only its own radiator's work as heat.
+const COLD_HALL: &str =
+    "{ simulated: { start: 15, loss_w_per_k: 0.1, capacity_kj_per_k: 1000000, outdoor: 15 } }";
+
+/// A radiator of a home, with files for its sensors and its element.
+struct Heater<'a> {
+    home: &'a Home,
+    radiator: &'a Radiator,
+}
+
+impl<'a> Heater<'a> {
+    fn of(home: &'a Home, name: &str) -> Self {
+        Self { home, radiator: home.lab.radiator(name).unwrap() }
+    }
+
+    fn file(&self, name: &str) -> PathBuf {
+        self.radiator.dir().join(name)
+    }
+
+    fn write(&self, name: &str, value: &str) {
+        thermidor_host::durable_file::write_volatile(&self.file(name), value.as_bytes()).unwrap();
+    }
+
+    /// The declaration of a sensor that reads a file with this value.
+    fn sensor(&self, name: &str, value: &str) -> String {
+        self.write(name, value);
+        format!("{{ file: {:?} }}", self.file(name))
+    }
+
+    /// The declaration of an element that is on while a file exists.
+    fn element(&self) -> String {
+        let file = self.file("element");
+        format!("{{ power: 1000, command: {{ on: [ touch, {file:?} ], off: [ rm, \"-f\", {file:?} ] }} }}")
+    }
+
+    fn element_is_on(&self) -> bool {
+        self.file("element").exists()
+    }
+
+    /// The process of its plain load.
+    fn load(&self) -> Option<u32> {
+        self.radiator.pids_where(|words| words.windows(2).any(|pair| pair == ["filler", "--load"])).pop()
+    }
+
+    fn heats(&self) -> bool {
+        self.load().is_some() && self.element_is_on()
+    }
+
+    fn rests(&self) -> bool {
+        self.load().is_none() && !self.element_is_on()
+    }
+
+    fn reports(&self, what: &str, wanted: impl Fn(&Member, &HeatReport) -> bool) {
+        let is_so = |member: &Member| member.heat.as_ref().is_some_and(|heat| wanted(member, heat));
+        self.home.wait(PATIENCE_S, what, |s| s.member(self.radiator.name()).is_some_and(is_so)).unwrap();
+    }
+
+    fn reports_at(&self, temperature_c: f64, activity: Activity) {
+        self.reports(&format!("{activity:?} at {temperature_c} °C"), |member, heat| {
+            member.temperature_c == Some(temperature_c) && heat.activity == activity
+        });
+    }
+}
+
+fn soon(limit_s: u64, what: &str, is_so: impl Fn() -> bool) {
+    let looked = || {
+        std::thread::sleep(Duration::from_millis(100));
+        Ok(is_so().then_some(()))
+    };
+    until(Duration::from_secs(limit_s), what, looked).unwrap();
+}
+
+#[test]
+fn filler_and_element_follow_a_sensor_and_a_radiator_that_is_off_only_keeps_frost_away() {
+    let home = Home::new(lab("heat-sensor", &["salon"], &[]).unwrap(), "salon");
+    home.form().unwrap();
+    let salon = Heater::of(&home, "salon");
+    let declare = |celsius: &str, band: f64| {
+        let (sensor, window) = (salon.sensor("temperature", celsius), salon.sensor("window", "closed"));
+        home.apply(&format!(
+            "home: maison\nfiller: [ load ]\nenergy: {{ price: 0.25 }}\nradiators:\n  salon:\n    heats: room\n    \
+             power: 250\n    sensor: {sensor}\n    air: {{ window: {window} }}\n    element: {}\n    \
+             comfort: {{ target: 19, band: {band} }}\n",
+            salon.element()
+        ))
+        .unwrap();
+    };
+    declare("19.75", 0.5);
+    salon.reports_at(19.75, Activity::Idle);
+    assert!(salon.rests());
+
+    salon.write("temperature", "17");
+    salon.reports_at(17.0, Activity::Heating);
+    soon(PATIENCE_S, "filler and element to heat", || salon.heats());
+    salon.reports("the element's heat", |_, heat| heat.given.element == 1000.0);
+    soon(PATIENCE_S, "the element's energy and its cost", || {
+        let energy: Value = serde_json::from_str(&home.run_here(&["energy", "-o", "json"]).unwrap()).unwrap();
+        let counts = |line: &Value| ["wanted_kwh", "cost"].iter().all(|key| line[*key].as_f64() > Some(0.0));
+        energy["classes"].as_array().unwrap().iter().any(|line| line["name"] == "element" && counts(line))
+    });
+
+    salon.write("temperature", "19.75");
+    salon
+        .reports("filler to pause", |_, heat| heat.activity == Activity::Idle && heat.given.plain_load < 1.0);
+    // To spare its relay, the element would stay on for five minutes.
+    salon.write("window", "open");
+    salon.reports_at(19.75, Activity::WindowOpen);
+    soon(PATIENCE_S, "the element to go off", || !salon.element_is_on());
+
+    home.run_here(&["off", "salon"]).unwrap();
+    salon.write("temperature", "9");
+    salon.reports("a jump that no room can make", |member, _| {
+        member.temperature_c.is_none() && member.troubles.iter().any(|trouble| trouble.contains("jumped"))
+    });
+    // After an edit the regulator believes any temperature, and may switch the element at once.
+    declare("9", 0.4);
+    salon.reports_at(9.0, Activity::Off);
+    soon(PATIENCE_S, "all heat to end", || salon.rests());
+    salon.write("temperature", "6.5");
+    salon.reports_at(6.5, Activity::FrostProtection);
+    soon(PATIENCE_S, "filler and element to keep frost away", || salon.heats());
+    salon.write("temperature", "9");
+    salon.reports_at(9.0, Activity::Off);
+    soon(PATIENCE_S, "the element to go off again", || !salon.element_is_on());
+}
+
+#[test]
+fn a_radiator_heats_within_its_limit_without_a_leader_and_not_without_its_daemon() {
+    let home = Home::new(lab("heat-alone", &["salon", "bureau"], &[]).unwrap(), "salon");
+    home.form().unwrap();
+    let bureau = Heater::of(&home, "bureau");
+    let salon_only = "home: maison\nfiller: [ load ]\nradiators:\n  salon: { heats: room, power: 250 }\n";
+    home.apply(&format!(
+        "{salon_only}  bureau:\n    heats: room\n    power: 250\n    limit: 200\n    \
+         quiet: {{ \"00:00-12:00\": 20, \"12:00-00:00\": 20 }}\n    sensor: {COLD_HALL}\n    element: {}\n    \
+         comfort: {{ target: 20 }}\n",
+        bureau.element()
+    ))
+    .unwrap();
+    soon(PATIENCE_S, "filler and element to heat", || bureau.heats());
+    bureau.reports("the quiet limit", |member, heat| {
+        member.demand_w > Some(250.0)
+            && heat.limit_w == 20.0
+            && heat.given.plain_load > 0.0
+            && heat.given.plain_load < 30.0
+    });
+    assert_eq!(Heater::of(&home, "salon").load(), None, "it has no target");
+
+    assert_eq!(home.status().unwrap().unwrap().leader.as_deref(), Some("salon"));
+    home.lab.cut_all("bureau").unwrap();
+    let killed = bureau.load().unwrap();
+    kill_process(Pid::from_raw(killed.cast_signed()).unwrap(), Signal::KILL).unwrap();
+    soon(PATIENCE_S, "filler to come back", || bureau.load().is_some_and(|pid| pid != killed));
+
+    let signal = |signal| assert!(bureau.radiator.unit("run", |unit| unit.signal(signal)).unwrap());
+    signal(Signal::STOP);
+    soon(DEAD_MAN_S, "heat to end with a frozen daemon", || bureau.rests());
+    signal(Signal::CONT);
+    soon(PATIENCE_S, "the thawed daemon to heat", || bureau.heats());
+
+    bureau.radiator.unit("run", |unit| unit.down9()).unwrap();
+    soon(DEAD_MAN_S, "heat to end with a killed daemon", || bureau.rests());
+    bureau.radiator.unit("run", |unit| unit.up()).unwrap();
+    soon(PATIENCE_S, "a daemon that has started without a leader to heat", || bureau.heats());
+
+    home.lab.heal().unwrap();
+    home.apply(salon_only).unwrap();
+    soon(PATIENCE_S, "the element of a removed radiator to go off", || !bureau.element_is_on());
+}
+
+/// One home for both, because a service is throttled only half a minute after its start.
+#[test]
+fn a_dead_broker_is_told_once_and_an_elastic_service_works_while_its_room_is_cold() {
+    let home =
+        Arc::new(Home::new(lab("heat-broker", &["salon", "bureau"], &home_images()).unwrap(), "salon"));
+    let (client, host) = (home.clone(), switch::address(CLIENT));
+    let launch = Box::new(move |program: &str| client.lab.client(program));
+    let mut broker = Mosquitto::start((host, 1883).into(), None, launch).unwrap();
+    home.form().unwrap();
+    let (salon, bureau) = (Heater::of(&home, "salon"), Heater::of(&home, "bureau"));
+    home.apply(&format!(
+        "home: maison\nmqtt: {{ host: {host}, home_assistant: false }}\nradiators:\n  \
+         salon: {{ heats: room, power: 250, sensor: {COLD_HALL}, comfort: {{ target: 10 }} }}\n  \
+         bureau:\n    heats: room\n    power: 250\n    sensor: {{ mqtt: {{ topic: z/bureau, stale: 3s }} }}\n    \
+         element: {}\n    comfort: {{ target: 19 }}\n\
+         services:\n  batch: {{ image: \"thermidor/record:1\", command: [ sleep, infinity ], heat: elastic, \
+         place: {{ only: [ salon ] }} }}\n",
+        bureau.element()
+    ))
+    .unwrap();
+    broker_fails(&bureau, &mut broker);
+    elastic_service_follows(&salon);
+}
+
+fn broker_fails(bureau: &Heater<'_>, broker: &mut Mosquitto) {
+    let hears = |broker: &Mosquitto| {
+        soon(PATIENCE_S, "a temperature by MQTT", || {
+            broker.publish("z/bureau", r#"{"temperature": 19.5}"#, false).unwrap();
+            let status = bureau.home.status().unwrap();
+            status.is_some_and(|s| s.member("bureau").is_some_and(|m| m.temperature_c == Some(19.5)))
+        });
+    };
+    let falls_back = |words: &str| {
+        bureau.reports(&format!("the fallback, and a trouble with `{words}`"), |member, heat| {
+            let is_said = member.troubles.iter().any(|trouble| trouble.contains(words));
+            is_said && member.temperature_c.is_none() && heat.activity == Activity::Fallback
+        });
+    };
+    let told = || {
+        let events = bureau.radiator.thermidor(&["events", "-o", "json"], PATIENCE_S).unwrap();
+        String::from_utf8_lossy(&events.stdout).matches("\"bureau: ").count()
+    };
+    hears(broker);
+    broker.kill().unwrap();
+    falls_back("MQTT broker");
+    soon(PATIENCE_S, "an event", || told() > 0);
+
+    broker.restart().unwrap();
+    hears(broker);
+    broker.publish("z/bureau", "\u{1}{garbage", true).unwrap();
+    bureau.radiator.unit("run", |unit| unit.kill9()).unwrap();
+    falls_back("z/bureau did not return");
+    // Longer than a trouble must last to be told.
+    std::thread::sleep(Duration::from_secs(13));
+    falls_back("z/bureau did not return");
+    assert_eq!(told(), 1);
+    assert!(!bureau.element_is_on(), "no `fallback` is declared for it");
+    hears(broker);
+}
+
+fn elastic_service_follows(salon: &Heater<'_>) {
+    salon.home.wait(PATIENCE_S, "the service to run", |s| s.runs_on("batch") == Some("salon")).unwrap();
+    let pid = salon.radiator.pids_where(|words| words.starts_with(&["sleep".into(), "infinity".into()]));
+    let container = pid.into_iter().find_map(|pid| cgroup_of(pid).ok()).expect("its process");
+    let group = CpuGroup::of_container(container.folder());
+    // `None`: no limit.
+    let cores = || {
+        let read = |file: &str| fs::read_to_string(group.folder().join(file));
+        let quota = read("cpu.max").or_else(|_| read("cpu.cfs_quota_us")).unwrap();
+        let quota_us: u32 = quota.split_whitespace().next()?.parse().ok()?;
+        Some(f64::from(quota_us) / 1e5)
+    };
+    soon(PATIENCE_S, "a tenth of a core in the warm room", || cores() == Some(0.1));
+    salon.home.run_here(&["target", "salon", "25"]).unwrap();
+    soon(PATIENCE_S, "most of a core in the cold room", || cores() > Some(0.8));
+    salon.home.run_here(&["target", "salon", "yaml"]).unwrap();
+    soon(PATIENCE_S, "a tenth of a core again", || cores() == Some(0.1));
+}
