@@ -154,9 +154,10 @@ mod tests {
             keep(&mut file, &Memory { disinfected_ms: Some(at_ms), ..Memory::default() }).await;
             assert_eq!(on_disk().disinfected_ms(), Some(at_ms));
         }
-        let cautious = Memory { disinfected_ms: Some(2000), caution: Some(1.25), ..Memory::default() };
+        let mut cautious = on_disk();
+        cautious.ramps.caution = 1.25;
         keep(&mut file, &cautious).await;
-        assert_eq!(on_disk().caution, None);
+        assert_ne!(on_disk(), cautious);
         assert_eq!(file.recall(&ballon(), TANK), cautious);
         assert_eq!(file.recall(&ballon(), Heats::Water { tank_l: 500.0 }), Memory::default());
         drop(file);
