@@ -189,14 +189,12 @@ impl Thermostat {
         (readings, decision)
     }
 
-    /// Counts energy and keeps what was learned. A home that declares nothing about making heat writes neither.
+    /// Counts energy, and keeps what was learned unless the home declares nothing about making heat.
     async fn record(&mut self, state: &State, passed: Duration, readings: &Readings, decision: &Decision) {
         let (Some(home), Some(room)) = (state.spec(), &self.room) else { return };
         let has_no_keys = home.heating == HomeHeating::default()
             && home.radiators.values().all(|spec| spec.heating == RadiatorHeating::default());
-        if has_no_keys && !has_filler(state, self.node.id(), &room.spec) {
-            return;
-        }
+        let learns = !has_no_keys || has_filler(state, self.node.id(), &room.spec);
         let clock = now();
         self.energy.record(Metered {
             seconds: passed.as_secs_f64(),
@@ -206,7 +204,7 @@ impl Thermostat {
             price: readings.prices.at(clock.unix_ms, clock.minute_of_day),
             surplus_w: room.surplus_w,
         });
-        if room.simulated.is_none() {
+        if learns && room.simulated.is_none() {
             self.memory_trouble =
                 self.memory.keep(&room.name, room.spec.heats, room.regulator.memory()).await;
         }
