@@ -37,6 +37,8 @@ pub struct Controller {
     hold_s: f64,
     integral_w: f64,
     loss_w_per_k: f64,
+    /// How far the last target was above outdoors, K.
+    above_k: f64,
     last_demand: Option<LastDemand>,
 }
 
@@ -57,6 +59,7 @@ impl Controller {
             hold_s,
             integral_w: 0.0,
             loss_w_per_k: power_w.max(1.0) * LOSS_PER_W,
+            above_k: 0.0,
             last_demand: None,
         }
     }
@@ -66,8 +69,10 @@ impl Controller {
         self.declared_w.max(self.seen_w)
     }
 
-    /// Replaces the heat loss to outdoors that is assumed from the power, W/K.
+    /// Replaces the heat loss to outdoors that is assumed from the power, W/K. The integral has made up for the old
+    /// error, and gives that back.
     pub fn set_loss(&mut self, loss_w_per_k: f64) {
+        self.integral_w -= (loss_w_per_k - self.loss_w_per_k) * self.above_k;
         self.loss_w_per_k = loss_w_per_k;
     }
 
@@ -97,6 +102,7 @@ impl Controller {
             // Only part of the difference counts, so that one wrong reading does not become the power.
             self.seen_w = (power + 0.1 * (heat_w - power)).min(2.0 * self.declared_w);
         }
+        self.above_k = outdoor_c.map_or(0.0, |outdoor| target_c - outdoor);
         let error = target_c - temperature_c;
         let plain = self.forward_w(target_c, outdoor_c) + GAIN_PER_K * power * error;
         self.integrate(plain, error, heat_w, power, seconds.min(GAP_S));

@@ -39,6 +39,9 @@ pub struct RoomEstimator {
     x: [f64; 5],
     p: [[f64; 5]; 5],
     windows: u32,
+    sensor_step_k: f64,
+    loss_w_per_k: f64,
+    capacity_j_per_k: f64,
     learned: Option<LearnedRoom>,
     /// The latest, or the room's first temperature if there never was one.
     outdoor_c: Option<f64>,
@@ -63,6 +66,9 @@ impl RoomEstimator {
             x: [0.0, 1.0, 1.0, 0.0, 0.0],
             p: [[0.0; 5]; 5],
             windows: 0,
+            sensor_step_k: 0.0,
+            loss_w_per_k,
+            capacity_j_per_k,
             learned: None,
             outdoor_c: None,
             outdoor_is_measured: true,
@@ -78,6 +84,7 @@ impl RoomEstimator {
                 room.p[LOSS][LOSS] = (loss * if earlier.loss_w_per_k.is_some() { 0.1 } else { 1.0 }).powi(2);
             }
         }
+        room.convert();
         room
     }
 
@@ -108,6 +115,11 @@ impl RoomEstimator {
             self.correct(temperature_c);
             self.conclude();
         }
+    }
+
+    /// The sensor's resolution, K.
+    pub fn set_sensor_step(&mut self, step_k: f64) {
+        self.sensor_step_k = step_k;
     }
 
     /// Drops the current observation, after a gap in the readings or while a window is open.
@@ -147,10 +159,11 @@ impl RoomEstimator {
     }
 
     fn correct(&mut self, temperature_c: f64) {
-        const SENSOR_VARIANCE: f64 = 0.0025;
+        // Rounding errs the same way many times in a row, so it weighs more than noise of its size.
+        let sensor_variance = (self.sensor_step_k.powi(2) / 3.0).max(0.0025);
         let (shared, error) = (self.p[TEMPERATURE], temperature_c - self.x[TEMPERATURE]);
         // What is far from the expected, such as a door left open, counts as a poor reading.
-        let weight = 1.0 / (shared[TEMPERATURE] + SENSOR_VARIANCE).max(error * error / 9.0);
+        let weight = 1.0 / (shared[TEMPERATURE] + sensor_variance).max(error * error / 9.0);
         for (i, row) in self.p.iter_mut().enumerate() {
             self.x[i] += shared[i] * weight * error;
             for (cell, other) in row.iter_mut().zip(shared) {
@@ -162,7 +175,14 @@ impl RoomEstimator {
         }
     }
 
+    fn convert(&mut self) {
+        let heat = bounded(self.x[HEAT]);
+        self.loss_w_per_k = self.assumed_loss_w_per_k * bounded(self.x[LOSS] / heat);
+        self.capacity_j_per_k = self.assumed_capacity_j_per_k / heat;
+    }
+
     fn conclude(&mut self) {
+        self.convert();
         self.windows = self.windows.saturating_add(1);
         let is_sure = |i: usize| self.p[i][i] < (DOUBT_MAX * self.x[i]).powi(2);
         if self.windows >= WINDOWS_MIN && is_sure(HEAT) && is_sane(self.x[HEAT]) {
@@ -183,12 +203,12 @@ impl RoomEstimator {
 
     /// The best guess, sure or not, W/K.
     pub fn loss_w_per_k(&self) -> f64 {
-        self.assumed_loss_w_per_k * bounded(self.x[LOSS] / bounded(self.x[HEAT]))
+        self.loss_w_per_k
     }
 
     /// The best guess, sure or not, J/K.
     pub fn capacity_j_per_k(&self) -> f64 {
-        self.assumed_capacity_j_per_k / bounded(self.x[HEAT])
+        self.capacity_j_per_k
     }
 
     /// The heat that keeps the room at a temperature in the present weather without sun, W.

@@ -3,8 +3,8 @@
 use super::decision::{Inputs, Mode};
 use super::disinfection::{DISINFECT_C, Disinfection, Prospect};
 use super::limits::{TANK_STOP_C, computing_w, mean_ahead_w, strongest_w};
-use super::preheating::HeatStore;
 use super::simulation::LITRE_J_PER_K;
+use super::store::HeatStore;
 use super::targets::Targets;
 use super::tariff::PriceLevel;
 use crate::name::UnixMs;

@@ -1,6 +1,6 @@
 //! The mean demand of the next hours, by which services are placed. Like the demand it is negative when it is too warm.
 
-use super::preheating::HeatStore;
+use super::store::HeatStore;
 use super::targets::Targets;
 
 const AHEAD_S: f64 = 4.0 * 3600.0;

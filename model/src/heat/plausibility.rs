@@ -148,12 +148,12 @@ impl Plausibility {
         }
     }
 
-    /// Whether a room should get less heat until its reading changes. One that is held well reads the same for hours,
+    /// Whether there should be less heat until the reading changes. What is held well reads the same for hours,
     /// like a sensor that is stuck; but it answers to less heat.
     pub fn wants_test(&self) -> bool {
         let patience_s = HOUR_S * if self.is_fine() { 3.0 } else { 8.0 };
-        !self.is_tank
-            && (self.unchanged_s >= patience_s || (self.unchanged_s >= HOUR_S && self.expected_k >= 2.0))
+        let should_have_risen = !self.is_tank && self.unchanged_s >= HOUR_S && self.expected_k >= 2.0;
+        self.unchanged_s >= patience_s || should_have_risen
     }
 
     pub fn count_withheld(&mut self, kelvin: f64) {

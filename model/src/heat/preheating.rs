@@ -1,114 +1,177 @@
-//! Heats ahead, so that a higher target is reached when it begins.
+//! Heats ahead along a ramp that reaches a higher target when that begins.
 
+use super::store::HeatStore;
 use super::targets::Targets;
+use serde::{Deserialize, Serialize};
 
 /// It begins when it needs this share of all the heat that can be had until then. The rest is for errors.
-const BEGIN_SHARE: f64 = 0.8;
+const BEGIN_SHARE: f64 = 0.85;
 /// It begins no earlier than this, s.
 const AHEAD_MAX_S: f64 = 48.0 * 3600.0;
-/// What is missing is never made up for in less time, s.
-const LANDING_S: f64 = 450.0;
-/// It aims this far above the target, so that the temperature crosses it instead of creeping up to it, K.
-const BEYOND_K: f64 = 0.02;
+/// The ramp crosses the target this much early, so that the temperature does not creep up to it afterwards, s.
+const EARLY_S: f64 = 210.0;
+/// The last part of the ramp is not planned again, s.
+const LANDING_S: f64 = 300.0;
+/// The time in which a distance from the ramp is made up for, s.
+const FOLLOW_S: f64 = 900.0;
+const INTEGRAL_S: f64 = 1500.0;
+/// For this long the first rise is watched: it tells how light the air is, and so how hard it may be pushed, s.
+const FIRST_RISE_S: f64 = 600.0;
 /// Limit of the learned factor on the heat capacity.
 const CAUTION_MAX: f64 = 4.0;
+const LAG_MAX_K: f64 = 0.3;
 
-/// A room or a tank, as far as heating ahead has to know it.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct HeatStore {
-    pub temperature_c: f64,
-    pub capacity_j_per_k: f64,
-    pub loss_w_per_k: f64,
-    /// The heat that keeps the present temperature, W.
-    pub holding_w: f64,
+struct Ramp {
+    goal_c: f64,
+    /// Time until the goal is the target, s.
+    in_s: f64,
+    /// Where the temperature should be now, °C.
+    at_c: f64,
+    /// The heat beyond the holding one that the ramp takes, W.
+    rising_w: f64,
+    integral_w: f64,
+    begun_c: f64,
+    age_s: f64,
+    /// The heat capacity that the first rise has shown, J/K.
+    quick_j_per_k: f64,
+    /// Whether it asks for all that can be had.
+    at_limit: bool,
 }
 
-impl HeatStore {
-    pub fn holding_at_w(&self, at_c: f64) -> f64 {
-        self.holding_w + self.loss_w_per_k * (at_c - self.temperature_c)
-    }
+/// What earlier ramps have shown: walls take heat for hours, which one heat capacity does not describe.
+#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
+pub struct RampLessons {
+    /// A factor on the heat capacity. It grows when full power was not enough to be on time.
+    pub caution: f64,
+    /// How far the room stays behind the ramp, K.
+    pub lag_k: f64,
+}
 
-    /// The mean heat that takes it to a temperature in a time, W.
-    pub fn needs_w(&self, goal_c: f64, seconds: f64) -> f64 {
-        self.holding_at_w((self.temperature_c + goal_c) / 2.0)
-            + self.capacity_j_per_k * (goal_c - self.temperature_c) / seconds
-    }
-
-    /// The time in which this heat takes it to a temperature, s; infinite if it never gets there.
-    pub fn needs_s(&self, goal_c: f64, heat_w: f64) -> f64 {
-        if heat_w <= self.holding_at_w(goal_c) {
-            return f64::INFINITY;
-        }
-        let spare_w = heat_w - self.holding_at_w((self.temperature_c.min(goal_c) + goal_c) / 2.0);
-        self.capacity_j_per_k * (goal_c - self.temperature_c).max(0.0) / spare_w
+impl Default for RampLessons {
+    fn default() -> Self {
+        Self { caution: 1.0, lag_k: 0.0 }
     }
 }
 
 #[derive(Debug, Clone)]
 pub(super) struct Preheating {
-    /// The target for which it has begun, °C, and the time until then, s.
-    begun: Option<(f64, f64)>,
-    /// Walls take heat for hours, which the learned capacity does not show. This factor on it grows when it was late.
-    caution: f64,
+    ramp: Option<Ramp>,
+    pub lessons: RampLessons,
 }
 
 impl Preheating {
-    pub fn new(caution: Option<f64>) -> Self {
-        Self {
-            begun: None,
-            caution: caution.filter(|factor| (1.0..=CAUTION_MAX).contains(factor)).unwrap_or(1.0),
-        }
-    }
-
-    /// The learned factor, if one is needed.
-    pub fn caution(&self) -> Option<f64> {
-        (self.caution > 1.0).then_some(self.caution)
+    pub fn new(lessons: RampLessons) -> Self {
+        let is_sane =
+            (1.0..=CAUTION_MAX).contains(&lessons.caution) && (0.0..=LAG_MAX_K).contains(&lessons.lag_k);
+        Self { ramp: None, lessons: if is_sane { lessons } else { RampLessons::default() } }
     }
 
     pub fn has_begun(&self) -> bool {
-        self.begun.is_some()
+        self.ramp.is_some()
     }
 
     pub fn cancel(&mut self) {
-        self.begun = None;
+        self.ramp = None;
     }
 
-    /// Whether the target for which it has heated is now in force.
-    pub fn arrives(&mut self, target_c: f64, temperature_c: f64) -> bool {
-        let Some((goal_c, in_s)) = self.begun.take_if(|(goal_c, _)| target_c >= *goal_c) else {
-            return false;
-        };
-        if in_s <= 2.0 * LANDING_S {
-            let factor = if temperature_c < goal_c - 0.1 { 1.25 } else { 0.99 };
-            self.caution = (self.caution * factor).clamp(1.0, CAUTION_MAX);
+    /// Once the target for which it has heated is in force: the heat that keeps the room there, W.
+    pub fn arrives(&mut self, target_c: f64, store: &HeatStore) -> Option<f64> {
+        let ramp = self.ramp.take_if(|ramp| target_c >= ramp.goal_c)?;
+        if ramp.in_s <= 2.0 * LANDING_S && ramp.age_s >= FIRST_RISE_S {
+            let behind_k = ramp.at_c - store.temperature_c;
+            let factor = if ramp.at_limit && behind_k > 0.1 { 1.2 } else { 0.97 };
+            self.lessons.caution = (self.lessons.caution * factor).clamp(1.0, CAUTION_MAX);
+            if !ramp.at_limit {
+                let lag_k = self.lessons.lag_k;
+                self.lessons.lag_k = (lag_k + 0.3 * (behind_k - lag_k)).clamp(0.0, LAG_MAX_K);
+            }
         }
-        true
+        // Walls go on taking heat when the air is warm.
+        let walls = (1.0 - ramp.quick_j_per_k / store.capacity_j_per_k).max(0.0);
+        Some(store.holding_at_w(target_c) + (ramp.integral_w + walls * ramp.rising_w).max(0.0))
     }
 
-    /// The heat for the most urgent of the higher targets to come, W. `mean_w` tells the most that can be had on average
-    /// over a time from now. The heat is computed anew from what is still missing, so errors of the model cancel out.
+    /// The heat for the most urgent of the higher targets to come, W. `step_k` is the sensor's resolution, and `mean_w`
+    /// tells the most that can be had on average over a time from now.
     pub fn demand_w(
         &mut self,
         targets: &Targets<'_>,
         target_c: f64,
         store: &HeatStore,
+        (seconds, step_k): (f64, f64),
         mean_w: impl Fn(f64) -> f64,
     ) -> Option<f64> {
-        let begun = self.begun.take();
-        let cautious = HeatStore { capacity_j_per_k: store.capacity_j_per_k * self.caution, ..*store };
-        let mut urgent: Option<(f64, f64)> = None;
+        let before = self.ramp.take();
+        let capacity_j_per_k = store.capacity_j_per_k * self.lessons.caution;
+        let at_c =
+            before.map_or(store.temperature_c, |ramp| ramp.at_c + ramp.rising_w * seconds / capacity_j_per_k);
+        let planned = HeatStore {
+            temperature_c: at_c,
+            capacity_j_per_k,
+            holding_w: store.holding_at_w(at_c),
+            ..*store
+        };
+        // A sensor rounds, so it shows the goal half a step earlier.
+        let beyond_k = self.lessons.lag_k - step_k.min(0.1) / 2.0;
+        let mut urgent: Option<(f64, f64, f64)> = None;
         for in_s in targets.changes_in_s().filter(|in_s| *in_s <= AHEAD_MAX_S) {
             let Some(goal_c) = targets.in_s(in_s + 1.0).filter(|goal_c| *goal_c > target_c) else { continue };
-            let seconds = in_s.max(LANDING_S);
-            let share = cautious.needs_w(goal_c + BEYOND_K, seconds) / mean_w(seconds).max(1.0);
+            let rest_s = (in_s - EARLY_S).max(LANDING_S);
+            let share = planned.needs_w(goal_c + beyond_k, rest_s) / mean_w(rest_s).max(1.0);
             // A clock that is set back by an hour does not end it.
-            let goes_on = begun.is_some_and(|(c, before_s)| c == goal_c && in_s <= before_s + 3600.0);
-            if (share >= BEGIN_SHARE || goes_on) && urgent.is_none_or(|(most, _)| share > most) {
-                urgent = Some((share, goal_c));
-                self.begun = Some((goal_c, in_s));
+            let goes_on = before.is_some_and(|ramp| ramp.goal_c == goal_c && in_s <= ramp.in_s + 3600.0);
+            if (share >= BEGIN_SHARE || goes_on) && urgent.is_none_or(|(most, ..)| share > most) {
+                urgent = Some((share, goal_c, in_s));
             }
         }
-        let (share, goal_c) = urgent?;
-        Some((share * mean_w(1.0)).min(cautious.needs_w(goal_c + BEYOND_K, LANDING_S)))
+        let (share, goal_c, in_s) = urgent?;
+        let most_w = mean_w(1.0);
+        let mut ramp = before.unwrap_or(Ramp {
+            goal_c,
+            in_s,
+            at_c,
+            rising_w: 0.0,
+            integral_w: 0.0,
+            begun_c: at_c,
+            age_s: -seconds,
+            quick_j_per_k: 0.0,
+            at_limit: false,
+        });
+        if before.is_none() || in_s - EARLY_S >= LANDING_S {
+            // Quiet hours ahead are no reason to go beyond the goal.
+            let to_goal_w = capacity_j_per_k * (goal_c + self.lessons.lag_k - at_c) / LANDING_S;
+            ramp.rising_w = (share.clamp(0.0, 1.0) * most_w - planned.holding_w).min(to_goal_w);
+        }
+        (ramp.goal_c, ramp.in_s, ramp.at_c) = (goal_c, in_s, at_c);
+        let heat_w = ramp.follow(store, planned.holding_w, most_w, (seconds, step_k));
+        self.ramp = Some(ramp);
+        Some(heat_w)
+    }
+}
+
+impl Ramp {
+    fn follow(
+        &mut self,
+        store: &HeatStore,
+        holding_w: f64,
+        most_w: f64,
+        (seconds, step_k): (f64, f64),
+    ) -> f64 {
+        self.age_s += seconds;
+        if self.quick_j_per_k == 0.0 && self.age_s >= FIRST_RISE_S {
+            let rise_k = store.temperature_c - self.begun_c - step_k;
+            let heat_j = self.rising_w.max(0.1 * most_w) * self.age_s;
+            self.quick_j_per_k = (heat_j / rise_k.max(1e-6)).min(store.capacity_j_per_k);
+        }
+        // One step of the sensor must not swing the heat from nothing to all.
+        let gain_w_per_k = (self.quick_j_per_k / FOLLOW_S).min(0.3 * most_w / step_k).max(0.6 * most_w);
+        let behind_w = gain_w_per_k * (self.at_c - store.temperature_c);
+        let heat_w = holding_w + self.rising_w + behind_w + self.integral_w;
+        if (0.0..most_w).contains(&heat_w) || behind_w * self.integral_w < 0.0 {
+            self.integral_w = (self.integral_w + behind_w * seconds / INTEGRAL_S).clamp(-most_w, most_w);
+        }
+        self.at_limit = heat_w >= most_w;
+        heat_w
     }
 }

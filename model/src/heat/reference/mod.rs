@@ -51,7 +51,7 @@ pub struct TrialFigures {
     /// K·h below the target.
     pub under_kh: f64,
     /// The share of the time within ±0.5 K, of that in which a perfect control is at the target: the computer is strong
-    /// enough, and sun and summer don't overheat the room.
+    /// enough, and sun and summer don't overheat the room. It is meant for a constant target.
     pub within_share: f64,
     /// Days on which the room would be 0.3 K too cold at 07:00 without heating ahead.
     pub mornings: u32,

@@ -5,7 +5,7 @@ use crate::heat::controller::{DEMAND_MAX, GAIN_PER_K, Sample};
 use crate::heat::decision::{Activity, Decision, Inputs};
 use crate::heat::hot_water::{TANK_AIM_MAX_C, surplus_target_c};
 use crate::heat::limits::{LOW_SHARE, element_w, mean_ahead_w, strongest_w};
-use crate::heat::preheating::HeatStore;
+use crate::heat::store::HeatStore;
 use crate::heat::targets::{FROST_C, Targets};
 use crate::heat::tariff::PriceLevel;
 use std::sync::Arc;
@@ -71,6 +71,7 @@ impl Regulator {
         match temperature_c.filter(|_| !self.window.disturbs() && !self.plausibility.is_doubtful()) {
             Some(c) => {
                 let heat_w = inputs.computer_w + inputs.element_w;
+                self.room.set_sensor_step(self.plausibility.step_k());
                 self.room.observe(c, inputs.outdoor_c, heat_w, inputs.seconds, inputs.minute_of_day);
             }
             None => self.room.gap(),
@@ -110,8 +111,8 @@ impl Regulator {
         target_c: f64,
         is_paused: bool,
     ) -> HeatOrder {
-        if self.preheating.arrives(target_c, store.temperature_c) {
-            self.controller.take_over(store.holding_at_w(target_c), target_c, inputs.outdoor_c);
+        if let Some(holding_w) = self.preheating.arrives(target_c, store) {
+            self.controller.take_over(holding_w, target_c, inputs.outdoor_c);
         }
         let (aim_c, activity, element_helps) = self.aim(inputs, targets, store, target_c);
         let heat_w = self.controlled_w(inputs, store.temperature_c, aim_c, is_paused);
@@ -123,10 +124,10 @@ impl Regulator {
             self.preheating.cancel();
             return order;
         }
-        let spec = &*self.spec;
+        let (spec, reading) = (&*self.spec, (inputs.seconds, self.plausibility.step_k()));
         let mean_w =
             |seconds| mean_ahead_w(spec, targets, seconds, |limit_w| strongest_w(spec, inputs, limit_w));
-        if let Some(ahead_w) = self.preheating.demand_w(targets, target_c, store, mean_w)
+        if let Some(ahead_w) = self.preheating.demand_w(targets, target_c, store, reading, mean_w)
             && ahead_w > order.heat_w.max(0.0)
         {
             let heat_w = ahead_w.min(DEMAND_MAX * self.controller.power_w());

@@ -13,7 +13,8 @@ use super::limits::{Overheating, element_w};
 use super::open_window::OpenWindow;
 use super::outlook::Outlook;
 use super::plausibility::Plausibility;
-use super::preheating::{HeatStore, Preheating};
+use super::preheating::{Preheating, RampLessons};
+use super::store::HeatStore;
 use super::tariff::PriceComparison;
 use crate::name::UnixMs;
 use crate::spec::{Heats, RadiatorSpec, SensorSpec};
@@ -32,8 +33,7 @@ const ABSENT_S: f64 = 900.0;
 #[serde(default)]
 pub struct Memory {
     pub room: Option<LearnedRoom>,
-    /// The factor on the heat capacity with which heating ahead is on time.
-    pub caution: Option<f64>,
+    pub ramps: RampLessons,
     /// The end of a tank's last disinfection.
     pub disinfected_ms: Option<UnixMs>,
 }
@@ -99,7 +99,7 @@ impl Regulator {
             room: RoomEstimator::new(loss_w_per_k, capacity_j_per_k, memory.room.filter(|_| tank.is_none())),
             tank,
             window: OpenWindow::default(),
-            preheating: Preheating::new(memory.caution),
+            preheating: Preheating::new(memory.ramps),
             prices: PriceComparison::default(),
             outlook: Outlook::default(),
             element: ElementCycle::default(),
@@ -109,7 +109,7 @@ impl Regulator {
     pub fn memory(&self) -> Memory {
         Memory {
             room: self.room.learned(),
-            caution: self.preheating.caution(),
+            ramps: self.preheating.lessons,
             disinfected_ms: self.tank.as_ref().and_then(|tank| tank.disinfection.last_ms()),
         }
     }

@@ -42,9 +42,11 @@ impl Regulator {
         };
     }
 
-    /// Halves the heat for a room whose reading may be stuck.
+    /// Halves the heat while the reading may be stuck.
     fn test_sensor(&mut self, inputs: &Inputs<'_>, most_w: f64, order: &mut HeatOrder) {
-        if self.plausibility.wants_test() && matches!(order.activity, Activity::Heating | Activity::Storing) {
+        let can_wait =
+            matches!(order.activity, Activity::Heating | Activity::Storing | Activity::Disinfecting);
+        if can_wait && self.plausibility.wants_test() {
             let usual_w = order.heat_w.min(most_w);
             order.heat_w = usual_w / 2.0;
             order.with_element_w = order.with_element_w.min(order.heat_w);

@@ -1,7 +1,7 @@
 //! Simulated rooms against reference results, and the controller against simulated rooms.
 
-use super::simulation::{MassiveRoom, Room, Tank, TwoNodes};
-use super::*;
+use crate::heat::simulation::{MassiveRoom, Room, Tank, TwoNodes};
+use crate::heat::*;
 
 /// A room as in common reference tables: 18 W/K, 2.4 MJ/K, 500 W.
 fn test_room(at_c: f64) -> Room {
@@ -42,23 +42,6 @@ fn the_integral_does_not_grow_while_the_heater_is_off() {
     assert!((first - last).abs() < 1.0, "{first} {last}");
     let after = controller.demand_w(Sample { temperature_c: 23.0, ..sample(&room, 0.0) }).unwrap();
     assert!(after < 0.0, "it is over at once: {after}");
-}
-
-#[test]
-fn loss_and_capacity_are_learned() {
-    let mut room = test_room(15.0);
-    let mut controller = Controller::new(500.0, 300.0);
-    let mut heat_w = 0.0;
-    for minute in 0..4 * 24 * 60 {
-        let outdoor = 5.0 + 5.0 * (f64::from(minute) / 1440.0 * std::f64::consts::TAU).sin();
-        let target_c = if (minute / 360) % 2 == 0 { 19.0 } else { 17.0 };
-        let seen = Sample { target_c, outdoor_c: Some(outdoor), ..sample(&room, heat_w) };
-        heat_w = controller.demand_w(seen).unwrap().clamp(0.0, 500.0);
-        room.step(heat_w, outdoor, 60.0);
-    }
-    let (loss, capacity) = (controller.loss_w_per_k(), controller.learned().capacity_j_per_k().unwrap());
-    assert!((loss / 18.0 - 1.0).abs() < 0.1, "{loss}");
-    assert!((capacity / 2.4e6 - 1.0).abs() < 0.1, "{capacity}");
 }
 
 #[test]

@@ -1,0 +1,31 @@
+//! A room or a tank at one moment, as far as planning ahead has to know it.
+
+#[derive(Debug, Clone, Copy)]
+pub(super) struct HeatStore {
+    pub temperature_c: f64,
+    pub capacity_j_per_k: f64,
+    pub loss_w_per_k: f64,
+    /// The heat that keeps the present temperature, W.
+    pub holding_w: f64,
+}
+
+impl HeatStore {
+    pub fn holding_at_w(&self, at_c: f64) -> f64 {
+        self.holding_w + self.loss_w_per_k * (at_c - self.temperature_c)
+    }
+
+    /// The mean heat that takes it to a temperature in a time, W.
+    pub fn needs_w(&self, goal_c: f64, seconds: f64) -> f64 {
+        self.holding_at_w((self.temperature_c + goal_c) / 2.0)
+            + self.capacity_j_per_k * (goal_c - self.temperature_c) / seconds
+    }
+
+    /// The time in which this heat takes it to a temperature, s; infinite if it never gets there.
+    pub fn needs_s(&self, goal_c: f64, heat_w: f64) -> f64 {
+        if heat_w <= self.holding_at_w(goal_c) {
+            return f64::INFINITY;
+        }
+        let spare_w = heat_w - self.holding_at_w((self.temperature_c.min(goal_c) + goal_c) / 2.0);
+        self.capacity_j_per_k * (goal_c - self.temperature_c).max(0.0) / spare_w
+    }
+}

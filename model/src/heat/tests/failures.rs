@@ -1,0 +1,132 @@
+//! Sensor, filler, regulator and clock fail.
+
+use super::*;
+
+fn settled(spec: RadiatorSpec) -> Rig<'static> {
+    let mut rig = Rig::new(spec, 19.0);
+    rig.sensor_step_k = 0.1;
+    rig.hours(6);
+    rig
+}
+
+#[test]
+fn a_dead_sensor_gives_low_power_but_none_in_summer() {
+    let mut rig = settled(with_element(salon(), 1000.0));
+    rig.hours_with(5, |told| told.temperature_c = None);
+    assert_eq!(
+        (rig.decision.activity, rig.decision.demand_w, rig.heat_w()),
+        (Activity::Fallback, None, 50.0)
+    );
+    rig.minute(|told| (told.temperature_c, told.outdoor_c) = (None, Some(24.0)));
+    assert_eq!(rig.heat_w(), 0.0);
+    assert_eq!(rig.minute(|_| {}).activity, Activity::Heating);
+
+    let mut hot = Rig::new(salon(), 27.0);
+    hot.minute(|told| told.outdoor_c = None);
+    hot.minute(|told| (told.temperature_c, told.outdoor_c) = (None, None));
+    assert_eq!(hot.heat_w(), 0.0);
+}
+
+#[test]
+fn a_lie_is_ignored_and_told_in_the_same_words() {
+    for lie_c in [0.0, 35.0, 85.0, -127.0, f64::NAN] {
+        let mut rig = settled(salon());
+        let first = rig.minute(|told| told.temperature_c = Some(lie_c)).clone();
+        assert_eq!((first.temperature_c, first.computer_w, first.troubles.len()), (None, 50.0, 1));
+        assert!((0..45).all(|_| *rig.minute(|told| told.temperature_c = Some(lie_c)) == first));
+        assert_eq!(rig.minute(|_| {}).troubles, [""; 0]);
+    }
+}
+
+#[test]
+fn a_new_level_that_lasts_is_believed() {
+    let mut rig = settled(salon());
+    rig.room.temperature_c = 28.0;
+    assert!((15..=20).contains(&rig.minutes_until(|_| {}, |rig| rig.decision.temperature_c.is_some())));
+}
+
+#[test]
+fn a_stuck_sensor_is_found_before_the_room_is_hot_or_freezes() {
+    for stuck_c in [17.0, 19.0, 21.0] {
+        let mut rig = settled(with_element(salon(), 1000.0));
+        let stuck = |told: &mut Inputs<'_>| told.temperature_c = Some(stuck_c);
+        assert!(rig.minutes_until(stuck, |rig| !rig.decision.troubles.is_empty()) <= 12 * 60 + 1);
+        assert!((14.0..25.0).contains(&rig.room.temperature_c), "{stuck_c}: {}", rig.room.temperature_c);
+        rig.hours_with(3, stuck);
+        assert_eq!((rig.decision.activity, rig.heat_w()), (Activity::Fallback, 50.0));
+        assert!(rig.minutes_until(|_| {}, |rig| rig.decision.troubles.is_empty()) <= 60);
+    }
+}
+
+#[test]
+fn a_room_that_is_held_well_is_not_taken_for_a_stuck_sensor() {
+    for (step_k, power_w) in [(0.1, 500.0), (0.5, 500.0), (0.1, 252.0), (0.5, 252.0)] {
+        let mut rig = Rig::new(RadiatorSpec { power_w, ..salon() }, 19.0);
+        rig.sensor_step_k = step_k;
+        for _ in 0..5 * 1440 {
+            assert_eq!(rig.minute(|_| {}).troubles, [""; 0], "{step_k} K, {power_w} W");
+            assert!((rig.room.temperature_c - 19.0).abs() <= 0.8, "{step_k} K, {power_w} W: {:?}", rig.room);
+        }
+    }
+}
+
+#[test]
+fn the_element_takes_over_from_a_filler_that_fails_and_gives_way_again() {
+    let mut rig = settled(with_element(salon(), 1000.0));
+    assert!((0..600).all(|_| !rig.minute(|_| {}).element_on));
+    assert_between(rig.hours_with(12, |told| told.reachable_w = 0.0), 18.7, 19.3);
+    rig.hours(1);
+    assert!((0..600).all(|_| !rig.minute(|_| {}).element_on));
+}
+
+#[test]
+fn a_filler_that_comes_back_does_not_overheat_the_room() {
+    let mut rig = settled(salon());
+    assert!(rig.hours_with(12, |told| told.reachable_w = 0.0).0 < 16.0);
+    assert!(rig.hours(36).1 < 19.5);
+    assert_between(rig.hours(1), 18.8, 19.2);
+}
+
+#[test]
+fn a_restart_while_heating_ahead_is_still_on_time() {
+    let mut rig = Rig::new(salon_with_setback(), 19.0);
+    rig.hours(48 + 5);
+    assert_eq!(rig.decision.activity, Activity::Preheating);
+    rig.restart();
+    rig.assert_warm_at_seven();
+}
+
+#[test]
+fn it_is_warm_at_seven_when_summer_time_begins_and_ends() {
+    for (at, becomes) in [(2, 3), (3, 2)] {
+        let mut rig = Rig::new(salon_with_setback(), 19.0);
+        rig.hours(48 + at);
+        rig.inputs.minute_of_day = becomes * 60;
+        rig.assert_warm_at_seven();
+    }
+}
+
+#[test]
+fn a_wall_clock_that_jumps_by_years_does_not_disturb_a_room() {
+    let mut rig = settled(salon());
+    for unix_ms in [0, 500_000 * HOUR_MS, HOUR_MS] {
+        rig.inputs.unix_ms = unix_ms;
+        assert_between(rig.hours(2), 18.8, 19.2);
+    }
+}
+
+#[test]
+fn nothing_that_is_set_lets_a_room_freeze() {
+    let settings: [fn(&mut Inputs<'_>); 5] = [
+        |told| told.off = true,
+        |told| told.override_c = Some(0.0),
+        |told| told.mode.mode = Mode::Holiday,
+        |told| told.mode.mode = Mode::Summer,
+        |told| told.window_open = Some(true),
+    ];
+    for set in settings {
+        let mut rig = Rig::new(salon(), 7.2);
+        rig.around_c = -10.0;
+        assert!(rig.hours_with(48, set).0 >= FROST_C);
+    }
+}

@@ -1,0 +1,91 @@
+//! No input takes computer or element beyond a limit.
+
+use super::*;
+use crate::backup::Window;
+use proptest::prelude::*;
+
+fn reading(low: f64, high: f64) -> impl Strategy<Value = Option<f64>> {
+    prop_oneof![12 => (low..high).prop_map(Some), 1 => Just(None), 1 => Just(Some(f64::NAN)), 1 => Just(Some(1e300))]
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(128))]
+
+    #[test]
+    fn whatever_it_is_told_it_keeps_the_limits(
+        is_tank: bool,
+        (limit_w, quiet_w, socket_w, level_c) in (0.0..600.0, 0.0..300.0, 900.0..1600.0, 0.0..70.0),
+        steps in prop::collection::vec(
+            (reading(0.0, 2.0), reading(20.0, 36.0), 0..1440_u16, 0.0..900.0, 0.0..150.0, 0.0..3000.0, 0..24_u8),
+            1..60,
+        ),
+    ) {
+        let mut spec = with_element(salon_with_setback(), 1000.0);
+        let night = Window { from: 22 * 60, to: 7 * 60 };
+        let heating = &mut spec.heating;
+        (heating.limit_w, heating.socket_w, heating.quiet) = (Some(limit_w), Some(socket_w), vec![(night, quiet_w)]);
+        (heating.case, heating.fallback_w) = (any_sensor(), Some(400.0));
+        if is_tank {
+            spec.heats = Heats::Water { tank_l: 200.0 };
+        }
+        let mut regulator = Regulator::new(&spec, Memory::default());
+        let mut before = Decision::default();
+        for (above_k, case_c, minute_of_day, seconds, steady_w, surplus_w, event) in steps {
+            let told = Inputs {
+                temperature_c: above_k.map(|k| level_c + k),
+                computer_w: before.computer_w.max(steady_w),
+                element_w: if before.element_on { 1000.0 } else { 0.0 },
+                chip_hot: event == 0,
+                on_battery: event == 1,
+                off: event == 2,
+                case_c, minute_of_day, seconds, steady_w, surplus_w,
+                ..moment(0)
+            };
+            let now = regulator.step(&told);
+            prop_assert!(0.0 <= now.computer_w && now.computer_w <= now.limit_w && now.limit_w <= limit_w.min(500.0));
+            prop_assert!(!night.holds(minute_of_day) || now.limit_w <= quiet_w);
+            prop_assert!(case_c.is_some_and(f64::is_finite) || now.limit_w <= 50.0);
+            prop_assert!(!told.chip_hot || now.limit_w == 0.0);
+            prop_assert!(!now.element_on || now.limit_w.max(told.computer_w) + 1000.0 <= socket_w);
+            prop_assert!(!before.element_on || now.limit_w == 0.0 || now.limit_w + 1000.0 <= socket_w);
+            let tank_stops = is_tank && now.temperature_c.is_none_or(|c| c >= 65.0);
+            if told.on_battery || case_c.is_some_and(|c| c >= 35.0) || tank_stops {
+                prop_assert!(now.computer_w == 0.0 && !now.element_on);
+            }
+            prop_assert!([now.demand_w, now.outlook_w].into_iter().flatten().all(f64::is_finite));
+            before = now;
+        }
+    }
+}
+
+#[test]
+fn a_hot_case_stops_even_frost_protection_until_it_has_cooled() {
+    let mut rig = Rig::new(with_element(salon(), 1000.0), 5.0);
+    for (case_c, heats) in [(34.9, true), (35.0, false), (33.0, false), (31.9, true)] {
+        rig.minute(|told| told.case_c = Some(case_c));
+        assert_eq!((rig.heat_w() > 0.0, rig.decision.troubles.is_empty()), (heats, heats), "{case_c}");
+    }
+}
+
+#[test]
+fn the_element_gives_the_rest_in_slow_cycles_also_on_a_tight_socket() {
+    for socket_w in [2300.0, 1050.0] {
+        let mut spec = with_element(RadiatorSpec { power_w: 150.0, ..salon() }, 1000.0);
+        spec.heating.socket_w = Some(socket_w);
+        let mut rig = Rig::new(spec, 19.0);
+        rig.around_c = -10.0;
+        rig.hours(12);
+        let (mut switched, mut computer_w) = (Vec::new(), 0.0);
+        for minute in 0..1440 {
+            let was_on = rig.decision.element_on;
+            if rig.minute(|_| {}).element_on != was_on {
+                switched.push(minute);
+            }
+            computer_w += rig.inputs.computer_w / 1440.0;
+            assert!(rig.heat_w() <= socket_w && (rig.room.temperature_c - 19.0).abs() < 0.3);
+        }
+        assert!((20..=150).contains(&switched.len()), "{}", switched.len());
+        assert!(switched.windows(2).all(|pair| pair[1] - pair[0] >= 5));
+        assert!(computer_w > if socket_w > 2000.0 { 149.0 } else { 90.0 }, "{computer_w}");
+    }
+}
