@@ -1,7 +1,7 @@
 //! The text of the planner's reasons, as `status` and `explain` show them.
 
 use super::feasible::feasible;
-use super::rank::worth_on;
+use super::rank::{unlimited_worth_on, worth_on};
 use super::view::{View, is_avoided};
 use super::{RankedRadiator, Reason};
 use crate::name::{NodeId, ServiceName};
@@ -18,11 +18,14 @@ pub(super) fn rounded_duration(ms: u64) -> String {
 
 /// How much heat a radiator wants, once what other services give there is taken off.
 pub(super) fn heat_text(view: &View<'_>, service: &ServiceName, node: NodeId) -> String {
-    match worth_on(view, service, node).map(|w| w.round() as i64) {
+    let rounded = |w: f64| w.round() as i64;
+    let worth = worth_on(view, service, node).map(rounded);
+    match worth.zip(unlimited_worth_on(view, service, node).map(rounded)) {
         None => "its heat demand is unknown".into(),
-        Some(w) if w < 0 => format!("has {} W of excess heat", -w),
-        Some(0) => "wants no heat".into(),
-        Some(w) => format!("wants {w} W"),
+        Some((w, wanted)) if w < wanted => format!("wants {wanted} W but its limit leaves {w} W"),
+        Some((w, _)) if w < 0 => format!("has {} W of excess heat", -w),
+        Some((0, _)) => "wants no heat".into(),
+        Some((w, _)) => format!("wants {w} W"),
     }
 }
 
@@ -34,6 +37,12 @@ pub(super) fn with_subject(words: &str) -> String {
 /// All that decides a radiator's rank, for `explain`.
 pub(super) fn rank_text(view: &View<'_>, service: &ServiceName, node: NodeId) -> String {
     let mut words = heat_text(view, service, node);
+    if let Some((wanted_w, now_w)) = view.wanted_w(node).zip(view.report(node).and_then(|r| r.demand_w))
+        && wanted_w.round() != now_w.round()
+    {
+        let now_w = now_w.round() as i64;
+        words.push_str(&format!(" over the next hours (its demand is {now_w} W now)"));
+    }
     let member = view.state.members.get(&node);
     let present = view.state.services.get(service);
     if member.is_some_and(|m| m.off.is_some()) {

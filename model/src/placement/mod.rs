@@ -8,6 +8,7 @@ mod explanation;
 mod failover;
 mod feasible;
 mod floating_address;
+mod heat_move;
 mod known_since;
 mod members;
 mod rank;
@@ -138,6 +139,11 @@ pub fn plan(state: &State, observed: &Observed, now: Now) -> Plan {
     replicas::reconcile(&view, &mut plan.actions);
     floating_address::reconcile(&view, &mut plan.actions);
     plan
+}
+
+/// If this is false, [`plan`] moves no service for heat. It takes a small part of a plan's time.
+pub(crate) fn may_move_for_heat(state: &State, observed: &Observed, now: Now) -> bool {
+    state.spec().is_some_and(|spec| heat_move::is_due(&View::new(state, observed, now, spec)))
 }
 
 /// Warnings about radiators whose disks are too small for replicas that the home lacks.

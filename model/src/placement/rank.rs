@@ -45,15 +45,31 @@ pub fn worth_w(demand_w: Option<f64>, others_w: f64, power_w: f64, heats: Heats)
     Some(left.min(power_w).max(floor))
 }
 
-/// Heat that other services already give on a radiator, W.
+/// Heat that other services already give on a radiator, W. Filler and elastic services yield to a steady one.
 fn others_w(view: &View<'_>, service: &ServiceName, node: NodeId) -> f64 {
-    view.load(node).heat_w - view.heat_w(service, node)
+    let load = view.load(node);
+    let yielding_w = if load.elastic_w > 0.0 && !view.yields(service, node) { load.elastic_w } else { 0.0 };
+    load.heat_w - yielding_w - view.heat_w(service, node)
+}
+
+/// What a radiator's limit leaves for a service, W; `None`: it may take its full power now.
+pub(super) fn allowed_w(view: &View<'_>, service: &ServiceName, node: NodeId) -> Option<f64> {
+    let (limit_w, spec) = (view.heat(node)?.limit_w, view.declared(node)?);
+    (limit_w < spec.power_w).then(|| (limit_w - spec.heating.idle_w - others_w(view, service, node)).max(0.0))
+}
+
+/// A service's worth on a radiator if that had no limit, W.
+pub(super) fn unlimited_worth_on(view: &View<'_>, service: &ServiceName, node: NodeId) -> Option<f64> {
+    let spec = view.declared(node)?;
+    worth_w(view.wanted_w(node), others_w(view, service, node), spec.power_w, spec.heats)
+}
+
+fn limited_w(view: &View<'_>, service: &ServiceName, node: NodeId, watts: f64) -> f64 {
+    allowed_w(view, service, node).map_or(watts, |allowed| watts.min(allowed))
 }
 
 pub(super) fn worth_on(view: &View<'_>, service: &ServiceName, node: NodeId) -> Option<f64> {
-    let spec = view.spec.radiators.get(&view.state.members.get(&node)?.name)?;
-    let demand = view.report(node)?.demand_w.filter(|w| w.is_finite());
-    worth_w(demand, others_w(view, service, node), spec.power_w, spec.heats)
+    unlimited_worth_on(view, service, node).map(|watts| limited_w(view, service, node, watts))
 }
 
 fn rounded_watts(watts: f64) -> i64 {
@@ -63,12 +79,11 @@ fn rounded_watts(watts: f64) -> i64 {
 /// A radiator's rank for a service, whether it could start there or not.
 pub(super) fn rank(view: &View<'_>, service: &ServiceName, spec: &ServiceSpec, node: NodeId) -> Option<Rank> {
     let member = view.state.members.get(&node)?;
-    let declared = view.spec.radiators.get(&member.name);
     let present = view.state.services.get(service)?;
     let summer = view.is_summer;
     let worth = worth_on(view, service, node);
-    let demand = view.report(node).and_then(|r| r.demand_w).filter(|w| w.is_finite());
-    let left = demand.map_or(0.0, |w| w - others_w(view, service, node));
+    let left = view.wanted_w(node).map_or(0.0, |w| w - others_w(view, service, node));
+    let left = limited_w(view, service, node, left);
     let too_warm = rounded_watts((-worth.unwrap_or(0.0)).max(0.0));
     let avoided = present.avoid.get(&node).is_some_and(|until| is_avoided(view.now, *until));
     let awake = view.load(node).services > usize::from(present.active == Some(node));
@@ -80,7 +95,7 @@ pub(super) fn rank(view: &View<'_>, service: &ServiceName, spec: &ServiceSpec, n
         port_blocked: view.blocked_port(service, node).is_some(),
         covered_w: Reverse(rounded_watts(worth.unwrap_or(0.0).max(0.0))),
         wanted_w: Reverse(rounded_watts(left.max(0.0))),
-        heats_air: summer && !declared.is_some_and(|d| matches!(d.heats, Heats::Water { .. })),
+        heats_air: summer && !view.heats_water(node),
         too_warm_w: if summer { too_warm / TOO_WARM_STEP_W } else { too_warm },
         wakes: summer && !awake,
         elsewhere: present.active != Some(node),

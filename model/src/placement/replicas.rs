@@ -246,7 +246,7 @@ impl DeclaredVolume<'_> {
 
     /// Radiators that could take a replica, the best first. The first replica is in sync automatically, so the service
     /// starts there: it goes where the service is wanted most, and where its other volumes are. Further replicas go to
-    /// radiators that are on, and to those with the fewest replicas.
+    /// radiators that are on: one to a tank, for the summer, the others to those with the fewest replicas.
     fn candidates(&self, first: bool) -> Vec<NodeId> {
         let view = self.view;
         let mut able: Vec<NodeId> = view
@@ -274,7 +274,9 @@ impl DeclaredVolume<'_> {
             able.retain(|n| !alone(*n));
             able.sort_by_key(|n| (elsewhere(*n), unready(*n), rank(view, self.service(), self.spec, *n)));
         } else {
-            able.sort_by_key(|n| (is_off(*n), alone(*n), held(*n), *n));
+            let is_tank = |n: NodeId| view.heats_water(n) && view.heat(n).is_some();
+            let lacks_tank = !self.volume.replicas.keys().any(|n| is_tank(*n));
+            able.sort_by_key(|n| (is_off(*n), alone(*n), !(lacks_tank && is_tank(*n)), held(*n), *n));
         }
         able
     }

@@ -1,11 +1,12 @@
 //! Starts and moves services, and explains why one stays. What follows a lost lease is in `failover`.
 
 use super::feasible::{feasible, feasible_on_request};
+use super::heat_move::{REST_DAYS, Restraint, restraint};
 use super::rank::{rank, ranks, worth_on};
 use super::view::{View, within};
 use super::{
-    AVOID_MS, Action, CRASHES_MAX, DAY_MS, ENGINE_AWAY_MAX_MS, PORT_BLOCKED_MAX_MS, Plan, RankedRadiator,
-    Reason, explanation, failover, requests, volume_change,
+    AVOID_MS, Action, CRASHES_MAX, ENGINE_AWAY_MAX_MS, PORT_BLOCKED_MAX_MS, Plan, RankedRadiator, Reason,
+    explanation, failover, requests, volume_change,
 };
 use crate::command::{ActivationReason, Command};
 use crate::name::{NodeId, ServiceName};
@@ -13,10 +14,6 @@ use crate::spec::ServiceSpec;
 use crate::state::{Phase, Service};
 use crate::superseded::NewerGeneration;
 use crate::telemetry::{LeaseState, Readiness};
-
-/// A heat move waits so long for the reports of all radiators after a change of leader, ms. A radiator that has not
-/// reported by then is away.
-const HEAT_WAIT_MS: u64 = 30_000;
 
 /// A service and what the decision about it depends on.
 pub(super) struct ServiceCase<'a> {
@@ -430,38 +427,33 @@ fn move_for_heat(case: &ServiceCase<'_>, active: NodeId, moving: bool) -> Decisi
         return case.stay(active, format!("it {}; {why}", explanation::heat_text(view, name, active)));
     };
     let gain_w = worth_on(view, name, best.node).unwrap_or(here_w) - here_w;
-    if gain_w.round() <= 0.0 {
-        let heat = explanation::heat_text(view, name, active);
-        return case.stay(active, format!("it {heat}, no other radiator is better"));
-    }
     let more = explanation::gain_text(view, name, best.node, gain_w);
-    if gain_w < policy.move_gain_w {
-        return case.stay(
-            active,
-            format!("{more}, but a move needs {} W (`move_gain_w`)", policy.move_gain_w.round()),
-        );
-    }
-    if !view.all_have_reported() && view.observed.leading_ms < HEAT_WAIT_MS {
-        return case.stay(active, format!("{more}, but not all radiators have reported yet"));
-    }
-    let stay_ms = policy.minimum_stay_s * 1000;
-    if within(view.now, case.service.since_ms, stay_ms) {
-        return case.stay(
-            active,
-            format!(
-                "{more}, but it stays for {} after a start (`minimum_stay`)",
-                explanation::rounded_duration(stay_ms)
-            ),
-        );
-    }
-    let today = case.service.moved_ms.iter().filter(|at| within(view.now, **at, DAY_MS)).count();
-    if today >= policy.moves_per_day as usize {
-        let times = if today == 1 { "once".to_owned() } else { format!("{today} times") };
-        return case
-            .stay(active, format!("{more}, but heat has moved it {times} in 24 hours (`moves_per_day`)"));
-    }
-    if moving {
-        return case.stay(active, format!("{more}, but another service is moving"));
-    }
-    case.stop(best.node, format!("{name} moves from {} to {}: {more}", case.radiator(active), best.name))
+    let but = match restraint(view, (name, case.service), best.node, gain_w) {
+        Some(Restraint::NoGain) => {
+            let heat = explanation::heat_text(view, name, active);
+            return case.stay(active, format!("it {heat}, no other radiator is better"));
+        }
+        Some(Restraint::SmallGain) => {
+            format!("a move needs {} W (`move_gain_w`)", policy.move_gain_w.round())
+        }
+        Some(Restraint::HeatedAnyway) => format!("it heats without {name}, whose heat is of use here"),
+        Some(Restraint::Resting) => {
+            format!("it heats without {name}, which has moved in the last {REST_DAYS} days")
+        }
+        Some(Restraint::MissingReports) => "not all radiators have reported yet".into(),
+        Some(Restraint::MinimumStay) => {
+            let stay = explanation::rounded_duration(policy.minimum_stay_s * 1000);
+            format!("it stays for {stay} after a start (`minimum_stay`)")
+        }
+        Some(Restraint::MovedToday(today)) => {
+            let times = if today == 1 { "once".to_owned() } else { format!("{today} times") };
+            format!("heat has moved it {times} in 24 hours (`moves_per_day`)")
+        }
+        None if moving => "another service is moving".into(),
+        None => {
+            let from = case.radiator(active);
+            return case.stop(best.node, format!("{name} moves from {from} to {}: {more}", best.name));
+        }
+    };
+    case.stay(active, format!("{more}, but {but}"))
 }

@@ -1,8 +1,9 @@
 //! What the planner asks about the state and the reports.
 
 use super::{AVOID_MS, Now, PORT_BLOCKED_MAX_MS};
+use crate::heat::HeatReport;
 use crate::name::{NodeId, ServiceName, UnixMs, VolumeName};
-use crate::spec::{HomeSpec, RecipeSpec, ServiceSpec};
+use crate::spec::{HeatClass, Heats, HomeSpec, RadiatorSpec, RecipeSpec, ServiceSpec};
 use crate::state::{Member, Role, State, Volume};
 use crate::telemetry::{BlockedPort, Observed, ReplicaState, Report};
 use std::collections::BTreeMap;
@@ -24,6 +25,8 @@ pub(super) struct Load {
     pub services: usize,
     /// The heat that they give, W.
     pub heat_w: f64,
+    /// The part of it that yields to a steady service, W.
+    pub elastic_w: f64,
     /// Space that its unfinished replicas still need, bytes.
     pub awaited_bytes: u64,
 }
@@ -58,7 +61,7 @@ impl<'a> View<'a> {
         let mut known = self
             .radiators()
             .filter(|(_, m)| m.off.is_none())
-            .filter_map(|(id, _)| self.report(id)?.demand_w.filter(|w| w.is_finite()))
+            .filter_map(|(id, _)| self.wanted_w(id))
             .peekable();
         known.peek().is_some() && known.all(|w| w <= 0.0)
     }
@@ -69,7 +72,9 @@ impl<'a> View<'a> {
             let Some(node) = service.active else { continue };
             let load = loads.entry(node).or_default();
             load.services += 1;
-            load.heat_w += self.heat_w(name, node);
+            let heat_w = self.heat_w(name, node);
+            load.heat_w += heat_w;
+            load.elastic_w += if self.yields(name, node) { heat_w } else { 0.0 };
         }
         for (name, volume) in self.state.volumes.iter().filter(|(_, v)| !v.driver.is_folder()) {
             let used = self.used_bytes(name, volume);
@@ -91,6 +96,33 @@ impl<'a> View<'a> {
         let is_active = self.state.services.get(service).is_some_and(|s| s.active == Some(node));
         let reported = self.report(node).and_then(|report| report.service_w.get(service));
         reported.copied().filter(|w| is_active && w.is_finite()).unwrap_or(0.0)
+    }
+
+    /// Whether a radiator would throttle the service when less heat is wanted.
+    pub fn yields(&self, service: &ServiceName, node: NodeId) -> bool {
+        self.spec.services.get(service).is_some_and(|spec| spec.heat == HeatClass::Elastic)
+            && self.heat(node).is_some()
+    }
+
+    /// How a radiator heats; `None` from a version that makes no heat.
+    pub fn heat(&self, node: NodeId) -> Option<&'a HeatReport> {
+        self.report(node)?.heat.as_ref()
+    }
+
+    /// The heat that a radiator wants, W: the mean of the next hours if it reports that, else its demand now.
+    pub fn wanted_w(&self, node: NodeId) -> Option<f64> {
+        let report = self.report(node)?;
+        let outlook_w = report.heat.as_ref().and_then(|heat| heat.outlook_w);
+        outlook_w.filter(|w| w.is_finite()).or(report.demand_w).filter(|w| w.is_finite())
+    }
+
+    /// What home.yaml says about a member.
+    pub fn declared(&self, node: NodeId) -> Option<&'a RadiatorSpec> {
+        self.spec.radiators.get(&self.state.members.get(&node)?.name)
+    }
+
+    pub fn heats_water(&self, node: NodeId) -> bool {
+        self.declared(node).is_some_and(|spec| matches!(spec.heats, Heats::Water { .. }))
     }
 
     /// Disk space that a volume takes, as its in-sync replicas report it; 0 if unknown.
