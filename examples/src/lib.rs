@@ -8,6 +8,7 @@ pub const EXAMPLES: &[(&str, &str)] = &[
     ("home-mail.yaml", include_str!("../home-mail.yaml")),
     ("home-yacy.yaml", include_str!("../home-yacy.yaml")),
     ("home-heat.yaml", include_str!("../home-heat.yaml")),
+    ("home-simulated.yaml", include_str!("../home-simulated.yaml")),
     ("home-compose.yaml", include_str!("../home-compose.yaml")),
 ];
 

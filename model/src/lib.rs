@@ -23,6 +23,7 @@ pub mod reconcile;
 pub mod replication;
 pub mod restore;
 pub mod restore_part;
+pub mod simulate;
 pub mod spec;
 pub mod state;
 pub mod superseded;

@@ -5,4 +5,5 @@ mod boptest;
 mod commented_out;
 mod doubtful_replicas;
 mod renamed_service;
+mod simulated_year;
 mod slow_clock;

@@ -1,13 +1,13 @@
 //! A small home whose radiators do what the leader decides: they report, resync replicas, start and stop services.
 
 use crate::command::{ActivationReason, Command, Outcome, Proposal};
+use crate::heat::HeatReport;
 use crate::name::{HomeName, NodeId, RadiatorName, ServiceName, VolumeName};
 use crate::placement::{Action, Now, Plan, plan};
+use crate::simulate::obedient::{healthy_report, replica_change};
 use crate::spec::*;
 use crate::state::{Phase, State};
-use crate::telemetry::{
-    BlockedPort, Instance, LeaseState, MissingGuard, Observed, Readiness, ReplicaReport, ReplicaState, Report,
-};
+use crate::telemetry::{BlockedPort, LeaseState, MissingGuard, Observed, Readiness, ReplicaState, Report};
 use crate::testing;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -80,6 +80,7 @@ pub struct Home {
     pub missing_guards: BTreeMap<NodeId, MissingGuard>,
     /// What the next report will contain.
     pub demand_w: BTreeMap<NodeId, f64>,
+    pub heat: BTreeMap<NodeId, HeatReport>,
     pub images: BTreeMap<NodeId, Readiness>,
     /// Radiators on which a service crashes at once, and how often it did.
     pub deadly: BTreeMap<NodeId, u32>,
@@ -113,6 +114,7 @@ impl Home {
             alive: [SALON, BUREAU, CAVE].into(),
             missing_guards: BTreeMap::new(),
             demand_w: BTreeMap::new(),
+            heat: BTreeMap::new(),
             images: BTreeMap::new(),
             deadly: BTreeMap::new(),
             broken: BTreeSet::new(),
@@ -227,73 +229,34 @@ impl Home {
     }
 
     fn report(&self, node: NodeId) -> Report {
-        let services =
-            self.state.spec().map(|s| s.services.keys().cloned().collect::<Vec<_>>()).unwrap_or_default();
-        let ready = self.images.get(&node).cloned().unwrap_or(Readiness::Ready);
-        let actives = self.state.services.iter().filter(|(_, s)| s.active == Some(node));
-        let replicas = self.state.volumes.iter().filter(|(_, v)| v.replicas.contains_key(&node));
-        let broken = self.broken.contains(&node);
-        let used = |name: &VolumeName| self.used_bytes.get(name).copied().unwrap_or(0);
-        let taken: u64 = replicas.clone().map(|(name, _)| used(name)).sum();
+        let mut healthy = healthy_report(&self.state, node);
+        if let Some(ready) = self.images.get(&node) {
+            healthy.images.values_mut().for_each(|image| image.clone_from(ready));
+        }
+        let ended_count = self.deadly.get(&node).copied().unwrap_or(0);
+        for instance in healthy.instances.values_mut() {
+            instance.running = ended_count == 0 && !self.ended.contains(&node);
+            instance.healthy = Some(ended_count == 0);
+            instance.ended_count = ended_count;
+            instance.ended_by_itself = ended_count > 0;
+            instance.detail = "exit code 1".into();
+        }
+        for (name, replica) in &mut healthy.replicas {
+            replica.used_bytes = self.used_bytes.get(name).copied().unwrap_or(0);
+            if self.broken.contains(&node) {
+                replica.state = ReplicaState::Failed("image missing".into());
+            }
+        }
+        let taken: u64 = healthy.replicas.values().map(|replica| replica.used_bytes).sum();
         Report {
-            heat: None,
-            node,
+            heat: self.heat.get(&node).cloned(),
             demand_w: self.demand_w.get(&node).copied(),
-            temperature_c: None,
-            target_c: None,
-            power_w: 0.0,
-            service_w: BTreeMap::new(),
             memory_free_bytes: 1 << 30,
-            cores: 2,
             reusable_bytes: self.reusable_bytes.get(&node).cloned().unwrap_or_default(),
-            unagreed_images: BTreeMap::new(),
-            image_age_days: BTreeMap::new(),
             disk_free_bytes: self.free_bytes.get(&node).map(|free| free.saturating_sub(taken)),
-            disk_size_bytes: None,
             engine_away_ms: self.engine_away_ms.get(&node).copied().unwrap_or(0),
             disk_free_files: self.free_files.get(&node).copied(),
-            images: services.into_iter().map(|s| (s, ready.clone())).collect(),
-            instances: actives
-                .map(|(name, s)| {
-                    let ended_count = self.deadly.get(&node).copied().unwrap_or(0);
-                    let instance = Instance {
-                        epoch: s.epoch,
-                        running: ended_count == 0 && !self.ended.contains(&node),
-                        healthy: Some(ended_count == 0),
-                        ended_count,
-                        ended_by_itself: ended_count > 0,
-                        detail: "exit code 1".into(),
-                    };
-                    (name.clone(), instance)
-                })
-                .collect(),
-            replicas: replicas
-                .map(|(name, v)| {
-                    let state = match () {
-                        () if broken => ReplicaState::Failed("image missing".into()),
-                        () if v.active == Some(node) => ReplicaState::Active,
-                        () => ReplicaState::Following,
-                    };
-                    (
-                        name.clone(),
-                        ReplicaReport {
-                            epoch: v.epoch,
-                            state,
-                            behind_bytes: 0,
-                            used_bytes: used(name),
-                            not_grown_bytes: 0,
-                            resyncs: BTreeMap::new(),
-                            scrub: None,
-                            unproved: false,
-                            torn: false,
-                            disk_full: false,
-                        },
-                    )
-                })
-                .collect(),
-            probes: BTreeMap::new(),
             missing_guard: self.missing_guards.get(&node).cloned(),
-            address_trouble: None,
             blocked_ports: self
                 .blocked_since_ms
                 .iter()
@@ -303,7 +266,7 @@ impl Home {
                     (name.clone(), BlockedPort { port: 25, why: "exim4 uses it".into(), blocked_ms })
                 })
                 .collect(),
-            troubles: vec![],
+            ..healthy
         }
     }
 
@@ -379,22 +342,9 @@ impl Home {
     /// Unreachable replicas leave the in-sync sets, others are resynced.
     pub fn replicate(&mut self) {
         for (name, volume) in self.state.volumes.clone() {
-            let Some(active) = volume.active.filter(|a| self.alive.contains(a)) else { continue };
-            let behind = volume.replicas.iter().find(|(n, _)| {
-                !volume.in_sync.contains(n) && self.alive.contains(n) && !self.broken.contains(n)
-            });
-            let silent = volume.in_sync.iter().find(|n| !self.alive.contains(n) && **n != active);
-            let (epoch, set_was) = (volume.epoch, volume.set_version);
-            if let Some(node) = silent {
-                self.apply(Command::DropFromSet {
-                    volume: name,
-                    epoch,
-                    set_was,
-                    node: *node,
-                    passed_over_at: None,
-                });
-            } else if let Some((node, id)) = behind {
-                self.apply(Command::JoinSet { volume: name, epoch, set_was, node: *node, id: *id });
+            let (is_alive, is_broken) = (|n| self.alive.contains(&n), |n| self.broken.contains(&n));
+            if let Some(command) = replica_change(&name, &volume, is_alive, is_broken) {
+                self.apply(command);
             }
         }
     }

@@ -10,6 +10,7 @@ mod many_services;
 mod missing_guard;
 mod naive;
 mod no_restart;
+mod outlook;
 mod place;
 mod removed_volume;
 mod replicas_and_voters;

@@ -1,0 +1,75 @@
+//! Tables of numbers as spreadsheets save them: with commas, semicolons or tabs, quotes and decimal commas.
+
+use std::ops::RangeInclusive;
+
+/// The lines that say something, with their numbers.
+pub(super) fn numbered_lines(text: &str) -> impl Iterator<Item = (usize, &str)> {
+    let text = text.trim_start_matches('\u{feff}');
+    let end = if text.contains('\n') { '\n' } else { '\r' };
+    let is_blank = |line: &str| line.chars().all(|c| c.is_whitespace() || c == ',' || c == ';');
+    (1..).zip(text.split(end)).filter(move |(_, line)| !is_blank(line) && !line.starts_with('#'))
+}
+
+/// A line of a table.
+pub(super) struct TableRow<'a> {
+    pub line: usize,
+    fields: Vec<&'a str>,
+}
+
+impl<'a> TableRow<'a> {
+    pub fn new(line: usize, text: &'a str, separator: char) -> Self {
+        let mut is_quoted = false;
+        let fields = text.split(|c| {
+            is_quoted ^= c == '"';
+            c == separator && !is_quoted
+        });
+        Self { line, fields: fields.map(|field| field.trim().trim_matches('"')).collect() }
+    }
+
+    /// The column of a header that has this name.
+    pub fn column(&self, name: &str) -> Option<usize> {
+        self.fields.iter().position(|field| field.eq_ignore_ascii_case(name))
+    }
+
+    pub fn required(&self, name: &str, header: &str) -> Result<usize, String> {
+        self.column(name).ok_or_else(|| {
+            format!("line {}: there is no column `{name}`: begin the file with `{header}`", self.line)
+        })
+    }
+
+    /// The number in a column; `what` names it, with its unit.
+    pub fn number(&self, column: usize, what: &str, range: RangeInclusive<f64>) -> Result<f64, String> {
+        let (line, field) = (self.line, self.fields.get(column).copied().unwrap_or_default());
+        if field.is_empty() {
+            return Err(format!("line {line}: {what} is missing"));
+        }
+        field.replace(',', ".").parse().ok().filter(|number| range.contains(number)).ok_or_else(|| {
+            let (least, most) = range.into_inner();
+            format!("line {line}: {what} must be a number from {least} to {most}, not `{field:.40}`")
+        })
+    }
+}
+
+/// The header of a table, and its rows.
+pub(super) fn table(text: &str) -> Result<(TableRow<'_>, Vec<TableRow<'_>>), String> {
+    let mut lines = numbered_lines(text);
+    let (line, first) = lines.next().ok_or("the file is empty")?;
+    let separator = [';', '\t'].into_iter().find(|c| first.contains(*c)).unwrap_or(',');
+    Ok((
+        TableRow::new(line, first, separator),
+        lines.map(|(line, text)| TableRow::new(line, text, separator)).collect(),
+    ))
+}
+
+/// Refuses a row that is wider than the header, as decimal commas between commas make it.
+pub(super) fn check_widths(header: &TableRow<'_>, rows: &[TableRow<'_>]) -> Result<(), String> {
+    let wanted = header.fields.len();
+    match rows.iter().find(|row| row.fields.iter().skip(wanted).any(|field| !field.is_empty())) {
+        Some(row) => Err(format!(
+            "line {}: it has {} columns and the header {wanted}: with decimal commas, put `;` between columns",
+            row.line,
+            row.fields.len()
+        )),
+        None => Ok(()),
+    }
+}

@@ -1,0 +1,25 @@
+//! A year of a home in simulated rooms, with the planner, the state and the regulators of a real one.
+
+mod columns;
+mod leader;
+pub(crate) mod obedient;
+mod radiator;
+mod run;
+mod scenario;
+mod space;
+mod totals;
+mod weather;
+
+pub use scenario::{Assumptions, Heating, Scenario};
+pub use totals::{HeatTotals, HomeTotals, RadiatorHour, RadiatorTotals, ServiceTotals};
+pub use weather::{Draws, WeatherYear, YEAR_HOURS};
+
+/// The same scenario always gives the same totals. The error says why no home could be declared like that.
+pub fn simulate(scenario: &Scenario<'_>, heating: Heating) -> Result<HomeTotals, String> {
+    let mut run = run::SimulationRun::new(*scenario, heating)?;
+    run.advance(scenario.hours().len())?;
+    Ok(run.finish())
+}
+
+#[cfg(test)]
+mod tests;
