@@ -35,6 +35,7 @@ mod restore;
 mod secrets;
 mod service_control;
 mod show;
+mod simulate;
 mod snapshots;
 mod system;
 mod text_file;
@@ -126,6 +127,8 @@ enum CliCommand {
     HomeYaml,
     /// Print the JSON schema of home.yaml, for editors.
     Schema,
+    /// Simulate a year of a home.yaml: its heat, comfort, moves and cost.
+    Simulate(simulate::SimulateArgs),
     /// Show the state of the whole home.
     Status(Output),
     /// Explain why a service runs on its radiator and not on another one.
@@ -465,6 +468,7 @@ fn run(paths: &Paths, verb: CliCommand) -> Result<(), CommandError> {
         CliCommand::Apply(args) => apply::main(paths, &args),
         CliCommand::HomeYaml => apply::print_declared(paths),
         CliCommand::Schema => crate::cli::output::print_json(&thermidor_model::spec::schema()),
+        CliCommand::Simulate(args) => simulate::main(&args),
         CliCommand::Status(output) => show::status(paths, output.format),
         CliCommand::Explain { service, output } => show::explain(paths, service, output.format),
         CliCommand::Radiator { verb: RadiatorCommand::Ls(output) } => {
