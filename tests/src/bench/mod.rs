@@ -10,6 +10,7 @@ pub mod figures;
 pub mod footprint;
 pub mod friends;
 mod group;
+pub mod heat;
 pub mod ingress;
 pub mod install;
 pub mod processes;
@@ -40,6 +41,7 @@ pub const GROUPS: &[Group] = &[
     footprint::GROUP,
     scale::GROUP,
     ingress::GROUP,
+    heat::GROUP,
     install::GROUP,
 ];
 
