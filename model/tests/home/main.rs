@@ -4,6 +4,7 @@ mod added_volume;
 mod boptest;
 mod commented_out;
 mod doubtful_replicas;
+mod reference_room;
 mod renamed_service;
 mod simulated_year;
 mod slow_clock;
