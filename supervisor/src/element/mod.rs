@@ -22,8 +22,8 @@ const REPEAT_EVERY: Duration = Duration::from_secs(30);
 /// Pause after a failure.
 const RETRY_AFTER: Duration = Duration::from_secs(5);
 
-/// How often the last `off` is tried.
-const LAST_TRIES: usize = 3;
+/// For how long the last `off` is tried.
+const LAST_OFF_MAX: Duration = Duration::from_secs(600);
 
 /// How an element is switched, with its secrets in plain text: serialize it only into a pipe.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -52,9 +52,9 @@ impl Switch {
         })
     }
 
-    /// Switches it off once, within 5 s, for a process that has no [`Element`].
+    /// Switches it off, trying for 10 minutes, for a process that has no [`Element`].
     pub async fn switch_off(&self) -> anyhow::Result<()> {
-        Plug::new(self.clone()).send(false).await
+        Plug::new(self.clone()).insist_on_off().await
     }
 }
 
@@ -81,6 +81,8 @@ pub struct Element {
     driven: Option<DrivenSwitch>,
     /// The latest task, which may still be switching off.
     task: Option<JoinHandle<()>>,
+    /// Replaced switches. Each channel closes when its switch is off or given up.
+    replaced: Vec<watch::Receiver<ElementState>>,
     /// Why the declared element can't be used.
     unusable: Option<String>,
 }
@@ -106,21 +108,24 @@ impl Element {
         if switch.as_ref() == self.switch() {
             return;
         }
-        self.driven = None;
+        self.replaced.retain(|state| state.has_changed().is_ok());
+        self.replaced.extend(self.driven.take().map(|driven| driven.state));
         let Some(switch) = switch else { return };
         let (wish, wished) = watch::channel(None);
         let (tell, state) = watch::channel(ElementState::default());
         let (previous, own) = (self.task.take(), switch.clone());
         self.task = Some(tokio::spawn(async move {
-            // Two elements are never on together, and the old one's `off` does not follow the new one's `on`.
+            // The old one's `off` does not follow the new one's `on`.
             finished(previous).await;
             drive(Plug::new(own), wished, tell).await;
         }));
         self.driven = Some(DrivenSwitch { switch, wish, state });
     }
 
-    /// Returns at once. `true` holds for 20 s, so call it every few seconds.
+    /// Returns at once. `true` holds for 20 s, so call it every few seconds. It is ignored while a replaced element may
+    /// be on: the socket may not bear both.
     pub fn set(&self, on: bool) {
+        let on = on && self.replaced_one_on().is_none();
         if let Some(driven) = &self.driven {
             let until = on.then(|| within(WISH_LASTS));
             driven.wish.send_if_modified(|wish| {
@@ -131,10 +136,19 @@ impl Element {
     }
 
     pub fn state(&self) -> ElementState {
-        match &self.driven {
+        let own = match &self.driven {
             Some(driven) => driven.state.borrow().clone(),
             None => ElementState { trouble: self.unusable.clone(), ..ElementState::default() },
+        };
+        match self.replaced_one_on() {
+            Some(old) => ElementState { on: own.on, maybe_on: true, trouble: old.trouble.or(own.trouble) },
+            None => own,
         }
+    }
+
+    fn replaced_one_on(&self) -> Option<ElementState> {
+        let tried = self.replaced.iter().filter(|state| state.has_changed().is_ok());
+        tried.map(|state| state.borrow().clone()).find(|state| state.maybe_on)
     }
 
     pub fn switch(&self) -> Option<&Switch> {
@@ -205,13 +219,19 @@ async fn drive(
             }
         }
     }
-    for tries_left in (0..LAST_TRIES).rev() {
-        let Err(why) = plug.send(false).await else { return };
-        tracing::warn!("can't switch the element off: {why:#}");
-        if !state.maybe_on || tries_left == 0 {
-            return;
-        }
-        tokio::time::sleep(Duration::from_secs(1)).await;
+    let Err(why) = plug.send(false).await else { return };
+    tracing::warn!("can't switch the element off: {why:#}");
+    if state.maybe_on {
+        let trouble =
+            Some(format!("can't switch off the element that was declared before, which may be on: {why:#}"));
+        tell.send_replace(ElementState { on: false, maybe_on: true, trouble });
+        // The next switch does not wait for this: it may be the same plug at a new address.
+        tokio::spawn(async move {
+            if let Err(why) = plug.insist_on_off().await {
+                tracing::error!("an element may still be on: switch it off by hand: {why:#}");
+            }
+            drop(tell);
+        });
     }
 }
 
@@ -271,6 +291,19 @@ impl Plug {
             }
         }
         Ok(())
+    }
+
+    async fn insist_on_off(&mut self) -> anyhow::Result<()> {
+        let until = within(LAST_OFF_MAX);
+        loop {
+            match self.send(false).await {
+                Err(why) if Instant::now() < until => {
+                    tracing::warn!("can't switch the element off yet: {why:#}")
+                }
+                done => return done,
+            }
+            tokio::time::sleep(RETRY_AFTER).await;
+        }
     }
 
     /// Returns when the broker's connection has ended or begun since the last command, and never for other switches.

@@ -32,6 +32,14 @@ fn logged(log: &Path) -> String {
     std::fs::read_to_string(log).unwrap_or_default().trim().replace('\n', " ")
 }
 
+async fn switch_on(element: &Element) {
+    eventually("it is on", || {
+        element.set(true);
+        element.state().on
+    })
+    .await;
+}
+
 #[tokio::test]
 async fn an_element_is_off_at_first_before_another_is_used_and_when_it_is_dropped() {
     let dir = tempfile::tempdir().unwrap();
@@ -39,11 +47,32 @@ async fn an_element_is_off_at_first_before_another_is_used_and_when_it_is_droppe
     let mut element = Element::default();
     for name in ["a", "a", "b"] {
         element.follow(Some(&logging(&log, name)), None, open);
-        element.set(true);
-        eventually("it is on", || element.state().on).await;
+        switch_on(&element).await;
     }
     drop(element);
     eventually("each state was sent once", || logged(&log) == "a-off a-on a-off b-off b-on b-off").await;
+}
+
+#[tokio::test]
+async fn a_replaced_element_that_fails_is_reported_and_holds_the_new_one_back_until_it_is_off() {
+    let dir = tempfile::tempdir().unwrap();
+    let (folder, log) = (dir.path().join("a"), dir.path().join("log"));
+    std::fs::create_dir(&folder).unwrap();
+    let mut element = Element::default();
+    element.follow(Some(&logging(&folder.join("log"), "a")), None, open);
+    switch_on(&element).await;
+    std::fs::remove_dir_all(&folder).unwrap();
+    element.follow(Some(&logging(&log, "b")), None, open);
+    eventually("the new one is off", || {
+        element.set(true);
+        logged(&log) == "b-off"
+    })
+    .await;
+    let ElementState { on, maybe_on, trouble } = element.state();
+    assert!(!on && maybe_on && trouble.unwrap().contains("declared before"));
+    std::fs::create_dir(&folder).unwrap();
+    switch_on(&element).await;
+    assert_eq!(logged(&folder.join("log")), "a-off");
 }
 
 #[tokio::test]
@@ -134,11 +163,7 @@ async fn mosquitto_s_plug_follows_after_an_outage_and_goes_off_by_the_will() {
     eventually("it has failed", || element.state().trouble.is_some()).await;
     assert!(!element.state().on && element.state().maybe_on);
     server.restart().unwrap();
-    eventually("it is on again", || {
-        element.set(true);
-        element.state().on
-    })
-    .await;
+    switch_on(&element).await;
     // Nothing is retained, and a task that ends without its last `off` leaves the will.
     let (_plug, mut commands) = subscribed(&server).await;
     element.task.as_ref().unwrap().abort();

@@ -2,18 +2,12 @@
 
 use super::load::PlainLoad;
 use super::order::FillerOrder;
-use crate::element::Switch;
 use anyhow::{Context as _, bail};
 use std::io::{self, IsTerminal, Write};
-use std::time::{Duration, Instant};
 use thermidor_host::cpu_cgroup::CpuGroup;
 use thermidor_host::durable_file;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::mpsc;
-
-/// For how long, and how often, an element that does not answer is switched off again.
-const SWITCHING_MAX: Duration = Duration::from_secs(600);
-const SWITCH_AGAIN: Duration = Duration::from_secs(5);
 
 /// Runs until the input ends or is silent, or a signal comes. Only with `makes_load` does it make plain load.
 pub fn run(makes_load: bool) -> anyhow::Result<()> {
@@ -69,7 +63,7 @@ async fn end(order: FillerOrder) -> anyhow::Result<()> {
         }
     }
     if let Some(switch) = order.element
-        && let Err(why) = switch_off(&switch).await
+        && let Err(why) = switch.switch_off().await
     {
         failures.push(format!("can't switch the element off: {why:#}"));
     }
@@ -77,17 +71,4 @@ async fn end(order: FillerOrder) -> anyhow::Result<()> {
         bail!("{}", failures.join("; "));
     }
     Ok(())
-}
-
-async fn switch_off(switch: &Switch) -> anyhow::Result<()> {
-    let began = Instant::now();
-    loop {
-        match switch.switch_off().await {
-            Err(why) if began.elapsed() < SWITCHING_MAX => {
-                tracing::warn!("can't switch the element off yet: {why:#}")
-            }
-            done => return done,
-        }
-        tokio::time::sleep(SWITCH_AGAIN).await;
-    }
 }
