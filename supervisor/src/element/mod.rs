@@ -174,6 +174,14 @@ fn is_wished(until: Option<Instant>) -> bool {
     until.is_some_and(|until| Instant::now() < until)
 }
 
+/// Whether a command that has failed so has certainly not switched the plug.
+fn has_done_nothing(why: &anyhow::Error) -> bool {
+    let is_refused =
+        |e: &reqwest::Error| e.is_connect() || e.status().is_some_and(|status| status.is_client_error());
+    matches!(why.downcast_ref::<PublishError>(), Some(PublishError::Down(_)))
+        || why.downcast_ref::<reqwest::Error>().is_some_and(is_refused)
+}
+
 /// Keeps the plug as it is wished, and switches it off when the sender of the wishes is dropped.
 async fn drive(
     mut plug: Plug,
@@ -186,11 +194,9 @@ async fn drive(
         let sent = plug.send(on).await;
         let again_at = within(if sent.is_ok() { REPEAT_EVERY } else { RETRY_AFTER });
         state.on = on && sent.is_ok();
-        let is_unsent =
-            |why: &anyhow::Error| matches!(why.downcast_ref::<PublishError>(), Some(PublishError::Down(_)));
         state.maybe_on = match &sent {
             Ok(()) => on,
-            Err(why) => state.maybe_on || (on && !is_unsent(why)),
+            Err(why) => state.maybe_on || (on && !has_done_nothing(why)),
         };
         let risk = if state.maybe_on { ", which may be on" } else { "" };
         state.trouble = match sent {

@@ -134,6 +134,26 @@ async fn a_plug_that_refuses_is_not_on_and_its_url_is_in_no_trouble() {
     assert!(request.ends_with(r#"{"entity_id":"switch.heater"}"#), "{request}");
 }
 
+#[tokio::test]
+async fn a_plug_that_rejects_the_request_is_known_to_be_off() {
+    let url = http_device(|request| {
+        let status = if request.starts_with("GET /on") { "401 Unauthorized" } else { "200 OK" };
+        Some((status.into(), String::new()))
+    })
+    .await;
+    let spec = declared(SwitchSpec::Http {
+        on: format!("{url}/on"),
+        off: format!("{url}/off"),
+        body: None,
+        token: None,
+    });
+    let mut element = Element::default();
+    element.follow(Some(&spec), None, open);
+    element.set(true);
+    eventually("it has failed", || element.state().trouble.is_some()).await;
+    assert!(!element.state().maybe_on, "{:?}", element.state());
+}
+
 async fn expect(commands: &mut mpsc::Receiver<Message>, payload: &str) {
     let command = tokio::time::timeout(Duration::from_secs(30), commands.recv()).await.unwrap().unwrap();
     assert!(command.payload == payload && !command.retained, "{command:?} instead of {payload}");

@@ -22,6 +22,9 @@ const ROUND_MIN: Duration = Duration::from_millis(1750);
 /// An `on` may still be on its way to the element for this long.
 const SWITCHING_MAX: Duration = Duration::from_secs(6);
 
+/// With any power of the element the regulator keeps its place on the socket free, W.
+const DOUBTFUL_W: f64 = 1.0;
+
 /// When this is dropped, filler ends and the element is switched off.
 pub struct HeatSources {
     node: Node,
@@ -58,13 +61,12 @@ impl HeatSources {
         }
     }
 
-    /// An element that may be on counts as on: the socket has to bear it.
     pub fn heat(&self) -> GivenHeat {
         GivenHeat {
             computer_w: self.measured.power_w,
             steady_w: self.filling.steady_w,
             reachable_w: self.filling.reachable_w,
-            element_w: if self.element.state().maybe_on { self.element_w } else { 0.0 },
+            element_w: counted_w(&self.element.state(), self.element_w),
         }
     }
 
@@ -168,5 +170,25 @@ impl HeatSources {
             let FillerSpec::Boinc { project, key } = entry else { return None };
             Some(open(project).and_then(|project| Ok(BoincAccount { project, key: open(key)? })))
         })
+    }
+}
+
+/// The element's power for the regulator, W. One whose plug fails may be on, but no room is learned from its heat.
+fn counted_w(state: &ElementState, declared_w: f64) -> f64 {
+    match (state.on, state.maybe_on) {
+        (true, _) => declared_w,
+        (false, true) => DOUBTFUL_W,
+        (false, false) => 0.0,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_element_that_may_be_on_keeps_its_place_on_the_socket_but_gives_no_heat() {
+        let counted = |on, maybe_on| counted_w(&ElementState { on, maybe_on, trouble: None }, 1000.0);
+        assert_eq!([counted(true, true), counted(false, true), counted(false, false)], [1000.0, 1.0, 0.0]);
     }
 }
