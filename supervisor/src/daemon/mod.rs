@@ -35,7 +35,7 @@ use bytes::Bytes;
 use context::Context;
 pub use context::RunOptions;
 use futures::FutureExt;
-use node::thermostat::Thermostat;
+use node::thermostat::{Thermostat, ThermostatStop};
 use probes::Probes;
 use std::collections::BTreeMap;
 use std::future::ready;
@@ -73,8 +73,9 @@ pub async fn run(options: RunOptions) -> anyhow::Result<()> {
     tasks.spawn(notifier::run(node.clone()));
     tasks.spawn(crate::systemd::run(node.clone()));
     tasks.spawn(context.upgrades().run());
+    let thermostat_stop = ThermostatStop::default();
     if node.identity().own.role == Role::Radiator {
-        start_radiator(&mut tasks, context);
+        start_radiator(&mut tasks, context, &thermostat_stop);
     }
     let ended = tokio::select! {
         _ = stop_signal() => Ok(()),
@@ -82,6 +83,7 @@ pub async fn run(options: RunOptions) -> anyhow::Result<()> {
         Some(task) = tasks.join_next() => Err(anyhow::anyhow!("a task of the daemon ended unexpectedly: {task:?}")),
     };
     crate::systemd::notify("STOPPING=1");
+    thermostat_stop.end_heat().await;
     if ended.is_ok() {
         step_down::step_down(&node).await;
     }
@@ -91,7 +93,7 @@ pub async fn run(options: RunOptions) -> anyhow::Result<()> {
 }
 
 /// Starts the tasks that a witness does not have.
-fn start_radiator(tasks: &mut JoinSet<()>, context: Context) {
+fn start_radiator(tasks: &mut JoinSet<()>, context: Context, thermostat_stop: &ThermostatStop) {
     let Context {
         node,
         leader,
@@ -116,7 +118,7 @@ fn start_radiator(tasks: &mut JoinSet<()>, context: Context) {
     tasks.spawn(node::routes::run(node.clone(), paths.clone(), shared.clone(), guard));
     tasks.spawn(node::reconciler::run(containers, volumes));
     tasks.spawn(node::disk_space::run(node.clone(), paths.clone(), shared.clone()));
-    let thermostat = Thermostat::new(node.clone(), engine.clone(), &paths, shared.clone());
+    let thermostat = Thermostat::new(node.clone(), engine.clone(), &paths, shared.clone(), thermostat_stop);
     let probes = Probes { node: node.clone(), paths: paths.clone(), engine, shared: shared.clone() };
     tasks.spawn(probes::run(probes));
     tasks.spawn(volumes::deletion::run(node.clone(), paths.clone()));

@@ -54,6 +54,17 @@ async fn an_element_is_off_at_first_before_another_is_used_and_when_it_is_droppe
 }
 
 #[tokio::test]
+async fn closing_waits_until_the_element_is_off() {
+    let dir = tempfile::tempdir().unwrap();
+    let log = dir.path().join("log");
+    let mut element = Element::default();
+    element.follow(Some(&logging(&log, "a")), None, open);
+    switch_on(&element).await;
+    element.close().await;
+    assert_eq!(logged(&log), "a-off a-on a-off");
+}
+
+#[tokio::test]
 async fn a_replaced_element_that_fails_is_reported_and_holds_the_new_one_back_until_it_is_off() {
     let dir = tempfile::tempdir().unwrap();
     let (folder, log) = (dir.path().join("a"), dir.path().join("log"));

@@ -114,13 +114,22 @@ impl HeatSources {
         measured_for
     }
 
+    /// Returns once the element is off, or its plug has failed.
+    pub async fn close(&mut self) {
+        if self.element_may_be_on() {
+            self.element.close().await;
+        }
+    }
+
+    fn element_may_be_on(&self) -> bool {
+        self.element.state().maybe_on || self.wished_at.is_some_and(|at| at.elapsed() < SWITCHING_MAX)
+    }
+
     async fn round(&mut self, state: &State, room: Option<&HeatedRoom>, decision: &Decision) {
         let running = self.running(state);
         self.measure(room, &running);
         let Some(home) = state.spec() else { return };
-        let may_be_on = decision.element_on
-            || self.element.state().maybe_on
-            || self.wished_at.is_some_and(|at| at.elapsed() < SWITCHING_MAX);
+        let may_be_on = decision.element_on || self.element_may_be_on();
         let wanted = Wanted {
             home,
             radiator: room.map(|room| &room.spec),

@@ -35,6 +35,9 @@ const STEP_MAX: Duration = Duration::from_secs(2);
 /// How long a report waits for the first step with a sensor. That step waits half as long for a reading.
 const FIRST_MAX: Duration = Duration::from_secs(1);
 
+/// How long a daemon that stops waits for the element's plug. After that the watch goes on trying.
+const CLOSING_MAX: Duration = Duration::from_secs(6);
+
 /// The result of a step.
 #[derive(Debug, Clone, Default)]
 pub struct Measurements {
@@ -78,6 +81,21 @@ impl ThermostatDial {
     }
 }
 
+/// The daemon's side of the thermostat.
+#[derive(Default)]
+pub struct ThermostatStop(watch::Sender<()>);
+
+impl ThermostatStop {
+    /// Ends all heat and waits for that. At a shutdown systemd waits only for the daemon, not for its watch, before it
+    /// takes the network and the containers away, among which may be the plug's broker.
+    pub async fn end_heat(&self) {
+        self.0.send_replace(());
+        if tokio::time::timeout(CLOSING_MAX, self.0.closed()).await.is_err() {
+            tracing::warn!("the element may still be on");
+        }
+    }
+}
+
 pub struct Thermostat {
     node: Node,
     data: PathBuf,
@@ -90,10 +108,18 @@ pub struct Thermostat {
     teller: TroubleTeller,
     latest: watch::Sender<Option<Measurements>>,
     step_now: Arc<Notify>,
+    /// Last, so that it closes when all else is dropped.
+    stop: watch::Receiver<()>,
 }
 
 impl Thermostat {
-    pub fn new(node: Node, engine: Engine, paths: &Paths, shared: SharedObserved) -> Self {
+    pub fn new(
+        node: Node,
+        engine: Engine,
+        paths: &Paths,
+        shared: SharedObserved,
+        stop: &ThermostatStop,
+    ) -> Self {
         Self {
             data: paths.data.clone(),
             sensors: Sensors::of_this_machine(),
@@ -105,6 +131,7 @@ impl Thermostat {
             teller: TroubleTeller::default(),
             latest: watch::channel(None).0,
             step_now: Arc::default(),
+            stop: stop.0.subscribe(),
             node,
         }
     }
@@ -114,7 +141,7 @@ impl Thermostat {
         ThermostatDial { node: self.node.id(), latest, step_now, awaited: None }
     }
 
-    /// Runs for as long as the daemon lives, at the ticks of the reports.
+    /// Runs until it is stopped, at the ticks of the reports.
     pub async fn run(mut self) {
         let every = Duration::from_millis(self.node.state().borrow().timing.report_ms).min(STEP_MAX);
         loop {
@@ -124,8 +151,10 @@ impl Thermostat {
             tokio::select! {
                 () = tick(every) => {}
                 () = self.step_now.notified() => {}
+                _ = self.stop.changed() => break,
             }
         }
+        self.sources.close().await;
     }
 
     async fn step(&mut self, state: &State) -> Measurements {
