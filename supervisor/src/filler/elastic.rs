@@ -18,7 +18,7 @@ use thermidor_services::docker::{Cgroup, cgroup_of};
 /// What a service always keeps, to answer probes and clients, cores.
 const FLOOR: f64 = 0.1;
 
-/// How long a start lasts at most: without a result of a probe, and while the probe fails.
+/// How long a start lasts at most: without a probe, and while the probe has not succeeded.
 const START_UNPROBED: Duration = Duration::from_secs(30);
 const START_FAILING: Duration = Duration::from_secs(300);
 

@@ -35,7 +35,7 @@ pub struct RunningService {
     pub name: ServiceName,
     /// Its first process.
     pub pid: u32,
-    /// The result of its probe; `None`: there is none yet.
+    /// Whether its probe has succeeded; `None`: it is not probed.
     pub healthy: Option<bool>,
     pub stopping: bool,
 }

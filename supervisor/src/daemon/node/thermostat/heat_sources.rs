@@ -159,15 +159,19 @@ impl HeatSources {
     }
 
     fn running(&self, state: &State) -> Vec<RunningService> {
-        let (found, now) = (self.shared.lock(), Instant::now());
+        let found = self.shared.lock();
         let containers = found.containers.iter().filter(|(_, container)| container.found.running);
         let running = containers.filter_map(|(name, container)| {
             let here = state.services.get(name).filter(|service| service.active == Some(self.node.id()));
+            let health = found.probes.get(name).filter(|health| health.is_about(&container.found));
             Some(RunningService {
                 name: name.clone(),
                 pid: container.found.pid?,
-                healthy: found.instance(name, now).and_then(|instance| instance.healthy),
-                stopping: here.is_none_or(|service| service.phase != Phase::Run),
+                // During a start a probe that fails has no verdict.
+                healthy: health.map(|health| health.healthy() == Some(true)),
+                // A stop for a backup or for a new container leaves the phase as it is.
+                stopping: found.stopping.contains(name)
+                    || here.is_none_or(|service| service.phase != Phase::Run),
             })
         });
         running.collect()
