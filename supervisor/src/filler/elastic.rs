@@ -77,7 +77,7 @@ impl ElasticServices {
         let spec = wanted.home.services.get(&service.name);
         let own_max = spec.and_then(|spec| spec.cpus_max);
         let is_elastic = spec.is_some_and(|spec| spec.heat == HeatClass::Elastic);
-        if !is_elastic || !wanted.has_target || service.stopping {
+        if !is_elastic || !wanted.throttles() || service.stopping {
             if self.released.get(&service.name) != Some(&service.pid) {
                 // Without a control group it was never throttled.
                 if let Ok(container) = ElasticContainer::of(service.pid) {

@@ -134,7 +134,10 @@ fn queue(wanted: &Wanted<'_>, throttled: Vec<ServiceName>) -> Vec<FillerSpec> {
     let declared = &wanted.home.heating.filler;
     let throttled: Vec<FillerSpec> = throttled.into_iter().map(FillerSpec::Service).collect();
     let unnamed = throttled.iter().filter(|service| !declared.contains(service));
-    let is_here = |entry: &&FillerSpec| !matches!(entry, FillerSpec::Service(_)) || throttled.contains(entry);
+    let is_here = |entry: &&FillerSpec| match entry {
+        FillerSpec::Service(_) => throttled.contains(entry),
+        _ => wanted.has_target,
+    };
     let mut queue: Vec<FillerSpec> = unnamed.chain(declared.iter().filter(is_here)).cloned().collect();
     queue.sort_by_key(|entry| *entry == FillerSpec::Load);
     queue
@@ -143,8 +146,9 @@ fn queue(wanted: &Wanted<'_>, throttled: Vec<ServiceName>) -> Vec<FillerSpec> {
 fn moment(wanted: &Wanted<'_>) -> Moment {
     let (full_w, idle_w) = wanted.radiator.map_or((0.0, 0.0), |spec| (spec.power_w, spec.heating.idle_w));
     let is_known = wanted.measured.is_known && wanted.radiator.is_some();
+    let aim_w = if wanted.has_target { wanted.computer_w } else { wanted.limit_w };
     Moment {
-        wanted_w: if is_known { wanted.computer_w.max(0.0).min(wanted.limit_w) } else { 0.0 },
+        wanted_w: if is_known { aim_w.max(0.0).min(wanted.limit_w) } else { 0.0 },
         measured_w: wanted.measured.power_w,
         busy_cores: wanted.measured.busy_cores,
         cores: f64::from(wanted.measured.cores.max(1)),
@@ -193,5 +197,27 @@ mod tests {
             queue(&wanted, vec![name("batch"), name("search")]),
             [service("search"), boinc, service("batch"), FillerSpec::Load]
         );
+    }
+
+    #[test]
+    fn without_a_target_elastic_services_keep_a_limit_and_no_other_filler_runs() {
+        let mut home = home_spec(1);
+        home.heating.filler = vec![FillerSpec::Load];
+        let measured = Measured { is_known: true, ..Measured::default() };
+        let limited = |limit_w| Wanted {
+            home: &home,
+            radiator: home.radiators.values().next(),
+            has_target: false,
+            computer_w: 0.0,
+            limit_w,
+            measured: &measured,
+            running: vec![],
+            boinc: None,
+            element: None,
+        };
+        assert!(!limited(250.0).throttles() && limited(60.0).throttles());
+        assert_eq!(moment(&limited(60.0)).wanted_w, 60.0);
+        let batch = ServiceName::new("batch").unwrap();
+        assert_eq!(queue(&limited(60.0), vec![batch.clone()]), [FillerSpec::Service(batch)]);
     }
 }

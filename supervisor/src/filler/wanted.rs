@@ -12,7 +12,7 @@ pub struct Wanted<'a> {
     pub home: &'a HomeSpec,
     /// `None`: home.yaml does not name this radiator.
     pub radiator: Option<&'a RadiatorSpec>,
-    /// Whether the radiator has a sensor and a target. Elastic services are throttled only then.
+    /// Whether the radiator has a sensor and a target. Without, filler makes no heat and only keeps the limit.
     pub has_target: bool,
     /// What the computer should take in all, W.
     pub computer_w: f64,
@@ -27,6 +27,13 @@ pub struct Wanted<'a> {
     /// the rounds stop. The daemon switches it on while [`Filling::element_is_watched`], and repeats that: for plugs
     /// with a timer of their own, and because the previous daemon's watch may switch it off late.
     pub element: Option<Switch>,
+}
+
+impl Wanted<'_> {
+    /// Whether elastic services get quotas.
+    pub(super) fn throttles(&self) -> bool {
+        self.has_target || self.radiator.is_some_and(|radiator| self.limit_w < radiator.power_w)
+    }
 }
 
 /// A service whose container runs on this radiator.
