@@ -167,3 +167,12 @@ async fn plain_load_computes_until_the_daemon_ends() {
     drop(filler);
     wait_for_no_child(dir.path()).await;
 }
+
+#[tokio::test]
+async fn plain_load_that_does_not_start_is_no_power_that_the_computer_could_give() {
+    let mut heater = Heater::new();
+    fs::remove_file(heater.dir.path().join("thermidor")).unwrap();
+    assert_eq!(heater.round(&[FillerSpec::Load], false).await.reachable_w, 250.0);
+    let filling = heater.round(&[FillerSpec::Load], false).await;
+    assert_eq!((filling.reachable_w, filling.troubles.len()), (0.0, 1));
+}

@@ -40,6 +40,7 @@ pub struct Filler {
     load: FillerChild,
     load_usage: CpuUsage,
     load_wanted_at: Option<Instant>,
+    load_trouble: Option<String>,
 }
 
 impl Filler {
@@ -53,6 +54,7 @@ impl Filler {
             load: FillerChild::new(ChildRole::Load),
             load_usage: CpuUsage::default(),
             load_wanted_at: None,
+            load_trouble: None,
         }
     }
 
@@ -85,6 +87,7 @@ impl Filler {
         let consumer = |entry: &FillerSpec| match entry {
             FillerSpec::Service(name) => self.elastic.consumer(name, cores),
             FillerSpec::Boinc { .. } => boinc,
+            FillerSpec::Load if self.load_trouble.is_some() => Consumer { appetite: Appetite::Sated, ..load },
             FillerSpec::Load => Consumer { appetite: Appetite::Hungry, ..load },
         };
         let consumers: Vec<Consumer> = queue.iter().map(consumer).collect();
@@ -108,12 +111,14 @@ impl Filler {
         };
         let has_to_watch = !order.floors.is_empty() || order.lease.is_some() || order.element.is_some();
         troubles.extend(self.watch.follow(has_to_watch.then_some(order)).await.err());
-        troubles.extend(self.make_load(load_cores, now).await.err());
+        self.load_trouble = self.make_load(load_cores, now).await.err();
+        troubles.extend(self.load_trouble.clone());
+        let meter_fails = !wanted.measured.is_known && wanted.measured.trouble.is_some();
 
         Filling {
             given: given(&wanted, moment.watts_of(boinc.used), moment.watts_of(load.used)),
             steady_w: moment.steady_w(&consumers),
-            reachable_w: moment.reachable_w(&consumers),
+            reachable_w: if meter_fails { moment.measured_w } else { moment.reachable_w(&consumers) },
             element_is_watched: wanted.element.is_some() && self.watch.has_answered(),
             troubles,
         }
