@@ -39,6 +39,9 @@ const DONE_MAX: usize = 256;
 /// service would wait for the last one, and all would take longer.
 const STARTS_MAX: usize = 4;
 
+/// A start counts among those for so long: one that fills a volume, or hangs on one, must not hold up a failover.
+const START_COUNTS: Duration = Duration::from_secs(3);
+
 /// Reconciles for as long as the daemon lives.
 pub async fn run(containers: Containers, volumes: Volumes) {
     // Until the engine was asked, what runs here would look stopped.
@@ -47,8 +50,8 @@ pub async fn run(containers: Containers, volumes: Volumes) {
     volumes.wait_until_asked().await;
     let (done, mut ended) = mpsc::channel::<(ServiceName, bool)>(DONE_MAX);
     let mut busy: BTreeMap<ServiceName, Option<Instant>> = BTreeMap::new();
-    // The last step of each service, and how it is given up.
-    let mut begun: BTreeMap<ServiceName, (Step, Arc<Notify>)> = BTreeMap::new();
+    // The last step of each service, when it began, and how it is given up.
+    let mut begun: BTreeMap<ServiceName, (Step, Instant, Arc<Notify>)> = BTreeMap::new();
     let (node, shared) = (containers.node.clone(), containers.shared.clone());
     let mut state = node.state();
     let mut waits: Option<Instant> = None;
@@ -91,14 +94,13 @@ pub async fn run(containers: Containers, volumes: Volumes) {
             true => Some(waits.unwrap_or(now)),
             false => None,
         };
-        let starting =
-            begun.iter().filter(|(service, (step, _))| is_start(step) && busy.get(*service) == Some(&None));
-        let may_start = STARTS_MAX.saturating_sub(starting.count());
+        let running = begun.iter().filter(|(service, _)| busy.get(*service) == Some(&None));
+        let may_start = free_starts(running.map(|(_, (step, began, _))| (step, now - *began)));
         for (service, step) in
             without_waiting_starts(steps, &home, may_start, |service| busy.contains_key(service))
         {
             if busy.contains_key(&service) {
-                if let Some((present, given_up)) = begun.get(&service)
+                if let Some((present, _, given_up)) = begun.get(&service)
                     && present.gives_way_to(&step)
                 {
                     given_up.notify_one();
@@ -108,7 +110,7 @@ pub async fn run(containers: Containers, volumes: Volumes) {
             let Some(step) = under_way(&service, step) else { continue };
             busy.insert(service.clone(), None);
             let given_up = Arc::new(Notify::new());
-            begun.insert(service.clone(), (step.clone(), given_up.clone()));
+            begun.insert(service.clone(), (step.clone(), now, given_up.clone()));
             let (containers, volumes, done) = (containers.clone(), volumes.clone(), done.clone());
             tokio::spawn(async move {
                 let well = tokio::select! {
@@ -178,6 +180,13 @@ fn next_steps(
 
 fn is_start(step: &Step) -> bool {
     matches!(step, Step::Start { .. })
+}
+
+/// How many starts may begin beside these steps, each with the time that it has taken so far.
+fn free_starts<'a>(running: impl Iterator<Item = (&'a Step, Duration)>) -> usize {
+    let counted =
+        running.filter(|(step, taken)| is_start(step) && *taken < slowness::stretched(START_COUNTS));
+    STARTS_MAX.saturating_sub(counted.count())
 }
 
 /// Leaves out all new starts but so many. Services with volumes go first: they have what people wait for.
@@ -262,6 +271,13 @@ mod tests {
         assert_eq!(left(0), ["busy", "z"]);
         assert_eq!(left(1), ["busy", "mail", "z"]);
         assert_eq!(left(2), ["a", "busy", "mail", "z"]);
+    }
+
+    #[test]
+    fn a_start_that_hangs_holds_up_no_other() {
+        let (start, young, old) = (Step::Start { epoch: 1 }, Duration::ZERO, Duration::from_secs(600));
+        assert_eq!(free_starts([(&start, young); 5].into_iter()), 0);
+        assert_eq!(free_starts([(&start, young), (&start, old), (&Step::Kill, young)].into_iter()), 3);
     }
 
     #[test]
