@@ -45,7 +45,8 @@ pub struct AssistantSettings {
 
 impl AssistantSettings {
     pub fn of(state: &State, node: NodeId) -> Option<Self> {
-        let mqtt = state.spec()?.heating.mqtt.as_ref()?;
+        // The topics of a superseded home are its successor's.
+        let mqtt = state.spec().filter(|_| state.superseded_by().is_none())?.heating.mqtt.as_ref()?;
         Some(Self {
             prefix: mqtt.home_assistant.clone()?,
             radiator: state.members.get(&node)?.name.clone(),
@@ -53,6 +54,11 @@ impl AssistantSettings {
             mqtt: mqtt.clone(),
         })
     }
+}
+
+/// Whether home.yaml no longer wants the entities. They stay when only one radiator stops speaking, as when it leaves.
+pub fn is_withdrawn(state: &State) -> bool {
+    state.spec().and_then(|spec| spec.heating.mqtt.as_ref()?.home_assistant.as_ref()).is_none()
 }
 
 pub struct AssistantBridge {
@@ -112,9 +118,9 @@ impl AssistantBridge {
                 changed = reports.changed() => changed?,
                 changed = states.changed() => {
                     changed?;
-                    let wanted = AssistantSettings::of(&states.borrow(), self.node.id());
-                    if wanted.as_ref() != Some(&self.settings) {
-                        if wanted.is_none() && self.speaks_for_home() == Some(true) {
+                    let state = states.borrow().clone();
+                    if AssistantSettings::of(&state, self.node.id()).as_ref() != Some(&self.settings) {
+                        if is_withdrawn(&state) && self.speaks_for_home() == Some(true) {
                             publish(&self.broker, &mut RetainedPayloads::new(), self.inventory.withdraw());
                         }
                         return Ok(());

@@ -1,6 +1,6 @@
 //! The messages to Home Assistant, and what its commands mean.
 
-use super::bridge::AssistantSettings;
+use super::bridge::{AssistantSettings, is_withdrawn};
 use super::discovery::discovery;
 use super::inventory::TopicInventory;
 use super::orders::{Knob, KnobOrder};
@@ -9,6 +9,7 @@ use super::topics::{DeviceTopics, RetainedPayloads};
 use serde_json::{Value, json};
 use thermidor_model::heat::{Mode, ModeOverride};
 use thermidor_model::spec::{Heats, MqttSpec};
+use thermidor_model::superseded::NewerGeneration;
 use thermidor_model::telemetry::Report;
 use thermidor_model::testing::{done, home_of};
 use thermidor_model::{Command, State};
@@ -47,7 +48,7 @@ fn shown(state: &State, figures: &mut ShownFigures, report: &Report) -> Retained
 }
 
 #[test]
-fn nothing_connects_unless_home_assistant_is_declared() {
+fn only_members_of_the_present_home_connect_and_only_home_yaml_withdraws_the_entities() {
     let mut state = home_of(1);
     assert!(AssistantSettings::of(&state, 1).is_none());
     for home_assistant in [None, Some("ha".to_string())] {
@@ -56,6 +57,14 @@ fn nothing_connects_unless_home_assistant_is_declared() {
             MqttSpec { host: "b".into(), port: 1883, tls: false, user: None, password: None, home_assistant };
         state.declared.as_mut().unwrap().spec.heating.mqtt = Some(mqtt);
         assert_eq!(AssistantSettings::of(&state, 1).is_some(), is_wanted);
+        assert_eq!(is_withdrawn(&state), !is_wanted);
+    }
+    let mut left = state.clone();
+    left.members.remove(&1);
+    let from = "alpes".parse().unwrap();
+    let newer = NewerGeneration { generation: 2, since_ms: 0, from, heard_ms: 0, overruled_ms: None };
+    for silent in [left, State { outlived: Some(newer), ..state }] {
+        assert!(AssistantSettings::of(&silent, 1).is_none() && !is_withdrawn(&silent));
     }
 }
 
