@@ -20,8 +20,6 @@ const FIRST_MAX: Duration = Duration::from_millis(500);
 pub struct Readings {
     /// Room or water, °C.
     pub temperature_c: Option<f64>,
-    /// The first temperature is under way.
-    pub temperature_pending: bool,
     pub outdoor_c: Option<f64>,
     pub case_c: Option<f64>,
     pub air: Air,
@@ -199,9 +197,6 @@ impl Sensors {
         let mut values = BTreeMap::new();
         for (role, sensor) in &self.running {
             let (value, trouble) = sensor.latest();
-            if *role == SensorRole::Temperature {
-                readings.temperature_pending = value.is_none() && trouble.is_none();
-            }
             readings.troubles.extend(trouble.map(|why| format!("{}{why}", role.prefix())));
             values.extend(value.map(|value| (*role, value)));
         }

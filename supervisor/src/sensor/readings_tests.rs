@@ -146,7 +146,7 @@ async fn nobody_waits_for_sensors_that_hang_and_they_are_ended() {
     let line = format!("echo $$ > {}; exec sleep 1000", pid_file.display());
     let mut radiator = SensedRadiator::new(Some(command(&["sh", "-c", line.as_str()])));
     radiator.home.outdoor = Some(http(http_device(|_| None).await));
-    assert_eq!(radiator.read().await, Readings { temperature_pending: true, ..Readings::default() });
+    assert_eq!(radiator.read().await, Readings::default());
     let readings = radiator.until(|readings| readings.troubles.len() == 2).await;
     assert!(readings.troubles.iter().all(|why| why.contains("did not answer within 5 s")), "{readings:?}");
     let stat = format!("/proc/{}/stat", fs::read_to_string(pid_file).unwrap().trim());

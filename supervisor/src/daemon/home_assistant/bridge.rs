@@ -38,7 +38,8 @@ const APPLIED_MAX: Duration = Duration::from_secs(2);
 #[derive(PartialEq)]
 pub struct AssistantSettings {
     pub mqtt: MqttSpec,
-    pub password: Option<Sealed>,
+    /// Only compared: another password needs another connection.
+    password: Option<Sealed>,
     prefix: String,
     radiator: RadiatorName,
 }

@@ -10,11 +10,10 @@ mod states;
 mod tests;
 mod topics;
 
-use super::home_keys;
+use super::home_keys::open_named;
 use super::leader::Leader;
 use super::node::observed::SharedObserved;
 use crate::mqtt::Login;
-use anyhow::Context as _;
 use bridge::{AssistantBridge, AssistantSettings};
 use std::time::Duration;
 use thermidor_model::telemetry::Report;
@@ -41,11 +40,7 @@ pub async fn run(
             }
             continue;
         };
-        let login = Login::of(&settings.mqtt, |name| {
-            let sealed = settings.password.as_ref();
-            let sealed = sealed.with_context(|| format!("run `thermidor secret set {}`", name.0))?;
-            home_keys::open(&node, &name.0, sealed)
-        });
+        let login = Login::of(&settings.mqtt, |name| open_named(&node, &states.borrow(), name));
         match login {
             Ok(login) => {
                 let bridge = AssistantBridge::connect(node.clone(), leader.clone(), settings, login);
