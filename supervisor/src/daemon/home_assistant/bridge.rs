@@ -29,6 +29,9 @@ const BIRTH_TOPIC: &str = "homeassistant/status";
 /// The shortest time between two sets of measurements.
 const FIGURES_EVERY: Duration = Duration::from_secs(5);
 
+/// How often the home's speaker looks for silent radiators.
+const SILENT_EVERY: Duration = Duration::from_secs(30);
+
 /// A command that has waited for longer, behind others that found no majority, is dropped.
 const COMMAND_AGE_MAX: Duration = Duration::from_secs(30);
 
@@ -72,9 +75,11 @@ pub struct AssistantBridge {
     inventory: TopicInventory,
     figures: ShownFigures,
     figures_due: Instant,
-    /// What the broker has from here about this radiator, and about the home.
+    silent_due: Instant,
+    /// What the broker has from here about this radiator, about the home, and about silent radiators.
     sent_own: RetainedPayloads,
     sent_home: RetainedPayloads,
+    sent_silent: RetainedPayloads,
     /// What `sent_home` was made from.
     announced: Option<(Arc<State>, Mode)>,
 }
@@ -90,8 +95,10 @@ impl AssistantBridge {
             inventory: TopicInventory::new(home.clone()),
             figures: ShownFigures::default(),
             figures_due: Instant::now(),
+            silent_due: Instant::now(),
             sent_own: RetainedPayloads::new(),
             sent_home: RetainedPayloads::new(),
+            sent_silent: RetainedPayloads::new(),
             announced: None,
             node,
             leader,
@@ -151,6 +158,7 @@ impl AssistantBridge {
             }
             if link.borrow().is_up() {
                 self.show(reports.borrow().as_ref());
+                self.show_silent().await;
             }
         }
     }
@@ -165,6 +173,7 @@ impl AssistantBridge {
     fn forget_sent(&mut self) {
         self.sent_own.clear();
         self.sent_home.clear();
+        self.sent_silent.clear();
         self.announced = None;
     }
 
@@ -192,6 +201,18 @@ impl AssistantBridge {
         }
         let wanted = states::of_radiator(&state, report, self.figures, declared.heats, &self.own);
         publish(&self.broker, &mut self.sent_own, wanted);
+    }
+
+    /// A radiator that is only cut off from the leader hears this, and says `online` again.
+    async fn show_silent(&mut self) {
+        if self.speaks_for_home() != Some(true) {
+            self.sent_silent.clear();
+        } else if self.silent_due <= Instant::now() {
+            self.silent_due = Instant::now() + SILENT_EVERY;
+            let Some(view) = self.leader.ask_view().await else { return };
+            let wanted = states::of_silent(&self.node.state().borrow(), &view, &self.home);
+            publish(&self.broker, &mut self.sent_silent, wanted);
+        }
     }
 
     async fn obey(&mut self, message: Message) {

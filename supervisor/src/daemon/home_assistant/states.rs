@@ -1,10 +1,12 @@
 //! The states of the entities, one topic each.
 
-use super::topics::{DeviceTopics, NO_PRESET, ONLINE, RetainedPayloads, mode_when_on};
-use thermidor_model::State;
+use super::topics::{DeviceTopics, NO_PRESET, OFFLINE, ONLINE, RetainedPayloads, mode_when_on};
+use crate::api::status::LeaderView;
 use thermidor_model::heat::{Activity, Mode};
 use thermidor_model::spec::Heats;
+use thermidor_model::state::Role;
 use thermidor_model::telemetry::Report;
+use thermidor_model::{RadiatorName, State};
 
 /// The last part of each topic that [`of_radiator`] fills.
 pub const OF_RADIATOR: [&str; 9] =
@@ -15,6 +17,9 @@ const UNKNOWN: &str = "None";
 
 /// The longest state that Home Assistant takes, characters.
 const STATE_MAX: usize = 255;
+
+/// Longer than a broker takes to send a last will, ms.
+const SILENT_MAX_MS: u64 = 30_000;
 
 /// A radiator's measurements as they are published. Home Assistant stores every change, so small ones are left out.
 #[derive(Debug, Clone, Copy, Default, PartialEq)]
@@ -102,4 +107,16 @@ pub fn of_home(mode: Mode, home: &DeviceTopics) -> RetainedPayloads {
     let summer = if mode == Mode::Summer { "ON" } else { "OFF" };
     let states = [("mode", mode.word()), ("preset", preset), ("summer", summer)];
     states.into_iter().map(|(what, payload)| (home.state(what), payload.to_string())).collect()
+}
+
+/// The last wills of silent radiators. A broker that died with them sent none, and comes back with a stored `online`.
+pub fn of_silent(state: &State, view: &LeaderView, home: &DeviceTopics) -> RetainedPayloads {
+    let is_declared =
+        |name: &RadiatorName| state.spec().is_some_and(|spec| spec.radiators.contains_key(name));
+    let silent = state.members.iter().filter(|(id, member)| {
+        member.role == Role::Radiator && is_declared(&member.name) && view.silence_ms(**id) > SILENT_MAX_MS
+    });
+    silent
+        .map(|(_, member)| (home.of_radiator(&member.name).state("availability"), OFFLINE.to_string()))
+        .collect()
 }

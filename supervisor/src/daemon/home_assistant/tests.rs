@@ -6,6 +6,7 @@ use super::inventory::TopicInventory;
 use super::orders::{Knob, KnobOrder};
 use super::states::{self, ShownFigures};
 use super::topics::{DeviceTopics, RetainedPayloads};
+use crate::api::status::LeaderView;
 use serde_json::{Value, json};
 use thermidor_model::heat::{Mode, ModeOverride};
 use thermidor_model::spec::{Heats, MqttSpec};
@@ -184,4 +185,15 @@ fn a_holiday_keeps_its_end_when_it_is_repeated_or_summer_is_switched_off() {
     for order in [holiday, KnobOrder::Off, KnobOrder::Target(Some(20.0))] {
         assert!(!order.is_in_force(&state, 1, 9_000_000), "{order:?}");
     }
+}
+
+#[test]
+fn a_radiator_that_died_with_the_broker_is_said_to_be_offline() {
+    let silent = |leading_ms| {
+        let view = LeaderView { leader: 1, leading_ms, silent_ms: [(3, 40)].into(), ..LeaderView::default() };
+        states::of_silent(&home_of(3), &view, &home())
+    };
+    assert!(silent(2000).is_empty(), "a new leader has not heard everyone yet");
+    let will = ("thermidor/maison/bureau/availability".to_string(), "offline".to_string());
+    assert_eq!(silent(60_000), RetainedPayloads::from([will]));
 }
