@@ -176,7 +176,25 @@ fn a_stamp_gives_the_least_age_that_it_proves() {
     ] {
         assert_eq!(age_s(&format!(r#"{{"temperature":20,{stamp}}}"#)), expected, "{stamp}");
     }
-    assert_eq!(age_s(&entity("sensor.salon", "20", "°C")), Some(120));
+}
+
+#[test]
+fn home_assistant_s_stamp_is_that_of_a_change_and_a_steady_value_counts() {
+    for (quantity, state, unit, hours, counts) in [
+        (Temperature, "20", "°C", 10, true),
+        (Temperature, "20", "°C", 25, false),
+        (Power, "0", "W", 100, true),
+        (Power, "800", "W", 1, true),
+        (Power, "800", "W", 3, false),
+        (Price, "0.25", "EUR/kWh", 100, true),
+        (Humidity, "45", "%", 100, true),
+        (Open, "off", "", 1000, true),
+    ] {
+        let text = entity("sensor.a", state, unit);
+        let age =
+            reader(quantity, "").read(text.as_bytes(), NOON_MS + hours * 3_600_000).map(|said| said.age);
+        assert_eq!(age.ok(), counts.then_some(None), "{state} {unit} for {hours} h");
+    }
 }
 
 #[test]

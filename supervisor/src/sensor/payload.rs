@@ -84,10 +84,26 @@ impl PayloadReader {
             _ => None,
         });
         let value = self.scalar(&text, key, said, entity.unwrap_or_default())?;
-        // Home Assistant stamps a window when it moves, which may be weeks ago.
-        let is_stamped = entity.is_none() || !self.quantity.is_truth();
-        let age = chain.iter().rev().find_map(|object| stamp::age(object, now_ms)).filter(|_| is_stamped);
-        Ok(SaidValue { value, age })
+        let age = chain.iter().rev().find_map(|object| stamp::age(object, now_ms));
+        if entity.is_none() {
+            return Ok(SaidValue { value, age });
+        }
+        // Home Assistant's stamps are those of the last change, in its API even `last_reported`.
+        match (age, self.unchanged_max_h(&value)) {
+            (Some(age), Some(hours)) if age.as_secs() > hours * 3600 => {
+                Err(Flaw::Absent(format!("it has not changed for {hours} h")))
+            }
+            _ => Ok(SaidValue { value, age: None }),
+        }
+    }
+
+    /// How long a working sensor may show this same value. `None`: for any time, as a closed window or a tariff does.
+    fn unchanged_max_h(&self, value: &SensorValue) -> Option<u64> {
+        match self.quantity {
+            Quantity::Temperature => Some(24),
+            Quantity::Power if value.number() != Some(0.0) => Some(2),
+            _ => None,
+        }
     }
 
     /// The JSON itself, and what is at each step.

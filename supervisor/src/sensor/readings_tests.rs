@@ -122,7 +122,8 @@ async fn a_file_is_read_until_it_is_stale() {
 async fn a_command_or_a_url_gives_the_number_or_says_what_is_wrong() {
     SensedRadiator::new(Some(command(&["echo", "21.25"]))).temperature(21.25).await;
     SensedRadiator::new(Some(http(answering("200 OK", "17.0\n").await))).temperature(17.0).await;
-    let old = r#"{"entity_id":"sensor.a","state":"20","last_updated":"2021-01-01T00:00:00+00:00"}"#;
+    let old = r#"{"temperature":20,"last_seen":"2021-01-01T00:00:00Z"}"#;
+    let frozen = r#"{"entity_id":"sensor.a","state":"20","last_updated":"2021-01-01T00:00:00+00:00"}"#;
     for (sensor, why) in [
         (command(&["/no/such/program"]), "can't run"),
         (command(&["sh", "-c", "echo no sensor >&2; exit 3"]), "exit status: 3: no sensor"),
@@ -133,6 +134,7 @@ async fn a_command_or_a_url_gives_the_number_or_says_what_is_wrong() {
         (http(answering("garbage", "").await), "can't read"),
         (http(answering("200 OK", &"9".repeat(ANSWER_MAX + 1)).await), "longer than"),
         (http(answering("200 OK", old).await), "expired after 7200 s"),
+        (http(answering("200 OK", frozen).await), "it has not changed for 24 h"),
         (topic("salon", 60), "can't ask the sensor: home.yaml has no `mqtt:`"),
     ] {
         assert_eq!(SensedRadiator::new(Some(sensor)).trouble(why).await.temperature_c, None);
