@@ -88,6 +88,8 @@ fn a_unit_that_is_said_and_declared_is_applied_once() {
         (Power, (-1000.0, 0.0), "2", -2000.0),
         (Price, (1.2, 0.0), "100 Eur/MWh", 0.12),
         (Price, (0.001, 0.0), "100 Eur/MWh", 0.1),
+        (Price, (0.01, 0.0), "8 ct/kWh", 0.08),
+        (Price, (0.01, 0.0), "8 p/kWh", 0.08),
     ] {
         let reader = PayloadReader { conversions: vec![declared], ..reader(quantity, "") };
         assert_eq!(number(&reader, text), expected, "{text} with {declared:?}");

@@ -107,7 +107,9 @@ impl Quantity {
         declared: &[Conversion],
     ) -> Result<f64, Flaw> {
         let apply = |number: f64, (factor, offset): Conversion| number * factor + offset;
-        let number = match said.and_then(|name| Some((name, unit(name)?))) {
+        // Only its declared factor tells pence or öre from pounds or crowns.
+        let is_currency = |name: &&str| self == Self::Price && unit(name) == Some((Some(Self::Price), SAME));
+        let number = match said.filter(|name| !is_currency(name)).and_then(|name| Some((name, unit(name)?))) {
             None => declared.iter().copied().fold(number, apply),
             Some((_, (measures, conversion))) if measures == Some(self) => {
                 declared.iter().map(|step| self.without_unit(*step)).fold(apply(number, conversion), apply)
