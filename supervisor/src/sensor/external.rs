@@ -30,21 +30,29 @@ pub(crate) fn client(headers: &HeaderMap) -> Result<reqwest::Client, SensorError
         .map_err(SensorError::Client)
 }
 
+/// A URL without its login and query, which may have a password: troubles are logged and mailed.
+pub(super) fn shown_url(url: &str) -> String {
+    let url = url.split('?').next().unwrap_or_default();
+    let Some((scheme, rest)) = url.split_once("://") else { return url.to_owned() };
+    let host_at = rest.split('/').next().and_then(|server| server.rfind('@')).map_or(0, |at| at + 1);
+    format!("{scheme}://{}", &rest[host_at..])
+}
+
 pub(super) async fn http(
     client: &reqwest::Client,
     url: &str,
     max_bytes: usize,
 ) -> Result<Vec<u8>, SensorError> {
     let failed = |source: reqwest::Error| match source.is_timeout() {
-        true => SensorError::Slow { from: url.to_string() },
-        false => SensorError::Http { url: url.to_string(), source: source.without_url() },
+        true => SensorError::Slow { from: shown_url(url) },
+        false => SensorError::Http { url: shown_url(url), source: source.without_url() },
     };
     let answer = client.get(url).send().await.and_then(|a| a.error_for_status());
     let mut answer = answer.map_err(failed)?;
     let mut body = Vec::new();
     while let Some(chunk) = answer.chunk().await.map_err(failed)? {
         if body.len() + chunk.len() > max_bytes {
-            return Err(SensorError::Long { from: url.to_string(), max_bytes });
+            return Err(SensorError::Long { from: shown_url(url), max_bytes });
         }
         body.extend_from_slice(&chunk);
     }

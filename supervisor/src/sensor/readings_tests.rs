@@ -184,6 +184,16 @@ async fn a_token_is_sent_to_its_server_alone_is_in_no_error_and_counts_when_it_c
 }
 
 #[tokio::test]
+async fn a_password_in_a_url_is_in_no_trouble() {
+    for status in ["500 Oops", "200 OK"] {
+        let url = answering(status, "tepid").await;
+        let with_password = format!("{}/cm?password=sesame", url.replace("://", "://ada:sesame@"));
+        let readings = SensedRadiator::new(Some(http(with_password))).trouble(&format!("{url}/cm")).await;
+        assert!(!readings.troubles[0].contains("sesame"), "{readings:?}");
+    }
+}
+
+#[tokio::test]
 async fn a_long_list_of_prices_is_asked_for_once_and_outlasts_stale() {
     let (now_ms, asked) = (unix_ms(), Arc::new(AtomicUsize::new(0)));
     let entry = |hour: u64| {
