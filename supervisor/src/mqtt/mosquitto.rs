@@ -63,6 +63,18 @@ impl Mosquitto {
         Ok(broker)
     }
 
+    /// Restarts it with this certificate and key, PEM. From then on it speaks only TLS.
+    #[cfg(test)]
+    pub(super) fn encrypt(&mut self, certificate: &str, key: &str) -> Result<()> {
+        let mut config = fs::read_to_string(self.file("mosquitto.conf"))?;
+        for (option, pem) in [("certfile", certificate), ("keyfile", key)] {
+            fs::write(self.file(option), pem)?;
+            config.push_str(&format!("{option} {}\n", self.file(option).display()));
+        }
+        fs::write(self.file("mosquitto.conf"), config)?;
+        self.restart()
+    }
+
     /// Kills it if it runs, starts it without its retained messages, and waits until it listens.
     pub fn restart(&mut self) -> Result<()> {
         self.kill()?;

@@ -109,3 +109,41 @@ async fn a_certificate_that_nobody_vouches_for_is_refused_in_words() {
     assert!(TlsAcceptor::from(Arc::new(config)).accept(stream).await.is_err());
     assert!(trouble(&broker).await.contains("has a certificate that"));
 }
+
+/// The machine's authorities come from the environment, so this test runs itself again as the client.
+#[tokio::test]
+async fn mosquitto_with_a_trusted_certificate_carries_login_messages_and_will() {
+    const LOGIN: &str = "THERMIDOR_TEST_MQTT_LOGIN";
+    if let Ok(login) = std::env::var(LOGIN) {
+        return talk(serde_json::from_str(&login).unwrap()).await;
+    }
+    let Some(mut server) = Mosquitto::on_loopback(Some(("ada", "right"))).unwrap() else { return };
+    let own = rcgen::generate_simple_self_signed(vec!["127.0.0.1".to_owned()]).unwrap();
+    server.encrypt(&own.cert.pem(), &own.signing_key.serialize_pem()).unwrap();
+    let authority = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(authority.path(), own.cert.pem()).unwrap();
+    let name = "mqtt::tests::mosquitto_with_a_trusted_certificate_carries_login_messages_and_will";
+    let client = std::process::Command::new(std::env::current_exe().unwrap())
+        .args([name, "--exact"])
+        .env(LOGIN, serde_json::to_string(&Login { tls: true, ..server.login() }).unwrap())
+        .env("SSL_CERT_FILE", authority.path())
+        .env_remove("SSL_CERT_DIR")
+        .output()
+        .unwrap();
+    let said = String::from_utf8_lossy(&client.stdout);
+    assert!(client.status.success() && said.contains("1 passed"), "{said}");
+}
+
+async fn talk(login: Login) {
+    let watcher = Broker::connect(login.clone(), "test", None);
+    let mut messages = watcher.subscribe("state");
+    watcher.deliver("ready", "", false).await.unwrap();
+    let will = Will { topic: "state".into(), payload: "gone".into(), retain: false };
+    let speaker = Broker::connect(login, "test", Some(will));
+    // It takes many records of TLS.
+    let long = "x".repeat(200_000);
+    speaker.deliver("state", &long, false).await.unwrap();
+    drop(speaker);
+    assert_eq!(next(&mut messages).await.payload.len(), long.len());
+    assert_eq!(next(&mut messages).await.payload, "gone");
+}
