@@ -1,5 +1,6 @@
 //! Estimates a room's heat loss, heat capacity and free heat from how its temperature reacts.
 
+use super::store::air_share;
 use serde::{Deserialize, Serialize};
 
 /// Length of one observation, s.
@@ -14,13 +15,18 @@ const DOUBT_MAX: f64 = 0.2;
 const FACTOR_MAX: f64 = 16.0;
 /// Minutes of the day in which the sun may shine into a room.
 const DAYLIGHT: std::ops::Range<u16> = 6 * 60..21 * 60;
+/// How far heat lifts the air of an ordinary room above its walls, K/W.
+const AIR_K_PER_W: f64 = 0.004;
 
 // The unknowns. `HEAT` and `LOSS` are 1/C and H/C as multiples of the assumed values; `GAINS` and `SUN` are in K/h.
+// `AIR` is a multiple of `AIR_K_PER_W`.
 const TEMPERATURE: usize = 0;
 const HEAT: usize = 1;
 const LOSS: usize = 2;
 const GAINS: usize = 3;
 const SUN: usize = 4;
+const AIR: usize = 5;
+const UNKNOWNS: usize = 6;
 
 /// What is known of a room.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
@@ -28,16 +34,25 @@ pub struct LearnedRoom {
     /// W/K; it can't be learned without an outdoor temperature.
     pub loss_w_per_k: Option<f64>,
     pub capacity_kj_per_k: f64,
+    /// How far heat lifts the air above the walls, K/W.
+    #[serde(default)]
+    pub air_k_per_w: f64,
 }
 
-/// A Kalman filter on `dT/dt = Q/C - (H/C)·(T - T_out) + gains + sun`. The gains change over days, the sun within hours
-/// and only by day. Without an outdoor temperature the gains stand for the weather too.
+/// A Kalman filter on `dT/dt = Q/C - (H/C)·(T - T_out) + gains + sun + R·dq/dt`, where `q` is the heat `Q` of the last
+/// minutes: light air is warm long before heavy walls are. The gains change over days, the sun within hours and only by
+/// day. Without an outdoor temperature the gains stand for the weather too.
 #[derive(Debug, Clone, PartialEq)]
 pub struct RoomEstimator {
     assumed_loss_w_per_k: f64,
     assumed_capacity_j_per_k: f64,
-    x: [f64; 5],
-    p: [[f64; 5]; 5],
+    x: [f64; UNKNOWNS],
+    p: [[f64; UNKNOWNS]; UNKNOWNS],
+    /// The heat of the last minutes, W.
+    recent_w: f64,
+    is_fresh: bool,
+    /// How far the room should have warmed since the sensor has reported, K.
+    unreported_k: f64,
     windows: u32,
     sensor_step_k: f64,
     loss_w_per_k: f64,
@@ -54,6 +69,8 @@ struct RoomObservation {
     seconds: f64,
     heat_j: f64,
     above_ks: f64,
+    /// The change of `recent_w`.
+    more_w: f64,
 }
 
 impl RoomEstimator {
@@ -63,8 +80,11 @@ impl RoomEstimator {
         let mut room = Self {
             assumed_loss_w_per_k: loss_w_per_k,
             assumed_capacity_j_per_k: capacity_j_per_k,
-            x: [0.0, 1.0, 1.0, 0.0, 0.0],
-            p: [[0.0; 5]; 5],
+            x: [0.0, 1.0, 1.0, 0.0, 0.0, 0.5],
+            p: [[0.0; UNKNOWNS]; UNKNOWNS],
+            recent_w: 0.0,
+            is_fresh: true,
+            unreported_k: 0.0,
             windows: 0,
             sensor_step_k: 0.0,
             loss_w_per_k,
@@ -75,11 +95,13 @@ impl RoomEstimator {
             observation: None,
         };
         (room.p[HEAT][HEAT], room.p[LOSS][LOSS], room.p[GAINS][GAINS]) = (1.0, 1.0, 0.003);
+        room.p[AIR][AIR] = 1.0;
         if let Some(earlier) = earlier {
             let heat = capacity_j_per_k / (earlier.capacity_kj_per_k * 1e3);
             let loss = heat * earlier.loss_w_per_k.map_or(1.0, |loss| loss / loss_w_per_k);
             if is_sane(heat) && is_sane(loss / heat) {
                 (room.x[HEAT], room.x[LOSS], room.learned) = (heat, loss, Some(earlier));
+                (room.x[AIR], room.p[AIR][AIR]) = (bounded_air(earlier.air_k_per_w / AIR_K_PER_W), 0.1);
                 room.p[HEAT][HEAT] = (0.1 * heat).powi(2);
                 room.p[LOSS][LOSS] = (loss * if earlier.loss_w_per_k.is_some() { 0.1 } else { 1.0 }).powi(2);
             }
@@ -104,12 +126,16 @@ impl RoomEstimator {
         let outdoor_c = outdoor_c.or(self.outdoor_c).unwrap_or(temperature_c);
         self.outdoor_c = Some(outdoor_c);
         let Some(seen) = self.observation.as_mut().filter(|_| seconds <= GAP_S) else {
-            return self.begin_at(temperature_c);
+            self.observation = None;
+            if self.is_fresh {
+                self.begin_at(temperature_c);
+            }
+            return;
         };
         seen.seconds += seconds;
         seen.heat_j += heat_w * seconds;
         seen.above_ks += (temperature_c - outdoor_c) * seconds;
-        if seen.seconds >= WINDOW_S {
+        if seen.seconds >= WINDOW_S && self.is_fresh {
             let seen = std::mem::take(seen);
             self.predict(seen, DAYLIGHT.contains(&minute_of_day));
             self.correct(temperature_c);
@@ -117,9 +143,38 @@ impl RoomEstimator {
         }
     }
 
-    /// The sensor's resolution, K.
-    pub fn set_sensor_step(&mut self, step_k: f64) {
-        self.sensor_step_k = step_k;
+    /// The sensor's resolution, K, and whether it has just reported.
+    pub(super) fn set_sensor(&mut self, step_k: f64, is_fresh: bool) {
+        (self.sensor_step_k, self.is_fresh) = (step_k, is_fresh);
+    }
+
+    /// Follows the heat of the last `seconds`, also while nothing is learned.
+    pub(super) fn follow_heat(&mut self, heat_w: f64, reading_c: Option<f64>, seconds: f64) {
+        let more_w = (heat_w - self.recent_w) * air_share(seconds);
+        self.recent_w += more_w;
+        if let Some(seen) = &mut self.observation {
+            seen.more_w += more_w;
+        }
+        self.unreported_k = reading_c.filter(|_| !self.is_fresh).map_or(0.0, |c| {
+            let spare_w = heat_w + self.sun_w() - self.holding_w(c);
+            self.unreported_k + self.air_k_per_w() * more_w + spare_w * seconds / self.capacity_j_per_k
+        });
+    }
+
+    /// How far the room should have warmed since the sensor has reported, K, beyond what its rounding hides.
+    pub(super) fn unreported_k(&self) -> f64 {
+        let hidden_k = self.sensor_step_k.min(0.1) / 2.0;
+        self.unreported_k - self.unreported_k.clamp(-hidden_k, hidden_k)
+    }
+
+    /// How far heat lifts the air above the walls, K/W.
+    pub(super) fn air_k_per_w(&self) -> f64 {
+        AIR_K_PER_W * bounded_air(self.x[AIR])
+    }
+
+    /// The heat of the last minutes, W.
+    pub(super) fn recent_w(&self) -> f64 {
+        self.recent_w
     }
 
     /// Drops the current observation, after a gap in the readings or while a window is open.
@@ -129,7 +184,7 @@ impl RoomEstimator {
 
     fn begin_at(&mut self, temperature_c: f64) {
         self.x[TEMPERATURE] = temperature_c;
-        self.p[TEMPERATURE] = [0.0; 5];
+        self.p[TEMPERATURE] = [0.0; UNKNOWNS];
         for row in &mut self.p {
             row[TEMPERATURE] = 0.0;
         }
@@ -142,7 +197,9 @@ impl RoomEstimator {
         let heated_k = seen.heat_j / self.assumed_capacity_j_per_k;
         let lost_k = seen.above_ks * self.assumed_loss_w_per_k / self.assumed_capacity_j_per_k;
         let fading = 1.0 / (1.0 + hours * if daylight { 0.2 } else { 2.0 });
-        let advance = |v: &mut [f64; 5]| {
+        let lifted_k = seen.more_w * AIR_K_PER_W;
+        let advance = |v: &mut [f64; UNKNOWNS]| {
+            v[TEMPERATURE] += lifted_k * v[AIR];
             v[TEMPERATURE] += heated_k * v[HEAT] - lost_k * v[LOSS] + hours * (v[GAINS] + v[SUN]);
             v[SUN] *= fading;
         };
@@ -152,10 +209,12 @@ impl RoomEstimator {
         self.p.iter_mut().for_each(advance);
         // The variance that each unknown gains in an hour.
         let gains = if self.outdoor_is_measured { 2e-6 } else { 5e-4 };
-        let drift = [1e-4, 4e-6, 4e-6, gains, if daylight { 2e-2 } else { 2e-4 }];
+        let drift = [1e-4, 4e-6, 4e-6, gains, if daylight { 2e-2 } else { 2e-4 }, 1e-5];
         for (i, variance) in drift.into_iter().enumerate() {
             self.p[i][i] += variance * hours;
         }
+        // No air follows in just the assumed time.
+        self.p[TEMPERATURE][TEMPERATURE] += (0.1 * lifted_k * self.x[AIR]).powi(2);
     }
 
     fn correct(&mut self, temperature_c: f64) {
@@ -192,6 +251,7 @@ impl RoomEstimator {
             self.learned = Some(LearnedRoom {
                 loss_w_per_k: knows_loss.then(|| self.loss_w_per_k()).or(earlier),
                 capacity_kj_per_k: self.capacity_j_per_k() / 1e3,
+                air_k_per_w: self.air_k_per_w(),
             });
         }
     }
@@ -225,6 +285,10 @@ impl RoomEstimator {
 
 fn is_sane(factor: f64) -> bool {
     (1.0 / FACTOR_MAX..=FACTOR_MAX).contains(&factor)
+}
+
+fn bounded_air(factor: f64) -> f64 {
+    factor.clamp(0.0, 5.0)
 }
 
 fn bounded(factor: f64) -> f64 {

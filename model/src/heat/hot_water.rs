@@ -65,6 +65,8 @@ impl HotWater {
             capacity_j_per_k,
             loss_w_per_k,
             holding_w: loss_w_per_k * (temperature_c - AROUND_C),
+            air_k_per_w: 0.0,
+            lift_k: 0.0,
         }
     }
 

@@ -1,5 +1,6 @@
 //! Heat: how much a radiator wants, and how rooms and tanks react.
 
+mod cadence;
 mod controller;
 mod decision;
 mod disinfection;

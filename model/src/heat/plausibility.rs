@@ -1,5 +1,6 @@
 //! Whether a temperature can be believed: it is possible, has not jumped, and is not stuck.
 
+use super::cadence::Cadence;
 use super::limits::TANK_STOP_C;
 
 const HOUR_S: f64 = 3600.0;
@@ -44,6 +45,7 @@ pub(super) struct Plausibility {
     latest_c: Option<f64>,
     /// The smallest change that the sensor has shown, K.
     step_k: f64,
+    pub cadence: Cadence,
     unchanged_s: f64,
     /// How far the heat should have raised the temperature since the reading last changed, K.
     expected_k: f64,
@@ -61,6 +63,7 @@ impl Plausibility {
             believed: None,
             latest_c: None,
             step_k: COARSE_K,
+            cadence: Cadence::default(),
             unchanged_s: 0.0,
             expected_k: 0.0,
             withheld_k: 0.0,
@@ -96,6 +99,7 @@ impl Plausibility {
         // A sensor may report only twice an hour.
         let reported_s = seconds.max(self.unchanged_s.min(HOUR_S / 2.0));
         let change_k = (reading_c - before_c).abs();
+        self.cadence.observe((change_k > 0.0).then_some(self.unchanged_s + seconds), seconds);
         if change_k > 0.0 {
             self.step_k = self.step_k.min(change_k);
             (self.unchanged_s, self.expected_k, self.withheld_k) = (0.0, 0.0, 0.0);
@@ -162,6 +166,6 @@ impl Plausibility {
 
     /// Whether the reading has been the same for so long that nothing should be learned from it.
     pub fn is_doubtful(&self) -> bool {
-        self.unchanged_s >= HOUR_S && (self.is_fine() || self.wants_test())
+        self.unchanged_s >= HOUR_S + self.cadence.every_s() && (self.is_fine() || self.wants_test())
     }
 }

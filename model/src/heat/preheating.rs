@@ -1,6 +1,6 @@
 //! Heats ahead along a ramp that reaches a higher target when that begins.
 
-use super::store::HeatStore;
+use super::store::{AIR_S, HeatStore, air_share};
 use super::targets::Targets;
 use serde::{Deserialize, Serialize};
 
@@ -15,8 +15,6 @@ const LANDING_S: f64 = 300.0;
 /// The time in which a distance from the ramp is made up for, s.
 const FOLLOW_S: f64 = 900.0;
 const INTEGRAL_S: f64 = 1500.0;
-/// For this long the first rise is watched: it tells how light the air is, and so how hard it may be pushed, s.
-const FIRST_RISE_S: f64 = 600.0;
 /// Limit of the learned factor on the heat capacity.
 const CAUTION_MAX: f64 = 4.0;
 const LAG_MAX_K: f64 = 0.3;
@@ -26,15 +24,13 @@ struct Ramp {
     goal_c: f64,
     /// Time until the goal is the target, s.
     in_s: f64,
-    /// Where the temperature should be now, °C.
+    /// Where the walls should be now, °C, and how far the air should be above them, K.
     at_c: f64,
+    lift_k: f64,
     /// The heat beyond the holding one that the ramp takes, W.
     rising_w: f64,
     integral_w: f64,
-    begun_c: f64,
     age_s: f64,
-    /// The heat capacity that the first rise has shown, J/K.
-    quick_j_per_k: f64,
     /// Whether it asks for all that can be had.
     at_limit: bool,
 }
@@ -78,8 +74,8 @@ impl Preheating {
     /// Once the target for which it has heated is in force: the heat that keeps the room there, W.
     pub fn arrives(&mut self, target_c: f64, store: &HeatStore) -> Option<f64> {
         let ramp = self.ramp.take_if(|ramp| target_c >= ramp.goal_c)?;
-        if ramp.in_s <= 2.0 * LANDING_S && ramp.age_s >= FIRST_RISE_S {
-            let behind_k = ramp.at_c - store.temperature_c;
+        if ramp.in_s <= 2.0 * LANDING_S && ramp.age_s >= 2.0 * LANDING_S {
+            let behind_k = ramp.at_c + ramp.lift_k - store.temperature_c;
             let factor = if ramp.at_limit && behind_k > 0.1 { 1.2 } else { 0.97 };
             self.lessons.caution = (self.lessons.caution * factor).clamp(1.0, CAUTION_MAX);
             if !ramp.at_limit {
@@ -88,7 +84,7 @@ impl Preheating {
             }
         }
         // Walls go on taking heat when the air is warm.
-        let walls = (1.0 - ramp.quick_j_per_k / store.capacity_j_per_k).max(0.0);
+        let walls = 1.0 - quick_j_per_k(store) / store.capacity_j_per_k;
         Some(store.holding_at_w(target_c) + (ramp.integral_w + walls * ramp.rising_w).max(0.0))
     }
 
@@ -104,13 +100,16 @@ impl Preheating {
     ) -> Option<f64> {
         let before = self.ramp.take();
         let capacity_j_per_k = store.capacity_j_per_k * self.lessons.caution;
-        let at_c =
-            before.map_or(store.temperature_c, |ramp| ramp.at_c + ramp.rising_w * seconds / capacity_j_per_k);
-        let planned = HeatStore {
-            temperature_c: at_c,
-            capacity_j_per_k,
-            holding_w: store.holding_at_w(at_c),
-            ..*store
+        let (at_c, lift_k) = before.map_or((store.temperature_c - store.lift_k, store.lift_k), |ramp| {
+            let lifted_k = (store.air_k_per_w * ramp.rising_w - ramp.lift_k) * air_share(seconds);
+            (ramp.at_c + ramp.rising_w * seconds / capacity_j_per_k, ramp.lift_k + lifted_k)
+        });
+        let holding_w = store.holding_at_w(at_c + lift_k);
+        // The heat beyond the holding one that takes the air to a temperature in a time.
+        let rising_w = |goal_c: f64, seconds: f64| {
+            let share = air_share(seconds);
+            (goal_c - at_c - lift_k * (1.0 - share))
+                / (seconds / capacity_j_per_k + store.air_k_per_w * share)
         };
         // A sensor rounds, so it shows the goal half a step earlier.
         let beyond_k = self.lessons.lag_k - step_k.min(0.1) / 2.0;
@@ -118,7 +117,8 @@ impl Preheating {
         for in_s in targets.changes_in_s().filter(|in_s| *in_s <= AHEAD_MAX_S) {
             let Some(goal_c) = targets.in_s(in_s + 1.0).filter(|goal_c| *goal_c > target_c) else { continue };
             let rest_s = (in_s - EARLY_S).max(LANDING_S);
-            let share = planned.needs_w(goal_c + beyond_k, rest_s) / mean_w(rest_s).max(1.0);
+            let lost_w = (holding_w + store.holding_at_w(goal_c)) / 2.0;
+            let share = (lost_w + rising_w(goal_c + beyond_k, rest_s)) / mean_w(rest_s).max(1.0);
             // A clock that is set back by an hour does not end it.
             let goes_on = before.is_some_and(|ramp| ramp.goal_c == goal_c && in_s <= ramp.in_s + 3600.0);
             if (share >= BEGIN_SHARE || goes_on) && urgent.is_none_or(|(most, ..)| share > most) {
@@ -133,21 +133,25 @@ impl Preheating {
             at_c,
             rising_w: 0.0,
             integral_w: 0.0,
-            begun_c: at_c,
+            lift_k,
             age_s: -seconds,
-            quick_j_per_k: 0.0,
             at_limit: false,
         });
         if before.is_none() || in_s - EARLY_S >= LANDING_S {
             // Quiet hours ahead are no reason to go beyond the goal.
-            let to_goal_w = capacity_j_per_k * (goal_c + self.lessons.lag_k - at_c) / LANDING_S;
-            ramp.rising_w = (share.clamp(0.0, 1.0) * most_w - planned.holding_w).min(to_goal_w);
+            let to_goal_w = rising_w(goal_c + self.lessons.lag_k, LANDING_S);
+            ramp.rising_w = (share.clamp(0.0, 1.0) * most_w - holding_w).min(to_goal_w);
         }
-        (ramp.goal_c, ramp.in_s, ramp.at_c) = (goal_c, in_s, at_c);
-        let heat_w = ramp.follow(store, planned.holding_w, most_w, (seconds, step_k));
+        (ramp.goal_c, ramp.in_s, ramp.at_c, ramp.lift_k) = (goal_c, in_s, at_c, lift_k);
+        let heat_w = ramp.follow(store, holding_w, most_w, (seconds, step_k));
         self.ramp = Some(ramp);
         Some(heat_w)
     }
+}
+
+/// The heat capacity that answers within minutes, J/K.
+fn quick_j_per_k(store: &HeatStore) -> f64 {
+    1.0 / (1.0 / store.capacity_j_per_k + store.air_k_per_w / AIR_S)
 }
 
 impl Ramp {
@@ -159,14 +163,9 @@ impl Ramp {
         (seconds, step_k): (f64, f64),
     ) -> f64 {
         self.age_s += seconds;
-        if self.quick_j_per_k == 0.0 && self.age_s >= FIRST_RISE_S {
-            let rise_k = store.temperature_c - self.begun_c - step_k;
-            let heat_j = self.rising_w.max(0.1 * most_w) * self.age_s;
-            self.quick_j_per_k = (heat_j / rise_k.max(1e-6)).min(store.capacity_j_per_k);
-        }
         // One step of the sensor must not swing the heat from nothing to all.
-        let gain_w_per_k = (self.quick_j_per_k / FOLLOW_S).min(0.3 * most_w / step_k).max(0.6 * most_w);
-        let behind_w = gain_w_per_k * (self.at_c - store.temperature_c);
+        let gain_w_per_k = (quick_j_per_k(store) / FOLLOW_S).min(0.3 * most_w / step_k).max(0.6 * most_w);
+        let behind_w = gain_w_per_k * (self.at_c + self.lift_k - store.temperature_c);
         let heat_w = holding_w + self.rising_w + behind_w + self.integral_w;
         if (0.0..most_w).contains(&heat_w) || behind_w * self.integral_w < 0.0 {
             self.integral_w = (self.integral_w + behind_w * seconds / INTEGRAL_S).clamp(-most_w, most_w);

@@ -1,5 +1,13 @@
 //! A room or a tank at one moment, as far as planning ahead has to know it.
 
+/// The time in which a room's air follows a change of heat, long before the walls do, s.
+pub(super) const AIR_S: f64 = 900.0;
+
+/// How much of a change of heat the air has followed after a time.
+pub(super) fn air_share(seconds: f64) -> f64 {
+    -(-seconds / AIR_S).exp_m1()
+}
+
 #[derive(Debug, Clone, Copy)]
 pub(super) struct HeatStore {
     pub temperature_c: f64,
@@ -7,6 +15,9 @@ pub(super) struct HeatStore {
     pub loss_w_per_k: f64,
     /// The heat that keeps the present temperature, W.
     pub holding_w: f64,
+    /// How far heat beyond that lifts a room's air above its walls, K/W, and how far it has done so now, K.
+    pub air_k_per_w: f64,
+    pub lift_k: f64,
 }
 
 impl HeatStore {

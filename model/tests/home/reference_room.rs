@@ -44,11 +44,12 @@ fn it_is_warm_on_time_on_nine_days_of_ten() {
     }
 }
 
-/// The regulator's model has no walls, so it is on time less often here.
 #[test]
-fn a_massive_room_with_a_coarser_sensor_is_mostly_within_a_fifth_of_a_kelvin_at_seven() {
+fn a_massive_room_with_a_coarser_sensor_is_on_time_too_and_learned_in_two_days() {
     let ours =
         year(RoomTrial { night_setback: true, massive: true, sensor_step_k: 0.1, ..RoomTrial::default() });
-    assert!(f64::from(ours.mornings_warm) >= 0.85 * f64::from(ours.mornings), "{ours:?}");
-    assert!(ours.on_time_share() >= 0.3, "{ours:?}");
+    assert!(f64::from(ours.mornings_warm) >= 0.9 * f64::from(ours.mornings), "{ours:?}");
+    assert!(ours.on_time_share() >= 0.9, "{ours:?}");
+    let (loss, capacity) = ours.learned.unwrap();
+    assert!((loss / 18.0 - 1.0).abs() < 0.25 && (capacity / 2400.0 - 1.0).abs() < 0.1, "{ours:?}");
 }

@@ -38,7 +38,7 @@ impl Regulator {
             let kept_c = if pause.is_some() { FROST_C } else { target_c };
             return self.fallback(inputs, kept_c).unwrap_or(paused);
         };
-        let store = self.store(temperature_c);
+        let store = self.store(temperature_c + self.unreported_k());
         let mut order = self.for_comfort(inputs, &targets, &store, target_c, pause.is_some());
         let outlook_w = self.outlook_w(inputs, &targets, &store, target_c);
         decision.outlook_w = Some(if inputs.off { outlook_w.min(0.0) } else { outlook_w });
@@ -54,6 +54,11 @@ impl Regulator {
         order
     }
 
+    /// Heat that a slow sensor has not shown yet must not be given twice. A test of the sensor must not be made up for.
+    fn unreported_k(&self) -> f64 {
+        if self.makes_heat && !self.plausibility.wants_test() { self.room.unreported_k() } else { 0.0 }
+    }
+
     /// Lets room, tank and window see the last seconds; returns whether an open window pauses heating.
     fn observe(&mut self, inputs: &Inputs<'_>, targets: &Targets<'_>, decision: &mut Decision) -> bool {
         let temperature_c = decision.temperature_c;
@@ -67,13 +72,13 @@ impl Regulator {
             }
             return false;
         }
-        let pauses = self.window.pauses(inputs, temperature_c, self.plausibility.step_k());
+        let (step_k, cadence) = (self.plausibility.step_k(), &self.plausibility.cadence);
+        let pauses = self.window.pauses(inputs, temperature_c, step_k, cadence.every_s());
+        let heat_w = inputs.computer_w + inputs.element_w;
+        self.room.set_sensor(step_k, cadence.is_fresh());
+        self.room.follow_heat(heat_w, temperature_c, inputs.seconds);
         match temperature_c.filter(|_| !self.window.disturbs() && !self.plausibility.is_doubtful()) {
-            Some(c) => {
-                let heat_w = inputs.computer_w + inputs.element_w;
-                self.room.set_sensor_step(self.plausibility.step_k());
-                self.room.observe(c, inputs.outdoor_c, heat_w, inputs.seconds, inputs.minute_of_day);
-            }
+            Some(c) => self.room.observe(c, inputs.outdoor_c, heat_w, inputs.seconds, inputs.minute_of_day),
             None => self.room.gap(),
         }
         if let Some(loss_w_per_k) = self.room.learned().and_then(|room| room.loss_w_per_k) {

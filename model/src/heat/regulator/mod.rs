@@ -179,6 +179,8 @@ impl Regulator {
                 capacity_j_per_k: self.room.capacity_j_per_k(),
                 loss_w_per_k: self.room.loss_w_per_k(),
                 holding_w: self.room.holding_w(temperature_c),
+                air_k_per_w: self.room.air_k_per_w(),
+                lift_k: self.room.air_k_per_w() * (self.room.recent_w() - self.room.holding_w(temperature_c)),
             },
         }
     }

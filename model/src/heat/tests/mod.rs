@@ -4,6 +4,7 @@ mod controller;
 mod failures;
 mod limits;
 mod rooms;
+mod slow_sensors;
 mod surplus;
 mod tanks;
 
