@@ -118,7 +118,7 @@ impl Plausibility {
                 let stays = self.can_change(before_c, reading_c, reported_s);
                 let level_s = self.new_level_s.filter(|_| stays).map_or(0.0, |level_s| level_s + seconds);
                 self.new_level_s = Some(level_s);
-                if level_s < if self.unchanged_s < level_s { SETTLED_S } else { HOUR_S } {
+                if level_s < SETTLED_S || self.unchanged_s >= level_s {
                     return Err(Disbelief::Jumped);
                 }
             }
@@ -156,8 +156,11 @@ impl Plausibility {
     /// like a sensor that is stuck; but it answers to less heat.
     pub fn wants_test(&self) -> bool {
         let patience_s = HOUR_S * if self.is_fine() { 3.0 } else { 8.0 };
-        let should_have_risen = !self.is_tank && self.unchanged_s >= HOUR_S && self.expected_k >= 2.0;
-        self.unchanged_s >= patience_s || should_have_risen
+        self.unchanged_s >= patience_s || self.should_have_risen()
+    }
+
+    pub fn should_have_risen(&self) -> bool {
+        !self.is_tank && self.unchanged_s >= HOUR_S && self.expected_k >= 2.0
     }
 
     pub fn count_withheld(&mut self, kelvin: f64) {

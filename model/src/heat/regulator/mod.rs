@@ -157,7 +157,9 @@ impl Regulator {
         if let Some((last_c, _)) = self.plausibility.last_believed() {
             let store = self.store(last_c);
             let spare_w = inputs.computer_w + inputs.element_w - store.holding_w;
-            expected_k = spare_w * inputs.seconds / store.capacity_j_per_k;
+            let capacity_j_per_k =
+                if self.tank.is_some() { store.capacity_j_per_k } else { self.room.wary_capacity_j_per_k() };
+            expected_k = spare_w * inputs.seconds / capacity_j_per_k;
         }
         match self.plausibility.check(inputs.temperature_c, inputs.seconds, expected_k) {
             Ok(temperature_c) => temperature_c,

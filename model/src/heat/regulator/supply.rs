@@ -44,14 +44,17 @@ impl Regulator {
 
     /// Halves the heat while the reading may be stuck.
     fn test_sensor(&mut self, inputs: &Inputs<'_>, most_w: f64, order: &mut HeatOrder) {
-        let can_wait =
-            matches!(order.activity, Activity::Heating | Activity::Storing | Activity::Disinfecting);
-        if can_wait && self.plausibility.wants_test() {
+        let is_tested = match order.activity {
+            Activity::Heating | Activity::Storing | Activity::Disinfecting => self.plausibility.wants_test(),
+            Activity::Preheating | Activity::FrostProtection => self.plausibility.should_have_risen(),
+            _ => false,
+        };
+        if is_tested {
             let usual_w = order.heat_w.min(most_w);
             order.heat_w = usual_w / 2.0;
             order.with_element_w = order.with_element_w.min(order.heat_w);
             let withheld_w = (usual_w - order.heat_w.max(inputs.steady_w)).max(0.0);
-            self.plausibility.count_withheld(withheld_w * inputs.seconds / self.room.capacity_j_per_k());
+            self.plausibility.count_withheld(withheld_w * inputs.seconds / self.room.wary_capacity_j_per_k());
         }
     }
 }

@@ -130,3 +130,15 @@ fn nothing_that_is_set_lets_a_room_freeze() {
         assert!(rig.hours_with(48, set).0 >= FROST_C);
     }
 }
+
+#[test]
+fn a_sensor_that_says_zero_for_good_does_not_bake_the_room() {
+    let zero = |told: &mut Inputs<'_>| told.temperature_c = Some(0.0);
+    let mut rig = settled(with_element(salon(), 1000.0));
+    assert!(rig.hours_with(24, zero).1 < 19.2);
+
+    // A new regulator sees no jump.
+    let mut rig = Rig::new(with_element(salon(), 1000.0), 19.0);
+    assert_between(rig.hours_with(24, zero), 15.0, 29.0);
+    assert_eq!(rig.decision.activity, Activity::Fallback);
+}
