@@ -40,6 +40,7 @@ impl Overheating {
         &mut self,
         spec: &RadiatorSpec,
         inputs: &Inputs<'_>,
+        tank_may_be_hot: bool,
         troubles: &mut Vec<String>,
     ) -> Allowance {
         let is_hot = |c: f64, stop_c: f64, was_hot: bool| c >= stop_c || (was_hot && c > stop_c - RESUME_K);
@@ -58,7 +59,7 @@ impl Overheating {
                 "the air in the case has reached {CASE_STOP_C} °C, so heating has stopped: check fans and vents"
             ));
         }
-        let stop = if self.case_rest_s > 0.0 || self.tank_is_hot {
+        let stop = if self.case_rest_s > 0.0 || self.tank_is_hot || tank_may_be_hot {
             Some(Activity::TooHot)
         } else {
             inputs.on_battery.then_some(Activity::OnBattery)

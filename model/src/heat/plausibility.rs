@@ -2,6 +2,8 @@
 
 use super::cadence::Cadence;
 use super::limits::TANK_STOP_C;
+use super::loose_probe::{LUKEWARM_C, LooseProbe};
+use serde::{Deserialize, Serialize};
 
 const HOUR_S: f64 = 3600.0;
 /// The step that a sensor is assumed to have until it shows a smaller one, K.
@@ -10,8 +12,18 @@ const COARSE_K: f64 = 0.5;
 const SETTLED_S: f64 = 900.0;
 /// Colder water comes from no pipe, °C.
 const MAINS_MIN_C: f64 = 2.0;
-/// A tank that is warmer would cool by itself, °C.
-const LUKEWARM_C: f64 = 35.0;
+/// A tank whose reading has not changed for less than this may only have a slow sensor, s.
+const SLOW_S: f64 = 2.0 * HOUR_S;
+
+/// What speaks against a sensor. A restart must not give one that is stuck the same heat again.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct SensorDoubts {
+    unchanged_c: Option<f64>,
+    expected_k: f64,
+    stuck: bool,
+    probe: LooseProbe,
+}
 
 /// Why a reading is not believed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -19,6 +31,7 @@ pub(super) enum Disbelief {
     Impossible,
     Jumped,
     Stuck,
+    Loose,
 }
 
 impl Disbelief {
@@ -32,6 +45,9 @@ impl Disbelief {
             }
             Self::Stuck => {
                 "the sensor's temperature no longer changes, and is ignored: check the sensor and its battery"
+            }
+            Self::Loose => {
+                "the tank's temperature does not rise with heat, and is ignored: check that the probe is in its place and that the heat arrives"
             }
         }
     }
@@ -52,24 +68,42 @@ pub(super) struct Plausibility {
     /// How far the heat that a test has withheld should have lowered it, K.
     withheld_k: f64,
     stuck: bool,
+    probe: LooseProbe,
     /// How long the readings have been at a level to which they jumped, s.
     new_level_s: Option<f64>,
 }
 
 impl Plausibility {
-    pub fn new(is_tank: bool) -> Self {
+    pub fn new(is_tank: bool, doubts: SensorDoubts) -> Self {
         Self {
             is_tank,
             believed: None,
-            latest_c: None,
+            latest_c: doubts.unchanged_c,
             step_k: COARSE_K,
             cadence: Cadence::default(),
             unchanged_s: 0.0,
-            expected_k: 0.0,
+            expected_k: doubts.expected_k,
             withheld_k: 0.0,
-            stuck: false,
+            stuck: doubts.stuck,
+            probe: doubts.probe,
             new_level_s: None,
         }
+    }
+
+    /// The default while the sensor answers.
+    pub fn doubts(&self) -> SensorDoubts {
+        let probe = if self.probe.is_suspect() { self.probe } else { LooseProbe::default() };
+        if self.stuck || (self.is_tank && self.expected_k >= 1.0) {
+            SensorDoubts { unchanged_c: self.latest_c, expected_k: self.expected_k, stuck: self.stuck, probe }
+        } else {
+            SensorDoubts { probe, ..SensorDoubts::default() }
+        }
+    }
+
+    /// Whether a tank has got all the heat that it can take, and waits for its sensor's next report.
+    pub fn may_be_hot(&self) -> bool {
+        (self.is_tank && self.stuck && self.unchanged_s < SLOW_S)
+            || self.probe.loose_s().is_some_and(|loose_s| loose_s < SLOW_S)
     }
 
     pub fn step_k(&self) -> f64 {
@@ -108,7 +142,13 @@ impl Plausibility {
             self.expected_k = (self.expected_k + expected_k).max(0.0);
         }
         self.stuck = change_k == 0.0 && (self.stuck || self.is_stuck_at(reading_c));
-        if self.stuck {
+        if self.is_tank {
+            self.probe.observe(reading_c, seconds, expected_k);
+        }
+        if self.probe.loose_s().is_some_and(|loose_s| loose_s >= SLOW_S) {
+            return Err(Disbelief::Loose);
+        }
+        if self.stuck && !self.may_be_hot() {
             return Err(Disbelief::Stuck);
         }
         if let Some((believed_c, age_s)) = self.believed {

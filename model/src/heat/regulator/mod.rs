@@ -12,7 +12,7 @@ use super::hot_water::HotWater;
 use super::limits::{Overheating, element_w};
 use super::open_window::OpenWindow;
 use super::outlook::Outlook;
-use super::plausibility::Plausibility;
+use super::plausibility::{Plausibility, SensorDoubts};
 use super::preheating::{Preheating, RampLessons};
 use super::store::HeatStore;
 use super::tariff::PriceComparison;
@@ -34,6 +34,7 @@ const ABSENT_S: f64 = 900.0;
 pub struct Memory {
     pub room: Option<LearnedRoom>,
     pub ramps: RampLessons,
+    pub sensor: SensorDoubts,
     /// The end of a tank's last disinfection.
     pub disinfected_ms: Option<UnixMs>,
 }
@@ -93,7 +94,7 @@ impl Regulator {
             absent_s: 0.0,
             limit_w: 0.0,
             stored: false,
-            plausibility: Plausibility::new(tank.is_some()),
+            plausibility: Plausibility::new(tank.is_some(), memory.sensor),
             overheating: Overheating::default(),
             controller,
             room: RoomEstimator::new(loss_w_per_k, capacity_j_per_k, memory.room.filter(|_| tank.is_none())),
@@ -110,6 +111,7 @@ impl Regulator {
         Memory {
             room: self.room.learned(),
             ramps: self.preheating.lessons,
+            sensor: self.plausibility.doubts(),
             disinfected_ms: self.tank.as_ref().and_then(|tank| tank.disinfection.last_ms()),
         }
     }
@@ -126,9 +128,10 @@ impl Regulator {
         self.makes_heat |= inputs.reachable_w > inputs.steady_w + 0.5;
         self.absent_s = if inputs.anybody_home == Some(false) { self.absent_s + inputs.seconds } else { 0.0 };
         let mut decision = Decision::default();
-        let allowance = self.overheating.check(&self.spec, inputs, &mut decision.troubles);
-        self.limit_w = allowance.computer_w;
         decision.temperature_c = self.believe(inputs, &mut decision.troubles);
+        let may_be_hot = self.plausibility.may_be_hot() && !self.is_simulated();
+        let allowance = self.overheating.check(&self.spec, inputs, may_be_hot, &mut decision.troubles);
+        self.limit_w = allowance.computer_w;
         let order = self.order(inputs, &mut decision);
         self.supply(inputs, order, allowance, &mut decision);
         decision
@@ -163,14 +166,16 @@ impl Regulator {
         }
         match self.plausibility.check(inputs.temperature_c, inputs.seconds, expected_k) {
             Ok(temperature_c) => temperature_c,
-            Err(_) if matches!(self.spec.sensor, Some(SensorSpec::Simulated { .. })) => {
-                inputs.temperature_c.filter(|c| c.is_finite())
-            }
+            Err(_) if self.is_simulated() => inputs.temperature_c.filter(|c| c.is_finite()),
             Err(why) => {
                 troubles.push(why.text().to_owned());
                 None
             }
         }
+    }
+
+    fn is_simulated(&self) -> bool {
+        matches!(self.spec.sensor, Some(SensorSpec::Simulated { .. }))
     }
 
     fn store(&self, temperature_c: f64) -> HeatStore {

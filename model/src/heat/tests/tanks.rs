@@ -112,3 +112,53 @@ fn a_tank_whose_sensor_is_silent_or_stuck_does_not_boil() {
     assert!(rig.hours_with(24, |told| told.temperature_c = Some(42.0)).1 < 66.0);
     assert_eq!((rig.heat_w(), rig.decision.troubles.len()), (0.0, 1));
 }
+
+#[test]
+fn restarts_do_not_give_a_stuck_sensor_the_same_heat_again() {
+    for stuck_c in [42.0, 20.0] {
+        let mut rig = clean(with_element(tank(200.0, 400.0), 2000.0));
+        rig.room.temperature_c = 42.0;
+        for _ in 0..12 {
+            assert!(rig.hours_with(1, |told| told.temperature_c = Some(stuck_c)).1 < 66.0);
+            rig.restart();
+        }
+        rig.minutes_until(|_| {}, |rig| rig.decision.activity == Activity::Heating);
+    }
+}
+
+#[test]
+fn a_probe_that_has_slipped_out_does_not_boil_the_tank() {
+    let mut rig = clean(with_element(tank(200.0, 400.0), 2000.0));
+    rig.hours(1);
+    let air = |told: &mut Inputs<'_>| {
+        let hour = f64::from(told.minute_of_day) / 60.0;
+        told.temperature_c = Some(18.0 + 2.0 * (hour / 24.0 * std::f64::consts::TAU).sin());
+    };
+    assert!(rig.hours_with(5, air).1 < 75.0);
+    assert!(rig.decision.troubles[0].contains("probe"));
+    assert!(rig.hours_with(6 * 24, air).1 < 80.0);
+    assert!(rig.minutes_until(|_| {}, |rig| rig.decision.temperature_c.is_some()) <= 20);
+}
+
+#[test]
+fn a_bath_that_empties_a_small_tank_is_no_trouble_for_a_slow_sensor() {
+    for report_minutes in [1, 10, 30, 60] {
+        let mut rig = clean(with_element(tank(80.0, 300.0), 2000.0));
+        let (mut water, mut read_c) = (simulation::Tank::new(80.0, 52.0, 1.1), 52.0);
+        for minute in 0..720 {
+            if (60..75).contains(&minute) {
+                water.draw(10.0, 10.0);
+            }
+            if minute % report_minutes == 0 {
+                read_c = (water.layers_c()[0] * 10.0).round() / 10.0;
+            }
+            let decision = rig.minute(|told| told.temperature_c = Some(read_c));
+            assert_eq!(decision.troubles, [""; 0], "{report_minutes}: minute {minute}");
+            water.step(rig.heat_w(), 18.0, 60.0);
+            assert!(
+                water.mean_c() < 66.0 && (minute < 270 || water.mean_c() > 44.0),
+                "{report_minutes}: {water:?}"
+            );
+        }
+    }
+}
