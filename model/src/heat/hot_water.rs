@@ -70,6 +70,11 @@ impl HotWater {
         }
     }
 
+    /// Heat that can't make it too hot however long it lasts, W.
+    pub fn harmless_w(&self) -> f64 {
+        self.store(MINIMUM_C).holding_w
+    }
+
     pub fn observe(&mut self, inputs: &Inputs<'_>, temperature_c: Option<f64>, mode: Mode) {
         let heat_w = inputs.computer_w + inputs.element_w;
         self.usual_w += (heat_w - self.usual_w) * inputs.seconds / (DAY_S + inputs.seconds);

@@ -1,8 +1,8 @@
 //! How much heat a regulator wants, and why.
 
 use super::{ABSENT_S, HeatOrder, Regulator};
-use crate::heat::controller::{DEMAND_MAX, GAIN_PER_K, Sample};
-use crate::heat::decision::{Activity, Decision, Inputs};
+use crate::heat::controller::{DEMAND_MAX, GAIN_PER_K, LOSS_PER_W, Sample};
+use crate::heat::decision::{Activity, Decision, Inputs, Mode};
 use crate::heat::hot_water::{TANK_AIM_MAX_C, surplus_target_c};
 use crate::heat::limits::{LOW_SHARE, element_w, mean_ahead_w, strongest_w};
 use crate::heat::store::HeatStore;
@@ -36,7 +36,7 @@ impl Regulator {
         let Some(target_c) = decision.target_c else { return paused };
         let Some(temperature_c) = decision.temperature_c else {
             let kept_c = if pause.is_some() { FROST_C } else { target_c };
-            return self.fallback(inputs, kept_c).unwrap_or(paused);
+            return self.fallback(inputs, kept_c, targets.mode()).unwrap_or(paused);
         };
         let store = self.store(temperature_c + self.unreported_k());
         let mut order = self.for_comfort(inputs, &targets, &store, target_c, pause.is_some());
@@ -87,24 +87,32 @@ impl Regulator {
         pauses && self.makes_heat
     }
 
-    /// Low power for a room whose sensor has failed, unless it is likely to stay above `kept_c` without.
-    fn fallback(&self, inputs: &Inputs<'_>, kept_c: f64) -> Option<HeatOrder> {
-        if self.tank.is_some() || self.spec.sensor.is_none() || !self.makes_heat {
+    /// Low power for a place whose sensor has failed, unless it is likely to stay above `kept_c` without.
+    fn fallback(&self, inputs: &Inputs<'_>, kept_c: f64, mode: Mode) -> Option<HeatOrder> {
+        if self.spec.sensor.is_none() || !self.makes_heat {
             return None;
         }
-        let recent_c =
-            self.plausibility.last_believed().filter(|(_, age_s)| *age_s < SEASON_S).map(|(c, _)| c);
-        let is_needed = match (inputs.outdoor_c, recent_c) {
+        let may_rest = inputs.off || (mode == Mode::Summer && self.tank.is_none());
+        let is_needed = match (inputs.outdoor_c, self.plausibility.last_believed()) {
             (Some(outdoor_c), _) => outdoor_c < (kept_c - MILD_K).max(FROST_C),
-            (None, Some(recent_c)) => recent_c < kept_c + MILD_K,
-            (None, None) => !inputs.off,
+            (None, Some((last_c, _))) if last_c < kept_c + MILD_K => true,
+            (None, Some((_, age_s))) if age_s < SEASON_S => false,
+            (None, _) => !may_rest,
         };
         let declared_w = self.spec.heating.fallback_w;
-        is_needed.then(|| HeatOrder {
-            heat_w: declared_w.unwrap_or(LOW_SHARE * self.spec.power_w),
-            with_element_w: declared_w.unwrap_or(0.0),
-            activity: Activity::Fallback,
-        })
+        let low_w = declared_w.unwrap_or(LOW_SHARE * self.spec.power_w);
+        let (heat_w, with_element_w) = match &self.tank {
+            Some(tank) => (low_w.min(tank.harmless_w()), 0.0),
+            None => {
+                // A loss that is only guessed from the power is no reason to switch an element on unseen.
+                let declared = self.spec.heating.room.map(|room| room.loss_w_per_k);
+                let loss_w_per_k = self.learned().map(|(loss, _)| loss).or(declared);
+                let frost_k = inputs.outdoor_c.map_or(0.0, |outdoor_c| FROST_C + FROST_MARGIN_K - outdoor_c);
+                let frost_w = frost_k * loss_w_per_k.unwrap_or(LOSS_PER_W * self.spec.power_w);
+                (low_w.max(frost_w), declared_w.unwrap_or(0.0).max(loss_w_per_k.map_or(0.0, |_| frost_w)))
+            }
+        };
+        is_needed.then_some(HeatOrder { heat_w, with_element_w, activity: Activity::Fallback })
     }
 
     /// The most of what the present target, a later one and a surplus ask for.

@@ -142,3 +142,36 @@ fn a_sensor_that_says_zero_for_good_does_not_bake_the_room() {
     assert_between(rig.hours_with(24, zero), 15.0, 29.0);
     assert_eq!(rig.decision.activity, Activity::Fallback);
 }
+
+#[test]
+fn a_dead_sensor_does_not_let_a_room_freeze_if_the_weather_is_known() {
+    let mut weak = with_element(RadiatorSpec { power_w: 100.0, ..salon() }, 1000.0);
+    weak.heating.room = Some(crate::spec::RoomSpec {
+        loss_w_per_k: 18.0,
+        capacity_kj_per_k: 2400.0,
+        sun_m2: 0.0,
+        gains_w: 0.0,
+    });
+    for (spec, off) in [(salon(), false), (salon(), true), (weak, false)] {
+        let mut rig = Rig::new(spec, 10.0);
+        rig.around_c = -10.0;
+        assert_between(
+            rig.hours_with(96, |told| (told.temperature_c, told.off) = (None, off)),
+            FROST_C,
+            10.5,
+        );
+    }
+}
+
+#[test]
+fn without_any_temperature_the_last_one_or_summer_decides_also_after_days() {
+    for (last_c, off, mode, heat_w) in
+        [(7.3, true, Mode::Home, 50.0), (19.0, true, Mode::Home, 0.0), (28.0, false, Mode::Summer, 0.0)]
+    {
+        let mut rig = Rig::new(salon(), last_c);
+        (rig.inputs.off, rig.inputs.mode.mode) = (off, mode);
+        rig.minute(|told| told.outdoor_c = None);
+        rig.hours_with(80, |told| (told.temperature_c, told.outdoor_c) = (None, None));
+        assert_eq!(rig.heat_w(), heat_w, "{last_c}");
+    }
+}

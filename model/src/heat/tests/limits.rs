@@ -48,7 +48,8 @@ proptest! {
             prop_assert!(!told.chip_hot || now.limit_w == 0.0);
             prop_assert!(!now.element_on || now.limit_w.max(told.computer_w) + 1000.0 <= socket_w);
             prop_assert!(!before.element_on || now.limit_w == 0.0 || now.limit_w + 1000.0 <= socket_w);
-            let tank_stops = is_tank && now.temperature_c.is_none_or(|c| c >= 65.0);
+            let tank_stops = is_tank && now.temperature_c.is_some_and(|c| c >= 65.0);
+            prop_assert!(!is_tank || now.temperature_c.is_some() || (now.computer_w <= 54.0 && !now.element_on));
             if told.on_battery || case_c.is_some_and(|c| c >= 35.0) || tank_stops {
                 prop_assert!(now.computer_w == 0.0 && !now.element_on);
             }

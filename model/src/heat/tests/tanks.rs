@@ -110,7 +110,7 @@ fn a_tank_whose_sensor_is_silent_or_stuck_does_not_boil() {
     assert!(rig.hours_with(5, |told| told.temperature_c = None).1 <= 52.0);
     rig.room.temperature_c = 42.0;
     assert!(rig.hours_with(24, |told| told.temperature_c = Some(42.0)).1 < 66.0);
-    assert_eq!((rig.heat_w(), rig.decision.troubles.len()), (0.0, 1));
+    assert_eq!((rig.heat_w(), rig.decision.troubles.len()), (40.0, 1));
 }
 
 #[test]
