@@ -32,17 +32,5 @@ pub use regulator::{Memory, Regulator};
 pub use surplus::{SurplusTurn, surplus_share};
 pub use targets::FROST_C;
 
-use crate::name::RadiatorName;
-use crate::spec::HomeSpec;
-use crate::state::State;
-
-/// The target temperature of a radiator at a minute of the local day, °C. An override by the CLI takes precedence over
-/// the declared schedule.
-pub fn target_c(state: &State, radiator: &RadiatorName, minute_of_day: u16) -> Option<f64> {
-    let declared =
-        |spec: &HomeSpec| Some(spec.radiators.get(radiator)?.comfort.as_ref()?.target_at(minute_of_day));
-    state.overrides.targets_c.get(radiator).copied().or_else(|| state.spec().and_then(declared))
-}
-
 #[cfg(test)]
 mod tests;

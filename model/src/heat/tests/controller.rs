@@ -141,38 +141,3 @@ fn a_tank_has_layers_and_is_drawn_from_the_top() {
     let emptied = tank.draw(1e4, 10.0);
     assert!((10.0..20.0).contains(&emptied), "{emptied}");
 }
-
-#[test]
-fn a_manual_target_overrides_the_schedule() {
-    use crate::spec::{ComfortSpan, ComfortSpec, Heats, HomeSpec, PlacementSpec, RadiatorSpec};
-    use crate::state::Declared;
-    let salon = RadiatorName::new("salon").unwrap();
-    let night = ComfortSpan { from_minute: 22 * 60, until_minute: 6 * 60, target_c: 17.0 };
-    let comfort = ComfortSpec { target_c: 20.0, schedule: vec![night] };
-    let radiator = RadiatorSpec {
-        heats: Heats::Room,
-        power_w: 250.0,
-        sensor: None,
-        comfort: Some(comfort),
-        heating: Default::default(),
-    };
-    let spec = HomeSpec {
-        home: crate::name::HomeName::new("maison").unwrap(),
-        address: None,
-        radiators: [(salon.clone(), radiator)].into(),
-        placement: PlacementSpec::default(),
-        services: Default::default(),
-        volumes: Default::default(),
-        notify: None,
-        backup_up: Vec::new(),
-        heating: Default::default(),
-        formerly: None,
-    };
-    let mut state = State::default();
-    assert_eq!(target_c(&state, &salon, 720), None);
-    state.declared = Some(Declared { revision: 1, text: String::new(), spec });
-    assert_eq!(target_c(&state, &salon, 720), Some(20.0));
-    assert_eq!(target_c(&state, &salon, 60), Some(17.0));
-    state.overrides.targets_c.insert(salon.clone(), 22.5);
-    assert_eq!(target_c(&state, &salon, 60), Some(22.5));
-}
