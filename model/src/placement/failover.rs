@@ -1,7 +1,7 @@
 //! Failover: the active's lease has ended. The service starts again on the same radiator if that is reachable and well,
 //! else on another. Heat decides which of the others, but no failover waits for heat.
 
-use super::service::{Decision, ServiceCase};
+use super::service::{ServiceCase, ServiceDecision};
 use super::view::within;
 use super::{REPEATED_LOSS_MS, START_GRACE_MS, START_GUARD, UNREACHABLE_MAX_MS};
 use crate::command::{ActivationReason, Command};
@@ -9,7 +9,7 @@ use crate::name::NodeId;
 use crate::state::Phase;
 
 /// Decides for a service whose active has surely lost its lease. An empty sentence: the service is down.
-pub(super) fn decide(case: &ServiceCase<'_>, active: NodeId) -> Decision {
+pub(super) fn decide(case: &ServiceCase<'_>, active: NodeId) -> ServiceDecision {
     let view = case.view;
     let (name, here) = (case.name, view.name(active));
     let here_is_lively = view.answered_just_now(active);
@@ -46,7 +46,7 @@ pub(super) fn decide(case: &ServiceCase<'_>, active: NodeId) -> Decision {
 /// The active is reachable, but no guard there has killed what lost its lease. A container without a volume, or with a
 /// shared folder, could still work. So the radiator's daemon has to end the service, and it starts elsewhere only once
 /// that is reported.
-fn end_without_guard(case: &ServiceCase<'_>, active: NodeId) -> Decision {
+fn end_without_guard(case: &ServiceCase<'_>, active: NodeId) -> ServiceDecision {
     let (view, name, here) = (case.view, case.name, case.view.name(active));
     let (service, epoch_was) = (name.clone(), case.service.epoch);
     let place = format!("{here}, whose guard does not answer: run `{START_GUARD}` there");
@@ -74,7 +74,7 @@ fn best_other(case: &ServiceCase<'_>, active: NodeId) -> Option<NodeId> {
 /// No other radiator can run the service. Once the active has been unreachable for long, or its replica is unusable, it
 /// is recorded as stopped. The service then starts when a radiator with the data returns, or when a person promotes an
 /// older replica.
-fn record_stop_when_lost(case: &ServiceCase<'_>, active: NodeId) -> Decision {
+fn record_stop_when_lost(case: &ServiceCase<'_>, active: NodeId) -> ServiceDecision {
     let (view, name) = (case.view, case.name);
     let broken = broken_replica(case, active);
     let down_ms = match broken {
@@ -83,7 +83,7 @@ fn record_stop_when_lost(case: &ServiceCase<'_>, active: NodeId) -> Decision {
         None => view.silence_ms(active),
     };
     if down_ms.min(view.observed.leading_ms) < UNREACHABLE_MAX_MS {
-        return Decision::default();
+        return ServiceDecision::default();
     }
     let (service, epoch_was) = (name.clone(), case.service.epoch);
     let command = match case.service.phase {
@@ -107,12 +107,12 @@ fn broken_replica(case: &ServiceCase<'_>, active: NodeId) -> Option<String> {
     view.broken_volume(case.name, active).filter(|_| view.answered_just_now(active) && !has_folder)
 }
 
-fn restart(case: &ServiceCase<'_>, active: NodeId) -> Decision {
+fn restart(case: &ServiceCase<'_>, active: NodeId) -> ServiceDecision {
     let text = format!("{} starts on {} again: it had lost its lease", case.name, case.view.name(active));
     case.activate(active, ActivationReason::Again, text)
 }
 
-fn failover(case: &ServiceCase<'_>, from: NodeId, to: NodeId) -> Decision {
+fn failover(case: &ServiceCase<'_>, from: NodeId, to: NodeId) -> ServiceDecision {
     let (view, name) = (case.view, case.name);
     let here = view.name(from);
     // A replica that may be out of date is compared with the others before it serves: also with the old active's, which

@@ -25,7 +25,7 @@ pub(super) struct ServiceCase<'a> {
 }
 
 /// The commands to propose for a service, and the sentence that explains them.
-pub(super) type Decision = (Vec<Command>, String);
+pub(super) type ServiceDecision = (Vec<Command>, String);
 
 impl ServiceCase<'_> {
     /// Radiators that could run it, the best first, without the given one.
@@ -52,7 +52,7 @@ impl ServiceCase<'_> {
         !self.must_leave(node) && self.view.blocked_port(self.name, node).is_none()
     }
 
-    pub fn activate(&self, to: NodeId, why: ActivationReason, reason: String) -> Decision {
+    pub fn activate(&self, to: NodeId, why: ActivationReason, reason: String) -> ServiceDecision {
         let sets = self.view.state.volumes_of(self.name).map(|(n, v)| (n.clone(), v.set_version)).collect();
         let command = Command::Activate {
             service: self.name.clone(),
@@ -65,7 +65,7 @@ impl ServiceCase<'_> {
         (vec![command], reason)
     }
 
-    pub fn stop(&self, next: NodeId, reason: String) -> Decision {
+    pub fn stop(&self, next: NodeId, reason: String) -> ServiceDecision {
         let command = Command::Stop {
             service: self.name.clone(),
             epoch_was: self.service.epoch,
@@ -75,7 +75,7 @@ impl ServiceCase<'_> {
         (vec![command], reason)
     }
 
-    pub fn stay(&self, node: NodeId, because: String) -> Decision {
+    pub fn stay(&self, node: NodeId, because: String) -> ServiceDecision {
         (vec![], format!("{} stays on {}: {because}", self.name, self.view.name(node)))
     }
 
@@ -183,7 +183,7 @@ pub(super) fn stand_down(view: &View<'_>, outlived: &NewerGeneration, plan: &mut
 
 /// Starts a service that runs nowhere: where a person asked for, else where it was moving to, else on the best
 /// radiator.
-fn decide_start(case: &ServiceCase<'_>) -> Decision {
+fn decide_start(case: &ServiceCase<'_>) -> ServiceDecision {
     let name = case.name;
     let mut forgotten = vec![];
     if let Some(wish) = case.service.wish {
@@ -239,7 +239,7 @@ fn why_moving(case: &ServiceCase<'_>) -> ActivationReason {
 }
 
 /// The lease may be valid: the service stays, or is stopped for a move.
-fn decide_running(case: &ServiceCase<'_>, active: NodeId, moving: bool) -> Decision {
+fn decide_running(case: &ServiceCase<'_>, active: NodeId, moving: bool) -> ServiceDecision {
     let name = case.name;
     if let Phase::Stop { next } = case.service.phase {
         let next = next.filter(|n| *n != active);
@@ -321,7 +321,7 @@ fn decide_running(case: &ServiceCase<'_>, active: NodeId, moving: bool) -> Decis
 }
 
 /// One of the service's ports has not been open here for a while: moves it to a radiator on which all are.
-fn leave_blocked_port(case: &ServiceCase<'_>, active: NodeId) -> Option<Decision> {
+fn leave_blocked_port(case: &ServiceCase<'_>, active: NodeId) -> Option<ServiceDecision> {
     let (view, name, here) = (case.view, case.name, case.radiator(active));
     let why = view.blocked_port(name, active).filter(|blocked| view.has_lasted(blocked))?.describe(&here);
     let Some(to) = case.others(active).find(|r| case.is_suitable(r.node)) else {
@@ -358,7 +358,7 @@ fn why_must_leave(case: &ServiceCase<'_>, node: NodeId) -> String {
 }
 
 /// The instance keeps crashing: moves it to another radiator, if one is suitable.
-fn move_after_crashes(case: &ServiceCase<'_>, active: NodeId, detail: &str) -> Decision {
+fn move_after_crashes(case: &ServiceCase<'_>, active: NodeId, detail: &str) -> ServiceDecision {
     let name = case.name;
     let here = case.radiator(active);
     let Some(to) = case.better_than(active) else {
@@ -381,7 +381,7 @@ fn move_after_crashes(case: &ServiceCase<'_>, active: NodeId, detail: &str) -> D
 }
 
 /// A move that a person asked for: carried out, postponed while the obstacle may pass, or given up.
-fn requested_move(case: &ServiceCase<'_>, active: NodeId) -> Option<Decision> {
+fn requested_move(case: &ServiceCase<'_>, active: NodeId) -> Option<ServiceDecision> {
     let name = case.name;
     let wish = case.service.wish?;
     let to = case.radiator(wish);
@@ -411,7 +411,7 @@ fn cancel_request(case: &ServiceCase<'_>, to: NodeId, why: String) -> Command {
 }
 
 /// Nothing forces the service to leave: it moves only if the gain in heat is worth a move.
-fn move_for_heat(case: &ServiceCase<'_>, active: NodeId, moving: bool) -> Decision {
+fn move_for_heat(case: &ServiceCase<'_>, active: NodeId, moving: bool) -> ServiceDecision {
     let (view, name, policy) = (case.view, case.name, &case.view.spec.placement);
     if view.state.is_being_restored(name) {
         // After a move the restore would read again all that it has fetched.

@@ -2,13 +2,13 @@
 //! ones in sync; then it is stopped and started with them.
 
 use super::feasible::feasible;
-use super::service::{Decision, ServiceCase};
+use super::service::{ServiceCase, ServiceDecision};
 use super::view::View;
 use crate::name::{NodeId, ServiceName};
 use std::collections::BTreeSet;
 
 /// Decides for a service whose volumes are to change; `None`: it has those that home.yaml gives it.
-pub(super) fn decide(case: &ServiceCase<'_>, active: NodeId) -> Option<Decision> {
+pub(super) fn decide(case: &ServiceCase<'_>, active: NodeId) -> Option<ServiceDecision> {
     let (view, name) = (case.view, case.name);
     if !view.state.is_to_change_volumes(name) {
         return None;
