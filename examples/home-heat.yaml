@@ -35,12 +35,13 @@ radiators:
     sensor: { mqtt: zigbee2mqtt/living }
     comfort: { target: 20, schedule: { "22:00-07:00": 17 } }
     air: { window: { mqtt: zigbee2mqtt/living-window } }
+    element: { power: 1000, mqtt: { topic: cmnd/living-heater/POWER } }
     room: { loss_w_per_k: 60, capacity_kj_per_k: 5000, sun: 2, gains: 120 }
   bedroom:
     heats: room
     power: 500
     idle: 10
-    quiet: { "22:00-07:00": 200 }
+    quiet: { "22:00-07:00": 400 }
     sensor: { mqtt: zigbee2mqtt/bedroom }
     comfort: { target: 18, schedule: { "22:00-07:00": 17 } }
     room: { loss_w_per_k: 25, capacity_kj_per_k: 2360, sun: 0.6, gains: 40 }
@@ -48,7 +49,7 @@ radiators:
     heats: room
     power: 400
     idle: 10
-    quiet: { "20:00-07:00": 200 }
+    quiet: { "20:00-07:00": 320 }
     sensor: { mqtt: zigbee2mqtt/child }
     comfort: { target: 19, schedule: { "20:00-07:00": 17 } }
     room: { loss_w_per_k: 18, capacity_kj_per_k: 1630, sun: 0.6, gains: 40 }
