@@ -25,6 +25,15 @@ pub struct SensorDoubts {
     probe: LooseProbe,
 }
 
+impl SensorDoubts {
+    /// Whether these condemn the sensor and `known` would not. The sums that change in every step don't count.
+    pub fn condemn_beyond(&self, known: &Self) -> bool {
+        let stuck_at_c = |doubts: &Self| doubts.unchanged_c.filter(|_| doubts.stuck);
+        (self.stuck && stuck_at_c(self) != stuck_at_c(known))
+            || (self.probe.loose_s().is_some() && known.probe.loose_s().is_none())
+    }
+}
+
 /// Why a reading is not believed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Disbelief {

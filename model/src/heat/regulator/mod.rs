@@ -43,6 +43,11 @@ impl Memory {
     pub fn disinfected_ms(&self) -> Option<UnixMs> {
         self.disinfected_ms
     }
+
+    /// Whether it has news for `stored` that a power cut must not lose: a disinfection, or a condemned sensor.
+    pub fn is_urgent(&self, stored: &Self) -> bool {
+        self.disinfected_ms != stored.disinfected_ms || self.sensor.condemn_beyond(&stored.sensor)
+    }
 }
 
 #[derive(Debug, Clone)]

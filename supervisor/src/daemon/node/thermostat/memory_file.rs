@@ -15,7 +15,7 @@ use tokio::task::JoinHandle;
 const FILE: &str = "heating.json";
 const VERSION: u32 = 1;
 
-/// The least time between two writes, unless a tank was disinfected: memory cards wear out.
+/// The least time between two writes, unless the memory is urgent: memory cards wear out.
 const WRITE_EVERY: Duration = Duration::from_secs(6 * 3600);
 
 /// The pause after a write that has failed.
@@ -94,12 +94,11 @@ impl MemoryFile {
                 }
             }
         }
-        let was_disinfected =
-            memory.disinfected_ms() != self.written.as_ref().and_then(|w| w.memory.disinfected_ms());
+        let is_urgent = memory.is_urgent(self.written.as_ref().map_or(&Memory::default(), |w| &w.memory));
         if self.latest.is_some() || self.damage.is_some() || memory != Memory::default() {
             self.latest = Some(StoredMemory { version: VERSION, radiator: radiator.clone(), heats, memory });
         }
-        let is_due = now >= self.write_at || (was_disinfected && self.failure.is_none());
+        let is_due = now >= self.write_at || (is_urgent && self.failure.is_none());
         if let Some(stored) = self.unwritten().filter(|_| is_due).cloned() {
             let path = self.path.clone();
             self.writing = Some(tokio::task::spawn_blocking(move || stored.write(&path)));
@@ -162,6 +161,28 @@ mod tests {
         assert_eq!(file.recall(&ballon(), Heats::Water { tank_l: 500.0 }), Memory::default());
         drop(file);
         assert_eq!(on_disk(), cautious);
+    }
+
+    #[tokio::test]
+    async fn a_condemned_sensor_is_written_at_once_and_only_once() {
+        let dir = tempfile::tempdir().unwrap();
+        let mut file = MemoryFile::open(dir.path());
+        keep(&mut file, &Memory { disinfected_ms: Some(1), ..Memory::default() }).await;
+        for (sensor, is_written) in [
+            (r#"{"unchanged_c": 20, "expected_k": 24}"#, false),
+            (r#"{"unchanged_c": 20, "expected_k": 25, "stuck": true}"#, true),
+            (r#"{"unchanged_c": 20, "expected_k": 26, "stuck": true}"#, false),
+            ("{}", false),
+            (r#"{"unchanged_c": 21, "expected_k": 25, "stuck": true}"#, true),
+            (r#"{"probe": {"level_c": 18, "missing_k": 20, "loose_s": 2}}"#, true),
+            (r#"{"probe": {"level_c": 18, "missing_k": 19, "loose_s": 4}}"#, false),
+        ] {
+            let doubts = serde_json::from_str(sensor).unwrap();
+            let memory = Memory { sensor: doubts, disinfected_ms: Some(1), ..Memory::default() };
+            keep(&mut file, &memory).await;
+            let on_disk = MemoryFile::open(dir.path()).recall(&ballon(), TANK);
+            assert_eq!(on_disk == memory, is_written, "{sensor}");
+        }
     }
 
     #[tokio::test]
