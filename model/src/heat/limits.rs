@@ -4,7 +4,7 @@ use super::decision::{Activity, Inputs};
 use super::targets::Targets;
 use crate::spec::{Heats, RadiatorSpec};
 
-const CASE_STOP_C: f64 = 35.0;
+pub(super) const CASE_STOP_C: f64 = 35.0;
 pub(super) const TANK_STOP_C: f64 = 65.0;
 /// Heating goes on this far below a stop, K.
 const RESUME_K: f64 = 3.0;
@@ -24,6 +24,7 @@ pub(super) struct Allowance {
     /// Why neither computer nor element may heat.
     pub stop: Option<Activity>,
     pub chip_rests: bool,
+    pub case_is_hot: bool,
     pub case_is_unknown: bool,
 }
 
@@ -36,13 +37,7 @@ pub(super) struct Overheating {
 
 impl Overheating {
     /// A tank's temperature counts here even if it is not plausible.
-    pub fn check(
-        &mut self,
-        spec: &RadiatorSpec,
-        inputs: &Inputs<'_>,
-        tank_may_be_hot: bool,
-        troubles: &mut Vec<String>,
-    ) -> Allowance {
+    pub fn check(&mut self, spec: &RadiatorSpec, inputs: &Inputs<'_>, tank_may_be_hot: bool) -> Allowance {
         let is_hot = |c: f64, stop_c: f64, was_hot: bool| c >= stop_c || (was_hot && c > stop_c - RESUME_K);
         self.case_rest_s = match inputs.case_c {
             Some(c) if is_hot(c, CASE_STOP_C, self.case_rest_s > 0.0) => CASE_REST_S,
@@ -54,12 +49,8 @@ impl Overheating {
         if let (Heats::Water { .. }, Some(c)) = (spec.heats, inputs.temperature_c) {
             self.tank_is_hot = is_hot(c, TANK_STOP_C, self.tank_is_hot);
         }
-        if self.case_rest_s > 0.0 {
-            troubles.push(format!(
-                "the air in the case has reached {CASE_STOP_C} °C, so heating has stopped: check fans and vents"
-            ));
-        }
-        let stop = if self.case_rest_s > 0.0 || self.tank_is_hot || tank_may_be_hot {
+        let case_is_hot = self.case_rest_s > 0.0;
+        let stop = if case_is_hot || self.tank_is_hot || tank_may_be_hot {
             Some(Activity::TooHot)
         } else {
             inputs.on_battery.then_some(Activity::OnBattery)
@@ -71,7 +62,7 @@ impl Overheating {
             limit_w if case_is_unknown => limit_w.min(LOW_SHARE * spec.power_w),
             limit_w => limit_w,
         };
-        Allowance { computer_w, stop, chip_rests, case_is_unknown }
+        Allowance { computer_w, stop, chip_rests, case_is_hot, case_is_unknown }
     }
 }
 

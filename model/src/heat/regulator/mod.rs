@@ -135,7 +135,7 @@ impl Regulator {
         let mut decision = Decision::default();
         decision.temperature_c = self.believe(inputs, &mut decision.troubles);
         let may_be_hot = self.plausibility.may_be_hot() && !self.is_simulated();
-        let allowance = self.overheating.check(&self.spec, inputs, may_be_hot, &mut decision.troubles);
+        let allowance = self.overheating.check(&self.spec, inputs, may_be_hot);
         self.limit_w = allowance.computer_w;
         let order = self.order(inputs, &mut decision);
         self.supply(inputs, order, allowance, &mut decision);

@@ -2,7 +2,7 @@
 
 use super::{HeatOrder, Regulator};
 use crate::heat::decision::{Activity, Decision, Inputs};
-use crate::heat::limits::{Allowance, beside_element_w, computing_w, element_fits, strongest_w};
+use crate::heat::limits::{Allowance, CASE_STOP_C, beside_element_w, computing_w, element_fits, strongest_w};
 
 impl Regulator {
     pub(super) fn supply(
@@ -12,6 +12,11 @@ impl Regulator {
         allowance: Allowance,
         decision: &mut Decision,
     ) {
+        if allowance.case_is_hot && self.makes_heat && order.heat_w > inputs.steady_w {
+            decision.troubles.push(format!(
+                "the air in the case has reached {CASE_STOP_C} °C, so heating has stopped: check fans and vents"
+            ));
+        }
         let alone_w = computing_w(inputs, allowance.computer_w);
         let both_w = strongest_w(&self.spec, inputs, allowance.computer_w);
         self.test_sensor(inputs, both_w, &mut order);

@@ -69,6 +69,16 @@ fn a_hot_case_stops_even_frost_protection_until_it_has_cooled() {
 }
 
 #[test]
+fn a_hot_case_is_a_trouble_only_while_it_holds_back_heat() {
+    for (room_c, steady_w, troubles) in [(30.0, 10.0, 0), (19.0, 400.0, 0), (19.0, 10.0, 1)] {
+        let mut rig = Rig::new(salon(), room_c);
+        let decision = rig.minute(|told| (told.case_c, told.steady_w) = (Some(38.0), steady_w));
+        assert_eq!((decision.activity, decision.limit_w), (Activity::TooHot, 0.0));
+        assert_eq!(decision.troubles.len(), troubles, "{room_c} °C, {steady_w} W");
+    }
+}
+
+#[test]
 fn the_element_gives_the_rest_in_slow_cycles_also_on_a_tight_socket() {
     for socket_w in [2300.0, 1050.0] {
         let mut spec = with_element(RadiatorSpec { power_w: 150.0, ..salon() }, 1000.0);
