@@ -146,6 +146,16 @@ async fn a_plug_that_refuses_is_not_on_and_its_url_is_in_no_trouble() {
 }
 
 #[tokio::test]
+async fn a_command_s_arguments_are_in_no_trouble() {
+    let argv = vec!["false".to_owned(), "sesame".to_owned()];
+    let mut element = Element::default();
+    element.follow(Some(&declared(SwitchSpec::Command { on: argv.clone(), off: argv })), None, open);
+    eventually("it has failed", || element.state().trouble.is_some()).await;
+    let why = element.state().trouble.unwrap();
+    assert!(why.contains("`false` ended with") && !why.contains("sesame"), "{why}");
+}
+
+#[tokio::test]
 async fn a_plug_that_rejects_the_request_is_known_to_be_off() {
     let url = http_device(|request| {
         let status = if request.starts_with("GET /on") { "401 Unauthorized" } else { "200 OK" };

@@ -5,7 +5,7 @@ use std::time::Duration;
 /// Time limit of one reading.
 pub(super) const READ_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// `from` is the URL, command, file, topic or chip.
+/// `from` is the URL, program, file, topic or chip.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum SensorError {
     #[error("can't set up the sensor's HTTP client")]

@@ -38,6 +38,11 @@ pub(super) fn shown_url(url: &str) -> String {
     format!("{scheme}://{}", &rest[host_at..])
 }
 
+/// A command without its arguments, which may have a token.
+pub(super) fn shown_command(argv: &[String]) -> String {
+    argv.first().cloned().unwrap_or_default()
+}
+
 pub(super) async fn http(
     client: &reqwest::Client,
     url: &str,
@@ -67,7 +72,7 @@ async fn bounded(from: impl AsyncRead + Unpin, max_bytes: usize) -> std::io::Res
 
 /// Runs a command and returns its output.
 pub(crate) async fn command(argv: &[String], max_bytes: usize) -> Result<Vec<u8>, SensorError> {
-    let name = argv.join(" ");
+    let name = shown_command(argv);
     let failed = |source| SensorError::Command { command: name.clone(), source };
     let [program, arguments @ ..] = argv else {
         return Err(failed(std::io::Error::other("no program is declared")));

@@ -194,6 +194,19 @@ async fn a_password_in_a_url_is_in_no_trouble() {
 }
 
 #[tokio::test]
+async fn a_command_s_arguments_are_in_no_trouble() {
+    for (argv, words) in [
+        (["/no/such/program", "-t", "sesame"], "can't run `/no/such/program`"),
+        (["sh", "-c", "exit 3 # sesame"], "`sh` ended with"),
+        (["sh", "-c", "echo tepid # sesame"], "sh did not return"),
+        (["sh", "-c", "head -c 100000 /dev/zero # sesame"], "the answer of sh is longer"),
+    ] {
+        let readings = SensedRadiator::new(Some(command(&argv))).trouble(words).await;
+        assert!(!readings.troubles[0].contains("sesame"), "{readings:?}");
+    }
+}
+
+#[tokio::test]
 async fn a_long_list_of_prices_is_asked_for_once_and_outlasts_stale() {
     let (now_ms, asked) = (unix_ms(), Arc::new(AtomicUsize::new(0)));
     let entry = |hour: u64| {

@@ -49,7 +49,7 @@ impl SensorSetup {
     fn name_and_stale(&self) -> (String, Duration) {
         let (name, stale_s) = match &self.source {
             SensorSpec::Http { url, stale_s, .. } => (external::shown_url(url), *stale_s),
-            SensorSpec::Command { argv, stale_s } => (argv.join(" "), *stale_s),
+            SensorSpec::Command { argv, stale_s } => (external::shown_command(argv), *stale_s),
             SensorSpec::File { path, stale_s } => (path.clone(), *stale_s),
             SensorSpec::Mqtt { topic, stale_s, .. } => (format!("the topic {topic}"), *stale_s),
             SensorSpec::Hwmon { chip, .. } => (format!("the chip {chip}"), KERNEL_STALE_S),
