@@ -1,7 +1,7 @@
 //! A sensor's last good reading, until when it counts, and what has gone wrong since. Times are counted from the
 //! machine's start, so a reading also ages while it sleeps.
 
-use super::error::SensorError;
+use super::error::{Flaw, SensorError};
 use super::quantity::SensorValue;
 use std::time::Duration;
 
@@ -48,6 +48,12 @@ impl LatestReading {
 
     pub(super) fn is_heard(&self) -> bool {
         self.value.is_some() || self.failure.is_some()
+    }
+
+    /// Whether nothing was heard, or only answers without a value.
+    pub(super) fn has_had_no_value(&self) -> bool {
+        self.value.is_none()
+            && matches!(self.failure, None | Some(SensorError::Unusable { flaw: Flaw::Absent(_), .. }))
     }
 
     /// The value if it counts, and the trouble. Neither, if it has expired without a failure.

@@ -32,6 +32,8 @@ pub struct Readings {
     pub on_battery: bool,
     /// Each in words that stay the same for as long as it lasts.
     pub troubles: Vec<String>,
+    /// The same about topics that have had no value yet, but have not failed: `stale` has not passed since their start.
+    pub awaited: Vec<String>,
 }
 
 impl Readings {
@@ -197,7 +199,8 @@ impl Sensors {
         let mut values = BTreeMap::new();
         for (role, sensor) in &self.running {
             let (value, trouble) = sensor.latest();
-            readings.troubles.extend(trouble.map(|why| format!("{}{why}", role.prefix())));
+            let list = if sensor.is_awaited() { &mut readings.awaited } else { &mut readings.troubles };
+            list.extend(trouble.map(|why| format!("{}{why}", role.prefix())));
             values.extend(value.map(|value| (*role, value)));
         }
         let number = |role: SensorRole| values.get(&role).and_then(SensorValue::number);

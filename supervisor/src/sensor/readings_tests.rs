@@ -298,3 +298,19 @@ async fn mosquitto_s_retained_message_does_not_become_fresh_with_a_new_connectio
     broker.publish("salon", "19.5", true).unwrap();
     radiator.temperature(19.5).await;
 }
+
+#[tokio::test]
+async fn mosquitto_s_silent_topic_is_awaited_until_its_stale_has_passed() {
+    let Some(broker) = Mosquitto::on_loopback(None).unwrap() else { return };
+    broker.publish("case", r#"{"battery":90}"#, true).unwrap();
+    let mut radiator = SensedRadiator::new(Some(topic("salon", 7200)));
+    radiator.home.mqtt = Some(broker.spec());
+    radiator.home.outdoor = Some(topic("outdoor", 1));
+    radiator.spec.heating.case = Some(topic("case", 7200));
+    radiator.until(|readings| readings.awaited.iter().any(|why| why.contains("case did not return"))).await;
+    let readings = radiator.trouble("`outdoor`: the topic outdoor has had no message").await;
+    assert_eq!((readings.troubles.len(), readings.awaited.len()), (1, 2), "{readings:?}");
+    assert!(readings.awaited[0].starts_with("waiting for the first message of the topic salon"));
+    broker.publish("salon", "19.5", false).unwrap();
+    assert_eq!(radiator.temperature(19.5).await.awaited, readings.awaited[1..]);
+}

@@ -31,9 +31,6 @@ const HOUR: Duration = Duration::from_secs(3600);
 /// The stamp in an answer may be this old whatever `stale` is: a server repeats what a device told it at its last change.
 const ASKED_AGE_MAX: Duration = Duration::from_secs(2 * 3600);
 
-/// A topic without any message is a trouble after this long, or after `stale`.
-const SILENCE_MAX: Duration = Duration::from_secs(300);
-
 /// A sensor's declaration with its secrets opened; another one restarts it.
 #[derive(Clone, PartialEq)]
 pub(super) struct SensorSetup {
@@ -119,12 +116,22 @@ impl RunningSensor {
             Some(Link::Down(why)) => Some(why),
             _ if trouble.is_some() => trouble,
             _ if latest.is_heard() => Some(SensorError::Stale { from, stale_s: stale.as_secs() }.words()),
-            Some(_) if now > self.started + stale.min(SILENCE_MAX) => Some(format!(
+            Some(_) if now > self.started + stale => Some(format!(
                 "{from} has had no message: check its name, and let the device retain its messages"
             )),
+            Some(Link::Up(_)) => {
+                Some(format!("waiting for the first message of {from}, which has no retained one"))
+            }
             _ => None,
         };
         (None, trouble)
+    }
+
+    /// Whether it is a topic whose first value may still come in time.
+    pub(super) fn is_awaited(&self) -> bool {
+        self.link.as_ref().is_some_and(|link| link.borrow().is_up())
+            && self.latest.borrow().has_had_no_value()
+            && since_boot() <= self.started + self.setup.name_and_stale().1
     }
 }
 

@@ -32,6 +32,12 @@ struct TroubleEpisodes {
 }
 
 impl TroubleEpisodes {
+    fn leave_open(&mut self, name: &str, now: Instant) {
+        if let Some(last_there) = self.told.get_mut(name) {
+            *last_there = now;
+        }
+    }
+
     /// The next event to record.
     fn look(
         &mut self,
@@ -80,6 +86,11 @@ pub struct TroubleTeller {
 }
 
 impl TroubleTeller {
+    /// It is not known whether this trouble is there, so one that was told is not over.
+    pub fn leave_open(&mut self, name: &str) {
+        self.episodes.leave_open(name, Instant::now());
+    }
+
     pub fn tell(&mut self, node: &Node, state: &State, radiator: &RadiatorName, troubles: &NamedTroubles) {
         let Some(event) = self.episodes.look(state, radiator, troubles, Instant::now()) else { return };
         if self.proposal.as_ref().is_some_and(|task| !task.is_finished()) || state.superseded_by().is_some() {
@@ -140,6 +151,18 @@ mod tests {
         watched.episodes = TroubleEpisodes::default();
         assert_eq!(watched.pass(4000, false), [Weight::Note]);
         assert_eq!(watched.pass(60, true), [Weight::Mail]);
+    }
+
+    #[test]
+    fn a_trouble_is_not_over_while_its_sensor_is_awaited() {
+        let mut watched = Watched::new();
+        assert_eq!(watched.pass(60, true), [Weight::Mail]);
+        watched.episodes = TroubleEpisodes::default();
+        for _ in 0..120 {
+            assert_eq!(watched.pass(60, false), []);
+            watched.episodes.leave_open("no temperature", watched.now);
+        }
+        assert_eq!(watched.pass(60, true), []);
     }
 
     #[test]

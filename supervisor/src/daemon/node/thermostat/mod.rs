@@ -163,10 +163,15 @@ impl Thermostat {
         if let Some(passed) = self.sources.follow(state, self.room.as_ref(), &decision).await {
             self.record(state, passed, &readings, &decision).await;
         }
-        let mut troubles = [readings.troubles.as_slice(), decision.troubles.as_slice()].concat();
+        let mut troubles =
+            [readings.troubles.as_slice(), readings.awaited.as_slice(), decision.troubles.as_slice()]
+                .concat();
         troubles.extend(self.sources.element_state().trouble.into_iter().chain(self.memory_trouble.clone()));
         troubles.extend(self.sources.troubles());
         if let Some(room) = &self.room {
+            for words in &readings.awaited {
+                self.teller.leave_open(&trouble_name(Readings::sensor_in(words)));
+            }
             let lasting = self.worth_a_mail(&readings, &decision);
             self.teller.tell(&self.node, state, &room.name, &lasting);
         }
@@ -241,7 +246,7 @@ impl Thermostat {
 
     /// A sensor has one name, whichever way it fails.
     fn worth_a_mail(&self, readings: &Readings, decision: &Decision) -> NamedTroubles {
-        let named = |what: &str, words: &String| (format!("the trouble with {what}"), words.clone());
+        let named = |what: &str, words: &String| (trouble_name(what), words.clone());
         let of_sensors = readings.troubles.iter().map(|words| named(Readings::sensor_in(words), words));
         let mut troubles: NamedTroubles = of_sensors.collect();
         troubles.extend(decision.troubles.iter().map(|words| (words.clone(), words.clone())));
@@ -266,6 +271,10 @@ impl Thermostat {
             air: readings.air,
         }
     }
+}
+
+fn trouble_name(what: &str) -> String {
+    format!("the trouble with {what}")
 }
 
 fn declared(state: &State, node: NodeId) -> Option<(&RadiatorName, &RadiatorSpec)> {
