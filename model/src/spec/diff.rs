@@ -6,6 +6,8 @@ mod networks;
 mod settings;
 mod value_text;
 
+pub use heating::unknown_to_a_member;
+
 use super::units::{clock_text, duration_text, exact_size_text, size_text};
 use super::{BackupSpec, Heats, HomeSpec, PortSpec, RadiatorSpec, RecipeSpec, ServiceSpec, VolumeSpec};
 use crate::backup::{RETRY_DEFAULT_MS, Subject};
@@ -173,7 +175,7 @@ pub fn difference(old: Option<&HomeSpec>, new: &HomeSpec, state: &State) -> Diff
     out.field("backup.up".into(), old.map(up).unwrap_or_default(), up(new), "");
     overrides(new, state, &mut out);
     out.refusals.extend(unknown_subpath(new, state));
-    out.refusals.extend(heating::unknown_to_a_member(new, state));
+    out.refusals.extend(unknown_to_a_member(new, state));
     out.refusals.extend(unknown_lan(new, state));
     out.refusals.extend(hidden_files(old, new, state));
     out.refusals.extend(state.interrupted_restores(new));

@@ -44,7 +44,7 @@ pub use declaration::{
     SmtpSpec, VaultSpec, VaultTermsSpec, VolumeDriver, VolumeSpec, YacySpec,
 };
 pub use diagnostics::{Notice, Place, Problem, SpecErrors};
-pub use diff::{Change, Difference, Kind, difference};
+pub use diff::{Change, Difference, Kind, difference, unknown_to_a_member};
 pub use heating::{
     AirMailSpec, AirSpec, ElementSpec, EnergySpec, FillerSpec, HomeHeating, MqttSpec, PriceSpec,
     RadiatorHeating, RoomSpec, SwitchSpec,

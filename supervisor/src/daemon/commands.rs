@@ -19,7 +19,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 use thermidor_model::apply::context_pieces;
 use thermidor_model::spec::unknown_name;
-use thermidor_model::spec::{PROBE_ACCOUNT, RecipeSpec};
+use thermidor_model::spec::{HomeSpec, PROBE_ACCOUNT, RecipeSpec, unknown_to_a_member};
 use thermidor_model::state::{MailAccount, Off};
 use thermidor_model::telemetry::ReplicaState;
 use thermidor_model::{Command, NodeId, RadiatorName, ServiceName, State, VolumeName};
@@ -145,12 +145,7 @@ async fn execute(context: &Context, request: Request) -> Result<Value, CommandEr
             propose_command(node, command).await
         }
         Request::Apply { revision_was, text, mut spec, keep_overrides, mut contexts } => {
-            if state.feature_level < HEALTH_DEFAULTS_ARE_THE_IMAGES {
-                // Older radiators would see another container in each health check that leaves something out.
-                for service in spec.services.values_mut() {
-                    service.healthcheck = service.healthcheck.take().map(|health| health.with_defaults());
-                }
-            }
+            fit_to_older_members(&mut spec, &state)?;
             if state.has_context_files() {
                 context.build_contexts.distribute(&state, &spec, std::mem::take(&mut contexts)).await?;
             }
@@ -179,6 +174,20 @@ async fn execute(context: &Context, request: Request) -> Result<Value, CommandEr
             propose_command(node, command).await
         }
     }
+}
+
+/// Makes a declaration mean the same to every member, or refuses it.
+fn fit_to_older_members(spec: &mut HomeSpec, state: &State) -> Result<(), CommandError> {
+    if let Some(why) = unknown_to_a_member(spec, state) {
+        return Err(CommandError::new(why));
+    }
+    if state.feature_level < HEALTH_DEFAULTS_ARE_THE_IMAGES {
+        // Older radiators would see another container in each health check that leaves something out.
+        for service in spec.services.values_mut() {
+            service.healthcheck = service.healthcheck.take().map(|health| health.with_defaults());
+        }
+    }
+    Ok(())
 }
 
 /// The command that a request stands for.
@@ -388,8 +397,21 @@ fn promote(
 mod tests {
     use super::*;
     use std::collections::BTreeMap;
+    use thermidor_model::spec::FillerSpec;
+    use thermidor_model::state::HEATING_IS_KNOWN;
     use thermidor_model::telemetry::{ReplicaReport, Report};
-    use thermidor_model::testing::{box_volume, serving_home};
+    use thermidor_model::testing::{box_volume, home_spec, joined, serving_home};
+
+    #[test]
+    fn keys_that_an_older_member_would_drop_are_not_proposed() {
+        let at = |feature_level| State { feature_level, ..joined(1) };
+        let mut spec = home_spec(1);
+        fit_to_older_members(&mut spec, &at(HEATING_IS_KNOWN - 1)).unwrap();
+        spec.heating.filler = vec![FillerSpec::Load];
+        let refused = fit_to_older_members(&mut spec, &at(HEATING_IS_KNOWN - 1)).unwrap_err();
+        assert!(refused.text.starts_with("`filler`: a radiator with an older version"), "{refused}");
+        fit_to_older_members(&mut spec, &at(HEATING_IS_KNOWN)).unwrap();
+    }
 
     #[test]
     fn a_copy_that_was_interrupted_is_never_promoted() {

@@ -39,7 +39,7 @@ pub(super) fn of_radiator(
 }
 
 /// Why keys can't be used yet, during an upgrade.
-pub(super) fn unknown_to_a_member(new: &HomeSpec, state: &State) -> Option<String> {
+pub fn unknown_to_a_member(new: &HomeSpec, state: &State) -> Option<String> {
     let is_below = |level: u32| state.home.is_some() && state.feature_level < level;
     let (path, what) = match first_new_key(new).filter(|_| is_below(HEATING_IS_KNOWN)) {
         Some(path) => (path, "it"),
