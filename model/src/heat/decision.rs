@@ -26,6 +26,14 @@ pub struct ModeOverride {
     pub until_ms: Option<UnixMs>,
 }
 
+/// What is known of an element whose plug does not follow.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ElementFault {
+    StaysOff,
+    /// It keeps its place on the socket, but its heat is not counted on.
+    MayBeOn,
+}
+
 /// One moment of a radiator. `None` is unknown.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct Inputs<'a> {
@@ -57,8 +65,10 @@ pub struct Inputs<'a> {
     pub steady_w: f64,
     /// The most that the computer could take with the filler that it has; `steady_w` without any.
     pub reachable_w: f64,
-    /// The element's power since the last inputs, W.
+    /// The element's power since the last inputs, as far as it is certain, W.
     pub element_w: f64,
+    /// `None` while its plug follows.
+    pub element_fault: Option<ElementFault>,
     pub prices: &'a Prices,
     /// This radiator's share of the power that the house would send to the grid without filler and elements, W.
     pub surplus_w: f64,

@@ -23,7 +23,7 @@ mod targets;
 mod tariff;
 
 pub use controller::{Controller, Sample};
-pub use decision::{Activity, Air, ByClass, Decision, HeatReport, Inputs, Mode, ModeOverride};
+pub use decision::{Activity, Air, ByClass, Decision, ElementFault, HeatReport, Inputs, Mode, ModeOverride};
 pub use estimator::{LearnedRoom, RoomEstimator};
 pub use plausibility::SensorDoubts;
 pub use preheating::RampLessons;

@@ -116,6 +116,7 @@ impl SimulatedRadiator {
             steady_w,
             reachable_w,
             element_w: self.given_w.element,
+            element_fault: None,
             prices: step.prices,
             surplus_w: self.surplus_w,
         });

@@ -234,6 +234,7 @@ pub(super) fn moment(minute: usize) -> Inputs<'static> {
         steady_w: 0.0,
         reachable_w: POWER_W,
         element_w: 0.0,
+        element_fault: None,
         prices: &Prices::Unknown,
         surplus_w: 0.0,
     }

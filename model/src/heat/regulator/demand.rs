@@ -186,11 +186,12 @@ impl Regulator {
     fn controlled_w(&mut self, inputs: &Inputs<'_>, temperature_c: f64, aim_c: f64, is_paused: bool) -> f64 {
         // The integral waits while something else decides the heat.
         let waits = self.makes_heat && (is_paused || self.stored || self.preheating.has_begun());
+        let element_share = if inputs.element_fault.is_some() { 0.0 } else { self.element.share() };
         let sample = Sample {
             temperature_c,
             target_c: aim_c,
             outdoor_c: inputs.outdoor_c,
-            heat_w: inputs.computer_w + self.element.share() * element_w(&self.spec),
+            heat_w: inputs.computer_w + element_share * element_w(&self.spec),
             seconds: if waits { 0.0 } else { inputs.seconds },
         };
         self.controller.demand_w(sample).unwrap_or(0.0)

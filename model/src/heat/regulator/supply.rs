@@ -1,7 +1,7 @@
 //! Divides the wanted heat between computer and element, within the limits.
 
 use super::{HeatOrder, Regulator};
-use crate::heat::decision::{Activity, Decision, Inputs};
+use crate::heat::decision::{Activity, Decision, ElementFault, Inputs};
 use crate::heat::limits::{Allowance, CASE_STOP_C, beside_element_w, computing_w, element_fits, strongest_w};
 
 impl Regulator {
@@ -36,7 +36,7 @@ impl Regulator {
         self.element.switch(element_is_due && element_fits(&self.spec, inputs.computer_w));
         decision.element_on = self.element.is_on();
         decision.limit_w = allowance.computer_w;
-        if element_is_due || inputs.element_w > 0.0 {
+        if element_is_due || inputs.element_w > 0.0 || inputs.element_fault == Some(ElementFault::MayBeOn) {
             decision.limit_w = decision.limit_w.min(beside_element_w(&self.spec));
         }
         decision.computer_w = order.heat_w.clamp(0.0, decision.limit_w);

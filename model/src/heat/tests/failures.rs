@@ -175,3 +175,29 @@ fn without_any_temperature_the_last_one_or_summer_decides_also_after_days() {
         assert_eq!(rig.heat_w(), heat_w, "{last_c}");
     }
 }
+
+#[test]
+fn an_element_whose_plug_fails_does_not_wind_the_controller_up() {
+    let demand_w = |fault: Option<ElementFault>| {
+        let mut rig = Rig::new(with_element(RadiatorSpec { power_w: 150.0, ..salon() }, 1000.0), 18.8);
+        for _ in 0..45 {
+            rig.minute(|told| {
+                (told.temperature_c, told.element_w, told.element_fault) = (Some(18.8), 0.0, fault)
+            });
+        }
+        rig.decision.demand_w.unwrap()
+    };
+    for fault in [ElementFault::StaysOff, ElementFault::MayBeOn] {
+        assert!(demand_w(Some(fault)) + 50.0 < demand_w(None), "{fault:?}");
+    }
+}
+
+#[test]
+fn an_element_that_may_be_on_keeps_its_place_on_the_socket() {
+    let mut spec = with_element(salon(), 1000.0);
+    spec.heating.socket_w = Some(1200.0);
+    let mut rig = Rig::new(spec, 22.0);
+    for (fault, limit_w) in [(ElementFault::MayBeOn, 180.0), (ElementFault::StaysOff, 500.0)] {
+        assert_eq!(rig.minute(|told| told.element_fault = Some(fault)).limit_w.round(), limit_w);
+    }
+}

@@ -8,7 +8,7 @@ use crate::filler::{Filler, Filling, RunningService, Wanted};
 use crate::sensor::{Measured, PowerMeter};
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
-use thermidor_model::heat::{ByClass, Decision};
+use thermidor_model::heat::{ByClass, Decision, ElementFault};
 use thermidor_model::spec::{FillerSpec, HomeSpec, SecretName};
 use thermidor_model::state::Phase;
 use thermidor_model::{ServiceName, State};
@@ -21,9 +21,6 @@ const ROUND_MIN: Duration = Duration::from_millis(1750);
 
 /// An `on` may still be on its way to the element for this long.
 const SWITCHING_MAX: Duration = Duration::from_secs(6);
-
-/// With any power of the element the regulator keeps its place on the socket free, W.
-const DOUBTFUL_W: f64 = 1.0;
 
 /// When this is dropped, filler ends and the element is switched off.
 pub struct HeatSources {
@@ -62,11 +59,13 @@ impl HeatSources {
     }
 
     pub fn heat(&self) -> GivenHeat {
+        let element = self.element.state();
         GivenHeat {
             computer_w: self.measured.power_w,
             steady_w: self.filling.steady_w,
             reachable_w: self.filling.reachable_w,
-            element_w: counted_w(&self.element.state(), self.element_w),
+            element_w: if element.on { self.element_w } else { 0.0 },
+            element_fault: fault_of(&element),
         }
     }
 
@@ -186,12 +185,11 @@ impl HeatSources {
     }
 }
 
-/// The element's power for the regulator, W. One whose plug fails may be on, but no room is learned from its heat.
-fn counted_w(state: &ElementState, declared_w: f64) -> f64 {
-    match (state.on, state.maybe_on) {
-        (true, _) => declared_w,
-        (false, true) => DOUBTFUL_W,
-        (false, false) => 0.0,
+fn fault_of(element: &ElementState) -> Option<ElementFault> {
+    match (element.on, element.maybe_on) {
+        (true, _) => None,
+        (false, true) => Some(ElementFault::MayBeOn),
+        (false, false) => element.trouble.as_ref().map(|_| ElementFault::StaysOff),
     }
 }
 
@@ -200,8 +198,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_element_that_may_be_on_keeps_its_place_on_the_socket_but_gives_no_heat() {
-        let counted = |on, maybe_on| counted_w(&ElementState { on, maybe_on, trouble: None }, 1000.0);
-        assert_eq!([counted(true, true), counted(false, true), counted(false, false)], [1000.0, 1.0, 0.0]);
+    fn a_plug_that_fails_is_a_fault_and_one_that_is_off_is_none() {
+        let fault = |on, maybe_on, trouble: Option<&str>| {
+            fault_of(&ElementState { on, maybe_on, trouble: trouble.map(String::from) })
+        };
+        assert_eq!([fault(true, true, None), fault(false, false, None)], [None, None]);
+        assert_eq!(fault(false, true, Some("no answer")), Some(ElementFault::MayBeOn));
+        assert_eq!(fault(false, false, Some("refused")), Some(ElementFault::StaysOff));
     }
 }

@@ -3,7 +3,7 @@
 use crate::sensor::{Readings, SimulatedRoom};
 use std::path::Path;
 use std::time::Instant;
-use thermidor_model::heat::{Decision, Inputs, Memory, Regulator, SurplusTurn, surplus_share};
+use thermidor_model::heat::{Decision, ElementFault, Inputs, Memory, Regulator, SurplusTurn, surplus_share};
 use thermidor_model::placement::Now;
 use thermidor_model::spec::RadiatorSpec;
 use thermidor_model::{RadiatorName, State};
@@ -15,6 +15,7 @@ pub struct GivenHeat {
     pub steady_w: f64,
     pub reachable_w: f64,
     pub element_w: f64,
+    pub element_fault: Option<ElementFault>,
 }
 
 pub struct HeatedRoom {
@@ -51,7 +52,7 @@ impl HeatedRoom {
     }
 
     pub fn decide(&mut self, state: &State, now: Now, readings: &Readings, given: GivenHeat) -> Decision {
-        let GivenHeat { computer_w, steady_w, reachable_w, element_w } = given;
+        let GivenHeat { computer_w, steady_w, reachable_w, element_w, element_fault } = given;
         let at = Instant::now();
         let seconds = (at - std::mem::replace(&mut self.stepped, at)).as_secs_f64();
         if let Some(home) = state.spec() {
@@ -77,6 +78,7 @@ impl HeatedRoom {
             steady_w,
             reachable_w,
             element_w,
+            element_fault,
             prices: &readings.prices,
             surplus_w: self.surplus_w,
         };
