@@ -5,6 +5,7 @@ mod boinc;
 mod child;
 mod elastic;
 mod feedback;
+mod floors;
 mod load;
 mod order;
 pub mod process;
@@ -12,6 +13,7 @@ mod process_stat;
 mod usage;
 mod wanted;
 
+pub use floors::throttle_left_over;
 pub use wanted::{Filling, RunningService, Wanted};
 
 use crate::paths::Paths;
@@ -19,6 +21,7 @@ use boinc::Boinc;
 use child::{ChildRole, FillerChild};
 use elastic::ElasticServices;
 use feedback::{Appetite, Consumer, Feedback, Moment};
+use floors::FloorsFile;
 use order::FillerOrder;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
@@ -36,6 +39,7 @@ pub struct Filler {
     feedback: Feedback,
     elastic: ElasticServices,
     boinc: Boinc,
+    floors: FloorsFile,
     watch: FillerChild,
     load: FillerChild,
     load_usage: CpuUsage,
@@ -50,6 +54,7 @@ impl Filler {
             feedback: Feedback::default(),
             elastic: ElasticServices::default(),
             boinc: Boinc::new(engine, &paths),
+            floors: FloorsFile::new(&paths),
             watch: FillerChild::new(ChildRole::Watch),
             load: FillerChild::new(ChildRole::Load),
             load_usage: CpuUsage::default(),
@@ -109,6 +114,7 @@ impl Filler {
             element: wanted.element.clone(),
             ..FillerOrder::default()
         };
+        troubles.extend(self.floors.keep(&order.floors).err().map(|e| format!("{e:#}")));
         let has_to_watch = !order.floors.is_empty() || order.lease.is_some() || order.element.is_some();
         troubles.extend(self.watch.follow(has_to_watch.then_some(order)).await.err());
         self.load_trouble = self.make_load(load_cores, now).await.err();

@@ -1,5 +1,6 @@
 //! What the daemon sends to `thermidor filler`: one line of JSON for each round. The answer is an empty line.
 
+use super::floors::Floor;
 use crate::element::Switch;
 use serde::{Deserialize, Serialize};
 use std::path::PathBuf;
@@ -14,8 +15,7 @@ pub(super) const SILENCE_MAX: Duration = Duration::from_secs(20);
 pub(super) struct FillerOrder {
     /// The plain load to make.
     pub load_cores: f64,
-    /// Control groups, and the cores to which they are limited.
-    pub floors: Vec<(PathBuf, f64)>,
+    pub floors: Vec<Floor>,
     /// BOINC's lease, which is removed.
     pub lease: Option<PathBuf>,
     /// Is switched off.

@@ -1,10 +1,10 @@
 //! `thermidor filler`: obeys the daemon's orders, and ends filler when they stop. The dead man's switch.
 
+use super::floors;
 use super::load::PlainLoad;
 use super::order::FillerOrder;
 use anyhow::{Context as _, bail};
 use std::io::{self, IsTerminal, Write};
-use thermidor_host::cpu_cgroup::CpuGroup;
 use thermidor_host::durable_file;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::mpsc;
@@ -57,11 +57,7 @@ async fn end(order: FillerOrder) -> anyhow::Result<()> {
     if let Some(Err(e)) = order.lease.as_deref().map(durable_file::remove_if_there) {
         failures.push(format!("can't remove BOINC's lease: {e}"));
     }
-    for (folder, cores) in order.floors {
-        if let Err(e) = CpuGroup::at(folder).throttle(cores) {
-            failures.push(format!("can't throttle a container: {e}"));
-        }
-    }
+    failures.extend(floors::throttle(order.floors));
     if let Some(switch) = order.element
         && let Err(why) = switch.switch_off().await
     {
