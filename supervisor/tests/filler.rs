@@ -8,7 +8,7 @@ use std::io::{Read, Write};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
-use thermidor_model::spec::FillerSpec;
+use thermidor_model::spec::{FillerSpec, SecretName};
 use thermidor_model::testing::home_spec;
 use thermidor_services::docker::{Engine, EngineConfig};
 use thermidor_supervisor::element::Switch;
@@ -97,6 +97,7 @@ impl Heater {
         tokio::time::sleep(Duration::from_millis(200)).await;
         let mut home = home_spec(1);
         home.heating.filler = filler.to_vec();
+        let has_boinc = filler.iter().any(|entry| matches!(entry, FillerSpec::Boinc { .. }));
         let wanted = Wanted {
             home: &home,
             radiator: home.radiators.values().next(),
@@ -105,7 +106,7 @@ impl Heater {
             limit_w: 250.0,
             measured: &Measured { is_known: true, cores: 1, ..Measured::default() },
             running: vec![],
-            boinc: None,
+            boinc: has_boinc.then(|| Err("no such secret".into())),
             element: has_element.then(|| element(self.dir.path())),
         };
         self.filler.follow(wanted).await
@@ -175,4 +176,12 @@ async fn plain_load_that_does_not_start_is_no_power_that_the_computer_could_give
     assert_eq!(heater.round(&[FillerSpec::Load], false).await.reachable_w, 250.0);
     let filling = heater.round(&[FillerSpec::Load], false).await;
     assert_eq!((filling.reachable_w, filling.troubles.len()), (0.0, 1));
+}
+
+#[tokio::test]
+async fn boinc_without_its_secrets_is_no_power_that_the_computer_could_give() {
+    let boinc = FillerSpec::Boinc { project: SecretName("url".into()), key: SecretName("key".into()) };
+    let filling = Heater::new().round(&[boinc], false).await;
+    assert_eq!(filling.reachable_w, 0.0);
+    assert_eq!(filling.troubles, ["can't start BOINC: no such secret"]);
 }

@@ -6,6 +6,7 @@ use super::order::SILENCE_MAX;
 use super::usage::CpuUsage;
 use super::wanted::Wanted;
 use crate::paths::Paths;
+use crate::sensor::Measured;
 use anyhow::Context as _;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
@@ -88,7 +89,7 @@ impl Boinc {
         self.has_lease.then(|| self.folders.lease())
     }
 
-    pub fn observe(&mut self, cores: f64, now: Instant) -> Consumer {
+    pub fn observe(&mut self, wanted: &Wanted<'_>, cores: f64, now: Instant) -> Consumer {
         let has_ended =
             |running: &mut RunningBoinc| !running.cgroup.processes().is_ok_and(|pids| !pids.is_empty());
         if self.running.take_if(has_ended).is_some() {
@@ -99,15 +100,18 @@ impl Boinc {
         if self.running.is_some() {
             return self.usage.consumer(FLOOR, cores);
         }
-        let could_start = self.job.is_none() && self.trouble.is_none();
+        let could_start =
+            matches!(wanted.boinc, Some(Ok(_))) && self.may_begin_job(now) && self.trouble.is_none();
         let appetite = if could_start { Appetite::Unknown } else { Appetite::Sated };
         Consumer { floor: 0.0, most: cores, granted: 0.0, used: 0.0, appetite }
     }
 
+    /// `cores` is its quota, and `load_cores` what plain load has used.
     pub async fn follow(
         &mut self,
         wanted: &Wanted<'_>,
         cores: f64,
+        load_cores: f64,
         now: Instant,
         troubles: &mut Vec<String>,
     ) {
@@ -118,7 +122,7 @@ impl Boinc {
         self.wanted_at.take_if(|at| now.duration_since(*at) > PAUSE_MAX || wanted.limit_w <= 0.0);
         let account = wanted.boinc.as_ref().and_then(|opened| opened.as_ref().ok());
         let kept = match account.filter(|_| self.wanted_at.is_some()) {
-            Some(account) => self.run(account, cores, wanted, now),
+            Some(account) => self.run(account, cores, is_crowded_out(wanted.measured, load_cores), now),
             None => self.stop(),
         };
         troubles.extend(kept.err().map(|e| format!("can't control BOINC: {e}")));
@@ -127,6 +131,8 @@ impl Boinc {
             None if self.is_installed && self.may_begin_job(now) => {
                 self.begin_job(remove(self.engine.clone(), self.folders.clone()), now);
             }
+            // A start that was under way fails without its lease.
+            Some(Ok(_)) if self.wanted_at.is_none() => self.trouble = None,
             _ => {}
         }
         troubles.extend(self.trouble.clone());
@@ -136,7 +142,7 @@ impl Boinc {
         &mut self,
         account: &BoincAccount,
         cores: f64,
-        wanted: &Wanted<'_>,
+        is_crowded_out: bool,
         now: Instant,
     ) -> std::io::Result<()> {
         // The next start replaces its container.
@@ -145,7 +151,6 @@ impl Boinc {
         }
         self.is_installed = true;
         if let Some(running) = &mut self.running {
-            let is_crowded_out = wanted.measured.busy_cores > 0.9 * f64::from(wanted.measured.cores);
             let used = self.usage.consumer(FLOOR, cores).used;
             if is_crowded_out || used >= (self.usage.granted / 2.0).min(0.05) {
                 running.worked_at = now;
@@ -209,6 +214,11 @@ impl Boinc {
     }
 }
 
+/// Whether other work leaves it next to nothing. Plain load yields to it, and fills the machine when it has no work.
+fn is_crowded_out(measured: &Measured, load_cores: f64) -> bool {
+    measured.busy_cores - load_cores > 0.9 * f64::from(measured.cores)
+}
+
 async fn start(engine: Engine, folders: BoincFolders, account: BoincAccount) -> anyhow::Result<BoincJob> {
     let started = async {
         folders.prepare(&account)?;
@@ -233,4 +243,15 @@ async fn remove(engine: Engine, folders: BoincFolders) -> anyhow::Result<BoincJo
     engine.remove_filler(&boinc::name()).await.context("can't remove BOINC")?;
     tokio::task::spawn_blocking(move || folders.remove()).await?.context("can't remove BOINC's files")?;
     Ok(BoincJob::Removed)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn plain_load_does_not_hide_that_it_has_no_work() {
+        let busy = Measured { busy_cores: 4.0, cores: 4, ..Measured::default() };
+        assert!(is_crowded_out(&busy, 0.0) && !is_crowded_out(&busy, 3.9));
+    }
 }

@@ -88,7 +88,7 @@ impl Filler {
         let queue = queue(&wanted, self.elastic.names());
         let cores = f64::from(wanted.measured.cores.max(1));
         self.load_usage.note(self.load.cpu(), now);
-        let (load, boinc) = (self.load_usage.consumer(0.0, cores), self.boinc.observe(cores, now));
+        let (load, boinc) = (self.load_usage.consumer(0.0, cores), self.boinc.observe(&wanted, cores, now));
         let consumer = |entry: &FillerSpec| match entry {
             FillerSpec::Service(name) => self.elastic.consumer(name, cores),
             FillerSpec::Boinc { .. } => boinc,
@@ -107,7 +107,7 @@ impl Filler {
                 FillerSpec::Load => load_cores = quota,
             }
         }
-        self.boinc.follow(&wanted, boinc_cores, now, &mut troubles).await;
+        self.boinc.follow(&wanted, boinc_cores, load.used, now, &mut troubles).await;
         let order = FillerOrder {
             floors: self.elastic.floors().into_iter().chain(self.boinc.floor()).collect(),
             lease: self.boinc.lease(),

@@ -215,6 +215,45 @@ fn a_dead_broker_is_told_once_and_an_elastic_service_works_while_its_room_is_col
     elastic_service_follows(&salon);
 }
 
+#[test]
+fn boinc_starts_in_a_cold_room_leaves_its_cores_to_plain_load_and_is_removed() {
+    const BOINC: &str = r#"{ recipe: boinc, settings: { project: "secret:url", key: "secret:key" } }"#;
+    const CONTAINER: &str = "thermidor-filler.maison.boinc";
+    const KEY: &str = "12_sesame";
+    let home = Home::new(lab("heat-boinc", &["salon"], &home_images()).unwrap(), "salon");
+    home.form().unwrap();
+    // Nothing listens in its container, so it gets no work.
+    home.set_secret("url", "http://127.0.0.1:8000/").unwrap();
+    home.set_secret("key", KEY).unwrap();
+    let salon = Heater::of(&home, "salon");
+    let declare = |filler: &str| {
+        home.apply(&format!(
+            "home: maison\nfiller: [ {filler} ]\nradiators:\n  salon: {{ heats: room, power: 250, limit: 60, \
+             sensor: {COLD_HALL}, comfort: {{ target: 20 }} }}\n"
+        ))
+        .unwrap();
+    };
+    let docker = |args: &[&str]| salon.radiator.run("docker", args).unwrap();
+    let containers = || docker(&["ps", "--all", "--quiet", "--filter", "label=thermidor.filler"]);
+    let client = || salon.radiator.pids_where(|words| words.iter().any(|word| word == "--no_gui_rpc"));
+    let data = salon.radiator.paths().unwrap().data.join("boinc");
+
+    declare(BOINC);
+    soon(PATIENCE_S, "BOINC's client to run", || !client().is_empty());
+    let started = containers();
+    assert!(docker(&["exec", CONTAINER, "cat", "/etc/thermidor/account.xml"]).contains(KEY));
+    assert!(!docker(&["inspect", CONTAINER]).contains(KEY));
+    assert!(data.exists() && salon.load().is_none());
+
+    declare(&format!("{BOINC}, load"));
+    salon.reports("plain load in place of BOINC", |_, heat| heat.given.plain_load > heat.given.useful_work);
+    assert_eq!(containers(), started);
+
+    declare("load");
+    soon(PATIENCE_S, "BOINC's data to be deleted", || !data.exists());
+    assert_eq!((containers().trim(), client().len()), ("", 0));
+}
+
 fn broker_fails(bureau: &Heater<'_>, broker: &mut Mosquitto) {
     let hears = |broker: &Mosquitto| {
         soon(PATIENCE_S, "a temperature by MQTT", || {
