@@ -20,6 +20,8 @@ const WORK_W: f64 = 10.0;
 /// With this `move_gain_w` mail moves only when it is told to.
 const NEVER_W: u32 = 20_000;
 
+const ONLY_IDLE: &str = "filler takes only idle processors, so run the demo while this machine is not busy";
+
 fn given(status: &Status, room: &str) -> ByClass {
     status.member(room).and_then(|m| m.heat.as_ref()).map(|heat| heat.given).unwrap_or_default()
 }
@@ -64,7 +66,7 @@ impl Demo {
     fn warm_up(&mut self, room: &str) -> Result<()> {
         let began = Instant::now();
         let burns = |s: &Status| temperature_c(s, room) < WARM_C && given(s, room).plain_load > WORK_W;
-        let cold = self.home.wait(60, "filler to heat the cold room", burns)?;
+        let cold = self.home.wait(60, "filler to heat the cold room", burns).context(ONLY_IDLE)?;
         self.home.run_here(&["radiator", "show", room])?;
         let warm = self.home.wait(120, "the room to be warm", |s| temperature_c(s, room) >= WARM_C);
         self.ledger.time("until filler has warmed the simulated room", ms(began));
@@ -74,7 +76,7 @@ impl Demo {
                 temperature_c(&cold, room),
                 temperature_c(warm, room)
             ),
-            Err(error) => format!("{error:#}"),
+            Err(error) => format!("{ONLY_IDLE}: {error:#}"),
         };
         let by_filler = warm.is_ok_and(|s| s.runs_on(SERVICE) != Some(room));
         self.ledger.claim("filler warms a room in which no service runs", by_filler, seen);
