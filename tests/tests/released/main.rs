@@ -57,6 +57,11 @@ fn version_1b352da_opens_whole() {
     opens_whole("1b352da").unwrap();
 }
 
+#[test]
+fn version_5afa932_opens_whole() {
+    opens_whole("5afa932").unwrap();
+}
+
 /// The JSON output of a version, by command.
 type Answers = BTreeMap<String, Value>;
 
