@@ -1,7 +1,7 @@
 //! The target of a radiator now and later, from its schedule, an override, the home's mode and presence.
 
 use super::decision::{Inputs, Mode};
-use crate::spec::{Heats, RadiatorSpec};
+use crate::spec::{Heats, ROOM_MAX_C, RadiatorSpec};
 
 /// No room and no tank gets colder, whatever else is set, °C.
 pub const FROST_C: f64 = 7.0;
@@ -49,7 +49,7 @@ impl<'a> Targets<'a> {
         let target_c = match (mode, self.spec.heats) {
             (Mode::Holiday, _) | (Mode::Summer, Heats::Room) => FROST_C,
             (Mode::Away, Heats::Room) => at_home_c.min(self.spec.heating.away_c.unwrap_or(AWAY_C)),
-            (Mode::Home, Heats::Room) => at_home_c,
+            (Mode::Home, Heats::Room) => at_home_c.min(ROOM_MAX_C),
             (_, Heats::Water { .. }) => at_home_c.max(self.spec.heating.minimum_c.unwrap_or(FROST_C)),
         };
         Some(target_c.max(FROST_C))

@@ -2,13 +2,16 @@
 
 use super::day_spans;
 use super::diagnostics::{Findings, Place};
-use super::fields::{Fields, duration, number, temperature};
+use super::fields::{Fields, duration, fahrenheit_hint, from_fahrenheit, number, temperature};
 use super::yaml_tree::Node;
 use super::{ComfortSpan, ComfortSpec, Heats, RadiatorHeating};
 use std::ops::RangeInclusive;
 
+/// No room is heated further, °C.
+pub const ROOM_MAX_C: f64 = 30.0;
+
 /// Allowed targets of a room, °C: from frost protection to a hot bathroom.
-const ROOM_C: RangeInclusive<f64> = 5.0..=30.0;
+const ROOM_C: RangeInclusive<f64> = 5.0..=ROOM_MAX_C;
 
 /// Allowed targets of a tank, °C. Released versions took all of these, although heat stops below the highest.
 const WATER_C: RangeInclusive<f64> = 20.0..=75.0;
@@ -19,6 +22,27 @@ const HELD_MAX_C: f64 = 62.0;
 const STOP: &str = "all heat stops at 65 °C";
 
 const HOUR_MS: u64 = 3_600_000;
+
+/// Why a target from elsewhere than a home.yaml would be refused there.
+pub fn target_refusal(heats: Heats, target_c: f64) -> Option<String> {
+    let (range, place) = match heats {
+        Heats::Room => (ROOM_C, "room"),
+        Heats::Water { .. } => (WATER_C, "tank"),
+    };
+    if range.contains(&target_c) {
+        return None;
+    }
+    let why =
+        format!("{target_c} °C is out of range: give {} to {} for a {place}", range.start(), range.end());
+    let may_be_fahrenheit = range.contains(&from_fahrenheit(target_c));
+    Some(if may_be_fahrenheit { format!("{why}; {}", fahrenheit_hint(target_c)) } else { why })
+}
+
+/// The notice for a target that a tank can't hold; `what` names it.
+pub fn tank_notice(what: &str, target_c: f64) -> Option<String> {
+    (target_c > HELD_MAX_C)
+        .then(|| format!("{what} is {target_c} °C, but {STOP}: write {HELD_MAX_C} or less"))
+}
 
 /// Reads the targets, and puts the other keys into `heating`. `heats` is `None` if it is wrong.
 pub(super) fn read(
@@ -32,11 +56,8 @@ pub(super) fn read(
     let is_tank = matches!(heats, Some(Heats::Water { .. }));
     let wanted = |node: &Node, at: &str, findings: &mut Findings| {
         let target_c = temperature(node, at, if is_tank { WATER_C } else { ROOM_C }, findings)?;
-        if target_c > HELD_MAX_C {
-            findings.notice(
-                node.place,
-                format!("`{at}` is {target_c} °C, but {STOP}: write {HELD_MAX_C} or less"),
-            );
+        if let Some(notice) = tank_notice(&format!("`{at}`"), target_c) {
+            findings.notice(node.place, notice);
         }
         Some(target_c)
     };

@@ -57,6 +57,15 @@ pub struct RadiatorSpec {
     pub heating: RadiatorHeating,
 }
 
+impl HomeSpec {
+    /// Whether a radiator of this home can make heat on demand: with its element, or with filler that may run there.
+    pub fn makes_heat(&self, radiator: &RadiatorSpec) -> bool {
+        radiator.heating.element.is_some()
+            || !self.heating.filler.is_empty()
+            || self.services.values().any(|service| service.heat == HeatClass::Elastic)
+    }
+}
+
 /// What a radiator heats.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
 pub enum Heats {

@@ -289,15 +289,14 @@ pub(super) fn temperature(
     findings: &mut Findings,
 ) -> Option<f64> {
     let given = text(node, path, findings)?.trim();
-    let fahrenheit = |f: f64| (f - 32.0) / 1.8;
     match given.parse::<f64>().ok().filter(|v| v.is_finite()) {
         Some(value) if range.contains(&value) => Some(value),
         Some(value) => {
             let (from, to) = (range.start(), range.end());
             let problem =
                 findings.error(node.place, format!("`{path}` is {value} °C: it must be from {from} to {to}"));
-            if range.contains(&fahrenheit(value)) {
-                problem.help(format!("temperatures are in °C: {value} °F is {:.1}", fahrenheit(value)));
+            if range.contains(&from_fahrenheit(value)) {
+                problem.help(fahrenheit_hint(value));
             }
             None
         }
@@ -305,15 +304,21 @@ pub(super) fn temperature(
             let problem =
                 findings.error(node.place, format!("`{path}` must be a temperature in °C, not `{given}`"));
             match leading_number(given) {
-                Some(n) if given.to_ascii_lowercase().ends_with('f') => {
-                    problem.help(format!("temperatures are in °C: {n} °F is {:.1}", fahrenheit(n)))
-                }
+                Some(n) if given.to_ascii_lowercase().ends_with('f') => problem.help(fahrenheit_hint(n)),
                 Some(n) => problem.help(format!("the unit is always °C: write `{}: {n}`", last(path))),
                 None => problem.help(format!("write `{}: 20`", last(path))),
             };
             None
         }
     }
+}
+
+pub(super) fn from_fahrenheit(fahrenheit: f64) -> f64 {
+    (fahrenheit - 32.0) / 1.8
+}
+
+pub(super) fn fahrenheit_hint(given: f64) -> String {
+    format!("temperatures are in °C: {given} °F is {:.1}", from_fahrenheit(given))
 }
 
 fn leading_number(text: &str) -> Option<f64> {

@@ -36,6 +36,7 @@ mod volumes;
 mod yaml_tree;
 
 pub use addition::{Addition, Entry, adds_only, extended};
+pub use comfort::{ROOM_MAX_C, tank_notice, target_refusal};
 pub(crate) use declaration::is_default;
 pub use declaration::{
     AddressSpec, BuildSpec, CertificateSpec, ComfortSpan, ComfortSpec, EnvValue, HealthSpec, HeatClass,

@@ -75,6 +75,14 @@ pub(super) async fn propose_command_at(
     }
 }
 
+/// Adds what the command line prints as warnings.
+pub(super) fn with_warnings(mut done: Value, warnings: Vec<String>) -> Value {
+    if !warnings.is_empty() {
+        done[crate::api::client::COMMAND_WARNINGS] = warnings.into();
+    }
+    done
+}
+
 pub(super) fn to_json<T: serde::Serialize>(of: &T) -> Result<Value, CommandError> {
     serde_json::to_value(of).map_err(|e| CommandError::new(e.to_string()))
 }

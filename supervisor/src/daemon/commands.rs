@@ -5,6 +5,7 @@ use super::leader::Leader;
 use super::mode::set_mode;
 use super::readdress::try_address;
 use super::revoke_member::leave_stolen;
+use super::target::set_target;
 use super::volumes::failed_volume;
 use super::volumes::scrub::check_volume;
 use super::volumes::snapshots::snapshot;
@@ -163,6 +164,7 @@ async fn execute(context: &Context, request: Request) -> Result<Value, CommandEr
         Request::Off { radiator, until_ms, power_off } => {
             leader.request_off(&radiator, Off { until_ms, power_off }).await
         }
+        Request::Target { radiator, celsius } => set_target(node, radiator, celsius).await,
         Request::SetMode { mode } => set_mode(node, mode).await,
         Request::Trim { volume } => trim(node, &state, &volume).await,
         Request::Snapshot { volume, on, order } => snapshot(node, &state, &volume, on.as_ref(), order).await,
@@ -194,7 +196,6 @@ fn fit_to_older_members(spec: &mut HomeSpec, state: &State) -> Result<(), Comman
 fn command(node: &Node, state: &State, request: Request) -> Result<Command, CommandError> {
     Ok(match request {
         Request::On { radiator } => Command::On { node: member(state, &radiator)? },
-        Request::Target { radiator, celsius } => Command::Target { radiator, celsius },
         Request::SetStopped { .. } if state.feature_level < 2 => {
             return Err(older_member());
         }

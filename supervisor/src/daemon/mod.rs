@@ -23,6 +23,7 @@ mod recovery_kit;
 mod restores;
 mod revoke_member;
 mod step_down;
+mod target;
 #[cfg(test)]
 mod test_home;
 mod upgrade;

@@ -8,6 +8,7 @@ use crate::heat::limits::{LOW_SHARE, element_w, mean_ahead_w, strongest_w};
 use crate::heat::store::HeatStore;
 use crate::heat::targets::{FROST_C, Targets};
 use crate::heat::tariff::PriceLevel;
+use crate::spec::ROOM_MAX_C;
 use std::sync::Arc;
 
 const BAND_K: f64 = 0.5;
@@ -171,8 +172,9 @@ impl Regulator {
             PriceLevel::Usual => (target_c, Activity::Heating),
             PriceLevel::Dear => (target_c - self.leeway_k(), Activity::Heating),
         };
+        let is_room = self.tank.is_none();
         let Some(tank) = self.tank.as_mut().filter(|_| self.makes_heat) else {
-            return (aim_c, activity, true);
+            return (if is_room { aim_c.min(ROOM_MAX_C) } else { aim_c }, activity, true);
         };
         let needs = tank.needs(&self.spec, inputs, targets, (store, target_c), price);
         let activity = if needs.disinfects { Activity::Disinfecting } else { activity };
@@ -201,7 +203,7 @@ impl Regulator {
     fn add_surplus(&mut self, inputs: &Inputs<'_>, store: &HeatStore, target_c: f64, order: &mut HeatOrder) {
         let top_c = match self.tank {
             Some(_) => surplus_target_c(&self.spec, target_c),
-            None => target_c + self.leeway_k(),
+            None => (target_c + self.leeway_k()).min(ROOM_MAX_C),
         };
         let missing_k = top_c - store.temperature_c;
         let holding_w = (store.holding_w - self.room.sun_w()).min(self.controller.power_w());

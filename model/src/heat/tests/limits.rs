@@ -100,3 +100,13 @@ fn the_element_gives_the_rest_in_slow_cycles_also_on_a_tight_socket() {
         assert!(computer_w > if socket_w > 2000.0 { 149.0 } else { 90.0 }, "{computer_w}");
     }
 }
+
+#[test]
+fn no_override_and_no_surplus_heats_a_room_beyond_the_highest_target() {
+    let mut spec = with_element(salon(), 1000.0);
+    spec.heating.band_k = Some(3.0);
+    let mut rig = Rig::new(spec, 31.5);
+    let decision = rig.minute(|told| (told.override_c, told.surplus_w) = (Some(68.0), 3000.0));
+    assert_eq!((decision.target_c, decision.element_on), (Some(30.0), false));
+    assert_ne!(decision.activity, Activity::Storing);
+}

@@ -10,6 +10,7 @@ use crate::daemon::command_support::propose_command;
 use crate::daemon::leader::Leader;
 use crate::daemon::mode::set_mode;
 use crate::daemon::node::observed::SharedObserved;
+use crate::daemon::target::set_target;
 use crate::mqtt::{Broker, Login, Message, PublishError, Will};
 use serde_json::Value;
 use std::sync::Arc;
@@ -254,7 +255,7 @@ impl AssistantBridge {
     async fn carry_out(&self, order: KnobOrder) -> Result<Value, CommandError> {
         let (node, radiator) = (&self.node, self.settings.radiator.clone());
         match order {
-            KnobOrder::Target(celsius) => propose_command(node, Command::Target { radiator, celsius }).await,
+            KnobOrder::Target(celsius) => set_target(node, radiator, celsius).await,
             KnobOrder::Off => {
                 self.leader.request_off(&radiator, Off { until_ms: None, power_off: false }).await
             }

@@ -4,7 +4,7 @@ use super::{Leader, now};
 use crate::api::CommandError;
 use crate::api::status::LeaderView;
 use crate::clock::unix_ms;
-use crate::daemon::command_support::{ensure_clock_agrees, member, propose_command};
+use crate::daemon::command_support::{ensure_clock_agrees, member, propose_command, with_warnings};
 use serde_json::Value;
 use std::time::{Duration, Instant};
 use thermidor_model::placement::{MoveObstacle, confined_services, move_obstacle};
@@ -73,11 +73,4 @@ impl Leader {
 fn observed(view: LeaderView) -> Observed {
     let LeaderView { leader, reports, silent_ms, leading_ms, voters, .. } = view;
     Observed { leader, reports, silent_ms, leading_ms, voters, ..Observed::default() }
-}
-
-fn with_warnings(mut done: Value, warnings: Vec<String>) -> Value {
-    if !warnings.is_empty() {
-        done[crate::api::client::COMMAND_WARNINGS] = warnings.into();
-    }
-    done
 }
