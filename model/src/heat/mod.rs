@@ -30,7 +30,7 @@ pub use preheating::RampLessons;
 pub use prices::{PriceSlot, Prices};
 pub use regulator::{Memory, Regulator};
 pub use surplus::{SurplusTurn, surplus_share};
-pub use targets::FROST_C;
+pub use targets::{FROST_C, target_in_mode};
 
 #[cfg(test)]
 mod tests;

@@ -8,6 +8,17 @@ pub const FROST_C: f64 = 7.0;
 const AWAY_C: f64 = 16.0;
 pub(super) const DAY_MINUTES: u32 = 1440;
 
+/// The target that holds where schedule or override say `at_home_c`, °C.
+pub fn target_in_mode(spec: &RadiatorSpec, at_home_c: f64, mode: Mode) -> f64 {
+    let target_c = match (mode, spec.heats) {
+        (Mode::Holiday, _) | (Mode::Summer, Heats::Room) => FROST_C,
+        (Mode::Away, Heats::Room) => at_home_c.min(spec.heating.away_c.unwrap_or(AWAY_C)),
+        (Mode::Home, Heats::Room) => at_home_c.min(ROOM_MAX_C),
+        (_, Heats::Water { .. }) => at_home_c.max(spec.heating.minimum_c.unwrap_or(FROST_C)),
+    };
+    target_c.max(FROST_C)
+}
+
 /// What sets the target at one moment.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Targets<'a> {
@@ -46,13 +57,7 @@ impl<'a> Targets<'a> {
         let scheduled = || Some(self.spec.comfort.as_ref()?.target_at(self.minute_in(seconds)));
         let at_home_c = self.override_c.or_else(scheduled)?;
         let mode = if self.mode_ends_in_s.is_some_and(|end| seconds >= end) { Mode::Home } else { self.mode };
-        let target_c = match (mode, self.spec.heats) {
-            (Mode::Holiday, _) | (Mode::Summer, Heats::Room) => FROST_C,
-            (Mode::Away, Heats::Room) => at_home_c.min(self.spec.heating.away_c.unwrap_or(AWAY_C)),
-            (Mode::Home, Heats::Room) => at_home_c.min(ROOM_MAX_C),
-            (_, Heats::Water { .. }) => at_home_c.max(self.spec.heating.minimum_c.unwrap_or(FROST_C)),
-        };
-        Some(target_c.max(FROST_C))
+        Some(target_in_mode(self.spec, at_home_c, mode))
     }
 
     /// The times until the target may change, s, in no order: when the mode ends, and in the day that follows.

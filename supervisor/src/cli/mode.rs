@@ -52,9 +52,24 @@ fn describe(ModeOverride { mode, until_ms }: ModeOverride) -> String {
     let effect = match mode {
         Mode::Home => "rooms and tanks have their targets",
         Mode::Away => "rooms have their `comfort.away`",
+        Mode::Holiday if until_ms.is_some() => {
+            "rooms and tanks are kept from freezing; before the end they are heated, and tanks disinfected if that is due"
+        }
         Mode::Holiday => "rooms and tanks are only kept from freezing",
         Mode::Summer => "rooms are only kept from freezing, tanks go on",
     };
     let end = until_ms.map_or_else(String::new, |ms| format!(" until {}", local_time(ms)));
     format!("{}{end}: {effect}", mode.word())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_holiday_with_an_end_announces_a_disinfection() {
+        let holiday = |until_ms| describe(ModeOverride { mode: Mode::Holiday, until_ms });
+        assert_eq!(holiday(None), "holiday: rooms and tanks are only kept from freezing");
+        assert!(holiday(Some(1_800_000_000_000)).ends_with("tanks disinfected if that is due"));
+    }
 }

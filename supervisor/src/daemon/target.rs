@@ -2,8 +2,10 @@
 
 use super::command_support::{propose_command, with_warnings};
 use crate::api::CommandError;
+use crate::clock::unix_ms;
 use serde_json::Value;
-use thermidor_model::spec::{Heats, tank_notice, target_refusal};
+use thermidor_model::heat::{FROST_C, Mode, target_in_mode};
+use thermidor_model::spec::{Heats, RadiatorSpec, tank_notice, target_refusal};
 use thermidor_model::{Command, RadiatorName, State};
 use thermidor_raft::Node;
 
@@ -30,7 +32,26 @@ fn check(state: &State, radiator: &RadiatorName, target_c: f64) -> Result<Vec<St
     }
     let is_tank = matches!(spec.heats, Heats::Water { .. });
     let too_hot = tank_notice(&format!("the target of {radiator}"), target_c).filter(|_| is_tank);
-    Ok(too_hot.into_iter().collect())
+    let instead = held_instead(spec, target_c, state.mode_at(unix_ms()).mode)
+        .map(|(held_c, why)| format!("{held_c} °C holds for {radiator}, not {target_c} °C: {why}"));
+    Ok(too_hot.into_iter().chain(instead).collect())
+}
+
+/// The target in force, °C, and the reason, if it is not the one that was asked for.
+fn held_instead(spec: &RadiatorSpec, target_c: f64, mode: Mode) -> Option<(f64, String)> {
+    let held_c = target_in_mode(spec, target_c, mode);
+    let why = if held_c < target_in_mode(spec, target_c, Mode::Home) {
+        format!("the mode is {}", mode.word())
+    } else if held_c < target_c {
+        "no room is heated further".to_owned()
+    } else if held_c > target_c.max(FROST_C) {
+        "that is its `comfort.minimum`".to_owned()
+    } else if held_c > target_c {
+        "that is frost protection".to_owned()
+    } else {
+        return None;
+    };
+    Some((held_c, why))
 }
 
 #[cfg(test)]
@@ -70,5 +91,19 @@ mod tests {
             ["the target of bureau is 70 °C, but all heat stops at 65 °C: write 62 or less"]
         );
         assert!(checked(&home(&[]), "salon", 68.0).is_ok());
+    }
+
+    #[test]
+    fn a_target_that_does_not_hold_names_the_one_that_does() {
+        let mut state = home(&[]);
+        for (mode, radiator, target_c, said) in [
+            (Mode::Home, "bureau", 21.0, "45 °C holds for bureau, not 21 °C: that is its `comfort.minimum`"),
+            (Mode::Home, "salon", 3.0, "7 °C holds for salon, not 3 °C: that is frost protection"),
+            (Mode::Home, "salon", 68.0, "30 °C holds for salon, not 68 °C: no room is heated further"),
+            (Mode::Away, "salon", 21.0, "16 °C holds for salon, not 21 °C: the mode is away"),
+        ] {
+            state.overrides.mode.mode = mode;
+            assert_eq!(checked(&state, radiator, target_c).unwrap(), [said]);
+        }
     }
 }
