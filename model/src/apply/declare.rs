@@ -307,7 +307,12 @@ impl State {
         }
         match celsius {
             None => {
-                self.overrides.targets_c.remove(radiator);
+                let was_set = self.overrides.targets_c.remove(radiator).is_some();
+                // An older member records nothing here, and all must have the same events.
+                if was_set && self.feature_level >= crate::state::HEATING_IS_KNOWN {
+                    let text = format!("target temperature of {radiator} is again the one in home.yaml");
+                    self.record_event(at, Weight::Note, &format!("target/{radiator}"), text);
+                }
             }
             Some(c) if (0.0..=90.0).contains(&c) => {
                 self.overrides.targets_c.insert(radiator.clone(), c);

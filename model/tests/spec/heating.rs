@@ -1,13 +1,14 @@
 //! The keys for making heat: what they become, their secrets, their changes, and their refusal during an upgrade.
 
 use std::collections::BTreeMap;
+use thermidor_model::Command;
 use thermidor_model::backup::Window;
 use thermidor_model::spec::{
     AirMailSpec, Entry, FillerSpec, HomeSpec, MqttSpec, PriceSpec, RoomSpec, SecretName, SensorSpec,
     SwitchSpec, adds_only, difference, extended, parse,
 };
 use thermidor_model::state::{HEATING_IS_KNOWN, State};
-use thermidor_model::testing::joined;
+use thermidor_model::testing::{done, joined};
 
 fn read(text: &str) -> (HomeSpec, Vec<String>) {
     let read = parse(text, "home.yaml", &BTreeMap::new(), &|_| Err("gone".to_string()));
@@ -322,4 +323,15 @@ fn adding_a_service_leaves_the_filler_as_it_is() {
     let entry = Entry { section: "services", lines: vec!["crawl: { image: crawl, heat: elastic }".into()] };
     let (grown, _) = extended(ALL, &[entry]).unwrap();
     assert!(adds_only(&read(ALL).0, &read(&grown).0, &"crawl".parse().unwrap()));
+}
+
+#[test]
+fn the_return_to_the_declared_target_is_an_event_once_every_member_records_it() {
+    for (feature_level, events) in [(HEATING_IS_KNOWN - 1, 1), (HEATING_IS_KNOWN, 2)] {
+        let mut state = State { feature_level, ..joined(1) };
+        for celsius in [Some(21.0), None, None] {
+            done(&mut state, Command::Target { radiator: "salon".parse().unwrap(), celsius });
+        }
+        assert_eq!(state.events.iter().filter(|event| event.key == "target/salon").count(), events);
+    }
 }
