@@ -27,6 +27,8 @@ const HOLD_S: f64 = 300.0;
 const TIME_CONSTANT_S: f64 = 2.4e6 / 18.0;
 /// The home is away once nobody was there for this long, s: telephones sleep, and people fetch bread.
 const ABSENT_S: f64 = 900.0;
+/// A warmer room is more likely a cold one in °F, °C.
+const LIKELY_MAX_C: f64 = 40.0;
 
 /// What a regulator keeps over a restart. The learned room changes every quarter of an hour: store it now and then.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -134,6 +136,15 @@ impl Regulator {
         self.absent_s = if inputs.anybody_home == Some(false) { self.absent_s + inputs.seconds } else { 0.0 };
         let mut decision = Decision::default();
         decision.temperature_c = self.believe(inputs, &mut decision.troubles);
+        // It stays believed: if it is true, a fallback would heat a room that is far too hot.
+        if self.tank.is_none()
+            && !self.is_simulated()
+            && decision.temperature_c.is_some_and(|c| c > LIKELY_MAX_C)
+        {
+            decision.troubles.push(format!(
+                "the room's sensor reads more than {LIKELY_MAX_C} °C, so nothing heats, not even against frost: if it reports °F, give it `unit: F`"
+            ));
+        }
         let may_be_hot = self.plausibility.may_be_hot() && !self.is_simulated();
         let allowance = self.overheating.check(&self.spec, inputs, may_be_hot);
         self.limit_w = allowance.computer_w;

@@ -201,3 +201,15 @@ fn an_element_that_may_be_on_keeps_its_place_on_the_socket() {
         assert_eq!(rig.minute(|told| told.element_fault = Some(fault)).limit_w.round(), limit_w);
     }
 }
+
+#[test]
+fn a_room_that_reads_like_fahrenheit_is_a_trouble_and_gets_no_heat() {
+    let mut rig = Rig::new(with_element(salon(), 1000.0), 44.0);
+    let troubles = rig.minute(|_| {}).troubles.clone();
+    assert!(matches!(troubles.as_slice(), [words] if words.contains("`unit: F`")), "{troubles:?}");
+    assert_eq!(rig.heat_w(), 0.0);
+    for (heats, at_c) in [(Heats::Room, 39.0), (Heats::Water { tank_l: 200.0 }, 44.0)] {
+        let mut rig = Rig::new(RadiatorSpec { heats, ..salon() }, at_c);
+        assert_eq!(rig.minute(|_| {}).troubles, [""; 0]);
+    }
+}
