@@ -90,6 +90,8 @@ pub struct Decision {
     /// The most that the computer may take for heat now, W.
     pub limit_w: f64,
     pub element_on: bool,
+    /// The element is wanted, but off between two cycles.
+    pub element_rests: bool,
     pub activity: Activity,
     /// What a person should know, each in words that stay the same for as long as it lasts.
     pub troubles: Vec<String>,
@@ -148,6 +150,9 @@ pub struct HeatReport {
     pub limit_w: f64,
     /// W
     pub given: ByClass,
+    /// The element is wanted, but off between two cycles.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub element_rests: bool,
     /// All heat since the radiator began to count, kWh.
     pub total_kwh: f64,
     /// The end of a tank's last disinfection.

@@ -40,6 +40,7 @@ pub fn facts(radiator: &RadiatorLine) -> Vec<(&'static str, String)> {
     let facts = [
         ("activity", activity(heat.activity, radiator.has_filler).map(String::from)),
         ("heat", by_class(heat, radiator.demand_w)),
+        ("element", heat.element_rests.then(|| "rests between two cycles".to_owned())),
         ("limit", is_limited.then(|| watts(Some(heat.limit_w)))),
         ("disinfected", heat.disinfected_ms.map(local_time)),
         ("learned", learned(heat)),
@@ -155,6 +156,13 @@ mod tests {
         let radiator = cold(&[FillerSpec::Load]);
         assert_eq!(cold_hint(&radiator), None);
         assert_eq!(below_table(&[radiator]), "\n\nbureau: heating");
+    }
+
+    #[test]
+    fn an_element_that_rests_is_said_to() {
+        let mut radiator = cold(&[FillerSpec::Load]);
+        radiator.heat.as_mut().unwrap().element_rests = true;
+        assert_eq!(below_table(&[radiator]), "\n\nbureau: heating; element rests between two cycles");
     }
 
     #[test]

@@ -35,6 +35,7 @@ impl Regulator {
         // The computer makes room on the socket first, and the element waits until that is measured.
         self.element.switch(element_is_due && element_fits(&self.spec, inputs.computer_w));
         decision.element_on = self.element.is_on();
+        decision.element_rests = share > 0.0 && !element_is_due && inputs.element_fault.is_none();
         decision.limit_w = allowance.computer_w;
         if element_is_due || inputs.element_w > 0.0 || inputs.element_fault == Some(ElementFault::MayBeOn) {
             decision.limit_w = decision.limit_w.min(beside_element_w(&self.spec));

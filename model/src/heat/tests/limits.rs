@@ -110,3 +110,14 @@ fn no_override_and_no_surplus_heats_a_room_beyond_the_highest_target() {
     assert_eq!((decision.target_c, decision.element_on), (Some(30.0), false));
     assert_ne!(decision.activity, Activity::Storing);
 }
+
+#[test]
+fn an_element_rests_only_while_it_is_wanted_and_has_to_wait() {
+    let mut rig = Rig::new(with_element(salon(), 1000.0), 6.0);
+    let mut element = |on_battery| {
+        let decision = rig.minute(|told| told.on_battery = on_battery);
+        (decision.element_on, decision.element_rests)
+    };
+    assert_eq!([false, true, false].map(&mut element), [(true, false), (false, false), (false, true)]);
+    assert_eq!([false; 4].map(element)[3], (true, false));
+}

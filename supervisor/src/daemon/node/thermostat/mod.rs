@@ -216,6 +216,7 @@ impl Thermostat {
                 computer_w: 0.0,
                 limit_w: 0.0,
                 element_on: false,
+                element_rests: false,
                 activity: Activity::Off,
                 ..decision
             };
@@ -264,6 +265,7 @@ impl Thermostat {
             outlook_w: decision.outlook_w,
             limit_w: decision.limit_w,
             given: self.sources.given(),
+            element_rests: decision.element_rests,
             total_kwh: self.energy.total_kwh(),
             disinfected_ms: room.regulator.memory().disinfected_ms(),
             loss_w_per_k,
