@@ -241,7 +241,7 @@ fn radiators(old: Option<&HomeSpec>, new: &HomeSpec, state: &State, out: &mut Di
     }
     for (name, radiator) in before.iter().filter(|(n, _)| !new.radiators.contains_key(*n)) {
         let consequence = if state.node(name).is_some() {
-            "stays a member, but runs no services"
+            heating::of_removed_member(old, radiator)
         } else {
             "no longer expected"
         };

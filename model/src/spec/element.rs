@@ -8,10 +8,16 @@ use super::sensor::{http_url, program};
 use super::yaml_tree::{Key, Node, Value};
 use super::{ElementSpec, SwitchSpec};
 
+const POWER_MAX_W: f64 = 20_000.0;
+
 pub(super) fn read(key: &Key, node: &Node, path: &str, findings: &mut Findings) -> Option<ElementSpec> {
     let mut fields = Fields::of(node, key.place, path, findings)?;
     let power = fields.need("power", "1000", findings);
-    let power_w = power.and_then(|n| number(n, &fields.at("power"), "in watts", 1.0..=20_000.0, findings));
+    let at = fields.at("power");
+    let power_w = power.and_then(|n| number(n, &at, "in watts", 1.0..=POWER_MAX_W, findings));
+    if let Some((given, watts)) = power.zip(power_w).filter(|(_, watts)| watts * 1e3 <= POWER_MAX_W) {
+        findings.notice(given.place, format!("`{at}` is {watts} W: for {watts} kW write {:.0}", watts * 1e3));
+    }
     let mut given: Vec<_> = ["mqtt", "http", "command"].iter().filter_map(|k| fields.take_entry(k)).collect();
     given.sort_by_key(|(key, _)| key.place);
     let before = findings.problems.len();

@@ -335,3 +335,23 @@ fn the_return_to_the_declared_target_is_an_event_once_every_member_records_it() 
         assert_eq!(state.events.iter().filter(|event| event.key == "target/salon").count(), events);
     }
 }
+
+#[test]
+fn a_mistyped_name_says_that_heating_ends_where_there_was_some() {
+    for (top, ends) in [("filler: [load]", true), ("", false)] {
+        let old = home("sensor: { file: /t }, comfort: { target: 20 }", top);
+        let mut new = old.clone();
+        let (_, salon) = new.radiators.pop_first().unwrap();
+        new.radiators.insert("saloon".parse().unwrap(), salon);
+        let shown = difference(Some(&old), &new, &joined(1)).to_string();
+        assert!(shown.contains("stays a member"), "{shown}");
+        assert_eq!(shown.contains("its heating and frost protection end"), ends, "{shown}");
+    }
+}
+
+#[test]
+fn an_element_in_kilowatts_gets_a_notice() {
+    let (_, notices) = read(&ALL.replace("power: 1000", "power: 2.2"));
+    let said = "`radiators.salon.element.power` is 2.2 W: for 2.2 kW write 2200";
+    assert!(notices.iter().any(|notice| notice.ends_with(said)), "{notices:?}");
+}

@@ -3,7 +3,7 @@
 use super::super::units::{duration_text, span_text};
 use super::super::{
     AirMailSpec, ElementSpec, FillerSpec, HomeHeating, HomeSpec, MqttSpec, PriceSpec, RadiatorHeating,
-    RoomSpec, SensorSpec, SwitchSpec,
+    RadiatorSpec, RoomSpec, SensorSpec, SwitchSpec,
 };
 use super::value_text::{line, sensor};
 use super::{Difference, words_of};
@@ -35,6 +35,15 @@ pub(super) fn of_radiator(
     for ((key, from), (_, to)) in radiator_keys(was).into_iter().zip(radiator_keys(now)) {
         let consequence = if key == "element" && to.is_empty() { LEFT_ALONE } else { "" };
         out.field(format!("radiators.{name}.{key}"), from, to, consequence);
+    }
+}
+
+/// What follows when the file no longer names a member.
+pub(super) fn of_removed_member(old: Option<&HomeSpec>, radiator: &RadiatorSpec) -> &'static str {
+    if radiator.sensor.is_some() && old.is_some_and(|old| old.makes_heat(radiator)) {
+        "stays a member, but runs no services; its heating and frost protection end"
+    } else {
+        "stays a member, but runs no services"
     }
 }
 
