@@ -2,7 +2,7 @@
 
 use crate::clock::within;
 use crate::mqtt::{Broker, Link, Login, PublishError, Will};
-use crate::sensor::{bearer_header, external};
+use crate::sensor::{SensorError, bearer_header, external};
 use anyhow::Context as _;
 use reqwest::header::{AUTHORIZATION, CONTENT_TYPE, HeaderMap};
 use serde::{Deserialize, Serialize};
@@ -140,10 +140,14 @@ impl Element {
             Some(driven) => driven.state.borrow().clone(),
             None => ElementState { trouble: self.unusable.clone(), ..ElementState::default() },
         };
-        match self.replaced_one_on() {
-            Some(old) => ElementState { on: own.on, maybe_on: true, trouble: old.trouble.or(own.trouble) },
-            None => own,
+        let Some(mut old) = self.replaced_one_on() else { return own };
+        if self.driven.is_some() {
+            let minutes = LAST_OFF_MAX.as_secs() / 60;
+            old.trouble = old.trouble.map(|words| {
+                format!("{words}; the new element stays off meanwhile, for {minutes} minutes at most")
+            });
         }
+        ElementState { on: own.on, maybe_on: true, trouble: old.trouble.or(own.trouble) }
     }
 
     fn replaced_one_on(&self) -> Option<ElementState> {
@@ -179,6 +183,7 @@ fn has_done_nothing(why: &anyhow::Error) -> bool {
     let is_refused =
         |e: &reqwest::Error| e.is_connect() || e.status().is_some_and(|status| status.is_client_error());
     matches!(why.downcast_ref::<PublishError>(), Some(PublishError::Down(_)))
+        || matches!(why.downcast_ref::<SensorError>(), Some(SensorError::NotStarted { .. }))
         || why.downcast_ref::<reqwest::Error>().is_some_and(is_refused)
 }
 
@@ -190,8 +195,11 @@ async fn drive(
 ) {
     let mut state = ElementState::default();
     let mut on = false;
+    // A plug gets no `on` before it has taken an `off`, so one that is wrongly declared is never on through us.
+    let mut has_obeyed = false;
     'driving: loop {
         let sent = plug.send(on).await;
+        has_obeyed |= sent.is_ok();
         let again_at = within(if sent.is_ok() { REPEAT_EVERY } else { RETRY_AFTER });
         state.on = on && sent.is_ok();
         state.maybe_on = match &sent {
@@ -212,7 +220,7 @@ async fn drive(
                 break 'driving;
             }
             let until = *wish.borrow_and_update();
-            let wished = is_wished(until);
+            let wished = has_obeyed && is_wished(until);
             if wished != on || is_due || again_at <= Instant::now() {
                 on = wished;
                 break;

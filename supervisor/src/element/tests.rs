@@ -80,10 +80,30 @@ async fn a_replaced_element_that_fails_is_reported_and_holds_the_new_one_back_un
     })
     .await;
     let ElementState { on, maybe_on, trouble } = element.state();
-    assert!(!on && maybe_on && trouble.unwrap().contains("declared before"));
+    let why = trouble.unwrap();
+    assert!(!on && maybe_on && why.contains("declared before"), "{why}");
+    assert!(why.ends_with("the new element stays off meanwhile, for 10 minutes at most"), "{why}");
     std::fs::create_dir(&folder).unwrap();
     switch_on(&element).await;
     assert_eq!(logged(&folder.join("log")), "a-off");
+}
+
+#[tokio::test]
+async fn a_mistyped_element_is_not_on_and_does_not_hold_its_correction_back() {
+    let dir = tempfile::tempdir().unwrap();
+    for (on, off) in
+        [("/no/plgu", "/no/plgu"), ("/no/plgu", "true"), ("true", "/no/plgu"), ("false", "false")]
+    {
+        let mistyped = declared(SwitchSpec::Command { on: vec![on.into()], off: vec![off.into()] });
+        let mut element = Element::default();
+        element.follow(Some(&mistyped), None, open);
+        element.set(true);
+        eventually("it has failed", || element.state().trouble.is_some()).await;
+        assert!(!element.state().maybe_on, "{on}, {off}");
+        element.follow(Some(&logging(&dir.path().join("log"), "a")), None, open);
+        switch_on(&element).await;
+        element.close().await;
+    }
 }
 
 #[tokio::test]

@@ -17,6 +17,12 @@ pub(crate) enum SensorError {
         source: reqwest::Error,
     },
     #[error("can't run `{command}`")]
+    NotStarted {
+        command: String,
+        #[source]
+        source: std::io::Error,
+    },
+    #[error("can't run `{command}`")]
     Command {
         command: String,
         #[source]

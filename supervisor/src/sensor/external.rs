@@ -84,7 +84,7 @@ pub(crate) async fn command(argv: &[String], max_bytes: usize) -> Result<Vec<u8>
         .stderr(Stdio::piped())
         .kill_on_drop(true)
         .spawn()
-        .map_err(failed)?;
+        .map_err(|source| SensorError::NotStarted { command: name.clone(), source })?;
     let (Some(out), Some(err)) = (child.stdout.take(), child.stderr.take()) else {
         return Err(failed(std::io::Error::other("no pipe to it")));
     };

@@ -16,6 +16,7 @@ mod simulated;
 mod stamp;
 mod sysfs;
 
+pub(crate) use error::SensorError;
 pub(crate) use headers::bearer_header;
 pub use power::{Measured, PowerMeter};
 pub use readings::{Readings, Sensors};
