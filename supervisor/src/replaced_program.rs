@@ -25,7 +25,7 @@ pub fn runs_replaced_program(pid: &str) -> bool {
     program.is_ok_and(|program| program.to_string_lossy().ends_with(" (deleted)"))
 }
 
-fn pid_file(paths: &Paths, verb: &str) -> PathBuf {
+pub fn pid_file(paths: &Paths, verb: &str) -> PathBuf {
     paths.run.join(format!("{verb}.pid"))
 }
 

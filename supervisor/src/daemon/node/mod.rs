@@ -12,6 +12,7 @@ pub(in crate::daemon) mod image_age;
 pub(in crate::daemon) mod image_versions;
 pub(in crate::daemon) mod lease_page;
 pub(in crate::daemon) mod mail_config;
+mod missing_ingress;
 pub(in crate::daemon) mod networks;
 pub(in crate::daemon) mod observed;
 mod own_volumes;

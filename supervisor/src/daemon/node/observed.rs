@@ -81,6 +81,8 @@ pub struct Observed {
     pub network_troubles: Vec<String>,
     /// Why Home Assistant's broker can't be reached.
     pub assistant_trouble: Option<String>,
+    /// That no ingress runs.
+    pub ingress_trouble: Option<String>,
     /// What is wrong with the guard.
     pub guard_trouble: Option<String>,
     /// Why the guard can't add or remove the floating address.
@@ -353,6 +355,7 @@ impl Observed {
             .engine_trouble
             .iter()
             .chain(&self.guard_trouble)
+            .chain(&self.ingress_trouble)
             .chain(&self.space_trouble)
             .chain(&self.full_volumes)
             .chain(&self.network_troubles)

@@ -1,13 +1,14 @@
 //! Writes the routing table of the ingress whenever it changes.
 
 use super::guard_client::GuardConnection;
+use super::missing_ingress::MissingIngress;
 use super::observed::SharedObserved;
 use crate::clock::tick;
 use crate::daemon::placement_changes::placement_changed;
 use crate::paths::{Paths, TUNNEL_PORT};
 use crate::replaced_program::running_process;
 use std::net::SocketAddr;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use thermidor_model::state::{Role, State};
 use thermidor_model::{NodeId, ServiceName};
 use thermidor_raft::Node;
@@ -31,6 +32,7 @@ pub async fn run(node: Node, paths: Paths, shared: SharedObserved, guard: GuardC
     let mut written: Option<Routes> = None;
     let mut seen = shared.containers_changed.subscribe();
     let mut leaving = shared.leaving_address.subscribe();
+    let mut missing = MissingIngress::default();
     loop {
         let home = state.borrow_and_update().clone();
         seen.borrow_and_update();
@@ -41,6 +43,9 @@ pub async fn run(node: Node, paths: Paths, shared: SharedObserved, guard: GuardC
         if lacks_ingress {
             keep_to_first_fields(&mut table);
         }
+        let is_missed = lacks_ingress && table.services.iter().any(|route| !route.ports.is_empty());
+        let trouble = missing.trouble(&paths, is_missed, Instant::now());
+        shared.lock().ingress_trouble = trouble;
         let mut is_troubled = lacks_ingress || shared.lock().engine_trouble.is_some();
         if written.as_ref() != Some(&table) {
             match table.save(&paths.run) {
