@@ -52,7 +52,9 @@ impl<'a> TableRow<'a> {
 
 /// The header of a table, and its rows.
 pub(super) fn table(text: &str) -> Result<(TableRow<'_>, Vec<TableRow<'_>>), String> {
-    let mut lines = numbered_lines(text);
+    // Excel's `sep=;` says what the header shows too.
+    let mut lines =
+        numbered_lines(text).skip_while(|(_, line)| line.trim_start_matches('"').starts_with("sep="));
     let (line, first) = lines.next().ok_or("the file is empty")?;
     let separator = [';', '\t'].into_iter().find(|c| first.contains(*c)).unwrap_or(',');
     Ok((

@@ -42,7 +42,12 @@ impl WeatherYear {
 fn hour_of(row: &TableRow<'_>, temperature: usize, sun: usize) -> Result<(f64, f64), String> {
     // Instruments read a little below zero at night.
     let sun = row.number(sun, "the sun in W/m²", -50.0..=1600.0);
-    Ok((row.number(temperature, "the temperature in °C", -70.0..=60.0)?, sun?.max(0.0)))
+    let within = |least: f64, most: f64| row.number(temperature, "the temperature in °C", least..=most);
+    let outdoor_c = within(-70.0, 60.0).map_err(|why| match within(-94.0, 140.0) {
+        Ok(_) => format!("{why}: if the file is in °F, convert it with (°F - 32) / 1.8"),
+        Err(_) => why,
+    })?;
+    Ok((outdoor_c, sun?.max(0.0)))
 }
 
 fn epw_hours(text: &str) -> Result<Vec<(f64, f64)>, String> {
@@ -117,6 +122,7 @@ mod tests {
                 "\u{feff}Hour;Dry_Bulb_C;GHI_Wm2\r\n{};;\r\n",
                 lines(|h, d| format!("{};{d},5;7\r\n", h + 1))
             ),
+            format!("\u{feff}sep=;\r\ndry_bulb_C;ghi_Wm2\r\n{}", lines(|_, d| format!("{d},5;7\r\n"))),
             format!("# mine\rghi_Wm2\tdry_bulb_C\r{}", lines(|_, d| format!("7\t{d}.5\r"))),
             format!("\"dry_bulb_C\",\"ghi_Wm2\"\n{}", lines(|_, d| format!("\"{d},5\",\"7\"\n"))),
             "LOCATION,Here\n".repeat(8) + &lines(|_, d| format!("2001,1,1,1,0,?,{d}.5,0,0,0,0,0,0,7,0\n")),
@@ -139,6 +145,7 @@ mod tests {
             error("0,280,0"),
             "line 3: the temperature in °C must be a number from -70 to 60, not `280`"
         );
+        assert!(error("0,68,0").ends_with("not `68`: if the file is in °F, convert it with (°F - 32) / 1.8"));
         assert!(error("0,NaN,0").ends_with("not `NaN`"));
         assert_eq!(error("0,1"), "line 3: the sun in W/m² is missing");
         assert_eq!(error("0,1,0\n2,1,0"), "line 4: hour 2 follows hour 0: give each once, in order");
