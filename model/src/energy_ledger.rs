@@ -31,6 +31,12 @@ impl CalendarMonth {
     pub fn of(date: jiff::civil::Date) -> Self {
         Self { year: date.year().max(0).unsigned_abs(), month: date.month().unsigned_abs() }
     }
+
+    /// The latest month with this number, 1 to 12, that has begun.
+    pub fn latest(month: u8, today: jiff::civil::Date) -> Self {
+        let present = Self::of(today);
+        Self { year: present.year.saturating_sub(u16::from(month > present.month)), month }
+    }
 }
 
 impl std::str::FromStr for CalendarMonth {

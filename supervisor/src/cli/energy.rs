@@ -12,8 +12,8 @@ const SHOWN_MIN_KWH: f64 = 0.005;
 
 #[derive(Debug, Args)]
 pub struct EnergyArgs {
-    /// Show only this month, such as 2026-01; without a value, the present one.
-    #[arg(long, value_name = "YYYY-MM")]
+    /// Show only this month, such as 2026-01, 12 or december; without a value, the present one.
+    #[arg(long, value_parser = super::month::of_calendar)]
     month: Option<Option<CalendarMonth>>,
     #[command(flatten)]
     output: Output,

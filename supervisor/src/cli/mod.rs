@@ -25,6 +25,7 @@ mod leave;
 mod listen_address;
 mod mail;
 mod mode;
+mod month;
 pub(crate) mod output;
 mod problems;
 mod processes;

@@ -3,6 +3,7 @@
 mod plots;
 mod tables;
 
+use super::month::{self, MONTHS};
 use super::output::{Format, Output, print, print_line};
 use super::{apply, text_file};
 use crate::api::CommandError;
@@ -16,21 +17,6 @@ use thermidor_model::spec::{Heats, HomeSpec, PriceSpec};
 /// Ten times a year of weather in the longest form, EPW.
 const DATA_MAX_BYTES: u64 = 16 << 20;
 
-const MONTHS: [&str; 12] = [
-    "January",
-    "February",
-    "March",
-    "April",
-    "May",
-    "June",
-    "July",
-    "August",
-    "September",
-    "October",
-    "November",
-    "December",
-];
-
 #[derive(Debug, Args)]
 pub struct SimulateArgs {
     /// Path of the home.yaml.
@@ -39,7 +25,7 @@ pub struct SimulateArgs {
     #[arg(long, value_name = "FILE")]
     weather: PathBuf,
     /// Only this month: 1 to 12, or its name.
-    #[arg(long, value_parser = month)]
+    #[arg(long, value_parser = month::of_year)]
     month: Option<u8>,
     /// Write SVG plots of a winter week, a summer week and the year into this folder.
     #[arg(long, value_name = "DIR")]
@@ -58,15 +44,6 @@ pub struct SimulateArgs {
     server_rent: Option<f64>,
     #[command(flatten)]
     output: Output,
-}
-
-fn month(text: &str) -> Result<u8, String> {
-    let is_meant = |(number, name): &(u8, &str)| {
-        text.parse::<u8>() == Ok(*number)
-            || (text.len() >= 3 && name.to_lowercase().starts_with(&text.to_lowercase()))
-    };
-    let found = (1..=12).zip(MONTHS).find(is_meant);
-    found.map(|(number, _)| number).ok_or_else(|| "give 1 to 12, or a name such as january".into())
 }
 
 fn amount(text: &str) -> Result<f64, String> {
@@ -162,15 +139,4 @@ fn warnings(spec: &HomeSpec, has_draws: bool) -> Vec<String> {
         found.push("`--draws` has no effect: no radiator heats water".into());
     }
     found
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_month_is_a_number_or_a_name() {
-        assert_eq!(["1", "02", "mar", "September"].map(month), [Ok(1), Ok(2), Ok(3), Ok(9)]);
-        assert!(["0", "13", "ju", "", "Mai"].map(month).iter().all(Result::is_err));
-    }
 }
