@@ -141,9 +141,10 @@ impl PayloadReader {
             };
             return Ok(SensorValue::Truth(truth));
         }
-        let (number, written) = match word.parse::<f64>() {
+        let pointed = with_decimal_point(word);
+        let (number, written) = match pointed.parse::<f64>() {
             Ok(number) => (number, words.next().filter(|name| unit(name).is_some())),
-            Err(_) => with_unit(word).ok_or_else(|| is_not("not a number"))?,
+            Err(_) => with_unit(&pointed).ok_or_else(|| is_not("not a number"))?,
         };
         self.quantity.convert(number, written.or(said), &self.conversions).map(SensorValue::Number)
     }
@@ -156,6 +157,15 @@ fn unit_of_key(key: &str) -> Option<&'static str> {
         "tF" | "temperature_f" => Some("F"),
         _ => None,
     }
+}
+
+/// `16,2` is 16.2. `1,200` stays as it is: its comma may separate thousands.
+fn with_decimal_point(word: &str) -> String {
+    let is_decimal = word.split_once(',').is_some_and(|(before, after)| {
+        let digits = after.bytes().take_while(u8::is_ascii_digit).count();
+        before.ends_with(|c: char| c.is_ascii_digit()) && (1..=2).contains(&digits)
+    });
+    if is_decimal { word.replacen(',', ".", 1) } else { word.to_owned() }
 }
 
 /// `19.5°C`
