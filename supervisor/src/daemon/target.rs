@@ -27,7 +27,9 @@ pub(super) async fn set_target(
 fn check(state: &State, radiator: &RadiatorName, target_c: f64) -> Result<Vec<String>, CommandError> {
     let Some(home) = state.spec() else { return Ok(Vec::new()) };
     let Some(spec) = home.radiators.get(radiator) else { return Ok(Vec::new()) };
-    if let Some(why) = target_refusal(spec.heats, target_c).filter(|_| home.makes_heat(spec)) {
+    // A home with neither key takes what released versions took.
+    let is_strict = spec.heating.element.is_some() || !home.heating.filler.is_empty();
+    if let Some(why) = target_refusal(spec.heats, target_c).filter(|_| is_strict) {
         return Err(CommandError::new(why));
     }
     let is_tank = matches!(spec.heats, Heats::Water { .. });
