@@ -40,10 +40,14 @@ pub fn on(paths: &Paths, radiator: RadiatorName) -> Result<(), CommandError> {
 pub fn target(paths: &Paths, radiator: RadiatorName, text: &str) -> Result<(), CommandError> {
     let celsius = match text {
         "yaml" => None,
-        text => Some(text.trim_end_matches("°C").trim().parse::<f64>().map_err(|_| {
-            CommandError::new(format!("invalid temperature `{text}`"))
-                .with_hint("give °C such as 20.5, or `yaml` to remove the override")
-        })?),
+        text => Some(
+            text.trim_end_matches("°C").trim().parse::<f64>().ok().filter(|c| c.is_finite()).ok_or_else(
+                || {
+                    CommandError::new(format!("invalid temperature `{text}`"))
+                        .with_hint("give °C such as 20.5, or `yaml` to remove the override")
+                },
+            )?,
+        ),
     };
     client::ask(paths, &Request::Target { radiator: radiator.clone(), celsius })?;
     match celsius {

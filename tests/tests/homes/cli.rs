@@ -149,6 +149,7 @@ fn refusals_have_their_code_and_name_the_next_command(home: &RecordHome) {
         ("move record nope", "thermidor radiator ls"),
         ("target nope 20", "thermidor radiator ls"),
         ("target salon warm", "20.5"),
+        ("target salon NaN", "20.5"),
         ("man frobnicate", "thermidor help"),
         ("volume rm nope --yes", "thermidor volume ls"),
         ("volume rm record --yes", "thermidor apply"),
