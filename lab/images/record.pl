@@ -6,6 +6,7 @@ use warnings;
 use IO::Handle;
 use IO::Select;
 use IO::Socket::INET;
+use Socket qw(IPPROTO_TCP TCP_NODELAY);
 
 # Set by the container engine.
 my $hostname = $ENV{HOSTNAME} // 'nameless';
@@ -33,6 +34,7 @@ while (1) {
         if ($socket == $server) {
             my $client = $server->accept or next;
             $client->autoflush(1);
+            setsockopt($client, IPPROTO_TCP, TCP_NODELAY, 1) or warn "setsockopt: $!";
             $select->add($client);
             $pending{$client} = '';
             print $client "220 record $hostname\r\n";
