@@ -213,3 +213,36 @@ fn a_room_that_reads_like_fahrenheit_is_a_trouble_and_gets_no_heat() {
         assert_eq!(rig.minute(|_| {}).troubles, [""; 0]);
     }
 }
+
+#[test]
+fn when_one_part_after_another_fails_the_limits_hold_and_the_room_does_not_freeze() {
+    let mut spec = with_element(salon(), 1000.0);
+    let night = crate::backup::Window { from: 22 * 60, to: 7 * 60 };
+    (spec.heating.limit_w, spec.heating.socket_w) = (Some(400.0), Some(1300.0));
+    (spec.heating.quiet, spec.heating.fallback_w) = (vec![(night, 60.0)], Some(350.0));
+    let mut rig = settled(spec);
+    rig.around_c = -10.0;
+    let day = |rig: &mut Rig<'static>, what: &str, fault: fn(&mut Inputs<'_>)| {
+        for _ in 0..1440 {
+            let limit_w = if night.holds(rig.inputs.minute_of_day) { 60.0 } else { 400.0 };
+            rig.minute(fault);
+            assert!(rig.inputs.computer_w <= limit_w && rig.heat_w() <= 1300.0, "{what}: {:?}", rig.decision);
+            assert!((FROST_C..=30.0).contains(&rig.room.temperature_c), "{what}: {:?}", rig.room);
+        }
+    };
+    rig.room.loss_w_per_k *= 2.0;
+    day(&mut rig, "the room loses twice its heat", |_| {});
+    rig.room.loss_w_per_k /= 2.0;
+    day(&mut rig, "the sensor lies", |told| told.temperature_c = Some(85.0));
+    day(&mut rig, "the broker is away", |told| (told.temperature_c, told.outdoor_c) = (None, None));
+    rig.regulator = Regulator::new(&rig.spec, Memory::default());
+    day(&mut rig, "the controller has forgotten all", |_| {});
+    // Filler and element end with the daemon, and systemd starts it again.
+    rig.room.step(0.0, rig.around_c, 600.0);
+    (rig.inputs.computer_w, rig.inputs.element_w) = (0.0, 0.0);
+    rig.restart();
+    day(&mut rig, "the daemon was away", |_| {});
+    day(&mut rig, "filler makes nothing", |told| told.reachable_w = 0.0);
+    day(&mut rig, "all works again", |_| {});
+    assert_between(rig.hours(6), 18.0, 20.0);
+}
