@@ -27,6 +27,9 @@ pub const GROUP: Group = Group {
         "filler_power_error",
         "filler_latency",
         "filler_latency_p99",
+        "load_power_error",
+        "load_latency",
+        "load_latency_p99",
     ],
     chosen_by: Some("THERMIDOR_BENCH_HEAT"),
     run: measure,
@@ -43,8 +46,10 @@ fn measure(ground: &BenchEnvironment) -> Result<Vec<Figure>> {
     let weather = WeatherYear::parse(WEATHER).map_err(anyhow::Error::msg)?;
     let mut figures = room(&weather);
     figures.extend(year(&weather)?);
-    if wanted.iter().any(|name| name.starts_with("filler_")) {
-        figures.extend(processors::measure(ground)?);
+    for work in &processors::WORKS {
+        if work.figures.iter().any(|name| wanted.contains(name)) {
+            figures.extend(processors::measure(ground, work)?);
+        }
     }
     figures.retain(|figure| wanted.contains(&figure.name));
     Ok(figures)

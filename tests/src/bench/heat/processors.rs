@@ -17,19 +17,44 @@ const HEAT_S: u64 = 600;
 /// The steps, as shares of the full power.
 const SHARES: [f64; 5] = [0.2, 0.4, 0.6, 0.8, 1.0];
 /// Pause after a change, before the power counts.
-const SETTLE: Duration = Duration::from_secs(20);
+const SETTLE: Duration = Duration::from_secs(10);
+/// How long the service is measured without filler, at most.
+const WITHOUT: Duration = Duration::from_secs(30);
 
 /// The full power of a machine without energy counters, W.
 const NOMINAL_W: f64 = 100.0;
 const FULL_LOAD: Duration = Duration::from_secs(3);
+
+/// A service is not throttled during its start.
+const START: Duration = Duration::from_secs(35);
 
 const RADIATOR: &str = "salon";
 /// The service is asked so often for so many lines.
 const ASK_EVERY: Duration = Duration::from_millis(100);
 const LINES: usize = 500;
 
-/// Returns `filler_power_error`, `filler_latency` and `filler_latency_p99`.
-pub fn measure(ground: &BenchEnvironment) -> Result<Vec<Figure>> {
+/// What makes the heat.
+pub struct Work {
+    /// Its entry in `filler:`.
+    entry: &'static str,
+    /// Its entry in `services:`, if it has one.
+    service: &'static str,
+    /// The error of the power, the service's median latency, and its 99th hundredth.
+    pub figures: [&'static str; 3],
+}
+
+/// A container that keeps all cores busy, and plain load.
+pub const WORKS: [Work; 2] = [
+    Work {
+        entry: "batch",
+        service: "  batch:\n    image: thermidor/record:1\n    heat: elastic\n    \
+                  command: [ perl, -e, \"fork or last for 2 .. `nproc`; 1 while 1\" ]\n",
+        figures: ["filler_power_error", "filler_latency", "filler_latency_p99"],
+    },
+    Work { entry: "load", service: "", figures: ["load_power_error", "load_latency", "load_latency_p99"] },
+];
+
+pub fn measure(ground: &BenchEnvironment, work: &Work) -> Result<Vec<Figure>> {
     let step = Duration::from_secs(setting("THERMIDOR_BENCH_HEAT_S", HEAT_S)?) / SHARES.len() as u32;
     ensure!(step >= Duration::from_secs(1), "THERMIDOR_BENCH_HEAT_S must be at least {}", SHARES.len());
     let full_w = full_power()?;
@@ -41,11 +66,15 @@ pub fn measure(ground: &BenchEnvironment) -> Result<Vec<Figure>> {
     let service = SocketAddr::from((radiator.address(), 7000));
     radiator.on_network(|| write_lines(service))??;
 
-    let without_ms = ask(radiator, service, step)?;
+    let without_ms = ask(radiator, service, step.min(WITHOUT))?;
+    if !work.service.is_empty() {
+        home.apply(&yaml(full_w, Some((work, full_w))))?;
+        std::thread::sleep(START);
+    }
     let (mut errors, mut with_ms) = (Vec::new(), Vec::new());
     for share in SHARES {
         let wanted_w = share * full_w;
-        home.apply(&yaml(full_w, Some(wanted_w)))?;
+        home.apply(&yaml(full_w, Some((work, wanted_w))))?;
         ask(radiator, service, SETTLE)?;
         let (measured_w, latencies_ms) = power_during(full_w, || ask(radiator, service, step))?;
         let median_ms = quantile(&latencies_ms, 0.5);
@@ -61,22 +90,23 @@ pub fn measure(ground: &BenchEnvironment) -> Result<Vec<Figure>> {
             without_ms.clone(),
         )
     };
+    let [error, median, p99] = work.figures;
     Ok(vec![
-        Figure::new("filler_power_error", "%", quantile(&errors, 1.0), errors).with_goal(Bound::AtMost(5.0)),
-        latency("filler_latency", 0.5).with_goal(Bound::RatioAtMost(1.1)),
-        latency("filler_latency_p99", 0.99),
+        Figure::new(error, "%", quantile(&errors, 1.0), errors).with_goal(Bound::AtMost(5.0)),
+        latency(median, 0.5).with_goal(Bound::RatioAtMost(1.1)),
+        latency(p99, 0.99),
     ])
 }
 
 /// The room stays cold, so the radiator wants as much as its limit allows. Its sensor is not a simulated one, so its
 /// meter counts the whole machine.
-fn yaml(full_w: f64, limit_w: Option<f64>) -> String {
-    let filler = if limit_w.is_some() { "filler: [ load ]\n" } else { "" };
-    let limit_w = limit_w.unwrap_or(full_w);
+fn yaml(full_w: f64, heating: Option<(&Work, f64)>) -> String {
+    let filler = heating.map_or_else(String::new, |(work, _)| format!("filler: [ {} ]\n", work.entry));
+    let (batch, limit_w) = heating.map_or(("", full_w), |(work, limit_w)| (work.service, limit_w));
     format!(
         "home: maison\n{filler}radiators:\n  {RADIATOR}: {{ heats: room, power: {full_w:.2}, limit: {limit_w:.2}, \
          sensor: {{ command: {{ run: [ echo, \"10\" ] }} }}, comfort: {{ target: 25 }} }}\n\
-         services:\n  record:\n    image: thermidor/record:1\n    ports: [ \"7000:7000\" ]\n    \
+         services:\n{batch}  record:\n    image: thermidor/record:1\n    ports: [ \"7000:7000\" ]\n    \
          volumes: [ \"record:/data\" ]\nvolumes:\n  record: {{ size: 64m }}\n"
     )
 }
@@ -120,4 +150,21 @@ fn ask(radiator: &Radiator, service: SocketAddr, time: Duration) -> Result<Vec<f
         }
         Ok(latencies_ms)
     })?
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_homes_are_valid() {
+        for work in &WORKS {
+            let text = yaml(100.0, Some((work, 20.0)));
+            let parsed = thermidor_model::spec::parse(&text, "home.yaml", &Default::default(), &|_| {
+                Err("no file".into())
+            });
+            let (spec, _) = parsed.unwrap_or_else(|errors| panic!("{}", errors.render(false)));
+            assert_eq!(spec.heating.filler.len(), 1);
+        }
+    }
 }
