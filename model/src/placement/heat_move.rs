@@ -14,7 +14,7 @@ const HEAT_WAIT_MS: u64 = 30_000;
 
 /// Sun and schedules make rooms too warm in turn on most days of spring and autumn. A service with little heat does not
 /// follow them more often than this, which keeps its downtime below a minute a year.
-pub(super) const REST_DAYS: u64 = 7;
+pub(super) const REST_DAYS: u64 = 14;
 
 /// Why a service does not move to a radiator for heat.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

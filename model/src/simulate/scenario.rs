@@ -24,7 +24,7 @@ const HOUSE_W: f64 = 300.0;
 pub struct Assumptions {
     /// The power of each steady service.
     pub service_w: f64,
-    /// How long a move interrupts a service; docs/benchmarks.md has the measurement.
+    /// How long a move interrupts a service such as mail; docs/benchmarks.md has the measurement.
     pub move_s: f64,
     /// The rent of a server that runs all services.
     pub server_eur_per_month: f64,
@@ -40,7 +40,7 @@ impl Assumptions {
         let energy = &spec.heating.energy;
         Self {
             service_w: 10.0,
-            move_s: 0.59,
+            move_s: 2.07,
             server_eur_per_month: 10.0,
             roof_kw: 0.0,
             price_eur_per_kwh: match energy.price {

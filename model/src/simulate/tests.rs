@@ -78,7 +78,7 @@ fn a_radiator_that_goes_off_gives_its_service_away_and_its_room_does_not_freeze(
     let totals = run.finish();
     let radiator = totals.radiators.values().nth(here).unwrap();
     assert!(radiator.lowest_c > 6.5 && radiator.heat.under_kh > 500.0, "{}", radiator.lowest_c);
-    assert_eq!((totals.moves, totals.downtime_s), (2, 1.18), "away, and back for heat");
+    assert_eq!((totals.moves, totals.downtime_s), (2, 4.14), "away, and back for heat");
 }
 
 #[test]

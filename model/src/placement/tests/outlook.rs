@@ -82,15 +82,15 @@ fn with_filler_a_service_stays_while_its_heat_is_of_use() {
 }
 
 #[test]
-fn with_filler_a_small_service_changes_rooms_once_a_week_unless_a_person_sets_a_target() {
+fn with_filler_a_small_service_changes_rooms_once_in_two_weeks_unless_a_person_sets_a_target() {
     let mut home = with_filler(SALON);
     expect(&mut home, [-100.0, 200.0, 0.0]);
     home.run(1_000);
-    home.now_ms += 6 * 86_400_000;
+    home.now_ms += 13 * 86_400_000;
     expect(&mut home, [200.0, -100.0, 0.0]);
     assert_eq!(
         home.sentence(),
-        "mail stays on bureau: salon wants 300 W more, but it heats without mail, which has moved in the last 7 days"
+        "mail stays on bureau: salon wants 300 W more, but it heats without mail, which has moved in the last 14 days"
     );
     let moves = "mail moves from bureau to salon: salon wants 300 W more";
     home.observed.reports.get_mut(&BUREAU).unwrap().service_w = [(mail(), 90.0)].into();
