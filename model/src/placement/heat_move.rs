@@ -5,7 +5,6 @@ use super::rank::{allowed_w, worth_on};
 use super::view::{View, within};
 use crate::heat::Activity;
 use crate::name::{NodeId, ServiceName};
-use crate::spec::FillerSpec;
 use crate::state::Service;
 
 /// A heat move waits so long for the reports of all radiators after a change of leader, ms. A radiator that has not
@@ -59,7 +58,7 @@ pub(super) fn restraint(
 
 /// Whether a radiator heats without any service.
 fn makes_heat(view: &View<'_>, node: NodeId) -> bool {
-    let has_filler = view.spec.heating.filler.iter().any(|filler| !matches!(filler, FillerSpec::Service(_)));
+    let has_filler = view.spec.heating.has_filler_everywhere();
     view.heat(node).is_some()
         && (has_filler || view.declared(node).is_some_and(|spec| spec.heating.element.is_some()))
 }

@@ -21,6 +21,13 @@ pub struct HomeHeating {
     pub filler: Vec<FillerSpec>,
 }
 
+impl HomeHeating {
+    /// Whether `filler:` names work that every radiator can do: BOINC or plain load.
+    pub fn has_filler_everywhere(&self) -> bool {
+        self.filler.iter().any(|filler| !matches!(filler, FillerSpec::Service(_)))
+    }
+}
+
 /// The home's MQTT broker.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MqttSpec {

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use thermidor_model::NodeId;
 use thermidor_model::heat::HeatReport;
 use thermidor_model::name::UnixMs;
-use thermidor_model::spec::{FillerSpec, HeatClass, Heats, RadiatorSpec};
+use thermidor_model::spec::{HeatClass, Heats, RadiatorSpec};
 use thermidor_model::state::{Role, State};
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -126,6 +126,6 @@ pub fn has_filler(state: &State, node: NodeId, declared: &RadiatorSpec) -> bool 
     let Some(spec) = state.spec() else { return false };
     let mut here = state.services.iter().filter(|(_, service)| service.active == Some(node));
     declared.heating.element.is_some()
-        || spec.heating.filler.iter().any(|filler| !matches!(filler, FillerSpec::Service(_)))
+        || spec.heating.has_filler_everywhere()
         || here.any(|(name, _)| spec.services.get(name).is_some_and(|s| s.heat == HeatClass::Elastic))
 }
