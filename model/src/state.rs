@@ -24,10 +24,13 @@ pub const EVENTS_MAX: usize = 500;
 
 /// The highest feature level that this program understands: which commands it knows, and what they do to the state.
 /// `docs/compatibility.md` says when to raise it.
-pub const FEATURE_LEVEL: u32 = 8;
+pub const FEATURE_LEVEL: u32 = 9;
 
 /// From this feature level on, every member knows the keys, modes and records of making heat.
 pub const HEATING_IS_KNOWN: u32 = 8;
+
+/// From this feature level on, every member knows apps, UDP ports and the recipe `web`.
+pub const APPS_ARE_KNOWN: u32 = 9;
 
 /// How many results of [`Command::Once`](crate::Command::Once) are remembered. A command sent again after more others
 /// than that is applied again; in practice a sender gives up within seconds.

@@ -47,6 +47,8 @@ pub fn plain_service() -> ServiceSpec {
         backup: None,
         lan: None,
         own_network: false,
+        app: None,
+        web: Vec::new(),
     }
 }
 

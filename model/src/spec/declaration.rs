@@ -1,5 +1,6 @@
 //! The types of what a home.yaml declares. Those for making heat are in `heating`.
 
+use super::app_types::{AppSpec, WebSite};
 use super::heating::{HomeHeating, RadiatorHeating};
 use crate::backup::{BackupSpec, UploadLimit};
 use crate::name::{HomeName, RadiatorName, ServiceName, VolumeName};
@@ -238,6 +239,13 @@ pub struct ServiceSpec {
     /// [`HomeSpec::separate_networks`] sets it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub own_network: bool,
+    /// Set for an entry of `apps:`. Its containers are described here; of the fields above it has only `heat`, `place`,
+    /// `backup`, `lan`, its one volume, its TCP ports, and the time that stopping all its parts may take.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub app: Option<Box<AppSpec>>,
+    /// `web:`
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub web: Vec<WebSite>,
 }
 
 impl ServiceSpec {

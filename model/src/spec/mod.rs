@@ -2,6 +2,7 @@
 
 mod addition;
 mod air;
+mod app_types;
 mod backup;
 mod backup_checks;
 mod build;
@@ -36,6 +37,11 @@ mod volumes;
 mod yaml_tree;
 
 pub use addition::{Addition, Entry, adds_only, extended};
+pub use app_types::{
+    APP_RECORDS, AppNetwork, AppPort, AppSpec, AppSubnet, Arrival, Attachment, Condition, Content,
+    Dependency, DeviceMapping, DeviceRequestSpec, EngineOptions, Hook, MountSource, Origin, PartMount,
+    PartName, PartNetwork, PartSpec, Restart, WebSite,
+};
 pub use comfort::{ROOM_MAX_C, tank_notice, target_refusal};
 pub(crate) use declaration::is_default;
 pub use declaration::{

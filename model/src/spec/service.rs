@@ -132,6 +132,8 @@ pub(super) fn read(
         backup,
         lan,
         own_network: false,
+        app: None,
+        web: Vec::new(),
     };
     Some(Draft { spec, ports, mounts, radiators, place: key.place })
 }
