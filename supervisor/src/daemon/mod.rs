@@ -51,7 +51,7 @@ use tracing::{info, warn};
 /// Runs until a signal ends it. Services go on without it for as long as their leases can be renewed.
 pub async fn run(options: RunOptions) -> anyhow::Result<()> {
     options.paths.create().with_context(|| options.paths.data.display().to_string())?;
-    if let Err(e) = crate::filler::throttle_left_over(&options.paths) {
+    if let Err(e) = crate::filler::throttle_left_over(&options.paths.run) {
         warn!("the previous daemon's filler may keep its quota: {e:#}");
     }
     let here: Arc<OnceLock<Arc<Context>>> = Arc::default();

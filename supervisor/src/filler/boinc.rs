@@ -2,7 +2,7 @@
 //! home.yaml no longer names it. What needs the container engine happens in the background.
 
 use super::feedback::{Appetite, Consumer};
-use super::order::SILENCE_MAX;
+use super::floors::SILENCE_MAX;
 use super::usage::CpuUsage;
 use super::wanted::Wanted;
 use crate::paths::Paths;

@@ -13,7 +13,7 @@ mod process_stat;
 mod usage;
 mod wanted;
 
-pub use floors::throttle_left_over;
+pub use floors::{FloorsWatch, throttle_left_over};
 pub use wanted::{Filling, RunningService, Wanted};
 
 use crate::paths::Paths;

@@ -1,13 +1,10 @@
 //! What the daemon sends to `thermidor filler`: one line of JSON for each round. The answer is an empty line.
 
-use super::floors::Floor;
+use super::floors::{Floor, SILENCE_MAX};
 use crate::element::Switch;
 use serde::{Deserialize, Serialize};
 use std::path::PathBuf;
 use std::time::Duration;
-
-/// How long filler goes on without the next order.
-pub(super) const SILENCE_MAX: Duration = Duration::from_secs(20);
 
 /// Replaces the previous order. All but the load says what to do when no further one comes.
 #[derive(Default, Serialize, Deserialize)]

@@ -4,6 +4,7 @@ use super::fence_targets::{FenceRegistry, RegisteredService};
 use super::protocol::{Call, GuardReply, StatusLease, StatusReply};
 use super::socket::{self, PendingCall};
 use super::{GuardOptions, SOCKET_FILE};
+use crate::filler::{FloorsWatch, throttle_left_over};
 use std::fmt::Display;
 use std::future::Future;
 use std::io;
@@ -84,10 +85,14 @@ where
     let mut turned_ns = boottime_ns();
     let (mut asked, mut rests) = (Instant::now(), false);
     let calm_pause = renew.period() * CALM_EVERY;
+    let mut floors = FloorsWatch::default();
     loop {
         // Before anything else, also after a freeze: what has lost its lease is fenced.
         guard.tick();
         turned_ns = log_delay(turned_ns, if rests { calm_pause } else { renew.period() });
+        if floors.is_abandoned(&guard.options.run_dir, Instant::now().into_std()) {
+            end_filler(guard.options.run_dir.clone());
+        }
         rests = guard.may_rest();
         let mut due = guard.until_due();
         if guard.ask_now {
@@ -132,6 +137,14 @@ where
         }
     }
     Ok(())
+}
+
+/// In a thread, because a write to a control group may wait for the kernel.
+fn end_filler(run_dir: PathBuf) {
+    tokio::task::spawn_blocking(move || match throttle_left_over(&run_dir) {
+        Ok(()) => tracing::warn!("throttled filler, because the daemon is silent"),
+        Err(e) => tracing::error!("the daemon is silent, and its filler goes on: {e:#}"),
+    });
 }
 
 /// Logs a warning if the loop's last turn was too long ago: frozen, or kept waiting for a processor. Returns the present

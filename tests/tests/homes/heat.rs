@@ -307,4 +307,17 @@ fn elastic_service_follows(salon: &Heater<'_>) {
     soon(PATIENCE_S, "most of a core in the cold room", || cores() > Some(0.8));
     salon.home.run_here(&["target", "salon", "yaml"]).unwrap();
     soon(PATIENCE_S, "a tenth of a core again", || cores() == Some(0.1));
+
+    // Only the guard is left. It would also fence the service, but not within this time.
+    let is_watch = |words: &[String]| words.last().is_some_and(|word| word == "filler");
+    let signal = |signal| {
+        assert!(salon.radiator.unit("run", |unit| unit.signal(signal)).unwrap());
+        for watch in salon.radiator.pids_where(is_watch) {
+            kill_process(Pid::from_raw(watch.cast_signed()).unwrap(), signal).unwrap();
+        }
+    };
+    signal(Signal::STOP);
+    group.throttle(1.0).unwrap();
+    soon(DEAD_MAN_S, "a tenth of a core while daemon and watch are frozen", || cores() == Some(0.1));
+    signal(Signal::CONT);
 }
