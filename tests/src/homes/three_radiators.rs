@@ -170,7 +170,7 @@ impl RecordHome {
     /// Starts a client that writes lines with this prefix until it is stopped.
     pub fn writer(&self, to: &str, prefix: &str) -> Result<ClientProcess> {
         let args = ["record", "--to", to, "--prefix", prefix, "--parallel", "2", "--pause-ms", "10"];
-        Ok(ClientProcess::start(&self.home.lab, &args, &[])?)
+        Ok(ClientProcess::start(&self.home.lab, &[&args[..], &["--limit-s", "86400"]].concat(), &[])?)
     }
 
     /// Waits until a record service has this many more lines with a writer's prefix than now.
