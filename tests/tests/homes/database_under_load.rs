@@ -16,12 +16,13 @@ struct Ledger {
     volumes: &'static [&'static str],
     /// Its `while:`, if it declares one.
     mode: Option<&'static str>,
-    /// Without fsync it writes far more often, and only a pause or a stop gives one moment.
+    /// Without fsync it writes far more often, and only a pause or a stop gives one moment. With `FULL` SQLite does not
+    /// flush the removal of its journal, so a snapshot may take back the last transaction, as a pulled plug would.
     synchronous: &'static str,
 }
 
 const LEDGERS: [Ledger; 4] = [
-    Ledger { name: "single", volumes: &[REPLICATED], mode: None, synchronous: "FULL" },
+    Ledger { name: "single", volumes: &[REPLICATED], mode: None, synchronous: "EXTRA" },
     Ledger { name: "replicas", volumes: &[REPLICATED, REPLICATED], mode: None, synchronous: "OFF" },
     Ledger { name: "folders", volumes: &[FOLDER, FOLDER], mode: Some("paused"), synchronous: "OFF" },
     Ledger { name: "mixed", volumes: &[REPLICATED, FOLDER], mode: Some("stopped"), synchronous: "OFF" },

@@ -11,7 +11,8 @@ const SERVICE: &str = "    image: thermidor/record:1\n    ports: [ \"7001:7000\"
                        stop_grace_period: 2s\n";
 const VOLUME: &str = "  notes: { driver: shared, path: /run/shared/notes }\n";
 
-/// A volume of three bricks, on a machine that does not belong to the home.
+/// A volume of three bricks, on a machine that does not belong to the home. By default it keeps the locks of a
+/// client that has lost its power for 42 s.
 const SERVE: &str = r#"
 for own in /var/lib/glusterd /var/log/glusterfs; do mkdir -p $own; mount -t tmpfs tmpfs $own; done
 mkdir -p /run/gluster
@@ -20,6 +21,9 @@ i=0
 until gluster --mode=script volume list >/dev/null 2>&1; do i=$((i + 1)); [ $i -lt 300 ]; sleep 0.2; done
 for n in 1 2 3; do mkdir -p "$2/brick$n"; done
 gluster --mode=script volume create homes replica 3 "$1:$2/brick1" "$1:$2/brick2" "$1:$2/brick3" force
+for option in "tcp-user-timeout 4" "keepalive-time 2" "keepalive-interval 1"; do
+  gluster --mode=script volume set homes server.$option
+done
 gluster --mode=script volume start homes
 "#;
 const MOUNT: &str = "mkdir -p /run/shared && mount -t glusterfs \"$1:/homes\" /run/shared";
