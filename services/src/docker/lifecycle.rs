@@ -11,15 +11,17 @@ use bollard::query_parameters::{
     KillContainerOptionsBuilder, RemoveContainerOptionsBuilder, StartContainerOptions,
     StopContainerOptionsBuilder,
 };
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::net::IpAddr;
 use std::time::Duration;
 use thermidor_model::ServiceName;
+use thermidor_model::spec::PartName;
 
 /// How often the engine is asked for a sign of life while it stops a container.
 const SILENCE_EVERY: Duration = Duration::from_secs(1);
 
-/// A container of this home, running or not.
+/// A container of this home, running or not, or an app as a whole. An app has the id of its control group, runs while any
+/// part does, and has the pid of the part that has run longest.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ContainerStatus {
     pub service: ServiceName,
@@ -49,6 +51,10 @@ pub struct ContainerStatus {
     pub error: String,
     /// The image's own volumes that may hold data: they stay on this radiator, with this container.
     pub unkept: Vec<OwnVolume>,
+    /// Where the ingress reaches a part of an app while it runs, IPv4 first.
+    pub addresses: Vec<IpAddr>,
+    /// The containers of an app; none for a service.
+    pub parts: BTreeMap<PartName, ContainerStatus>,
 }
 
 impl Engine {
@@ -239,6 +245,8 @@ impl Engine {
             address: addresses.find_map(|text| text.parse().ok()).filter(|_| running),
             error: state.error.clone().unwrap_or_default(),
             unkept: inspected.own_volumes(),
+            addresses: Vec::new(),
+            parts: BTreeMap::new(),
             id,
         }
     }

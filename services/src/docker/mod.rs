@@ -4,6 +4,7 @@
 //! adopts containers by their labels. The epoch in which a container was started is kept in a small file beside the
 //! daemon's data.
 
+mod app;
 mod build_context;
 mod cgroup;
 mod container_spec;
@@ -26,6 +27,7 @@ mod registries;
 mod subpath;
 mod test_restore;
 
+pub use app::plan::{AppPlan, PartPlan};
 pub use build_context::pack_context;
 pub use cgroup::{Cgroup, cgroup_of};
 pub use container_spec::{BindMount, CAPABILITIES, ContainerSpec, ImageSource, PIDS_MAX, Reach};
@@ -36,7 +38,6 @@ pub use inspect::ignores_sigterm;
 pub use lifecycle::ContainerStatus;
 pub use logs_and_stats::{ContainerEvent, LogLine, Usage};
 pub use own_volume::{OwnVolume, SET_ASIDE};
-pub use test_restore::LABEL_TEST_RESTORE;
 
 use bollard::{API_DEFAULT_VERSION, Docker};
 use epoch_file::Epochs;
@@ -52,6 +53,10 @@ use tokio::sync::Mutex;
 /// Label: the home that a container belongs to, and where radiators share an engine also the radiator.
 pub const LABEL_HOME: &str = "thermidor.home";
 pub const LABEL_SERVICE: &str = "thermidor.service";
+/// Label: which part of its app a container is.
+pub const LABEL_PART: &str = "thermidor.part";
+/// Label: a restore test, and of which home. It replaces the labels by which services are found.
+pub const LABEL_TEST_RESTORE: &str = "thermidor.trial";
 /// Label: [`ContainerSpec::hash`].
 pub const LABEL_PLAN: &str = "thermidor.plan";
 /// Label: whether it was created with the engine's init. An earlier version always did that and set no such label.

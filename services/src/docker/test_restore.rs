@@ -4,7 +4,9 @@
 
 use super::create::body;
 use super::lifecycle::{ignore_statuses, planned_mounts};
-use super::{ContainerSpec, ContainerStatus, Engine, EngineError, populate_volume, subpath};
+use super::{
+    ContainerSpec, ContainerStatus, Engine, EngineError, LABEL_TEST_RESTORE, populate_volume, subpath,
+};
 use bollard::models::ContainerCreateBody;
 use bollard::query_parameters::{
     CreateContainerOptionsBuilder, LogsOptionsBuilder, RemoveContainerOptionsBuilder, StartContainerOptions,
@@ -13,8 +15,6 @@ use futures::StreamExt;
 use std::collections::HashMap;
 use thermidor_model::ServiceName;
 
-/// Label: a restore test, and of which home. It replaces the labels by which services are found.
-pub const LABEL_TEST_RESTORE: &str = "thermidor.trial";
 /// Prefix of such containers' names; no service's container has it.
 const PREFIX: &str = "thermidor-trial";
 /// No network but loopback: restored mail may still be queued that was sent long ago.

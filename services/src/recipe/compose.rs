@@ -12,7 +12,7 @@ pub(super) fn resolve(
     inputs: &ResolveInputs<'_>,
 ) -> Result<ContainerSpec, RecipeError> {
     let image = match (&spec.build, &spec.image) {
-        (Some(build), _) => built(service, build, inputs)?,
+        (Some(build), _) => built(service, service.to_string(), build, [&None, &None], inputs)?,
         (None, Some(reference)) => ImageSource::pull(reference),
         (None, None) => return Err(RecipeError::NoImage(service.clone())),
     };
@@ -26,22 +26,12 @@ pub(super) fn plan(
     inputs: &ResolveInputs<'_>,
     image: ImageSource,
 ) -> Result<ContainerSpec, RecipeError> {
-    let mut environment = BTreeMap::new();
-    for (name, value) in &spec.environment {
-        let value = match value {
-            EnvValue::Plain(value) => value.clone(),
-            EnvValue::Secret(secret) => {
-                (inputs.secret)(secret).ok_or_else(|| RecipeError::NoSecret(secret.0.clone()))?
-            }
-        };
-        environment.insert(name.clone(), value);
-    }
     Ok(ContainerSpec {
         service: service.clone(),
         image,
         command: spec.command.clone(),
         entrypoint: spec.entrypoint.clone(),
-        environment,
+        environment: revealed_all(&spec.environment, inputs)?,
         ports: super::ports(spec),
         mounts: binds(service, &spec.volumes, inputs, true)?,
         tmpfs: BTreeMap::new(),
@@ -57,17 +47,41 @@ pub(super) fn plan(
         // An arbitrary image may write anywhere; recipes know where theirs do.
         read_only_root: false,
         stop_grace_s: super::stop_grace_s(spec),
-        reach: match (spec.own_network, spec.reaches_lan()) {
-            (false, _) => Reach::Everything,
-            (true, false) => Reach::Internet,
-            (true, true) => Reach::Lan,
-        },
+        reach: reach(spec),
     })
 }
 
-fn built(
+pub(super) fn reach(spec: &ServiceSpec) -> Reach {
+    match (spec.own_network, spec.reaches_lan()) {
+        (false, _) => Reach::Everything,
+        (true, false) => Reach::Internet,
+        (true, true) => Reach::Lan,
+    }
+}
+
+/// A value in clear text.
+pub(super) fn revealed(value: &EnvValue, inputs: &ResolveInputs<'_>) -> Result<String, RecipeError> {
+    match value {
+        EnvValue::Plain(value) => Ok(value.clone()),
+        EnvValue::Secret(secret) => {
+            (inputs.secret)(secret).ok_or_else(|| RecipeError::NoSecret(secret.0.clone()))
+        }
+    }
+}
+
+pub(super) fn revealed_all(
+    environment: &BTreeMap<String, EnvValue>,
+    inputs: &ResolveInputs<'_>,
+) -> Result<BTreeMap<String, String>, RecipeError> {
+    environment.iter().map(|(name, value)| Ok((name.clone(), revealed(value, inputs)?))).collect()
+}
+
+/// The image of that name that is built for a service, up to a stage and for a platform if they are given.
+pub(super) fn built(
     service: &ServiceName,
+    name: String,
     build: &BuildSpec,
+    [target, platform]: [&Option<String>; 2],
     inputs: &ResolveInputs<'_>,
 ) -> Result<ImageSource, RecipeError> {
     let hash = build.hash.as_ref().ok_or_else(|| RecipeError::NoContext(service.clone()))?;
@@ -82,8 +96,11 @@ fn built(
     {
         all.update(&(part.len() as u64).to_le_bytes()).update(part.as_bytes());
     }
+    if target.is_some() || platform.is_some() {
+        all.update(serde_json::json!([target, platform]).to_string().as_bytes());
+    }
     Ok(ImageSource::Build {
-        name: service.to_string(),
+        name,
         hash: all.finalize().to_hex().to_string(),
         dockerfile: build.dockerfile.clone(),
         args: build.args.clone(),

@@ -1,5 +1,6 @@
 //! Recipes: they turn a service's declaration and what this radiator offers into the plan of a container.
 
+pub mod app;
 pub mod boinc;
 pub mod certificate;
 mod compose;

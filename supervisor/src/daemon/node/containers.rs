@@ -238,6 +238,8 @@ impl Containers {
                 address: None,
                 error: String::new(),
                 unkept: vec![],
+                addresses: vec![],
+                parts: Default::default(),
             };
             ObservedContainer { found, current: true, awaits_image: false, ip: None }
         };

@@ -94,6 +94,8 @@ mod tests {
                 address: None,
                 error: String::new(),
                 unkept: vec![],
+                addresses: vec![],
+                parts: Default::default(),
             };
             let container = ObservedContainer { found, current: true, awaits_image: false, ip: None };
             let mut observed = Observed::default();

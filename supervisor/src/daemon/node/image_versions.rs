@@ -202,6 +202,8 @@ mod tests {
             address: None,
             error: String::new(),
             unkept: vec![],
+            addresses: vec![],
+            parts: Default::default(),
         };
         [(mail(), ObservedContainer { found, current: true, awaits_image: false, ip: None })].into()
     }

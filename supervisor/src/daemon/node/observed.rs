@@ -429,6 +429,8 @@ mod tests {
             address: None,
             error: String::new(),
             unkept: vec![],
+            addresses: vec![],
+            parts: Default::default(),
         };
         [(service(), ObservedContainer { found, current: true, awaits_image: false, ip: None })].into()
     }

@@ -117,6 +117,8 @@ mod tests {
             healthy: None,
             address: None,
             error: String::new(),
+            addresses: vec![],
+            parts: Default::default(),
             unkept: paths
                 .iter()
                 .map(|path| OwnVolume { name: "f00d".into(), path: path.to_string() })

@@ -134,6 +134,8 @@ mod tests {
             address: None,
             error: String::new(),
             unkept: vec![],
+            addresses: vec![],
+            parts: Default::default(),
         }
     }
 

@@ -296,6 +296,8 @@ mod tests {
             address: None,
             error: String::new(),
             unkept: vec![],
+            addresses: vec![],
+            parts: Default::default(),
         }
     }
 

@@ -1,0 +1,162 @@
+//! Everything the engine needs to create the containers and networks of an app.
+
+use crate::docker::ContainerSpec;
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::path::PathBuf;
+use thermidor_model::ServiceName;
+use thermidor_model::spec::{AppNetwork, MountSource, PartName, PartNetwork, PartSpec, Restart};
+
+/// What a restore test keeps of `cap_add:`: these reach nothing outside of the container.
+const HARMLESS_CAPABILITIES: [&str; 16] = [
+    "AUDIT_WRITE",
+    "CHOWN",
+    "DAC_OVERRIDE",
+    "FOWNER",
+    "FSETID",
+    "IPC_LOCK",
+    "KILL",
+    "MKNOD",
+    "NET_ADMIN",
+    "NET_BIND_SERVICE",
+    "NET_RAW",
+    "SETFCAP",
+    "SETGID",
+    "SETPCAP",
+    "SETUID",
+    "SYS_CHROOT",
+];
+
+/// An app on this radiator.
+#[derive(Debug, Clone, PartialEq)]
+pub struct AppPlan {
+    pub service: ServiceName,
+    pub parts: BTreeMap<PartName, PartPlan>,
+    pub networks: BTreeMap<String, AppNetwork>,
+    /// The root of its volume.
+    pub folder: PathBuf,
+    /// What must be mounted before a part starts; `None`: no mount is needed.
+    pub mountpoint: Option<PathBuf>,
+    /// The paths in the volume that are single files.
+    pub files: BTreeSet<String>,
+}
+
+#[derive(Clone, PartialEq)]
+pub struct PartPlan {
+    /// What a part has in common with a service. Its mounts are those of the app's volume.
+    pub container: ContainerSpec,
+    /// As declared.
+    pub spec: PartSpec,
+    /// A hash of the settings files that it mounts.
+    pub settings: String,
+}
+
+/// Omits the declaration, whose environment may have passwords.
+impl fmt::Debug for PartPlan {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.container.fmt(f)
+    }
+}
+
+impl PartPlan {
+    /// The keys of the networks that it joins.
+    pub(super) fn networks(&self) -> impl Iterator<Item = &String> {
+        let joined = match &self.spec.network {
+            PartNetwork::Joined(joined) => Some(joined),
+            _ => None,
+        };
+        joined.into_iter().flat_map(BTreeMap::keys)
+    }
+
+    /// The parts whose name spaces it shares.
+    pub(super) fn owners(&self) -> impl Iterator<Item = &str> {
+        let network = match &self.spec.network {
+            PartNetwork::OfPart(owner) => Some(owner.as_str()),
+            _ => None,
+        };
+        let modes = [&self.spec.options.pid, &self.spec.options.ipc].into_iter().flatten();
+        modes.filter_map(|mode| mode.strip_prefix("service:")).chain(network)
+    }
+}
+
+impl AppPlan {
+    /// Equals the `plan_hash` of the app's status if every part is as planned. The versions of images are left out.
+    pub fn hash(&self) -> String {
+        hash_of_parts(self.parts.iter().map(|(name, part)| (name, self.part_hash(part))))
+    }
+
+    /// A hash of what a part's container is created from.
+    pub(super) fn part_hash(&self, part: &PartPlan) -> String {
+        let spec = PartSpec {
+            ports: Vec::new(),
+            inner_ports: Vec::new(),
+            restart: Restart::default(),
+            post_start: Vec::new(),
+            pre_stop: Vec::new(),
+            ..part.spec.clone()
+        };
+        let networks: Vec<_> = part.networks().map(|key| self.network_hash(key)).collect();
+        short_hash(&(part.container.hash(), spec, &part.settings, networks))
+    }
+
+    /// A hash of what a network is created from.
+    pub(super) fn network_hash(&self, key: &str) -> String {
+        short_hash(&(self.networks.get(key), self.prefix(key)))
+    }
+
+    /// The length of the prefix of a subnet that the radiator chooses. Small apps can grow without another one.
+    pub(super) fn prefix(&self, key: &str) -> u8 {
+        let members = self.parts.values().filter(|part| part.networks().any(|joined| joined == key)).count();
+        // The subnet's own address, the gateway and broadcast.
+        let addresses = (members + 3).next_power_of_two().max(32);
+        32 - addresses.trailing_zeros() as u8
+    }
+
+    /// The same app with nothing of the radiator, on networks that lead nowhere. Declared subnets and addresses are left
+    /// out, because the app itself has them.
+    pub fn for_test_restore(mut self) -> Self {
+        for part in self.parts.values_mut() {
+            let spec = &mut part.spec;
+            spec.mounts.retain(|mount| {
+                matches!(mount.source, MountSource::Volume { .. } | MountSource::HostIfThere(_))
+            });
+            if spec.network == PartNetwork::Host {
+                spec.network = PartNetwork::Joined(BTreeMap::from([("host".to_owned(), Default::default())]));
+                self.networks.entry("host".to_owned()).or_default();
+            }
+            if let PartNetwork::Joined(joined) = &mut spec.network {
+                for attachment in joined.values_mut() {
+                    (attachment.ipv4_address, attachment.ipv6_address) = (None, None);
+                }
+            }
+            let options = &mut spec.options;
+            options.privileged = false;
+            options.devices.clear();
+            options.device_cgroup_rules.clear();
+            options.device_requests.clear();
+            options.security_opt.retain(|option| option.starts_with("no-new-privileges"));
+            options.cap_add.retain(|name| {
+                HARMLESS_CAPABILITIES.contains(&name.to_uppercase().trim_start_matches("CAP_"))
+            });
+            let modes = [&mut options.pid, &mut options.ipc, &mut options.uts, &mut options.cgroup];
+            for mode in modes {
+                mode.take_if(|mode| *mode == "host");
+            }
+            // A proxy of the radiator that routes by labels must not find it.
+            options.labels.clear();
+        }
+        for network in self.networks.values_mut() {
+            *network = AppNetwork { internal: true, ..AppNetwork::default() };
+        }
+        self
+    }
+}
+
+/// The hash of a whole app, from those of its parts in the order of their names.
+pub(super) fn hash_of_parts<'a>(parts: impl Iterator<Item = (&'a PartName, String)>) -> String {
+    short_hash(&parts.collect::<Vec<_>>())
+}
+
+pub(super) fn short_hash(value: &impl serde::Serialize) -> String {
+    blake3::hash(&serde_json::to_vec(value).unwrap_or_default()).to_hex()[..32].to_owned()
+}
