@@ -9,7 +9,7 @@ use crate::friends::{Friend, KitChange, KitRecord, PairingInvitation};
 use crate::name::{HomeName, NodeId, RadiatorName, ReplicaId, ServiceName, UnixMs, VolumeName};
 use crate::replication::Position;
 use crate::restore::Restore;
-use crate::spec::{HomeSpec, OnDegraded, ServiceSpec, VolumeDriver};
+use crate::spec::{HomeSpec, OnDegraded, PartName, ServiceSpec, VolumeDriver};
 use crate::superseded::NewerGeneration;
 use crate::timing::Timing;
 use serde::{Deserialize, Serialize};
@@ -79,6 +79,9 @@ pub struct State {
     /// The versions of images that they ran: their data may be too new for others.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub retired_versions: BTreeMap<ServiceName, ImageVersion>,
+    /// The versions of the images of each app's parts. They stay for as long as the app or its volume does.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub part_versions: BTreeMap<ServiceName, BTreeMap<PartName, ImageVersion>>,
     pub volumes: BTreeMap<VolumeName, Volume>,
     /// Images of deleted volumes that their radiators have not deleted yet.
     #[serde(default)]
@@ -164,6 +167,7 @@ impl Default for State {
             services: BTreeMap::new(),
             retired_epochs: BTreeMap::new(),
             retired_versions: BTreeMap::new(),
+            part_versions: BTreeMap::new(),
             volumes: BTreeMap::new(),
             removed_images: Vec::new(),
             spare_images: Vec::new(),
@@ -503,6 +507,12 @@ impl State {
             None if service.epoch == 0 => self.services.values().find_map(|other| other.version_of(image)),
             agreed => agreed,
         }
+    }
+
+    /// The version of an image that a part of an app runs on every radiator; `None`: none is agreed.
+    pub fn part_version(&self, service: &ServiceName, part: &str, image: &str) -> Option<&str> {
+        let agreed = self.part_versions.get(service)?.get(part).filter(|agreed| agreed.image == image);
+        agreed.map(|agreed| agreed.version.as_str())
     }
 
     /// The service to which home.yaml gives a volume.
