@@ -2,6 +2,7 @@
 
 use super::app_types::{AppSpec, WebSite};
 use super::heating::{HomeHeating, RadiatorHeating};
+use super::web_types::WebSpec;
 use crate::backup::{BackupSpec, UploadLimit};
 use crate::name::{HomeName, RadiatorName, ServiceName, VolumeName};
 use serde::{Deserialize, Serialize};
@@ -272,6 +273,8 @@ pub enum RecipeSpec {
     Yacy(YacySpec),
     /// Space for friends' backups.
     Vault(VaultSpec),
+    /// The web server that shows the sites of `web:`. It reaches each at its own gateway, on the site's `inner_port`.
+    Web(WebSpec),
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -34,6 +34,7 @@ mod service;
 mod suggest;
 mod units;
 mod volumes;
+mod web_types;
 mod yaml_tree;
 
 pub use addition::{Addition, Entry, adds_only, extended};
@@ -62,6 +63,7 @@ pub use recipe::{CERTIFICATE_KEYS, PROBE_ACCOUNT, VAULT_PORT, is_account_name, m
 pub use schema::schema;
 pub use suggest::{nearest, unknown_name, unknown_name_hint};
 pub use units::exact_size_text;
+pub use web_types::{LAN_DOMAINS, WEB_DATA, WEB_HTTP, WEB_HTTPS, WebSpec};
 pub use yaml_tree::TEXT_MAX_BYTES;
 
 pub use crate::backup::BackupSpec;
