@@ -133,6 +133,7 @@ pub(super) const READ_TOP_KEYS: &[&str] = &[
     "radiators",
     "placement",
     "services",
+    "apps",
     "volumes",
     "notify",
     "formerly",

@@ -4,7 +4,7 @@ use super::diagnostics::{Findings, Place};
 use super::home::Drafts;
 use super::suggest::nearest;
 use crate::name::{ServiceName, VolumeName};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 pub(super) fn check(drafts: &Drafts<'_>, findings: &mut Findings) {
     radiators(drafts, findings);
@@ -23,12 +23,13 @@ fn radiators(drafts: &Drafts<'_>, findings: &mut Findings) {
         return;
     }
     for (service, draft) in &drafts.services {
+        let section = if draft.spec.app.is_some() { "apps" } else { "services" };
         let mut known = true;
         for (name, place) in &draft.radiators {
             if !drafts.radiators.contains_key(name) {
                 known = false;
                 let problem = findings
-                    .error(*place, format!("`services.{service}.place`: there is no radiator `{name}`"));
+                    .error(*place, format!("`{section}.{service}.place`: there is no radiator `{name}`"));
                 problem.help(meant(name.as_str(), declared(), "radiators"));
             }
         }
@@ -38,7 +39,7 @@ fn radiators(drafts: &Drafts<'_>, findings: &mut Findings) {
         if known && !clash && drafts.radiators.keys().filter(allowed).count() == 0 {
             let at = draft.radiators.first().map_or(draft.place, |(_, place)| *place);
             findings
-                .error(at, format!("`services.{service}.place` leaves no radiator to run it"))
+                .error(at, format!("`{section}.{service}.place` leaves no radiator to run it"))
                 .help("leave at least one out of `never`");
         }
     }
@@ -99,15 +100,26 @@ fn ports(drafts: &Drafts<'_>, findings: &mut Findings) {
         .flat_map(|(service, d)| d.ports.iter().map(move |(port, place)| (port.published, *place, service)))
         .collect();
     all.sort();
+    // Two ranges that overlap are reported once.
+    let mut reported = BTreeSet::new();
     for pair in all.windows(2) {
         let [(port, first, one), (again, second, other)] = pair else { continue };
-        if port == again {
+        let is_app = |name: &ServiceName| drafts.services[name].spec.app.is_some();
+        let app = [*other, *one].into_iter().find(|name| is_app(name));
+        if port == again && (app.is_none() || reported.insert((*first, *second))) {
+            let help = match app {
+                Some(app) if one != other => format!(
+                    "all share the home's address: give `apps.{app}` another with `ports: {{ {port}: OTHER }}`, or a \
+                     name with `web:` and `ports: {{ {port}: none }}`"
+                ),
+                _ => "all services share the home's address: publish one of them on another port".into(),
+            };
             let who =
                 if one == other { format!("twice by {one}") } else { format!("by {one} and by {other}") };
             findings
                 .error(*second, format!("port {port} is published {who}"))
                 .also(*first, format!("{one} publishes {port} here"))
-                .help("all services share the home's address: publish one of them on another port");
+                .help(help);
         }
     }
 }

@@ -1,8 +1,8 @@
 //! `environment:` and `env_file:`, merged as in Compose, and references to secrets.
 
 use super::diagnostics::{Findings, Place};
+use super::env_file::parse_env_file_after;
 use super::fields::{Fields, items, last, non_empty_text, text};
-use super::interpolate::parse_env_file_after;
 use super::service::SpecInputs;
 use super::yaml_tree::{Node, Value};
 use super::{EnvValue, SecretName};
@@ -199,9 +199,9 @@ fn env_files(
             }
         };
         match parse_env_file_after(&content, &env, &earlier) {
-            Ok(pairs) => {
-                earlier.extend(pairs.clone());
-                for (name, given) in pairs {
+            Ok(read) => {
+                earlier.extend(read.variables.clone());
+                for (name, given) in read.variables {
                     if let Some(value) = value(&name, &given, place, findings) {
                         merged.insert(name, value);
                     }

@@ -10,15 +10,15 @@ use super::{
     AddressSpec, HomeHeating, HomeSpec, NotifySpec, PlacementSpec, RadiatorSpec, SmtpSpec, VolumeSpec,
 };
 use super::{
-    backup, compose, cross_checks, energy, filler, heat_checks, interpolate, mqtt, radiator, sensor, service,
-    volumes, yaml_tree,
+    app, backup, compose, cross_checks, energy, filler, heat_checks, interpolate, mqtt, radiator, sensor,
+    service, volumes, yaml_tree,
 };
 use crate::name::{HomeName, RadiatorName, ServiceName, VolumeName};
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 /// Reads a `home.yaml`. `env` contains the variables for `${NAME}`, from the `.env` file and the process; `files` reads
-/// the files that home.yaml names.
+/// the files that home.yaml leads to, by their paths from there. See also [`super::HOME_FOLDER_VARIABLE`].
 ///
 /// Returns all errors at once, with their positions.
 pub fn parse(
@@ -33,10 +33,7 @@ pub fn parse(
         read(&root, &SpecInputs { env, files }, &mut findings)
     });
     match spec {
-        Some(spec) if findings.problems.is_empty() => {
-            findings.notices.sort_by_key(|n| (n.place.line, n.place.column));
-            Ok((spec, findings.notices))
-        }
+        Some(spec) if findings.problems.is_empty() => Ok((spec, findings.into_notices(file_name))),
         _ => Err(findings.into_errors(file_name, content)),
     }
 }
@@ -71,7 +68,7 @@ fn read(root: &Node, outside: &SpecInputs<'_>, findings: &mut Findings) -> Optio
         })
         .collect();
     let count = u32::try_from(radiators.len()).unwrap_or(u32::MAX);
-    let volumes = section(&mut fields, "volumes", findings)
+    let mut volumes: BTreeMap<VolumeName, _> = section(&mut fields, "volumes", findings)
         .into_iter()
         .filter_map(|(key, node)| {
             Some((
@@ -80,7 +77,7 @@ fn read(root: &Node, outside: &SpecInputs<'_>, findings: &mut Findings) -> Optio
             ))
         })
         .collect();
-    let services = section(&mut fields, "services", findings)
+    let mut services: BTreeMap<ServiceName, Draft> = section(&mut fields, "services", findings)
         .into_iter()
         .filter_map(|(key, node)| {
             let name = name(&key.text, key.place, findings);
@@ -88,6 +85,10 @@ fn read(root: &Node, outside: &SpecInputs<'_>, findings: &mut Findings) -> Optio
             Some((name?, draft?))
         })
         .collect();
+    let home_facts = app::HomeFacts { inputs: outside, radiators: count, ip: address.map(|a| a.ip) };
+    for (key, node) in section(&mut fields, "apps", findings) {
+        app::add(key, node, &home_facts, &mut services, &mut volumes, findings);
+    }
     let notify = fields.take_entry("notify").and_then(|(k, n)| notify(k, n, findings));
     let backup_up = fields.take("backup").map_or_else(Vec::new, |n| backup::upload_limits(n, findings));
     let heating = HomeHeating {
@@ -100,6 +101,7 @@ fn read(root: &Node, outside: &SpecInputs<'_>, findings: &mut Findings) -> Optio
     compose::report_unread_top_keys(fields, findings);
     let drafts = Drafts { radiators, services, volumes };
     cross_checks::check(&drafts, findings);
+    app::check(&drafts.services, drafts.volumes.len(), findings);
     let spec = HomeSpec {
         home: home?,
         formerly,

@@ -1,4 +1,4 @@
-//! Compose's `${VAR}` in values, and `.env` files.
+//! Compose's `${VAR}` in values.
 
 use super::diagnostics::{Findings, Place};
 use super::yaml_tree::{Node, Value};
@@ -26,7 +26,7 @@ pub(super) fn interpolate(node: &mut Node, env: &BTreeMap<String, String>, findi
     }
 }
 
-fn report(failure: InterpolationError, place: Place, findings: &mut Findings) {
+pub(super) fn report(failure: InterpolationError, place: Place, findings: &mut Findings) {
     match failure {
         InterpolationError::Required { name, message } => {
             let why = if message.is_empty() { String::new() } else { format!(": {message}") };
@@ -160,94 +160,24 @@ fn name_len(text: &str) -> usize {
     text.char_indices().take_while(|x| good(*x)).count()
 }
 
-/// Reads a `.env` or `env_file`: `NAME=value` lines, `#` comments, quotes, `export`. Values may use variables from
-/// `env` and from earlier lines; `env` wins, as in Compose. An error names the line.
-pub fn parse_env_file(
-    text: &str,
-    env: &BTreeMap<String, String>,
-) -> Result<BTreeMap<String, String>, String> {
-    parse_env_file_after(text, env, &BTreeMap::new())
+/// Doubles each `$` that begins no variable, which Compose leaves as it is.
+pub(super) fn escape_lone_dollars(text: &str) -> String {
+    let mut out = String::with_capacity(text.len());
+    let mut rest = text;
+    while let Some((before, after)) = rest.split_once('$') {
+        let begins_variable = after.starts_with('{') || name_len(after) > 0;
+        out.extend([before, if begins_variable { "$" } else { "$$" }]);
+        rest = after.strip_prefix('$').unwrap_or(after);
+    }
+    out + rest
 }
 
-/// The same for a file that follows others: `earlier` has their variables, which count like earlier lines.
-pub(super) fn parse_env_file_after(
-    text: &str,
-    env: &BTreeMap<String, String>,
-    earlier: &BTreeMap<String, String>,
-) -> Result<BTreeMap<String, String>, String> {
-    let mut own = BTreeMap::new();
-    for (number, line) in text.lines().enumerate() {
-        let line = line.trim();
-        if line.is_empty() || line.starts_with('#') {
-            continue;
-        }
-        let wrong = |what: &str| format!("line {}: {what}", number + 1);
-        let line = line.strip_prefix("export ").unwrap_or(line);
-        let Some((name, value)) = line.split_once('=') else {
-            return Err(wrong("expected NAME=value"));
-        };
-        let name = name.trim();
-        if name.is_empty() || name_len(name) != name.len() {
-            return Err(wrong("a name is letters, digits and _"));
-        }
-        let value = value.trim();
-        let value = if let Some(inner) = value.strip_prefix('\'') {
-            quoted(inner, '\'').map_err(|what| wrong(&what))?
-        } else {
-            let mut scope = earlier.clone();
-            scope.extend(own.clone());
-            scope.extend(env.clone());
-            let raw = match value.strip_prefix('"') {
-                Some(inner) => quoted(inner, '"').map_err(|what| wrong(&what))?,
-                None => value.split(" #").next().unwrap_or("").trim_end().to_string(),
-            };
-            match expand(&raw, &scope, 0) {
-                Ok(expanded) => expanded.text,
-                Err(InterpolationError::Required { name, .. }) => {
-                    return Err(wrong(&format!("${{{name}}} must be set")));
-                }
-                Err(InterpolationError::Malformed(_)) => {
-                    return Err(wrong("a $ without a variable: write $$ for a dollar sign"));
-                }
-            }
-        };
-        own.insert(name.to_string(), value);
-    }
-    Ok(own)
-}
-
-/// The value in `inner`, the rest of a line after its opening quote. As in Compose, a backslash that begins no escape
-/// stays, and between single quotes the only escape is that of the quote.
-fn quoted(inner: &str, quote: char) -> Result<String, String> {
-    let not_closed = || format!("a {quote} is not closed");
-    let mut out = String::new();
-    let mut chars = inner.chars();
-    loop {
-        match chars.next().ok_or_else(not_closed)? {
-            c if c == quote => break,
-            '\\' => match chars.next().ok_or_else(not_closed)? {
-                c if c == quote => out.push(c),
-                c if quote == '\'' => out.extend(['\\', c]),
-                'a' => out.push('\x07'),
-                'b' => out.push('\x08'),
-                'f' => out.push('\x0c'),
-                'n' => out.push('\n'),
-                'r' => out.push('\r'),
-                't' => out.push('\t'),
-                'v' => out.push('\x0b'),
-                '\\' => out.push('\\'),
-                '$' => out.push_str("$$"),
-                '0' => return Err(r"\0 is not supported: write the character, or \\ for a backslash".into()),
-                c => out.extend(['\\', c]),
-            },
-            c => out.push(c),
-        }
-    }
-    let rest = chars.as_str().trim_start();
-    if !rest.is_empty() && !rest.starts_with('#') {
-        return Err(format!(r"text follows the closing {quote}: write \{quote} for one within the value"));
-    }
-    Ok(out)
+/// Whether `written` has a password's hash, of which a piece was taken for a variable.
+pub(super) fn is_cut_hash(written: &str, expanded: &Expanded) -> bool {
+    let starts = ["$2a$", "$2b$", "$2x$", "$2y$", "$5$", "$6$", "$apr1$", "$argon2", "$pbkdf2", "$scrypt$"];
+    let bare = written.replace("$$", "");
+    starts.iter().any(|start| bare.contains(start))
+        && expanded.unset.iter().any(|name| bare.contains(&format!("${name}")))
 }
 
 #[cfg(test)]
@@ -285,41 +215,5 @@ mod tests {
             assert!(matches!(expand(bad, &env(), 0), Err(InterpolationError::Malformed(_))), "{bad}");
         }
         assert!(expand(&format!("{}x{}", "${Q:-".repeat(20), "}".repeat(20)), &env(), 0).is_err());
-    }
-
-    #[test]
-    fn env_files_read_quotes_comments_and_earlier_lines() {
-        let text = "# c\nexport X=1\nY=\"a b $X\" \nZ='$X'\nW=v # note\nV=${A}\nE=\nD=\"\\$5\"\n";
-        let read = parse_env_file(text, &env()).unwrap();
-        let expected =
-            [("D", "$5"), ("E", ""), ("V", "1"), ("W", "v"), ("X", "1"), ("Y", "a b 1"), ("Z", "$X")];
-        assert_eq!(read, expected.map(|(k, v)| (k.to_string(), v.to_string())).into());
-        for (bad, line) in [("X", "line 1"), ("A=1\n1X=2", "line 2"), ("X='a", "line 1"), ("X=$", "line 1")] {
-            assert!(parse_env_file(bad, &env()).unwrap_err().starts_with(line), "{bad}");
-        }
-    }
-
-    #[test]
-    fn quoted_values_of_env_files_are_read_as_in_compose_or_refused() {
-        let cases = [
-            (r"'Let\'s go!'", "Let's go!"),
-            (r"'a\tb\\' # note", r"a\tb\\"),
-            (r#""{\"a\": 1}" # note"#, r#"{"a": 1}"#),
-            (r#""\d+\.\'""#, r"\d+\.\'"),
-            (r#""\a\b\f\n\r\t\v\\n""#, "\x07\x08\x0c\n\r\t\x0b\\n"),
-        ];
-        for (written, meant) in cases {
-            assert_eq!(parse_env_file(&format!("P={written}"), &env()).unwrap()["P"], meant, "{written}");
-        }
-        let refused = [
-            ("'Let's go!'", r"text follows the closing ': write \' for one"),
-            (r#""a"b"#, "text follows the closing \""),
-            (r"'a\'", "a ' is not closed"),
-            (r#""\0123""#, r"\0 is not supported"),
-        ];
-        for (written, words) in refused {
-            let why = parse_env_file(&format!("\nP={written}"), &env()).unwrap_err();
-            assert!(why.starts_with(&format!("line 2: {words}")), "{written}: {why}");
-        }
     }
 }

@@ -2,6 +2,7 @@
 
 mod addition;
 mod air;
+mod app;
 mod app_types;
 mod backup;
 mod backup_checks;
@@ -15,6 +16,7 @@ mod diagnostics;
 mod diff;
 mod element;
 mod energy;
+mod env_file;
 mod environment;
 mod fields;
 mod filler;
@@ -38,6 +40,7 @@ mod web_types;
 mod yaml_tree;
 
 pub use addition::{Addition, Entry, adds_only, extended};
+pub use app::HOME_FOLDER_VARIABLE;
 pub use app_types::{
     APP_RECORDS, AppNetwork, AppPort, AppSpec, AppSubnet, Arrival, Attachment, Condition, Content,
     Dependency, DeviceMapping, DeviceRequestSpec, EngineOptions, Hook, MountSource, Origin, PartMount,
@@ -53,12 +56,12 @@ pub use declaration::{
 };
 pub use diagnostics::{Notice, Place, Problem, SpecErrors};
 pub use diff::{Change, Difference, Kind, difference, unknown_to_a_member};
+pub use env_file::parse_env_file;
 pub use heating::{
     AirMailSpec, AirSpec, ElementSpec, EnergySpec, FillerSpec, HomeHeating, MqttSpec, PriceSpec,
     RadiatorHeating, RoomSpec, SwitchSpec,
 };
 pub use home::parse;
-pub use interpolate::parse_env_file;
 pub use recipe::{CERTIFICATE_KEYS, PROBE_ACCOUNT, VAULT_PORT, is_account_name, mail_domain};
 pub use schema::schema;
 pub use suggest::{nearest, unknown_name, unknown_name_hint};

@@ -11,13 +11,19 @@ impl HomeSpec {
             let at = move |(key, secret)| (format!("services.{name}.{key}"), secret);
             of_service(service).into_iter().map(at)
         });
+        let of_apps = self.services.iter().flat_map(|(name, service)| {
+            let secrets: BTreeSet<&SecretName> = service.app.iter().flat_map(|app| app.secrets()).collect();
+            secrets.into_iter().map(move |secret| (format!("apps.{name}.environment"), secret))
+        });
         let of_notify = self.notify.iter().filter_map(|notify| notify.smtp.password.as_ref());
         let of_notify = of_notify.map(|secret| ("notify.smtp.password".to_string(), secret));
         let of_sensors = self.sensors().into_iter().flat_map(|(path, sensor)| {
             of_sensor(sensor).into_iter().map(move |(key, secret)| (format!("{path}.{key}"), secret))
         });
         let mut used: BTreeMap<&str, Vec<String>> = BTreeMap::new();
-        for (path, secret) in of_services.chain(of_notify).chain(of_sensors).chain(of_heating(self)) {
+        for (path, secret) in
+            of_services.chain(of_apps).chain(of_notify).chain(of_sensors).chain(of_heating(self))
+        {
             used.entry(&secret.0).or_default().push(path);
         }
         used

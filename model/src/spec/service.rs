@@ -27,7 +27,7 @@ pub(super) struct Draft {
 }
 
 /// Longest `stop_grace_period`, ms: a move may not take longer than an hour.
-const STOP_MAX_MS: u64 = 3_600_000;
+pub(super) const STOP_MAX_MS: u64 = 3_600_000;
 
 const SECOND_MS: u64 = 1000;
 
@@ -104,11 +104,7 @@ pub(super) fn read(
     };
     let backup = fields.take_entry("backup").and_then(|(k, n)| backup::read(k, n, &path, findings));
     let lan = fields.take("lan").and_then(|n| super::fields::boolean(n, &fields.at("lan"), findings));
-    if key.text == crate::backup::HOME_ITSELF {
-        findings
-            .error(key.place, format!("`{}` is reserved for the backups of the home itself", key.text))
-            .help("give the service another name");
-    }
+    refuse_reserved_name(key, findings);
     compose::report_unread_service_keys(fields, findings);
     let spec = ServiceSpec {
         recipe,
@@ -136,6 +132,14 @@ pub(super) fn read(
         web: Vec::new(),
     };
     Some(Draft { spec, ports, mounts, radiators, place: key.place })
+}
+
+pub(super) fn refuse_reserved_name(key: &Key, findings: &mut Findings) {
+    if key.text == crate::backup::HOME_ITSELF {
+        findings
+            .error(key.place, format!("`{}` is reserved for the backups of the home itself", key.text))
+            .help("give the service another name");
+    }
 }
 
 /// A command as a list, or as one line that is split as a shell would.
@@ -166,7 +170,7 @@ pub(super) fn absolute(node: &Node, path: &str, findings: &mut Findings) -> Opti
     Some(given.to_string())
 }
 
-fn heat_class(node: &Node, path: &str, findings: &mut Findings) -> Option<HeatClass> {
+pub(super) fn heat_class(node: &Node, path: &str, findings: &mut Findings) -> Option<HeatClass> {
     match text(node, &format!("{path}.heat"), findings)? {
         "steady" => Some(HeatClass::Steady),
         "elastic" => Some(HeatClass::Elastic),
@@ -186,7 +190,11 @@ pub(super) fn choice(node: &Node, path: &str, given: &str, words: &[&str], findi
     }
 }
 
-fn read_place(node: &Node, path: &str, findings: &mut Findings) -> (PlaceSpec, Vec<(RadiatorName, Place)>) {
+pub(super) fn read_place(
+    node: &Node,
+    path: &str,
+    findings: &mut Findings,
+) -> (PlaceSpec, Vec<(RadiatorName, Place)>) {
     let path = format!("{path}.place");
     let mut places = Vec::new();
     let Some(mut fields) = Fields::of(node, node.place, &path, findings) else { return Default::default() };

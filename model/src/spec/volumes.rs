@@ -230,10 +230,28 @@ pub(super) fn read_volume(
 ) -> Option<VolumeSpec> {
     let path = format!("volumes.{}", key.text);
     let mut fields = Fields::of(node, key.place, &path, findings)?;
+    let volume = take_volume(key, &mut fields, SIZE_DEFAULT_BYTES, radiators, findings);
+    // Keys that were not reached after an error are known all the same.
+    for known in VOLUME_KEYS {
+        fields.take(known);
+    }
+    compose_keys(&mut fields, findings);
+    fields.finish(VOLUME_KEYS, findings);
+    volume
+}
+
+/// Takes the keys that say how large a volume is and how it is kept.
+pub(super) fn take_volume(
+    key: &Key,
+    fields: &mut Fields<'_>,
+    default_bytes: u64,
+    radiators: u32,
+    findings: &mut Findings,
+) -> Option<VolumeSpec> {
     let size_node = fields.take("size");
     let size_bytes = match size_node {
         Some(node) => size(node, &fields.at("size"), SIZE_MIN_BYTES..=SIZE_MAX_BYTES, findings),
-        None => Some(SIZE_DEFAULT_BYTES),
+        None => Some(default_bytes),
     };
     let driver = match fields.take("replication") {
         Some(node) => match text(node, &fields.at("replication"), findings)? {
@@ -245,7 +263,7 @@ pub(super) fn read_volume(
         },
         None => VolumeDriver::Replicated,
     };
-    let driver = shared(&mut fields, key, driver, findings)?;
+    let driver = shared(fields, key, driver, findings)?;
     if let (true, Some(node)) = (driver.is_folder(), size_node) {
         let path = fields.at("size");
         findings.notice(node.place, format!("`{path}` is ignored: a folder has no size limit"));
@@ -261,10 +279,7 @@ pub(super) fn read_volume(
             }
         }
     });
-    let counts = counts(&mut fields, &driver, radiators, findings);
-    compose_keys(&mut fields, findings);
-    fields.finish(VOLUME_KEYS, findings);
-    let (replicas, durability) = counts?;
+    let (replicas, durability) = counts(fields, &driver, radiators, findings)?;
     Some(VolumeSpec { size_bytes: size_bytes?, replicas, durability, on_degraded: on_degraded?, driver })
 }
 

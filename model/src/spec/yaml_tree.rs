@@ -165,9 +165,37 @@ pub(super) fn parse(text: &str, findings: &mut Findings) -> Option<Node> {
             let plain = error.without_snippet().render();
             let first = plain.lines().next().unwrap_or("it can't be read");
             let message = first.split(" at line ").next().unwrap_or(first).trim();
-            findings.error(place, format!("this is not valid YAML: {message}"));
+            if message.starts_with("multiple YAML documents") {
+                let joined: String = text.split_inclusive('\n').map(without_document_marker).collect();
+                if joined != text {
+                    return parse(&joined, findings);
+                }
+                findings.error(place, "a second YAML document begins here").help("home.yaml is one document");
+                return None;
+            }
+            syntax_error(message, place, text, findings);
             None
         }
+    }
+}
+
+/// Text that was pasted often begins with `---`. Spaces in its place keep all positions.
+fn without_document_marker(line: &str) -> String {
+    let is_marker = line.split('#').next().is_some_and(|start| start.trim_end() == "---");
+    if is_marker { line.replacen("---", "   ", 1) } else { line.to_string() }
+}
+
+/// Reports a syntax error, with its likely cause if that is hard to see.
+pub(super) fn syntax_error(message: &str, place: Place, text: &str, findings: &mut Findings) {
+    let problem = findings.error(place, format!("this is not valid YAML: {message}"));
+    let line = text.lines().nth(place.line - 1).unwrap_or_default();
+    let indentation = &line[..line.len() - line.trim_start().len()];
+    if line.trim_start_matches('\u{feff}').trim_start().starts_with("```") {
+        problem.help("leave out the ``` lines: they belong to the page that this was copied from");
+    } else if indentation.contains('\t') {
+        problem.help("indent with spaces, not with tabs");
+    } else if line.contains('\u{a0}') {
+        problem.help("this line has a no-break space, as web pages do: type its spaces again");
     }
 }
 

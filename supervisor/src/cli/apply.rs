@@ -115,7 +115,7 @@ impl Proposal {
     /// Checks a text as the content of a file, which may not have it yet, and compares it with the home.
     pub fn of(paths: &Paths, file: &Path, text: String, keep_overrides: bool) -> Result<Self, CommandError> {
         let (mut spec, notices) = validate(file, &text)?;
-        notices.iter().for_each(|notice| eprintln!("warning: {}:{notice}", file.display()));
+        notices.iter().for_each(|notice| eprintln!("warning: {}:{notice}", notice.file));
         let mut contexts = pack_contexts(file, &mut spec)?;
         let state: State = client::ask_for(paths, &Request::State)?;
         let is_here = |hash: &str| match state.is_context_file(hash) {
@@ -206,13 +206,20 @@ pub fn validate(file: &Path, text: &str) -> Result<(HomeSpec, Vec<Notice>), Comm
         text_file::read(&folder.join(path)).map_err(|e| format!("{}: {e}", folder.join(path).display()))
     };
     let mut env: BTreeMap<String, String> = std::env::vars().collect();
-    if let Ok(dotenv) = beside(".env") {
-        let own = spec::parse_env_file(&dotenv, &env)
-            .map_err(|e| CommandError::new(format!("can't read .env: {e}")))?;
-        for (key, value) in own {
-            env.entry(key).or_insert(value);
+    match beside(".env") {
+        Ok(dotenv) => {
+            let own = spec::parse_env_file(&dotenv, &env)
+                .map_err(|e| CommandError::new(format!("can't read .env: {e}")))?;
+            for (key, value) in own {
+                env.entry(key).or_insert(value);
+            }
         }
+        Err(why) if folder.join(".env").is_file() => eprintln!("warning: .env is left out: {why}"),
+        Err(_) => {}
     }
+    let whole = std::path::absolute(folder.join("."))
+        .map_err(|e| CommandError::new(format!("can't find the folder of {name}: {e}")))?;
+    env.insert(spec::HOME_FOLDER_VARIABLE.to_string(), whole.display().to_string());
     spec::parse(text, &name, &env, &beside).map_err(|errors| {
         eprint!("{}", errors.render(std::io::stderr().is_terminal()));
         let n = errors.problems.len();

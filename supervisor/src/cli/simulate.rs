@@ -53,7 +53,7 @@ fn amount(text: &str) -> Result<f64, String> {
 
 pub fn main(args: &SimulateArgs) -> Result<(), CommandError> {
     let (spec, notices) = apply::validate(&args.file, &apply::read(&args.file)?)?;
-    notices.iter().for_each(|notice| eprintln!("warning: {}:{notice}", args.file.display()));
+    notices.iter().for_each(|notice| eprintln!("warning: {}:{notice}", notice.file));
     let weather = read(&args.weather, WeatherYear::parse).map_err(|e| {
         e.with_hint(
             "a year to try is examples/weather/mannheim.csv, in /usr/share/doc/thermidor with the package",

@@ -1,0 +1,65 @@
+//! Checks across apps: UDP ports, the home's own ports, and the size of all together.
+
+use crate::name::ServiceName;
+use crate::spec::diagnostics::{Findings, Place};
+use crate::spec::service::Draft;
+use crate::spec::units::size_text;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The ports of the home's own traffic and of its tunnels.
+const OWN_PORTS: [u16; 2] = [7470, 7471];
+
+/// Each replicated volume takes a port from here on.
+const VOLUME_PORT_FIRST: usize = 7500;
+
+/// Most bytes of all apps as they are stored: every `apply` sends them through the home's log.
+const STORED_MAX_BYTES: usize = 4 << 20;
+
+/// `volumes` is how many the home has. TCP ports that are published twice are found with those of services.
+pub(in crate::spec) fn check(
+    services: &BTreeMap<ServiceName, Draft>,
+    volumes: usize,
+    findings: &mut Findings,
+) {
+    let mut udp: BTreeMap<u16, (&ServiceName, Place)> = BTreeMap::new();
+    let mut sizes: Vec<(usize, &ServiceName, Place)> = Vec::new();
+    for (name, draft) in services {
+        let Some(app) = &draft.spec.app else { continue };
+        for (port, place) in draft.ports.iter().map(|(port, place)| (port.published, *place)) {
+            let of_volumes = VOLUME_PORT_FIRST..VOLUME_PORT_FIRST + volumes;
+            if OWN_PORTS.contains(&port) || of_volumes.contains(&usize::from(port)) {
+                findings
+                    .error(place, format!("port {port} of {name} is one that Thermidor itself needs"))
+                    .help(format!("give `apps.{name}` another with `ports: {{ {port}: OTHER }}`"));
+            }
+        }
+        let mut reported = BTreeSet::new();
+        for port in app.ports().filter(|(_, port)| port.udp).map(|(_, port)| port.published) {
+            let Some((other, first)) = udp.insert(port, (name, draft.place)) else { continue };
+            if !reported.insert(other) {
+                continue;
+            }
+            if other == name {
+                findings.error(draft.place, format!("UDP port {port} is published twice by {name}"));
+            } else {
+                findings
+                    .error(draft.place, format!("UDP port {port} is published by {other} and by {name}"))
+                    .also(first, format!("{other} is here"))
+                    .help(format!(
+                        "all share the home's address: give one of them `ports: {{ {port}/udp: OTHER }}`, or `none`"
+                    ));
+            }
+        }
+        sizes.push((serde_json::to_vec(app).map_or(usize::MAX, |json| json.len()), name, draft.place));
+    }
+    let all_bytes = sizes.iter().fold(0usize, |sum, (bytes, ..)| sum.saturating_add(*bytes));
+    if let Some((_, name, place)) = sizes.into_iter().max().filter(|_| all_bytes > STORED_MAX_BYTES) {
+        let (all, most) = (size_text(all_bytes as u64), size_text(STORED_MAX_BYTES as u64));
+        findings
+            .error(
+                place,
+                format!("the apps' settings have {all}, at most {most} are possible; {name} has the most"),
+            )
+            .help("mount long texts as files instead of `content:` or variables");
+    }
+}

@@ -1,0 +1,119 @@
+//! What an entry of `apps:` in home.yaml says about its Compose project.
+
+use super::values::{child, is_udp, placed_words, port_range};
+use super::variables::{Variables, secret_marker};
+use crate::spec::diagnostics::{Findings, Place};
+use crate::spec::environment::secret_name;
+use crate::spec::fields::{Fields, items, non_empty_text, text};
+use crate::spec::yaml_tree::{Key, Node, Value};
+use std::ops::RangeInclusive;
+
+pub(super) const SOCKET_CONSENT: &str = "root-on-every-radiator";
+
+pub(super) struct AppEntry {
+    pub name: String,
+    pub place: Place,
+    /// `compose:`
+    pub files: Vec<(String, Place)>,
+    pub profiles: Vec<(String, Place)>,
+    /// Instead of `.env`.
+    pub env_files: Vec<(String, Place)>,
+    /// `environment:`
+    pub variables: Variables,
+    pub host: Vec<(String, Place)>,
+    pub may_use_socket: bool,
+    pub ports: Vec<PortChange>,
+}
+
+/// An entry of the app's `ports:`.
+pub(super) struct PortChange {
+    /// As the Compose file has them.
+    pub from: RangeInclusive<u16>,
+    /// `None`: both protocols.
+    pub udp: Option<bool>,
+    /// Where the first of them is published.
+    pub to: Option<u16>,
+    pub place: Place,
+}
+
+impl PortChange {
+    pub fn names(&self, port: u16, udp: bool) -> bool {
+        self.from.contains(&port) && self.udp.is_none_or(|only| only == udp)
+    }
+}
+
+impl AppEntry {
+    pub fn take(name: &str, files: Option<&Node>, fields: &mut Fields<'_>, findings: &mut Findings) -> Self {
+        let mut ports = child(fields, "ports", findings);
+        let changes = ports.take_all();
+        Self {
+            name: name.to_string(),
+            place: fields.place,
+            files: files.map_or_else(Vec::new, |node| file_list(node, &fields.at("compose"), findings)),
+            profiles: placed_words(fields, "profiles", findings),
+            env_files: placed_words(fields, "env_file", findings),
+            variables: variables(fields, findings),
+            host: placed_words(fields, "host", findings),
+            may_use_socket: may_use_socket(fields, findings),
+            ports: changes
+                .into_iter()
+                .filter_map(|(key, node)| port_change(key, node, &ports.path, findings))
+                .collect(),
+        }
+    }
+}
+
+fn file_list(node: &Node, path: &str, findings: &mut Findings) -> Vec<(String, Place)> {
+    if matches!(&node.value, Value::List(list) if list.is_empty()) {
+        findings.error(node.place, format!("`{path}` names no file"));
+    }
+    items(node, path, findings)
+        .iter()
+        .filter_map(|item| Some((non_empty_text(item, path, findings)?.to_string(), item.place)))
+        .collect()
+}
+
+fn variables(fields: &mut Fields<'_>, findings: &mut Findings) -> Variables {
+    let mut given = child(fields, "environment", findings);
+    let mut variables = Variables::new();
+    for (key, node) in given.take_all() {
+        let Some(value) = text(node, &given.at(&key.text), findings) else { continue };
+        let value = match value.starts_with("secret:") {
+            true => secret_name(value, node.place, findings).map(|name| secret_marker(&name)),
+            false => Some(value.to_string()),
+        };
+        variables.extend(value.map(|value| (key.text.clone(), value)));
+    }
+    variables
+}
+
+fn may_use_socket(fields: &mut Fields<'_>, findings: &mut Findings) -> bool {
+    let Some(node) = fields.take("docker_socket") else { return false };
+    let path = fields.at("docker_socket");
+    if text(node, &path, findings).is_some_and(|given| given != SOCKET_CONSENT) {
+        findings
+            .error(node.place, format!("`{path}` must be `{SOCKET_CONSENT}`"))
+            .help("whoever commands Docker is root on the machine; leave the key out to refuse that");
+    }
+    true
+}
+
+fn port_change(key: &Key, node: &Node, path: &str, findings: &mut Findings) -> Option<PortChange> {
+    let given = text(node, path, findings)?;
+    let read = || {
+        let (from, udp) = match key.text.split_once('/') {
+            Some((from, protocol)) => (port_range(from)?, Some(is_udp(protocol)?)),
+            None => (port_range(&key.text)?, None),
+        };
+        let fits = |first: &u16| *first > 0 && first.checked_add(from.end() - from.start()).is_some();
+        let to = if given == "none" { None } else { Some(given.parse::<u16>().ok().filter(fits)?) };
+        Some(PortChange { from, udp, to, place: key.place })
+    };
+    let change = read();
+    if change.is_none() {
+        findings
+            .error(key.place, format!("`{path}`: `{}: {given}` is not a change of a port", key.text))
+            .help("write the file's port and the home's, as in `{ 80: 8081, 443: none, 53/udp: 5300 }`");
+    }
+    change
+}

@@ -1,0 +1,216 @@
+//! `.env` files and those of `env_file:`, read as Compose reads them.
+
+use super::interpolate::{InterpolationError, escape_lone_dollars, expand, is_cut_hash};
+use std::collections::BTreeMap;
+
+/// Longest value, bytes: lines that each double the one before would fill the memory.
+const VALUE_MAX_BYTES: usize = 1 << 20;
+
+const CUT_HASH: &str = "a piece of this hash would be taken for a variable: put it between single quotes";
+
+#[derive(Debug, Default)]
+pub(super) struct EnvFileContent {
+    pub variables: BTreeMap<String, String>,
+    /// Variables that values use, and that have no value or default.
+    pub unset: Vec<String>,
+    /// About the first hash of a password that has lost a piece.
+    pub cut_hash: Option<EnvFileError>,
+}
+
+#[derive(Debug, thiserror::Error)]
+#[error("line {line}: {message}")]
+pub(super) struct EnvFileError {
+    pub line: usize,
+    pub message: String,
+}
+
+/// Reads a `.env` or `env_file`: `NAME=value` lines, `#` comments, quotes, `export`. Values may use variables from
+/// `env` and from earlier lines; `env` wins, as in Compose. An error names the line.
+pub fn parse_env_file(
+    text: &str,
+    env: &BTreeMap<String, String>,
+) -> Result<BTreeMap<String, String>, String> {
+    let content = parse_env_file_after(text, env, &BTreeMap::new()).map_err(|error| error.to_string())?;
+    Ok(content.variables)
+}
+
+/// The same for a file that follows others: `earlier` has their variables, which count like earlier lines.
+pub(super) fn parse_env_file_after(
+    text: &str,
+    env: &BTreeMap<String, String>,
+    earlier: &BTreeMap<String, String>,
+) -> Result<EnvFileContent, EnvFileError> {
+    let mut content = EnvFileContent::default();
+    let mut scope = earlier.clone();
+    scope.extend(env.clone());
+    let mut lines = text.trim_start_matches('\u{feff}').lines().enumerate();
+    while let Some((number, line)) = lines.next() {
+        let line = line.trim_start();
+        if line.is_empty() || line.starts_with('#') {
+            continue;
+        }
+        let wrong = |message: &str| EnvFileError { line: number + 1, message: message.to_string() };
+        let (name, written) = name_and_value(line).map_err(wrong)?;
+        let Some(written) = written else {
+            content.variables.extend(scope.get(name).map(|value| (name.to_string(), value.clone())));
+            continue;
+        };
+        let raw = match written.chars().next() {
+            Some(quote @ ('\'' | '"')) => {
+                let mut further = lines.by_ref().map(|(_, line)| line);
+                quoted(&written[1..], quote, &mut further).map_err(|what| wrong(&what))?
+            }
+            _ => written.split(" #").next().unwrap_or("").trim_end().to_string(),
+        };
+        let value = if written.starts_with('\'') {
+            raw
+        } else {
+            let escaped = escape_lone_dollars(&raw);
+            let expanded = expand(&escaped, &scope, 0).map_err(|failure| match failure {
+                InterpolationError::Required { name, .. } => wrong(&format!("${{{name}}} must be set")),
+                InterpolationError::Malformed(_) => {
+                    wrong("a ${ begins no variable: write $$ for a dollar sign")
+                }
+            })?;
+            if is_cut_hash(&raw, &expanded) {
+                // Released versions take a hash of which every piece reads as a variable, so only apps refuse that.
+                if escaped != raw {
+                    return Err(wrong(CUT_HASH));
+                }
+                content.cut_hash.get_or_insert(wrong(CUT_HASH));
+            }
+            content.unset.extend(expanded.unset);
+            expanded.text
+        };
+        if value.len() > VALUE_MAX_BYTES {
+            return Err(wrong("the value is longer than 1 MiB"));
+        }
+        if !env.contains_key(name) {
+            scope.insert(name.to_string(), value.clone());
+        }
+        content.variables.insert(name.to_string(), value);
+    }
+    Ok(content)
+}
+
+/// Splits `NAME=value`, `NAME: value` and `NAME`.
+fn name_and_value(line: &str) -> Result<(&str, Option<&str>), &'static str> {
+    if line.starts_with("```") {
+        return Err("leave out the ``` lines");
+    }
+    let line = line.strip_prefix("export").filter(|rest| rest.starts_with([' ', '\t'])).unwrap_or(line);
+    let (name, value) = match line.split_once(['=', ':']) {
+        Some((name, value)) => (name.trim(), Some(value.trim_start())),
+        None => (line.trim(), None),
+    };
+    if name.is_empty() || !name.chars().all(|c| c.is_alphanumeric() || "_.-[]".contains(c)) {
+        return Err("expected NAME=value, with a name of letters, digits, _, . and -");
+    }
+    Ok((name, value))
+}
+
+/// The value in `inner`, the rest of a line after its opening quote, and in as many `further` lines as it has. As in
+/// Compose, a backslash that begins no escape stays, and between single quotes the only escape is that of the quote.
+fn quoted<'t>(
+    inner: &'t str,
+    quote: char,
+    further: &mut impl Iterator<Item = &'t str>,
+) -> Result<String, String> {
+    let mut out = String::new();
+    let mut chars = inner.chars();
+    loop {
+        match chars.next() {
+            None => {
+                chars = further.next().ok_or_else(|| format!("a {quote} is not closed"))?.chars();
+                out.push('\n');
+            }
+            Some(c) if c == quote => break,
+            Some('\\') => match chars.next() {
+                None => out.push('\\'),
+                Some(c) if c == quote => out.push(c),
+                Some(c) if quote == '\'' => out.extend(['\\', c]),
+                Some('a') => out.push('\x07'),
+                Some('b') => out.push('\x08'),
+                Some('f') => out.push('\x0c'),
+                Some('n') => out.push('\n'),
+                Some('r') => out.push('\r'),
+                Some('t') => out.push('\t'),
+                Some('v') => out.push('\x0b'),
+                Some('\\') => out.push('\\'),
+                Some('$') => out.push_str("$$"),
+                Some('0') => {
+                    return Err(r"\0 is not supported: write the character, or \\ for a backslash".into());
+                }
+                Some(c) => out.extend(['\\', c]),
+            },
+            Some(c) => out.push(c),
+        }
+    }
+    let rest = chars.as_str().trim_start();
+    if !rest.is_empty() && !rest.starts_with('#') {
+        return Err(format!(r"text follows the closing {quote}: write \{quote} for one within the value"));
+    }
+    Ok(out)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn env() -> BTreeMap<String, String> {
+        [("A".to_string(), "1".to_string())].into()
+    }
+
+    #[test]
+    fn every_form_of_a_line_is_read() {
+        let text = "\u{feff}a.b-c=1\r\nA\nUNSET\nY: a=b\nK=\"one \ntwo\"\nP=pa$1word$\nH=$2a$10$1bc\n";
+        let expected = [
+            ("A", "1"),
+            ("H", "$2a$10$1bc"),
+            ("K", "one \ntwo"),
+            ("P", "pa$1word$"),
+            ("Y", "a=b"),
+            ("a.b-c", "1"),
+        ];
+        let read = parse_env_file(text, &env()).unwrap();
+        assert_eq!(read, expected.map(|(k, v)| (k.to_string(), v.to_string())).into());
+    }
+
+    #[test]
+    fn env_files_read_quotes_comments_and_earlier_lines() {
+        let text = "# c\nexport X=1\nY=\"a b $X\" \nZ='$X'\nW=v # note\nV=${A}\nE=\nD=\"\\$5\"\n";
+        let read = parse_env_file(text, &env()).unwrap();
+        let expected =
+            [("D", "$5"), ("E", ""), ("V", "1"), ("W", "v"), ("X", "1"), ("Y", "a b 1"), ("Z", "$X")];
+        assert_eq!(read, expected.map(|(k, v)| (k.to_string(), v.to_string())).into());
+        for (bad, line) in
+            [("X Y", "line 1"), ("A=1\n=2", "line 2"), ("X='a\nb", "line 1"), ("X=$2a$10$abc", "line 1")]
+        {
+            assert!(parse_env_file(bad, &env()).unwrap_err().starts_with(line), "{bad}");
+        }
+    }
+
+    #[test]
+    fn quoted_values_of_env_files_are_read_as_in_compose_or_refused() {
+        let cases = [
+            (r"'Let\'s go!'", "Let's go!"),
+            (r"'a\tb\\' # note", r"a\tb\\"),
+            (r#""{\"a\": 1}" # note"#, r#"{"a": 1}"#),
+            (r#""\d+\.\'""#, r"\d+\.\'"),
+            (r#""\a\b\f\n\r\t\v\\n""#, "\x07\x08\x0c\n\r\t\x0b\\n"),
+        ];
+        for (written, meant) in cases {
+            assert_eq!(parse_env_file(&format!("P={written}"), &env()).unwrap()["P"], meant, "{written}");
+        }
+        let refused = [
+            ("'Let's go!'", r"text follows the closing ': write \' for one"),
+            (r#""a"b"#, "text follows the closing \""),
+            (r"'a\'", "a ' is not closed"),
+            (r#""\0123""#, r"\0 is not supported"),
+        ];
+        for (written, words) in refused {
+            let why = parse_env_file(&format!("\nP={written}"), &env()).unwrap_err();
+            assert!(why.starts_with(&format!("line 2: {words}")), "{written}: {why}");
+        }
+    }
+}
