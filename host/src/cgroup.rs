@@ -85,7 +85,49 @@ pub fn is_container(path: &str) -> bool {
         .any(|part| part.len() == 64 && part.bytes().all(|b| b.is_ascii_hexdigit()))
 }
 
-/// The processes of a group and of those below it; none once it is gone.
+/// What precedes an app's id in the name of its group. It has no dash, with which systemd would nest slices.
+const APP_GROUP: &str = "thermidor.app.";
+
+/// The group for an app's containers, as an engine takes it for their parent: a slice if systemd keeps the groups, else
+/// a path.
+pub fn app_group(id: &str, parent: Option<&str>, is_systemd: bool) -> String {
+    match (parent, is_systemd) {
+        (None, true) => format!("{APP_GROUP}{id}.slice"),
+        (Some(parent), true) => format!("{}-{APP_GROUP}{id}.slice", parent.trim_end_matches(".slice")),
+        (parent, false) => format!("{}/{APP_GROUP}{id}", parent.unwrap_or_default().trim_end_matches('/')),
+    }
+}
+
+/// Whether this is the group of an app. It has one below it for each part, and outlives them.
+pub fn is_app(group: &Path) -> bool {
+    let name = group.file_name().and_then(|name| name.to_str());
+    name.is_some_and(|name| name.contains(APP_GROUP) && is_container(name))
+}
+
+/// The group of the app to which a group belongs, else that group itself.
+pub fn whole(group: &Path) -> &Path {
+    group.ancestors().filter(|above| is_app(above)).last().unwrap_or(group)
+}
+
+/// Whether a group of that name has Podman's monitors, without which Podman never notices that a container has ended.
+pub fn is_monitor(name: &str) -> bool {
+    name.contains("conmon")
+}
+
+/// The groups right below a group, without the monitors of an app's parts; none once it is gone.
+pub fn children(group: &Path) -> io::Result<Vec<PathBuf>> {
+    let entries = match fs::read_dir(group) {
+        Ok(entries) => entries,
+        Err(e) if is_gone(&e) => return Ok(Vec::new()),
+        Err(e) => return Err(e),
+    };
+    let has_monitors = is_app(group);
+    let groups = entries.flatten().filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_dir()));
+    let own = groups.filter(|entry| !(has_monitors && is_monitor(&entry.file_name().to_string_lossy())));
+    Ok(own.map(|entry| entry.path()).collect())
+}
+
+/// The processes of a group and of its [`children`], at any depth; none once it is gone.
 pub fn processes(group: &Path) -> io::Result<Vec<Pid>> {
     let mut pids = Vec::new();
     let mut paths = vec![group.to_path_buf()];
@@ -96,15 +138,7 @@ pub fn processes(group: &Path) -> io::Result<Vec<Pid>> {
             Err(e) => return Err(e),
         };
         pids.extend(text.lines().filter_map(|line| line.parse().ok()).filter_map(Pid::from_raw));
-        match fs::read_dir(&path) {
-            Ok(entries) => {
-                for entry in entries.flatten().filter(|e| e.file_type().is_ok_and(|t| t.is_dir())) {
-                    paths.push(entry.path());
-                }
-            }
-            Err(e) if is_gone(&e) => {}
-            Err(e) => return Err(e),
-        }
+        paths.extend(children(&path)?);
     }
     Ok(pids)
 }
@@ -136,6 +170,41 @@ mod tests {
         assert!(memory.has("memory") && !memory.has("rw,memory") && !memory.is_version_2);
         assert!(unified.is_version_2 && unified.root == Path::new("/sys/fs/cgroup/unified"));
         assert_eq!(Hierarchy::parse_all("proc /proc proc rw 0 0"), []);
+    }
+
+    #[test]
+    fn an_apps_group_is_named_for_both_drivers_and_found_from_its_parts() {
+        let id = "0123456789abcdef".repeat(4);
+        for (parent, is_systemd, expected) in [
+            (None, true, "thermidor.app.ID.slice"),
+            (Some("lab.slice"), true, "lab-thermidor.app.ID.slice"),
+            (None, false, "/thermidor.app.ID"),
+            (Some("/lab/salon/"), false, "/lab/salon/thermidor.app.ID"),
+        ] {
+            let group = app_group(&id, parent, is_systemd);
+            assert_eq!(group, expected.replace("ID", &id));
+            let part = Path::new(&group).join(format!("libpod-{}.scope/container", "f".repeat(64)));
+            assert_eq!(whole(&part), Path::new(&group));
+        }
+        let service = Path::new("docker").join(&id);
+        assert_eq!(whole(&service), service);
+    }
+
+    #[test]
+    fn podmans_monitors_are_no_processes_of_an_app() {
+        let dir = tempfile::tempdir().unwrap();
+        let app = dir.path().join(app_group(&"a".repeat(64), None, true));
+        for (below, pid) in
+            [("", ""), ("conmon", "1"), ("libpod-conmon-b.scope", "2"), ("b", ""), ("b/conmon", "3")]
+        {
+            fs::create_dir_all(app.join(below)).unwrap();
+            fs::write(app.join(below).join("cgroup.procs"), pid).unwrap();
+        }
+        assert_eq!(
+            processes(&app).unwrap(),
+            [Pid::from_raw(3).unwrap()],
+            "a part can't hide under that name"
+        );
     }
 
     #[test]

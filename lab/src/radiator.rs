@@ -89,6 +89,7 @@ impl Parts {
             .env("THERMIDOR_DATA", self.inside().join("data"))
             .env("THERMIDOR_RUN", RUN)
             .env("THERMIDOR_DOCKER", format!("unix://{ENGINE_SOCKET}"))
+            .env("THERMIDOR_CGROUP_PARENT", self.plan.group.child("containers").below_root())
             .env("DOCKER_HOST", format!("unix://{ENGINE_SOCKET}"))
             .env("RUST_BACKTRACE", "1")
             .envs(self.plan.clock.iter().map(|library| ("LD_PRELOAD", library)));

@@ -5,7 +5,7 @@ use rustix::process::Pid;
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
-use thermidor_host::cgroup::{Membership, is_container, processes};
+use thermidor_host::cgroup::{Membership, is_container, processes, whole};
 
 /// A container's control group on this machine. It stays valid while the container runs, even if its first process
 /// ends.
@@ -21,8 +21,8 @@ pub enum Cgroup {
     V2(PathBuf),
 }
 
-/// Finds the control group of a container's first process. Refuses a group that does not belong to a container: killing
-/// that one would kill the radiator.
+/// Finds the control group of a container's first process; for a part of an app, that of the whole app. Refuses a
+/// group that does not belong to a container: killing that one would kill the radiator.
 pub fn cgroup_of(pid: u32) -> io::Result<Cgroup> {
     let text = fs::read_to_string(format!("/proc/{pid}/cgroup"))?;
     parse(&text, Path::new("/sys/fs/cgroup"))
@@ -31,16 +31,17 @@ pub fn cgroup_of(pid: u32) -> io::Result<Cgroup> {
 
 fn parse(text: &str, root: &Path) -> Option<Cgroup> {
     let groups: Vec<_> = Membership::parse_all(text).into_iter().filter(|g| is_container(&g.path)).collect();
+    let path = |group: &Membership| whole(Path::new(&group.path)).to_owned();
     let with = |controller: &str| groups.iter().find(|group| group.has(controller));
     if let (Some(freezer), Some(cpuacct)) = (with("freezer"), with("cpuacct")) {
         // Often mounted together, as `cpu,cpuacct`, with a link for each.
         let folder = if root.join("cpuacct").exists() { "cpuacct" } else { cpuacct.controllers.as_str() };
         return Some(Cgroup::V1 {
-            freezer: root.join("freezer").join(&freezer.path),
-            cpuacct: root.join(folder).join(&cpuacct.path),
+            freezer: root.join("freezer").join(path(freezer)),
+            cpuacct: root.join(folder).join(path(cpuacct)),
         });
     }
-    groups.iter().find(|group| group.is_version_2()).map(|group| Cgroup::V2(root.join(&group.path)))
+    groups.iter().find(|group| group.is_version_2()).map(|group| Cgroup::V2(root.join(path(group))))
 }
 
 impl Cgroup {
@@ -96,6 +97,18 @@ mod tests {
             assert_eq!(parse(none, root), None, "{none:?}");
         }
         assert!(cgroup_of(std::process::id()).is_err(), "a test is no container");
+    }
+
+    #[test]
+    fn a_part_leads_to_the_group_of_its_app() {
+        let (root, part) = (Path::new("/nowhere"), "f".repeat(64));
+        let slice = format!("thermidor.app.{ID}.slice");
+        let v2 = format!("0::/{slice}/libpod-{part}.scope/container\n");
+        assert_eq!(parse(&v2, root), Some(Cgroup::V2(root.join(slice))));
+        let app = format!("lab/thermidor.app.{ID}");
+        let v1 = format!("5:freezer:/{app}/{part}\n4:cpuacct:/{app}/{part}\n");
+        let (freezer, cpuacct) = (root.join("freezer").join(&app), root.join("cpuacct").join(&app));
+        assert_eq!(parse(&v1, root), Some(Cgroup::V1 { freezer, cpuacct }));
     }
 
     #[test]

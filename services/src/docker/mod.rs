@@ -108,7 +108,7 @@ pub struct EngineConfig {
     pub epochs: PathBuf,
     /// The network for builds (`host` where containers cannot reach the internet); `None`: the engine's default.
     pub build_network: Option<String>,
-    /// The parent control group for containers; `None`: the engine's default.
+    /// The parent control group for containers; `None`: the engine's default, and for apps the root.
     pub cgroup_parent: Option<String>,
     /// The folder of Docker's settings, which has the logins at registries.
     pub docker_settings: PathBuf,
@@ -123,7 +123,7 @@ impl EngineConfig {
             home: home.into(),
             epochs: data.join("epochs"),
             build_network: None,
-            cgroup_parent: None,
+            cgroup_parent: std::env::var("THERMIDOR_CGROUP_PARENT").ok().filter(|parent| !parent.is_empty()),
             docker_settings: registries::settings_folder(),
             limits: Limits::default(),
         }

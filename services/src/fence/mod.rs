@@ -1,9 +1,11 @@
 //! Kills a container through its cgroup, whatever state Docker is in: with `cgroup.kill` where it exists (version 2),
 //! else with SIGKILL to every listed process until none is left (version 1).
 
+mod app_group;
 mod pause;
 mod target;
 
+pub(crate) use app_group::{remove_app_group, reset_app_group};
 pub use pause::{PausedCgroup, resume};
 pub use target::FenceTarget;
 
@@ -12,7 +14,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use std::io;
 use std::path::{Component, Path, PathBuf};
 use std::time::{Duration, Instant};
-use thermidor_host::cgroup::processes;
+use thermidor_host::cgroup::{children, is_app, processes};
 use thermidor_host::cpu_cgroup::CpuGroup;
 
 /// Pause between two checks of a cgroup that is being emptied.
@@ -76,7 +78,13 @@ pub fn kill(cgroup: &Path, within: Duration) -> Result<(), FenceError> {
     let deadline = Instant::now() + within;
     loop {
         // Version 2 kills all at once, including forks in progress; elsewhere processes are killed one by one.
-        let at_once = std::fs::write(cgroup.join("cgroup.kill"), "1").is_ok();
+        let kill_all = |group: &Path| std::fs::write(group.join("cgroup.kill"), "1").is_ok();
+        // An app's own group may also have Podman's monitors, so those of its parts are killed.
+        let parts = if is_app(cgroup) { children(cgroup).map_err(kernel)? } else { Vec::new() };
+        for part in &parts {
+            kill_all(part);
+        }
+        let at_once = !is_app(cgroup) && kill_all(cgroup);
         let pids = processes(cgroup).map_err(kernel)?;
         if pids.is_empty() {
             return Ok(());
@@ -90,6 +98,9 @@ pub fn kill(cgroup: &Path, within: Duration) -> Result<(), FenceError> {
             }
             // In version 1 a paused process dies only once it is resumed. If that fails, the time limit reports it.
             let _ = resume(cgroup);
+            for part in &parts {
+                let _ = resume(part);
+            }
         }
         // Dying takes processor time, which filler's quota would withhold. If this fails, the time limit reports it.
         let _ = CpuGroup::of_container(cgroup).release(None);
@@ -100,18 +111,24 @@ pub fn kill(cgroup: &Path, within: Duration) -> Result<(), FenceError> {
     }
 }
 
-/// Stops a container as its engine would: SIGTERM to its first process, and after the grace period SIGKILL to all that
-/// is left. Returns once the cgroup is empty.
+/// Stops a container as its engine would: SIGTERM to its first process, in an app to that of each part, and after the
+/// grace period SIGKILL to all that is left. Returns once the cgroup is empty.
 pub async fn stop(cgroup: &Path, first_process: u32, grace: Duration) -> Result<(), FenceError> {
     check_path(cgroup)?;
     if let Err(e) = CpuGroup::of_container(cgroup).release(None) {
         tracing::warn!("can't lift the quota of a container that stops: {e}");
     }
-    let first = i32::try_from(first_process).ok().and_then(Pid::from_raw);
-    // The number may belong to another process by now.
-    let first = first.filter(|pid| processes(cgroup).is_ok_and(|pids| pids.contains(pid)));
+    let mut first = processes(cgroup).map_err(|source| FenceError::Kernel { path: cgroup.into(), source })?;
+    if is_app(cgroup) {
+        let all = first.clone();
+        first.retain(|pid| parent_of(*pid).is_some_and(|parent| !all.contains(&parent)));
+    } else {
+        // The number may belong to another process by now.
+        first.retain(|pid| u32::try_from(pid.as_raw_nonzero().get()) == Ok(first_process));
+    }
     // An error means that it has just ended.
-    if first.is_some_and(|pid| kill_process(pid, Signal::TERM).is_ok()) {
+    first.retain(|pid| kill_process(*pid, Signal::TERM).is_ok());
+    if !first.is_empty() {
         let began = Instant::now();
         while began.elapsed() < grace && !is_empty(cgroup)? {
             tokio::time::sleep(GRACE_PAUSE).await;
@@ -119,6 +136,11 @@ pub async fn stop(cgroup: &Path, first_process: u32, grace: Duration) -> Result<
     }
     let cgroup = cgroup.to_path_buf();
     blocking(move || kill(&cgroup, KILL_MAX)).await
+}
+
+fn parent_of(pid: Pid) -> Option<Pid> {
+    let status = std::fs::read_to_string(format!("/proc/{}/status", pid.as_raw_nonzero())).ok()?;
+    Pid::from_raw(status.lines().find_map(|line| line.strip_prefix("PPid:"))?.trim().parse().ok()?)
 }
 
 #[cfg(test)]

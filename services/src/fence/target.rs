@@ -7,7 +7,7 @@ use std::fmt;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
-use thermidor_host::cgroup::is_gone;
+use thermidor_host::cgroup::{is_gone, is_monitor};
 
 const ROOT: &str = "/sys/fs/cgroup";
 
@@ -16,7 +16,7 @@ const ROOT: &str = "/sys/fs/cgroup";
 #[serde(rename_all = "kebab-case")]
 pub enum FenceTarget {
     Cgroup(PathBuf),
-    /// A container by its id, 64 hexadecimal digits, wherever its engine puts it. Finding it walks all cgroups of one
+    /// A container or an app by its id, 64 hexadecimal digits, wherever its engine puts it. Finding it walks all cgroups of one
     /// hierarchy, so this is only for the moment between creation and start.
     Container(String),
 }
@@ -69,7 +69,7 @@ impl FenceTarget {
         }
     }
 
-    fn cgroups(&self) -> Result<Vec<PathBuf>, FenceError> {
+    pub(super) fn cgroups(&self) -> Result<Vec<PathBuf>, FenceError> {
         match self {
             Self::Cgroup(path) => Ok(vec![path.clone()]),
             Self::Container(id) => {
@@ -127,10 +127,11 @@ fn is_id(text: &str) -> bool {
     text.len() == 64 && text.bytes().all(|b| b.is_ascii_hexdigit())
 }
 
-/// Whether a cgroup of that name is the container's: `ID`, `docker-ID.scope` or `libpod-ID`. Not that of its monitor
-/// (`libpod-conmon-ID.scope`), without which Podman never notices that the container has ended.
+/// Whether a cgroup of that name is the container's: `ID`, `docker-ID.scope`, `libpod-ID`, or an app's slice. Not that of
+/// its monitor (`libpod-conmon-ID.scope`).
 fn names(part: &str, id: &str) -> bool {
-    part.strip_suffix(".scope").unwrap_or(part).ends_with(id) && !part.contains("conmon")
+    let unit = part.strip_suffix(".scope").or_else(|| part.strip_suffix(".slice"));
+    unit.unwrap_or(part).ends_with(id) && !is_monitor(part)
 }
 
 /// The hierarchy in which every container has a cgroup: the freezer's, or the only one of version 2.
@@ -174,14 +175,16 @@ mod tests {
 
     const ID: &str = "0123456789abcdef0123456789abcdef0123456789abcdef0123456789abcdef";
 
-    /// The cgroup of a container in Docker and Podman, with either cgroup driver.
-    const PLACES: [&str; 6] = [
+    /// The cgroup of a container or an app in Docker and Podman, with either cgroup driver.
+    const PLACES: [&str; 8] = [
         "docker/ID",
         "system.slice/docker-ID.scope",
         "libpod_parent/libpod-ID",
         "machine.slice/libpod-ID.scope",
         "machine.slice/libpod-ID.scope/container",
         "thermidor-lab/demo/salon/containers/ID",
+        "thermidor.app.ID",
+        "thermidor.app.ID.slice/container",
     ];
 
     #[test]

@@ -35,7 +35,9 @@ impl Drop for Group {
             let _ = child.kill();
             let _ = child.wait();
         }
-        let _ = std::fs::remove_dir(self.path.join("below"));
+        for below in ["below", "other", "conmon"] {
+            let _ = std::fs::remove_dir(self.path.join(below));
+        }
         let _ = std::fs::remove_dir(&self.path);
     }
 }
@@ -117,6 +119,33 @@ async fn the_first_process_gets_sigterm_and_all_others_are_killed_after_the_grac
     let began = Instant::now();
     stop(&group.path, first, Duration::from_secs(600)).await.unwrap();
     assert!(began.elapsed() < Duration::from_secs(60), "nothing is left to wait for");
+}
+
+#[tokio::test]
+async fn every_part_of_an_app_is_stopped_or_killed_but_not_podmans_monitor() {
+    let roots = ["/sys/fs/cgroup/pids", "/sys/fs/cgroup/unified", "/sys/fs/cgroup"];
+    for root in roots.into_iter().filter(|root| Path::new(root).join("cgroup.procs").exists()) {
+        let Some(mut group) = Group::new(root, &format!("thermidor.app.{}", "a".repeat(64))) else {
+            continue;
+        };
+        group.spawn("conmon");
+        for signal in [15, 9] {
+            group.spawn("below");
+            group.spawn("other");
+            let mut parts = group.children.split_off(1);
+            let first = parts[0].id();
+            let reaper = std::thread::spawn(move || {
+                parts.iter_mut().map(|part| part.wait().unwrap().signal()).collect::<Vec<_>>()
+            });
+            match signal {
+                15 => stop(&group.path, first, Duration::from_secs(60)).await.unwrap(),
+                _ => kill(&group.path, Duration::from_secs(20)).unwrap(),
+            }
+            assert_eq!(reaper.join().unwrap(), [Some(signal); 2]);
+            assert!(is_empty(&group.path).unwrap());
+            assert!(group.children[0].try_wait().unwrap().is_none(), "the monitor lives");
+        }
+    }
 }
 
 #[test]

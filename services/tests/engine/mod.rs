@@ -44,11 +44,12 @@ impl TestEngine {
         let dir = tempfile::tempdir().unwrap();
         let number = NUMBER.fetch_add(1, Ordering::Relaxed);
         let home = format!("test-{}-{number}", std::process::id());
+        let usual = EngineConfig::new(home, dir.path());
         let config = EngineConfig {
             socket,
-            cgroup_parent,
+            cgroup_parent: cgroup_parent.or(usual.cgroup_parent.clone()),
             build_network: Some("host".into()),
-            ..EngineConfig::new(home, dir.path())
+            ..usual
         };
         let engine = Engine::connect(config.clone()).await.unwrap();
         Self { engine, config, dir, images: vec![] }
