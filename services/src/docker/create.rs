@@ -16,26 +16,20 @@ use thermidor_host::memory_cgroup;
 use thermidor_model::ServiceName;
 use thermidor_model::telemetry::Readiness;
 
+pub(super) const OOM_SCORE_USUAL: i64 = 500;
+
 impl Engine {
     /// Prepares the service to start here: pulls or builds the image and creates the container. May take as long as a
     /// build does. Problems are returned as a state, not as an error.
     pub async fn prepare(&self, plan: &ContainerSpec) -> Readiness {
-        match self.try_prepare(plan).await {
-            Ok(ready) => ready,
-            Err(e @ EngineError::Files { .. }) => Readiness::Failed(
-                std::error::Error::source(&e).map_or(e.to_string(), |s| format!("{e}: {s}")),
-            ),
-            // An engine that is still starting, or busy, says nothing about the service.
-            Err(e) if e.is_temporary() => Readiness::Preparing(e.to_string()),
-            Err(e) => Readiness::Failed(e.to_string()),
-        }
+        readiness(self.try_prepare(plan).await)
     }
 
     async fn try_prepare(&self, plan: &ContainerSpec) -> Result<Readiness, EngineError> {
         let hash = plan.hash();
         // Two attempts, because another process may create or remove the container at the same time.
         for _ in 0..2 {
-            let found = match self.find(&plan.service).await? {
+            let found = match self.find_single(&plan.service).await? {
                 None => self.promote_successor(&plan.service).await?,
                 found => found,
             };
@@ -45,16 +39,18 @@ impl Engine {
                 return Ok(Readiness::Ready);
             }
             self.ensure_image(&plan.image).await?;
+            // An app may have had this name.
+            let found = match found {
+                None => self.find_app(&plan.service).await?,
+                found => found,
+            };
             // Before the present container goes: without a network there would be no next one.
             let network = match plan.reach.is_default_bridge() {
                 true => None,
                 false => Some(self.ensure_network(&plan.service).await?),
             };
             if found.as_ref().is_some_and(|found| found.running) {
-                return Ok(Readiness::Preparing(
-                    "a container with older settings still runs: the new one is created once it has stopped"
-                        .into(),
-                ));
+                return Ok(older_one_runs());
             }
             let unkept = found.iter().flat_map(|found| &found.unkept);
             let declared = || plan.mounts.iter().map(|bind| bind.path.as_str());
@@ -154,6 +150,24 @@ impl Engine {
     }
 }
 
+pub(super) fn readiness(tried: Result<Readiness, EngineError>) -> Readiness {
+    match tried {
+        Ok(ready) => ready,
+        Err(e @ EngineError::Files { .. }) => {
+            Readiness::Failed(std::error::Error::source(&e).map_or(e.to_string(), |s| format!("{e}: {s}")))
+        }
+        // An engine that is still starting, or busy, says nothing about the service.
+        Err(e) if e.is_temporary() => Readiness::Preparing(e.to_string()),
+        Err(e) => Readiness::Failed(e.to_string()),
+    }
+}
+
+pub(super) fn older_one_runs() -> Readiness {
+    Readiness::Preparing(
+        "a container with older settings still runs: the new one is created once it has stopped".into(),
+    )
+}
+
 /// Builds the request that creates the container, with these labels and the labels of mounts and init.
 pub(super) fn body(
     plan: &ContainerSpec,
@@ -189,7 +203,7 @@ pub(super) fn body(
         memory: memory.or_else(|| default_memory_limit(plan)),
         memory_swap: memory,
         // When the radiator's memory is used up, the largest process in a container goes before the daemon and the engine.
-        oom_score_adj: Some(500),
+        oom_score_adj: Some(OOM_SCORE_USUAL),
         // The engine refuses more than this machine has.
         nano_cpus: plan.cpus_max.map(|cpus| (cpus.min(cores) * 1e9) as i64),
         readonly_rootfs: Some(plan.read_only_root),

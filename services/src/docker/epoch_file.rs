@@ -12,12 +12,25 @@ use thermidor_model::ServiceName;
 
 /// The folder with those files.
 #[derive(Debug, Clone)]
-pub(super) struct Epochs(Arc<PathBuf>);
+pub(super) struct Epochs {
+    folder: Arc<PathBuf>,
+    /// What precedes the name of the service.
+    prefix: &'static str,
+}
 
 impl Epochs {
     pub(super) fn open(folder: &Path) -> Result<Self, EngineError> {
         fs::create_dir_all(folder).map_err(|e| files("create", folder, e))?;
-        Ok(Self(Arc::new(folder.to_owned())))
+        Ok(Self { folder: Arc::new(folder.to_owned()), prefix: "" })
+    }
+
+    /// Those of apps in restore tests. No service's name has a dot.
+    pub(super) fn of_test_restores(&self) -> Self {
+        Self { folder: self.folder.clone(), prefix: "trial." }
+    }
+
+    pub(super) fn path(&self, name: &str) -> PathBuf {
+        self.folder.join(format!("{}{name}", self.prefix))
     }
 
     /// Records that a container is about to be started in an epoch.
@@ -27,14 +40,14 @@ impl Epochs {
         container: &str,
         epoch: u64,
     ) -> Result<(), EngineError> {
-        let path = self.0.join(service.as_str());
+        let path = self.path(service.as_str());
         let text = format!("1 {epoch} {container}\n");
         write_atomic(&path, text.as_bytes()).map_err(|e| files("write", &path, e))
     }
 
     /// The epoch in which a container was last started. 0 means unknown, which counts as older than any.
     pub(super) fn read(&self, service: &ServiceName, container: &str) -> u64 {
-        let text = fs::read_to_string(self.0.join(service.as_str())).unwrap_or_default();
+        let text = fs::read_to_string(self.path(service.as_str())).unwrap_or_default();
         let mut words = text.split_whitespace();
         match (words.next(), words.next(), words.next()) {
             (Some("1"), Some(epoch), Some(known)) if known == container => epoch.parse().unwrap_or(0),
@@ -44,12 +57,12 @@ impl Epochs {
 
     /// Deletes the record of a removed container.
     pub(super) fn forget(&self, service: &ServiceName) -> Result<(), EngineError> {
-        let path = self.0.join(service.as_str());
+        let path = self.path(service.as_str());
         remove_if_there(&path).map(drop).map_err(|e| files("remove", &path, e))
     }
 }
 
-fn files(verb: &str, path: &Path, source: io::Error) -> EngineError {
+pub(super) fn files(verb: &str, path: &Path, source: io::Error) -> EngineError {
     EngineError::Files { what: format!("can't {verb} {}", path.display()), source }
 }
 

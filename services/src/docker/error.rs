@@ -43,6 +43,11 @@ pub enum EngineError {
          `thermidor apply --pull` changes the home to the newest one"
     )]
     Version { image: String, why: String },
+    /// The app can't run on this radiator as it is.
+    #[error("{0}")]
+    Unfit(String),
+    #[error("`{hook}` of {part} failed: {why}")]
+    Hook { hook: &'static str, part: String, why: String },
     /// An error of the radiator's own files.
     #[error("{what}")]
     Files {

@@ -1,12 +1,10 @@
 //! Inspects containers. Only the fields that are used here are parsed, because Docker's client library rejects a whole
 //! answer for one unknown word, such as Podman's state `stopped`.
 
-use super::{
-    Engine, EngineError, LABEL_HOME, LABEL_INHERITS, LABEL_INIT, LABEL_SERVICE, OwnVolume, cgroup_of,
-};
+use super::{Engine, EngineError, LABEL_INHERITS, LABEL_INIT, LABEL_PART, OwnVolume, cgroup_of};
 use serde::Deserialize;
-use serde::de::{DeserializeOwned, IgnoredAny};
-use std::collections::HashMap;
+use serde::de::DeserializeOwned;
+use std::collections::{BTreeMap, HashMap};
 use std::fmt::Write;
 use std::io;
 use std::time::Duration;
@@ -67,6 +65,19 @@ pub(super) struct Config {
     pub labels: Option<HashMap<String, String>>,
     /// A name or a number, depending on the engine; missing means SIGTERM.
     pub stop_signal: serde_json::Value,
+    /// s
+    pub stop_timeout: Option<i64>,
+    /// With what it takes from its image.
+    pub healthcheck: Option<HealthTest>,
+    pub shell: Option<Vec<String>>,
+}
+
+#[derive(Debug, Clone, Default, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub(super) struct HealthTest {
+    pub test: Option<Vec<String>>,
+    /// ns; 0: the default.
+    pub timeout: Option<i64>,
 }
 
 #[derive(Debug, Clone, Default, Deserialize)]
@@ -100,6 +111,8 @@ pub(super) struct Networks {
 pub(super) struct Network {
     #[serde(rename = "IPAddress")]
     pub ip_address: Option<String>,
+    #[serde(rename = "GlobalIPv6Address")]
+    pub ipv6_address: Option<String>,
 }
 
 impl Inspected {
@@ -138,7 +151,9 @@ impl Inspected {
         let Some(cgroup) = u32::try_from(self.state.pid).ok().and_then(|pid| cgroup_of(pid).ok()) else {
             return;
         };
-        let own = self.host_config.nano_cpus.filter(|nano| *nano > 0).map(|nano| nano as f64 / 1e9);
+        // A part's limit is in a group below that of its app.
+        let own = self.host_config.nano_cpus.filter(|nano| *nano > 0 && self.label(LABEL_PART).is_none());
+        let own = own.map(|nano| nano as f64 / 1e9);
         if let Err(e) = CpuGroup::of_container(cgroup.folder()).release(own) {
             tracing::warn!("can't lift the quota of a container that stops: {e}");
         }
@@ -183,7 +198,28 @@ fn heeds_sigterm(status: &str) -> bool {
 #[serde(rename_all = "PascalCase", default)]
 pub(super) struct Listed {
     pub id: String,
-    labels: Option<HashMap<String, String>>,
+    pub labels: Option<HashMap<String, String>>,
+    #[serde(rename = "ImageID")]
+    image: Option<String>,
+    state: Option<String>,
+    network_settings: Option<Networks>,
+}
+
+impl Listed {
+    pub(super) fn label(&self, name: &str) -> Option<&String> {
+        self.labels.as_ref()?.get(name)
+    }
+
+    /// What there is to know of a container that has never run, without an inspection.
+    pub(super) fn if_never_started(&self) -> Option<Inspected> {
+        (self.state.as_deref() == Some("created")).then(|| Inspected {
+            id: self.id.clone(),
+            image: self.image.clone().unwrap_or_default(),
+            config: Config { labels: self.labels.clone(), ..Config::default() },
+            network_settings: self.network_settings.clone().unwrap_or_default(),
+            ..Inspected::default()
+        })
+    }
 }
 
 /// The body of an engine's error.
@@ -209,21 +245,33 @@ impl Engine {
 
     /// The services that have a container of this home here, sorted.
     pub async fn services(&self) -> Result<Vec<ServiceName>, EngineError> {
-        let listed = self.labelled(LABEL_HOME).await?;
-        let mut services: Vec<ServiceName> = listed
-            .into_iter()
-            .filter_map(|c| c.labels?.remove(LABEL_SERVICE))
-            .filter_map(|name| ServiceName::new(name).ok())
-            .collect();
-        services.sort();
-        // A service has two containers while one replaces the other.
-        services.dedup();
-        Ok(services)
+        Ok(self.by_service().await?.into_keys().collect())
+    }
+
+    /// The containers of this home. An app has several, and a service two while one replaces the other.
+    pub(super) async fn by_service(&self) -> Result<BTreeMap<ServiceName, Vec<Listed>>, EngineError> {
+        let [home, name] = self.owner_labels();
+        let mut all: BTreeMap<ServiceName, Vec<Listed>> = BTreeMap::new();
+        for listed in self.labelled(home).await? {
+            if let Some(service) = listed.label(name).and_then(|name| ServiceName::new(name.clone()).ok()) {
+                all.entry(service).or_default().push(listed);
+            }
+        }
+        Ok(all)
     }
 
     /// The containers that carry this home's name under a label, running or not.
     pub(super) async fn labelled(&self, label: &str) -> Result<Vec<Listed>, EngineError> {
-        let filters = serde_json::json!({ "label": [format!("{label}={}", self.config.home)] });
+        self.with_labels(HashMap::from([(label.to_owned(), self.config.home.clone())])).await
+    }
+
+    /// The containers that have all these labels, running or not.
+    pub(super) async fn with_labels(
+        &self,
+        labels: HashMap<String, String>,
+    ) -> Result<Vec<Listed>, EngineError> {
+        let labels: Vec<String> = labels.iter().map(|(label, value)| format!("{label}={value}")).collect();
+        let filters = serde_json::json!({ "label": labels });
         let path = format!("/containers/json?all=true&filters={}", quoted(&filters.to_string()));
         self.get("list containers", &path).await
     }
@@ -235,18 +283,18 @@ impl Engine {
     }
 
     /// Sends JSON to a path that begins with the version of its API.
-    pub(super) async fn post(
+    pub(super) async fn post<T: DeserializeOwned>(
         &self,
         what: &str,
         path: &str,
         body: &serde_json::Value,
-    ) -> Result<(), EngineError> {
+    ) -> Result<T, EngineError> {
         let body = body.to_string();
         let length = body.len();
         let request = format!(
             "POST {path} {HTTP}Content-Type: application/json\r\nContent-Length: {length}\r\n\r\n{body}"
         );
-        self.request::<IgnoredAny>(what, self.config.limits.act, &request).await.map(drop)
+        self.request(what, self.config.limits.act, &request).await
     }
 
     async fn request<T: DeserializeOwned>(
@@ -283,7 +331,7 @@ fn read<T: DeserializeOwned>(what: &str, answer: &[u8]) -> Result<T, EngineError
     let body = &answer[end + 4..];
     let status = head.strip_prefix("HTTP/1.").and_then(|rest| rest.split(' ').nth(1)?.parse::<u16>().ok());
     match status.ok_or_else(|| garbled("it has no HTTP status".into()))? {
-        200 => serde_json::from_slice(body).map_err(|e| garbled(e.to_string())),
+        200 | 201 => serde_json::from_slice(body).map_err(|e| garbled(e.to_string())),
         status => {
             let why = serde_json::from_slice(body).map(|said: ErrorBody| said.message);
             let why = why.unwrap_or_else(|_| String::from_utf8_lossy(body).trim().to_owned());
@@ -293,7 +341,7 @@ fn read<T: DeserializeOwned>(what: &str, answer: &[u8]) -> Result<T, EngineError
 }
 
 /// Percent-encodes a text for a URL.
-fn quoted(text: &str) -> String {
+pub(super) fn quoted(text: &str) -> String {
     let mut out = String::with_capacity(text.len() * 2);
     for byte in text.bytes() {
         if byte.is_ascii_alphanumeric() {

@@ -2,7 +2,7 @@
 
 use super::inspect::Inspected;
 use super::{
-    BindMount, Engine, EngineError, LABEL_IMAGE_VERSION, LABEL_MOUNTS, LABEL_PLAN, OwnVolume,
+    BindMount, Engine, EngineError, LABEL_IMAGE_VERSION, LABEL_MOUNTS, LABEL_PART, LABEL_PLAN, OwnVolume,
     populate_volume, subpath,
 };
 use crate::mountinfo;
@@ -13,6 +13,7 @@ use bollard::query_parameters::{
 };
 use std::collections::{BTreeMap, HashMap};
 use std::net::IpAddr;
+use std::path::Path;
 use std::time::Duration;
 use thermidor_model::ServiceName;
 use thermidor_model::spec::PartName;
@@ -78,16 +79,7 @@ impl Engine {
         // A volume's root is filled only while it is empty, so before there are folders in it.
         binds.sort_by_key(|bind| bind.subpath.is_some());
         for bind in binds {
-            if let Some(mountpoint) = &bind.mountpoint {
-                let mounted = mountinfo::mount_at(mountpoint).map_err(|e| EngineError::Files {
-                    what: "can't read the table of mounts".into(),
-                    source: e,
-                })?;
-                if mounted.is_none() {
-                    let path = mountpoint.display().to_string();
-                    return Err(EngineError::NotMounted { service: service.to_string(), path });
-                }
-            }
+            demand_mounted(service, bind.mountpoint.as_deref())?;
             subpath::create(&bind)?;
             if bind.seed && populate_volume::is_empty(&bind.source())? {
                 self.seed(&name, HashMap::new(), &inspected, &bind).await?;
@@ -95,37 +87,63 @@ impl Engine {
         }
         let (epochs, owner, id) = (self.epochs.clone(), service.clone(), found.id.clone());
         blocking(move || epochs.write(&owner, &id, epoch)).await?;
-        let client = self.client().await?;
-        let what = format!("start {service}");
-        let started = client.start_container(&found.id, None::<StartContainerOptions>);
-        let started = self.call(&what, self.config.limits.act, started).await;
-        if matches!(started, Err(EngineError::Refused { .. })) {
-            self.note_lost_network(&inspected).await?;
-        }
-        started?;
+        self.start_inspected(&inspected, service.as_str()).await?;
         self.find(service).await?.ok_or_else(|| not_prepared(service))
+    }
+
+    /// Asks the engine to start a container. An error calls it `shown`.
+    pub(super) async fn start_inspected(
+        &self,
+        inspected: &Inspected,
+        shown: &str,
+    ) -> Result<(), EngineError> {
+        let client = self.client().await?;
+        let started = client.start_container(&inspected.id, None::<StartContainerOptions>);
+        let started = self.call(&format!("start {shown}"), self.config.limits.act, started).await;
+        if matches!(started, Err(EngineError::Refused { .. })) {
+            self.note_lost_network(inspected).await?;
+        }
+        started
     }
 
     /// Stops the container; Docker kills what is left after the grace period. Succeeds if there is none, or if it has
     /// ended. A container that ignores the signal is killed at once. Fails once the engine leaves a question unanswered
     /// for [`Limits::ask`](super::Limits::ask), however long the grace period is.
+    ///
+    /// An app's parts stop in their order, each within the shorter of this grace period and its own.
     pub async fn stop(&self, service: &ServiceName, grace: Duration) -> Result<(), EngineError> {
-        let inspected = self.inspect(service).await;
-        if let Ok(Some(found)) = &inspected {
-            found.lift_quota();
-        }
-        match inspected {
-            Ok(Some(found)) if found.ignores_sigterm() => return self.kill(service).await,
+        let inspected = match self.inspect(service).await {
+            Ok(None) => match self.stop_parts(service, None, grace).await {
+                Ok(true) => return Ok(()),
+                Err(e) if !e.is_status(404) => return Err(e),
+                _ => None,
+            },
             Err(e) if e.is_temporary() => return Err(e),
-            _ => {}
+            inspected => inspected.ok().flatten(),
+        };
+        self.stop_named(&self.container(service), service.as_str(), inspected.as_ref(), grace).await
+    }
+
+    /// Stops the container of that name. An error calls it `shown`.
+    pub(super) async fn stop_named(
+        &self,
+        name: &str,
+        shown: &str,
+        inspected: Option<&Inspected>,
+        grace: Duration,
+    ) -> Result<(), EngineError> {
+        if let Some(found) = inspected {
+            found.lift_quota();
+            if found.ignores_sigterm() {
+                return self.kill_named(name, shown).await.map(drop);
+            }
         }
         let client = self.client().await?;
         let seconds = i32::try_from(grace.as_secs_f64().ceil() as i64).unwrap_or(i32::MAX);
         let options = StopContainerOptionsBuilder::default().t(seconds).build();
-        let name = self.container(service);
-        let stopped = client.stop_container(&name, Some(options));
+        let stopped = client.stop_container(name, Some(options));
         let limit = grace.saturating_add(self.config.limits.act);
-        let what = format!("stop {service}");
+        let what = format!("stop {shown}");
         tokio::select! {
             stopped = self.call(&what, limit, stopped) => ignore_statuses(stopped, &[304, 404]),
             silence = self.wait_until_silent() => Err(silence),
@@ -144,28 +162,36 @@ impl Engine {
         }
     }
 
-    /// Kills the container at once. Succeeds if there is none, or if it has ended.
+    /// Kills the container, or all parts of an app, at once. Succeeds if there is none, or if it has ended.
     pub async fn kill(&self, service: &ServiceName) -> Result<(), EngineError> {
+        match self.kill_named(&self.container(service), service.as_str()).await? {
+            true => Ok(()),
+            false => self.kill_parts(service).await,
+        }
+    }
+
+    /// Returns whether there is a container of that name. An error calls it `shown`.
+    pub(super) async fn kill_named(&self, name: &str, shown: &str) -> Result<bool, EngineError> {
         let client = self.client().await?;
         let options = KillContainerOptionsBuilder::default().signal("SIGKILL").build();
-        let name = self.container(service);
-        let killed = client.kill_container(&name, Some(options));
-        match self.call(&format!("kill {service}"), self.config.limits.act, killed).await {
-            Err(e) if e.is_podmans_not_running() => Ok(()),
-            killed => ignore_statuses(killed, &[404, 409]),
+        let killed = client.kill_container(name, Some(options));
+        match self.call(&format!("kill {shown}"), self.config.limits.act, killed).await {
+            Err(e) if e.is_status(404) => Ok(false),
+            Err(e) if !e.is_podmans_not_running() && !e.is_status(409) => Err(e),
+            _ => Ok(true),
         }
     }
 
     /// Removes the container, killing it if it runs, and deletes the volumes that the engine created with it. The image
-    /// stays. Succeeds if there is no container.
+    /// stays. Succeeds if there is no container. An app goes with all its parts, networks and its control group.
     pub async fn remove(&self, service: &ServiceName) -> Result<(), EngineError> {
         self.remove_with(service, true).await
     }
 
     /// The same unless its image keeps data in volumes of its own, which only this container leads to.
     pub async fn remove_unless_it_has_data(&self, service: &ServiceName) -> Result<(), EngineError> {
-        match self.inspect(service).await? {
-            Some(found) if found.own_volumes().is_empty() => self.remove(service).await,
+        match self.find(service).await? {
+            Some(found) if found.unkept.is_empty() => self.remove(service).await,
             _ => Ok(()),
         }
     }
@@ -178,6 +204,7 @@ impl Engine {
 
     async fn remove_with(&self, service: &ServiceName, own_volumes: bool) -> Result<(), EngineError> {
         self.remove_named(&self.container(service), service.as_str(), own_volumes).await?;
+        self.remove_app(service).await?;
         self.epochs.forget(service)
     }
 
@@ -196,16 +223,29 @@ impl Engine {
 
     /// All containers of this home, by service.
     pub async fn list(&self) -> Result<Vec<ContainerStatus>, EngineError> {
-        let services = self.services().await?;
-        let mut all = Vec::with_capacity(services.len());
-        for service in services {
-            all.extend(self.find(&service).await?);
+        let mut all = Vec::new();
+        for (service, listed) in self.by_service().await? {
+            let is_app = listed.iter().all(|container| container.label(LABEL_PART).is_some());
+            all.extend(match is_app {
+                true => self.listed_app(&service, listed).await?,
+                false => self.find_single(&service).await?,
+            });
         }
         Ok(all)
     }
 
-    /// A service's container on this radiator, if there is one.
+    /// A service's container on this radiator, or an app's containers, if there are any.
     pub async fn find(&self, service: &ServiceName) -> Result<Option<ContainerStatus>, EngineError> {
+        match self.find_single(service).await? {
+            None => self.find_app(service).await,
+            found => Ok(found),
+        }
+    }
+
+    pub(super) async fn find_single(
+        &self,
+        service: &ServiceName,
+    ) -> Result<Option<ContainerStatus>, EngineError> {
         Ok(self.inspect(service).await?.map(|inspected| self.container_status(service.clone(), &inspected)))
     }
 
@@ -260,7 +300,16 @@ pub(super) fn planned_mounts(inspected: &Inspected) -> Result<Vec<BindMount>, En
     serde_json::from_str(text).map_err(|e| garbled(e.to_string()))
 }
 
-fn not_prepared(service: &ServiceName) -> EngineError {
+/// Fails unless something is mounted there.
+pub(super) fn demand_mounted(service: &ServiceName, mountpoint: Option<&Path>) -> Result<(), EngineError> {
+    let Some(mountpoint) = mountpoint else { return Ok(()) };
+    let mounted = mountinfo::mount_at(mountpoint)
+        .map_err(|e| EngineError::Files { what: "can't read the table of mounts".into(), source: e })?;
+    let path = mountpoint.display().to_string();
+    mounted.map(drop).ok_or_else(|| EngineError::NotMounted { service: service.to_string(), path })
+}
+
+pub(super) fn not_prepared(service: &impl std::fmt::Display) -> EngineError {
     EngineError::NotPrepared { service: service.to_string() }
 }
 

@@ -1,7 +1,9 @@
 //! The parts of the engine's list of networks that are used.
 
+use crate::network::Subnet;
 use serde::Deserialize;
 use std::collections::HashMap;
+use std::net::Ipv4Addr;
 
 /// A network as the engine lists it.
 #[derive(Debug, Default, Deserialize)]
@@ -14,6 +16,21 @@ pub(super) struct ListedNetwork {
     pub addresses: ListedAddresses,
 }
 
+impl ListedNetwork {
+    pub(super) fn label(&self, name: &str) -> Option<&String> {
+        self.labels.as_ref()?.get(name)
+    }
+
+    /// Its subnets of IPv4, each with the radiator's address in it.
+    pub(super) fn subnets(&self) -> impl Iterator<Item = (Subnet, Ipv4Addr)> {
+        self.addresses.config.iter().flatten().filter_map(|listed| {
+            let subnet = Subnet::parse(&listed.subnet)?;
+            let gateway = listed.gateway.as_ref().and_then(|gateway| gateway.parse().ok());
+            Some((subnet, gateway.unwrap_or(subnet.gateway())))
+        })
+    }
+}
+
 #[derive(Debug, Default, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub(super) struct ListedAddresses {
@@ -24,4 +41,5 @@ pub(super) struct ListedAddresses {
 #[serde(rename_all = "PascalCase", default)]
 pub(super) struct ListedSubnet {
     pub subnet: String,
+    pub gateway: Option<String>,
 }

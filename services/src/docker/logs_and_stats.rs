@@ -47,17 +47,19 @@ impl Engine {
         let tail = tail.map_or_else(|| "all".to_owned(), |lines| lines.to_string());
         let options =
             LogsOptionsBuilder::default().stdout(true).stderr(true).follow(follow).tail(&tail).build();
-        self.log_lines(service, options).await
+        self.log_lines(service, None, options).await
     }
 
     async fn log_lines(
         &self,
         service: &ServiceName,
+        part: Option<&str>,
         options: LogsOptions,
     ) -> Result<impl Stream<Item = Result<LogLine, EngineError>> + Send + use<>, EngineError> {
         let client = self.client().await?;
         let what = format!("read the log of {service}");
-        let lines = client.logs(&self.container(service), Some(options));
+        let name = part.map_or_else(|| self.container(service), |part| self.part_container(service, part));
+        let lines = client.logs(&name, Some(options));
         Ok(lines.map(move |line| match line {
             Ok(out) => {
                 let stderr = matches!(out, LogOutput::StdErr { .. });
@@ -70,10 +72,11 @@ impl Engine {
     }
 
     /// The last `tail` lines, each preceded by its time (RFC 3339) and a blank; only those after `since_s` (Unix time),
-    /// if given.
+    /// if given. An app has a log for each part.
     pub async fn stamped_logs(
         &self,
         service: &ServiceName,
+        part: Option<&str>,
         tail: usize,
         since_s: Option<i32>,
     ) -> Result<impl Stream<Item = Result<LogLine, EngineError>> + Send + use<>, EngineError> {
@@ -84,7 +87,7 @@ impl Engine {
             .since(since_s.unwrap_or(0))
             .tail(&tail.to_string())
             .build();
-        self.log_lines(service, options).await
+        self.log_lines(service, part, options).await
     }
 
     /// The events of this home's containers since `since_s` (Unix time), and all later ones. The stream ends when the
@@ -121,13 +124,28 @@ impl Engine {
         }))
     }
 
-    /// CPU and memory use of a running container, from Docker. The guard and the heat meter read
+    /// CPU and memory use of a running container or app, from Docker. The guard and the heat meter read
     /// [`super::Cgroup::cpu_ns`] instead, which costs nothing.
     pub async fn usage(&self, service: &ServiceName) -> Result<Usage, EngineError> {
+        let Some(app) = self.find_app(service).await? else {
+            return self.usage_of(service, &self.container(service)).await;
+        };
+        let mut sum = Usage { cpu_ns: 0, memory_bytes: 0 };
+        for part in app.parts.values() {
+            if part.running {
+                let usage = self.usage_of(service, &part.id).await?;
+                sum.cpu_ns += usage.cpu_ns;
+                sum.memory_bytes += usage.memory_bytes;
+            }
+        }
+        Ok(sum)
+    }
+
+    async fn usage_of(&self, service: &ServiceName, container: &str) -> Result<Usage, EngineError> {
         let client = self.client().await?;
         let what = format!("measure {service}");
         let options = StatsOptionsBuilder::default().stream(false).one_shot(true).build();
-        let mut stats = client.stats(&self.container(service), Some(options));
+        let mut stats = client.stats(container, Some(options));
         let first = async { stats.next().await.transpose() };
         let garbled = || EngineError::Garbled { what: what.clone(), why: "it contains no figures".into() };
         let stats = self.call(&what, self.config.limits.ask, first).await?.ok_or_else(garbled)?;

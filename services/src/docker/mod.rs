@@ -39,6 +39,7 @@ pub use lifecycle::ContainerStatus;
 pub use logs_and_stats::{ContainerEvent, LogLine, Usage};
 pub use own_volume::{OwnVolume, SET_ASIDE};
 
+use app::memory::AppMemory;
 use bollard::{API_DEFAULT_VERSION, Docker};
 use epoch_file::Epochs;
 use registries::Registries;
@@ -57,6 +58,8 @@ pub const LABEL_SERVICE: &str = "thermidor.service";
 pub const LABEL_PART: &str = "thermidor.part";
 /// Label: a restore test, and of which home. It replaces the labels by which services are found.
 pub const LABEL_TEST_RESTORE: &str = "thermidor.trial";
+/// Label: the app of a restore test.
+const LABEL_TESTED_APP: &str = "thermidor.trial-app";
 /// Label: [`ContainerSpec::hash`].
 pub const LABEL_PLAN: &str = "thermidor.plan";
 /// Label: whether it was created with the engine's init. An earlier version always did that and set no such label.
@@ -65,10 +68,13 @@ const LABEL_INIT: &str = "thermidor.init";
 const LABEL_INHERITS: &str = "thermidor.inherits";
 /// Label: the version of the image for which it was created; empty if none was agreed.
 const LABEL_IMAGE_VERSION: &str = "thermidor.image-version";
-/// Label: the id of its own network; none on the default bridge.
+/// Label: the ids of its own networks, separated by commas; none on the default bridge.
 const LABEL_NETWORK: &str = "thermidor.network";
 /// Label: the mounts as JSON, read again at a start.
 const LABEL_MOUNTS: &str = "thermidor.mounts";
+
+/// What the names of restore tests' containers begin with; that of no service's container does.
+const TRIAL_PREFIX: &str = "thermidor-trial";
 
 /// The limit inside the client library; the shorter ones below are those that matter.
 const CLIENT_LIMIT_S: u64 = 24 * 3600;
@@ -144,6 +150,9 @@ pub struct Engine {
     registries: Arc<Registries>,
     /// Digests that images on this machine are known to have, by the images' ids.
     digests: Arc<parking_lot::Mutex<HashMap<String, String>>>,
+    apps: Arc<AppMemory>,
+    /// Whether its apps are those of restore tests.
+    is_trial: bool,
 }
 
 impl Engine {
@@ -160,6 +169,8 @@ impl Engine {
             without_network: Arc::default(),
             registries,
             digests: Arc::default(),
+            apps: Arc::default(),
+            is_trial: false,
         })
     }
 
@@ -178,7 +189,24 @@ impl Engine {
 
     /// The name of a service's container.
     pub fn container(&self, service: &impl std::fmt::Display) -> String {
-        format!("thermidor.{}.{service}", self.config.home)
+        let prefix = if self.is_trial { TRIAL_PREFIX } else { "thermidor" };
+        format!("{prefix}.{}.{service}", self.config.home)
+    }
+
+    /// The name of the container of an app's part.
+    pub fn part_container(&self, service: &impl std::fmt::Display, part: &str) -> String {
+        format!("{}.{part}", self.container(service))
+    }
+
+    /// The labels that name the home and the service.
+    fn owner_labels(&self) -> [&'static str; 2] {
+        if self.is_trial { [LABEL_TEST_RESTORE, LABEL_TESTED_APP] } else { [LABEL_HOME, LABEL_SERVICE] }
+    }
+
+    /// The labels by which a service's containers and networks are found.
+    fn labels_of(&self, service: &impl std::fmt::Display) -> HashMap<String, String> {
+        let [home, name] = self.owner_labels().map(String::from);
+        HashMap::from([(home, self.config.home.clone()), (name, service.to_string())])
     }
 
     /// The client, after agreeing with the engine on an API version (1.41 or newer).

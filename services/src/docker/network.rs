@@ -4,15 +4,18 @@ use super::inspect::Inspected;
 use super::lifecycle::ignore_statuses;
 use super::listed_network::ListedNetwork;
 use super::{Engine, EngineError, LABEL_HOME, LABEL_NETWORK, LABEL_SERVICE};
-use crate::network::{Subnet, bridge_name, free_subnet, kernel_routes};
+use crate::network::{KernelRoute, Subnet, bridge_name, free_subnet, kernel_routes};
 use bollard::models::{Ipam, IpamConfig, NetworkCreateRequest};
 use serde::de::IgnoredAny;
 use serde_json::{Value, json};
 use std::collections::{BTreeSet, HashMap};
 use std::fmt::Display;
 use thermidor_model::ServiceName;
+use thermidor_model::spec::{AppNetwork, AppSubnet};
 
 const OPTION_BRIDGE_NAME: &str = "com.docker.network.bridge.name";
+const OPTION_MTU: &str = "com.docker.network.driver.mtu";
+const OPTION_NO_ADDRESS: &str = "com.docker.network.bridge.inhibit_ipv4";
 
 const PODMANS_CREATE: &str = "/v4.0.0/libpod/networks/create";
 
@@ -27,44 +30,78 @@ impl ListedNetwork {
     }
 }
 
-struct NewNetwork {
-    name: String,
-    bridge: String,
-    subnet: Subnet,
-    labels: HashMap<String, String>,
+#[derive(Default)]
+pub(super) struct NewNetwork {
+    pub name: String,
+    pub bridge: String,
+    /// With all its subnets.
+    pub settings: AppNetwork,
+    /// Whether Podman puts a name server on port 53 of the bridge. A firewall of the radiator may block that port, and
+    /// another program may have it. Docker's is inside of each container.
+    pub has_name_server: bool,
+    /// Whether the radiator itself has no address on it.
+    pub is_sealed: bool,
+    pub labels: HashMap<String, String>,
 }
 
 impl NewNetwork {
     fn for_docker(&self) -> NetworkCreateRequest {
-        let addresses = IpamConfig {
-            subnet: Some(self.subnet.to_string()),
-            gateway: Some(self.subnet.gateway().to_string()),
+        let addresses = self.settings.subnets.iter().map(|subnet| IpamConfig {
+            subnet: Some(subnet.subnet.clone()),
+            gateway: subnet.gateway.clone(),
+            ip_range: subnet.ip_range.clone(),
             ..Default::default()
-        };
+        });
+        let mut options = HashMap::from([(OPTION_BRIDGE_NAME.to_owned(), self.bridge.clone())]);
+        options.extend(self.settings.mtu.map(|mtu| (OPTION_MTU.to_owned(), mtu.to_string())));
+        options.extend(self.is_sealed.then(|| (OPTION_NO_ADDRESS.to_owned(), "true".to_owned())));
         NetworkCreateRequest {
             name: self.name.clone(),
             driver: Some("bridge".into()),
-            ipam: Some(Ipam { config: Some(vec![addresses]), ..Default::default() }),
-            enable_ipv6: Some(false),
-            options: Some(HashMap::from([(OPTION_BRIDGE_NAME.to_owned(), self.bridge.clone())])),
+            ipam: Some(Ipam { config: Some(addresses.collect()), ..Default::default() }),
+            internal: Some(self.settings.internal),
+            enable_ipv6: Some(self.settings.ipv6),
+            options: Some(options),
             labels: Some(self.labels.clone()),
             ..Default::default()
         }
     }
 
-    /// Through Docker's API, Podman puts a name server on port 53 of the bridge. A firewall of the radiator may block
-    /// that port, and another program may have it.
     fn for_podman(&self) -> Value {
+        let subnets = self.settings.subnets.iter().map(|subnet| match &subnet.gateway {
+            Some(gateway) if !self.is_sealed => json!({ "subnet": subnet.subnet, "gateway": gateway }),
+            _ => json!({ "subnet": subnet.subnet }),
+        });
+        let mut options = HashMap::from([("isolate", "true".to_owned())]);
+        options.extend(self.settings.mtu.map(|mtu| ("mtu", mtu.to_string())));
         json!({
             "name": self.name,
             "driver": "bridge",
             "network_interface": self.bridge,
-            "subnets": [{ "subnet": self.subnet.to_string(), "gateway": self.subnet.gateway().to_string() }],
-            "dns_enabled": false,
-            "options": { "isolate": "true" },
+            "subnets": subnets.collect::<Vec<_>>(),
+            "internal": self.settings.internal,
+            "ipv6_enabled": self.settings.ipv6,
+            "dns_enabled": self.has_name_server,
+            "options": options,
             "labels": self.labels,
         })
     }
+}
+
+/// A subnet whose first address is the radiator's.
+pub(super) fn with_gateway(subnet: Subnet) -> AppSubnet {
+    AppSubnet { subnet: subnet.to_string(), gateway: Some(subnet.gateway().to_string()), ip_range: None }
+}
+
+pub(super) fn routes() -> Result<Vec<KernelRoute>, EngineError> {
+    kernel_routes()
+        .map_err(|source| EngineError::Files { what: "can't read the table of routes".into(), source })
+}
+
+/// Podman's networks have a route only while a container runs.
+pub(super) fn used_subnets(networks: &[ListedNetwork], routes: &[KernelRoute]) -> Vec<Subnet> {
+    let listed = networks.iter().flat_map(ListedNetwork::subnets).map(|(subnet, _)| subnet);
+    listed.chain(routes.iter().map(|route| route.to)).collect()
 }
 
 impl Engine {
@@ -85,16 +122,24 @@ impl Engine {
             return Ok(all.swap_remove(at));
         }
         let wanted = self.new_network(service, &all)?;
-        let (client, what) = (self.client().await?, format!("create the network of {service}"));
+        self.create_network(&wanted, format!("create the network of {service}")).await
+    }
+
+    pub(super) async fn create_network(
+        &self,
+        wanted: &NewNetwork,
+        what: String,
+    ) -> Result<ListedNetwork, EngineError> {
+        let client = self.client().await?;
         let created = if self.is_podman().await? {
-            self.post(&what, PODMANS_CREATE, &wanted.for_podman()).await
+            self.post::<IgnoredAny>(&what, PODMANS_CREATE, &wanted.for_podman()).await.map(drop)
         } else {
             self.call(&what, self.config.limits.act, client.create_network(wanted.for_docker()))
                 .await
                 .map(drop)
         };
         // The list decides: an earlier request that took too long may have created it.
-        match self.networks().await?.into_iter().find(|network| network.name == name) {
+        match self.networks().await?.into_iter().find(|network| network.name == wanted.name) {
             Some(network) => Ok(network),
             None => {
                 Err(created.err().unwrap_or(EngineError::Garbled { what, why: "it is not listed".into() }))
@@ -102,7 +147,7 @@ impl Engine {
         }
     }
 
-    async fn is_podman(&self) -> Result<bool, EngineError> {
+    pub(super) async fn is_podman(&self) -> Result<bool, EngineError> {
         let version: Value = self.get("ask for the engine's version", "/version").await?;
         Ok(version["Components"].as_array().into_iter().flatten().any(|part| part["Name"] == "Podman Engine"))
     }
@@ -112,51 +157,54 @@ impl Engine {
         service: &impl Display,
         others: &[ListedNetwork],
     ) -> Result<NewNetwork, EngineError> {
-        let routes = kernel_routes()
-            .map_err(|source| EngineError::Files { what: "can't read the table of routes".into(), source })?;
-        // Podman's networks have a route only while a container runs.
-        let listed = others.iter().flat_map(|network| network.addresses.config.iter().flatten());
-        let listed = listed.filter_map(|listed| Subnet::parse(&listed.subnet));
-        let used: Vec<Subnet> = listed.chain(routes.iter().map(|route| route.to)).collect();
+        let used = used_subnets(others, &routes()?);
         let bridge = self.bridge(service);
         let subnet = free_subnet(&bridge, &used)
             .ok_or_else(|| EngineError::NoSubnet { service: service.to_string() })?;
-        let labels = HashMap::from([
-            (LABEL_HOME.to_owned(), self.config.home.clone()),
-            (LABEL_SERVICE.to_owned(), service.to_string()),
-        ]);
-        Ok(NewNetwork { name: self.container(service), bridge, subnet, labels })
+        Ok(NewNetwork {
+            name: self.container(service),
+            bridge,
+            settings: AppNetwork { subnets: vec![with_gateway(subnet)], ..AppNetwork::default() },
+            labels: self.labels_of(service),
+            ..NewNetwork::default()
+        })
     }
 
     /// Has a container created again if its network is gone: `docker network prune` removes those of standbys, and the
     /// engine takes no other of the same name for it.
     pub(super) async fn note_lost_network(&self, container: &Inspected) -> Result<(), EngineError> {
-        let Some(network) = container.label(LABEL_NETWORK) else { return Ok(()) };
-        match self.get::<IgnoredAny>("inspect a network", &format!("/networks/{network}")).await {
-            Err(e) if e.is_status(404) => {
-                self.without_network.lock().insert(container.id.clone());
-                Ok(())
-            }
-            found => found.map(drop),
-        }
-    }
-
-    /// Removes the networks of this home, except those of these services and of services that have a container.
-    pub async fn remove_networks_except(&self, kept: &BTreeSet<ServiceName>) -> Result<(), EngineError> {
-        let _one_at_a_time = self.networking.lock().await;
-        let (client, with_container) = (self.client().await?, self.services().await?);
-        for network in self.networks().await? {
-            let Some(service) = network.service(&self.config.home) else { continue };
-            if !kept.contains(&service) && !with_container.contains(&service) {
-                let what = format!("remove the network of {service}");
-                let removed = self.call(&what, self.config.limits.act, client.remove_network(&network.name));
-                ignore_statuses(removed.await, &[404])?;
+        let Some(networks) = container.label(LABEL_NETWORK) else { return Ok(()) };
+        for network in networks.split(',') {
+            match self.get::<IgnoredAny>("inspect a network", &format!("/networks/{network}")).await {
+                Err(e) if e.is_status(404) => {
+                    self.without_network.lock().insert(container.id.clone());
+                }
+                found => found.map(drop)?,
             }
         }
         Ok(())
     }
 
-    async fn networks(&self) -> Result<Vec<ListedNetwork>, EngineError> {
+    /// Removes the networks of this home, except those of these services and of services that have a container.
+    pub async fn remove_networks_except(&self, kept: &BTreeSet<ServiceName>) -> Result<(), EngineError> {
+        let _one_at_a_time = self.networking.lock().await;
+        let with_container = self.services().await?;
+        for network in self.networks().await? {
+            let Some(service) = network.service(&self.config.home) else { continue };
+            if !kept.contains(&service) && !with_container.contains(&service) {
+                self.remove_network(&network).await?;
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) async fn remove_network(&self, network: &ListedNetwork) -> Result<(), EngineError> {
+        let (client, what) = (self.client().await?, format!("remove the network {}", network.name));
+        let removed = self.call(&what, self.config.limits.act, client.remove_network(&network.name));
+        ignore_statuses(removed.await, &[404])
+    }
+
+    pub(super) async fn networks(&self) -> Result<Vec<ListedNetwork>, EngineError> {
         let list = || self.get::<Vec<ListedNetwork>>("list networks", "/networks");
         // Podman looks at every container for this, and may fail if one is removed meanwhile.
         for _ in 1..LIST_TRIES {
@@ -176,9 +224,8 @@ mod tests {
     #[test]
     fn podman_is_asked_for_a_network_without_a_name_server() {
         let subnet = Subnet::new([172, 16, 240, 8], 29);
-        let network =
-            NewNetwork { name: "mail".into(), bridge: "br-thm1".into(), subnet, labels: HashMap::new() };
-        let request = network.for_podman();
+        let settings = AppNetwork { subnets: vec![with_gateway(subnet)], ..AppNetwork::default() };
+        let request = NewNetwork { settings, ..NewNetwork::default() }.for_podman();
         assert_eq!(request["dns_enabled"], false);
         assert_eq!(request["subnets"], json!([{ "subnet": "172.16.240.8/29", "gateway": "172.16.240.9" }]));
     }

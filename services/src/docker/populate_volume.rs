@@ -4,11 +4,11 @@
 use super::inspect::Inspected;
 use super::{BindMount, Engine, EngineError};
 use bollard::models::ContainerCreateBody;
-use bollard::query_parameters::{
-    CreateContainerOptionsBuilder, DownloadFromContainerOptionsBuilder, RemoveContainerOptionsBuilder,
-};
+use bollard::query_parameters::{CreateContainerOptionsBuilder, DownloadFromContainerOptionsBuilder};
 use bytes::Bytes;
 use futures::StreamExt;
+use serde::de::IgnoredAny;
+use serde_json::json;
 use std::collections::HashMap;
 use std::fs;
 use std::io;
@@ -18,6 +18,8 @@ use std::path::{Component, Path, PathBuf};
 const FILLING: &str = ".thermidor-filling";
 /// Largest folder that is copied from an image, bytes.
 const SEED_MAX: usize = 256 << 20;
+
+const PODMANS_CREATE: &str = "/v4.0.0/libpod/containers/create";
 
 /// Whether a volume is empty, or its fill was interrupted.
 pub(super) fn is_empty(folder: &Path) -> Result<bool, EngineError> {
@@ -52,6 +54,40 @@ impl Engine {
         Ok(())
     }
 
+    /// Creates a container from which the files of an image can be read.
+    pub(super) async fn create_unstarted(
+        &self,
+        name: &str,
+        labels: HashMap<String, String>,
+        image: &str,
+        what: &str,
+    ) -> Result<(), EngineError> {
+        // A daemon that was killed may have left one.
+        self.remove_named(name, name, true).await?;
+        let entrypoint = vec!["/never-started".to_owned()];
+        if self.is_podman().await? {
+            // Podman fills the volumes that an image declares only at a start. Until then they would hide its files.
+            let body = json!({
+                "name": name,
+                "image": image,
+                "entrypoint": entrypoint,
+                "labels": labels,
+                "image_volume_mode": "ignore",
+                "netns": { "nsmode": "none" },
+            });
+            return self.post::<IgnoredAny>(what, PODMANS_CREATE, &body).await.map(drop);
+        }
+        let body = ContainerCreateBody {
+            image: Some(image.to_owned()),
+            entrypoint: Some(entrypoint),
+            labels: Some(labels),
+            ..Default::default()
+        };
+        let (client, options) =
+            (self.client().await?, CreateContainerOptionsBuilder::default().name(name).build());
+        self.call(what, self.config.limits.act, client.create_container(Some(options), body)).await.map(drop)
+    }
+
     /// A tar of the folder as the image contains it; `None`: the image has no such folder.
     async fn folder_of_image(
         &self,
@@ -64,20 +100,7 @@ impl Engine {
         let limit = self.config.limits.act;
         let name = format!("{container}_seed");
         let what = format!("read {path} of the image of {container}");
-        let remove = || RemoveContainerOptionsBuilder::default().force(true).v(true).build();
-        // A daemon that was killed may have left one.
-        match self.call(&what, limit, client.remove_container(&name, Some(remove()))).await {
-            Err(e) if !e.is_status(404) => return Err(e),
-            _ => {}
-        }
-        let body = ContainerCreateBody {
-            image: Some(image.to_owned()),
-            entrypoint: Some(vec!["/never-started".into()]),
-            labels: Some(labels),
-            ..Default::default()
-        };
-        let options = CreateContainerOptionsBuilder::default().name(&name).build();
-        self.call(&what, limit, client.create_container(Some(options), body)).await?;
+        self.create_unstarted(&name, labels, image, &what).await?;
         let options = DownloadFromContainerOptionsBuilder::default().path(path).build();
         let mut parts = client.download_from_container(&name, Some(options));
         let collect = async {
@@ -92,7 +115,7 @@ impl Engine {
             Ok(all)
         };
         let archive = self.call(&what, limit, collect).await;
-        self.call(&what, limit, client.remove_container(&name, Some(remove()))).await?;
+        self.remove_named(&name, &name, true).await?;
         match archive {
             Ok(archive) => Ok(Some(archive)),
             Err(e) if e.is_status(404) => Ok(None),

@@ -12,14 +12,14 @@ use std::path::{Component, Path};
 /// Creates the folder of a mount, if it has one and it is missing.
 pub(super) fn create(bind: &BindMount) -> Result<(), EngineError> {
     let Some(below) = &bind.subpath else { return Ok(()) };
-    create_below(&bind.host, Path::new(below)).map_err(|source| EngineError::Files {
+    create_below(&bind.host, Path::new(below)).map(drop).map_err(|source| EngineError::Files {
         what: format!("can't mount the folder {}", bind.source().display()),
         source,
     })
 }
 
-/// Follows no links, because the service may have put one there that leads out of its volume.
-fn create_below(root: &Path, below: &Path) -> io::Result<()> {
+/// Returns the folder, open. Follows no links, because the service may have put one there that leads out of its volume.
+pub(super) fn create_below(root: &Path, below: &Path) -> io::Result<OwnedFd> {
     let folder = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC;
     let mut at = open(root, folder, Mode::empty())?;
     for part in below.components() {
@@ -35,7 +35,7 @@ fn create_below(root: &Path, below: &Path) -> io::Result<()> {
         };
         at = opened?;
     }
-    Ok(())
+    Ok(at)
 }
 
 fn create_in(at: &OwnedFd, name: &OsStr) -> io::Result<()> {

@@ -5,7 +5,8 @@
 use super::create::body;
 use super::lifecycle::{ignore_statuses, planned_mounts};
 use super::{
-    ContainerSpec, ContainerStatus, Engine, EngineError, LABEL_TEST_RESTORE, populate_volume, subpath,
+    ContainerSpec, ContainerStatus, Engine, EngineError, LABEL_TEST_RESTORE, TRIAL_PREFIX, populate_volume,
+    subpath,
 };
 use bollard::models::ContainerCreateBody;
 use bollard::query_parameters::{
@@ -15,19 +16,23 @@ use futures::StreamExt;
 use std::collections::HashMap;
 use thermidor_model::ServiceName;
 
-/// Prefix of such containers' names; no service's container has it.
-const PREFIX: &str = "thermidor-trial";
 /// No network but loopback: restored mail may still be queued that was sent long ago.
 const NO_NETWORK: &str = "none";
 /// CPU shares; all other containers have 1024.
-const CPU_SHARES: i64 = 64;
+pub(super) const CPU_SHARES: i64 = 64;
 /// The kernel kills this container first when memory is short.
-const OOM_SCORE: i64 = 1000;
+pub(super) const OOM_SCORE: i64 = 1000;
 
 impl Engine {
     /// The name of a service's test container; it differs from that of the service itself.
     pub fn test_container(&self, service: &ServiceName) -> String {
-        format!("{PREFIX}.{}.{service}", self.config.home)
+        format!("{TRIAL_PREFIX}.{}.{service}", self.config.home)
+    }
+
+    /// The same engine for the apps of restore tests. It prepares, starts and finds them as it does real ones, which it
+    /// does not see. Their plans come from [`AppPlan::for_test_restore`](super::AppPlan::for_test_restore).
+    pub fn for_test_restores(&self) -> Self {
+        Self { is_trial: true, epochs: self.epochs.of_test_restores(), ..self.clone() }
     }
 
     /// Starts a container of this plan without a network. The image must be on this machine, and the plan must name the
@@ -87,6 +92,7 @@ impl Engine {
     /// many there were.
     pub async fn remove_test_restores(&self) -> Result<usize, EngineError> {
         let left = self.labelled(LABEL_TEST_RESTORE).await?;
+        self.for_test_restores().remove_tested_apps().await?;
         let client = self.client().await?;
         for container in &left {
             let options = RemoveContainerOptionsBuilder::default().force(true).v(true).build();
@@ -119,7 +125,7 @@ impl Engine {
         Self::new((*self.config).clone())
     }
 
-    fn trial_labels(&self) -> HashMap<String, String> {
+    pub(super) fn trial_labels(&self) -> HashMap<String, String> {
         HashMap::from([(LABEL_TEST_RESTORE.to_owned(), self.config.home.clone())])
     }
 

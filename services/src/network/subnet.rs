@@ -13,7 +13,6 @@ const POOLS: [Subnet; 3] = [
 ];
 const POOL_PREFIX: u8 = 20;
 const SERVICE_PREFIX: u8 = 29;
-const SUBNETS_IN_POOL: u32 = 1 << (SERVICE_PREFIX - POOL_PREFIX);
 
 /// A route with a shorter prefix leads to the internet: the default route, or the halves of it that a VPN adds.
 const NETWORK_PREFIX_MIN: u8 = 8;
@@ -46,7 +45,12 @@ impl Subnet {
         self.prefix
     }
 
-    pub(super) fn overlaps(self, other: Self) -> bool {
+    /// Its addresses without the first and the last.
+    pub(crate) fn hosts(self) -> impl Iterator<Item = Ipv4Addr> {
+        (self.first..self.first | !mask(self.prefix)).skip(1).map(Ipv4Addr::from)
+    }
+
+    pub(crate) fn overlaps(self, other: Self) -> bool {
         (self.first ^ other.first) & mask(self.prefix.min(other.prefix)) == 0
     }
 }
@@ -64,13 +68,17 @@ impl fmt::Display for Subnet {
 /// A subnet for this bridge that overlaps none of those in use. The search begins at a place that the name gives, so a
 /// service usually has the same addresses on every radiator.
 pub fn free_subnet(bridge: &str, used: &[Subnet]) -> Option<Subnet> {
+    free_subnet_of(SERVICE_PREFIX, bridge, used)
+}
+
+/// The same with a prefix of this length.
+pub(crate) fn free_subnet_of(prefix: u8, bridge: &str, used: &[Subnet]) -> Option<Subnet> {
+    let in_pool = 1u32 << prefix.checked_sub(POOL_PREFIX)?;
     let hash = *blake3::hash(bridge.as_bytes()).as_bytes();
     let begin = u32::from(u16::from_be_bytes([hash[0], hash[1]]));
     let subnets = |pool: Subnet| {
-        (begin..begin + SUBNETS_IN_POOL).map(move |number| Subnet {
-            first: pool.first + ((number % SUBNETS_IN_POOL) << (32 - SERVICE_PREFIX)),
-            prefix: SERVICE_PREFIX,
-        })
+        (begin..begin + in_pool)
+            .map(move |number| Subnet { first: pool.first + ((number % in_pool) << (32 - prefix)), prefix })
     };
     POOLS.into_iter().flat_map(subnets).find(|subnet| !used.iter().any(|other| other.overlaps(*subnet)))
 }

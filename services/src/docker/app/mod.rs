@@ -1,3 +1,20 @@
 //! Apps: several containers, their parts, that lie below one control group and count as one.
 
+mod epochs;
+mod exec;
+mod folders;
+mod label;
+pub(super) mod memory;
+mod needs;
+mod networks;
 pub(super) mod plan;
+mod prepare;
+mod request;
+mod seed;
+mod start;
+mod status;
+mod stop;
+mod wiring;
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,157 @@
+//! Runs commands in a part's container: its hooks, and its health test.
+
+use crate::docker::inspect::Config;
+use crate::docker::{Engine, EngineError};
+use bollard::exec::StartExecResults;
+use bollard::models::ExecConfig;
+use futures::StreamExt;
+use rustix::process::{Pid, Signal, kill_process};
+use std::time::Duration;
+use thermidor_model::ServiceName;
+use thermidor_model::spec::Hook;
+
+/// Docker's, for a health test that names none.
+const USUAL_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// How much of a command's last output is kept, bytes.
+const OUTPUT_MAX: usize = 400;
+
+/// The engine may know the exit code a moment after the output has ended.
+const CODE_EVERY: Duration = Duration::from_millis(10);
+
+enum ExecEnd {
+    Code(i64, String),
+    Late,
+}
+
+impl Engine {
+    /// Runs a part's health test now, that of its image too, without waiting for the engine's next one. `None`: it has
+    /// none. A part that has one and does not run is not healthy.
+    pub async fn is_part_healthy(
+        &self,
+        service: &ServiceName,
+        part: &str,
+    ) -> Result<Option<bool>, EngineError> {
+        let Some(found) = self.inspect_named(&self.part_container(service, part)).await? else {
+            return Ok(Some(false));
+        };
+        let Some((command, limit)) = health_test(&found.config) else { return Ok(None) };
+        if !found.state.running {
+            return Ok(Some(false));
+        }
+        let (hook, what) =
+            (Hook { command, ..Hook::default() }, format!("test the health of {service}/{part}"));
+        match self.run_in(&found.id, &hook, &what, limit).await {
+            Ok(end) => Ok(Some(matches!(end, ExecEnd::Code(0, _)))),
+            // It has just ended, or is paused.
+            Err(e) if e.is_status(409) => Ok(Some(false)),
+            Err(e) => Err(e),
+        }
+    }
+
+    /// Runs the commands one after another until one fails, all within the limit.
+    pub(super) async fn run_hooks(
+        &self,
+        key: &'static str,
+        hooks: &[Hook],
+        container: &str,
+        part: &str,
+        limit: Duration,
+    ) -> Result<(), EngineError> {
+        let began = std::time::Instant::now();
+        for hook in hooks {
+            let what = format!("run `{key}` of {part}");
+            let why = match self.run_in(container, hook, &what, limit.saturating_sub(began.elapsed())).await {
+                Ok(ExecEnd::Code(0, _)) => continue,
+                Ok(ExecEnd::Code(code, output)) if output.is_empty() => format!("exit code {code}"),
+                Ok(ExecEnd::Code(code, output)) => format!("exit code {code}; last output: {output}"),
+                Ok(ExecEnd::Late) => format!("it did not end within {} s", limit.as_secs()),
+                Err(EngineError::Refused { why, .. }) => why,
+                Err(e) => return Err(e),
+            };
+            return Err(EngineError::Hook { hook: key, part: part.to_owned(), why });
+        }
+        Ok(())
+    }
+
+    /// A command that does not end in time is killed.
+    async fn run_in(
+        &self,
+        container: &str,
+        hook: &Hook,
+        what: &str,
+        limit: Duration,
+    ) -> Result<ExecEnd, EngineError> {
+        let (client, limits) = (self.client().await?, self.config.limits);
+        let config = ExecConfig {
+            cmd: Some(hook.command.clone()),
+            user: hook.user.clone(),
+            privileged: Some(hook.privileged && !self.is_trial),
+            working_dir: hook.working_dir.clone(),
+            env: Some(hook.environment.iter().map(|(name, value)| format!("{name}={value}")).collect()),
+            attach_stdout: Some(true),
+            attach_stderr: Some(true),
+            ..Default::default()
+        };
+        let id = self.call(what, limits.act, client.create_exec(container, config)).await?.id;
+        let started = self.call(what, limits.act, client.start_exec(&id, None)).await?;
+        if let Ok(ended) = tokio::time::timeout(limit, self.follow_exec(&id, what, started)).await {
+            return ended;
+        }
+        let late: serde_json::Value = self.get(what, &format!("/exec/{id}/json")).await?;
+        let pid = late["Pid"].as_i64().and_then(|pid| i32::try_from(pid).ok()).filter(|pid| *pid > 0);
+        // The number may belong to another process by now.
+        let is_inside = |pid: &i32| {
+            std::fs::read_to_string(format!("/proc/{pid}/cgroup"))
+                .is_ok_and(|groups| groups.contains(container))
+        };
+        if let Some(pid) = pid.filter(is_inside).and_then(Pid::from_raw)
+            && let Err(e) = kill_process(pid, Signal::KILL)
+        {
+            tracing::debug!("can't kill the command that was to {what}: {e}");
+        }
+        Ok(ExecEnd::Late)
+    }
+
+    async fn follow_exec(
+        &self,
+        id: &str,
+        what: &str,
+        started: StartExecResults,
+    ) -> Result<ExecEnd, EngineError> {
+        let mut said = Vec::new();
+        // Podman ends the output when the input is closed.
+        if let StartExecResults::Attached { mut output, input: _open } = started {
+            // The exit code decides, also if the connection breaks.
+            while let Some(Ok(piece)) = output.next().await {
+                said.extend_from_slice(&piece.into_bytes());
+                said.drain(..said.len().saturating_sub(OUTPUT_MAX));
+            }
+        }
+        loop {
+            let found: serde_json::Value = self.get(what, &format!("/exec/{id}/json")).await?;
+            if let Some(code) = found["ExitCode"].as_i64().filter(|_| found["Running"] == false) {
+                return Ok(ExecEnd::Code(code, String::from_utf8_lossy(&said).trim().to_owned()));
+            }
+            tokio::time::sleep(CODE_EVERY).await;
+        }
+    }
+}
+
+/// The command of a container's health test, and its time limit.
+pub(super) fn health_test(config: &Config) -> Option<(Vec<String>, Duration)> {
+    let health = config.healthcheck.as_ref()?;
+    let (kind, words) = health.test.as_ref()?.split_first()?;
+    let command = match kind.as_str() {
+        "CMD" => words.to_vec(),
+        "CMD-SHELL" => {
+            let shell = config.shell.clone().filter(|shell| !shell.is_empty());
+            let mut command = shell.unwrap_or_else(|| vec!["/bin/sh".into(), "-c".into()]);
+            command.push(words.join(" "));
+            command
+        }
+        _ => return None,
+    };
+    let limit = health.timeout.and_then(|ns| u64::try_from(ns).ok()).filter(|ns| *ns > 0);
+    Some((command, limit.map_or(USUAL_TIMEOUT, Duration::from_nanos)))
+}

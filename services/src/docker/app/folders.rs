@@ -1,0 +1,158 @@
+//! The folders and files of an app's volume that its parts mount. No link in the volume is followed, because a part may
+//! have put one there that leads out of it.
+
+use super::plan::{AppPlan, PartPlan};
+use crate::docker::subpath::create_below;
+use crate::docker::{BindMount, EngineError};
+use rustix::fs::{AtFlags, FileType, Mode, OFlags, openat, statat, unlinkat};
+use rustix::io::Errno;
+use std::collections::BTreeSet;
+use std::ffi::OsStr;
+use std::io;
+use std::os::fd::OwnedFd;
+use std::path::{Component, Path, PathBuf};
+
+/// Mounts for the volumes that a part's image declares, except where the part mounts something itself. The engine would
+/// keep them on one radiator, also below a folder that is mounted.
+pub(super) fn image_volumes(
+    plan: &AppPlan,
+    name: &str,
+    part: &PartPlan,
+    declared: &serde_json::Value,
+) -> Vec<BindMount> {
+    let mounted = part.spec.mounts.iter().map(|mount| &mount.path).chain(part.container.tmpfs.keys());
+    let mounted: BTreeSet<PathBuf> = mounted.map(|path| plain(path)).collect();
+    let declared: BTreeSet<PathBuf> =
+        declared.as_object().into_iter().flatten().map(|(path, _)| plain(path)).collect();
+    let bind = |path: &PathBuf| BindMount {
+        host: plan.folder.clone(),
+        subpath: Some(format!("unnamed/{name}/{}", path.display())),
+        path: format!("/{}", path.display()),
+        read_only: false,
+        mountpoint: plan.mountpoint.clone(),
+        seed: true,
+    };
+    declared.difference(&mounted).map(bind).collect()
+}
+
+/// A path in a container, without the root, `.` and `..`.
+pub(super) fn plain(path: &str) -> PathBuf {
+    let mut plain = PathBuf::new();
+    for part in Path::new(path).components() {
+        match part {
+            Component::Normal(name) => plain.push(name),
+            Component::ParentDir => {
+                plain.pop();
+            }
+            _ => {}
+        }
+    }
+    plain
+}
+
+/// A name in a folder of a volume.
+pub(super) struct VolumeEntry<'a> {
+    pub folder: OwnedFd,
+    pub name: &'a OsStr,
+}
+
+impl<'a> VolumeEntry<'a> {
+    /// Creates the folders above it.
+    pub(super) fn at(root: &Path, below: &'a Path) -> io::Result<Self> {
+        let (above, name) = below.parent().zip(below.file_name()).ok_or(io::ErrorKind::InvalidInput)?;
+        Ok(Self { folder: create_below(root, above)?, name })
+    }
+
+    /// `None`: nothing has that name.
+    pub(super) fn kind(&self) -> io::Result<Option<FileType>> {
+        match statat(&self.folder, self.name, AtFlags::SYMLINK_NOFOLLOW) {
+            Ok(found) => match FileType::from_raw_mode(found.st_mode) {
+                FileType::Symlink => Err(io::Error::other("it is a link, which may lead out of the volume")),
+                kind => Ok(Some(kind)),
+            },
+            Err(Errno::NOENT) => Ok(None),
+            Err(e) => Err(e.into()),
+        }
+    }
+}
+
+pub(super) fn subpath(bind: &BindMount) -> &Path {
+    Path::new(bind.subpath.as_deref().unwrap_or_default())
+}
+
+fn cant_mount(bind: &BindMount, source: io::Error) -> EngineError {
+    EngineError::Files { what: format!("can't mount {}", bind.source().display()), source }
+}
+
+/// What is at a path of the volume; a folder is created if there is nothing.
+fn kind_or_folder(root: &Path, below: &Path) -> io::Result<FileType> {
+    match VolumeEntry::at(root, below)?.kind()? {
+        Some(kind) => Ok(kind),
+        None => create_below(root, below).map(|_| FileType::Directory),
+    }
+}
+
+/// The engine creates no container whose mounts lead nowhere, but takes a folder in place of a file. Blocks.
+pub(super) fn place_holders(binds: &[BindMount]) -> Result<(), EngineError> {
+    for bind in binds {
+        kind_or_folder(&bind.host, subpath(bind)).map_err(|e| cant_mount(bind, e))?;
+    }
+    Ok(())
+}
+
+/// Removes the empty folders that stand where files are to come: the volume may be mounted. Blocks.
+pub(super) fn remove_file_holders(binds: &[BindMount], files: &BTreeSet<String>) -> Result<(), EngineError> {
+    for bind in binds.iter().filter(|bind| is_file(bind, files)) {
+        let entry = VolumeEntry::at(&bind.host, subpath(bind)).map_err(|e| cant_mount(bind, e))?;
+        match unlinkat(&entry.folder, entry.name, AtFlags::REMOVEDIR) {
+            Ok(()) | Err(Errno::NOENT | Errno::NOTDIR | Errno::NOTEMPTY) => {}
+            Err(e) => return Err(cant_mount(bind, e.into())),
+        }
+    }
+    Ok(())
+}
+
+fn is_file(bind: &BindMount, files: &BTreeSet<String>) -> bool {
+    bind.subpath.as_ref().is_some_and(|at| files.contains(at))
+}
+
+/// Before a start: creates the folders that are missing, and fails if a file is. Blocks.
+pub(super) fn make_mountable(binds: &[BindMount], files: &BTreeSet<String>) -> Result<(), EngineError> {
+    for bind in binds {
+        let kind = match is_file(bind, files) {
+            true => {
+                VolumeEntry::at(&bind.host, subpath(bind)).and_then(|entry| entry.kind()).and_then(|kind| {
+                    kind.ok_or_else(|| {
+                        io::Error::other("the file is not in the volume: run `thermidor apply` again")
+                    })
+                })
+            }
+            false => kind_or_folder(&bind.host, subpath(bind)),
+        };
+        let kind = kind.map_err(|e| cant_mount(bind, e))?;
+        // The engine may still find a way, through a link that it resolves in the container. Else it reports why.
+        if let Err(e) = make_mountpoint(bind, kind, binds) {
+            tracing::debug!(path = %bind.path, "can't create the mountpoint: {e}");
+        }
+    }
+    Ok(())
+}
+
+/// The engine can't create a mountpoint in a folder that it has mounted read-only.
+fn make_mountpoint(bind: &BindMount, kind: FileType, all: &[BindMount]) -> io::Result<()> {
+    let path = Path::new(&bind.path);
+    let above = all.iter().filter_map(|other| Some((other, path.strip_prefix(&other.path).ok()?)));
+    let nearest =
+        above.filter(|(other, _)| other.path != bind.path).max_by_key(|(other, _)| other.path.len());
+    let Some((outer, below)) = nearest.filter(|(outer, _)| outer.read_only) else { return Ok(()) };
+    let point = subpath(outer).join(below);
+    if kind == FileType::Directory {
+        return kind_or_folder(&outer.host, &point).map(drop);
+    }
+    let entry = VolumeEntry::at(&outer.host, &point)?;
+    let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL | OFlags::CLOEXEC;
+    match openat(&entry.folder, entry.name, flags, Mode::from_raw_mode(0o644)) {
+        Ok(_) | Err(Errno::EXIST) => Ok(()),
+        Err(e) => Err(e.into()),
+    }
+}

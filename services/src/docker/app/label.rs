@@ -1,0 +1,57 @@
+//! What a part's container records of how it was created, so that it can be judged and stopped without its plan.
+
+use crate::docker::LABEL_PART;
+use crate::docker::inspect::Inspected;
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+use std::os::unix::fs::MetadataExt;
+use thermidor_model::spec::PartName;
+
+/// Label: a [`PartLabel`] as JSON.
+pub(super) const LABEL_CREATION: &str = "thermidor.creation";
+
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct PartLabel {
+    /// The parts that stop after it.
+    pub needs: BTreeSet<PartName>,
+    /// The ids of the containers whose name spaces it shares.
+    pub owners: BTreeSet<String>,
+    /// The engine's names of its networks; those that lead outside come first.
+    pub networks: Vec<String>,
+    pub network_of: Option<PartName>,
+    pub is_on_host: bool,
+    /// A hash of its networks' ids, addresses and names.
+    pub wiring: String,
+    /// The [`device_number`] of its devices and of the files that it mounts only where they exist. Podman keeps the numbers
+    /// that devices had when the container was created.
+    pub paths: BTreeMap<String, Option<u64>>,
+}
+
+/// 0 for what is no device; `None` if nothing is there.
+pub(super) fn device_number(path: &str) -> Option<u64> {
+    std::fs::metadata(path).ok().map(|found| found.rdev())
+}
+
+/// A part's container on this radiator.
+#[derive(Debug, Clone)]
+pub(super) struct FoundPart {
+    pub name: PartName,
+    pub inspected: Inspected,
+    pub label: PartLabel,
+}
+
+impl FoundPart {
+    pub(super) fn of(inspected: Inspected) -> Option<Self> {
+        let name = inspected.label(LABEL_PART)?.clone();
+        // One that can't be read is created again, because its wiring differs.
+        let label = inspected.label(LABEL_CREATION).and_then(|text| serde_json::from_str(text).ok());
+        Some(Self { name, inspected, label: label.unwrap_or_default() })
+    }
+
+    /// A container is created with one network, and joins the others afterwards.
+    pub(super) fn has_all_networks(&self) -> bool {
+        let joined = self.inspected.network_settings.networks.as_ref().map_or(0, |joined| joined.len());
+        self.label.networks.len() <= joined.max(1)
+    }
+}

@@ -1,0 +1,39 @@
+//! What the client of the engine keeps in memory about apps.
+
+use parking_lot::Mutex;
+use serde::Deserialize;
+use serde::de::IgnoredAny;
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::Instant;
+use tokio::sync::OwnedMutexGuard;
+use tokio::task::JoinHandle;
+
+/// What the engine says of itself.
+#[derive(Debug, Default, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub(super) struct EngineFacts {
+    /// `systemd` or `cgroupfs`
+    pub cgroup_driver: String,
+    pub runtimes: Option<HashMap<String, IgnoredAny>>,
+    #[serde(skip)]
+    pub is_podman: bool,
+}
+
+/// Everything here is by the name of the app's container, so restore tests have their own.
+#[derive(Default)]
+pub(in crate::docker) struct AppMemory {
+    /// With the time of the question.
+    pub(super) facts: Mutex<Option<(Instant, Arc<EngineFacts>)>>,
+    /// Searches for paths of the radiator that have not ended in time.
+    pub(super) hung: Mutex<HashMap<String, JoinHandle<Vec<String>>>>,
+    locks: Mutex<HashMap<String, Arc<tokio::sync::Mutex<()>>>>,
+}
+
+impl AppMemory {
+    /// Held while an app's containers are replaced, or its volume is made ready for a start.
+    pub(super) async fn lock(&self, app: String) -> OwnedMutexGuard<()> {
+        let lock = self.locks.lock().entry(app).or_default().clone();
+        lock.lock_owned().await
+    }
+}

@@ -1,0 +1,122 @@
+//! The engine's networks of an app: one bridge for each that it declares.
+
+use super::plan::AppPlan;
+use crate::docker::listed_network::ListedNetwork;
+use crate::docker::network::{NewNetwork, routes, used_subnets, with_gateway};
+use crate::docker::{Engine, EngineError, LABEL_PLAN};
+use crate::network::{KernelRoute, Subnet, free_subnet_of};
+use std::collections::BTreeMap;
+use thermidor_model::ServiceName;
+use thermidor_model::spec::{AppNetwork, AppSubnet};
+
+/// What the bridges of restore tests begin with. They lead nowhere, and the firewall does not know which of them exist.
+const TRIAL_BRIDGES: &str = "br-try";
+
+impl Engine {
+    /// The app's networks, by their keys. Those that have changed are created again, so no container may use them.
+    pub(super) async fn ensure_app_networks(
+        &self,
+        plan: &AppPlan,
+    ) -> Result<BTreeMap<String, ListedNetwork>, EngineError> {
+        let _one_at_a_time = self.networking.lock().await;
+        let mut own = BTreeMap::new();
+        for network in self.networks_of(Some(&plan.service)).await? {
+            let key = plan.networks.keys().find(|key| self.network_name(&plan.service, key) == network.name);
+            match key.filter(|key| network.label(LABEL_PLAN) == Some(&plan.network_hash(key))) {
+                Some(key) => {
+                    own.insert(key.clone(), network);
+                }
+                None => self.remove_network(&network).await?,
+            }
+        }
+        let mut missing: Vec<_> = plan.networks.iter().filter(|(key, _)| !own.contains_key(*key)).collect();
+        // A subnet that is chosen must not take the place of one that is declared.
+        missing.sort_by_key(|(_, declared)| declared.subnets.is_empty());
+        for (key, declared) in missing {
+            let (others, routes) = (self.networks().await?, routes()?);
+            check_subnets(key, declared, &others, &routes)?;
+            let wanted = self.new_app_network(plan, key, &used_subnets(&others, &routes))?;
+            let what = format!("create the network {key} of {}", plan.service);
+            own.insert(key.clone(), self.create_network(&wanted, what).await?);
+        }
+        Ok(own)
+    }
+
+    /// Removes the networks of one app, or of all.
+    pub(super) async fn remove_app_networks(&self, service: Option<&ServiceName>) -> Result<(), EngineError> {
+        let _one_at_a_time = self.networking.lock().await;
+        for network in self.networks_of(service).await? {
+            // The network of a service with that name has no such label.
+            if network.label(LABEL_PLAN).is_some() {
+                self.remove_network(&network).await?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn networks_of(&self, service: Option<&ServiceName>) -> Result<Vec<ListedNetwork>, EngineError> {
+        let [home, name] = self.owner_labels();
+        let mut all = self.networks().await?;
+        all.retain(|network| {
+            let owner = network.label(name).map(String::as_str);
+            network.label(home) == Some(&self.config.home)
+                && service.is_none_or(|service| owner == Some(service.as_str()))
+        });
+        Ok(all)
+    }
+
+    fn network_name(&self, service: &ServiceName, key: &str) -> String {
+        format!("{}_{key}", self.container(service))
+    }
+
+    fn new_app_network(&self, plan: &AppPlan, key: &str, used: &[Subnet]) -> Result<NewNetwork, EngineError> {
+        let service = &plan.service;
+        let mut bridge = self.bridge(&format!("{service}/{key}"));
+        if self.is_trial {
+            bridge.replace_range(..TRIAL_BRIDGES.len(), TRIAL_BRIDGES);
+        }
+        let mut settings = plan.networks[key].clone();
+        let is_ipv6 = |declared: &AppSubnet| declared.subnet.contains(':');
+        if settings.subnets.iter().all(is_ipv6) {
+            let free = free_subnet_of(plan.prefix(key), &bridge, used);
+            let free = free.ok_or_else(|| EngineError::NoSubnet { service: service.to_string() })?;
+            settings.subnets.insert(0, with_gateway(free));
+        }
+        // Before version 27 Docker chooses none.
+        if settings.ipv6 && !settings.subnets.iter().any(is_ipv6) {
+            settings.subnets.push(AppSubnet { subnet: private_ipv6(&bridge), ..AppSubnet::default() });
+        }
+        let mut labels = self.labels_of(service);
+        labels.insert(LABEL_PLAN.to_owned(), plan.network_hash(key));
+        let (name, is_sealed) = (self.network_name(service, key), self.is_trial);
+        Ok(NewNetwork { name, bridge, settings, has_name_server: !is_sealed, is_sealed, labels })
+    }
+}
+
+/// Refuses a declared subnet that the radiator or another network of its engine is in.
+pub(super) fn check_subnets(
+    key: &str,
+    declared: &AppNetwork,
+    others: &[ListedNetwork],
+    routes: &[KernelRoute],
+) -> Result<(), EngineError> {
+    for wanted in declared.subnets.iter().filter_map(|declared| Subnet::parse(&declared.subnet)) {
+        let network = others.iter().find(|other| other.subnets().any(|(used, _)| used.overlaps(wanted)));
+        let route = routes.iter().find(|route| route.on_link && route.to.overlaps(wanted));
+        let taken_by = match (network, route) {
+            (Some(network), _) => format!("the engine's network {}", network.name),
+            (None, Some(route)) => format!("this radiator's network {}", route.to),
+            (None, None) => continue,
+        };
+        return Err(EngineError::Unfit(format!(
+            "the subnet {wanted} of its network {key} overlaps {taken_by}: give it another one in the Compose file"
+        )));
+    }
+    Ok(())
+}
+
+/// A unique local prefix (RFC 4193) that is the same on every radiator.
+fn private_ipv6(bridge: &str) -> String {
+    let hex = blake3::hash(bridge.as_bytes()).to_hex();
+    format!("fd{}:{}:{}::/64", &hex[..2], &hex[2..6], &hex[6..10])
+}

@@ -1,0 +1,176 @@
+//! Creates an app's networks and containers before they are needed, so that a failover only has to start them.
+
+use super::folders::{image_volumes, place_holders, remove_file_holders};
+use super::plan::{AppPlan, short_hash};
+use super::request::NewPart;
+use super::wiring::wire;
+use crate::docker::create::{older_one_runs, readiness};
+use crate::docker::inspect::quoted;
+use crate::docker::{ContainerStatus, Engine, EngineError};
+use crate::threads::blocking;
+use bollard::models::NetworkConnectRequest;
+use serde::de::IgnoredAny;
+use serde_json::{Value, json};
+use std::collections::{BTreeMap, BTreeSet};
+use thermidor_host::cgroup::app_group;
+use thermidor_model::spec::{MountSource, PartName};
+use thermidor_model::telemetry::Readiness;
+
+/// From this version of the API on, a MAC address belongs to a network and not to the container.
+const MAC_BY_NETWORK: (usize, usize) = (1, 44);
+
+impl Engine {
+    /// Prepares an app to start here: gets its images, and creates what has changed of its networks and containers. May
+    /// take as long as a build does. Problems are returned as a state, not as an error.
+    pub async fn prepare_app(&self, plan: &AppPlan) -> Readiness {
+        readiness(self.try_prepare_app(plan).await)
+    }
+
+    async fn try_prepare_app(&self, plan: &AppPlan) -> Result<Readiness, EngineError> {
+        let service = &plan.service;
+        if let Some(found) = self.find_app(service).await?
+            && self.is_app_current(&found, plan).await
+        {
+            return Ok(Readiness::Ready);
+        }
+        self.check_needs(plan).await?;
+        for part in plan.parts.values() {
+            self.ensure_image(&part.container.image).await?;
+        }
+        let _alone = self.apps.lock(self.container(service)).await;
+        let found = self.find(service).await?;
+        if let Some(found) = &found {
+            if found.running {
+                let is_current = self.is_app_current(found, plan).await;
+                return Ok(if is_current { Readiness::Ready } else { older_one_runs() });
+            }
+            if found.parts.is_empty() {
+                self.remove_earlier_service(found).await?;
+            }
+        }
+        self.mark_test_restore().await?;
+        match self.renew_parts(plan, found.map(|found| found.parts).unwrap_or_default()).await {
+            Err(e) if e.is_status(409) => Ok(Readiness::Preparing(e.to_string())),
+            renewed => renewed.map(|()| Readiness::Ready),
+        }
+    }
+
+    async fn remove_earlier_service(&self, found: &ContainerStatus) -> Result<(), EngineError> {
+        match found.unkept.first() {
+            None => self.remove_keeping_data(&found.service).await,
+            Some(own) => Err(EngineError::Unfit(format!(
+                "the container of the earlier service {} has data in {}, which is the volume {} of the engine: copy \
+                 what you need, then run `docker rm {:.12}`",
+                found.service, own.path, own.name, found.id
+            ))),
+        }
+    }
+
+    async fn renew_parts(
+        &self,
+        plan: &AppPlan,
+        before: BTreeMap<PartName, ContainerStatus>,
+    ) -> Result<(), EngineError> {
+        let mut found = self.found_parts(&plan.service).await?;
+        let (mut stale, mut replaced) = (BTreeSet::new(), Vec::new());
+        for (name, status) in before {
+            match plan.parts.get(&name) {
+                Some(part) if self.is_part_current(&status, plan, part).await => continue,
+                Some(part) if status.plan_hash == plan.part_hash(part) => replaced.push(status),
+                _ => {}
+            }
+            stale.insert(name);
+        }
+        // Podman removes no network that a container uses.
+        self.remove_with_sharers(&plan.service, &mut found, stale).await?;
+        let (networks, facts) = (self.ensure_app_networks(plan).await?, self.facts().await?);
+        let wirings = wire(plan, &networks, facts.is_podman)?;
+        let rewired = found.iter().filter(|part| {
+            wirings.get(&part.name).is_none_or(|wiring| short_hash(wiring) != part.label.wiring)
+        });
+        let rewired: BTreeSet<PartName> = rewired.map(|part| part.name.clone()).collect();
+        self.remove_with_sharers(&plan.service, &mut found, rewired).await?;
+
+        let configured = self.config.cgroup_parent.as_deref();
+        let group = app_group(&self.app_id(&plan.service), configured, facts.cgroup_driver == "systemd");
+        // The weight of a restore test only counts beside other containers.
+        let cgroup_parent = if self.is_trial { configured.map(String::from) } else { Some(group) };
+        let mut ids: BTreeMap<PartName, String> =
+            found.into_iter().map(|part| (part.name, part.inspected.id)).collect();
+        while let Some(name) = next_to_create(plan, &ids)? {
+            let (part, wiring) = (&plan.parts[name], &wirings[name]);
+            let image = part.container.image.reference();
+            let inspected: Value =
+                self.get(&format!("inspect image {image}"), &format!("/images/{image}/json")).await?;
+            let mut binds = part.container.mounts.clone();
+            binds.extend(image_volumes(plan, name, part, &inspected["Config"]["Volumes"]));
+            let new =
+                NewPart { plan, name, part, binds, wiring, ids: &ids, cgroup_parent: cgroup_parent.clone() };
+            let id = self.create_part(&new).await?;
+            ids.insert(name.clone(), id);
+        }
+        for older in replaced {
+            self.remove_replaced_image(older);
+        }
+        Ok(())
+    }
+
+    /// Returns the container's id.
+    async fn create_part(&self, new: &NewPart<'_>) -> Result<String, EngineError> {
+        let (service, options) = (&new.plan.service, &new.part.spec.options);
+        let (client, name) = (self.client().await?, self.part_container(service, new.name));
+        let (what, version) = (format!("create {name}"), client.client_version());
+        let api = format!("/v{}.{}", version.major_version, version.minor_version);
+        for mount in &new.part.spec.mounts {
+            if let MountSource::Remote { name, options } = &mount.source {
+                let name = self.remote_volume(service, name, options);
+                let volume = json!({ "Name": name, "Driver": "local", "DriverOpts": options });
+                let (what, path) = (format!("create the volume {name}"), format!("{api}/volumes/create"));
+                self.post::<IgnoredAny>(&what, &path, &volume).await?;
+            }
+        }
+        let mut body = serde_json::to_value(self.part_body(new)?)
+            .map_err(|e| EngineError::Garbled { what: what.clone(), why: e.to_string() })?;
+        if options.mac_address.is_some() && (version.major_version, version.minor_version) < MAC_BY_NETWORK {
+            body["MacAddress"] = json!(options.mac_address);
+        }
+        let mut path = format!("{api}/containers/create?name={}", quoted(&name));
+        if let Some(platform) = &options.platform {
+            path = format!("{path}&platform={}", quoted(platform));
+        }
+        let binds = new.binds.clone();
+        blocking(move || place_holders(&binds)).await?;
+        let made = self.post::<Value>(&what, &path, &body).await;
+        let (binds, files) = (new.binds.clone(), new.plan.files.clone());
+        blocking(move || remove_file_holders(&binds, &files)).await?;
+        let made = made?;
+        for warning in made["Warnings"].as_array().into_iter().flatten() {
+            tracing::warn!(%service, part = new.name, "{warning}");
+        }
+        let no_id = || EngineError::Garbled { what: what.clone(), why: "it has no id".into() };
+        let id = made["Id"].as_str().ok_or_else(no_id)?.to_owned();
+        for endpoint in new.wiring.endpoints.iter().skip(1) {
+            let request =
+                NetworkConnectRequest { container: id.clone(), endpoint_config: Some(endpoint.settings()) };
+            let what = format!("connect {name} to {}", endpoint.network);
+            self.call(&what, self.config.limits.act, client.connect_network(&endpoint.network, request))
+                .await?;
+        }
+        Ok(id)
+    }
+}
+
+/// A part without a container; those whose name spaces it shares have one.
+fn next_to_create<'a>(
+    plan: &'a AppPlan,
+    ids: &BTreeMap<PartName, String>,
+) -> Result<Option<&'a PartName>, EngineError> {
+    let missing = || plan.parts.iter().filter(|(name, _)| !ids.contains_key(*name));
+    match (missing().find(|(_, part)| part.owners().all(|owner| ids.contains_key(owner))), missing().next()) {
+        (Some((name, _)), _) => Ok(Some(name)),
+        (None, Some((name, _))) => {
+            Err(EngineError::Unfit(format!("{name} shares a name space with a part that can't be created")))
+        }
+        (None, None) => Ok(None),
+    }
+}

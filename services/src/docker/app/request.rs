@@ -1,0 +1,237 @@
+//! Builds the request that creates a part's container, with what Compose would give it.
+
+use super::label::{LABEL_CREATION, PartLabel, device_number};
+use super::plan::{AppPlan, PartPlan, short_hash};
+use super::wiring::PartWiring;
+use crate::docker::create::{OOM_SCORE_USUAL, body};
+use crate::docker::test_restore::{CPU_SHARES, OOM_SCORE};
+use crate::docker::{
+    BindMount, ContainerSpec, Engine, EngineError, LABEL_IMAGE_VERSION, LABEL_INHERITS, LABEL_NETWORK,
+    LABEL_PART, LABEL_PLAN,
+};
+use bollard::models::{
+    ContainerCreateBody, DeviceMapping, DeviceRequest, HostConfig, Mount, MountBindOptions, MountType,
+    MountVolumeOptions, NetworkingConfig, ResourcesUlimits,
+};
+use std::collections::{BTreeMap, HashMap};
+use thermidor_model::ServiceName;
+use thermidor_model::spec::{EngineOptions, MountSource, PartMount, PartName, PartNetwork};
+
+/// Docker's command line turns this entry of `security_opt:` into other fields; the engine does not know it.
+const UNMASKED: [&str; 2] = ["systempaths=unconfined", "systempaths:unconfined"];
+
+/// A part with what this radiator adds to its plan.
+pub(super) struct NewPart<'a> {
+    pub plan: &'a AppPlan,
+    pub name: &'a str,
+    pub part: &'a PartPlan,
+    /// Those of its plan, and those for the volumes that its image declares.
+    pub binds: Vec<BindMount>,
+    pub wiring: &'a PartWiring,
+    /// The containers of the other parts.
+    pub ids: &'a BTreeMap<PartName, String>,
+    pub cgroup_parent: Option<String>,
+}
+
+impl NewPart<'_> {
+    /// A name space as the engine takes it.
+    fn shared(&self, mode: &Option<String>) -> Option<String> {
+        let mode = mode.as_ref()?;
+        let owner = mode.strip_prefix("service:").and_then(|owner| self.ids.get(owner));
+        Some(owner.map_or_else(|| mode.clone(), |id| format!("container:{id}")))
+    }
+
+    fn network_mode(&self) -> Option<String> {
+        match (&self.part.spec.network, self.wiring.endpoints.first()) {
+            (PartNetwork::Host, _) => Some("host".into()),
+            (PartNetwork::OfPart(owner), _) => self.shared(&Some(format!("service:{owner}"))),
+            (_, Some(endpoint)) => Some(endpoint.network.clone()),
+            (_, None) => Some("none".into()),
+        }
+    }
+
+    fn label(&self) -> PartLabel {
+        let spec = &self.part.spec;
+        let devices = spec.options.devices.iter().map(|device| &device.host);
+        let optional = spec.mounts.iter().filter_map(|mount| match &mount.source {
+            MountSource::HostIfThere(path) => Some(path),
+            _ => None,
+        });
+        PartLabel {
+            needs: spec.depends_on.keys().cloned().chain(self.part.owners().map(String::from)).collect(),
+            owners: self.part.owners().filter_map(|owner| self.ids.get(owner).cloned()).collect(),
+            networks: self.wiring.endpoints.iter().map(|endpoint| endpoint.network.clone()).collect(),
+            network_of: match &spec.network {
+                PartNetwork::OfPart(owner) => Some(owner.clone()),
+                _ => None,
+            },
+            is_on_host: spec.network == PartNetwork::Host,
+            wiring: short_hash(self.wiring),
+            paths: devices.chain(optional).map(|path| (path.clone(), device_number(path))).collect(),
+        }
+    }
+}
+
+impl Engine {
+    pub(super) fn part_body(&self, new: &NewPart<'_>) -> Result<ContainerCreateBody, EngineError> {
+        let (spec, options) = (&new.part.spec, &new.part.spec.options);
+        let container = ContainerSpec { mounts: new.binds.clone(), ..new.part.container.clone() };
+        let mut body = body(&container, self.part_labels(new)?, &self.config)?;
+        let mut host = with_options(body.host_config.take().unwrap_or_default(), options)?;
+        for mount in &spec.mounts {
+            host.mounts.get_or_insert_default().extend(self.other_mount(&new.plan.service, mount)?);
+        }
+        host.cgroup_parent = new.cgroup_parent.clone();
+        host.network_mode = new.network_mode();
+        host.pid_mode = new.shared(&options.pid);
+        host.ipc_mode = new.shared(&options.ipc);
+        host.extra_hosts = given(&new.wiring.extra_hosts);
+        if self.is_trial {
+            (host.cpu_shares, host.oom_score_adj) = (Some(CPU_SHARES), Some(OOM_SCORE));
+        }
+        // On another's network it has that one's name, too.
+        if matches!(spec.network, PartNetwork::Host | PartNetwork::OfPart(_)) || options.uts.is_some() {
+            body.hostname = options.hostname.clone();
+        }
+        // Before version 1.44 of the API a container is created with one network only.
+        let networking_config = new.wiring.endpoints.first().map(|endpoint| {
+            let mut settings = endpoint.settings();
+            settings.mac_address = options.mac_address.clone();
+            NetworkingConfig { endpoints_config: Some(HashMap::from([(endpoint.network.clone(), settings)])) }
+        });
+        Ok(ContainerCreateBody {
+            domainname: options.domainname.clone(),
+            tty: Some(options.tty),
+            open_stdin: Some(options.stdin_open),
+            stop_signal: options.stop_signal.clone(),
+            host_config: Some(host),
+            networking_config,
+            ..body
+        })
+    }
+
+    fn part_labels(&self, new: &NewPart<'_>) -> Result<HashMap<String, String>, EngineError> {
+        let mut labels: HashMap<String, String> = new.part.spec.options.labels.clone().into_iter().collect();
+        labels.retain(|name, _| !name.starts_with("thermidor."));
+        labels.extend(self.labels_of(&new.plan.service));
+        let creation = serde_json::to_string(&new.label())
+            .map_err(|e| EngineError::Garbled { what: "describe a part".into(), why: e.to_string() })?;
+        let own = [
+            (LABEL_PART, new.name.to_owned()),
+            (LABEL_PLAN, new.plan.part_hash(new.part)),
+            (LABEL_CREATION, creation),
+            (LABEL_INHERITS, false.to_string()),
+            (LABEL_IMAGE_VERSION, new.part.container.image.version().unwrap_or_default().to_owned()),
+        ];
+        labels.extend(own.map(|(name, value)| (name.to_owned(), value)));
+        let networks: Vec<&str> = new.wiring.endpoints.iter().map(|one| one.network_id.as_str()).collect();
+        labels.extend((!networks.is_empty()).then(|| (LABEL_NETWORK.to_owned(), networks.join(","))));
+        Ok(labels)
+    }
+
+    /// A mount of something else than the app's volume.
+    fn other_mount(&self, service: &ServiceName, mount: &PartMount) -> Result<Option<Mount>, EngineError> {
+        let of = |typ, source: String| Mount {
+            typ: Some(typ),
+            source: Some(source),
+            target: Some(mount.path.clone()),
+            read_only: Some(mount.read_only),
+            ..Default::default()
+        };
+        Ok(match &mount.source {
+            MountSource::Volume { .. } => None,
+            MountSource::Host { path, propagation } => {
+                let propagation = parsed("propagation", propagation)?;
+                let options = MountBindOptions { propagation, ..Default::default() };
+                let bind_options = options.propagation.is_some().then_some(options);
+                Some(Mount { bind_options, ..of(MountType::BIND, path.clone()) })
+            }
+            MountSource::HostIfThere(path) => device_number(path).map(|_| of(MountType::BIND, path.clone())),
+            MountSource::EngineSocket => {
+                Some(of(MountType::BIND, self.config.socket.to_string_lossy().into_owned()))
+            }
+            MountSource::Remote { name, options } => Some(Mount {
+                // Otherwise each standby would mount it, and write to it, when it creates the container.
+                volume_options: Some(MountVolumeOptions { no_copy: Some(true), ..Default::default() }),
+                ..of(MountType::VOLUME, self.remote_volume(service, name, options))
+            }),
+        })
+    }
+
+    /// The engine's name for a volume of another machine. It can't change the options of one that it has.
+    pub(super) fn remote_volume(
+        &self,
+        service: &ServiceName,
+        name: &str,
+        options: &BTreeMap<String, String>,
+    ) -> String {
+        format!("{}_{:.16}", self.container(service), short_hash(&(name, options)))
+    }
+}
+
+/// Replaces the hardening of services with what the Compose file says. Logs and the limit of memory stay.
+fn with_options(host: HostConfig, options: &EngineOptions) -> Result<HostConfig, EngineError> {
+    let bytes = |bytes: Option<u64>| bytes.map(|bytes| i64::try_from(bytes).unwrap_or(i64::MAX));
+    let (unmasked, security): (Vec<String>, Vec<String>) =
+        options.security_opt.iter().cloned().partition(|option| UNMASKED.contains(&option.as_str()));
+    let no_paths = || (!unmasked.is_empty()).then(Vec::new);
+    let devices = options.devices.iter().map(|device| DeviceMapping {
+        path_on_host: Some(device.host.clone()),
+        path_in_container: Some(device.path.clone()),
+        cgroup_permissions: Some(device.permissions.clone()),
+    });
+    let requests = options.device_requests.iter().map(|request| DeviceRequest {
+        driver: request.driver.clone(),
+        count: request.count.or(request.device_ids.is_empty().then_some(-1)),
+        device_ids: given(&request.device_ids),
+        capabilities: Some(vec![given(&request.capabilities).unwrap_or_else(|| vec!["gpu".into()])]),
+        options: None,
+    });
+    let ulimits = options.ulimits.iter().map(|(name, (soft, hard))| ResourcesUlimits {
+        name: Some(name.clone()),
+        soft: Some(*soft),
+        hard: Some(*hard),
+    });
+    let limit = host.memory.unwrap_or(i64::MAX);
+    Ok(HostConfig {
+        privileged: Some(options.privileged),
+        cap_add: given(&options.cap_add),
+        cap_drop: given(&options.cap_drop),
+        security_opt: given(&security),
+        masked_paths: no_paths(),
+        readonly_paths: no_paths(),
+        group_add: given(&options.group_add),
+        devices: Some(devices.collect()),
+        device_cgroup_rules: given(&options.device_cgroup_rules),
+        device_requests: given(&requests.collect::<Vec<_>>()),
+        runtime: options.runtime.clone(),
+        sysctls: Some(options.sysctls.clone().into_iter().collect()),
+        ulimits: given(&ulimits.collect::<Vec<_>>()),
+        shm_size: bytes(options.shm_size_bytes),
+        dns: given(&options.dns),
+        dns_search: given(&options.dns_search),
+        dns_options: given(&options.dns_opt),
+        uts_mode: options.uts.clone(),
+        userns_mode: options.userns_mode.clone(),
+        cgroupns_mode: parsed("cgroup", &options.cgroup)?,
+        memory_reservation: bytes(options.memory_reserved_bytes).map(|reserved| reserved.min(limit)),
+        memory_swap: options.memory_and_swap_bytes,
+        memory_swappiness: options.mem_swappiness.map(i64::from),
+        oom_kill_disable: options.oom_kill_disable.then_some(true),
+        // The parts keep their order among each other, and none goes after the daemon.
+        oom_score_adj: Some(OOM_SCORE_USUAL + i64::from(options.oom_score_adj.unwrap_or(0)) / 2),
+        cpu_shares: options.cpu_shares.map(i64::from),
+        cpuset_cpus: options.cpuset.clone(),
+        ..host
+    })
+}
+
+/// An empty list leaves the engine's default.
+fn given<T: Clone>(list: &[T]) -> Option<Vec<T>> {
+    (!list.is_empty()).then(|| list.to_vec())
+}
+
+fn parsed<T: std::str::FromStr>(key: &str, word: &Option<String>) -> Result<Option<T>, EngineError> {
+    let Some(word) = word else { return Ok(None) };
+    word.parse().map(Some).map_err(|_| EngineError::Unfit(format!("the engine knows no `{key}: {word}`")))
+}

@@ -1,0 +1,198 @@
+//! Fills an empty folder of an app's volume from a part's image, owners included, as Docker does with volumes. The files
+//! are unpacked among Thermidor's records as they arrive, and then take the folder's place with one rename.
+
+use super::folders::{VolumeEntry, plain, subpath};
+use super::label::FoundPart;
+use super::plan::{AppPlan, short_hash};
+use crate::docker::subpath::create_below;
+use crate::docker::{BindMount, Engine, EngineError};
+use crate::threads::blocking;
+use bollard::query_parameters::DownloadFromContainerOptionsBuilder;
+use bytes::{Buf, Bytes};
+use futures::StreamExt;
+use rustix::fs::{CWD, FileType, renameat, syncfs};
+use std::collections::HashMap;
+use std::fs;
+use std::io::{self, Read};
+use std::path::{Path, PathBuf};
+use thermidor_model::spec::APP_RECORDS;
+use tokio::sync::mpsc;
+
+/// Among the records: a mark for each folder that an image has been asked for, so that one that stays empty delays only
+/// the first start.
+const MARKS: &str = "from-images";
+/// Among the records: what is being unpacked.
+const UNPACKED: &str = "from-image.new";
+
+/// How many pieces of an archive may wait to be unpacked.
+const PIECES_MAX: usize = 16;
+/// How many links in an image are followed to a folder.
+const LINKS_MAX: usize = 8;
+
+/// The filling of one folder.
+#[derive(Clone)]
+pub(super) struct Seeding {
+    bind: BindMount,
+    mark: PathBuf,
+    unpacked: PathBuf,
+}
+
+/// What an image has at a path.
+#[derive(Debug, PartialEq)]
+pub(super) enum InImage {
+    /// Where it is unpacked.
+    Folder(PathBuf),
+    Link(PathBuf),
+    NoFolder,
+}
+
+impl Seeding {
+    pub(super) fn new(bind: &BindMount, image: &str) -> Self {
+        let records = bind.host.join(APP_RECORDS);
+        let mark = records.join(MARKS).join(short_hash(&(image, &bind.path, &bind.subpath)));
+        Self { bind: bind.clone(), mark, unpacked: records.join(UNPACKED) }
+    }
+
+    pub(super) fn is_due(&self) -> io::Result<bool> {
+        Ok(!self.mark.try_exists()?
+            && match VolumeEntry::at(&self.bind.host, subpath(&self.bind))?.kind()? {
+                Some(FileType::Directory) => fs::read_dir(self.bind.source())?.next().is_none(),
+                kind => kind.is_none(),
+            })
+    }
+
+    /// Unpacks an archive that has one entry at its top.
+    pub(super) fn unpack(&self, archive: impl Read) -> io::Result<InImage> {
+        create_below(&self.bind.host, &Path::new(APP_RECORDS).join(MARKS))?;
+        self.discard()?;
+        let mut archive = tar::Archive::new(archive);
+        archive.set_preserve_permissions(true);
+        archive.set_preserve_ownerships(true);
+        archive.unpack(&self.unpacked)?;
+        let Some(top) = fs::read_dir(&self.unpacked)?.next().transpose()? else {
+            return Ok(InImage::NoFolder);
+        };
+        Ok(match top.file_type()? {
+            kind if kind.is_dir() => InImage::Folder(top.path()),
+            kind if kind.is_symlink() => InImage::Link(fs::read_link(top.path())?),
+            _ => InImage::NoFolder,
+        })
+    }
+
+    pub(super) fn finish(&self, found: &InImage) -> io::Result<()> {
+        if let InImage::Folder(top) = found {
+            let entry = VolumeEntry::at(&self.bind.host, subpath(&self.bind))?;
+            syncfs(&entry.folder)?;
+            // This fails if the folder is no longer empty.
+            renameat(CWD, top.as_path(), &entry.folder, entry.name)?;
+        }
+        self.discard()?;
+        fs::write(&self.mark, "")
+    }
+
+    fn discard(&self) -> io::Result<()> {
+        match fs::remove_dir_all(&self.unpacked) {
+            Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(()),
+            removed => removed,
+        }
+    }
+
+    fn failed(&self, source: io::Error) -> EngineError {
+        EngineError::Files {
+            what: format!("can't fill {} from the image", self.bind.source().display()),
+            source,
+        }
+    }
+}
+
+/// The pieces of a download, for a thread that blocks.
+struct ArchivePieces {
+    coming: mpsc::Receiver<Bytes>,
+    present: Bytes,
+}
+
+impl Read for ArchivePieces {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        while self.present.is_empty() {
+            let Some(next) = self.coming.blocking_recv() else { return Ok(0) };
+            self.present = next;
+        }
+        let length = buffer.len().min(self.present.len());
+        self.present.copy_to_slice(&mut buffer[..length]);
+        Ok(length)
+    }
+}
+
+impl Engine {
+    /// Fills a folder that a part mounts, if that is due. No part may run: it would keep the folder that is replaced.
+    pub(super) async fn seed_part(
+        &self,
+        plan: &AppPlan,
+        part: &FoundPart,
+        bind: &BindMount,
+    ) -> Result<(), EngineError> {
+        let image = plan.parts.get(&part.name).map(|planned| planned.container.image.name());
+        let seeding = Seeding::new(bind, &image.unwrap_or_default());
+        let asked = seeding.clone();
+        if !blocking(move || asked.is_due()).await.map_err(|e| seeding.failed(e))? {
+            return Ok(());
+        }
+        let name = format!("{}_seed", self.container(&plan.service));
+        let what = format!("read {} of the image of {}/{}", bind.path, plan.service, part.name);
+        let labels = if self.is_trial { self.trial_labels() } else { HashMap::new() };
+        self.create_unstarted(&name, labels, &part.inspected.image, &what).await?;
+        let found = self.unpack_folder(&name, &what, &seeding).await;
+        self.remove_named(&name, &name, true).await?;
+        let (found, finished) = (found?, seeding.clone());
+        blocking(move || finished.finish(&found)).await.map_err(|e| seeding.failed(e))
+    }
+
+    async fn unpack_folder(
+        &self,
+        container: &str,
+        what: &str,
+        seeding: &Seeding,
+    ) -> Result<InImage, EngineError> {
+        let mut path = Path::new("/").join(plain(&seeding.bind.path));
+        for _ in 0..LINKS_MAX {
+            let (pieces, coming) = mpsc::channel(PIECES_MAX);
+            let (archive, unpacking) = (ArchivePieces { coming, present: Bytes::new() }, seeding.clone());
+            let (downloaded, unpacked) = tokio::join!(
+                self.download(container, what, &path, pieces),
+                blocking(move || unpacking.unpack(archive))
+            );
+            match downloaded {
+                Err(e) if e.is_status(404) => {}
+                downloaded => downloaded?,
+            }
+            match unpacked.map_err(|e| seeding.failed(e))? {
+                InImage::Link(target) => {
+                    path.pop();
+                    path = Path::new("/").join(plain(&path.join(target).to_string_lossy()));
+                }
+                found => return Ok(found),
+            }
+        }
+        Err(seeding.failed(io::Error::other("its path has too many links")))
+    }
+
+    async fn download(
+        &self,
+        container: &str,
+        what: &str,
+        path: &Path,
+        pieces: mpsc::Sender<Bytes>,
+    ) -> Result<(), EngineError> {
+        let client = self.client().await?;
+        let options = DownloadFromContainerOptionsBuilder::default().path(&path.to_string_lossy()).build();
+        let mut archive = client.download_from_container(container, Some(options));
+        loop {
+            let next = async { archive.next().await.transpose() };
+            let Some(piece) = self.call(what, self.config.limits.act, next).await? else { return Ok(()) };
+            // The other end has read the archive's end, or reports why not.
+            if pieces.send(piece).await.is_err() {
+                return Ok(());
+            }
+        }
+    }
+}

@@ -1,0 +1,100 @@
+//! Starts the parts of an app. The caller decides their order; several may start at the same time.
+
+use super::epochs::AppEpochs;
+use super::folders::{make_mountable, subpath};
+use super::label::FoundPart;
+use super::plan::AppPlan;
+use crate::docker::lifecycle::{demand_mounted, not_prepared, planned_mounts};
+use crate::docker::{ContainerStatus, Engine, EngineError};
+use crate::fence::reset_app_group;
+use crate::threads::blocking;
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+/// How long a start waits for the commands of `post_start:`.
+const POST_START_MAX: Duration = Duration::from_secs(120);
+
+impl Engine {
+    /// Starts a prepared part in an epoch, runs its `post_start:`, and returns the whole app. Succeeds if the part already
+    /// runs in that epoch, and fails if any part runs in another. The app's volume must be mounted. After
+    /// [`EngineError::Hook`] the part goes on running, as with Compose.
+    pub async fn start_part(
+        &self,
+        plan: &AppPlan,
+        part: &str,
+        epoch: u64,
+    ) -> Result<ContainerStatus, EngineError> {
+        let shown = format!("{}/{part}", plan.service);
+        if let Some(found) = self.ready_to_start(plan, part, epoch).await? {
+            self.start_inspected(&found.inspected, &shown).await?;
+            if let Some(planned) = plan.parts.get(part) {
+                let hooks = &planned.spec.post_start;
+                self.run_hooks("post_start", hooks, &found.inspected.id, &shown, POST_START_MAX).await?;
+            }
+        }
+        self.find_app(&plan.service).await?.ok_or_else(|| not_prepared(&shown))
+    }
+
+    /// Does all that precedes a start, for one part at a time. `None`: the part runs already.
+    async fn ready_to_start(
+        &self,
+        plan: &AppPlan,
+        name: &str,
+        epoch: u64,
+    ) -> Result<Option<FoundPart>, EngineError> {
+        let service = &plan.service;
+        let _alone = self.apps.lock(self.container(service)).await;
+        let parts = self.found_parts(service).await?;
+        let part = parts.iter().find(|part| part.name == name);
+        let (Some(app), Some(part)) = (self.app_status(service, &parts), part) else {
+            return Err(not_prepared(&format!("{service}/{name}")));
+        };
+        if let Some(other) = app.parts.values().find(|other| other.running && other.epoch != epoch) {
+            return Err(EngineError::OtherEpoch {
+                service: service.to_string(),
+                running: other.epoch,
+                wanted: epoch,
+            });
+        }
+        if part.inspected.state.running {
+            return Ok(None);
+        }
+        demand_mounted(service, plan.mountpoint.as_deref())?;
+        if !app.running {
+            if let Err(e) = reset_app_group(app.id.clone()).await {
+                tracing::warn!(%service, "can't reset its control group: {e}");
+            }
+            self.seed_app(plan, &parts).await?;
+        }
+        let (binds, files, epochs) =
+            (planned_mounts(&part.inspected)?, plan.files.clone(), self.epochs.clone());
+        blocking(move || {
+            make_mountable(&binds, &files)?;
+            AppEpochs::begin(&epochs, &app, epoch)
+        })
+        .await?;
+        Ok(Some(part.clone()))
+    }
+
+    /// A folder is filled before those in it, and of the parts that share one, by the first to start that has files there.
+    async fn seed_app(&self, plan: &AppPlan, parts: &[FoundPart]) -> Result<(), EngineError> {
+        let mut ranks: BTreeMap<&str, usize> = BTreeMap::new();
+        for part in parts.iter().cycle().take(parts.len() * parts.len()) {
+            let before = part.label.needs.iter().filter_map(|other| ranks.get(other.as_str())).max();
+            let rank = before.map_or(0, |rank| rank + 1);
+            ranks.insert(&part.name, rank);
+        }
+        let mut due = Vec::new();
+        for part in parts {
+            let binds = planned_mounts(&part.inspected)?;
+            due.extend(binds.into_iter().filter(|bind| bind.seed).map(|bind| (part, bind)));
+        }
+        due.sort_by_key(|(part, bind)| {
+            (subpath(bind).to_owned(), ranks[part.name.as_str()], part.name.clone())
+        });
+        for (part, bind) in &due {
+            self.seed_part(plan, part, bind).await?;
+        }
+        Ok(())
+    }
+}

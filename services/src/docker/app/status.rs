@@ -1,0 +1,172 @@
+//! Finds the parts of an app, and describes them as one container.
+
+use super::epochs::AppEpochs;
+use super::label::{FoundPart, device_number};
+use super::plan::{AppPlan, PartPlan, hash_of_parts};
+use crate::docker::inspect::Listed;
+use crate::docker::{ContainerStatus, Engine, EngineError, LABEL_PART};
+use futures::future::try_join_all;
+use std::collections::BTreeMap;
+use std::net::{IpAddr, Ipv4Addr};
+use thermidor_model::ServiceName;
+use thermidor_model::spec::PartName;
+
+impl Engine {
+    /// The id of an app as a whole, which the name of its control group contains.
+    pub(super) fn app_id(&self, service: &ServiceName) -> String {
+        blake3::hash(self.container(service).as_bytes()).to_hex().to_string()
+    }
+
+    /// Whether every part is as planned, in the version of its image that the home runs, and this radiator has what they
+    /// need. An app that runs is not stopped for a device that has gone.
+    pub async fn is_app_current(&self, found: &ContainerStatus, plan: &AppPlan) -> bool {
+        if !found.parts.keys().eq(plan.parts.keys()) {
+            return false;
+        }
+        for (name, part) in &plan.parts {
+            if !self.is_part_current(&found.parts[name], plan, part).await {
+                return false;
+            }
+        }
+        // If the engine does not answer, no container should be replaced for that.
+        found.running || !matches!(self.check_needs(plan).await, Err(EngineError::Unfit(_)))
+    }
+
+    pub(super) async fn is_part_current(
+        &self,
+        found: &ContainerStatus,
+        plan: &AppPlan,
+        part: &PartPlan,
+    ) -> bool {
+        if found.plan_hash != plan.part_hash(part) {
+            return false;
+        }
+        // What is left is the version of its image, as for a service.
+        let as_service = ContainerStatus { plan_hash: part.container.hash(), ..found.clone() };
+        self.is_current(&as_service, &part.container).await
+    }
+
+    /// Whether the images of all parts are on this machine.
+    pub async fn has_app_images(&self, plan: &AppPlan) -> Result<bool, EngineError> {
+        for part in plan.parts.values() {
+            if !self.has_image(&part.container.image).await? {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    pub(in crate::docker) async fn find_app(
+        &self,
+        service: &ServiceName,
+    ) -> Result<Option<ContainerStatus>, EngineError> {
+        Ok(self.app_status(service, &self.found_parts(service).await?))
+    }
+
+    pub(in crate::docker) async fn listed_app(
+        &self,
+        service: &ServiceName,
+        listed: Vec<Listed>,
+    ) -> Result<Option<ContainerStatus>, EngineError> {
+        Ok(self.app_status(service, &self.inspect_parts(listed).await?))
+    }
+
+    pub(super) async fn found_parts(&self, service: &ServiceName) -> Result<Vec<FoundPart>, EngineError> {
+        self.inspect_parts(self.with_labels(self.labels_of(service)).await?).await
+    }
+
+    async fn inspect_parts(&self, mut listed: Vec<Listed>) -> Result<Vec<FoundPart>, EngineError> {
+        listed.retain(|container| container.label(LABEL_PART).is_some());
+        let asked: Vec<_> = listed.into_iter().map(|container| self.inspect_part(container)).collect();
+        Ok(try_join_all(asked).await?.into_iter().flatten().collect())
+    }
+
+    /// A standby's parts have usually never run, so they cost no further question.
+    async fn inspect_part(&self, listed: Listed) -> Result<Option<FoundPart>, EngineError> {
+        match listed.if_never_started().and_then(FoundPart::of).filter(FoundPart::has_all_networks) {
+            Some(part) => Ok(Some(part)),
+            None => Ok(self.inspect_named(&listed.id).await?.and_then(FoundPart::of)),
+        }
+    }
+
+    /// `None` if there is no part.
+    pub(super) fn app_status(&self, service: &ServiceName, found: &[FoundPart]) -> Option<ContainerStatus> {
+        if found.is_empty() {
+            return None;
+        }
+        let epochs = AppEpochs::read(&self.epochs, service);
+        let mut parts = BTreeMap::new();
+        for part in found {
+            let mut status = self.container_status(service.clone(), &part.inspected);
+            status.epoch = epochs.of(&status);
+            status.addresses = if status.running { addresses(part, found) } else { Vec::new() };
+            status.address = status.addresses.first().copied();
+            // Its only volumes are those of other machines.
+            status.unkept.clear();
+            if !is_intact(part, found) {
+                status.plan_hash.clear();
+            }
+            parts.insert(part.name.clone(), status);
+        }
+        Some(whole(service.clone(), self.app_id(service), parts))
+    }
+}
+
+/// Whether a part would start as it was meant to.
+fn is_intact(part: &FoundPart, all: &[FoundPart]) -> bool {
+    let has_owners = part.label.owners.iter().all(|id| all.iter().any(|other| other.inspected.id == *id));
+    let has_paths = || part.label.paths.iter().all(|(path, number)| device_number(path) == *number);
+    let app_runs = all.iter().any(|other| other.inspected.state.running);
+    has_owners && (app_runs || (part.has_all_networks() && has_paths()))
+}
+
+fn addresses<'a>(mut part: &'a FoundPart, all: &'a [FoundPart]) -> Vec<IpAddr> {
+    for _ in all {
+        let Some(owner) = all.iter().find(|other| part.label.network_of.as_ref() == Some(&other.name)) else {
+            break;
+        };
+        part = owner;
+    }
+    if part.label.is_on_host {
+        return vec![Ipv4Addr::LOCALHOST.into()];
+    }
+    let joined = part.inspected.network_settings.networks.as_ref();
+    let networks = part.label.networks.iter().filter_map(|name| joined?.get(name));
+    let texts = networks.flat_map(|network| [&network.ip_address, &network.ipv6_address]).flatten();
+    let mut addresses: Vec<IpAddr> = texts.filter_map(|text| text.parse().ok()).collect();
+    addresses.sort_by_key(IpAddr::is_ipv6);
+    addresses
+}
+
+fn whole(service: ServiceName, id: String, parts: BTreeMap<PartName, ContainerStatus>) -> ContainerStatus {
+    let running = || parts.values().filter(|part| part.running);
+    let oldest = running().min_by_key(|part| part.started_at.clone());
+    let last_epoch = parts.values().map(|part| part.epoch).max().unwrap_or(0);
+    let last_run = || parts.values().filter(|part| part.epoch == last_epoch);
+    let worst_code = last_run().filter_map(|part| part.exit_code).max_by_key(|code| *code != 0);
+    ContainerStatus {
+        service,
+        id,
+        // One part of an earlier epoch is enough for the app to be stopped.
+        epoch: running().map(|part| part.epoch).min().unwrap_or(last_epoch),
+        plan_hash: hash_of_parts(parts.iter().map(|(name, part)| (name, part.plan_hash.clone()))),
+        image: String::new(),
+        image_version: String::new(),
+        running: oldest.is_some(),
+        pid: oldest.and_then(|part| part.pid),
+        exit_code: worst_code.filter(|_| oldest.is_none()),
+        oom: oldest.is_none() && last_run().any(|part| part.oom),
+        started_at: last_run().filter_map(|part| part.started_at.clone()).min(),
+        healthy: running().filter_map(|part| part.healthy).min(),
+        address: running().find_map(|part| part.address),
+        error: parts
+            .values()
+            .map(|part| &part.error)
+            .find(|error| !error.is_empty())
+            .cloned()
+            .unwrap_or_default(),
+        unkept: Vec::new(),
+        addresses: Vec::new(),
+        parts,
+    }
+}

@@ -1,0 +1,188 @@
+//! Stops, kills and removes the parts of an app, each before those that it depends on.
+
+use super::label::FoundPart;
+use crate::docker::epoch_file::files;
+use crate::docker::inspect::Inspected;
+use crate::docker::{Engine, EngineError};
+use crate::fence::remove_app_group;
+use crate::threads::blocking;
+use futures::StreamExt;
+use futures::future::{BoxFuture, FutureExt, join_all};
+use futures::stream::FuturesUnordered;
+use std::collections::BTreeSet;
+use std::time::Duration;
+use thermidor_host::durable_file::{remove_if_there, write_atomic};
+use thermidor_model::ServiceName;
+use thermidor_model::spec::{AppSpec, PartName};
+
+/// Docker's, for a container that names none.
+const USUAL_GRACE_S: u64 = 10;
+
+/// Among the epochs of restore tests: there may be networks to remove. No service has such a name.
+const TESTS_MARK: &str = "_apps";
+
+impl Engine {
+    /// Stops every part with its own signal and grace period, after the `pre_stop:` that the declaration gives it. Parts
+    /// that don't depend on each other stop at the same time. Succeeds if nothing runs.
+    pub async fn stop_app(&self, service: &ServiceName, app: Option<&AppSpec>) -> Result<(), EngineError> {
+        if self.stop_parts(service, app, Duration::MAX).await? {
+            return Ok(());
+        }
+        // A service may have had this name.
+        let Some(single) = self.inspect(service).await? else { return Ok(()) };
+        self.stop_named(&single.id, service.as_str(), Some(&single), own_grace(&single)).await
+    }
+
+    /// The same for one part.
+    pub async fn stop_part(
+        &self,
+        service: &ServiceName,
+        part: &str,
+        app: Option<&AppSpec>,
+    ) -> Result<(), EngineError> {
+        match self.inspect_named(&self.part_container(service, part)).await?.and_then(FoundPart::of) {
+            Some(found) => self.stop_found(service, &found, app, Duration::MAX).await,
+            None => Ok(()),
+        }
+    }
+
+    /// Returns whether there are any parts.
+    pub(in crate::docker) async fn stop_parts(
+        &self,
+        service: &ServiceName,
+        app: Option<&AppSpec>,
+        grace_max: Duration,
+    ) -> Result<bool, EngineError> {
+        let parts = self.found_parts(service).await?;
+        let stops: Vec<_> =
+            parts.iter().map(|part| (part, self.stop_found(service, part, app, grace_max).boxed())).collect();
+        dependents_first(stops).await?;
+        Ok(!parts.is_empty())
+    }
+
+    async fn stop_found(
+        &self,
+        service: &ServiceName,
+        part: &FoundPart,
+        app: Option<&AppSpec>,
+        grace_max: Duration,
+    ) -> Result<(), EngineError> {
+        let inspected = &part.inspected;
+        if !inspected.state.running {
+            return Ok(());
+        }
+        let (shown, grace) = (format!("{service}/{}", part.name), own_grace(inspected).min(grace_max));
+        if let Some(declared) = app.and_then(|app| app.parts.get(&part.name)) {
+            inspected.lift_quota();
+            match self.run_hooks("pre_stop", &declared.pre_stop, &inspected.id, &shown, grace).await {
+                Err(e) if e.is_temporary() => return Err(e),
+                Err(e) => tracing::warn!(%service, "{e}"),
+                Ok(()) => {}
+            }
+        }
+        self.stop_named(&inspected.id, &shown, Some(inspected), grace).await
+    }
+
+    pub(in crate::docker) async fn kill_parts(&self, service: &ServiceName) -> Result<(), EngineError> {
+        let parts = self.found_parts(service).await?;
+        let kills: Vec<_> =
+            parts.iter().map(|part| self.kill_named(&part.inspected.id, service.as_str())).collect();
+        join_all(kills).await.into_iter().try_for_each(|killed| killed.map(drop))
+    }
+
+    /// Removes an app's containers, networks and control group. The engine's records of volumes on other machines stay:
+    /// removing one that is still mounted may delete its files.
+    pub(in crate::docker) async fn remove_app(&self, service: &ServiceName) -> Result<(), EngineError> {
+        let mut parts = self.found_parts(service).await?;
+        if parts.is_empty() {
+            return Ok(());
+        }
+        let all: BTreeSet<PartName> = parts.iter().map(|part| part.name.clone()).collect();
+        self.remove_with_sharers(service, &mut parts, all).await?;
+        if let Err(e) = remove_app_group(self.app_id(service)).await {
+            tracing::warn!(%service, "its empty control group stays: {e}");
+        }
+        self.remove_app_networks(Some(service)).await
+    }
+
+    /// Removes these parts, and those that share their name spaces, from the engine and from the list.
+    pub(super) async fn remove_with_sharers(
+        &self,
+        service: &ServiceName,
+        parts: &mut Vec<FoundPart>,
+        names: BTreeSet<PartName>,
+    ) -> Result<(), EngineError> {
+        let mut gone: Vec<FoundPart> = Vec::new();
+        while let Some(at) = parts.iter().position(|part| {
+            names.contains(&part.name)
+                || gone.iter().any(|owner| part.label.owners.contains(&owner.inspected.id))
+        }) {
+            gone.push(parts.swap_remove(at));
+        }
+        let removals = gone
+            .iter()
+            .map(|part| (part, self.remove_named(&part.inspected.id, service.as_str(), true).boxed()));
+        let removals: Vec<_> = removals.collect();
+        dependents_first(removals).await
+    }
+
+    /// Records that a restore test is about to create networks.
+    pub(super) async fn mark_test_restore(&self) -> Result<(), EngineError> {
+        if !self.is_trial {
+            return Ok(());
+        }
+        let mark = self.epochs.path(TESTS_MARK);
+        blocking(move || write_atomic(&mark, b"").map_err(|e| files("write", &mark, e))).await
+    }
+
+    /// Removes all apps of an engine for restore tests.
+    pub(in crate::docker) async fn remove_tested_apps(&self) -> Result<(), EngineError> {
+        let mark = self.epochs.path(TESTS_MARK);
+        if !self.is_trial || !mark.exists() {
+            return Ok(());
+        }
+        for service in self.services().await? {
+            self.remove(&service).await?;
+        }
+        self.remove_app_networks(None).await?;
+        remove_if_there(&mark).map(drop).map_err(|e| files("remove", &mark, e))
+    }
+}
+
+fn own_grace(container: &Inspected) -> Duration {
+    let seconds = container.config.stop_timeout.and_then(|seconds| u64::try_from(seconds).ok());
+    Duration::from_secs(seconds.unwrap_or(USUAL_GRACE_S))
+}
+
+/// Something that is to be done to a part.
+pub(super) type PartStep<'a> = (&'a FoundPart, BoxFuture<'a, Result<(), EngineError>>);
+
+/// Takes each step once those of the parts that need its part have ended. A refusal holds no other step up, but silence
+/// of the engine ends all.
+pub(super) async fn dependents_first(mut waiting: Vec<PartStep<'_>>) -> Result<(), EngineError> {
+    let mut left: Vec<&FoundPart> = waiting.iter().map(|(part, _)| *part).collect();
+    let mut begun: FuturesUnordered<BoxFuture<'_, (PartName, Result<(), EngineError>)>> =
+        FuturesUnordered::new();
+    let mut result = Ok(());
+    loop {
+        let free = waiting
+            .iter()
+            .position(|(part, _)| !left.iter().any(|other| other.label.needs.contains(&part.name)));
+        // Containers of different declarations may need each other in a circle.
+        let any = (begun.is_empty() && !waiting.is_empty()).then_some(0);
+        if let Some(at) = free.or(any) {
+            let (part, step) = waiting.swap_remove(at);
+            let name = part.name.clone();
+            begun.push(async move { (name, step.await) }.boxed());
+            continue;
+        }
+        match begun.next().await {
+            None => return result,
+            Some((_, Err(e))) if e.is_temporary() => return Err(e),
+            Some((name, done)) => {
+                left.retain(|part| part.name != name);
+                result = result.and(done);
+            }
+        }
+    }
+}

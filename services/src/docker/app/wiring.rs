@@ -1,0 +1,124 @@
+//! Decides with which addresses and names the parts join the networks that this radiator has for their app.
+
+use super::plan::{AppPlan, PartPlan};
+use crate::docker::EngineError;
+use crate::docker::listed_network::ListedNetwork;
+use crate::network::Subnet;
+use bollard::models::{EndpointIpamConfig, EndpointSettings};
+use serde::Serialize;
+use std::collections::BTreeMap;
+use std::net::Ipv4Addr;
+use thermidor_model::spec::{Attachment, PartName, PartNetwork};
+
+/// In `extra_hosts:`, the radiator.
+const HOST_GATEWAY: &str = "host-gateway";
+
+#[derive(Debug, Default, Serialize)]
+pub(super) struct PartWiring {
+    /// Those that lead outside come first.
+    pub endpoints: Vec<PartEndpoint>,
+    /// `NAME:ADDRESS`
+    pub extra_hosts: Vec<String>,
+}
+
+#[derive(Debug, Serialize)]
+pub(super) struct PartEndpoint {
+    pub network: String,
+    pub network_id: String,
+    pub attachment: Attachment,
+}
+
+impl PartEndpoint {
+    pub(super) fn settings(&self) -> EndpointSettings {
+        let Attachment { names, ipv4_address, ipv6_address } = &self.attachment;
+        let fixed = EndpointIpamConfig {
+            ipv4_address: ipv4_address.map(|address| address.to_string()),
+            ipv6_address: ipv6_address.map(|address| address.to_string()),
+            ..Default::default()
+        };
+        EndpointSettings {
+            aliases: Some(names.iter().cloned().collect()),
+            ipam_config: (ipv4_address.is_some() || ipv6_address.is_some()).then_some(fixed),
+            ..Default::default()
+        }
+    }
+}
+
+/// With `in_hosts_file` the parts' names are also written into `/etc/hosts`. Podman's name server is a package of its
+/// own, and with CNI it serves no internal network.
+pub(super) fn wire(
+    plan: &AppPlan,
+    networks: &BTreeMap<String, ListedNetwork>,
+    in_hosts_file: bool,
+) -> Result<BTreeMap<PartName, PartWiring>, EngineError> {
+    let mut ordered: Vec<_> = networks.iter().collect();
+    ordered.sort_by_key(|(key, _)| plan.networks.get(*key).is_some_and(|declared| declared.internal));
+    let mut all = BTreeMap::new();
+    for (name, part) in &plan.parts {
+        let first = ordered.iter().find(|(key, _)| part.networks().any(|joined| joined == *key));
+        let gateway = first.and_then(|(_, network)| network.subnets().next()).map(|(_, gateway)| gateway);
+        all.insert(
+            name.clone(),
+            PartWiring { endpoints: Vec::new(), extra_hosts: extra_hosts(part, gateway) },
+        );
+    }
+    for (key, network) in ordered {
+        let members = members(plan, key, network, in_hosts_file)?;
+        let mut hosts = Vec::new();
+        for attachment in members.values().filter(|_| in_hosts_file) {
+            let Some(address) = attachment.ipv4_address else { continue };
+            hosts.extend(attachment.names.iter().map(|name| format!("{name}:{address}")));
+        }
+        for (name, attachment) in members {
+            let wiring = all.entry(name).or_default();
+            wiring.extra_hosts.extend(hosts.iter().cloned());
+            let (network, network_id) = (network.name.clone(), network.id.clone());
+            wiring.endpoints.push(PartEndpoint { network, network_id, attachment });
+        }
+    }
+    Ok(all)
+}
+
+/// Docker takes its default bridge for the radiator, and older versions of Podman don't know the word.
+fn extra_hosts(part: &PartPlan, gateway: Option<Ipv4Addr>) -> Vec<String> {
+    let radiator = gateway.unwrap_or(Ipv4Addr::LOCALHOST);
+    let entry = |entry: &String| match entry.split_once(':') {
+        Some((name, HOST_GATEWAY)) => format!("{name}:{radiator}"),
+        _ => entry.clone(),
+    };
+    part.spec.options.extra_hosts.iter().map(entry).collect()
+}
+
+/// The parts on a network. If one has a fixed address all get one, or a part that starts earlier could take it.
+fn members(
+    plan: &AppPlan,
+    key: &str,
+    network: &ListedNetwork,
+    needs_addresses: bool,
+) -> Result<BTreeMap<PartName, Attachment>, EngineError> {
+    let mut members = BTreeMap::new();
+    for (name, part) in &plan.parts {
+        if let PartNetwork::Joined(joined) = &part.spec.network
+            && let Some(attachment) = joined.get(key)
+        {
+            members.insert(name.clone(), attachment.clone());
+        }
+    }
+    let mut taken: Vec<Ipv4Addr> = members.values().filter_map(|member| member.ipv4_address).collect();
+    if taken.is_empty() && !needs_addresses {
+        return Ok(members);
+    }
+    taken.extend(network.subnets().map(|(_, gateway)| gateway));
+    let declared = plan.networks.get(key).into_iter().flat_map(|declared| &declared.subnets);
+    let ranges = declared.filter_map(|subnet| Subnet::parse(subnet.ip_range.as_ref()?));
+    let ranges = ranges.chain(network.subnets().map(|(subnet, _)| subnet));
+    let mut free = ranges.flat_map(Subnet::hosts);
+    for member in members.values_mut().filter(|member| member.ipv4_address.is_none()) {
+        let full =
+            || EngineError::Unfit(format!("the subnet of its network {key} is too small for its parts"));
+        let address = free.find(|address| !taken.contains(address)).ok_or_else(full)?;
+        taken.push(address);
+        member.ipv4_address = Some(address);
+    }
+    Ok(members)
+}
