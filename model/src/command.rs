@@ -8,9 +8,10 @@ use crate::friends::{FriendIdentity, KitClaim, KitRecord, KitSplit, PairingInvit
 use crate::name::{HomeName, NodeId, RadiatorName, ReplicaId, ServiceName, UnixMs, VolumeName};
 use crate::replication::Position;
 use crate::restore::RestoreOrder;
-use crate::spec::HomeSpec;
+use crate::spec::{HomeSpec, PartName};
 use crate::state::{ImageVersion, MailAccount, Off, Role, Sealed, State, Weight};
 use crate::timing::Timing;
+use crate::update::UpdateOrder;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -155,6 +156,18 @@ pub enum Command {
     /// `thermidor apply --pull`: all radiators change to these versions. From feature level 2 on.
     SetImageVersions {
         images: BTreeMap<ServiceName, ImageVersion>,
+    },
+    /// The same as [`Command::AgreeImageVersion`] for a part of an app. From feature level 9 on.
+    AgreePartVersion {
+        service: ServiceName,
+        epoch: u64,
+        part: PartName,
+        image: ImageVersion,
+    },
+    /// `thermidor update`. From feature level 9 on.
+    Update {
+        service: ServiceName,
+        order: UpdateOrder,
     },
     /// A move that a person asked for is done, or given up.
     ForgetWish {

@@ -142,6 +142,7 @@ impl State {
     /// Makes every service that had volumes kept in the home wait for its restore, if it was backed up.
     fn hold_until_restored(&mut self, at: UnixMs) {
         self.restores.clear();
+        self.updates.clear();
         self.restores_begun += RESTORES_APART;
         let begun_ms = self.backed_up_until(at);
         let own = |driver: &VolumeDriver| !matches!(driver, VolumeDriver::Shared { .. });

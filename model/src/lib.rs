@@ -32,6 +32,7 @@ pub mod telemetry;
 pub mod testing;
 pub mod timing;
 mod unknown_names;
+pub mod update;
 pub mod voters;
 
 pub use command::{Command, Outcome, Proposal, Refusal};

@@ -301,10 +301,10 @@ impl State {
         self.fetching_restore(service).filter(|restore| restore.wish.path == wish.path)
     }
 
-    /// Whether a restore keeps a service from being backed up: its files are missing, or could be exchanged while they
-    /// are read.
+    /// Whether a restore or an update keeps a service from being backed up: its files are missing, or could be exchanged
+    /// while they are read.
     pub fn pauses_backups(&self, service: &ServiceName) -> bool {
-        let Some(restore) = self.restores.get(service) else { return false };
+        let Some(restore) = self.restores.get(service) else { return self.is_between_versions(service) };
         match restore.stage {
             RestoreStage::Swapped => false,
             // The restore would take such a backup for the newest.
@@ -316,14 +316,14 @@ impl State {
         }
     }
 
-    /// Whether a restore has begun to exchange a service's files since an earlier state.
+    /// Whether a restore or an update has begun to exchange a service's files since an earlier state.
     pub fn has_swapped_since(&self, earlier: &State, service: &ServiceName) -> bool {
         let swap = |state: &State| {
             let restore = state.restores.get(service)?;
             let has_begun = restore.wish.path.is_none() && !restore.stage.is_before_the_swap();
             has_begun.then_some((restore.number, restore.turn))
         };
-        swap(self).is_some_and(|now| Some(now) != swap(earlier))
+        swap(self).is_some_and(|now| Some(now) != swap(earlier)) || self.has_gone_back_since(earlier, service)
     }
 
     /// Whether a restore still changes the service's data: none of its backups is deleted meanwhile.

@@ -12,6 +12,7 @@ use crate::restore::Restore;
 use crate::spec::{HomeSpec, OnDegraded, PartName, ServiceSpec, VolumeDriver};
 use crate::superseded::NewerGeneration;
 use crate::timing::Timing;
+use crate::update::Update;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::SocketAddr;
@@ -82,6 +83,9 @@ pub struct State {
     /// The versions of the images of each app's parts. They stay for as long as the app or its volume does.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub part_versions: BTreeMap<ServiceName, BTreeMap<PartName, ImageVersion>>,
+    /// Each service's update that is under way, or its last one.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub updates: BTreeMap<ServiceName, Update>,
     pub volumes: BTreeMap<VolumeName, Volume>,
     /// Images of deleted volumes that their radiators have not deleted yet.
     #[serde(default)]
@@ -97,7 +101,7 @@ pub struct State {
     /// left home.yaml waits with its volumes.
     #[serde(default)]
     pub restores: BTreeMap<ServiceName, Restore>,
-    /// The number of the last restore.
+    /// The number of the last restore or update.
     #[serde(default)]
     pub restores_begun: u64,
     /// Services that started with empty volumes instead of waiting for their restore, and when the home was recovered:
@@ -168,6 +172,7 @@ impl Default for State {
             retired_epochs: BTreeMap::new(),
             retired_versions: BTreeMap::new(),
             part_versions: BTreeMap::new(),
+            updates: BTreeMap::new(),
             volumes: BTreeMap::new(),
             removed_images: Vec::new(),
             spare_images: Vec::new(),

@@ -53,6 +53,7 @@ impl State {
                 | Command::Wish { .. }
                 | Command::Declare { .. }
                 | Command::Restore { .. }
+                | Command::Update { .. }
                 | Command::Promote { .. }
                 | Command::HoldAddress { to: Some(_), .. }
         );

@@ -113,6 +113,7 @@ pub fn home_spec(radiators: usize) -> HomeSpec {
         volumes: [(box_volume(), volume)].into(),
         notify: None,
         backup_up: Vec::new(),
+        registries: Default::default(),
         heating: Default::default(),
         formerly: None,
     }

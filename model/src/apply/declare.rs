@@ -64,6 +64,7 @@ impl State {
         if let Some(why) = self
             .interrupted_restores(spec)
             .into_iter()
+            .chain(self.interrupted_updates(spec))
             .chain(self.services_without_complete_radiator(spec))
             .next()
         {

@@ -1,7 +1,7 @@
 //! The version of an image that every radiator runs. Without it each radiator would have the one that the tag meant when
 //! it was pulled there, and after a failover an older program could meet newer data.
 
-use super::{Applied, stale};
+use super::{Applied, invalid, stale};
 use crate::command::Outcome;
 use crate::name::{ServiceName, UnixMs};
 use crate::state::{ImageVersion, State, Weight};
@@ -25,11 +25,34 @@ impl State {
         }
     }
 
+    pub(super) fn agree_part_version(
+        &mut self,
+        name: &ServiceName,
+        epoch: u64,
+        part: &str,
+        image: &ImageVersion,
+    ) -> Applied {
+        let is_present = self.services.get(name).is_some_and(|service| service.epoch == epoch);
+        if !is_present || self.part_version(name, part, &image.image).is_some() {
+            return stale(format!(
+                "{name} has another epoch, or {part} a version of {}, by now",
+                image.image
+            ));
+        }
+        self.part_versions.entry(name.clone()).or_default().insert(part.to_owned(), image.clone());
+        Ok(Outcome::Done)
+    }
+
     pub(super) fn set_image_versions(
         &mut self,
         at: UnixMs,
         images: &BTreeMap<ServiceName, ImageVersion>,
     ) -> Applied {
+        if let Some(name) = images.keys().find(|name| self.open_update(name).is_some()) {
+            return invalid(format!(
+                "an update of {name} is under way: run the command again once it is over"
+            ));
+        }
         for (name, image) in images {
             let Some(service) = self.services.get_mut(name) else { continue };
             let before = service.image_version.replace(image.clone());

@@ -19,6 +19,7 @@ mod placement;
 mod replicas;
 mod restore;
 mod superseded;
+mod update;
 mod volume_deletion;
 
 pub use context_pieces::context_pieces;
@@ -44,6 +45,7 @@ impl State {
         let applied = self.decide(proposal.at_ms, &proposal.command);
         if applied.is_ok() {
             self.reassign_volumes();
+            self.forget_unused_versions();
         }
         applied.unwrap_or_else(Outcome::Refused)
     }
@@ -91,6 +93,10 @@ impl State {
                 self.agree_image_version(service, *epoch, image)
             }
             Command::SetImageVersions { images } => self.set_image_versions(at, images),
+            Command::AgreePartVersion { service, epoch, part, image } => {
+                self.agree_part_version(service, *epoch, part, image)
+            }
+            Command::Update { service, order } => self.update(at, service, order),
             Command::SetSecret { name, sealed } => self.set_secret(name, sealed.as_ref()),
             Command::SetMailAccount { service, account, value } => {
                 self.set_mail_account(service, account, value.as_ref())

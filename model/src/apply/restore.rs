@@ -47,6 +47,9 @@ impl State {
         if self.volumes_of(service).next().is_none() {
             return invalid(format!("{service} has no volume: there is nothing to restore"));
         }
+        if self.open_update(service).is_some() {
+            return invalid(format!("an update of {service} is under way: see `thermidor status`"));
+        }
         let known = self.restores.get(service).cloned();
         let held = match known.as_ref().map(|restore| (restore, restore.stage)) {
             None => false,

@@ -359,6 +359,9 @@ fn why_must_leave(case: &ServiceCase<'_>, node: NodeId) -> String {
 
 /// The instance keeps crashing: moves it to another radiator, if one is suitable.
 fn move_after_crashes(case: &ServiceCase<'_>, active: NodeId, detail: &str) -> ServiceDecision {
+    if case.view.state.is_between_versions(case.name) {
+        return case.stay(active, format!("its new version keeps crashing ({detail})"));
+    }
     let name = case.name;
     let here = case.radiator(active);
     let Some(to) = case.better_than(active) else {
@@ -416,6 +419,9 @@ fn move_for_heat(case: &ServiceCase<'_>, active: NodeId, moving: bool) -> Servic
     if view.state.is_being_restored(name) {
         // After a move the restore would read again all that it has fetched.
         return case.stay(active, "its data is being restored".into());
+    }
+    if view.state.open_update(name).is_some() {
+        return case.stay(active, "it is being updated".into());
     }
     let Some(here_w) = worth_on(view, name, active) else {
         return case.stay(active, "its heat demand is unknown".into());

@@ -143,6 +143,7 @@ pub(super) const READ_TOP_KEYS: &[&str] = &[
     "presence",
     "energy",
     "filler",
+    "registries",
 ];
 
 const TOP_IGNORED: &[(&str, &str)] =

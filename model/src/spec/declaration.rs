@@ -33,6 +33,9 @@ pub struct HomeSpec {
     pub backup_up: Vec<UploadLimit>,
     #[serde(default, skip_serializing_if = "is_default")]
     pub heating: HomeHeating,
+    /// `registries:`, by host.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub registries: BTreeMap<String, super::RegistrySpec>,
 }
 
 /// What is as it was before its key existed is not stored, so that older versions store the same.

@@ -3,6 +3,7 @@
 mod heating;
 mod mounts;
 mod networks;
+mod registries;
 mod settings;
 mod value_text;
 
@@ -171,6 +172,7 @@ pub fn difference(old: Option<&HomeSpec>, new: &HomeSpec, state: &State) -> Diff
     services(old, new, state, &mut out);
     volumes(old, new, state, &mut out);
     notify(old, new, &mut out);
+    registries::compare(old, new, &mut out);
     let up = |spec: &HomeSpec| value_text::upload_limits(&spec.backup_up);
     out.field("backup.up".into(), old.map(up).unwrap_or_default(), up(new), "");
     overrides(new, state, &mut out);
@@ -178,7 +180,7 @@ pub fn difference(old: Option<&HomeSpec>, new: &HomeSpec, state: &State) -> Diff
     out.refusals.extend(unknown_to_a_member(new, state));
     out.refusals.extend(unknown_lan(new, state));
     out.refusals.extend(hidden_files(old, new, state));
-    out.refusals.extend(state.interrupted_restores(new));
+    out.refusals.extend(state.interrupted_restores(new).into_iter().chain(state.interrupted_updates(new)));
     out.refusals.extend(state.services_without_complete_radiator(new));
     out
 }

@@ -98,6 +98,7 @@ fn read(root: &Node, outside: &SpecInputs<'_>, findings: &mut Findings) -> Optio
         energy: fields.take("energy").and_then(|n| energy::read(n, findings)).unwrap_or_default(),
         filler: fields.take("filler").map_or_else(Vec::new, |n| filler::read(n, &services, findings)),
     };
+    let registries = super::registries::read(section(&mut fields, "registries", findings), findings);
     compose::report_unread_top_keys(fields, findings);
     let drafts = Drafts { radiators, services, volumes };
     cross_checks::check(&drafts, findings);
@@ -113,6 +114,7 @@ fn read(root: &Node, outside: &SpecInputs<'_>, findings: &mut Findings) -> Optio
         notify,
         backup_up,
         heating,
+        registries,
     };
     heat_checks::check(&spec, root, findings);
     Some(spec)

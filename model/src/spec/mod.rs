@@ -28,6 +28,7 @@ mod mqtt;
 mod ports;
 mod radiator;
 mod recipe;
+mod registries;
 mod schema;
 mod secrets;
 mod sensor;
@@ -63,6 +64,7 @@ pub use heating::{
 };
 pub use home::parse;
 pub use recipe::{CERTIFICATE_KEYS, PROBE_ACCOUNT, VAULT_PORT, is_account_name, mail_domain};
+pub use registries::RegistrySpec;
 pub use schema::schema;
 pub use suggest::{nearest, unknown_name, unknown_name_hint};
 pub use units::exact_size_text;

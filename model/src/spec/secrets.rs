@@ -26,6 +26,9 @@ impl HomeSpec {
         {
             used.entry(&secret.0).or_default().push(path);
         }
+        for (host, login) in &self.registries {
+            used.entry(&login.password.0).or_default().push(format!("registries.{host}.password"));
+        }
         used
     }
 

@@ -64,6 +64,7 @@ pub fn home_spec() -> HomeSpec {
         volumes: [(maildir(), testing::volume_spec(1 << 30, 3))].into(),
         notify: None,
         backup_up: Vec::new(),
+        registries: Default::default(),
         heating: Default::default(),
         formerly: None,
     }

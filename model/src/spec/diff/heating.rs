@@ -52,6 +52,9 @@ pub fn unknown_to_a_member(new: &HomeSpec, state: &State) -> Option<String> {
     let is_below = |level: u32| state.home.is_some() && state.feature_level < level;
     let (path, what) = match first_new_key(new).filter(|_| is_below(HEATING_IS_KNOWN)) {
         Some(path) => (path, "it"),
+        None if !new.registries.is_empty() && is_below(crate::state::APPS_ARE_KNOWN) => {
+            ("registries".into(), "it")
+        }
         None => (first_login(new).filter(|_| is_below(LOGINS_ARE_KNOWN))?, "`token` and `headers`"),
     };
     Some(format!(

@@ -58,6 +58,8 @@ struct Home {
     energy: Option<Energy>,
     /// Work that is done for its heat, in this order: elastic services by name, the recipe `boinc`, and `load`.
     filler: Option<TextOr<Vec<TextOr<Filler>>>>,
+    /// Logins at registries of images, by host: `ghcr.io`, or `docker.io` for Docker Hub.
+    registries: Option<BTreeMap<String, Registry>>,
 }
 
 #[derive(JsonSchema)]
@@ -457,6 +459,16 @@ struct Notify {
 enum Recipients {
     One(String),
     Many(Vec<String>),
+}
+
+#[derive(JsonSchema)]
+#[schemars(deny_unknown_fields)]
+struct Registry {
+    /// Login name.
+    user: String,
+    /// `secret:NAME`: the password or an access token.
+    #[schemars(regex(pattern = "^secret:"))]
+    password: String,
 }
 
 #[derive(JsonSchema)]

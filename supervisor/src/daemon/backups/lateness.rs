@@ -95,6 +95,9 @@ fn late_backups(
         let remark = match &wish.subject {
             // It has nothing to back up yet.
             Subject::Service(service) if state.blocked_by_restore(service).is_some() => continue,
+            Subject::Service(service) if state.is_between_versions(service) => {
+                ". Its backups are paused while it is being updated"
+            }
             Subject::Service(service) if state.pauses_backups(service) => {
                 ". Its backups are paused while it is being restored"
             }

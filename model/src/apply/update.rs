@@ -1,0 +1,181 @@
+//! The stages of an update. The versions change only while the service is held, together with the stage that says which
+//! data they get.
+
+use super::{Applied, invalid, stale};
+use crate::command::Outcome;
+use crate::name::{ServiceName, UnixMs};
+use crate::spec::{HomeSpec, ServiceSpec};
+use crate::state::{APPS_ARE_KNOWN, ImageVersion, State, Weight};
+use crate::update::{
+    GOING_BACK_GRACE_MS, StageResult, UPDATE_LIMIT_MAX_S, Update, UpdateEnd, UpdateOrder, UpdateSnapshot,
+    UpdateStage, UpdateWish, WHOLE_SERVICE,
+};
+
+const CANCELLED: &str = "the update was cancelled";
+
+impl State {
+    pub(super) fn update(&mut self, at: UnixMs, service: &ServiceName, order: &UpdateOrder) -> Applied {
+        let next = match order {
+            UpdateOrder::Begin { wish } => return self.begin_update(at, service, wish),
+            UpdateOrder::Cancel => match self.updates.get(service).filter(|u| u.stage.end().is_none()) {
+                None => return invalid(format!("no update of {service} is under way")),
+                Some(update) if update.stage == UpdateStage::Swapping => {
+                    return invalid(format!("{service} is going back, which can no longer be cancelled"));
+                }
+                Some(update) => given_up(update.clone(), CANCELLED),
+            },
+            UpdateOrder::Report { number, epoch, stage, result } => {
+                let is_of_active = self.services.get(service).is_some_and(|s| s.epoch == *epoch);
+                match self.open_update(service).filter(|u| u.number == *number && u.stage == *stage) {
+                    Some(update) if is_of_active => after(update.clone(), at, *epoch, result),
+                    _ => return stale(format!("the update of {service} has gone on meanwhile")),
+                }
+            }
+        };
+        let before = self.updates.insert(service.clone(), Update { since_ms: at, ..next.clone() });
+        if before.as_ref().is_some_and(|before| has_new_versions(before) != has_new_versions(&next)) {
+            self.set_versions(service, &next);
+        }
+        if let UpdateStage::Cleaning(end) = next.stage {
+            let has_failed = matches!(end, UpdateEnd::WentBack | UpdateEnd::StaysNew);
+            let weight = if has_failed { Weight::Mail } else { Weight::Note };
+            self.record_event(at, weight, &format!("update/{service}"), next.description(service));
+        }
+        Ok(Outcome::Done)
+    }
+
+    fn begin_update(&mut self, at: UnixMs, service: &ServiceName, wish: &UpdateWish) -> Applied {
+        if self.feature_level < APPS_ARE_KNOWN {
+            return invalid("a radiator with an older version does not know updates yet: upgrade it first");
+        }
+        if let Some(why) = self.update_refusal(service) {
+            return invalid(why);
+        }
+        if wish.changes.is_empty() || wish.wait_s.max(wish.timeout_s) > UPDATE_LIMIT_MAX_S {
+            return invalid(format!(
+                "an update needs a new version, and limits of at most {UPDATE_LIMIT_MAX_S} s"
+            ));
+        }
+        if wish
+            .changes
+            .iter()
+            .any(|(part, c)| self.agreed_version(service, part, &c.image) != c.old.as_deref())
+        {
+            return stale(format!("{service} has another version by now: run the command again"));
+        }
+        self.restores_begun += 1;
+        let update = Update {
+            number: self.restores_begun,
+            wish: wish.clone(),
+            stage: UpdateStage::Fetching,
+            since_ms: at,
+            snapshot: None,
+            why: String::new(),
+        };
+        let versions = wish.changes.values().map(|change| match &change.old {
+            Some(old) => format!("{} from {old} to {}", change.image, change.new),
+            None => format!("{} to {}", change.image, change.new),
+        });
+        let text = format!("{service} is being updated: {}", versions.collect::<Vec<_>>().join(", "));
+        self.updates.insert(service.clone(), update);
+        self.record_event(at, Weight::Note, &format!("update/{service}"), text);
+        Ok(Outcome::Done)
+    }
+
+    /// Gives the service the versions of this stage. A container that has another image by now keeps its version.
+    fn set_versions(&mut self, service: &ServiceName, update: &Update) {
+        for (part, change) in &update.wish.changes {
+            let version =
+                if has_new_versions(update) { Some(change.new.clone()) } else { change.old.clone() };
+            let wanted = version.map(|version| ImageVersion { image: change.image.clone(), version });
+            let replace = |agreed: Option<ImageVersion>| match agreed {
+                Some(other) if other.image != change.image => Some(other),
+                _ => wanted,
+            };
+            if part != WHOLE_SERVICE {
+                let parts = self.part_versions.entry(service.clone()).or_default();
+                let agreed = replace(parts.remove(part));
+                parts.extend(agreed.map(|agreed| (part.clone(), agreed)));
+            } else if let Some(placed) = self.services.get_mut(service) {
+                placed.image_version = replace(placed.image_version.take());
+            }
+        }
+    }
+
+    /// Why a declaration can't be applied now: an update needs its service and that one's volumes until it is over.
+    pub(crate) fn interrupted_updates(&self, spec: &HomeSpec) -> Vec<String> {
+        let volumes = |spec: &HomeSpec, name: &ServiceName| {
+            let names = |s: &ServiceSpec| s.volumes.iter().map(|m| m.volume.clone()).collect::<Vec<_>>();
+            spec.services.get(name).map(names)
+        };
+        let torn = self.updates.keys().filter(|name| {
+            self.is_between_versions(name)
+                && volumes(spec, name) != self.spec().and_then(|s| volumes(s, name))
+        });
+        let refusal = |name: &ServiceName| {
+            format!(
+                "{name} and its volumes must stay until its update is over: wait for that, or run `thermidor update \
+                 {name} --cancel`"
+            )
+        };
+        torn.map(refusal).collect()
+    }
+
+    /// Forgets the versions and updates of services that are gone and have no data.
+    pub(super) fn forget_unused_versions(&mut self) {
+        let (services, volumes) = (&self.services, &self.volumes);
+        let is_there = |name: &ServiceName| {
+            services.contains_key(name) || volumes.values().any(|volume| volume.service == *name)
+        };
+        self.part_versions.retain(|name, _| is_there(name));
+        self.updates.retain(|name, update| {
+            is_there(name) && (services.contains_key(name) || update.stage != UpdateStage::Fetching)
+        });
+    }
+}
+
+fn has_new_versions(update: &Update) -> bool {
+    matches!(update.stage, UpdateStage::Trying | UpdateStage::Copying)
+        || matches!(update.stage.end(), Some(UpdateEnd::Good | UpdateEnd::StaysNew))
+}
+
+/// The update after its present stage has had this result.
+fn after(mut update: Update, at: UnixMs, epoch: u64, result: &StageResult) -> Update {
+    let window_ms = (update.wish.timeout_s + update.wish.wait_s) * 1000 + GOING_BACK_GRACE_MS;
+    update.stage = match (update.stage, result) {
+        (UpdateStage::Cleaning(end) | UpdateStage::Over(end), _) => UpdateStage::Over(end),
+        (UpdateStage::Trying, StageResult::Failed(why)) => {
+            update.why.clone_from(why);
+            if update.snapshot.is_none() {
+                return given_up(update, "it has no snapshot");
+            }
+            // No daemon has watched it, and people may have used it for long.
+            if at.abs_diff(update.since_ms) > window_ms {
+                return given_up(update, "it has run too long to go back");
+            }
+            UpdateStage::Copying
+        }
+        (_, StageResult::Failed(why)) => return given_up(update, why),
+        (UpdateStage::Fetching, _) => UpdateStage::Stopping,
+        (UpdateStage::Stopping, StageResult::Snapshots(holders)) => {
+            update.snapshot = Some(UpdateSnapshot { epoch, holders: holders.clone() });
+            UpdateStage::Trying
+        }
+        (UpdateStage::Stopping, StageResult::Done) => UpdateStage::Trying,
+        (UpdateStage::Trying, _) => UpdateStage::Cleaning(UpdateEnd::Good),
+        (UpdateStage::Copying, _) => UpdateStage::Swapping,
+        (UpdateStage::Swapping, _) => UpdateStage::Cleaning(UpdateEnd::WentBack),
+    };
+    update
+}
+
+/// Ends an update with the version that belongs to the present data.
+fn given_up(update: Update, why: &str) -> Update {
+    let is_before_the_switch = matches!(update.stage, UpdateStage::Fetching | UpdateStage::Stopping);
+    let end = if is_before_the_switch { UpdateEnd::Unchanged } else { UpdateEnd::StaysNew };
+    let why = if update.why.is_empty() { why.to_owned() } else { format!("{}; {why}", update.why) };
+    Update { stage: UpdateStage::Cleaning(end), why, ..update }
+}
+
+#[cfg(test)]
+mod tests;

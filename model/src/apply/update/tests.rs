@@ -1,0 +1,199 @@
+//! Every way through an update, and what must wait for it.
+
+use super::*;
+use crate::command::{Command, Proposal, Refusal};
+use crate::restore::{RestoreOptions, RestoreOrder};
+use crate::testing::{declare, done, mail, serving_home};
+use crate::update::VersionChange;
+
+const IMAGE: &str = "notes:1";
+const OLD: &str = "sha256:a";
+const NEW: &str = "sha256:b";
+const AT: UnixMs = 1_000_000;
+
+fn apply(state: &mut State, at_ms: UnixMs, command: Command) -> Outcome {
+    let before = state.clone();
+    let outcome = state.apply(&Proposal { at_ms, command });
+    assert!(!matches!(outcome, Outcome::Refused(_)) || *state == before, "a refusal has changed the state");
+    assert_eq!(state.check(), Vec::<String>::new());
+    outcome
+}
+
+fn order(order: UpdateOrder) -> Command {
+    Command::Update { service: mail(), order }
+}
+
+fn begin(part: &str) -> Command {
+    let change = VersionChange { image: IMAGE.into(), old: Some(OLD.into()), new: NEW.into() };
+    let wish = UpdateWish { changes: [(part.to_owned(), change)].into(), wait_s: 60, timeout_s: 600 };
+    order(UpdateOrder::Begin { wish })
+}
+
+fn agreed(part: &str) -> State {
+    let mut state = State { feature_level: APPS_ARE_KNOWN, ..serving_home(3, 1) };
+    let image = ImageVersion { image: IMAGE.into(), version: OLD.into() };
+    let agree = match part {
+        WHOLE_SERVICE => Command::AgreeImageVersion { service: mail(), epoch: 1, image },
+        part => Command::AgreePartVersion { service: mail(), epoch: 1, part: part.into(), image },
+    };
+    done(&mut state, agree);
+    state
+}
+
+fn report(state: &State, result: StageResult) -> Command {
+    let Update { number, stage, .. } = state.updates[&mail()];
+    order(UpdateOrder::Report { number, epoch: 1, stage, result })
+}
+
+/// The state after an update has begun and its stages have had these results.
+fn after_stages(part: &str, results: &[StageResult]) -> State {
+    let mut state = agreed(part);
+    assert_eq!(apply(&mut state, AT, begin(part)), Outcome::Done);
+    for result in results {
+        let command = report(&state, result.clone());
+        assert_eq!(apply(&mut state, AT, command), Outcome::Done);
+    }
+    state
+}
+
+fn taken() -> StageResult {
+    StageResult::Snapshots([1, 2].into())
+}
+
+fn failed() -> StageResult {
+    StageResult::Failed("it ends".into())
+}
+
+fn stage(state: &State) -> UpdateStage {
+    state.updates[&mail()].stage
+}
+
+fn is_refused(state: &mut State, command: Command) -> bool {
+    matches!(apply(state, AT, command), Outcome::Refused(_))
+}
+
+#[test]
+fn on_every_way_the_version_that_may_run_is_that_of_the_data() {
+    let results = [StageResult::Done, taken(), failed()];
+    for part in [WHOLE_SERVICE, "db"] {
+        // Each state with whether the new version may have written to its data.
+        let mut open = vec![(after_stages(part, &[]), false)];
+        let mut ends = Vec::new();
+        while let Some((state, is_migrated)) = open.pop() {
+            let now = stage(&state);
+            let is_new = state.agreed_version(&mail(), part, IMAGE) == Some(NEW);
+            assert!(is_new || state.agreed_version(&mail(), part, IMAGE) == Some(OLD));
+            assert_eq!(state.blocked_by_update(&mail()).is_some(), now.holds());
+            assert!(now.holds() || is_new || !is_migrated, "{now:?}");
+            let is_migrated = is_migrated || (is_new && !now.holds());
+            let reports = results.iter().map(|result| (report(&state, result.clone()), *result != failed()));
+            for (command, has_succeeded) in reports.chain([(order(UpdateOrder::Cancel), false)]) {
+                let mut next = state.clone();
+                if is_refused(&mut next, command) {
+                    continue;
+                }
+                assert!(now.end().is_none() || stage(&next).end() == now.end(), "the end is final");
+                open.push((next, is_migrated && !(now == UpdateStage::Swapping && has_succeeded)));
+            }
+            ends.extend(now.end().filter(|_| now.is_over()));
+        }
+        for end in [UpdateEnd::Good, UpdateEnd::Unchanged, UpdateEnd::WentBack, UpdateEnd::StaysNew] {
+            assert!(ends.contains(&end), "{end:?}");
+        }
+    }
+}
+
+#[test]
+fn going_back_is_mailed_with_what_it_has_cost() {
+    let state =
+        after_stages("db", &[StageResult::Done, taken(), failed(), StageResult::Done, StageResult::Done]);
+    assert_eq!(state.part_version(&mail(), "db", IMAGE), Some(OLD));
+    let told = state.events.back().unwrap();
+    assert_eq!(told.weight, Weight::Mail);
+    assert_eq!(
+        told.text,
+        "mail went back to the version and the data from before its update: it ends. What was written while the new \
+         version ran is lost"
+    );
+    assert!(state.has_swapped_since(&agreed("db"), &mail()) && !state.has_swapped_since(&state, &mail()));
+}
+
+#[test]
+fn without_the_snapshot_it_stays_on_the_new_version_and_names_the_way_back() {
+    let lost = StageResult::Failed("its snapshot is lost".into());
+    let state = after_stages("db", &[StageResult::Done, taken(), failed(), lost]);
+    assert_eq!(
+        state.events.back().unwrap().text,
+        "mail stays on the new version, with its present data: it ends; its snapshot is lost. To go back, apply \
+         `image: notes:1@sha256:a`, and run `thermidor restore mail` with a backup from before the update"
+    );
+    let never_taken = after_stages("db", &[StageResult::Done, StageResult::Done, failed()]);
+    assert_eq!(stage(&never_taken), UpdateStage::Cleaning(UpdateEnd::StaysNew));
+}
+
+#[test]
+fn it_does_not_go_back_long_after_the_switch() {
+    let last = AT + 660_000 + GOING_BACK_GRACE_MS;
+    for (at, wanted) in [(last, UpdateStage::Copying), (last + 1, UpdateStage::Cleaning(UpdateEnd::StaysNew))]
+    {
+        let mut state = after_stages("db", &[StageResult::Done, taken()]);
+        let command = report(&state, failed());
+        apply(&mut state, at, command);
+        assert_eq!(stage(&state), wanted);
+    }
+}
+
+#[test]
+fn a_report_counts_once_and_only_from_the_present_epoch() {
+    let mut state = after_stages("db", &[StageResult::Done, taken()]);
+    let (bad, good) = (report(&state, failed()), report(&state, StageResult::Done));
+    let mut moved = state.clone();
+    moved.services.get_mut(&mail()).unwrap().epoch = 2;
+    let late = moved.apply(&Proposal { at_ms: AT, command: bad.clone() });
+    assert!(matches!(late, Outcome::Refused(Refusal::Stale(_))), "{late:?}");
+
+    assert!(!is_refused(&mut state, good.clone()));
+    assert!(is_refused(&mut state, good) && is_refused(&mut state, bad));
+    assert_eq!(stage(&state), UpdateStage::Cleaning(UpdateEnd::Good));
+}
+
+#[test]
+fn what_would_change_the_same_data_or_versions_waits() {
+    let restore = || Command::Restore {
+        service: mail(),
+        order: RestoreOrder::Begin { wish: RestoreOptions::default() },
+    };
+    let mut state = after_stages(WHOLE_SERVICE, &[StageResult::Done, taken()]);
+    let mut without = state.spec().unwrap().clone();
+    without.services.clear();
+    let pulled = ImageVersion { image: IMAGE.into(), version: "sha256:c".into() };
+    let pull = Command::SetImageVersions { images: [(mail(), pulled)].into() };
+    for command in [begin(WHOLE_SERVICE), restore(), declare(&state, without), pull] {
+        assert!(is_refused(&mut state, command));
+    }
+    assert!(state.pauses_backups(&mail()));
+    let same = declare(&state, state.spec().unwrap().clone());
+    assert!(!is_refused(&mut state, same));
+
+    let mut restoring = agreed(WHOLE_SERVICE);
+    done(&mut restoring, restore());
+    assert!(is_refused(&mut restoring, begin(WHOLE_SERVICE)));
+}
+
+#[test]
+fn it_begins_only_from_the_version_that_was_shown_and_if_all_members_know_it() {
+    assert!(is_refused(&mut agreed("db"), begin("web")));
+    assert!(is_refused(&mut State { feature_level: APPS_ARE_KNOWN - 1, ..agreed("db") }, begin("db")));
+}
+
+#[test]
+fn the_first_version_of_a_part_stays_until_its_tag_changes() {
+    let mut state = agreed("db");
+    let agree = |image: &str| {
+        let image = ImageVersion { image: image.into(), version: NEW.into() };
+        Command::AgreePartVersion { service: mail(), epoch: 1, part: "db".into(), image }
+    };
+    assert!(is_refused(&mut state, agree(IMAGE)) && !is_refused(&mut state, agree("notes:2")));
+    assert_eq!(state.part_version(&mail(), "db", "notes:2"), Some(NEW));
+    assert_eq!(state.part_version(&mail(), "db", IMAGE), None);
+}

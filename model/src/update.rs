@@ -1,0 +1,253 @@
+//! `thermidor update`, as part of the home's state: the versions before and after, and the stage. The radiator on which the
+//! service is active does each stage; after a failover the next one continues there.
+
+use crate::name::{NodeId, ServiceName, UnixMs};
+use crate::spec::PartName;
+use crate::state::State;
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Stands for the one container of a service where an app has the name of a part.
+pub const WHOLE_SERVICE: &str = "";
+
+/// How long after its time limits an update may still go back, ms: a failover may come in between.
+pub const GOING_BACK_GRACE_MS: u64 = 600_000;
+
+/// Longest `--wait` and `--timeout`, s. Both together are well below the age at which a snapshot is given up.
+pub const UPDATE_LIMIT_MAX_S: u64 = 6 * 3600;
+
+/// Another version of one image.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct VersionChange {
+    /// As in [`crate::state::ImageVersion`].
+    pub image: String,
+    /// `None`: it is built, and was never built again.
+    pub old: Option<String>,
+    pub new: String,
+}
+
+/// What a person asked for.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct UpdateWish {
+    /// By part, or by [`WHOLE_SERVICE`].
+    pub changes: BTreeMap<PartName, VersionChange>,
+    /// How long the new version must be healthy, s.
+    pub wait_s: u64,
+    /// How long it may take to become healthy, s.
+    pub timeout_s: u64,
+}
+
+/// The snapshots of all of a service's volumes, taken while it was stopped.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct UpdateSnapshot {
+    /// The service's epoch at that time.
+    pub epoch: u64,
+    /// The radiators that had theirs before the new version started. One that another radiator has may be later.
+    pub holders: BTreeSet<NodeId>,
+}
+
+/// An update under way, or a service's last one.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Update {
+    /// Counted together with the restores, because both exchange files by their number.
+    pub number: u64,
+    pub wish: UpdateWish,
+    pub stage: UpdateStage,
+    /// When this stage began.
+    pub since_ms: UnixMs,
+    /// `None` before the switch, and if there is no way back.
+    pub snapshot: Option<UpdateSnapshot>,
+    /// What has gone wrong; empty if nothing has.
+    pub why: String,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum UpdateStage {
+    /// The radiators get the new images, while the old version runs.
+    Fetching,
+    /// The service is stopped for the snapshot.
+    Stopping,
+    /// The new version runs, and has yet to prove healthy.
+    Trying,
+    /// The service is stopped while the snapshot's files are put beside the present ones.
+    Copying,
+    /// The home has the old versions again; the service is stopped while the files change places.
+    Swapping,
+    /// The service runs, while snapshots and files that are no longer needed are deleted.
+    Cleaning(UpdateEnd),
+    Over(UpdateEnd),
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum UpdateEnd {
+    /// The new version has proved healthy.
+    Good,
+    /// It ended before the switch.
+    Unchanged,
+    /// The old version runs on the snapshot's data.
+    WentBack,
+    /// The new version stays although it has not proved healthy.
+    StaysNew,
+}
+
+/// A command about a service's update.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum UpdateOrder {
+    Begin {
+        wish: UpdateWish,
+    },
+    /// `thermidor update --cancel`: the version that the home has now stays.
+    Cancel,
+    /// From the active: what has come of a stage.
+    Report {
+        number: u64,
+        /// The service's epoch in which the stage was done.
+        epoch: u64,
+        stage: UpdateStage,
+        result: StageResult,
+    },
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum StageResult {
+    Done,
+    /// Ends `Stopping` with a way back: these radiators have the snapshots.
+    Snapshots(BTreeSet<NodeId>),
+    Failed(String),
+}
+
+impl UpdateStage {
+    /// Whether the service must not run in this stage.
+    pub fn holds(self) -> bool {
+        matches!(self, Self::Stopping | Self::Copying | Self::Swapping)
+    }
+
+    /// `None` until it is decided which version stays.
+    pub fn end(self) -> Option<UpdateEnd> {
+        match self {
+            Self::Cleaning(end) | Self::Over(end) => Some(end),
+            _ => None,
+        }
+    }
+
+    pub fn is_over(self) -> bool {
+        matches!(self, Self::Over(_))
+    }
+}
+
+impl Update {
+    /// Whether the home has returned to the old versions.
+    pub fn has_gone_back(&self) -> bool {
+        self.stage == UpdateStage::Swapping || self.stage.end() == Some(UpdateEnd::WentBack)
+    }
+
+    /// What happens or has happened, for people.
+    pub fn description(&self, service: &ServiceName) -> String {
+        let Self { why, wish, .. } = self;
+        match self.stage {
+            UpdateStage::Fetching => {
+                format!("{service} is being updated: the radiators get the new images while it runs")
+            }
+            UpdateStage::Stopping => format!("{service} is being updated: it stops before the switch"),
+            UpdateStage::Trying => {
+                let otherwise = match self.snapshot {
+                    Some(_) => "If it fails, it goes back and loses what is written until then",
+                    None => "There is no way back",
+                };
+                format!(
+                    "{service} is being updated: the new version must stay healthy for {} s. {otherwise}",
+                    wish.wait_s
+                )
+            }
+            UpdateStage::Copying | UpdateStage::Swapping => {
+                format!("{service} goes back to the version and the data from before its update: {why}")
+            }
+            UpdateStage::Cleaning(end) | UpdateStage::Over(end) => match end {
+                UpdateEnd::Good => format!("{service} was updated"),
+                UpdateEnd::Unchanged => format!("{service} was not updated, and is as before: {why}"),
+                UpdateEnd::WentBack => format!(
+                    "{service} went back to the version and the data from before its update: {why}. What was \
+                     written while the new version ran is lost"
+                ),
+                UpdateEnd::StaysNew => format!(
+                    "{service} stays on the new version, with its present data: {why}. To go back, {}",
+                    self.way_back_by_hand(service)
+                ),
+            },
+        }
+    }
+
+    fn way_back_by_hand(&self, service: &ServiceName) -> String {
+        let old = self.wish.changes.values().filter_map(|change| {
+            let digest = change.old.as_ref().filter(|old| old.starts_with("sha256:"))?;
+            Some(format!("`image: {}@{digest}`", change.image))
+        });
+        let old: BTreeSet<String> = old.collect();
+        let restore = format!("run `thermidor restore {service}` with a backup from before the update");
+        match old.is_empty() {
+            true => restore,
+            false => format!("apply {}, and {restore}", Vec::from_iter(old).join(" and ")),
+        }
+    }
+}
+
+impl State {
+    /// The version that a part runs, or with [`WHOLE_SERVICE`] a service.
+    pub fn agreed_version(&self, service: &ServiceName, part: &str, image: &str) -> Option<&str> {
+        match part {
+            WHOLE_SERVICE => self.services.get(service)?.version_of(image),
+            part => self.part_version(service, part, image),
+        }
+    }
+
+    /// Whether any service or part runs this version of an image.
+    pub fn is_version_in_use(&self, version: &str) -> bool {
+        let of_services = self.services.values().filter_map(|service| service.image_version.as_ref());
+        let of_parts = self.part_versions.values().flat_map(BTreeMap::values);
+        of_services.chain(of_parts).any(|agreed| agreed.version == version)
+    }
+
+    /// The update of a service, unless it is over.
+    pub fn open_update(&self, service: &ServiceName) -> Option<&Update> {
+        self.updates.get(service).filter(|update| !update.stage.is_over())
+    }
+
+    /// Whether an update has stopped the service, and it is not decided yet which data stays.
+    pub fn is_between_versions(&self, service: &ServiceName) -> bool {
+        let is_between = |stage: UpdateStage| stage != UpdateStage::Fetching && stage.end().is_none();
+        self.updates.get(service).is_some_and(|update| is_between(update.stage))
+    }
+
+    /// Why an update keeps a service from running: its volumes are attached, but no container runs.
+    pub fn blocked_by_update(&self, service: &ServiceName) -> Option<&'static str> {
+        match self.updates.get(service)?.stage {
+            UpdateStage::Stopping => Some("is stopped for its update"),
+            stage if stage.holds() => Some("waits while its data from before the update is put back"),
+            _ => None,
+        }
+    }
+
+    /// Whether an update has begun to exchange a service's files since an earlier state.
+    pub(crate) fn has_gone_back_since(&self, earlier: &State, service: &ServiceName) -> bool {
+        let back = |state: &State| Some(state.updates.get(service).filter(|u| u.has_gone_back())?.number);
+        back(self).is_some_and(|now| Some(now) != back(earlier))
+    }
+
+    /// Why a service can't be updated now.
+    pub fn update_refusal(&self, service: &ServiceName) -> Option<String> {
+        let is_declared = self.spec().is_some_and(|spec| spec.services.contains_key(service));
+        let Some(placed) = self.services.get(service).filter(|_| is_declared) else {
+            return Some(self.unknown_service(service));
+        };
+        if self.open_update(service).is_some() {
+            return Some(format!("an update of {service} is under way: see `thermidor status`"));
+        }
+        if self.restores.contains_key(service) {
+            return Some(format!(
+                "a restore of {service} is under way, or waits for `--keep` or `--undo`: see `thermidor status`"
+            ));
+        }
+        let runs = placed.active.is_some() && !self.overrides.stopped.contains(service);
+        (!runs).then(|| format!("{service} runs nowhere: `thermidor explain {service}` says why"))
+    }
+}
