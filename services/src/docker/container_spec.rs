@@ -1,5 +1,6 @@
 //! Everything the engine needs to create a container, decided beforehand by a recipe.
 
+use super::image_supply::ImageVariant;
 use super::image_version::with_digest;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -37,6 +38,9 @@ pub enum ImageSource {
         /// part of a container's plan, so agreeing on the version that runs replaces no container.
         #[serde(skip)]
         version: Option<String>,
+        /// As in [`ImageVariant`].
+        #[serde(skip)]
+        platform: Option<String>,
     },
     /// Built here from a packed context.
     Build {
@@ -49,6 +53,9 @@ pub enum ImageSource {
         /// A mark of when it was last to be built again; `None`: never.
         #[serde(skip)]
         version: Option<String>,
+        /// It is contained in `hash`.
+        #[serde(skip)]
+        variant: ImageVariant,
         /// The context, an uncompressed tar.
         #[serde(skip)]
         context: Bytes,
@@ -58,14 +65,14 @@ pub enum ImageSource {
 impl ImageSource {
     /// An image from a registry, in the version that its tag means.
     pub fn pull(reference: impl Into<String>) -> Self {
-        Self::Pull { reference: reference.into(), version: None }
+        Self::Pull { reference: reference.into(), version: None, platform: None }
     }
 
     /// The name under which Docker knows the image, version included.
     pub fn reference(&self) -> String {
         match self {
-            Self::Pull { reference, version: Some(digest) } => with_digest(reference, digest),
-            Self::Pull { reference, version: None } => {
+            Self::Pull { reference, version: Some(digest), .. } => with_digest(reference, digest),
+            Self::Pull { reference, version: None, .. } => {
                 let name = reference.rsplit('/').next().unwrap_or(reference);
                 if name.contains(':') || name.contains('@') {
                     reference.clone()

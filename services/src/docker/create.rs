@@ -136,6 +136,7 @@ impl Engine {
             network_mode = Some(network.name);
         }
         let mut body = body(plan, labels, &self.config)?;
+        body.image = Some(self.local_name(&plan.image).await?);
         if let Some(host) = &mut body.host_config {
             host.mounts.get_or_insert_default().extend(own_volumes);
             host.network_mode = network_mode;

@@ -31,6 +31,7 @@ impl Engine {
         let network = self.ensure_network(&network_owner(&plan.service)).await?;
         let labels = HashMap::from([(LABEL_FILLER.to_owned(), self.config.home.clone())]);
         let mut body = body(plan, labels, &self.config)?;
+        body.image = Some(self.local_name(&plan.image).await?);
         if let Some(host) = &mut body.host_config {
             host.network_mode = Some(network.name);
             host.auto_remove = Some(true);

@@ -1,19 +1,22 @@
 //! Makes sure that an image is on this machine before it is needed. It is pulled, or built from a packed context under
 //! a name that contains the context's hash.
 
+use super::image_build::BuildOrder;
+use super::image_supply::{ImageSupply, WantedImage};
+use super::image_version::tag_for_digest;
 use super::{Engine, EngineError, ImageSource};
-use bollard::body_full;
-use bollard::models::{BuildInfo, CreateImageInfo};
-use bollard::query_parameters::{BuildImageOptionsBuilder, CreateImageOptionsBuilder};
+use bollard::models::{BuildInfo, CreateImageInfo, ImageInspect};
+use bollard::query_parameters::CreateImageOptionsBuilder;
 use futures::{Stream, StreamExt};
-use std::collections::{HashMap, VecDeque};
-use std::time::Instant;
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 /// How many of a build's last lines go into its error.
-const LAST_LINES: usize = 12;
+pub(super) const LAST_LINES: usize = 12;
 
 /// A progress report of a build or pull.
-struct Step {
+pub(super) struct Step {
     said: Option<String>,
     failed: Option<String>,
 }
@@ -31,16 +34,38 @@ impl From<CreateImageInfo> for Step {
 }
 
 impl Engine {
+    /// From now on images and logins also come from the home. Only the first call counts.
+    pub fn use_supply(&self, supply: Arc<dyn ImageSupply>) {
+        self.registries.supply.get_or_init(|| supply);
+    }
+
     /// Whether an image is on this machine.
     pub async fn has_image(&self, image: &ImageSource) -> Result<bool, EngineError> {
-        let client = self.client().await?;
+        Ok(self.find_image(&image.reference()).await?.is_some())
+    }
+
+    /// The name from which a container of this image is created here.
+    pub(super) async fn local_name(&self, image: &ImageSource) -> Result<String, EngineError> {
         let name = image.reference();
-        let what = format!("inspect image {name}");
-        match self.call(&what, self.config.limits.ask, client.inspect_image(&name)).await {
-            Ok(_) => Ok(true),
-            Err(e) if e.is_status(404) => Ok(false),
-            Err(e) => Err(e),
+        if !name.contains('@') {
+            return Ok(name);
         }
+        Ok(self.find_image(&name).await?.map_or(name, |(local, _)| local))
+    }
+
+    /// An image by a name or its id, with the name that it has here: one that was handed on has a tag for its digest.
+    pub(super) async fn find_image(&self, name: &str) -> Result<Option<(String, ImageInspect)>, EngineError> {
+        let client = self.client().await?;
+        for name in [Some(name.to_owned()), tag_for_digest(name)].into_iter().flatten() {
+            let what = format!("inspect image {name}");
+            let found = self.call(&what, self.config.limits.ask, client.inspect_image(&name)).await;
+            match found {
+                Ok(found) => return Ok(Some((name, found))),
+                Err(e) if e.is_status(404) => {}
+                Err(e) => return Err(e),
+            }
+        }
+        Ok(None)
     }
 
     /// When the packages of an image on this machine were installed, Unix ms; `None`: unknown. A build may take that step
@@ -65,34 +90,22 @@ impl Engine {
         }
         let name = image.reference();
         match image {
-            ImageSource::Pull { reference, version } => {
-                tracing::info!(image = %name, "pulling the image");
-                let pulled = self.pull(&name).await;
+            ImageSource::Pull { reference, version, platform } => {
+                let wanted = WantedImage { name: name.clone(), platform: platform.clone() };
+                let fetched = match self.registries.supply.get() {
+                    Some(supply) => supply.fetch(&wanted).await,
+                    None => self.download(&wanted).await,
+                };
                 match version {
-                    Some(_) => pulled.map_err(|e| e.of_version(reference))?,
-                    None => pulled?,
+                    Some(_) => fetched.map_err(|e| e.of_version(reference))?,
+                    None => fetched?,
                 }
             }
-            ImageSource::Build { dockerfile, args, version, context, .. } => {
+            ImageSource::Build { dockerfile, args, version, variant, context, .. } => {
                 tracing::info!(image = %name, "building the image");
-                let client = self.client().await?;
-                let args: HashMap<&str, &str> = args.iter().map(|(k, v)| (k.as_str(), v.as_str())).collect();
-                let mut options = BuildImageOptionsBuilder::default()
-                    .dockerfile(dockerfile)
-                    .t(&name)
-                    .rm(true)
-                    .forcerm(true)
-                    .buildargs(&args);
-                if let Some(network) = &self.config.build_network {
-                    options = options.networkmode(network);
-                }
-                if version.is_some() {
-                    // The base image and the layers that are here are as old as the last build.
-                    options = options.pull("true").nocache(true);
-                }
-                let logins = self.registries.logins().await;
-                let progress = client.build_image(options.build(), logins, Some(body_full(context.clone())));
-                self.follow(&name, progress).await?;
+                let is_anew = version.is_some();
+                self.build_image(&BuildOrder { name: &name, dockerfile, args, variant, is_anew, context })
+                    .await?;
             }
         }
         if self.has_image(image).await? {
@@ -104,51 +117,66 @@ impl Engine {
         })
     }
 
+    /// Gets an image from its registry.
+    pub async fn download(&self, image: &WantedImage) -> Result<(), EngineError> {
+        tracing::info!(image = %image.name, "pulling the image");
+        self.pull(&image.name, image.platform.as_deref()).await
+    }
+
     /// Asks the registry for an image, and downloads what is not here.
-    pub(super) async fn pull(&self, name: &str) -> Result<(), EngineError> {
+    pub(super) async fn pull(&self, name: &str, platform: Option<&str>) -> Result<(), EngineError> {
         let client = self.client().await?;
         let (from, tag) = match name.rsplit_once(':') {
             Some((from, tag)) if !name.contains('@') => (from, tag),
             _ => (name, ""),
         };
-        let options = CreateImageOptionsBuilder::default().from_image(from).tag(tag).build();
+        let options = CreateImageOptionsBuilder::default().from_image(from).tag(tag);
+        let options = options.platform(platform.unwrap_or_default()).build();
         let login = self.registries.login(name).await;
         let has_login = login.is_some();
-        match self.follow(name, client.create_image(Some(options.clone()), None, login)).await {
+        let first = client.create_image(Some(options.clone()), None, login);
+        match self.follow_pull(name, first).await {
             // An expired login must not keep a public image away.
             Err(refused @ EngineError::Image { .. }) if has_login => {
                 let anonymous = client.create_image(Some(options), None, None);
-                self.follow(name, anonymous).await.map_err(|_| refused)
+                self.follow_pull(name, anonymous).await.map_err(|_| refused)
             }
             pulled => pulled,
         }
     }
 
-    /// Follows a pull or build to its end, with a limit for the whole and one for silence.
-    async fn follow<T: Into<Step>>(
+    async fn follow_pull(
         &self,
         image: &str,
-        progress: impl Stream<Item = Result<T, bollard::errors::Error>>,
+        progress: impl Stream<Item = Result<CreateImageInfo, bollard::errors::Error>>,
     ) -> Result<(), EngineError> {
+        // Nothing is sent before the first step is awaited.
+        self.registries.check(image, Instant::now())?;
+        let pulled = self.follow(image, self.config.limits.image_silence, progress).await;
+        pulled.map(drop).map_err(|e| self.registries.explain(image, e, Instant::now()))
+    }
+
+    /// Follows a pull, build or load to its end, with a limit for the whole and one for silence. Returns its last lines.
+    pub(super) async fn follow<T: Into<Step>>(
+        &self,
+        image: &str,
+        silence: Duration,
+        progress: impl Stream<Item = Result<T, bollard::errors::Error>>,
+    ) -> Result<Vec<String>, EngineError> {
         let what = format!("get image {image}");
         let begun = Instant::now();
-        // Nothing is sent before the first step is awaited. A build may find here all that it needs.
-        if !image.starts_with("thermidor/") {
-            self.registries.check(image, begun)?;
-        }
-        let explained = |error| self.registries.explain(image, error, Instant::now());
         let mut lines = VecDeque::with_capacity(LAST_LINES);
         let mut progress = std::pin::pin!(progress);
         loop {
             let left = self.config.limits.image.saturating_sub(begun.elapsed());
-            let limit = left.min(self.config.limits.image_silence);
+            let limit = left.min(silence);
             let step = match tokio::time::timeout(limit, progress.next()).await {
                 Err(_) => return Err(EngineError::Slow { what, limit }),
-                Ok(None) => return Ok(()),
+                Ok(None) => return Ok(lines.into()),
                 Ok(Some(Err(bollard::errors::Error::DockerStreamError { error }))) => {
                     Step { said: None, failed: Some(error) }
                 }
-                Ok(Some(Err(e))) => return Err(explained(EngineError::from_bollard(&what, e))),
+                Ok(Some(Err(e))) => return Err(EngineError::from_bollard(&what, e)),
                 Ok(Some(Ok(step))) => step.into(),
             };
             if let Some(said) = step.said.as_deref().map(str::trim).filter(|s| !s.is_empty()) {
@@ -166,7 +194,7 @@ impl Engine {
                 } else {
                     format!("{failed}; last output: {last}")
                 };
-                return Err(explained(EngineError::Image { image: image.to_owned(), why }));
+                return Err(EngineError::Image { image: image.to_owned(), why });
             }
         }
     }

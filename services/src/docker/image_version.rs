@@ -2,13 +2,17 @@
 //! registry keeps each one under a digest. An image that the radiators build has a mark instead.
 
 use super::{ContainerSpec, ContainerStatus, Engine, EngineError, ImageSource};
-use bollard::query_parameters::RemoveImageOptions;
-use std::time::Duration;
+use bollard::query_parameters::{ListContainersOptionsBuilder, RemoveImageOptions};
+use std::collections::HashMap;
+use std::time::{Duration, Instant};
 use thermidor_host::clock::unix_ms;
 use thermidor_model::ServiceName;
 
 /// How long a registry may take to say whether it has a version.
 const REGISTRY_MAX: Duration = Duration::from_secs(30);
+
+/// How the tag begins that stands for a digest.
+const DIGEST_TAG: &str = ":thermidor-sha256-";
 
 /// Most images whose digests are remembered.
 const DIGESTS_MAX: usize = 256;
@@ -52,21 +56,28 @@ impl Engine {
     }
 
     /// Names of an image such as `nextcloud@sha256:...`. The image is given by its name or its id.
-    async fn names_with_digests(&self, image: &str) -> Result<Vec<String>, EngineError> {
+    pub(super) async fn names_with_digests(&self, image: &str) -> Result<Vec<String>, EngineError> {
         let client = self.client().await?;
         let what = format!("inspect image {image}");
         let found = self.call(&what, self.config.limits.ask, client.inspect_image(image)).await?;
-        Ok(found.repo_digests.unwrap_or_default())
+        let tags = found.repo_tags.unwrap_or_default().into_iter().filter(|tag| tag.contains(DIGEST_TAG));
+        let handed_on = tags.map(|tag| tag.replace(DIGEST_TAG, "@sha256:"));
+        Ok(found.repo_digests.unwrap_or_default().into_iter().chain(handed_on).collect())
     }
 
     /// The digest under which its registry has an image that is on this machine. `None`: it was built or loaded here, or
-    /// the registry does not answer. The image is given by its name or its id; `reference` names the registry.
-    pub async fn registry_digest(&self, image: &str, reference: &str) -> Result<Option<String>, EngineError> {
+    /// the registry does not answer. The image is given by its name or its id; `source` names the registry.
+    pub async fn registry_digest(
+        &self,
+        image: &str,
+        source: &ImageSource,
+    ) -> Result<Option<String>, EngineError> {
+        let ImageSource::Pull { reference, platform, .. } = source else { return Ok(None) };
         for digest in digests_in(&self.names_with_digests(image).await?, reference) {
             // Some engines give a digest also to what was built or loaded here, so the registry is asked. Everything
             // else is here, so this downloads nothing.
             let name = with_digest(reference, &digest);
-            match tokio::time::timeout(REGISTRY_MAX, self.pull(&name)).await {
+            match tokio::time::timeout(REGISTRY_MAX, self.pull(&name, platform.as_deref())).await {
                 Ok(Ok(())) => return Ok(Some(digest)),
                 Ok(Err(e)) if e.is_temporary() => return Err(e),
                 Ok(Err(e)) => tracing::debug!(image = %name, "its registry does not have it: {e}"),
@@ -79,13 +90,13 @@ impl Engine {
     /// Gets the newest version of an image onto this machine: pulled, or built again. Returns that version.
     pub async fn get_newest(&self, image: &ImageSource) -> Result<String, EngineError> {
         match image {
-            ImageSource::Pull { reference, .. } => {
+            ImageSource::Pull { reference, platform, .. } => {
                 let name = ImageSource::pull(reference).reference();
                 {
                     let _one_at_a_time = self.building.lock().await;
-                    self.pull(&name).await?;
+                    self.pull(&name, platform.as_deref()).await?;
                 }
-                let digest = self.registry_digest(&name, reference).await?;
+                let digest = self.registry_digest(&name, image).await?;
                 digest.ok_or_else(|| EngineError::Image {
                     image: name,
                     why: "its registry did not confirm the version that was pulled".into(),
@@ -99,8 +110,36 @@ impl Engine {
         }
     }
 
+    /// The version that the tag of an image means now, if that is another one. Docker downloads nothing for this.
+    pub async fn newer_version(&self, image: &ImageSource) -> Result<Option<String>, EngineError> {
+        let client = self.client().await?;
+        let name = ImageSource::pull(image.name()).reference();
+        let login = self.registries.login(&name).await;
+        self.registries.check(&name, Instant::now())?;
+        let asked = client.inspect_registry_image(&name, login);
+        let newest = match self.call(&format!("look up {name}"), REGISTRY_MAX, asked).await {
+            Ok(found) => found.descriptor.digest,
+            Err(e) if e.is_temporary() => return Err(e),
+            // Podman can't look, and a pull explains a registry's refusal.
+            Err(_) => None,
+        };
+        let newest = match newest {
+            Some(digest) => digest,
+            None => self.get_newest(image).await?,
+        };
+        // One image may have several digests: its own, and those of lists for all processors.
+        let is_same = match self.find_image(&image.reference()).await? {
+            Some((local, _)) => self.has_digest(&local, &newest).await,
+            None => false,
+        };
+        Ok(Some(newest).filter(|newest| !is_same && image.version() != Some(newest.as_str())))
+    }
+
     /// Removes the image of a container that was replaced by one in another version, unless something still uses it.
     pub(super) fn remove_replaced_image(&self, replaced: ContainerStatus) {
+        if self.registries.supply.get().is_some_and(|supply| supply.may_go_back(&replaced.service)) {
+            return;
+        }
         let engine = self.clone();
         // This may take long, and the service can start meanwhile.
         tokio::spawn(async move {
@@ -115,9 +154,36 @@ impl Engine {
         if self.find(service).await?.is_none_or(|found| found.image == image) {
             return Ok(());
         }
-        let client = self.client().await?;
-        let removed = client.remove_image(image, None::<RemoveImageOptions>, None);
-        self.call(&format!("remove image {image}"), self.config.limits.act, removed).await.map(drop)
+        self.remove_unused_image(image).await
+    }
+
+    /// Removes an image, given by a name or its id, unless a container has it.
+    pub async fn remove_unused_image(&self, image: &str) -> Result<(), EngineError> {
+        let Some((_, found)) = self.find_image(image).await? else { return Ok(()) };
+        let Some(id) = found.id else { return Ok(()) };
+        let (client, what) = (self.client().await?, format!("remove image {image}"));
+        let filters = HashMap::from([("ancestor", vec![id.as_str()])]);
+        let options = ListContainersOptionsBuilder::default().all(true).filters(&filters).build();
+        if !self.call(&what, self.config.limits.ask, client.list_containers(Some(options))).await?.is_empty()
+        {
+            return Ok(());
+        }
+        // The engine refuses to remove an image with several tags by its id, and removes it with its last tag.
+        let tags = found.repo_tags.unwrap_or_default().into_iter().filter(|tag| tag.contains(DIGEST_TAG));
+        for name in tags.chain([id]) {
+            let removed = client.remove_image(&name, None::<RemoveImageOptions>, None);
+            match self.call(&what, self.config.limits.act, removed).await {
+                Err(e) if !e.is_status(404) => return Err(e),
+                _ => {}
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether a container has a health check that has no result yet.
+    pub async fn awaits_health_check(&self, container: &str) -> Result<bool, EngineError> {
+        let health = self.inspect_named(container).await?.and_then(|inspected| inspected.state.health);
+        Ok(health.is_some_and(|health| health.status.as_deref() == Some("starting")))
     }
 }
 
@@ -126,7 +192,15 @@ pub(super) fn with_digest(reference: &str, digest: &str) -> String {
     format!("{}@{digest}", without_tag(reference))
 }
 
-fn without_tag(reference: &str) -> &str {
+/// The tag that stands for `NAME@DIGEST` on an image that was handed on; `None` for any other name.
+pub(super) fn tag_for_digest(name: &str) -> Option<String> {
+    let (_, digest) = name.split_once("@sha256:")?;
+    Some(format!("{}{DIGEST_TAG}{digest}", without_tag(name)))
+}
+
+/// The repository alone.
+pub(super) fn without_tag(reference: &str) -> &str {
+    let reference = reference.split('@').next().unwrap_or(reference);
     match reference.rsplit_once(':') {
         // A colon before a slash belongs to the registry's port.
         Some((name, tag)) if !tag.contains('/') => name,
@@ -135,7 +209,7 @@ fn without_tag(reference: &str) -> &str {
 }
 
 /// The digests among an image's names that are of the same repository as `reference`.
-fn digests_in(names: &[String], reference: &str) -> Vec<String> {
+pub(super) fn digests_in(names: &[String], reference: &str) -> Vec<String> {
     let wanted = short_name(without_tag(reference));
     let digest = |name: &String| {
         let (repository, digest) = name.split_once('@')?;
@@ -212,6 +286,7 @@ mod tests {
         let names = ["nextcloud@sha256:a", "docker.io/library/nextcloud@sha256:b", "me/nextcloud@sha256:c"];
         let names = names.map(String::from);
         assert_eq!(digests_in(&names, "nextcloud:30"), ["sha256:a", "sha256:b"]);
+        assert_eq!(digests_in(&names, "me/nextcloud:30@sha256:c"), ["sha256:c"]);
         assert_eq!(digests_in(&names, "docker.io/me/nextcloud"), ["sha256:c"]);
         assert_eq!(digests_in(&names, "host:5000/nextcloud"), Vec::<String>::new());
     }
@@ -268,6 +343,28 @@ mod tests {
         assert!(why.contains("`thermidor apply --pull`"), "{why}");
         let asked = requests.lock().clone();
         assert!(asked.iter().any(|line| line.contains("fromimage=notes%40sha256%3aabc")), "{asked:?}");
+    }
+
+    #[tokio::test]
+    async fn an_image_that_was_handed_on_is_known_by_the_tag_for_its_digest() {
+        const TAGGED: &str = r#"{"Id":"sha256:1","RepoTags":["notes:thermidor-sha256-a"]}"#;
+        let dir = tempfile::tempdir().unwrap();
+        let (engine, _) = stand_in(dir.path(), |requests| match requests {
+            all if asks(all, "/version") => API,
+            all if asks(all, "/images/notes:thermidor-sha256-a/") || asks(all, "/images/sha256:1/") => {
+                (200, TAGGED)
+            }
+            all if asks(all, "/distribution/notes:1/") => {
+                (200, r#"{"Descriptor":{"digest":"sha256:a"},"Platforms":[]}"#)
+            }
+            _ => (404, "{}"),
+        });
+        let at = |digest: &str| ImageSource::pull("notes:1").at_version(Some(digest.into()));
+        assert_eq!(engine.local_name(&at("sha256:a")).await.unwrap(), "notes:thermidor-sha256-a");
+        assert!(engine.has_digest("sha256:1", "sha256:a").await);
+        assert!(!engine.has_image(&at("sha256:b")).await.unwrap());
+        assert_eq!(engine.newer_version(&at("sha256:a")).await.unwrap(), None);
+        assert_eq!(engine.newer_version(&at("sha256:b")).await.unwrap().as_deref(), Some("sha256:a"));
     }
 
     #[tokio::test]

@@ -1,15 +1,17 @@
 //! What the registries of images expect: a login, and patience once they limit downloads. The engine does not know the
-//! logins that root made with `docker login`, so each request for an image brings them.
+//! logins of home.yaml, nor those that root made with `docker login`, so each request for an image brings them.
 
 use super::EngineError;
+use super::image_supply::ImageSupply;
 use bollard::BollardRequest;
 use bollard::auth::DockerCredentials;
 use parking_lot::Mutex;
 use serde::Deserialize;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Stdio;
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 use thermidor_model::base64_bytes::SharedBytes;
 use thermidor_model::telemetry::without_last_output;
@@ -182,6 +184,8 @@ impl Pause {
 struct KnownRegistry {
     /// The login that was last used there.
     login: Option<DockerCredentials>,
+    /// Whether that is the one of home.yaml.
+    is_declared: bool,
     pause: Option<Pause>,
 }
 
@@ -189,11 +193,12 @@ pub(super) struct Registries {
     /// The folder of Docker's settings.
     settings: PathBuf,
     known: Mutex<HashMap<String, KnownRegistry>>,
+    pub(super) supply: OnceLock<Arc<dyn ImageSupply>>,
 }
 
 impl Registries {
     pub(super) fn new(settings: PathBuf) -> Self {
-        Self { settings, known: Mutex::default() }
+        Self { settings, known: Mutex::default(), supply: OnceLock::new() }
     }
 
     fn settings(&self) -> DockerSettings {
@@ -208,10 +213,27 @@ impl Registries {
         })
     }
 
+    /// The logins of home.yaml. They count before those of `docker login`.
+    fn declared(&self) -> BTreeMap<String, DockerCredentials> {
+        let logins = self.supply.get().map(|supply| supply.logins()).unwrap_or_default();
+        let logins = logins.into_iter().map(|(registry, (user, password))| {
+            let serveraddress = Some(key_of(&registry).to_owned());
+            let login = DockerCredentials {
+                username: Some(user),
+                password: Some(password),
+                serveraddress,
+                ..Default::default()
+            };
+            (registry, login)
+        });
+        logins.collect()
+    }
+
     /// The login for pulling an image.
     pub(super) async fn login(&self, image: &str) -> Option<DockerCredentials> {
         let registry = registry_of(image);
-        let login = self.settings().login(registry).await;
+        let declared = self.declared().remove(registry);
+        let login = if declared.is_some() { declared } else { self.settings().login(registry).await };
         self.note_login(registry, login.as_ref());
         login
     }
@@ -225,16 +247,20 @@ impl Registries {
                 logins.insert(key_of(registry).to_owned(), login);
             }
         }
+        logins.extend(
+            self.declared().into_iter().map(|(registry, login)| (key_of(&registry).to_owned(), login)),
+        );
         self.note_login(HUB, logins.get(HUB_KEY));
         Some(logins).filter(|logins| !logins.is_empty())
     }
 
     /// Another login ends a pause, because registries count downloads by account.
     fn note_login(&self, registry: &str, login: Option<&DockerCredentials>) {
+        let is_declared = self.declared().contains_key(registry);
         let mut all = self.known.lock();
         let known = all.entry(registry.to_owned()).or_default();
         if known.login.as_ref() != login {
-            *known = KnownRegistry { login: login.cloned(), pause: None };
+            *known = KnownRegistry { login: login.cloned(), is_declared, pause: None };
         }
     }
 
@@ -292,6 +318,7 @@ fn login_command(registry: &str) -> String {
 fn limit_text(registry: &str, known: &KnownRegistry) -> String {
     let (title, command) = (title(registry), login_command(registry));
     let more = match known.login {
+        Some(_) if known.is_declared => "The account of `registries:` has used up its limit".to_owned(),
         Some(_) => "The account with which root is logged in has used up its limit".to_owned(),
         None => format!("`{command}` as root on this radiator raises the limit"),
     };
@@ -303,6 +330,10 @@ fn limit_text(registry: &str, known: &KnownRegistry) -> String {
 fn denied_text(registry: &str, known: &KnownRegistry) -> String {
     let (title, command) = (title(registry), login_command(registry));
     match known.login {
+        Some(_) if known.is_declared => format!(
+            "{title} refuses it to the account of `registries:` in home.yaml: check the image's name, the user and the \
+             secret"
+        ),
         Some(_) => format!(
             "{title} refuses it to the account with which root is logged in on this radiator: check the image's name, \
              or run `{command}` as root again"
@@ -312,6 +343,21 @@ fn denied_text(registry: &str, known: &KnownRegistry) -> String {
              radiator that may run the service"
         ),
     }
+}
+
+/// Docker's settings with these logins, and with a further folder of plugins.
+pub(super) fn settings_with(
+    logins: &HashMap<String, DockerCredentials>,
+    plugins: &Path,
+) -> serde_json::Value {
+    let saved = logins.iter().map(|(key, login)| {
+        let [user, password] =
+            [&login.username, &login.password].map(|text| text.as_deref().unwrap_or_default());
+        let auth =
+            login.username.is_some().then(|| SharedBytes::from(format!("{user}:{password}").into_bytes()));
+        (key, serde_json::json!({ "auth": auth, "identitytoken": login.identitytoken }))
+    });
+    serde_json::json!({ "auths": saved.collect::<BTreeMap<_, _>>(), "cliPluginsExtraDirs": [plugins.to_string_lossy()] })
 }
 
 /// Docker expects logins in the alphabet of base64 for URLs, which its client library does not use. It ignores others.

@@ -43,7 +43,11 @@ impl Engine {
         let limit = self.config.limits.act;
         plan.mounts.iter().try_for_each(subpath::create)?;
         let options = CreateContainerOptionsBuilder::default().name(&name).build();
-        let made = client.create_container(Some(options), self.trial_body(plan)?);
+        let body = ContainerCreateBody {
+            image: Some(self.local_name(&plan.image).await?),
+            ..self.trial_body(plan)?
+        };
+        let made = client.create_container(Some(options), body);
         self.call(&format!("create {name}"), limit, made).await?;
         let gone = || EngineError::NotPrepared { service: name.clone() };
         let inspected = self.inspect_named(&name).await?.ok_or_else(gone)?;

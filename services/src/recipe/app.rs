@@ -85,7 +85,11 @@ fn image(
             let variant = [&builder.build_target, &builder.options.platform];
             built(service, format!("{service}.{}", plain_name(name)), build, variant, inputs)
         }
-        (None, Some(reference)) => Ok(ImageSource::pull(reference)),
+        (None, Some(reference)) => Ok(ImageSource::Pull {
+            reference: reference.clone(),
+            version: None,
+            platform: part.options.platform.clone(),
+        }),
         (None, None) => Err(RecipeError::NoImage(service.clone())),
     }
 }

@@ -105,6 +105,7 @@ pub(super) fn built(
         dockerfile: build.dockerfile.clone(),
         args: build.args.clone(),
         version: None,
+        variant: crate::docker::ImageVariant { target: target.clone(), platform: platform.clone() },
         context,
     })
 }

@@ -21,6 +21,7 @@ pub fn image(name: &str, assets: &[Asset]) -> ImageSource {
         dockerfile: "Dockerfile".into(),
         args: BTreeMap::new(),
         version: None,
+        variant: Default::default(),
         context: Bytes::from(context),
     }
 }

@@ -342,6 +342,7 @@ fn built(line: &str) -> ImageSource {
         dockerfile: "Dockerfile".into(),
         args: BTreeMap::new(),
         version: None,
+        variant: Default::default(),
         context,
     }
 }

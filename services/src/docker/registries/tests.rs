@@ -2,9 +2,8 @@
 
 use super::*;
 use crate::docker::container_spec::tests::plan;
-use crate::docker::{Engine, EngineConfig};
-use std::path::Path;
-use std::sync::Arc;
+use crate::docker::{Engine, EngineConfig, RegistryLogin, WantedImage};
+use futures::future::BoxFuture;
 use tokio::io::AsyncReadExt;
 use tokio::net::UnixListener;
 
@@ -117,6 +116,38 @@ fn a_refusal_of_a_registry_is_explained_with_a_remedy() {
 }
 
 /// An engine whose registry allows no downloads. It stores the heads of all requests.
+struct DeclaredLogin;
+
+impl ImageSupply for DeclaredLogin {
+    fn logins(&self) -> BTreeMap<String, RegistryLogin> {
+        [("ghcr.io".to_owned(), ("anna".to_owned(), "sealed".to_owned()))].into()
+    }
+
+    fn fetch<'a>(&'a self, _: &'a WantedImage) -> BoxFuture<'a, Result<(), EngineError>> {
+        Box::pin(async { Err(refused(404, "no radiator has it")) })
+    }
+
+    fn may_go_back(&self, _: &thermidor_model::ServiceName) -> bool {
+        false
+    }
+}
+
+#[tokio::test]
+async fn a_login_of_home_yaml_counts_first_and_reaches_a_build() {
+    let dir = tempfile::tempdir().unwrap();
+    let both = registries(dir.path(), SETTINGS);
+    assert!(both.supply.set(Arc::new(DeclaredLogin)).is_ok());
+    assert_eq!(both.login("ghcr.io/a/b").await.unwrap().username.as_deref(), Some("anna"));
+    let why = both.explain("ghcr.io/a/b", refused(401, "unauthorized"), Instant::now()).to_string();
+    assert!(why.contains("`registries:`"), "{why}");
+
+    let for_build = settings_with(&both.logins().await.unwrap(), dir.path()).to_string();
+    let read = registries(dir.path(), &for_build);
+    for (image, password) in [("ghcr.io/a/b", "sealed"), ("nginx", "???>>>")] {
+        assert_eq!(read.login(image).await.unwrap().password.as_deref(), Some(password));
+    }
+}
+
 async fn serve(listener: UnixListener, asked: Arc<Mutex<Vec<String>>>) {
     while let Ok((mut stream, _)) = listener.accept().await {
         let asked = asked.clone();

@@ -83,7 +83,7 @@ fn unagreed(
     let unagreed = active.filter_map(|(name, service)| {
         let runs = containers.get(name).filter(|container| container.current && container.found.running)?;
         match image(name)? {
-            ImageSource::Pull { reference, version: None }
+            ImageSource::Pull { reference, version: None, .. }
                 if runs.found.epoch == service.epoch && !reference.contains('@') =>
             {
                 let (service, epoch, id) = (name.clone(), service.epoch, runs.found.image.clone());
@@ -98,7 +98,9 @@ fn unagreed(
 /// Returns whether the home has a version now. It has none of an image that was built or loaded by hand, because the
 /// other radiators could not get that.
 async fn agree(containers: &Containers, image: &UnagreedImage) -> anyhow::Result<bool> {
-    let Some(version) = containers.engine.registry_digest(&image.id, &image.reference).await? else {
+    let Some(version) =
+        containers.engine.registry_digest(&image.id, &ImageSource::pull(&image.reference)).await?
+    else {
         return Ok(false);
     };
     let (service, epoch) = (image.service.clone(), image.epoch);

@@ -1,0 +1,194 @@
+//! Builds images. The engine's API offers BuildKit only to a client that serves it over gRPC meanwhile, so a Dockerfile
+//! that needs it goes to `docker build`. Podman's own builder takes such a file through the API.
+
+use super::dockerfile::{self, BuildKitNeed};
+use super::image::LAST_LINES;
+use super::image_supply::ImageVariant;
+use super::registries::settings_with;
+use super::{Engine, EngineError};
+use bollard::body_full;
+use bollard::query_parameters::BuildImageOptionsBuilder;
+use bytes::Bytes;
+use std::collections::{BTreeMap, HashMap};
+use std::io;
+use std::process::{Output, Stdio};
+use std::time::Instant;
+use tokio::io::AsyncWriteExt;
+use tokio::process::Command;
+
+/// What `docker build` says from version 23 on without its plugin.
+const NO_PLUGIN: &str = "buildx component is missing";
+
+pub(super) struct BuildOrder<'a> {
+    pub name: &'a str,
+    pub dockerfile: &'a str,
+    pub args: &'a BTreeMap<String, String>,
+    pub variant: &'a ImageVariant,
+    /// Whether the base image and the layers that are here must not be used: they are as old as the last build.
+    pub is_anew: bool,
+    pub context: &'a Bytes,
+}
+
+impl Engine {
+    pub(super) async fn build_image(&self, order: &BuildOrder<'_>) -> Result<(), EngineError> {
+        let failed = |why: String| EngineError::Image { image: order.name.to_owned(), why };
+        let text = dockerfile::read(order.context, order.dockerfile);
+        let text = text.map_err(|e| failed(format!("can't read its build context: {e}")))?;
+        let need = dockerfile::need_of(&text);
+        if need == BuildKitNeed::Nothing || self.is_podman().await? {
+            return self.build_through_api(order, Vec::new()).await;
+        }
+        match (self.build_with_buildkit(order).await?, need) {
+            (true, _) => Ok(()),
+            (false, BuildKitNeed::Required(what)) => Err(failed(format!(
+                "`{what}` in {} needs BuildKit: install `docker` with its plugin buildx on this radiator, which is the \
+                 package docker-buildx or docker-buildx-plugin",
+                order.dockerfile
+            ))),
+            (false, _) => {
+                let platform = dockerfile::platform_args(&text, order.variant.platform.as_deref());
+                self.build_through_api(order, platform).await
+            }
+        }
+    }
+
+    async fn is_podman(&self) -> Result<bool, EngineError> {
+        let client = self.client().await?;
+        let version = self.call("tell its version", self.config.limits.ask, client.version()).await?;
+        Ok(version.components.iter().flatten().any(|component| component.name.contains("Podman")))
+    }
+
+    async fn build_through_api(
+        &self,
+        order: &BuildOrder<'_>,
+        defaults: Vec<(String, String)>,
+    ) -> Result<(), EngineError> {
+        let client = self.client().await?;
+        let args: HashMap<String, String> = defaults.into_iter().chain(order.args.clone()).collect();
+        let mut options = BuildImageOptionsBuilder::default()
+            .dockerfile(order.dockerfile)
+            .t(order.name)
+            .rm(true)
+            .forcerm(true)
+            .buildargs(&args);
+        if let Some(network) = &self.config.build_network {
+            options = options.networkmode(network);
+        }
+        if let Some(target) = &order.variant.target {
+            options = options.target(target);
+        }
+        if let Some(platform) = &order.variant.platform {
+            options = options.platform(platform);
+        }
+        if order.is_anew {
+            options = options.pull("true").nocache(true);
+        }
+        let logins = self.registries.logins().await;
+        let progress = client.build_image(options.build(), logins, Some(body_full(order.context.clone())));
+        let built = self.follow(order.name, self.config.limits.image_silence, progress).await;
+        built.map(drop).map_err(|e| self.registries.explain(order.name, e, Instant::now()))
+    }
+
+    /// Returns whether this machine has BuildKit's client.
+    async fn build_with_buildkit(&self, order: &BuildOrder<'_>) -> Result<bool, EngineError> {
+        let (what, limit) = (format!("build image {}", order.name), self.config.limits.image);
+        let done = match tokio::time::timeout(limit, self.run_docker_build(order)).await {
+            Err(_) => return Err(EngineError::Slow { what, limit }),
+            Ok(Err(source)) => return Err(EngineError::Files { what: format!("can't {what}"), source }),
+            Ok(Ok(None)) => return Ok(false),
+            Ok(Ok(Some(done))) => done,
+        };
+        let said = String::from_utf8_lossy(&done.stderr);
+        if done.status.success() || said.contains(NO_PLUGIN) {
+            return Ok(done.status.success());
+        }
+        let error = EngineError::Image { image: order.name.to_owned(), why: last_words(&said) };
+        Err(self.registries.explain(order.name, error, Instant::now()))
+    }
+
+    /// `None`: there is no such program.
+    async fn run_docker_build(&self, order: &BuildOrder<'_>) -> io::Result<Option<Output>> {
+        // Only root can read it. Root's own settings may choose a builder whose images do not reach this engine.
+        let settings = tempfile::tempdir()?;
+        std::fs::set_permissions(settings.path(), std::os::unix::fs::PermissionsExt::from_mode(0o700))?;
+        let logins = self.registries.logins().await.unwrap_or_default();
+        let plugins = self.config.docker_settings.join("cli-plugins");
+        std::fs::write(settings.path().join("config.json"), settings_with(&logins, &plugins).to_string())?;
+        let mut command = Command::new("docker");
+        command.args(arguments(order, self.config.build_network.as_deref()));
+        command.env("DOCKER_HOST", format!("unix://{}", self.config.socket.display()));
+        command.env("DOCKER_CONFIG", settings.path()).env("DOCKER_BUILDKIT", "1");
+        // The plugin is a child of the program, and ends the build when its output is closed.
+        command.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::piped()).kill_on_drop(true);
+        let mut child = match command.spawn() {
+            Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(None),
+            spawned => spawned?,
+        };
+        let stdin = child.stdin.take();
+        let send = async move {
+            match stdin {
+                Some(mut stdin) => stdin.write_all(order.context).await,
+                None => Ok(()),
+            }
+        };
+        let (sent, done) = tokio::join!(send, child.wait_with_output());
+        let done = done?;
+        // A program that fails does not read to the end, and says why.
+        if done.status.success() {
+            sent?;
+        }
+        Ok(Some(done))
+    }
+}
+
+fn arguments(order: &BuildOrder<'_>, network: Option<&str>) -> Vec<String> {
+    let ImageVariant { target, platform } = order.variant;
+    let mut all = vec!["build".to_owned(), "--progress=plain".to_owned()];
+    let options = [
+        ("tag", Some(order.name)),
+        ("file", Some(order.dockerfile)),
+        ("target", target.as_deref()),
+        ("platform", platform.as_deref()),
+        ("network", network),
+    ];
+    all.extend(options.into_iter().filter_map(|(name, value)| Some(format!("--{name}={}", value?))));
+    all.extend(order.args.iter().map(|(name, value)| format!("--build-arg={name}={value}")));
+    if order.is_anew {
+        all.extend(["--pull".to_owned(), "--no-cache".to_owned()]);
+    }
+    all.push("-".to_owned());
+    all
+}
+
+/// The error of a build, and the lines before it.
+fn last_words(said: &str) -> String {
+    let lines: Vec<&str> = said.lines().map(str::trim).filter(|line| !line.is_empty()).collect();
+    match lines[lines.len().saturating_sub(2 * LAST_LINES)..].split_last() {
+        None => "`docker build` has failed".to_owned(),
+        Some((error, [])) => (*error).to_owned(),
+        Some((error, before)) => format!("{error}; last output: {}", before.join(" | ")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn docker_build_gets_all_of_the_order_and_the_context_on_its_input() {
+        let order = BuildOrder {
+            name: "thermidor/a:1",
+            dockerfile: "docker/app",
+            args: &[("A".to_owned(), "b c".to_owned())].into(),
+            variant: &ImageVariant { target: Some("web".into()), platform: None },
+            is_anew: true,
+            context: &Bytes::new(),
+        };
+        assert_eq!(
+            arguments(&order, None).join(","),
+            "build,--progress=plain,--tag=thermidor/a:1,--file=docker/app,--target=web,--build-arg=A=b c,--pull,\
+             --no-cache,-"
+        );
+        assert_eq!(last_words("#1 make\n\nERROR: failed\n"), "ERROR: failed; last output: #1 make");
+    }
+}

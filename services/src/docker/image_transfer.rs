@@ -1,0 +1,94 @@
+//! Exports and loads images, so that one radiator can hand them on to another. A loaded image has lost its digest, so it
+//! gets a tag that contains it.
+
+use super::image_supply::{OfferedImage, WantedImage};
+use super::image_version::{digests_in, tag_for_digest, with_digest, without_tag};
+use super::{Engine, EngineError};
+use bollard::query_parameters::{ImportImageOptionsBuilder, TagImageOptionsBuilder};
+use bytes::Bytes;
+use futures::{Stream, TryStreamExt};
+use std::io;
+use std::time::Duration;
+use tokio::sync::mpsc;
+
+impl Engine {
+    /// Describes an image for another radiator; `None`: it is not here.
+    pub async fn offer_image(&self, wanted: &WantedImage) -> Result<Option<OfferedImage>, EngineError> {
+        let Some((_, found)) = self.find_image(&wanted.name).await? else { return Ok(None) };
+        let Some(id) = found.id else { return Ok(None) };
+        let layers = found.root_fs.and_then(|root| root.layers).unwrap_or_default();
+        let digests = digests_in(&self.names_with_digests(&id).await?, &wanted.name);
+        Ok(Some(OfferedImage { id, layers, digests }))
+    }
+
+    /// Sends the image with this id as an archive. The engine may take minutes to begin. Ends early once nobody has taken
+    /// a piece for `patience`.
+    pub async fn export_image(
+        &self,
+        id: &str,
+        to: &mpsc::Sender<Bytes>,
+        patience: Duration,
+    ) -> Result<(), EngineError> {
+        let (client, what) = (self.client().await?, format!("export image {id}"));
+        let mut archive = std::pin::pin!(client.export_image(id));
+        let limit = self.config.limits.image_silence;
+        while let Some(piece) = self.call(&what, limit, archive.try_next()).await? {
+            if to.send_timeout(piece, patience).await.is_err() {
+                return Err(EngineError::Image { image: id.to_owned(), why: "nobody takes it".into() });
+            }
+        }
+        Ok(())
+    }
+
+    /// Loads an archive, and gives the image its names if it is the one that was offered.
+    pub async fn load_image(
+        &self,
+        wanted: &WantedImage,
+        offered: &OfferedImage,
+        archive: impl Stream<Item = io::Result<Bytes>> + Send + 'static,
+    ) -> Result<(), EngineError> {
+        let client = self.client().await?;
+        let options = ImportImageOptionsBuilder::default().quiet(true).build();
+        let progress = client.import_image_stream(options, archive, None);
+        // The engine says nothing until it has all of it.
+        let said = self.follow(&wanted.name, self.config.limits.image, progress).await?;
+        let id = loaded_id(&said).unwrap_or(offered.id.as_str());
+        let found = self.find_image(id).await?;
+        let layers = found.and_then(|(_, found)| found.root_fs?.layers);
+        // Engines that keep images in containerd have other ids for them than the others.
+        if layers.is_none_or(|layers| id != offered.id && layers != offered.layers) {
+            let why = format!("{id} was handed on instead of {}", offered.id);
+            return Err(EngineError::Image { image: wanted.name.clone(), why });
+        }
+        let versions = offered.digests.iter().map(|digest| with_digest(&wanted.name, digest));
+        // The wanted name comes last, because with it the image counts as being here.
+        for name in versions.chain([wanted.name.clone()]) {
+            let name = tag_for_digest(&name).unwrap_or(name);
+            let repository = without_tag(&name);
+            let tag = name.get(repository.len() + 1..).unwrap_or("latest");
+            let options = TagImageOptionsBuilder::default().repo(repository).tag(tag).build();
+            let tagged = client.tag_image(id, Some(options));
+            self.call(&format!("name image {name}"), self.config.limits.act, tagged).await?;
+        }
+        Ok(())
+    }
+}
+
+/// The id in Docker's `Loaded image ID: sha256:...`, or in Podman's `Loaded image: sha256:...`.
+fn loaded_id(said: &[String]) -> Option<&str> {
+    let loaded = said.iter().filter(|line| line.starts_with("Loaded image"));
+    loaded.flat_map(|line| line.split_whitespace()).find(|word| word.starts_with("sha256:"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_id_is_found_in_the_words_of_both_engines() {
+        for said in ["Loaded image ID: sha256:1", "Loaded image: sha256:1"] {
+            assert_eq!(loaded_id(&["Loading layer sha256:2".into(), said.into()]), Some("sha256:1"));
+        }
+        assert_eq!(loaded_id(&["Loaded image: notes:1".into()]), None);
+    }
+}
