@@ -3,6 +3,7 @@
 
 #![forbid(unsafe_code)]
 
+pub mod app_start;
 pub mod apply;
 pub mod backup;
 pub mod backup_order;
@@ -14,6 +15,7 @@ pub mod energy;
 pub mod energy_ledger;
 pub mod friends;
 pub mod heat;
+pub mod host_needs;
 pub mod invariants;
 pub mod lease;
 pub mod name;

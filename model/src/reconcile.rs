@@ -27,6 +27,20 @@ pub struct Actual {
     pub awaiting_image: BTreeSet<ServiceName>,
     /// Services that must not run while a backup captures their volumes.
     pub stopped_for_backup: BTreeSet<ServiceName>,
+    /// What the parts of each app that is active here need.
+    pub apps: BTreeMap<ServiceName, PartsDue>,
+}
+
+/// What [`crate::app_start`] has decided for an app.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum PartsDue {
+    Nothing,
+    Start,
+    /// Only parts that keep crashing are to start.
+    Retry,
+    StopSome,
+    /// A stop of the whole app was begun.
+    StopAll,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -66,9 +80,10 @@ pub enum Step {
         /// The volumes, each with its own epoch.
         volumes: BTreeMap<VolumeName, u64>,
     },
-    Start {
-        epoch: u64,
-    },
+    /// Start its container, or those parts of an app that are due.
+    Start { epoch: u64 },
+    /// Stop the parts of an app that start again with one that they depend on.
+    StopParts { epoch: u64 },
     /// Stop it within its time limit, for a planned move or because of `on_degraded: stop`.
     Stop {
         /// The epoch in which it runs.
@@ -77,10 +92,7 @@ pub enum Step {
     /// Kill it at once.
     Kill,
     /// Detach the volumes: cleanly, or by force if nothing may be flushed.
-    Detach {
-        volumes: BTreeSet<VolumeName>,
-        force: bool,
-    },
+    Detach { volumes: BTreeSet<VolumeName>, force: bool },
     /// Release the lease and report to the home that the service has stopped.
     TellStopped {
         /// The epoch that ended.
@@ -101,6 +113,7 @@ impl Step {
         match self {
             Step::Prepare => !matches!(due, Step::Prepare | Step::Rest(_)),
             Step::Stop { .. } => *due == Step::Kill,
+            Step::StopParts { .. } => matches!(due, Step::Kill | Step::Stop { .. }),
             _ => false,
         }
     }
@@ -239,20 +252,30 @@ fn run(state: &State, node: NodeId, actual: &Actual, name: &ServiceName, service
     // While its new volumes are not ready on any radiator, the service runs as it was declared before.
     let changes = state.is_to_change_volumes(name);
     let lacks = state.volumes_of(name).any(|(_, v)| v.service != *name || v.active.is_none());
+    let due = actual.apps.get(name).copied();
+    let is_app = state.spec().and_then(|spec| spec.services.get(name)).is_some_and(|spec| spec.app.is_some());
+    let for_parts = match due.filter(|_| actual.engine_answers && held.is_none()) {
+        Some(PartsDue::Start | PartsDue::Retry) => Some(Step::Start { epoch }),
+        Some(PartsDue::StopSome) => Some(Step::StopParts { epoch }),
+        _ => None,
+    };
     match runs {
+        Some(_) if due == Some(PartsDue::StopAll) => Step::Stop { epoch },
         // Building an image takes minutes and may fail, so the running container stays until then.
         Some(c) if !c.current && !changes && !found.degraded && actual.awaiting_image.contains(name) => {
-            Step::Prepare
+            // Each start interrupts the download of an image that may be the cure.
+            for_parts.filter(|_| due != Some(PartsDue::Retry)).unwrap_or(Step::Prepare)
         }
         Some(c) if found.degraded || held.is_some() || (!c.current && !changes) => Step::Stop { epoch },
         Some(c) if !c.current => Step::Rest("runs with its old volumes until the new ones are ready"),
-        Some(_) => Step::Rest("runs"),
+        Some(_) => for_parts.unwrap_or(Step::Rest("runs")),
         // The container is ready, so the service starts as soon as its files are restored.
         None if held.is_some() && is_current => Step::Rest(held.unwrap_or_default()),
         None if found.degraded => Step::Rest("waits until enough replicas are in sync (on_degraded: stop)"),
         None if !actual.engine_answers => Step::Rest("waits for the container engine"),
         None if !is_current => Step::Prepare,
         None if lacks => Step::Rest("waits for its new volumes"),
+        None if is_app => for_parts.unwrap_or(Step::Rest("has no part to start now")),
         None if stays_ended(state, actual, name, epoch) => Step::Rest("has ended (restart: no)"),
         None if actual.resting.contains(name) => Step::Rest("waits before its next start"),
         None => Step::Start { epoch },

@@ -1,9 +1,10 @@
 //! What radiators report to the leader, and the leader's summary for the planner. Only kept in memory.
 
+use crate::app_start::PartReport;
 use crate::name::{NodeId, ServiceName, UnixMs, VolumeName};
 use crate::placement::KnownSince;
 use crate::replication::ResyncMode;
-use crate::spec::ServiceSpec;
+use crate::spec::{PartName, ServiceSpec};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -139,12 +140,16 @@ pub struct Instance {
     pub ended_by_itself: bool,
     /// The last reason: exit code, out of memory, the probe's error.
     pub detail: String,
+    /// Of an app, on its active.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub parts: BTreeMap<PartName, PartReport>,
 }
 
 impl Instance {
-    /// Whether its radiator does not start it again in this epoch, because of `restart: no`.
+    /// Whether its radiator does not start it again in this epoch, because of `restart: no`. An app's radiator has
+    /// already asked the `restart` of each part.
     pub fn stays_ended(&self, spec: &ServiceSpec, epoch: u64) -> bool {
-        self.ended_by_itself && self.epoch == epoch && !spec.restart
+        self.ended_by_itself && self.epoch == epoch && (!spec.restart || spec.app.is_some())
     }
 }
 

@@ -18,6 +18,7 @@ pub(crate) fn healthy_report(state: &State, node: NodeId) -> Report {
         ended_count: 0,
         ended_by_itself: false,
         detail: String::new(),
+        parts: BTreeMap::new(),
     };
     let replica = |volume: &Volume| ReplicaReport {
         epoch: volume.epoch,

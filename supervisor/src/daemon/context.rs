@@ -8,7 +8,7 @@ use super::node::container_specs::ContainerSpecs;
 use super::node::containers::Containers;
 use super::node::guard_client::GuardConnection;
 use super::node::lease_page::GuardLeasePage;
-use super::node::observed::SharedObserved;
+use super::node::observed::{AppRuns, SharedObserved};
 use super::restores::Restores;
 use super::upgrade::Upgrades;
 use super::volumes::Volumes;
@@ -54,6 +54,7 @@ impl Context {
         let config = EngineConfig::new(node.identity().own.home.to_string(), &paths.data);
         let engine = Engine::new(EngineConfig { socket: options.engine_socket, ..config })?;
         let shared = SharedObserved::default();
+        shared.lock().apps = AppRuns::load(&paths.run);
         let build_contexts = BuildContexts::new(node.clone(), &paths);
         let specs = ContainerSpecs::new(node.clone(), paths.clone(), build_contexts.clone());
         let volumes = Volumes::new(node.id(), paths.clone(), shared.clone(), node.state());

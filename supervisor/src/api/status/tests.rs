@@ -57,6 +57,7 @@ fn a_service_that_does_not_run_has_a_warning_with_the_reason_and_what_to_do() {
         ended_count: 2,
         ended_by_itself: true,
         detail: "ended with code 3".into(),
+        parts: Default::default(),
     };
     active.instances.insert(mail(), ended);
     let mut leader = LeaderView { reports: [(1, active)].into(), ..LeaderView::default() };

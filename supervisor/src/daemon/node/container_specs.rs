@@ -13,15 +13,18 @@ use thermidor_model::spec::{RecipeSpec, SecretName, ServiceSpec};
 use thermidor_model::state::State;
 use thermidor_model::{ServiceName, VolumeName};
 use thermidor_raft::Node;
-use thermidor_services::docker::ContainerSpec;
+use thermidor_services::docker::{AppPlan, ContainerSpec};
 use thermidor_services::recipe::{self, ResolveInputs, VolumePlace};
 use tracing::warn;
 
 /// The configuration of each declared service's container, or why there is none.
 pub type ContainerPlans = BTreeMap<ServiceName, Result<ContainerSpec, String>>;
 
+/// The same for each app. An app is not in [`ContainerPlans`].
+pub type AppPlans = BTreeMap<ServiceName, Result<AppPlan, String>>;
+
 /// The configurations for one applied state, and one count of [`BuildContexts::changes`].
-type PlansOfState = (Arc<State>, u64, Arc<ContainerPlans>);
+type PlansOfState = (Arc<State>, u64, Arc<ContainerPlans>, Arc<AppPlans>);
 
 /// Computes the configurations, once for each applied state. Cheap to clone.
 #[derive(Clone)]
@@ -39,38 +42,88 @@ impl ContainerSpecs {
         Self { node, paths, build_contexts, plans: Arc::default(), hashes: Arc::default() }
     }
 
-    /// The configurations for the present state.
+    /// The configurations of the services for the present state.
     pub(in crate::daemon) fn plans(&self) -> Arc<ContainerPlans> {
+        self.all_plans().0
+    }
+
+    /// Those of the apps.
+    pub(in crate::daemon) fn app_plans(&self) -> Arc<AppPlans> {
+        self.all_plans().1
+    }
+
+    /// Both, of the same state.
+    pub(super) fn all_plans(&self) -> (Arc<ContainerPlans>, Arc<AppPlans>) {
         let state = self.node.state().borrow().clone();
         let mut kept = self.plans.lock();
         let changes = self.build_contexts.changes();
-        if let Some((_, _, plans)) =
-            kept.as_ref().filter(|(of, at, _)| Arc::ptr_eq(of, &state) && *at == changes)
+        if let Some((_, _, plans, apps)) =
+            kept.as_ref().filter(|(of, at, ..)| Arc::ptr_eq(of, &state) && *at == changes)
         {
-            return plans.clone();
+            return (plans.clone(), apps.clone());
         }
-        let services = state.spec().map(|s| &s.services);
-        let plans = services.into_iter().flatten().map(|(name, spec)| {
-            let plan = self.plan(&state, name, spec).map_err(|e| format!("{e:#}"));
-            (name.clone(), plan)
-        });
-        let plans: Arc<ContainerPlans> = Arc::new(plans.collect());
-        *kept = Some((state, changes, plans.clone()));
-        plans
+        let (mut plans, mut apps) = (ContainerPlans::new(), AppPlans::new());
+        for (name, spec) in state.spec().into_iter().flat_map(|home| &home.services) {
+            if spec.app.is_some() {
+                apps.insert(name.clone(), self.app_plan(&state, name, spec).map_err(|e| format!("{e:#}")));
+            } else {
+                plans.insert(name.clone(), self.plan(&state, name, spec).map_err(|e| format!("{e:#}")));
+            }
+        }
+        let (plans, apps) = (Arc::new(plans), Arc::new(apps));
+        *kept = Some((state, changes, plans.clone(), apps.clone()));
+        (plans, apps)
     }
 
-    fn plan(&self, state: &State, name: &ServiceName, spec: &ServiceSpec) -> anyhow::Result<ContainerSpec> {
+    /// Where a service's volumes are on this radiator.
+    fn places(&self, spec: &ServiceSpec) -> anyhow::Result<BTreeMap<VolumeName, VolumePlace>> {
         let place = |volume: &VolumeName| {
             let mount = self.paths.volume(volume.as_str()).join("mnt");
             (volume.clone(), VolumePlace { folder: mount.clone(), mountpoint: Some(mount) })
         };
         let volumes: BTreeMap<_, _> = spec.volumes.iter().map(|m| place(&m.volume)).collect();
-        let config = self.paths.service(name.as_str()).join("config");
         // Docker creates no container without its mountpoints. That a volume is really mounted there is checked at the
         // start.
         for place in volumes.values() {
             std::fs::create_dir_all(&place.folder).with_context(|| place.folder.display().to_string())?;
         }
+        Ok(volumes)
+    }
+
+    fn app_plan(&self, state: &State, name: &ServiceName, spec: &ServiceSpec) -> anyhow::Result<AppPlan> {
+        let (config, run) = (self.paths.service(name.as_str()).join("config"), run_folder(&self.paths, name));
+        self.app_plan_on(state, name, spec, &self.places(spec)?, [&config, &run])
+    }
+
+    /// The configuration of an app's containers on this volume.
+    pub(in crate::daemon) fn app_plan_on(
+        &self,
+        state: &State,
+        name: &ServiceName,
+        spec: &ServiceSpec,
+        volumes: &BTreeMap<VolumeName, VolumePlace>,
+        [config, run]: [&Path; 2],
+    ) -> anyhow::Result<AppPlan> {
+        let app = spec.app.as_deref().context("it is not an app")?;
+        let mut packed = BTreeMap::new();
+        for hash in app.parts.values().filter_map(|part| part.build.as_ref()?.hash.as_deref()) {
+            packed.insert(hash, self.build_contexts.for_build(state, hash).map_err(anyhow::Error::msg)?);
+        }
+        let ground = ResolveInputs {
+            volumes,
+            config,
+            run,
+            program: &this_program()?,
+            secret: &|secret| self.secret(state, secret),
+            context: &|hash| packed.get(hash).cloned().flatten(),
+        };
+        let version = |part: &str, image: &str| state.part_version(name, part, image).map(str::to_owned);
+        Ok(recipe::app::resolve(name, spec, app, &ground, &version)?)
+    }
+
+    fn plan(&self, state: &State, name: &ServiceName, spec: &ServiceSpec) -> anyhow::Result<ContainerSpec> {
+        let volumes = self.places(spec)?;
+        let config = self.paths.service(name.as_str()).join("config");
         std::fs::create_dir_all(&config).with_context(|| config.display().to_string())?;
         let run = run_folder(&self.paths, name);
         match &spec.recipe {

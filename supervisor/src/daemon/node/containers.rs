@@ -1,11 +1,11 @@
 //! This radiator's containers: whether each service is ready to start, and what runs.
 
-use super::container_specs::ContainerSpecs;
+use super::container_specs::{AppPlans, ContainerPlans, ContainerSpecs};
 use super::guard_client::GuardConnection;
 use super::lease_page::GuardLeasePage;
-use super::observed::{ObservedContainer, SharedObserved};
-use super::own_volumes;
+use super::observed::{ObservedContainer, SharedObserved, uptime_ms};
 use super::shared_listing::{ListingEnd, SharedListing, list_after_events};
+use super::{host_paths, own_volumes};
 use crate::clock::unix_ms;
 use crate::clock::{next_tick, within};
 use crate::daemon::build_contexts::ON_ITS_WAY;
@@ -20,7 +20,7 @@ use thermidor_model::spec::RecipeSpec;
 use thermidor_model::telemetry::Readiness;
 use thermidor_model::{NodeId, ServiceName, State};
 use thermidor_raft::Node;
-use thermidor_services::docker::{ContainerStatus, Engine, EngineError, cgroup_of};
+use thermidor_services::docker::{AppPlan, ContainerSpec, ContainerStatus, Engine, EngineError, cgroup_of};
 use thermidor_services::network::Firewall;
 use tokio::time::sleep_until;
 use tracing::{debug, info, warn};
@@ -49,6 +49,64 @@ const ENGINE_AGAIN: Duration = Duration::from_millis(500);
 /// How long to wait before the events are requested again.
 const EVENTS_AGAIN: Duration = Duration::from_secs(1);
 
+/// How long killing through the control group may take before the engine is asked to kill.
+pub(super) const KILL_MAX: Duration = Duration::from_millis(500);
+
+/// The configuration of a service or of an app.
+#[derive(Clone, Copy)]
+enum Planned<'a> {
+    Service(&'a ContainerSpec),
+    App(&'a AppPlan),
+}
+
+impl<'a> Planned<'a> {
+    /// `None`: it is not declared.
+    fn of(
+        plans: &'a (Arc<ContainerPlans>, Arc<AppPlans>),
+        name: &ServiceName,
+    ) -> Option<Result<Self, &'a String>> {
+        let service = plans.0.get(name).map(|plan| plan.as_ref().map(Self::Service));
+        service.or_else(|| Some(plans.1.get(name)?.as_ref().map(Self::App)))
+    }
+
+    fn hash(self) -> String {
+        match self {
+            Self::Service(plan) => plan.hash(),
+            Self::App(plan) => plan.hash(),
+        }
+    }
+
+    fn images(self) -> String {
+        match self {
+            Self::Service(plan) => plan.image.reference(),
+            Self::App(plan) => {
+                plan.parts.values().map(|part| part.container.image.reference() + " ").collect()
+            }
+        }
+    }
+
+    async fn prepare(self, engine: &Engine) -> Readiness {
+        match self {
+            Self::Service(plan) => engine.prepare(plan).await,
+            Self::App(plan) => engine.prepare_app(plan).await,
+        }
+    }
+
+    async fn is_current(self, engine: &Engine, found: &ContainerStatus) -> bool {
+        match self {
+            Self::Service(plan) => engine.is_current(found, plan).await,
+            Self::App(plan) => engine.is_app_current(found, plan).await,
+        }
+    }
+
+    async fn has_images(self, engine: &Engine) -> Result<bool, EngineError> {
+        match self {
+            Self::Service(plan) => engine.has_image(&plan.image).await,
+            Self::App(plan) => engine.has_app_images(plan).await,
+        }
+    }
+}
+
 /// The containers of this radiator's services. Cheap to clone.
 #[derive(Clone)]
 pub struct Containers {
@@ -70,15 +128,16 @@ impl Containers {
         let began = Instant::now();
         let mut state = self.node.state();
         state.borrow_and_update();
-        let ready = match self.specs.plans().get(service) {
+        let plans = self.specs.all_plans();
+        let ready = match Planned::of(&plans, service) {
             Some(Ok(plan)) => {
-                let image = plan.image.reference();
+                let image = plan.images();
                 // An older container may start meanwhile.
                 if !self.shared.lock().containers.get(service).is_some_and(|seen| seen.current) {
                     let meanwhile = self.shared.lock().readiness_during_try(service, &image);
                     self.note_readiness(service, meanwhile);
                 }
-                let ready = self.engine.prepare(plan).await;
+                let ready = plan.prepare(&self.engine).await;
                 self.shared.lock().note_try(service, &image, &ready);
                 ready
             }
@@ -117,7 +176,7 @@ impl Containers {
     }
 
     async fn list(&self) -> ListingEnd {
-        let plans = self.specs.plans();
+        let plans = self.specs.all_plans();
         let asked = Instant::now();
         let listed = match self.engine.list().await {
             Ok(listed) => listed,
@@ -131,18 +190,18 @@ impl Containers {
         let mut awaiting = BTreeSet::new();
         let mut current = BTreeSet::new();
         for found in &listed {
-            let Some(Ok(plan)) = plans.get(&found.service) else { continue };
-            let mut is_current = self.engine.is_current(found, plan).await;
+            let Some(Ok(plan)) = Planned::of(&plans, &found.service) else { continue };
+            let mut is_current = plan.is_current(&self.engine, found).await;
             let stands_in = !found.running
                 && found.plan_hash == plan.hash()
                 && may_stand_in(&state, self.node.id(), found);
             if !is_current && (found.running || stands_in) {
-                if self.engine.has_image(&plan.image).await.is_ok_and(|there| !there) {
+                if plan.has_images(&self.engine).await.is_ok_and(|there| !there) {
                     awaiting.insert(found.service.clone());
                     is_current = stands_in;
                 } else {
                     // The image may have arrived between the two questions, and be the one that runs.
-                    is_current = self.engine.is_current(found, plan).await;
+                    is_current = plan.is_current(&self.engine, found).await;
                 }
             }
             if is_current {
@@ -152,7 +211,7 @@ impl Containers {
         let mut seen: BTreeMap<ServiceName, ObservedContainer> = listed
             .into_iter()
             .map(|found| {
-                let current = match plans.get(&found.service) {
+                let current = match Planned::of(&plans, &found.service) {
                     Some(Ok(_)) => current.contains(&found.service),
                     // The container cannot be configured (a secret is missing): that must not stop one that runs.
                     Some(Err(_)) => found.running,
@@ -165,7 +224,7 @@ impl Containers {
         let mut found = self.shared.lock();
         found.keep_later_starts(&mut seen, asked);
         for (service, ready) in &seen {
-            match plans.get(service) {
+            match Planned::of(&plans, service) {
                 Some(Err(why)) => found.readiness.insert(service.clone(), readiness_without_plan(why)),
                 _ if ready.current => found.readiness.insert(service.clone(), Readiness::Ready),
                 _ => None,
@@ -174,7 +233,7 @@ impl Containers {
         let told = |s: &BTreeMap<ServiceName, ObservedContainer>| {
             let told = |(n, s): (&ServiceName, &ObservedContainer)| {
                 let is = (s.current, s.awaits_image);
-                (n.clone(), s.found.running, s.found.epoch, is, s.ip)
+                (n.clone(), s.found.running, s.found.epoch, is, s.ip, s.found.parts.clone())
             };
             s.iter().map(told).collect::<Vec<_>>()
         };
@@ -193,6 +252,34 @@ impl Containers {
         if runs { self.announce_change() } else { self.refresh().await }
     }
 
+    /// Decides again about the parts of the apps that are active here.
+    pub fn follow_apps(&self) {
+        let state = self.node.state().borrow().clone();
+        if self.shared.lock().follow_apps(&state, self.node.id(), uptime_ms()) {
+            self.shared.report_now.notify_one();
+        }
+    }
+
+    /// Whether what runs here under that name is an app. home.yaml may say otherwise by now.
+    pub fn runs_as_app(&self, service: &ServiceName) -> bool {
+        let state = self.node.state().borrow().clone();
+        self.shared.lock().containers.get(service).is_some_and(|seen| is_app(&state, &seen.found))
+    }
+
+    /// Kills what the guard would kill for a service.
+    pub async fn kill_registered(&self, service: &ServiceName) -> anyhow::Result<()> {
+        let (run_dir, name) = (self.paths.run.clone(), service.clone());
+        let ended = tokio::task::spawn_blocking(move || {
+            let registry = FenceRegistry::read(&run_dir)?;
+            let registered = registry.services.get(&name);
+            anyhow::Ok(
+                registered
+                    .map_or(Ok(()), |registered| registered.place.kill(slowness::stretched(KILL_MAX)))?,
+            )
+        });
+        ended.await?
+    }
+
     fn announce_change(&self) {
         self.shared.containers_changed.send_modify(|n| *n += 1);
         self.shared.wake.notify_one();
@@ -205,11 +292,21 @@ impl Containers {
             let registered = self.registered_containers();
             self.shared.lock().containers = registered;
         }
-        if self.shared.lock().note_engine_failure(why.to_string(), Instant::now(), lives) {
+        let state = self.node.state().borrow().clone();
+        // Any of an app's processes may end while the others go on.
+        let is_alive =
+            |found: &ContainerStatus| lives(found) || is_app(&state, found) && self.has_processes(found);
+        if self.shared.lock().note_engine_failure(why.to_string(), Instant::now(), is_alive) {
             self.shared.containers_changed.send_modify(|n| *n += 1);
             self.shared.wake.notify_one();
             self.shared.report_now.notify_one();
         }
+    }
+
+    /// Whether anything runs in the control group that the guard knows for a service, or may.
+    fn has_processes(&self, found: &ContainerStatus) -> bool {
+        let Ok(registry) = FenceRegistry::read(&self.paths.run) else { return true };
+        registry.services.get(&found.service).is_some_and(|known| !known.place.is_empty().unwrap_or(false))
     }
 
     /// What runs of the services that are active here, as the guard knows it: a daemon that starts while the engine is
@@ -284,14 +381,21 @@ fn may_stand_in(state: &State, node: NodeId, found: &ContainerStatus) -> bool {
         || matches!(recipe, Some(RecipeSpec::Mail(_) | RecipeSpec::Vault(_)))
 }
 
+/// Whether this is an app as a whole. What is known only from the guard has neither parts nor an image.
+fn is_app(state: &State, found: &ContainerStatus) -> bool {
+    let declared = || state.spec()?.services.get(&found.service)?.app.as_ref();
+    !found.parts.is_empty() || (found.image.is_empty() && declared().is_some())
+}
+
 /// Whether a container's first process still runs. The kernel knows that while the engine is away.
-fn lives(container: &ContainerStatus) -> bool {
+pub(super) fn lives(container: &ContainerStatus) -> bool {
     let group = |pid: u32| std::fs::read_to_string(format!("/proc/{pid}/cgroup"));
     container.pid.is_some_and(|pid| group(pid).is_ok_and(|path| path.contains(&container.id)))
 }
 
 /// Watches for as long as the daemon lives: on events of the engine, on changes of the state, and periodically.
 pub async fn run(containers: Containers) {
+    tokio::spawn(host_paths::run(containers.node.state(), containers.shared.clone()));
     adopt(&containers).await;
     tokio::spawn(follow_events(containers.clone()));
     let mut state = containers.node.state();

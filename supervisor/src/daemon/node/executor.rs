@@ -1,11 +1,10 @@
 //! Carries out one step. Decides nothing: the step and its epoch come from the reconciler.
 
-use super::containers::Containers;
-use super::networks;
+use super::containers::{Containers, KILL_MAX};
+use super::{app_steps, networks};
 use crate::clock::within;
 use crate::daemon::restores::{start_covered, uncover_volume};
 use crate::daemon::volumes::{VolumeError, Volumes};
-use crate::guard::FenceRegistry;
 use anyhow::{Context as _, bail};
 use futures::future::join_all;
 use std::collections::BTreeMap;
@@ -20,9 +19,6 @@ use thermidor_services::fence;
 
 /// Time limit for a command to the home.
 const PROPOSE_MAX: Duration = Duration::from_secs(2);
-
-/// How long killing through the control group may take before the engine is asked to kill.
-const KILL_MAX: Duration = Duration::from_millis(500);
 
 /// How long the engine may take to report an end once the process is gone, and how often it is asked.
 const ENGINE_TELLS_MAX: Duration = Duration::from_secs(1);
@@ -87,10 +83,20 @@ pub async fn execute(
         }
         Step::Start { epoch } => {
             let state = containers.node.state().borrow().clone();
-            let starting = start(containers, service, *epoch, began);
+            let starting = async {
+                match app_steps::declared(&state, service) {
+                    Some(_) => app_steps::start(containers, service, *epoch).await,
+                    None => start(containers, service, *epoch, began).await,
+                }
+            };
             start_covered(&containers.paths, &containers.shared, &state, service, starting).await?;
         }
+        Step::StopParts { epoch } => app_steps::stop_parts(containers, service, *epoch).await?,
+        Step::Stop { epoch } if containers.runs_as_app(service) => {
+            app_steps::stop(containers, service, *epoch).await?;
+        }
         Step::Stop { epoch } => stop(containers, service, *epoch).await?,
+        Step::Kill if containers.runs_as_app(service) => app_steps::kill(containers, service).await?,
         Step::Kill => kill(containers, service).await?,
         Step::Detach { volumes: unwanted, force } => {
             if !force {
@@ -121,15 +127,7 @@ async fn end_unlisted(containers: &Containers, service: &ServiceName) -> anyhow:
     if containers.shared.lock().engine_trouble.is_none() {
         return Ok(());
     }
-    let (run_dir, name) = (containers.paths.run.clone(), service.clone());
-    let ended = tokio::task::spawn_blocking(move || {
-        let registry = FenceRegistry::read(&run_dir)?;
-        let registered = registry.services.get(&name);
-        anyhow::Ok(
-            registered.map_or(Ok(()), |registered| registered.place.kill(slowness::stretched(KILL_MAX)))?,
-        )
-    });
-    ended.await?.context("ending what the engine has not listed")
+    containers.kill_registered(service).await.context("ending what the engine has not listed")
 }
 
 async fn give_back(containers: &Containers, service: &ServiceName, epoch: u64) -> anyhow::Result<()> {

@@ -1,6 +1,7 @@
 //! This radiator: what runs on it, what the home wants of it, and the steps between the two.
 
 mod address_release;
+mod app_steps;
 mod blocked_ports;
 pub(in crate::daemon) mod container_specs;
 pub(in crate::daemon) mod containers;
@@ -8,6 +9,7 @@ pub(in crate::daemon) mod disk_space;
 pub(in crate::daemon) mod energy;
 pub(in crate::daemon) mod executor;
 pub(in crate::daemon) mod guard_client;
+mod host_paths;
 pub(in crate::daemon) mod image_age;
 pub(in crate::daemon) mod image_versions;
 pub(in crate::daemon) mod lease_page;
@@ -16,6 +18,7 @@ mod missing_ingress;
 pub(in crate::daemon) mod networks;
 pub(in crate::daemon) mod observed;
 mod own_volumes;
+mod part_health;
 pub(in crate::daemon) mod reconciler;
 pub(in crate::daemon) mod reporter;
 pub(in crate::daemon) mod routes;

@@ -1,6 +1,9 @@
 //! The observed state of this radiator: several tasks write it, the reconciler reads it.
 
+mod apps;
 mod started;
+
+pub use apps::{AppRuns, uptime_ms};
 
 use super::super::probes::health::Health;
 use parking_lot::{Mutex, MutexGuard};
@@ -103,6 +106,9 @@ pub struct Observed {
     pub missing_contexts: BTreeMap<ServiceName, String>,
     /// The energy that this radiator has counted, up to its last sample.
     pub energy: Ledger,
+    pub apps: AppRuns,
+    /// Which devices or paths of each app this radiator lacks, in words.
+    pub lacking: BTreeMap<ServiceName, String>,
     ends: BTreeMap<ServiceName, CrashHistory>,
     /// Services whose container has ended by itself, and was not started or replaced since.
     ended_by_itself: BTreeSet<ServiceName>,
@@ -158,7 +164,8 @@ impl SharedObserved {
 impl Observed {
     /// Stores what the engine lists, and notes which containers have ended without being stopped.
     pub fn update_containers(&mut self, seen: BTreeMap<ServiceName, ObservedContainer>, now: Instant) {
-        for (service, before) in &self.containers {
+        // The ends of parts are counted in their app's run.
+        for (service, before) in self.containers.iter().filter(|(_, before)| before.found.parts.is_empty()) {
             let after = seen.get(service).map(|a| &a.found);
             if after.is_none_or(|a| a.running || a.epoch != before.found.epoch) {
                 self.ended_by_itself.remove(service);
@@ -200,6 +207,7 @@ impl Observed {
         lives: impl Fn(&docker::ContainerStatus) -> bool,
     ) -> bool {
         self.engine_away_since.get_or_insert(now);
+        self.apps.note_gap();
         if self.engine_away_ms(now) >= ENGINE_AWAY_MAX_MS {
             // A start that the engine has not begun by now is no reason to wait for it.
             let containers = &self.containers;
@@ -209,6 +217,7 @@ impl Observed {
         for container in self.containers.values_mut().filter(|c| c.found.running) {
             container.found.running = lives(&container.found);
             news |= !container.found.running;
+            container.found.parts.values_mut().for_each(|part| part.running = part.running && lives(part));
         }
         news
     }
@@ -227,6 +236,9 @@ impl Observed {
 
     /// Whether a service could start here.
     pub fn readiness(&self, service: &ServiceName, now: Instant) -> Readiness {
+        if let Some(words) = self.lacking.get(service) {
+            return Readiness::Failed(words.clone());
+        }
         let known = || self.readiness.get(service).cloned();
         match self.engine_away_since.map(|since| now.duration_since(since)) {
             None => known().unwrap_or(Readiness::Preparing("not checked yet".into())),
@@ -306,12 +318,14 @@ impl Observed {
             ended_by_itself: self.ended_by_itself.clone(),
             awaiting_image: awaiting.map(|(name, _)| name.clone()).collect(),
             stopped_for_backup: self.stopped_for_backup.clone(),
+            apps: self.apps.due(),
         }
     }
 
     /// When the first of the paused services may be started again.
     pub fn next_retry(&self, now: Instant) -> Option<Instant> {
-        self.ends.values().map(|e| e.rest_until).filter(|until| *until > now).min()
+        let of_part = self.apps.next_pause_ms().map(|ms| now + Duration::from_millis(ms));
+        self.ends.values().map(|e| e.rest_until).filter(|until| *until > now).chain(of_part).min()
     }
 
     /// The services that have a container here, sorted, if all of these are ready and only wait.
@@ -333,10 +347,13 @@ impl Observed {
             return None;
         }
         let seen = self.containers.get(service)?;
+        let trouble = self.step_troubles.get(service);
+        if let Some(instance) = self.apps.instance(&seen.found, trouble) {
+            return Some(instance);
+        }
         let ends = self.ends.get(service).filter(|e| e.epoch == seen.found.epoch || !seen.found.running);
         let steady = ends.is_some_and(|e| seen.found.running && now.duration_since(e.last) > STEADY);
         let health = self.probes.get(service).filter(|h| seen.found.running && h.is_about(&seen.found));
-        let trouble = self.step_troubles.get(service);
         let detail =
             ends.map(|e| e.detail.clone()).or(health.and_then(Health::last_error)).or(trouble.cloned());
         Some(Instance {
@@ -346,6 +363,7 @@ impl Observed {
             ended_count: ends.filter(|_| !steady).map_or(0, |e| e.count),
             ended_by_itself: self.ended_by_itself.contains(service),
             detail: detail.unwrap_or_default(),
+            parts: BTreeMap::new(),
         })
     }
 
@@ -363,7 +381,9 @@ impl Observed {
             .cloned()
             .collect();
         words.extend(self.short.iter().map(|(volume, why)| format!("volume {volume}: {why}")));
-        words.extend(self.step_troubles.iter().map(|(service, why)| format!("{service}: {why}")));
+        // The leader says so if no radiator has what an app needs.
+        let troubles = self.step_troubles.iter().filter(|(service, _)| !self.lacking.contains_key(*service));
+        words.extend(troubles.map(|(service, why)| format!("{service}: {why}")));
         let untold =
             self.missing_contexts.iter().filter(|(name, why)| self.step_troubles.get(*name) != Some(*why));
         words.extend(untold.map(|(service, why)| format!("{service}: {why}")));
@@ -405,178 +425,4 @@ fn last_words(found: &docker::ContainerStatus) -> String {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    pub(super) fn service() -> ServiceName {
-        ServiceName::new("lamp").unwrap()
-    }
-
-    pub(super) fn seen(running: bool, started_at: Option<&str>) -> BTreeMap<ServiceName, ObservedContainer> {
-        let found = docker::ContainerStatus {
-            service: service(),
-            id: "1".into(),
-            epoch: 4,
-            plan_hash: String::new(),
-            image: String::new(),
-            image_version: String::new(),
-            running,
-            pid: None,
-            exit_code: started_at.filter(|_| !running).map(|_| 3),
-            oom: false,
-            started_at: started_at.map(str::to_owned),
-            healthy: None,
-            address: None,
-            error: String::new(),
-            unkept: vec![],
-            addresses: vec![],
-            parts: Default::default(),
-        };
-        [(service(), ObservedContainer { found, current: true, awaits_image: false, ip: None })].into()
-    }
-
-    pub(super) fn ended_count(found: &Observed, now: Instant) -> u32 {
-        found.instance(&service(), now).map_or(0, |i| i.ended_count)
-    }
-
-    #[test]
-    fn a_container_that_ends_between_two_checks_is_noticed_and_pauses_longer_each_time() {
-        let (mut found, now) = (Observed::default(), Instant::now());
-        found.update_containers(seen(false, None), now);
-        assert_eq!(ended_count(&found, now), 0, "made, not started yet");
-        found.update_containers(seen(false, Some("08:00")), now);
-        assert_eq!(ended_count(&found, now), 1);
-        found.update_containers(seen(false, Some("08:00")), now);
-        assert_eq!(ended_count(&found, now), 1, "the same end");
-        found.update_containers(seen(true, Some("08:01")), now);
-        found.update_containers(seen(false, Some("08:01")), now);
-        assert_eq!(ended_count(&found, now), 2);
-        assert_eq!(found.instance(&service(), now).unwrap().detail, "ended with code 3");
-        let resting = |after: Duration| !found.actual(BTreeMap::new(), now + after).resting.is_empty();
-        assert!(resting(REST_FIRST) && !resting(REST_FIRST * 2));
-    }
-
-    #[test]
-    fn an_end_by_itself_is_told_from_a_stop_a_failed_start_and_the_end_of_the_engine() {
-        let (mut found, now) = (Observed::default(), Instant::now());
-        let by_itself =
-            |found: &Observed| found.actual(BTreeMap::new(), now).ended_by_itself.contains(&service());
-        found.update_containers(seen(false, None), now);
-        found.note_failed_start(&service(), 4, "Docker refused to start lamp".into(), now);
-        assert!(!by_itself(&found), "it has not run");
-        for _ in 0..2 {
-            found.update_containers(seen(false, Some("08:00")), now);
-            assert!(by_itself(&found) && found.instance(&service(), now).unwrap().ended_by_itself);
-        }
-        found.update_containers(seen(true, Some("08:01")), now);
-        found.note_engine_failure("Docker is gone".into(), now, |_| true);
-        found.update_containers(seen(false, Some("08:01")), now);
-        assert!(!by_itself(&found), "the engine has ended it");
-        found.update_containers(seen(true, Some("08:02")), now);
-        found.stopping.insert(service());
-        found.update_containers(seen(false, Some("08:02")), now);
-        assert!(!by_itself(&found), "it was stopped");
-    }
-
-    #[test]
-    fn a_failed_start_counts_as_an_end_and_is_retried_after_a_pause() {
-        let (mut found, now) = (Observed::default(), Instant::now());
-        found.update_containers(seen(false, None), now);
-        for _ in 0..2 {
-            found.note_failed_start(&service(), 4, "Docker refused to start lamp".into(), now);
-        }
-        let instance = found.instance(&service(), now).unwrap();
-        assert_eq!((instance.ended_count, instance.detail.as_str()), (2, "Docker refused to start lamp"));
-        assert!(!found.actual(BTreeMap::new(), now).resting.is_empty());
-    }
-
-    #[test]
-    fn a_failed_try_is_told_during_the_next_one_with_the_same_image() {
-        let mut found = Observed::default();
-        let first = found.readiness_during_try(&service(), "lamp:1");
-        found.note_try(&service(), "lamp:1", &Readiness::Failed("no such package".into()));
-        found.note_try(&service(), "lamp:1", &Readiness::Preparing("Docker is busy".into()));
-        let again = "its image is being downloaded or built again (the last try failed: no such package)";
-        assert_eq!(found.readiness_during_try(&service(), "lamp:1"), Readiness::Preparing(again.into()));
-        assert_eq!(found.readiness_during_try(&service(), "lamp:2"), first, "home.yaml was corrected");
-        found.note_try(&service(), "lamp:1", &Readiness::Ready);
-        assert_eq!(found.readiness_during_try(&service(), "lamp:1"), first);
-    }
-
-    #[test]
-    fn containers_that_ended_with_their_engine_are_noticed_and_fail_over_later() {
-        let (mut found, now) = (Observed::default(), Instant::now());
-        found.readiness.insert(service(), Readiness::Ready);
-        found.update_containers(seen(true, Some("08:00")), now);
-        let runs = |found: &Observed| found.instance(&service(), now).unwrap().running;
-        assert!(found.note_engine_failure("Docker is gone".into(), now, |_| true));
-        assert!(runs(&found), "containers outlive an engine that is killed");
-        assert!(!found.note_engine_failure("Docker is gone".into(), now, |_| true), "nothing new");
-        assert!(found.note_engine_failure("Docker is gone".into(), now, |_| false));
-        assert!(!runs(&found));
-        assert!(matches!(found.readiness(&service(), now), Readiness::Preparing(_)));
-        assert!(matches!(found.readiness(&service(), now + ENGINE_AWAY_MAX), Readiness::Failed(_)));
-        assert_eq!(found.engine_away_ms(now + ENGINE_AWAY_MAX), 10_000);
-
-        found.note_start(&service());
-        assert_eq!(
-            found.instance(&service(), now),
-            None,
-            "the engine may have started it before it went away"
-        );
-
-        found.update_containers(seen(false, Some("08:00")), now);
-        assert_eq!(found.readiness(&service(), now + ENGINE_AWAY_MAX), Readiness::Ready);
-        assert_eq!(ended_count(&found, now), 0, "it did not crash");
-        assert_eq!(found.engine_away_ms(now + ENGINE_AWAY_MAX), 0);
-    }
-
-    #[test]
-    fn containers_only_wait_while_none_runs_or_is_to_run_and_the_engine_answers() {
-        let (mut found, now) = (Observed::default(), Instant::now());
-        let state = thermidor_model::testing::serving_home(3, 1);
-        found.update_containers(seen(false, None), now);
-        assert_eq!(found.standbys(&state, 2), Some(vec![service()]));
-        assert_eq!(found.standbys(&state, 1), None, "a service is active there");
-        found.note_engine_failure("Docker is gone".into(), now, |_| false);
-        assert_eq!(found.standbys(&state, 2), None);
-        found.update_containers(seen(true, Some("08:00")), now);
-        assert_eq!(found.standbys(&state, 2), None);
-    }
-
-    #[test]
-    fn a_slow_start_is_no_reason_to_start_elsewhere() {
-        let (mut found, now) = (Observed::default(), Instant::now());
-        found.note_start(&service());
-        found.update_containers(seen(false, None), now);
-        found.note_engine_failure("Docker did not answer".into(), now, |_| false);
-        assert_eq!(found.instance(&service(), now + ENGINE_AWAY_MAX), None, "it may run at any moment");
-        found.note_start_returned(&service());
-        found.update_containers(seen(false, None), now);
-        found.note_engine_failure("Docker is gone".into(), now, |_| false);
-        assert!(!found.instance(&service(), now).unwrap().running);
-    }
-
-    #[test]
-    fn a_container_that_was_stopped_without_its_engine_stays_ended() {
-        let (mut found, now) = (Observed::default(), Instant::now());
-        found.update_containers(seen(true, Some("08:00")), now);
-        found.stopping.insert(service());
-        found.set_ended(&service());
-        found.note_engine_failure("Docker is gone".into(), now, |_| true);
-        assert!(!found.actual(BTreeMap::new(), now).containers[&service()].running);
-        found.update_containers(seen(false, Some("08:00")), now);
-        assert_eq!(ended_count(&found, now), 0, "it did not crash");
-    }
-
-    #[test]
-    fn one_that_is_stopped_on_purpose_or_was_found_ended_has_not_died() {
-        let (mut found, now) = (Observed::default(), Instant::now());
-        found.update_containers(seen(false, Some("08:00")), now);
-        assert_eq!(ended_count(&found, now), 0, "it ended before this daemon looked");
-        found.update_containers(seen(true, Some("08:01")), now);
-        found.stopping.insert(service());
-        found.update_containers(seen(false, Some("08:01")), now);
-        assert_eq!(ended_count(&found, now), 0);
-    }
-}
+mod tests;

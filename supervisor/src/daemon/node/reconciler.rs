@@ -5,6 +5,7 @@ use super::containers::Containers;
 use super::executor;
 use super::lease_page::GuardLeasePage;
 use super::observed::SharedObserved;
+use super::part_health::PartTests;
 use crate::clock::next_tick;
 use crate::daemon::placement_changes::placement_changed;
 use crate::daemon::volumes::Volumes;
@@ -56,6 +57,7 @@ pub async fn run(containers: Containers, volumes: Volumes) {
     let mut state = node.state();
     let mut waits: Option<Instant> = None;
     let mut last_comparison = LastComparison::default();
+    let mut part_tests = PartTests::default();
     let mut home = Arc::new(State::default());
     loop {
         let soon = waits.is_some_and(|since| since.elapsed() < LEASE_SOON);
@@ -88,6 +90,8 @@ pub async fn run(containers: Containers, volumes: Volumes) {
         if last_comparison.note(&leases, now) {
             shared.leases_changed.notify_one();
         }
+        containers.follow_apps();
+        part_tests.begin_wanted(&containers);
         let (steps, rests) = next_steps(node.id(), &shared, &home, leases, now);
         last_comparison.again = rests;
         waits = match steps.values().any(|s| *s == Step::Rest(WAITS_FOR_LEASE)) {

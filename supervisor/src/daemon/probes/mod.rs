@@ -293,7 +293,10 @@ impl Probes {
             let known = |(name, h): (&ServiceName, &Health)| {
                 Some((name.clone(), h.healthy()?, h.last_error().unwrap_or_default()))
             };
-            found.probes.iter().filter_map(known).collect()
+            // An app has no probe: its parts' states are its health.
+            let apps = found.apps.decisions().iter().filter(|(name, _)| !found.stopping.contains(*name));
+            let apps = apps.filter_map(|(name, app)| Some((name.clone(), app.healthy()?, app.detail())));
+            found.probes.iter().filter_map(known).chain(apps).collect()
         };
         for (service, healthy, trouble) in known {
             // A service that was never sick needs no event.
@@ -307,6 +310,13 @@ impl Probes {
             let here = state.name_of(self.node.id());
             let [well, sick] = keys(&service);
             let (key, text) = match healthy {
+                true if state
+                    .spec()
+                    .and_then(|s| s.services.get(&service))
+                    .is_some_and(|s| s.app.is_some()) =>
+                {
+                    (well, format!("{service} works again on {here}: each part runs or has completed"))
+                }
                 true => (well, format!("{service} works again on {here}: every step of its probe succeeded")),
                 false => (sick, format!("{service} runs on {here} but is sick: {trouble}")),
             };

@@ -87,9 +87,13 @@ async fn move_covers(shared: &SharedObserved, service: &ServiceName, all: &[Plac
     Ok(())
 }
 
-/// The first process of the service's container; `None` if that does not run.
+/// The first process of the service's container; `None` if that does not run, and for an app, whose parts mount only
+/// folders below the volume's root.
 fn first_process(shared: &SharedObserved, service: &ServiceName) -> anyhow::Result<Option<u32>> {
     let found = shared.lock();
+    if found.containers.get(service).is_some_and(|seen| !seen.found.parts.is_empty()) {
+        return Ok(None);
+    }
     let pid = found.containers.get(service).filter(|seen| seen.found.running).and_then(|seen| seen.found.pid);
     match &found.engine_trouble {
         Some(why) if pid.is_none() => anyhow::bail!("can't tell whether its container runs: {why}"),

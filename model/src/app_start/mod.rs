@@ -1,0 +1,210 @@
+//! Decides which parts of an app start now: in the order of `depends_on`, and again after an end as `restart` says.
+
+mod report;
+mod run;
+
+pub use report::{PartReport, PartState};
+pub use run::{AppRun, HealthAnswer, SeenPart};
+
+use crate::spec::{AppSpec, Condition, Dependency, PartName, PartSpec};
+use run::{PartRecord, PartStage};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// What is to be done for an app now, and how its parts are.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct AppDecision {
+    /// They may start at the same time.
+    pub start: BTreeSet<PartName>,
+    /// They run, and have to start again because a part that they depend on has.
+    pub stop: BTreeSet<PartName>,
+    /// Parts for whose health another one waits.
+    pub test: BTreeSet<PartName>,
+    /// When the first pause ends, ms.
+    pub next_ms: Option<u64>,
+    pub parts: BTreeMap<PartName, PartReport>,
+    /// Ends in a row of the part that keeps crashing. 0 while another part works: a move would only interrupt that.
+    pub crashes: u32,
+}
+
+impl AppDecision {
+    /// Whether every part runs and is not unhealthy, or has completed. `None` while some are on their way.
+    pub fn healthy(&self) -> Option<bool> {
+        let states = || self.parts.values().map(|part| part.state);
+        match states().any(PartState::is_trouble) {
+            true => Some(false),
+            false => states().all(PartState::is_well).then_some(true),
+        }
+    }
+
+    /// Whether nothing runs, and nothing starts until the app does again.
+    pub fn has_ended(&self) -> bool {
+        let is_over = |state| matches!(state, PartState::Completed | PartState::Failed | PartState::Blocked);
+        self.parts.values().all(|part| is_over(part.state))
+    }
+
+    /// The parts in trouble, else those that are on their way, in words.
+    pub fn detail(&self) -> String {
+        let is_sick = self.healthy() == Some(false);
+        let is_told = |state: PartState| if is_sick { state.is_trouble() } else { !state.is_well() };
+        let told = self.parts.iter().filter(|(_, part)| is_told(part.state));
+        told.map(|(name, part)| format!("{name} {part}")).collect::<Vec<_>>().join("; ")
+    }
+}
+
+/// The parts in groups, each of which depends only on earlier ones.
+pub fn start_order(app: &AppSpec) -> Vec<Vec<&PartName>> {
+    let mut rest: BTreeMap<&PartName, &PartSpec> = app.parts.iter().collect();
+    let mut groups = Vec::new();
+    while !rest.is_empty() {
+        let is_free = |part: &PartSpec| part.depends_on.keys().all(|other| !rest.contains_key(other));
+        let mut group: Vec<&PartName> =
+            rest.iter().filter(|(_, part)| is_free(part)).map(|(name, _)| *name).collect();
+        // home.yaml is refused if it has a circle.
+        if group.is_empty() {
+            group = rest.keys().copied().collect();
+        }
+        rest.retain(|name, _| !group.contains(name));
+        groups.push(group);
+    }
+    groups
+}
+
+/// `now_ms` is of the clock with which the run was observed.
+pub fn decide_parts(app: &AppSpec, run: &AppRun, now_ms: u64) -> AppDecision {
+    let mut deciding = PartDecider { app, run, now_ms, held: BTreeMap::new(), made: AppDecision::default() };
+    for name in start_order(app).into_iter().flatten() {
+        let report = deciding.decide(name, &app.parts[name]);
+        deciding.made.parts.insert(name.clone(), report);
+    }
+    let mut made = deciding.made;
+    if !made.parts.values().any(|part| matches!(part.state, PartState::Runs | PartState::Healthy)) {
+        let crashing = made.parts.iter().filter(|(_, part)| part.state == PartState::Crashing);
+        made.crashes = crashing.map(|(name, _)| run.record(name).crashes).max().unwrap_or(0);
+    }
+    if run.is_stopping() {
+        return AppDecision { parts: made.parts, ..AppDecision::default() };
+    }
+    made
+}
+
+/// How likely it is that a condition will be met, the best first.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Prospect {
+    OnItsWay,
+    /// The other part has failed, but may recover.
+    Doubtful,
+    Never,
+}
+
+struct PartDecider<'a> {
+    app: &'a AppSpec,
+    run: &'a AppRun,
+    now_ms: u64,
+    /// The parts that wait for others.
+    held: BTreeMap<&'a PartName, Prospect>,
+    made: AppDecision,
+}
+
+impl<'a> PartDecider<'a> {
+    fn decide(&mut self, name: &'a PartName, part: &PartSpec) -> PartReport {
+        let record = self.run.record(name);
+        if record.stage == PartStage::Running {
+            return self.decide_running(name, part, record);
+        }
+        if record.is_over(part.restart) {
+            return match record.stage {
+                PartStage::Succeeded => PartReport::new(PartState::Completed, ""),
+                _ => PartReport::new(PartState::Failed, &record.last_end),
+            };
+        }
+        if let Some((prospect, words)) = self.worst_wait(part) {
+            self.held.insert(name, prospect);
+            let state = if prospect == Prospect::Never { PartState::Blocked } else { PartState::Waits };
+            return PartReport::new(state, &words);
+        }
+        let due_ms = record.due_ms();
+        if due_ms <= self.now_ms {
+            self.made.start.insert(name.clone());
+        } else {
+            self.made.next_ms = Some(self.made.next_ms.map_or(due_ms, |next| next.min(due_ms)));
+        }
+        match record.crashes {
+            0 => PartReport::new(PartState::Starts, ""),
+            _ if record.keeps_crashing(self.now_ms) => PartReport::new(PartState::Crashing, &record.last_end),
+            _ => PartReport::new(PartState::Restarts, &record.last_end),
+        }
+    }
+
+    fn decide_running(&mut self, name: &PartName, part: &PartSpec, record: &PartRecord) -> PartReport {
+        let run = self.run;
+        let newer = part.depends_on.iter().find(|(other, dependency)| {
+            dependency.restarts && run.record(other).start_number > record.start_number
+        });
+        if newer.is_some() || record.is_being_stopped {
+            self.made.stop.insert(name.clone());
+            let why = newer.map(|(other, _)| format!("{other} has started again")).unwrap_or_default();
+            return PartReport::new(PartState::Restarts, &why);
+        }
+        if record.has_passed {
+            PartReport::new(PartState::Healthy, "")
+        } else if record.keeps_crashing(self.now_ms) {
+            PartReport::new(PartState::Crashing, &record.last_end)
+        } else if record.verdict == Some(false) {
+            PartReport::new(PartState::Unhealthy, "")
+        } else {
+            PartReport::new(PartState::Runs, "")
+        }
+    }
+
+    /// Of all that a part waits for, what is least likely to come.
+    fn worst_wait(&mut self, part: &PartSpec) -> Option<(Prospect, String)> {
+        let waits = part.depends_on.iter().filter_map(|(other, dependency)| self.wait(other, *dependency));
+        waits.max_by_key(|(prospect, _)| *prospect)
+    }
+
+    /// `None`: this dependency keeps nothing from starting.
+    fn wait(&mut self, other: &PartName, dependency: Dependency) -> Option<(Prospect, String)> {
+        let record = self.run.record(other);
+        let is_over = record.is_over(self.app.parts.get(other)?.restart);
+        let runs = record.stage == PartStage::Running && !self.made.stop.contains(other);
+        // What would be stopped again as soon as the other is back waits for that.
+        let has_run = record.start_number > 0 && (is_over || !dependency.restarts);
+        let (is_met, goal) = match dependency.condition {
+            Condition::Started => (runs || has_run, "start"),
+            Condition::Healthy => (runs && record.has_passed, "be healthy"),
+            Condition::Completed => (record.has_completed, "complete"),
+        };
+        if is_met {
+            return None;
+        }
+        let needs_health = dependency.condition == Condition::Healthy;
+        let (prospect, why) = match self.held.get(other) {
+            Some(Prospect::OnItsWay) => (Prospect::OnItsWay, String::new()),
+            Some(prospect) => (*prospect, ", which waits for a part that has failed".into()),
+            None if is_over => (Prospect::Never, format!(", which {}", record.last_end)),
+            None if needs_health && record.lacks_test => (
+                Prospect::Never,
+                format!(
+                    ", which has no health test: give {other} a `healthcheck:`, or write `condition: service_started`"
+                ),
+            ),
+            None if needs_health && runs && record.verdict == Some(false) => {
+                (Prospect::Doubtful, ", whose health test fails".into())
+            }
+            None if !runs && record.crashes > 0 => {
+                (Prospect::Doubtful, format!(", which {}", record.last_end))
+            }
+            None => (Prospect::OnItsWay, String::new()),
+        };
+        if dependency.is_optional && prospect != Prospect::OnItsWay {
+            return None;
+        }
+        if needs_health && runs && prospect != Prospect::Never {
+            self.made.test.insert(other.clone());
+        }
+        Some((prospect, format!("for {other} to {goal}{why}")))
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,73 @@
+//! The state of a part, as its radiator reports it and `status` shows it.
+
+use serde::{Deserialize, Serialize};
+use std::fmt;
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PartReport {
+    pub state: PartState,
+    /// What it waits for, or how it has ended.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub detail: String,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum PartState {
+    /// For another part.
+    Waits,
+    /// It waits for what will not happen until the app starts again.
+    Blocked,
+    Starts,
+    /// It has no health test, or no result yet.
+    Runs,
+    Healthy,
+    Unhealthy,
+    Restarts,
+    /// It has ended several times in a row, and is still started again.
+    Crashing,
+    /// It has ended with code 0, and stays ended.
+    Completed,
+    /// It has ended otherwise, and stays ended.
+    Failed,
+    /// A state of a later version.
+    #[serde(other)]
+    Unknown,
+}
+
+impl PartState {
+    pub fn is_well(self) -> bool {
+        matches!(self, Self::Runs | Self::Healthy | Self::Completed)
+    }
+
+    /// Whether a person should look at it.
+    pub fn is_trouble(self) -> bool {
+        matches!(self, Self::Blocked | Self::Unhealthy | Self::Crashing | Self::Failed)
+    }
+}
+
+impl PartReport {
+    pub fn new(state: PartState, detail: &str) -> Self {
+        Self { state, detail: detail.to_owned() }
+    }
+}
+
+/// What follows the part's name in a sentence.
+impl fmt::Display for PartReport {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let verb = match self.state {
+            PartState::Waits => return write!(f, "waits {}", self.detail),
+            PartState::Blocked => return write!(f, "can't start: it waits {}", self.detail),
+            PartState::Starts => "starts",
+            PartState::Runs => "runs",
+            PartState::Healthy => "is healthy",
+            PartState::Unhealthy => "fails its health test",
+            PartState::Restarts => "starts again",
+            PartState::Crashing => "keeps crashing",
+            PartState::Completed => "has completed",
+            PartState::Failed => "has failed",
+            PartState::Unknown => "is in a state that this version does not know",
+        };
+        if self.detail.is_empty() { f.write_str(verb) } else { write!(f, "{verb} ({})", self.detail) }
+    }
+}

@@ -1,0 +1,243 @@
+//! What has happened to an app's parts since the app started. The engine knows only each container's last start.
+
+use crate::spec::{AppSpec, Condition, PartName, Restart};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+
+/// First and longest pause before a part that has ended is started again, ms.
+pub(super) const PAUSE_FIRST_MS: u64 = 500;
+pub(super) const PAUSE_MAX_MS: u64 = 30_000;
+
+/// How long a part must run before its earlier ends are forgotten, ms; and the same if it then ends with code 0.
+pub(super) const STEADY_MS: u64 = 60_000;
+const WORKED_MS: u64 = 10_000;
+
+/// Ends in a row from which on a part keeps crashing. A few are usual while a database comes up.
+const CRASHES_SICK: u32 = 5;
+
+/// A part's container, as the engine describes it.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct SeenPart {
+    /// Names its last start; `None`: it never started.
+    pub started_at: Option<String>,
+    pub running: bool,
+    pub exit_code: Option<i64>,
+    pub oom: bool,
+    /// The engine's verdict from its health test.
+    pub healthy: Option<bool>,
+}
+
+/// What a health test that the daemon has run itself has settled.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum HealthAnswer {
+    Passed,
+    NoTest,
+}
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) enum PartStage {
+    /// It has to start whatever `restart` says.
+    #[default]
+    Unstarted,
+    Running,
+    Succeeded,
+    Failed,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct PartRecord {
+    pub stage: PartStage,
+    /// The last start that was seen, also of an earlier run.
+    pub started_at: Option<String>,
+    /// When it started, ended, or was refused.
+    pub since_ms: u64,
+    /// Larger for later starts; 0: it has not started.
+    pub start_number: u64,
+    /// Ends and refused starts in a row.
+    pub crashes: u32,
+    /// Ends with another code than 0, in all.
+    pub failures: u32,
+    /// "ended with code 3"
+    pub last_end: String,
+    pub has_completed: bool,
+    pub is_being_stopped: bool,
+    pub verdict: Option<bool>,
+    /// Its health test has passed since its start, and since the engine last called it unhealthy.
+    pub has_passed: bool,
+    pub lacks_test: bool,
+}
+
+static UNSTARTED: std::sync::LazyLock<PartRecord> = std::sync::LazyLock::new(PartRecord::default);
+
+impl PartRecord {
+    /// Whether it has ended and stays so.
+    pub fn is_over(&self, restart: Restart) -> bool {
+        match (self.stage, restart) {
+            (PartStage::Unstarted | PartStage::Running, _) | (_, Restart::Always) => false,
+            (PartStage::Succeeded, _) | (_, Restart::No) => true,
+            (PartStage::Failed, Restart::OnFailure) => false,
+            (PartStage::Failed, Restart::OnFailureUpTo(retries)) => self.failures > retries,
+        }
+    }
+
+    /// When its pause ends.
+    pub fn due_ms(&self) -> u64 {
+        match self.crashes {
+            0 => 0,
+            crashes => self.since_ms + (PAUSE_FIRST_MS << (crashes - 1).min(10)).min(PAUSE_MAX_MS),
+        }
+    }
+
+    pub fn keeps_crashing(&self, now_ms: u64) -> bool {
+        let is_steady = self.stage == PartStage::Running && now_ms.saturating_sub(self.since_ms) >= STEADY_MS;
+        self.crashes >= CRASHES_SICK && !is_steady
+    }
+
+    fn start(&mut self, seen: &SeenPart, start_number: u64, now_ms: u64) {
+        self.started_at.clone_from(&seen.started_at);
+        (self.stage, self.since_ms, self.start_number) = (PartStage::Running, now_ms, start_number);
+        (self.is_being_stopped, self.has_passed, self.verdict) = (false, false, None);
+    }
+
+    fn end(&mut self, seen: &SeenPart, now_ms: u64) {
+        let is_success = seen.exit_code == Some(0);
+        if now_ms.saturating_sub(self.since_ms) >= if is_success { WORKED_MS } else { STEADY_MS } {
+            self.crashes = 0;
+        }
+        self.stage = if is_success { PartStage::Succeeded } else { PartStage::Failed };
+        self.since_ms = now_ms;
+        self.crashes += 1;
+        self.failures += u32::from(!is_success);
+        self.has_completed |= is_success;
+        self.last_end = match seen.exit_code {
+            _ if seen.oom && !is_success => "ran out of memory: raise mem_limit".into(),
+            Some(code) => format!("ended with code {code}"),
+            None => "lost its container".into(),
+        };
+    }
+
+    /// It has not ended by itself.
+    fn interrupt(&mut self) {
+        (self.stage, self.start_number, self.crashes) = (PartStage::Unstarted, 0, 0);
+        self.is_being_stopped = false;
+    }
+}
+
+/// An app from a start of the whole to its next stop. Each part starts at least once in it.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct AppRun {
+    epoch: u64,
+    is_stopping: bool,
+    starts: u64,
+    parts: BTreeMap<PartName, PartRecord>,
+}
+
+impl AppRun {
+    /// How these containers have ended before does not count.
+    pub fn begin(epoch: u64, seen: &BTreeMap<PartName, SeenPart>) -> Self {
+        let earlier = seen.iter().filter(|(_, part)| !part.running).map(|(name, part)| {
+            (name.clone(), PartRecord { started_at: part.started_at.clone(), ..PartRecord::default() })
+        });
+        Self { epoch, parts: earlier.collect(), ..Self::default() }
+    }
+
+    pub fn epoch(&self) -> u64 {
+        self.epoch
+    }
+
+    /// Whether any part has started.
+    pub fn has_started(&self) -> bool {
+        self.starts > 0
+    }
+
+    pub fn is_stopping(&self) -> bool {
+        self.is_stopping
+    }
+
+    /// All parts are about to be stopped. Nothing starts in this run any more.
+    pub fn note_stop(&mut self) {
+        self.is_stopping = true;
+    }
+
+    /// A part is about to be stopped, to start again.
+    pub fn note_part_stop(&mut self, part: &str) {
+        if let Some(record) = self.parts.get_mut(part).filter(|record| record.stage == PartStage::Running) {
+            record.is_being_stopped = true;
+        }
+    }
+
+    /// A part could not be started. It is tried again after a pause.
+    pub fn note_refusal(&mut self, part: &str, why: &str, now_ms: u64) {
+        let record = self.parts.entry(part.to_owned()).or_default();
+        if record.stage != PartStage::Running {
+            (record.stage, record.since_ms) = (PartStage::Unstarted, now_ms);
+            record.crashes += 1;
+            record.last_end = format!("could not be started: {why}");
+        }
+    }
+
+    /// Names the present start of a part that runs.
+    pub fn running_since(&self, part: &str) -> Option<&str> {
+        let record = self.record(part);
+        record.started_at.as_deref().filter(|_| record.stage == PartStage::Running)
+    }
+
+    /// Takes the result of a health test that began while the part ran since `started_at`.
+    pub fn note_health(&mut self, part: &str, started_at: &str, answer: HealthAnswer) {
+        let is_same = self.running_since(part) == Some(started_at);
+        let Some(record) = self.parts.get_mut(part).filter(|_| is_same) else { return };
+        match answer {
+            HealthAnswer::Passed => record.has_passed = true,
+            HealthAnswer::NoTest => record.lacks_test = true,
+        }
+    }
+
+    /// Takes what the engine lists. `is_after_gap`: the engine or the daemon was away since the last list. If nothing
+    /// runs then, the engine has ended the parts, and a server's code 0 does not mean that its work is done.
+    pub fn observe(
+        &mut self,
+        app: &AppSpec,
+        seen: &BTreeMap<PartName, SeenPart>,
+        is_after_gap: bool,
+        now_ms: u64,
+    ) {
+        let have_all_ended = is_after_gap && !seen.values().any(|part| part.running);
+        let (missing, start_number) = (SeenPart::default(), self.starts + 1);
+        for name in app.parts.keys() {
+            let (record, seen) =
+                (self.parts.entry(name.clone()).or_default(), seen.get(name).unwrap_or(&missing));
+            if seen.started_at.is_some() && seen.started_at != record.started_at {
+                record.start(seen, start_number, now_ms);
+                self.starts = start_number;
+            }
+            if record.stage != PartStage::Running {
+                continue;
+            }
+            if seen.running {
+                if seen.healthy != record.verdict {
+                    record.verdict = seen.healthy;
+                    record.has_passed = seen.healthy.unwrap_or(record.has_passed);
+                }
+            } else if record.is_being_stopped
+                || (have_all_ended && !(seen.exit_code == Some(0) && is_job(app, name)))
+            {
+                record.interrupt();
+            } else {
+                record.end(seen, now_ms);
+            }
+        }
+    }
+
+    pub(super) fn record(&self, part: &str) -> &PartRecord {
+        self.parts.get(part).unwrap_or(&UNSTARTED)
+    }
+}
+
+/// Whether the Compose file shows that a part is meant to end.
+fn is_job(app: &AppSpec, name: &str) -> bool {
+    let mut dependencies = app.parts.values().filter_map(|part| part.depends_on.get(name));
+    app.parts.get(name).is_some_and(|part| part.restart == Restart::No)
+        || dependencies.any(|dependency| dependency.condition == Condition::Completed)
+}

@@ -1,0 +1,59 @@
+//! What ties an app to a radiator: its devices, its paths and its address.
+
+use crate::spec::{AppSpec, MountSource};
+use std::collections::BTreeSet;
+
+/// Devices that are plugged into one radiator. Another one may have a different device of that name.
+const PLUGGED: [&str; 3] = ["/dev/tty", "/dev/serial", "/dev/bus/usb"];
+
+/// The beginning of [`lack_words`].
+const LACKS: &str = "it lacks ";
+
+/// The devices and paths that a radiator must have to run the app.
+pub fn host_paths(app: &AppSpec) -> BTreeSet<&str> {
+    let devices =
+        app.parts.values().flat_map(|part| &part.options.devices).map(|device| device.host.as_str());
+    let mounts = app.parts.values().flat_map(|part| &part.mounts).filter_map(|mount| match &mount.source {
+        MountSource::Host { path, .. } => Some(path.as_str()),
+        _ => None,
+    });
+    // A device may also be given by a name that only the engine knows.
+    devices.chain(mounts).filter(|path| path.starts_with('/')).collect()
+}
+
+/// Why a radiator without these paths is not ready for an app.
+pub fn lack_words(missing: &[&str]) -> String {
+    format!("{LACKS}{}", missing.join(" and "))
+}
+
+/// Whether a radiator is not ready for that reason. It is no fault: another one may have them.
+pub fn is_lack(why: &str) -> bool {
+    why.starts_with(LACKS)
+}
+
+/// Why an app does not move for heat: "uses /dev/ttyUSB0".
+pub fn tie(app: &AppSpec) -> Option<String> {
+    if app.uses_host_network() {
+        return Some("is on its radiator's network".into());
+    }
+    let plugged = host_paths(app).into_iter().find(|path| PLUGGED.iter().any(|kind| path.starts_with(kind)));
+    let is_privileged = app.parts.values().any(|part| part.options.privileged);
+    plugged.map(|path| format!("uses {path}")).or_else(|| is_privileged.then(|| "is privileged".into()))
+}
+
+/// Whether an app could reach more than its own volume and networks, so that a second copy must not run beside it.
+pub fn reaches_host(app: &AppSpec) -> bool {
+    app.uses_host_network()
+        || app.parts.values().any(|part| {
+            let options = &part.options;
+            let is_own = |source: &MountSource| {
+                matches!(source, MountSource::Volume { .. } | MountSource::HostIfThere(_))
+            };
+            options.privileged
+                || !options.devices.is_empty()
+                || !options.device_requests.is_empty()
+                || !options.device_cgroup_rules.is_empty()
+                || [&options.pid, &options.ipc].iter().any(|mode| mode.as_deref() == Some("host"))
+                || !part.mounts.iter().all(|mount| is_own(&mount.source))
+        })
+}

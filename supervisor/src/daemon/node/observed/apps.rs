@@ -1,0 +1,249 @@
+//! The runs of the apps that are active here. They are kept in the run folder, so that a new daemon repeats no job.
+
+use super::{Observed, ObservedContainer};
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::path::{Path, PathBuf};
+use thermidor_host::clock::boottime_ns;
+use thermidor_host::durable_file::{read_if_there, write_volatile};
+use thermidor_model::app_start::{AppDecision, AppRun, PartState, SeenPart, decide_parts};
+use thermidor_model::reconcile::PartsDue;
+use thermidor_model::spec::PartName;
+use thermidor_model::telemetry::Instance;
+use thermidor_model::{NodeId, ServiceName, State};
+use thermidor_services::docker::ContainerStatus;
+use tracing::{info, warn};
+
+const FILE: &str = "app-runs.json";
+
+type RunsByApp = BTreeMap<ServiceName, AppRun>;
+
+#[derive(Debug, Default)]
+pub struct AppRuns {
+    runs: RunsByApp,
+    decisions: BTreeMap<ServiceName, AppDecision>,
+    /// The engine or the daemon was away since the runs were last compared with the containers.
+    has_gap: bool,
+    file: Option<PathBuf>,
+    /// What the file has.
+    kept: RunsByApp,
+}
+
+/// The clock of the runs, which goes on when the daemon restarts.
+pub fn uptime_ms() -> u64 {
+    boottime_ns() / 1_000_000
+}
+
+impl AppRuns {
+    /// What the previous daemon has left.
+    pub fn load(run_dir: &Path) -> Self {
+        let file = run_dir.join(FILE);
+        let read = || -> anyhow::Result<RunsByApp> {
+            Ok(read_if_there(&file)?
+                .map(|bytes| serde_json::from_slice(&bytes))
+                .transpose()?
+                .unwrap_or_default())
+        };
+        let runs = read().unwrap_or_else(|e| {
+            warn!("can't read {}, so the jobs of apps run again: {e:#}", file.display());
+            RunsByApp::new()
+        });
+        Self { kept: runs.clone(), runs, has_gap: true, file: Some(file), ..Self::default() }
+    }
+
+    pub fn run(&self, app: &ServiceName) -> Option<&AppRun> {
+        self.runs.get(app)
+    }
+
+    pub fn decisions(&self) -> &BTreeMap<ServiceName, AppDecision> {
+        &self.decisions
+    }
+
+    /// Changes an app's run, if it has one. The decision follows with [`Observed::follow_apps`].
+    pub fn note(&mut self, app: &ServiceName, change: impl FnOnce(&mut AppRun)) {
+        if let Some(run) = self.runs.get_mut(app) {
+            change(run);
+            self.keep();
+        }
+    }
+
+    pub(super) fn note_gap(&mut self) {
+        self.has_gap = true;
+    }
+
+    fn keep(&mut self) {
+        let Some(file) = self.file.as_ref().filter(|_| self.runs != self.kept) else { return };
+        let write = || -> anyhow::Result<()> { Ok(write_volatile(file, &serde_json::to_vec(&self.runs)?)?) };
+        if let Err(e) = write() {
+            warn!("can't write {}, so a new daemon may run the jobs of apps again: {e:#}", file.display());
+        }
+        self.kept.clone_from(&self.runs);
+    }
+
+    pub(super) fn due(&self) -> BTreeMap<ServiceName, PartsDue> {
+        let due = |(app, decided): (&ServiceName, &AppDecision)| {
+            let is_crashing = |part: &PartName| decided.parts[part].state == PartState::Crashing;
+            let due = if self.runs.get(app).is_some_and(AppRun::is_stopping) {
+                PartsDue::StopAll
+            } else if !decided.start.iter().all(is_crashing) {
+                PartsDue::Start
+            } else if !decided.stop.is_empty() {
+                PartsDue::StopSome
+            } else if !decided.start.is_empty() {
+                PartsDue::Retry
+            } else {
+                PartsDue::Nothing
+            };
+            (app.clone(), due)
+        };
+        self.decisions.iter().map(due).collect()
+    }
+
+    /// How long it is until the first pause of a part ends, ms.
+    pub(super) fn next_pause_ms(&self) -> Option<u64> {
+        let next_ms = self.decisions.values().filter_map(|decided| decided.next_ms).min()?;
+        Some(next_ms.saturating_sub(uptime_ms()))
+    }
+
+    /// An app's instance for the report, on its active. `trouble` is that of its last step.
+    pub(super) fn instance(&self, found: &ContainerStatus, trouble: Option<&String>) -> Option<Instance> {
+        let (run, decided) = (self.runs.get(&found.service)?, self.decisions.get(&found.service)?);
+        let is_up = run.has_started() && !run.is_stopping();
+        Some(Instance {
+            epoch: if found.running { found.epoch } else { run.epoch() },
+            running: found.running,
+            healthy: decided.healthy().filter(|_| !run.is_stopping()),
+            ended_count: decided.crashes,
+            ended_by_itself: is_up && decided.has_ended(),
+            detail: trouble.filter(|_| !is_up).cloned().unwrap_or_else(|| decided.detail()),
+            parts: if run.is_stopping() { BTreeMap::new() } else { decided.parts.clone() },
+        })
+    }
+}
+
+fn seen_parts(seen: Option<&ObservedContainer>) -> BTreeMap<PartName, SeenPart> {
+    let part = |found: &ContainerStatus| SeenPart {
+        started_at: found.started_at.clone(),
+        running: found.running,
+        exit_code: found.exit_code,
+        oom: found.oom,
+        healthy: found.healthy,
+    };
+    seen.into_iter()
+        .flat_map(|seen| &seen.found.parts)
+        .map(|(name, found)| (name.clone(), part(found)))
+        .collect()
+}
+
+impl Observed {
+    /// Brings the runs up to date with the containers, and decides for each. Returns whether a part's state is new.
+    pub fn follow_apps(&mut self, state: &State, node: NodeId, now_ms: u64) -> bool {
+        // A daemon that has just started may not know its home yet.
+        let Some(spec) = state.spec() else { return false };
+        let engine_answers = self.engine_trouble.is_none();
+        let (mut runs, mut decisions) = (RunsByApp::new(), BTreeMap::new());
+        for (name, service) in state.services.iter().filter(|(_, service)| service.active == Some(node)) {
+            let Some(app) = spec.services.get(name).and_then(|declared| declared.app.as_deref()) else {
+                continue;
+            };
+            let mut run = self.apps.runs.remove(name).filter(|run| run.epoch() == service.epoch);
+            if engine_answers {
+                let container = self.containers.get(name);
+                let seen = seen_parts(container);
+                // Other containers and other files need their jobs again, also those that have failed.
+                let begins_again = !container.is_some_and(|container| container.found.running)
+                    && (run.as_ref().is_some_and(AppRun::is_stopping)
+                        || !container.is_some_and(|container| container.current)
+                        || state.blocked_by_restore(name).is_some());
+                let mut next =
+                    run.filter(|_| !begins_again).unwrap_or_else(|| AppRun::begin(service.epoch, &seen));
+                next.observe(app, &seen, self.apps.has_gap, now_ms);
+                run = Some(next);
+            }
+            let Some(run) = run else { continue };
+            decisions.insert(name.clone(), decide_parts(app, &run, now_ms));
+            runs.insert(name.clone(), run);
+        }
+        let mut is_news = false;
+        for (name, decided) in &decisions {
+            let before = self.apps.decisions.get(name);
+            for (part, report) in &decided.parts {
+                if before.and_then(|before| before.parts.get(part)) != Some(report) {
+                    is_news = true;
+                    if !runs[name].is_stopping() {
+                        info!(service = %name, "{part} {report}");
+                    }
+                }
+            }
+        }
+        (self.apps.runs, self.apps.decisions) = (runs, decisions);
+        self.apps.has_gap &= !engine_answers;
+        self.apps.keep();
+        is_news
+    }
+
+    /// Where the ingress reaches a part of an app that runs here; IPv4 first.
+    pub fn part_addresses(&self, app: &ServiceName, part: &str) -> Vec<IpAddr> {
+        let whole = self.containers.get(app).filter(|seen| seen.found.running);
+        let part = whole.and_then(|seen| seen.found.parts.get(part)).filter(|part| part.running);
+        part.map(|part| part.addresses.clone()).unwrap_or_default()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::tests::seen;
+    use super::*;
+    use std::time::Instant;
+    use thermidor_model::spec::{AppSpec, PartSpec};
+    use thermidor_model::testing::{mail, serving_home};
+
+    /// `mail` is an app of a job and a server, and active on member 1.
+    fn home() -> State {
+        let mut state = serving_home(3, 1);
+        let parts = ["job", "web"].map(|name| (name.to_owned(), PartSpec::default())).into();
+        let declared = state.declared.as_mut().unwrap().spec.services.get_mut(&mail()).unwrap();
+        declared.app = Some(Box::new(AppSpec { parts, ..AppSpec::default() }));
+        state
+    }
+
+    /// Lists the app with a job that has completed, unless nothing has started yet.
+    fn list(found: &mut Observed, started_at: Option<&str>, web_runs: bool) -> Option<PartsDue> {
+        let container = |running| seen(running, started_at).into_values().next().unwrap();
+        let part = |running| ContainerStatus { exit_code: Some(0), ..container(running).found };
+        let mut whole = container(web_runs);
+        (whole.found.service, whole.found.epoch) = (mail(), 1);
+        whole.found.parts = [("job".to_owned(), part(false)), ("web".to_owned(), part(web_runs))].into();
+        found.update_containers([(mail(), whole)].into(), Instant::now());
+        found.follow_apps(&home(), 1, 0);
+        found.actual(BTreeMap::new(), Instant::now()).apps.get(&mail()).copied()
+    }
+
+    #[test]
+    fn a_new_daemon_repeats_no_job_and_finishes_a_stop() {
+        let dir = tempfile::tempdir().unwrap();
+        let daemon = || Observed { apps: AppRuns::load(dir.path()), ..Observed::default() };
+        let mut first = daemon();
+        assert_eq!(list(&mut first, None, false), Some(PartsDue::Start));
+        assert_eq!(list(&mut first, Some("08:00"), true), Some(PartsDue::Nothing));
+        let mut second = daemon();
+        assert_eq!(list(&mut second, Some("08:00"), true), Some(PartsDue::Nothing));
+        let instance = second.instance(&mail(), Instant::now()).unwrap();
+        assert_eq!((instance.healthy, instance.parts["job"].state), (Some(true), PartState::Completed));
+
+        second.apps.note(&mail(), AppRun::note_stop);
+        let mut third = daemon();
+        assert_eq!(list(&mut third, Some("08:00"), true), Some(PartsDue::StopAll));
+        assert_eq!(list(&mut third, Some("08:00"), false), Some(PartsDue::Start));
+        assert_eq!(third.apps.decisions()[&mail()].start.len(), 2, "the job runs again");
+        assert_eq!(third.instance(&mail(), Instant::now()).unwrap().ended_count, 0);
+    }
+
+    #[test]
+    fn a_radiator_without_an_active_app_writes_nothing() {
+        let dir = tempfile::tempdir().unwrap();
+        let mut found = Observed { apps: AppRuns::load(dir.path()), ..Observed::default() };
+        assert!(!found.follow_apps(&serving_home(3, 1), 1, 0) && !found.follow_apps(&home(), 2, 0));
+        assert_eq!(std::fs::read_dir(dir.path()).unwrap().count(), 0);
+    }
+}

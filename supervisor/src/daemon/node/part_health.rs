@@ -1,0 +1,71 @@
+//! Runs the health test of a part for which another one waits. The engine would run it only after its `interval`.
+
+use super::containers::Containers;
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+use thermidor_model::ServiceName;
+use thermidor_model::app_start::HealthAnswer;
+use thermidor_model::spec::PartName;
+use tokio::task::JoinHandle;
+
+/// Shortest and longest pause between two tests. In between it is a twentieth of the time waited.
+const PAUSE_MIN: Duration = Duration::from_millis(200);
+const PAUSE_MAX: Duration = Duration::from_secs(5);
+
+/// How long a test must keep passing in an app's first epoch. On an empty folder the images of PostgreSQL and MariaDB
+/// first run a server that passes the usual tests and takes no connections from other parts.
+const FIRST_STEADY: Duration = Duration::from_secs(3);
+
+/// A task for each part that is tested.
+#[derive(Default)]
+pub struct PartTests {
+    tasks: BTreeMap<(ServiceName, PartName), JoinHandle<()>>,
+}
+
+impl PartTests {
+    /// Begins the tests that are wanted and not under way.
+    pub fn begin_wanted(&mut self, containers: &Containers) {
+        self.tasks.retain(|_, task| !task.is_finished());
+        let found = containers.shared.lock();
+        for (app, decided) in found.apps.decisions() {
+            for part in &decided.test {
+                let begin = || tokio::spawn(test_while_wanted(containers.clone(), app.clone(), part.clone()));
+                self.tasks.entry((app.clone(), part.clone())).or_insert_with(begin);
+            }
+        }
+    }
+}
+
+/// The part's present start and its epoch, while its health is waited for.
+fn wanted(containers: &Containers, app: &ServiceName, part: &str) -> Option<(String, u64)> {
+    let found = containers.shared.lock();
+    let is_wanted = found.apps.decisions().get(app)?.test.contains(part);
+    let run = found.apps.run(app).filter(|_| is_wanted)?;
+    Some((run.running_since(part)?.to_owned(), run.epoch()))
+}
+
+async fn test_while_wanted(containers: Containers, app: ServiceName, part: PartName) {
+    let Some(start) = wanted(&containers, &app, &part) else { return };
+    let steady = if start.1 == 1 { FIRST_STEADY } else { Duration::ZERO };
+    let (began, mut passes_since) = (Instant::now(), None);
+    while wanted(&containers, &app, &part).as_ref() == Some(&start) {
+        let answer = match containers.engine.is_part_healthy(&app, &part).await {
+            Ok(None) => Some(HealthAnswer::NoTest),
+            Ok(Some(true)) => {
+                let since: Instant = *passes_since.get_or_insert_with(Instant::now);
+                (since.elapsed() >= steady).then_some(HealthAnswer::Passed)
+            }
+            failed => {
+                tracing::debug!(service = %app, "the health test of {part} has not passed: {failed:?}");
+                passes_since = None;
+                None
+            }
+        };
+        if let Some(answer) = answer {
+            containers.shared.lock().apps.note(&app, |run| run.note_health(&part, &start.0, answer));
+            break;
+        }
+        tokio::time::sleep((began.elapsed() / 20).clamp(PAUSE_MIN, PAUSE_MAX)).await;
+    }
+    containers.shared.wake.notify_one();
+}
