@@ -23,6 +23,8 @@ pub(super) enum Remedy {
     Wait,
     /// Its image or its settings.
     Correct,
+    /// A device or a path of the radiator.
+    Provide,
     /// A replica that is unusable.
     Replica,
     Room,
@@ -38,6 +40,9 @@ impl Remedy {
             Self::Correct => {
                 "It is tried again; if home.yaml is wrong, correct it and run `thermidor apply home.yaml`"
                     .into()
+            }
+            Self::Provide => {
+                format!("Plug the device in, or mount the folder, on a radiator: {service} then starts there")
             }
             Self::Replica => "`thermidor volume ls` shows the other replicas".into(),
             Self::Room => "Make room on a disk".into(),
@@ -73,6 +78,9 @@ pub(super) fn feasible(
     }
     if member.off.is_some_and(|off| off.power_off) {
         return lasting_obstacle("it is being powered off", Remedy::SwitchOn(member.name.clone()));
+    }
+    if let Some(words) = view.lack(service, node) {
+        return lasting_obstacle(words, Remedy::Provide);
     }
     let mut volumes = view.state.volumes_of(service);
     if let Some((name, volume)) = volumes.find(|(_, v)| v.service != *service && v.active.is_some()) {

@@ -4,6 +4,7 @@ use super::DAY_MS;
 use super::rank::{allowed_w, worth_on};
 use super::view::{View, within};
 use crate::heat::Activity;
+use crate::host_needs::tie;
 use crate::name::{NodeId, ServiceName};
 use crate::state::Service;
 
@@ -96,6 +97,9 @@ fn is_of_use(view: &View<'_>, service: &ServiceName, node: NodeId) -> bool {
 pub(super) fn is_due(view: &View<'_>) -> bool {
     view.state.services.iter().any(|(name, service)| {
         let Some(active) = service.active else { return false };
+        if view.spec.services.get(name).and_then(|spec| tie(spec.app.as_deref()?)).is_some() {
+            return false;
+        }
         // The usual case, which needs no comparison.
         if is_of_use(view, name, active) && view.radiators().all(|(to, _)| makes_heat(view, to)) {
             return false;

@@ -6,10 +6,11 @@ use super::rank::rank;
 use super::view::{View, within};
 use super::{Action, DAY_MS, REPLICA_RETRY_MAX_MS, REPLICA_RETRY_MS};
 use crate::command::Command;
+use crate::host_needs::host_paths;
 use crate::name::{NodeId, ReplicaId, ServiceName, VolumeName};
 use crate::spec::ServiceSpec;
 use crate::state::{APPLIED_EVENT, Event, State, Volume};
-use crate::telemetry::ReplicaState;
+use crate::telemetry::{Readiness, ReplicaState};
 use std::collections::BTreeSet;
 
 /// A new replica needs free space for the volume and this fraction (1/16) more.
@@ -271,19 +272,29 @@ impl DeclaredVolume<'_> {
             // run it.
             let active = view.state.services.get(self.service()).and_then(|s| s.active);
             let elsewhere = |n: NodeId| active.is_some_and(|a| a != n);
-            able.retain(|n| !alone(*n));
+            able.retain(|n| !alone(*n) && self.has_host_paths(*n));
             able.sort_by_key(|n| (elsewhere(*n), unready(*n), rank(view, self.service(), self.spec, *n)));
         } else {
             let is_tank = |n: NodeId| view.heats_water(n) && view.heat(n).is_some();
             let lacks_tank = !self.volume.replicas.keys().any(|n| is_tank(*n));
-            able.sort_by_key(|n| (is_off(*n), alone(*n), !(lacks_tank && is_tank(*n)), held(*n), *n));
+            let lacks = |n: NodeId| view.lack(self.service(), n).is_some();
+            able.sort_by_key(|n| {
+                (is_off(*n), alone(*n), lacks(*n), !(lacks_tank && is_tank(*n)), held(*n), *n)
+            });
         }
         able
     }
 
+    /// Whether a radiator is known to have the devices and paths that an app needs. A first replica elsewhere would stay
+    /// the only one in sync: only a radiator that runs the app resyncs the others.
+    fn has_host_paths(&self, node: NodeId) -> bool {
+        let readiness = self.view.report(node).and_then(|report| report.images.get(self.service()));
+        self.spec.app.as_deref().is_none_or(|app| host_paths(app).is_empty())
+            || readiness == Some(&Readiness::Ready)
+    }
+
     /// Whether the service can't run on a radiator for a lasting reason other than this volume.
     fn never_ready(&self, node: NodeId) -> bool {
-        use crate::telemetry::Readiness;
         let report = self.view.report(node);
         let failed = report.and_then(|r| r.images.get(self.service()));
         matches!(failed, Some(Readiness::Failed(_)))

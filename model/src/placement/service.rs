@@ -9,6 +9,7 @@ use super::{
     explanation, failover, requests, volume_change,
 };
 use crate::command::{ActivationReason, Command};
+use crate::host_needs::tie;
 use crate::name::{NodeId, ServiceName};
 use crate::spec::ServiceSpec;
 use crate::state::{Phase, Service};
@@ -253,11 +254,22 @@ fn decide_running(case: &ServiceCase<'_>, active: NodeId, moving: bool) -> Servi
     if let Some(decided) = volume_change::decide(case, active) {
         return decided;
     }
+    // Its other parts may go on running without the device.
+    if let Some(lack) = case.view.lack(name, active)
+        && let Some(to) = case.better_than(active)
+    {
+        let (from, to_name) = (case.radiator(active), case.radiator(to));
+        return case.stop(to, format!("{name} leaves {from} for {to_name}: it can't run on {from} ({lack})"));
+    }
     let instance = report.instances.get(name).filter(|i| i.epoch == case.service.epoch);
     // Any move would run it again, so it makes only those that it has to.
     if instance.is_some_and(|i| i.stays_ended(case.spec, case.service.epoch)) && !case.must_leave(active) {
         return requested_move(case, active).unwrap_or_else(|| {
-            case.stay(active, "it has ended, and is not started again (`restart: no`)".into())
+            let why = match case.spec.app {
+                Some(_) => "its parts have ended, and none is to start again",
+                None => "it has ended, and is not started again (`restart: no`)",
+            };
+            case.stay(active, why.into())
         });
     }
     if let Some(i) = instance.filter(|i| i.ended_count >= CRASHES_MAX && i.healthy != Some(true)) {
@@ -422,6 +434,14 @@ fn move_for_heat(case: &ServiceCase<'_>, active: NodeId, moving: bool) -> Servic
     }
     if view.state.open_update(name).is_some() {
         return case.stay(active, "it is being updated".into());
+    }
+    if let Some(app) = case.spec.app.as_deref()
+        && let Some(tie) = tie(app)
+    {
+        let member = view.state.members.get(&active).filter(|_| app.uses_host_network());
+        let at =
+            member.map(|member| format!(" and is reached at {}", member.address.ip())).unwrap_or_default();
+        return case.stay(active, format!("it {tie}{at}, so it moves only after a failure or by command"));
     }
     let Some(here_w) = worth_on(view, name, active) else {
         return case.stay(active, "its heat demand is unknown".into());

@@ -2,10 +2,11 @@
 
 use super::{AVOID_MS, Now, PORT_BLOCKED_MAX_MS};
 use crate::heat::HeatReport;
+use crate::host_needs::is_lack;
 use crate::name::{NodeId, ServiceName, UnixMs, VolumeName};
 use crate::spec::{HeatClass, Heats, HomeSpec, RadiatorSpec, RecipeSpec, ServiceSpec};
 use crate::state::{Member, Role, State, Volume};
-use crate::telemetry::{BlockedPort, Observed, ReplicaState, Report};
+use crate::telemetry::{BlockedPort, Observed, Readiness, ReplicaState, Report};
 use std::collections::BTreeMap;
 
 pub(super) struct View<'a> {
@@ -206,6 +207,14 @@ impl<'a> View<'a> {
             ReplicaState::Failed(ref why) => Some(format!("volume {name} is unusable: {why}")),
             _ => None,
         })
+    }
+
+    /// Which devices or paths of an app a radiator lacks, in words.
+    pub fn lack(&self, service: &ServiceName, node: NodeId) -> Option<&'a str> {
+        match self.report(node)?.images.get(service)? {
+            Readiness::Failed(why) if is_lack(why) => Some(why),
+            _ => None,
+        }
     }
 
     /// A port of the service that is not open on a radiator. Nothing goes there by choice then.

@@ -1,5 +1,6 @@
 //! Complete lists of actions, ranks against a simple search, and a simulated home.
 
+mod apps;
 mod blocked_port;
 mod broken_disk;
 mod decisions;
