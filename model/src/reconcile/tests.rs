@@ -61,6 +61,44 @@ fn a_service_is_prepared_attached_and_started_in_order() {
 }
 
 #[test]
+fn the_parts_of_an_app_start_only_under_the_conditions_of_a_service() {
+    let mut state = serving_home(3, ME);
+    state.declared.as_mut().unwrap().spec.services.get_mut(&mail()).unwrap().app = Some(Box::default());
+    let with = |due, running| Actual {
+        apps: [(mail(), due)].into(),
+        containers: container(running, 1),
+        ..serving()
+    };
+    let (start, stop) = (Step::Start { epoch: 1 }, Step::Stop { epoch: 1 });
+    for running in [false, true] {
+        let due = || with(PartsDue::Start, running);
+        assert_eq!(next(&state, &due()), start);
+        assert!(matches!(next(&state, &with(PartsDue::Nothing, running)), Step::Rest(_)));
+        for hindered in [
+            Actual { leases: [].into(), ..due() },
+            Actual { fenced: [(mail(), 1)].into(), ..due() },
+            Actual { devices: [(box_volume(), Device::Broken(1))].into(), ..due() },
+            Actual { stopped_for_backup: [mail()].into(), ..due() },
+            Actual { engine_answers: false, ..due() },
+        ] {
+            assert_ne!(next(&state, &hindered), start, "{hindered:?}");
+        }
+    }
+    assert_eq!(next(&state, &with(PartsDue::StopAll, true)), stop);
+    let some = next(&state, &with(PartsDue::StopSome, true));
+    assert_eq!(some, Step::StopParts { epoch: 1 });
+    assert!(some.gives_way_to(&Step::Kill) && some.gives_way_to(&stop) && !some.gives_way_to(&start));
+
+    let awaiting = |due| Actual {
+        containers: [(mail(), Container { running: true, epoch: 1, current: false })].into(),
+        awaiting_image: [mail()].into(),
+        ..with(due, true)
+    };
+    assert_eq!(next(&state, &awaiting(PartsDue::Start)), start);
+    assert_eq!(next(&state, &awaiting(PartsDue::Retry)), Step::Prepare);
+}
+
+#[test]
 fn a_container_is_prepared_before_the_lease_is_granted() {
     let state = serving_home(1, ME);
     let devices = [(box_volume(), Device::Detached(0))].into();

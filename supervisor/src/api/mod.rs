@@ -275,6 +275,9 @@ pub enum Request {
     /// A service's log, line by line.
     Logs {
         service: ServiceName,
+        /// Of an app; `None`: all its parts.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        part: Option<String>,
         follow: bool,
         /// Number of lines from the end of the log.
         tail: u32,

@@ -4,6 +4,7 @@ pub use super::leader_view::LeaderView;
 pub use super::recovery::{KitLine, KitPrint, KitReplaced, RestoreLine};
 use super::scrub::ScrubStatus;
 use crate::clock::{timestamp, unix_ms};
+pub use apps::{AppLine, PartLine};
 pub use no_majority::MissingVoters;
 pub use radiators::{RadiatorLine, has_filler};
 use serde::{Deserialize, Serialize};
@@ -107,6 +108,9 @@ pub struct ServiceLine {
     /// Whether it was stopped by command, or has ended with `restart: no`; `None`: the daemon's version does not say.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub down_on_purpose: Option<bool>,
+    /// `None` for a service that is no app.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub app: Option<AppLine>,
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -164,6 +168,9 @@ pub struct Explanation {
     pub service: String,
     /// The planner's sentence, and the rank of every radiator.
     pub reason: Reason,
+    /// Of an app that has an active: the name of each part's container there.
+    #[serde(default, skip_serializing_if = "std::collections::BTreeMap::is_empty")]
+    pub containers: std::collections::BTreeMap<String, String>,
 }
 
 /// The output of `ls` and `show`.
@@ -243,6 +250,8 @@ impl HomeStatus {
         let services: Vec<_> =
             state.services.iter().map(|(n, s)| service_line(state, leader, n, s)).collect();
         warnings.extend(services.iter().filter_map(sick_words));
+        warnings.extend(services.iter().flat_map(|s| apps::warnings(&s.name, s.app.as_ref())));
+        warnings.extend(state.services.keys().filter_map(|name| apps::lack_warning(state, leader?, name)));
         warnings.extend(state.services.keys().filter_map(|name| down_words(leader?, name)));
         warnings.extend(state.services.iter().filter_map(|(name, s)| ended_words(state, leader?, name, s)));
         warnings
@@ -351,7 +360,7 @@ fn down_words(leader: &LeaderView, name: &ServiceName) -> Option<String> {
 fn ended_words(state: &State, leader: &LeaderView, name: &ServiceName, service: &Service) -> Option<String> {
     let active = service.active.filter(|_| service.phase == Phase::Run)?;
     let instance = leader.reports.get(&active)?.instances.get(name)?;
-    if instance.running || instance.ended_count == 0 {
+    if instance.running || instance.ended_count == 0 || !instance.parts.is_empty() {
         return None;
     }
     let then = match instance.stays_ended(state.spec()?.services.get(name)?, service.epoch) {
@@ -387,6 +396,7 @@ fn service_line(
         (_, Phase::Stop { .. }, _) => "stops",
         (_, _, Some(Instance { running: true, epoch, healthy, .. })) if *epoch == service.epoch => {
             match healthy {
+                None if instance.is_some_and(apps::is_coming_up) => "starts",
                 Some(false) => "sick",
                 _ if blocked.is_some() => "sick",
                 _ => "runs",
@@ -414,6 +424,7 @@ fn service_line(
             .unwrap_or_default(),
         probe: service.active.and_then(|n| leader?.reports.get(&n)?.probes.get(name)).cloned(),
         down_on_purpose: Some(stays_ended || state.overrides.stopped.contains(name)),
+        app: apps::line(state, name, instance),
     }
 }
 
@@ -500,6 +511,7 @@ fn keys_missing(state: &State) -> Option<String> {
     }
 }
 
+mod apps;
 mod different_images;
 mod no_majority;
 mod old_image;

@@ -56,7 +56,7 @@ pub fn radiator(r: &RadiatorLine, hosts: &[String]) -> String {
 pub fn service(s: &ServiceLine) -> String {
     let legs = s.probe.iter().flat_map(|p| &p.legs);
     let legs: Vec<String> = legs.map(|l| format!("{} {} ms", l.name, l.took_ms)).collect();
-    sheet(&[
+    let mut lines = vec![
         ("service", s.name.clone()),
         ("active", or_dash(s.active.as_deref())),
         ("state", s.state.clone()),
@@ -68,7 +68,14 @@ pub fn service(s: &ServiceLine) -> String {
         ("probe steps", or_dash(Some(&legs.join(", ")))),
         ("last message", or_dash(Some(&s.detail))),
         ("why here", or_dash(Some(&s.reason))),
-    ])
+    ];
+    if let Some(app) = &s.app {
+        let parts: Vec<String> =
+            app.parts.iter().map(|part| format!("{} {}", part.name, part.report)).collect();
+        lines.push(("parts", or_dash(Some(&parts.join("\n")))));
+        lines.extend(app.host_address.map(|ip| ("reached at", ip.to_string())));
+    }
+    sheet(&lines)
 }
 
 /// The progress of a resync, and how long it still takes.

@@ -173,8 +173,8 @@ enum CliCommand {
     Ps(Output),
     /// Show a service's logs.
     Logs {
-        /// Name of the service.
-        service: ServiceName,
+        /// Name of the service or app, or APP/PART for one part.
+        service: show::LogSource,
         /// Follow the log.
         #[arg(short, long)]
         follow: bool,

@@ -58,6 +58,7 @@ pub fn status_text(home: &HomeStatus) -> String {
     if !home.services.is_empty() {
         parts.push(service_table(&without_repeated_reasons(&home.services, &problems)));
     }
+    parts.extend(part_table(&home.services));
     if !home.volumes.is_empty() {
         parts.push(volume_table(&home.volumes));
     }
@@ -112,6 +113,16 @@ fn service_table(lines: &[ServiceLine]) -> String {
         [s.name.clone(), active, s.state.clone(), s.epoch.to_string(), ready, probe, s.reason.clone()]
     };
     table(["SERVICE", "ACTIVE", "STATE", "EPOCH", "READY ON", "PROBE", "WHY"], lines.iter().map(row))
+}
+
+/// `None` if no app is active.
+fn part_table(lines: &[ServiceLine]) -> Option<String> {
+    let mut rows = Vec::new();
+    for service in lines {
+        let parts = service.app.iter().flat_map(|app| &app.parts);
+        rows.extend(parts.map(|part| [format!("{}/{}", service.name, part.name), part.report.to_string()]));
+    }
+    (!rows.is_empty()).then(|| table(["PART", "STATE"], rows))
 }
 
 fn volume_table(lines: &[VolumeLine]) -> String {
@@ -226,11 +237,32 @@ pub fn explain(paths: &Paths, service: ServiceName, format: Format) -> Result<()
         [place, r.name.to_string(), r.words.clone()]
     });
     print_line(&table(["RANK", "RADIATOR", "BECAUSE"], rows));
+    if !explained.containers.is_empty() {
+        let rows = explained.containers.into_iter().map(|(part, container)| [part, container]);
+        print_line(&format!("\n{}", table(["PART", "CONTAINER (for `docker exec` on that radiator)"], rows)));
+    }
     Ok(())
 }
 
-pub fn logs(paths: &Paths, service: ServiceName, follow: bool, tail: u32) -> Result<(), CommandError> {
-    client::follow(paths, &Request::Logs { service, follow, tail }, None, |reply| {
+/// `SERVICE`, `APP` or `APP/PART`.
+#[derive(Debug, Clone)]
+pub struct LogSource {
+    service: ServiceName,
+    part: Option<String>,
+}
+
+impl std::str::FromStr for LogSource {
+    type Err = <ServiceName as std::str::FromStr>::Err;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let (service, part) = text.split_once('/').map_or((text, None), |(app, part)| (app, Some(part)));
+        Ok(Self { service: service.parse()?, part: part.map(str::to_owned) })
+    }
+}
+
+pub fn logs(paths: &Paths, source: LogSource, follow: bool, tail: u32) -> Result<(), CommandError> {
+    let LogSource { service, part } = source;
+    client::follow(paths, &Request::Logs { service, part, follow, tail }, None, |reply| {
         if let Reply::Line(line) = reply {
             print_line(&line);
         }

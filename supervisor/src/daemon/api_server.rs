@@ -83,8 +83,9 @@ async fn converse(context: Context, stream: UnixStream) -> anyhow::Result<()> {
         }
     };
     match request {
-        Request::Logs { service, follow, tail } => {
-            logs(&context.node, &context.engine, &mut line, service, follow, tail).await
+        Request::Logs { service, part, follow, tail } => {
+            let asked = LogRequest { service, part, tail, after: None };
+            logs(&context.node, &context.engine, &mut line, asked, follow).await
         }
         Request::RestoreTo { service, wish, dir } => {
             restore_to(&context.restores, &mut line, service, wish, dir).await
@@ -103,11 +104,9 @@ async fn logs(
     node: &Node,
     engine: &Engine,
     line: &mut ApiConnection,
-    service: ServiceName,
+    mut asked: LogRequest,
     follow: bool,
-    tail: u32,
 ) -> anyhow::Result<()> {
-    let mut asked = LogRequest { service, tail, after: None };
     loop {
         match lines(node, engine, &asked).await {
             Ok(lines) => {

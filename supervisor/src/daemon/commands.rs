@@ -25,6 +25,7 @@ use thermidor_model::state::{MailAccount, Off};
 use thermidor_model::telemetry::ReplicaState;
 use thermidor_model::{Command, NodeId, RadiatorName, ServiceName, State, VolumeName};
 use thermidor_raft::Node;
+use thermidor_services::docker::Engine;
 
 /// A radiator that was silent for longer does not count as a holder of data when another one leaves, ms.
 const HOLDER_SILENT_MAX_MS: u64 = 10_000;
@@ -90,7 +91,7 @@ async fn execute(context: &Context, request: Request) -> Result<Value, CommandEr
             to_json(&context.restores.preview(&state, &service, wish).await?)
         }
         Request::BackupHistory { subject } => to_json(&context.restores.history(&state, &subject).await?),
-        Request::Explain { service } => explain(leader, service).await,
+        Request::Explain { service } => explain(leader, &context.engine, &state, service).await,
         Request::Energy { month } => to_json(&energy_report::report(node, &state, month).await),
         Request::State => to_json(&*state),
         Request::Secrets => to_json(&state.secrets.keys().collect::<Vec<_>>()),
@@ -260,13 +261,28 @@ async fn ensure_data_stays(
     }
 }
 
-async fn explain(leader: &Leader, service: ServiceName) -> Result<Value, CommandError> {
+async fn explain(
+    leader: &Leader,
+    engine: &Engine,
+    state: &State,
+    service: ServiceName,
+) -> Result<Value, CommandError> {
     let Some(view) = leader.ask_view().await else {
         return Err(CommandError::no_quorum("no leader answers: a majority of the voters must be reachable"));
     };
     match view.reasons.get(&service) {
         Some(reason) => {
-            to_json(&Explanation { version: VERSION, service: service.to_string(), reason: reason.clone() })
+            let is_active = state.services.get(&service).is_some_and(|placed| placed.active.is_some());
+            let app = state.spec().and_then(|spec| spec.services.get(&service)?.app.as_deref());
+            let parts = app.filter(|_| is_active).into_iter().flat_map(|app| app.parts.keys());
+            let containers =
+                parts.map(|part| (part.clone(), engine.part_container(&service, part))).collect();
+            to_json(&Explanation {
+                version: VERSION,
+                service: service.to_string(),
+                reason: reason.clone(),
+                containers,
+            })
         }
         None => {
             let known = view.reasons.keys().map(ServiceName::as_str);

@@ -3,7 +3,7 @@
 mod apps;
 mod started;
 
-pub use apps::{AppRuns, uptime_ms};
+pub use apps::{AppRuns, seen_parts, uptime_ms};
 
 use super::super::probes::health::Health;
 use parking_lot::{Mutex, MutexGuard};

@@ -21,6 +21,9 @@ const PIECE_MAX: Duration = Duration::from_secs(8);
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct LogRequest {
     pub service: ServiceName,
+    /// Of an app; `None`: all its parts.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub part: Option<String>,
     /// Only the last so many lines.
     pub tail: u32,
     /// Only lines after this time, as stamped by the engine.
@@ -34,11 +37,54 @@ pub struct LogLine {
     pub text: String,
 }
 
-/// The lines of a service's container on this radiator.
-pub async fn local_lines(engine: &Engine, asked: &LogRequest) -> Result<Vec<LogLine>, String> {
+/// The lines of a service or an app on this radiator.
+async fn local_lines(engine: &Engine, asked: &LogRequest) -> Result<Vec<LogLine>, String> {
+    let found = match asked.part {
+        Some(_) => None,
+        None => engine.find(&asked.service).await.map_err(|e| e.to_string())?,
+    };
+    let Some(app) = found.filter(|found| !found.parts.is_empty()) else {
+        return container_lines(engine, asked, asked.part.as_deref()).await;
+    };
+    let began = jiff::Timestamp::now();
+    let mut logs = Vec::new();
+    for part in app.parts.into_keys() {
+        let lines = container_lines(engine, asked, Some(part.as_str())).await?;
+        logs.push((part, lines));
+    }
+    Ok(merged(logs, began, asked.tail.min(LINES_MAX) as usize))
+}
+
+/// The last lines of all parts in the order of their times, each after its part's name. Those since the reading `began`
+/// are left to the next piece: it follows the last line of this one, and would miss what another part wrote before that.
+fn merged(logs: Vec<(String, Vec<LogLine>)>, began: jiff::Timestamp, tail: usize) -> Vec<LogLine> {
+    let width = logs.iter().map(|(part, _)| part.len()).max().unwrap_or(0);
+    let is_later = |line: &LogLine| line.at.parse::<jiff::Timestamp>().is_ok_and(|at| at > began);
+    let mut all = Vec::new();
+    for (part, lines) in logs {
+        let lines = lines.into_iter().filter(|line| !is_later(line));
+        all.extend(
+            lines.map(|line| LogLine { text: format!("{part:<width$} | {}", line.text), at: line.at }),
+        );
+    }
+    all.sort_by(|a, b| a.at.cmp(&b.at));
+    let mut bytes = 0;
+    let fitting = all.iter().rev().take(tail).take_while(|line| {
+        bytes += line.at.len() + line.text.len();
+        bytes <= BYTES_MAX
+    });
+    let first = all.len() - fitting.count();
+    all.split_off(first)
+}
+
+async fn container_lines(
+    engine: &Engine,
+    asked: &LogRequest,
+    part: Option<&str>,
+) -> Result<Vec<LogLine>, String> {
     let since_s = asked.after.as_deref().and_then(seconds);
     let tail = asked.tail.min(LINES_MAX) as usize;
-    let lines = engine.stamped_logs(&asked.service, tail, since_s).await.map_err(|e| e.to_string())?;
+    let lines = engine.stamped_logs(&asked.service, part, tail, since_s).await.map_err(|e| e.to_string())?;
     let mut lines = Box::pin(lines);
     let mut taken: std::collections::VecDeque<LogLine> = Default::default();
     let mut bytes = 0;
@@ -58,12 +104,24 @@ pub async fn local_lines(engine: &Engine, asked: &LogRequest) -> Result<Vec<LogL
     Ok(taken.into())
 }
 
-/// The same, from the radiator that runs the service.
+/// The lines from the radiator that runs the service.
 pub async fn lines(node: &Node, engine: &Engine, asked: &LogRequest) -> Result<Vec<LogLine>, String> {
     let state = node.state().borrow().clone();
     let Some(service) = state.services.get(&asked.service) else {
         return Err(state.unknown_service(&asked.service));
     };
+    if let Some(part) = &asked.part {
+        let app = state.spec().and_then(|spec| spec.services.get(&asked.service)?.app.as_deref());
+        let app = app.ok_or_else(|| format!("{0} has no parts: run `thermidor logs {0}`", asked.service))?;
+        if !app.parts.contains_key(part) {
+            let parts: Vec<&str> = app.parts.keys().map(String::as_str).collect();
+            return Err(format!(
+                "{} has no part `{part}`: its parts are {}",
+                asked.service,
+                parts.join(", ")
+            ));
+        }
+    }
     let Some(active) = service.active else {
         return Err(format!(
             "{0} is not running on any radiator: see `thermidor explain {0}`",
@@ -95,6 +153,19 @@ fn seconds(stamp: &str) -> Option<i32> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_logs_of_parts_are_merged_by_time_up_to_the_moment_of_reading() {
+        let at = |second: u32| format!("2026-11-26T04:35:{second}.000000000Z");
+        let log = |part: &str, seconds: &[u32]| {
+            let lines = seconds.iter().map(|second| LogLine { at: at(*second), text: second.to_string() });
+            (part.to_owned(), lines.collect::<Vec<_>>())
+        };
+        let lines =
+            merged(vec![log("db", &[10, 13]), log("cache", &[11, 12, 15])], at(14).parse().unwrap(), 3);
+        let texts: Vec<&str> = lines.iter().map(|line| line.text.as_str()).collect();
+        assert_eq!(texts, ["cache | 11", "cache | 12", "db    | 13"]);
+    }
 
     #[test]
     fn a_stamp_gives_its_second_and_nonsense_none() {

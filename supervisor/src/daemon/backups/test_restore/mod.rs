@@ -1,6 +1,7 @@
 //! Test restores: restores the newest snapshot into a temporary folder and starts its service there, beside the running
 //! one and without any network, to check that it works and shows what was backed up.
 
+mod app;
 mod health_check;
 mod mailboxes;
 mod sandbox;
@@ -21,7 +22,7 @@ use thermidor_backup::job::{JobError, VaultJob};
 use thermidor_backup::restore::free_for_test_restore;
 use thermidor_model::backup::{BackupRecord, FailureEnds, Subject, TestRestore};
 use thermidor_model::name::HomeName;
-use thermidor_model::spec::{RecipeSpec, ServiceSpec};
+use thermidor_model::spec::{AppSpec, RecipeSpec, ServiceSpec};
 use thermidor_model::state::{State, Weight};
 use thermidor_model::{Command, ServiceName, VolumeName};
 use thermidor_services::docker::{ContainerSpec, EngineError};
@@ -126,6 +127,9 @@ impl RunningTestRestore<'_> {
         let spec = spec.ok_or_else(|| {
             TestRestoreError::for_now(format!("{service} is no longer declared in home.yaml"))
         })?;
+        if let Some(app) = &spec.app {
+            return self.carry_out_for_app(service, spec, app, was, test_restore).await;
+        }
         // Before the restore: without the image it would be for nothing.
         let plan = self.plan(service, spec)?;
         self.backups.engine.ensure_image(&plan.image).await.map_err(|e| self.no_image(service, &e))?;
@@ -167,13 +171,48 @@ impl RunningTestRestore<'_> {
         }
     }
 
-    /// The service's usual container, but on the restored volumes and with configuration files of its own.
-    fn plan(&self, service: &ServiceName, spec: &ServiceSpec) -> Result<ContainerSpec, TestRestoreError> {
+    /// An app that can't run beside itself is only restored.
+    async fn carry_out_for_app(
+        &self,
+        service: &ServiceName,
+        spec: &ServiceSpec,
+        app: &AppSpec,
+        was: &BackupRecord,
+        test_restore: &mut TestRestore,
+    ) -> Result<(), TestRestoreError> {
+        if !app::may_start(app) {
+            return self.restore(was, test_restore).await;
+        }
+        let (config, run) = (self.scratch.config(), self.scratch.run());
+        let plan =
+            self.backups.specs.app_plan_on(self.state, service, spec, &self.places(spec), [&config, &run]);
+        let plan =
+            plan.map_err(|e| TestRestoreError::for_a_person(format!("can't configure {service}: {e:#}")))?;
+        for part in plan.parts.values() {
+            let image = &part.container.image;
+            self.backups.engine.ensure_image(image).await.map_err(|e| self.no_image(service, &e))?;
+        }
+        self.restore(was, test_restore).await?;
+        if test_restore.part_of.is_none() {
+            let took =
+                app::start(&self.backups.engine.for_test_restores(), &plan.for_test_restore(), app).await?;
+            test_restore.started_ms = Some(u64::try_from(took.as_millis()).unwrap_or(u64::MAX));
+        }
+        Ok(())
+    }
+
+    /// Where a service's volumes are restored.
+    fn places(&self, spec: &ServiceSpec) -> BTreeMap<VolumeName, VolumePlace> {
         let place = |volume: &VolumeName| {
             let folder = self.scratch.volume(volume);
             (volume.clone(), VolumePlace { folder, mountpoint: None })
         };
-        let volumes: BTreeMap<_, _> = spec.volumes.iter().map(|mount| place(&mount.volume)).collect();
+        spec.volumes.iter().map(|mount| place(&mount.volume)).collect()
+    }
+
+    /// The service's usual container, but on the restored volumes and with configuration files of its own.
+    fn plan(&self, service: &ServiceName, spec: &ServiceSpec) -> Result<ContainerSpec, TestRestoreError> {
+        let volumes = self.places(spec);
         let folders = [self.scratch.config(), self.scratch.run()];
         let planned =
             self.backups.specs.plan_on(self.state, service, spec, &volumes, [&folders[0], &folders[1]]);

@@ -1,6 +1,6 @@
 //! The runs of the apps that are active here. They are kept in the run folder, so that a new daemon repeats no job.
 
-use super::{Observed, ObservedContainer};
+use super::Observed;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
@@ -121,7 +121,8 @@ impl AppRuns {
     }
 }
 
-fn seen_parts(seen: Option<&ObservedContainer>) -> BTreeMap<PartName, SeenPart> {
+/// An app's parts as its run takes them.
+pub fn seen_parts(app: Option<&ContainerStatus>) -> BTreeMap<PartName, SeenPart> {
     let part = |found: &ContainerStatus| SeenPart {
         started_at: found.started_at.clone(),
         running: found.running,
@@ -129,10 +130,7 @@ fn seen_parts(seen: Option<&ObservedContainer>) -> BTreeMap<PartName, SeenPart> 
         oom: found.oom,
         healthy: found.healthy,
     };
-    seen.into_iter()
-        .flat_map(|seen| &seen.found.parts)
-        .map(|(name, found)| (name.clone(), part(found)))
-        .collect()
+    app.into_iter().flat_map(|app| &app.parts).map(|(name, found)| (name.clone(), part(found))).collect()
 }
 
 impl Observed {
@@ -149,7 +147,7 @@ impl Observed {
             let mut run = self.apps.runs.remove(name).filter(|run| run.epoch() == service.epoch);
             if engine_answers {
                 let container = self.containers.get(name);
-                let seen = seen_parts(container);
+                let seen = seen_parts(container.map(|container| &container.found));
                 // Other containers and other files need their jobs again, also those that have failed.
                 let begins_again = !container.is_some_and(|container| container.found.running)
                     && (run.as_ref().is_some_and(AppRun::is_stopping)
@@ -170,7 +168,7 @@ impl Observed {
             for (part, report) in &decided.parts {
                 if before.and_then(|before| before.parts.get(part)) != Some(report) {
                     is_news = true;
-                    if !runs[name].is_stopping() {
+                    if runs[name].has_started() && !runs[name].is_stopping() {
                         info!(service = %name, "{part} {report}");
                     }
                 }

@@ -1,0 +1,91 @@
+//! What `status` says about an app beyond a service: its parts, and what it needs of its radiator.
+
+use crate::api::leader_view::LeaderView;
+use serde::{Deserialize, Serialize};
+use std::net::IpAddr;
+use thermidor_model::app_start::{PartReport, PartState};
+use thermidor_model::host_needs::is_lack;
+use thermidor_model::telemetry::{Instance, Readiness};
+use thermidor_model::{ServiceName, State};
+
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct AppLine {
+    /// As its active reports them; none while it is down or stops.
+    pub parts: Vec<PartLine>,
+    /// Of an app on its radiator's network: that radiator's address.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub host_address: Option<IpAddr>,
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct PartLine {
+    pub name: String,
+    #[serde(flatten)]
+    pub report: PartReport,
+}
+
+/// `None`: the service is no app.
+pub(super) fn line(state: &State, name: &ServiceName, instance: Option<&Instance>) -> Option<AppLine> {
+    let app = state.spec()?.services.get(name)?.app.as_deref()?;
+    let active = state.services.get(name)?.active.and_then(|node| state.members.get(&node));
+    let parts = instance.into_iter().flat_map(|instance| &instance.parts);
+    Some(AppLine {
+        parts: parts.map(|(name, report)| PartLine { name: name.clone(), report: report.clone() }).collect(),
+        host_address: active.filter(|_| app.uses_host_network()).map(|member| member.address.ip()),
+    })
+}
+
+/// Whether parts have yet to start.
+pub(super) fn is_coming_up(instance: &Instance) -> bool {
+    instance.parts.values().any(|part| matches!(part.state, PartState::Waits | PartState::Starts))
+}
+
+/// A warning for each part in trouble.
+pub(super) fn warnings(name: &str, app: Option<&AppLine>) -> Vec<String> {
+    let troubled = app.into_iter().flat_map(|app| &app.parts).filter(|part| part.report.state.is_trouble());
+    let warning = |part: &PartLine| {
+        let words = format!("{name}/{} {}", part.name, part.report);
+        match part.report.state {
+            PartState::Blocked => words,
+            PartState::Failed => format!(
+                "{words}. `thermidor logs {name}/{}` may show why; `thermidor service stop {name}` and then `start` \
+                 run it again",
+                part.name
+            ),
+            _ => format!("{words}. `thermidor logs {name}/{}` may show why", part.name),
+        }
+    };
+    troubled.map(warning).collect()
+}
+
+/// The warning about an app whose active no longer has one of its devices or paths.
+pub(super) fn lack_warning(state: &State, leader: &LeaderView, name: &ServiceName) -> Option<String> {
+    let active = state.services.get(name)?.active?;
+    match leader.reports.get(&active)?.images.get(name)? {
+        Readiness::Failed(why) if is_lack(why) => Some(format!(
+            "{name} can't work on {}: {why}. It moves as soon as another radiator with its data has that",
+            state.name_of(active)
+        )),
+        _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_part_in_trouble_is_named_with_its_log() {
+        let part = |name: &str, state, detail| PartLine {
+            name: name.into(),
+            report: PartReport::new(state, detail),
+        };
+        let parts =
+            vec![part("cron", PartState::Crashing, "ended with code 3"), part("web", PartState::Runs, "")];
+        let app = AppLine { parts, host_address: None };
+        let words = "wiki/cron keeps crashing (ended with code 3). `thermidor logs wiki/cron` may show why";
+        assert_eq!(warnings("wiki", Some(&app)), [words]);
+        let json = r#"{"parts":[{"name":"cron","state":"crashing","detail":"ended with code 3"},{"name":"web","state":"runs"}]}"#;
+        assert_eq!(serde_json::to_string(&app).unwrap(), json);
+    }
+}
