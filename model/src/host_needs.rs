@@ -7,10 +7,10 @@ use std::collections::BTreeSet;
 const PLUGGED: [&str; 3] = ["/dev/tty", "/dev/serial", "/dev/bus/usb"];
 
 /// The beginning of [`lack_words`].
-const LACKS: &str = "it lacks ";
+const LACKS: &str = "this radiator has no ";
 
 /// The devices and paths that a radiator must have to run the app.
-pub fn host_paths(app: &AppSpec) -> BTreeSet<&str> {
+fn host_paths(app: &AppSpec) -> BTreeSet<&str> {
     let devices =
         app.parts.values().flat_map(|part| &part.options.devices).map(|device| device.host.as_str());
     let mounts = app.parts.values().flat_map(|part| &part.mounts).filter_map(|mount| match &mount.source {
@@ -21,9 +21,16 @@ pub fn host_paths(app: &AppSpec) -> BTreeSet<&str> {
     devices.chain(mounts).filter(|path| path.starts_with('/')).collect()
 }
 
-/// Why a radiator without these paths is not ready for an app.
-pub fn lack_words(missing: &[&str]) -> String {
-    format!("{LACKS}{}", missing.join(" and "))
+/// Whether only some radiators may have what the app needs.
+pub fn has_needs(app: &AppSpec) -> bool {
+    let mut options = app.parts.values().map(|part| &part.options);
+    !host_paths(app).is_empty()
+        || options.any(|options| options.runtime.is_some() || !options.device_requests.is_empty())
+}
+
+/// Why a radiator without these is not ready for an app.
+pub fn lack_words(missing: &[String]) -> String {
+    format!("{LACKS}{}", missing.join(" and no "))
 }
 
 /// Whether a radiator is not ready for that reason. It is no fault: another one may have them.

@@ -52,7 +52,7 @@ impl AppDecision {
 }
 
 /// The parts in groups, each of which depends only on earlier ones.
-pub fn start_order(app: &AppSpec) -> Vec<Vec<&PartName>> {
+fn start_order(app: &AppSpec) -> Vec<Vec<&PartName>> {
     let mut rest: BTreeMap<&PartName, &PartSpec> = app.parts.iter().collect();
     let mut groups = Vec::new();
     while !rest.is_empty() {

@@ -6,7 +6,7 @@ use super::rank::rank;
 use super::view::{View, within};
 use super::{Action, DAY_MS, REPLICA_RETRY_MAX_MS, REPLICA_RETRY_MS};
 use crate::command::Command;
-use crate::host_needs::host_paths;
+use crate::host_needs::has_needs;
 use crate::name::{NodeId, ReplicaId, ServiceName, VolumeName};
 use crate::spec::ServiceSpec;
 use crate::state::{APPLIED_EVENT, Event, State, Volume};
@@ -272,7 +272,7 @@ impl DeclaredVolume<'_> {
             // run it.
             let active = view.state.services.get(self.service()).and_then(|s| s.active);
             let elsewhere = |n: NodeId| active.is_some_and(|a| a != n);
-            able.retain(|n| !alone(*n) && self.has_host_paths(*n));
+            able.retain(|n| !alone(*n) && self.meets_needs(*n));
             able.sort_by_key(|n| (elsewhere(*n), unready(*n), rank(view, self.service(), self.spec, *n)));
         } else {
             let is_tank = |n: NodeId| view.heats_water(n) && view.heat(n).is_some();
@@ -287,10 +287,9 @@ impl DeclaredVolume<'_> {
 
     /// Whether a radiator is known to have the devices and paths that an app needs. A first replica elsewhere would stay
     /// the only one in sync: only a radiator that runs the app resyncs the others.
-    fn has_host_paths(&self, node: NodeId) -> bool {
+    fn meets_needs(&self, node: NodeId) -> bool {
         let readiness = self.view.report(node).and_then(|report| report.images.get(self.service()));
-        self.spec.app.as_deref().is_none_or(|app| host_paths(app).is_empty())
-            || readiness == Some(&Readiness::Ready)
+        self.spec.app.as_deref().is_none_or(|app| !has_needs(app)) || readiness == Some(&Readiness::Ready)
     }
 
     /// Whether the service can't run on a radiator for a lasting reason other than this volume.

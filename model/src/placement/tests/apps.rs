@@ -25,7 +25,7 @@ fn with_device(host: &str) -> PartSpec {
 
 fn plug_into(home: &mut Home, holder: Option<NodeId>) {
     for node in [SALON, BUREAU, CAVE] {
-        let lacks = Readiness::Failed(lack_words(&[STICK]));
+        let lacks = Readiness::Failed(lack_words(&[STICK.into()]));
         home.images.insert(node, if holder == Some(node) { Readiness::Ready } else { lacks });
     }
 }
@@ -36,13 +36,13 @@ fn an_app_follows_its_stick_and_is_replicated_to_the_radiators_without_it() {
     plug_into(&mut home, None);
     home.run(5_000);
     assert!(home.state.volumes[&maildir()].replicas.is_empty(), "it could never leave a first replica");
-    assert_eq!(home.sentence(), "mail is down: bureau, cave, salon: it lacks /dev/ttyUSB0");
+    assert_eq!(home.sentence(), "mail is down: bureau, cave, salon: this radiator has no /dev/ttyUSB0");
     assert!(home.remedy().unwrap().starts_with("Plug the device in"));
 
     plug_into(&mut home, Some(CAVE));
     home.run(5_000);
     assert_eq!((home.active(), home.state.volumes[&maildir()].in_sync.len()), (Some(CAVE), 3));
-    assert_eq!(home.words_for(SALON), "it lacks /dev/ttyUSB0");
+    assert_eq!(home.words_for(SALON), "this radiator has no /dev/ttyUSB0");
 
     plug_into(&mut home, Some(BUREAU));
     home.run(5_000);

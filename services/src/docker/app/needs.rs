@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
+use thermidor_model::host_needs::lack_words;
 use thermidor_model::spec::{DeviceRequestSpec, MountSource};
 
 /// How long the engine's description of itself is believed.
@@ -20,7 +21,7 @@ const AMD_DRIVER: &str = "/dev/kfd";
 
 impl Engine {
     /// Fails with [`EngineError::Unfit`] if something is missing.
-    pub(super) async fn check_needs(&self, plan: &AppPlan) -> Result<(), EngineError> {
+    pub async fn check_needs(&self, plan: &AppPlan) -> Result<(), EngineError> {
         let mut missing = self.missing_paths(plan).await?;
         for part in plan.parts.values() {
             let options = &part.spec.options;
@@ -82,7 +83,7 @@ impl Engine {
 }
 
 fn lack(missing: &[String]) -> EngineError {
-    EngineError::Unfit(format!("this radiator has no {}", missing.join(" and no ")))
+    EngineError::Unfit(lack_words(missing))
 }
 
 fn host_paths(plan: &AppPlan) -> Vec<String> {

@@ -1,22 +1,27 @@
 //! Carries out the steps of an app. Which parts they concern is decided in `thermidor_model::app_start`.
 
-use super::containers::{Containers, lives};
+use super::containers::Containers;
 use super::networks;
 use super::observed::uptime_ms;
+use crate::guard::FenceRegistry;
 use anyhow::{Context as _, bail};
 use futures::future::join_all;
-use rustix::process::{Pid, Signal, kill_process};
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 use thermidor_host::clock::boottime_ns;
-use thermidor_model::app_start::{AppDecision, AppRun, start_order};
+use thermidor_model::app_start::{AppDecision, AppRun};
 use thermidor_model::spec::{AppSpec, PartName};
+use thermidor_model::state::Phase;
 use thermidor_model::{ServiceName, State};
-use thermidor_services::docker::{ContainerStatus, cgroup_of};
+use thermidor_services::docker::{AppPlan, ContainerStatus, EngineError, cgroup_of};
+use thermidor_services::fence;
 use tracing::{info, warn};
 
-/// How often a part that is stopped without the engine is looked at.
-const ENDED_EVERY: Duration = Duration::from_millis(20);
+/// How often a start that takes long asks whether the app is still wanted.
+const WANTED_EVERY: Duration = Duration::from_millis(200);
+
+/// The grace period of an app that is no longer declared.
+const GRACE_S: u64 = 10;
 
 /// The declaration of a service that is an app.
 pub fn declared<'a>(state: &'a State, service: &ServiceName) -> Option<&'a AppSpec> {
@@ -49,15 +54,14 @@ pub async fn start(containers: &Containers, service: &ServiceName, epoch: u64) -
     // Registered before each start: if the lease ends from now on, the guard kills what the start produces.
     containers.register_container(service, epoch).await.context("registering the app with the guard")?;
     containers.shared.lock().note_start(service);
-    let started =
-        join_all(decided.start.iter().map(|part| containers.engine.start_part(plan, part, epoch))).await;
+    let started = join_all(decided.start.iter().map(|part| start_part(containers, plan, part, epoch))).await;
     containers.shared.lock().note_start_returned(service);
     containers.refresh().await;
     containers.follow_apps();
     let mut failures = Vec::new();
     for (part, started) in decided.start.iter().zip(started) {
         match started {
-            Ok(_) => info!(%service, epoch, ms = began.elapsed().as_millis() as u64, "started {part}"),
+            Ok(()) => info!(%service, epoch, ms = began.elapsed().as_millis() as u64, "started {part}"),
             Err(e) => {
                 if !e.is_temporary() {
                     let refused = |run: &mut AppRun| run.note_refusal(part, &e.to_string(), uptime_ms());
@@ -71,6 +75,40 @@ pub async fn start(containers: &Containers, service: &ServiceName, epoch: u64) -
     if failures.is_empty() { Ok(()) } else { bail!("{}", failures.join("; ")) }
 }
 
+/// Once the container has started only `post_start:` is left, for which no stop waits.
+async fn start_part(
+    containers: &Containers,
+    plan: &AppPlan,
+    part: &str,
+    epoch: u64,
+) -> Result<(), EngineError> {
+    let service = &plan.service;
+    let last_start =
+        || containers.shared.lock().containers.get(service)?.found.parts.get(part)?.started_at.clone();
+    let before = last_start();
+    let is_in_the_way = async {
+        while last_start() == before || is_wanted(containers, service, epoch) {
+            tokio::time::sleep(WANTED_EVERY).await;
+        }
+    };
+    tokio::select! {
+        started = containers.engine.start_part(plan, part, epoch) => started.map(drop),
+        () = is_in_the_way => Ok(()),
+    }
+}
+
+fn has_lease(containers: &Containers, service: &ServiceName, epoch: u64) -> bool {
+    containers.page.held(service.as_str(), boottime_ns()).is_some_and(|held| held.epoch == epoch)
+}
+
+fn is_wanted(containers: &Containers, service: &ServiceName, epoch: u64) -> bool {
+    let state = containers.node.state().borrow().clone();
+    has_lease(containers, service, epoch)
+        && state.services.get(service).is_some_and(|placed| placed.phase == Phase::Run)
+        && state.blocked_by_restore(service).is_none()
+        && !containers.shared.lock().stopped_for_backup.contains(service)
+}
+
 /// Tells the guard where the app's control group is. If all that was started has ended already, the guard goes on
 /// knowing it by its id.
 async fn register_group(containers: &Containers, service: &ServiceName, epoch: u64) -> anyhow::Result<()> {
@@ -82,8 +120,7 @@ async fn register_group(containers: &Containers, service: &ServiceName, epoch: u
         }
         None => containers.register_container(service, epoch).await,
     };
-    let held = containers.page.held(service.as_str(), boottime_ns());
-    if registered.is_err() && held.is_none_or(|held| held.epoch != epoch) {
+    if registered.is_err() && !has_lease(containers, service, epoch) {
         // The lease ended during the start: nothing else may stop these parts now.
         kill(containers, service).await?;
     }
@@ -129,15 +166,10 @@ pub async fn stop(containers: &Containers, service: &ServiceName, epoch: u64) ->
         return Ok(());
     };
     warn!(%service, epoch, "stopping it without the engine: {why}");
-    if let Some(app) = app {
-        let running = running_parts(containers, service);
-        for group in start_order(app).into_iter().rev() {
-            let parts = group.into_iter().filter_map(|name| Some((running.get(name)?, app.parts.get(name)?)));
-            join_all(parts.map(|(part, spec)| ask_to_end(part, Duration::from_secs(spec.stop_grace_s))))
-                .await;
-        }
-    }
-    let stopped = containers.kill_registered(service).await.context("stopping the app without the engine");
+    let grace_s =
+        state.spec().and_then(|spec| spec.services.get(service)).map_or(GRACE_S, |spec| spec.stop_grace_s);
+    let stopped = stop_without_engine(containers, service, Duration::from_secs(grace_s)).await;
+    let stopped = stopped.context("stopping the app without the engine");
     if !why.is_temporary() {
         containers.refresh().await;
         return stopped;
@@ -147,16 +179,17 @@ pub async fn stop(containers: &Containers, service: &ServiceName, epoch: u64) ->
     stopped
 }
 
-/// Sends SIGTERM to a part's first process, and waits for its end, for `grace` at most.
-async fn ask_to_end(part: &ContainerStatus, grace: Duration) {
-    // The number may belong to another process by now.
-    let first = part.pid.filter(|_| lives(part)).and_then(|pid| Pid::from_raw(i32::try_from(pid).ok()?));
-    // An error means that it has just ended.
-    if first.is_some_and(|pid| kill_process(pid, Signal::TERM).is_ok()) {
-        let began = Instant::now();
-        while began.elapsed() < grace && lives(part) {
-            tokio::time::sleep(ENDED_EVERY).await;
-        }
+/// The guard knows the control group also if this daemon has never reached the engine.
+async fn stop_without_engine(
+    containers: &Containers,
+    service: &ServiceName,
+    grace: Duration,
+) -> anyhow::Result<()> {
+    let registry = FenceRegistry::read(&containers.paths.run)?;
+    let registered = registry.services.get(service);
+    match registered.and_then(|registered| registered.place.cgroup().zip(registered.pid)) {
+        Some((group, pid)) => Ok(fence::stop(group, pid, grace).await?),
+        None => containers.kill_registered(service).await,
     }
 }
 

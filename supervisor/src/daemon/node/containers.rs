@@ -4,8 +4,8 @@ use super::container_specs::{AppPlans, ContainerPlans, ContainerSpecs};
 use super::guard_client::GuardConnection;
 use super::lease_page::GuardLeasePage;
 use super::observed::{ObservedContainer, SharedObserved, uptime_ms};
+use super::own_volumes;
 use super::shared_listing::{ListingEnd, SharedListing, list_after_events};
-use super::{host_paths, own_volumes};
 use crate::clock::unix_ms;
 use crate::clock::{next_tick, within};
 use crate::daemon::build_contexts::ON_ITS_WAY;
@@ -16,6 +16,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use thermidor_host::slowness;
+use thermidor_model::host_needs::is_lack;
 use thermidor_model::spec::RecipeSpec;
 use thermidor_model::telemetry::Readiness;
 use thermidor_model::{NodeId, ServiceName, State};
@@ -99,6 +100,15 @@ impl<'a> Planned<'a> {
         }
     }
 
+    /// Which devices or paths of an app this radiator lacks. Other errors show when it is prepared.
+    async fn lack(self, engine: &Engine) -> Option<String> {
+        let Self::App(plan) = self else { return None };
+        match engine.check_needs(plan).await {
+            Err(EngineError::Unfit(why)) if is_lack(&why) => Some(why),
+            _ => None,
+        }
+    }
+
     async fn has_images(self, engine: &Engine) -> Result<bool, EngineError> {
         match self {
             Self::Service(plan) => engine.has_image(&plan.image).await,
@@ -131,6 +141,12 @@ impl Containers {
         let plans = self.specs.all_plans();
         let ready = match Planned::of(&plans, service) {
             Some(Ok(plan)) => {
+                // No trouble of this radiator: the leader says so if none has what the app needs.
+                if let Some(lack) = plan.lack(&self.engine).await {
+                    self.note_readiness(service, Readiness::Failed(lack));
+                    tokio::time::sleep(LOOK_EVERY).await;
+                    return Ok(());
+                }
                 let image = plan.images();
                 // An older container may start meanwhile.
                 if !self.shared.lock().containers.get(service).is_some_and(|seen| seen.current) {
@@ -189,6 +205,7 @@ impl Containers {
         let state = self.node.state().borrow().clone();
         let mut awaiting = BTreeSet::new();
         let mut current = BTreeSet::new();
+        let mut lacking = BTreeMap::new();
         for found in &listed {
             let Some(Ok(plan)) = Planned::of(&plans, &found.service) else { continue };
             let mut is_current = plan.is_current(&self.engine, found).await;
@@ -203,6 +220,11 @@ impl Containers {
                     // The image may have arrived between the two questions, and be the one that runs.
                     is_current = plan.is_current(&self.engine, found).await;
                 }
+            }
+            if found.running
+                && let Some(lack) = plan.lack(&self.engine).await
+            {
+                lacking.insert(found.service.clone(), Readiness::Failed(lack));
             }
             if is_current {
                 current.insert(found.service.clone());
@@ -230,6 +252,7 @@ impl Containers {
                 _ => None,
             };
         }
+        found.readiness.extend(lacking);
         let told = |s: &BTreeMap<ServiceName, ObservedContainer>| {
             let told = |(n, s): (&ServiceName, &ObservedContainer)| {
                 let is = (s.current, s.awaits_image);
@@ -388,14 +411,13 @@ fn is_app(state: &State, found: &ContainerStatus) -> bool {
 }
 
 /// Whether a container's first process still runs. The kernel knows that while the engine is away.
-pub(super) fn lives(container: &ContainerStatus) -> bool {
+fn lives(container: &ContainerStatus) -> bool {
     let group = |pid: u32| std::fs::read_to_string(format!("/proc/{pid}/cgroup"));
     container.pid.is_some_and(|pid| group(pid).is_ok_and(|path| path.contains(&container.id)))
 }
 
 /// Watches for as long as the daemon lives: on events of the engine, on changes of the state, and periodically.
 pub async fn run(containers: Containers) {
-    tokio::spawn(host_paths::run(containers.node.state(), containers.shared.clone()));
     adopt(&containers).await;
     tokio::spawn(follow_events(containers.clone()));
     let mut state = containers.node.state();

@@ -107,8 +107,6 @@ pub struct Observed {
     /// The energy that this radiator has counted, up to its last sample.
     pub energy: Ledger,
     pub apps: AppRuns,
-    /// Which devices or paths of each app this radiator lacks, in words.
-    pub lacking: BTreeMap<ServiceName, String>,
     ends: BTreeMap<ServiceName, CrashHistory>,
     /// Services whose container has ended by itself, and was not started or replaced since.
     ended_by_itself: BTreeSet<ServiceName>,
@@ -236,9 +234,6 @@ impl Observed {
 
     /// Whether a service could start here.
     pub fn readiness(&self, service: &ServiceName, now: Instant) -> Readiness {
-        if let Some(words) = self.lacking.get(service) {
-            return Readiness::Failed(words.clone());
-        }
         let known = || self.readiness.get(service).cloned();
         match self.engine_away_since.map(|since| now.duration_since(since)) {
             None => known().unwrap_or(Readiness::Preparing("not checked yet".into())),
@@ -381,9 +376,7 @@ impl Observed {
             .cloned()
             .collect();
         words.extend(self.short.iter().map(|(volume, why)| format!("volume {volume}: {why}")));
-        // The leader says so if no radiator has what an app needs.
-        let troubles = self.step_troubles.iter().filter(|(service, _)| !self.lacking.contains_key(*service));
-        words.extend(troubles.map(|(service, why)| format!("{service}: {why}")));
+        words.extend(self.step_troubles.iter().map(|(service, why)| format!("{service}: {why}")));
         let untold =
             self.missing_contexts.iter().filter(|(name, why)| self.step_troubles.get(*name) != Some(*why));
         words.extend(untold.map(|(service, why)| format!("{service}: {why}")));

@@ -1,10 +1,10 @@
 //! Starts an app on restored data, in the order of its parts, and waits until all of them work.
 
-use super::TestRestoreError;
 use crate::daemon::node::observed::{seen_parts, uptime_ms};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 use thermidor_model::app_start::{AppDecision, AppRun, HealthAnswer, PartState, decide_parts};
+use thermidor_model::backup::FailureEnds;
 use thermidor_model::host_needs::reaches_host;
 use thermidor_model::spec::{AppSpec, PartName};
 use thermidor_model::telemetry::Readiness;
@@ -24,10 +24,14 @@ pub fn may_start(app: &AppSpec) -> bool {
 }
 
 /// Returns how long the app took until it worked. `engine` and `plan` are those for tests.
-pub async fn start(engine: &Engine, plan: &AppPlan, app: &AppSpec) -> Result<Duration, TestRestoreError> {
+pub async fn start(
+    engine: &Engine,
+    plan: &AppPlan,
+    app: &AppSpec,
+) -> Result<Duration, (FailureEnds, String)> {
     let service = &plan.service;
     let unable =
-        |why: String| TestRestoreError::for_now(format!("the restored {service} can't be started: {why}"));
+        |why: String| (FailureEnds::ByItself, format!("the restored {service} can't be started: {why}"));
     let began = Instant::now();
     std::fs::create_dir_all(&plan.folder).map_err(|e| unable(format!("{}: {e}", plan.folder.display())))?;
     if let Readiness::Preparing(why) | Readiness::Failed(why) = engine.prepare_app(plan).await {
@@ -50,9 +54,10 @@ pub async fn start(engine: &Engine, plan: &AppPlan, app: &AppSpec) -> Result<Dur
                 _ => decided.detail(),
             };
             let waited = began.elapsed().as_secs();
-            return Err(TestRestoreError::for_a_person(format!(
-                "the restored {service} is not up after {waited} s: {why}"
-            )));
+            return Err((
+                FailureEnds::ByAPerson,
+                format!("the restored {service} is not up after {waited} s: {why}"),
+            ));
         } else {
             works_since = None;
         }

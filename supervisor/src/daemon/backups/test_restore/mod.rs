@@ -195,7 +195,8 @@ impl RunningTestRestore<'_> {
         self.restore(was, test_restore).await?;
         if test_restore.part_of.is_none() {
             let took =
-                app::start(&self.backups.engine.for_test_restores(), &plan.for_test_restore(), app).await?;
+                app::start(&self.backups.engine.for_test_restores(), &plan.for_test_restore(), app).await;
+            let took = took.map_err(|(passes, why)| TestRestoreError { passes, why })?;
             test_restore.started_ms = Some(u64::try_from(took.as_millis()).unwrap_or(u64::MAX));
         }
         Ok(())
