@@ -247,6 +247,9 @@ impl State {
                 "a restore of {service} is under way, or waits for `--keep` or `--undo`: see `thermidor status`"
             ));
         }
+        if self.is_to_change_volumes(service) {
+            return Some(format!("{service} has yet to get its new volumes: see `thermidor status`"));
+        }
         let runs = placed.active.is_some() && !self.overrides.stopped.contains(service);
         (!runs).then(|| format!("{service} runs nowhere: `thermidor explain {service}` says why"))
     }

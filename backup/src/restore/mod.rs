@@ -15,6 +15,7 @@ mod pieces;
 mod selection;
 mod staging;
 mod swap;
+mod unchanged;
 mod volume_root;
 
 pub use claim::FolderClaim;
@@ -27,6 +28,7 @@ pub use pieces::FetchProgress;
 pub use selection::{PresentFiles, Selection};
 pub use staging::{delete_kept_files, discard_restored, new_staging, staging, sync_staging};
 pub use swap::{ExchangeResult, exchange, finish, has_restored, source};
+pub use unchanged::link_unchanged;
 pub(crate) use volume_root::RESTORE_ENTRIES;
 pub use volume_root::{BEFORE, STAGING, is_not_service_data};
 

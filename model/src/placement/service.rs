@@ -272,7 +272,10 @@ fn decide_running(case: &ServiceCase<'_>, active: NodeId, moving: bool) -> Servi
             case.stay(active, why.into())
         });
     }
-    if let Some(i) = instance.filter(|i| i.ended_count >= CRASHES_MAX && i.healthy != Some(true)) {
+    if let Some(i) = instance.filter(|i| i.ended_count >= CRASHES_MAX && i.healthy != Some(true))
+        // A new version that crashes goes back instead.
+        && !case.view.state.is_between_versions(name)
+    {
         return move_after_crashes(case, active, &i.detail);
     }
     // Without a report about its container it may still run.
@@ -371,9 +374,6 @@ fn why_must_leave(case: &ServiceCase<'_>, node: NodeId) -> String {
 
 /// The instance keeps crashing: moves it to another radiator, if one is suitable.
 fn move_after_crashes(case: &ServiceCase<'_>, active: NodeId, detail: &str) -> ServiceDecision {
-    if case.view.state.is_between_versions(case.name) {
-        return case.stay(active, format!("its new version keeps crashing ({detail})"));
-    }
     let name = case.name;
     let here = case.radiator(active);
     let Some(to) = case.better_than(active) else {

@@ -35,12 +35,19 @@ pub struct HomeSpec {
     pub heating: HomeHeating,
     /// `registries:`, by host.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub registries: BTreeMap<String, super::RegistrySpec>,
+    pub registries: BTreeMap<String, RegistrySpec>,
 }
 
 /// What is as it was before its key existed is not stored, so that older versions store the same.
 pub(crate) fn is_default<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
+}
+
+/// A login at a registry of images.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RegistrySpec {
+    pub user: String,
+    pub password: SecretName,
 }
 
 /// An address and the prefix length of its network: `192.168.1.50/24`.

@@ -52,8 +52,8 @@ pub(crate) use declaration::is_default;
 pub use declaration::{
     AddressSpec, BuildSpec, CertificateSpec, ComfortSpan, ComfortSpec, EnvValue, HealthSpec, HeatClass,
     Heats, HomeSpec, MailAccountSpec, MailSpec, MountSpec, NotifySpec, OnDegraded, PROBE_EVERY_DEFAULT_S,
-    PlaceSpec, PlacementSpec, PortSpec, RadiatorSpec, RecipeSpec, SecretName, SensorSpec, ServiceSpec,
-    SmtpSpec, VaultSpec, VaultTermsSpec, VolumeDriver, VolumeSpec, YacySpec,
+    PlaceSpec, PlacementSpec, PortSpec, RadiatorSpec, RecipeSpec, RegistrySpec, SecretName, SensorSpec,
+    ServiceSpec, SmtpSpec, VaultSpec, VaultTermsSpec, VolumeDriver, VolumeSpec, YacySpec,
 };
 pub use diagnostics::{Notice, Place, Problem, SpecErrors};
 pub use diff::{Change, Difference, Kind, difference, unknown_to_a_member};
@@ -64,7 +64,6 @@ pub use heating::{
 };
 pub use home::parse;
 pub use recipe::{CERTIFICATE_KEYS, PROBE_ACCOUNT, VAULT_PORT, is_account_name, mail_domain};
-pub use registries::RegistrySpec;
 pub use schema::schema;
 pub use suggest::{nearest, unknown_name, unknown_name_hint};
 pub use units::exact_size_text;

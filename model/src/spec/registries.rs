@@ -1,18 +1,11 @@
 //! `registries:`, the logins at registries of images.
 
-use super::SecretName;
+use super::RegistrySpec;
 use super::diagnostics::Findings;
 use super::environment::password;
 use super::fields::{Fields, non_empty_text};
 use super::yaml_tree::{Key, Node};
-use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
-
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct RegistrySpec {
-    pub user: String,
-    pub password: SecretName,
-}
 
 /// The logins by the registries' hosts, as the names of images have them.
 pub(super) fn read(entries: Vec<(&Key, &Node)>, findings: &mut Findings) -> BTreeMap<String, RegistrySpec> {

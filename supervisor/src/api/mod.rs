@@ -13,6 +13,7 @@ pub mod refusal;
 pub mod restores;
 pub mod scrub;
 pub mod status;
+pub mod updates;
 pub mod upgrade;
 
 use serde::{Deserialize, Serialize};
@@ -56,6 +57,10 @@ pub enum Request {
     },
     /// Changes every service to the newest version of its image; the replies are lines of progress.
     RenewImages,
+    /// Looks for newer images, or begins, ends or shows an update.
+    Update {
+        ask: updates::UpdateRequest,
+    },
     /// Lets this member look for another one at an address.
     TryAddress {
         radiator: RadiatorName,

@@ -50,6 +50,8 @@ pub struct HomeStatus {
     pub kit: Option<KitLine>,
     #[serde(default)]
     pub restores: Vec<RestoreLine>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub updates: Vec<super::updates::UpdateLine>,
     /// A newer generation of this home that exists elsewhere.
     #[serde(default)]
     pub outlived: Option<NewerGenerationLine>,
@@ -275,6 +277,7 @@ impl HomeStatus {
             volumes,
             kit: super::recovery::kit_line(state),
             restores: super::recovery::restore_lines(state),
+            updates: super::updates::update_lines(state, unix_ms()),
             backups: Vec::new(),
             outlived: state.outlived.as_ref().map(outlived_line),
             refused: None,

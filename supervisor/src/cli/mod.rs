@@ -41,6 +41,7 @@ mod snapshots;
 mod system;
 mod text_file;
 mod top;
+mod update;
 mod upgrade;
 mod volume_check;
 mod volume_control;
@@ -124,6 +125,8 @@ enum CliCommand {
     Add(add::AddArgs),
     /// Show what a home.yaml would change, and change it.
     Apply(apply::ApplyArgs),
+    /// Change apps and services to their newest images; go back where the new version fails.
+    Update(update::UpdateArgs),
     /// Print the home.yaml that was applied last.
     HomeYaml,
     /// Print the JSON schema of home.yaml, for editors.
@@ -467,6 +470,7 @@ fn run(paths: &Paths, verb: CliCommand) -> Result<(), CommandError> {
         CliCommand::Kit { verb } => kit::main(paths, &verb),
         CliCommand::Add(args) => add::main(paths, &args),
         CliCommand::Apply(args) => apply::main(paths, &args),
+        CliCommand::Update(args) => update::main(paths, &args),
         CliCommand::HomeYaml => apply::print_declared(paths),
         CliCommand::Schema => crate::cli::output::print_json(&thermidor_model::spec::schema()),
         CliCommand::Simulate(args) => simulate::main(&args),

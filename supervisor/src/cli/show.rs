@@ -64,8 +64,12 @@ pub fn status_text(home: &HomeStatus) -> String {
     }
     let backups = home.backups.iter().filter(|b| !b.is_warning()).map(|b| format!("backup: {}", b.text));
     let restores = home.restores.iter().map(recovery::restore_text);
-    let kept: Vec<String> =
-        backups.chain(restores).chain(home.kit.as_ref().map(super::kit::status_text)).collect();
+    let updates = home.updates.iter().map(|update| format!("update: {}", update.text));
+    let kept: Vec<String> = backups
+        .chain(restores)
+        .chain(updates)
+        .chain(home.kit.as_ref().map(super::kit::status_text))
+        .collect();
     if !kept.is_empty() {
         parts.push(kept.join("\n"));
     }

@@ -3,6 +3,7 @@
 
 use super::backups::{Backups, Holds};
 use super::build_contexts::BuildContexts;
+use super::image_handover::ImageHandover;
 use super::leader::Leader;
 use super::node::container_specs::ContainerSpecs;
 use super::node::containers::Containers;
@@ -10,6 +11,7 @@ use super::node::guard_client::GuardConnection;
 use super::node::lease_page::GuardLeasePage;
 use super::node::observed::{AppRuns, SharedObserved};
 use super::restores::Restores;
+use super::updates::Updates;
 use super::upgrade::Upgrades;
 use super::volumes::Volumes;
 use crate::paths::Paths;
@@ -46,6 +48,8 @@ pub struct Context {
     pub backups: Backups,
     pub restores: Restores,
     pub build_contexts: BuildContexts,
+    pub images: Arc<ImageHandover>,
+    pub updates: Updates,
 }
 
 impl Context {
@@ -86,6 +90,9 @@ impl Context {
             shared: shared.clone(),
             progress: Default::default(),
         };
+        let images = ImageHandover::new(node.clone(), engine.clone());
+        let updates =
+            Updates { containers: containers.clone(), restores: restores.clone(), fetches: Arc::default() };
         Ok(Self {
             node,
             leader,
@@ -97,6 +104,8 @@ impl Context {
             backups,
             restores,
             build_contexts,
+            images,
+            updates,
         })
     }
 

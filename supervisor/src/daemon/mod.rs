@@ -11,6 +11,7 @@ mod energy_report;
 pub(crate) mod friends;
 mod home_assistant;
 mod home_keys;
+mod image_handover;
 mod leader;
 mod mode;
 mod no_quorum;
@@ -26,6 +27,7 @@ mod step_down;
 mod target;
 #[cfg(test)]
 mod test_home;
+mod updates;
 mod upgrade;
 mod volumes;
 
@@ -109,7 +111,10 @@ fn start_radiator(tasks: &mut JoinSet<()>, context: Context, thermostat_stop: &T
         backups,
         restores,
         build_contexts,
+        images,
+        updates,
     } = context;
+    engine.use_supply(images);
     let guard = containers.guard.clone();
     tasks.spawn(guard.clone().run(node.id(), node.state(), node.leadership()));
     tasks.spawn(volumes.clone().run());
@@ -129,6 +134,7 @@ fn start_radiator(tasks: &mut JoinSet<()>, context: Context, thermostat_stop: &T
     tasks.spawn(volumes::scrub::run(node.clone(), shared.clone()));
     tasks.spawn(volumes::write_back::run(node.clone(), paths.clone()));
     tasks.spawn(restores::run(restores));
+    tasks.spawn(updates::run(updates));
     tasks.spawn(friends::run(node.clone(), paths.clone(), shared.clone()));
     tasks.spawn(friends::generations::run(node.clone(), backups.refused.clone()));
     tasks.spawn(recovery_kit::rotation::run(node.clone(), paths.clone(), backups.queue.clone()));
@@ -159,6 +165,11 @@ fn handlers(here: &Arc<OnceLock<Arc<Context>>>) -> BTreeMap<&'static str, Handle
             handler(here, |c, from, body| async move { c.build_contexts.answer(from, body).await }),
         ),
         (energy_report::KIND, handler(here, |c, _, _| async move { energy_report::answer(&c.shared) })),
+        (
+            image_handover::KIND,
+            handler(here, |c, from, body| async move { c.images.answer(from, body).await }),
+        ),
+        (updates::KIND, handler(here, |c, _, body| async move { c.updates.answer_member(&body) })),
         ("trim", handler(here, |c, _, body| async move { trim::answer(&c.paths, body).await })),
         ("snapshot", handler(here, |c, _, body| async move { snapshots::answer(&c.paths, body).await })),
         ("write-back", handler(here, |c, _, body| async move { write_back::answer(&c.paths, body).await })),

@@ -42,10 +42,14 @@ pub(super) async fn copy_all(folders: &mut [(VolumeName, PathBuf)], to: &Path) -
     Ok(())
 }
 
-/// With owners, permissions, times, extended attributes, hard links and holes. Ends when it is dropped.
-async fn copy_folder(from: &Path, to: &Path) -> anyhow::Result<()> {
+/// With owners, permissions, times, extended attributes, hard links and holes. A file that is already there with
+/// the same time stays. Ends when it is dropped.
+pub(in crate::daemon) async fn copy_folder(from: &Path, to: &Path) -> anyhow::Result<()> {
     let mut command = Command::new("cp");
-    command.args(["--archive", "--reflink=auto", "--no-target-directory", "--"]).arg(from.join(".")).arg(to);
+    command
+        .args(["--archive", "--update", "--reflink=auto", "--no-target-directory", "--"])
+        .arg(from.join("."))
+        .arg(to);
     let done = command.env("LC_ALL", "C").stdin(Stdio::null()).kill_on_drop(true).output().await?;
     let words = String::from_utf8_lossy(&done.stderr);
     ensure!(done.status.success(), "{}", words.lines().next().unwrap_or("cp failed"));

@@ -83,6 +83,7 @@ pub async fn execute(
         }
         Step::Start { epoch } => {
             let state = containers.node.state().borrow().clone();
+            super::image_versions::ensure_not_outdated(containers, &state, service).await?;
             let starting = async {
                 match app_steps::declared(&state, service) {
                     Some(_) => app_steps::start(containers, service, *epoch).await,

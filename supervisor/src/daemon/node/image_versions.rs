@@ -11,9 +11,11 @@ use crate::daemon::command_support::{
 use crate::daemon::no_quorum;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
+use thermidor_model::spec::PartName;
 use thermidor_model::state::{ImageVersion, Role};
+use thermidor_model::update::WHOLE_SERVICE;
 use thermidor_model::{Command, NodeId, Outcome, ServiceName, State};
-use thermidor_services::docker::ImageSource;
+use thermidor_services::docker::{ContainerStatus, ImageSource};
 use tracing::{debug, info};
 
 /// The feature level from which on the home knows versions of images.
@@ -29,9 +31,10 @@ const ASK_AGAIN: Duration = Duration::from_secs(3600);
 #[derive(Debug, PartialEq, Eq)]
 struct UnagreedImage {
     service: ServiceName,
+    /// [`WHOLE_SERVICE`] unless it is an app.
+    part: PartName,
     epoch: u64,
-    /// As home.yaml names it.
-    reference: String,
+    source: ImageSource,
     /// Its id on this radiator.
     id: String,
 }
@@ -43,6 +46,10 @@ pub async fn run(containers: Containers) {
     loop {
         changes.borrow_and_update();
         unknown.retain(|_, asked| asked.elapsed() < ASK_AGAIN);
+        if unagreed_here(&containers).iter().any(|image| !unknown.contains_key(&image.id)) {
+            // A container that was listed before an `apply` may have the image of another tag.
+            containers.refresh().await;
+        }
         for image in unagreed_here(&containers) {
             if unknown.contains_key(&image.id) {
                 continue;
@@ -62,35 +69,84 @@ pub async fn run(containers: Containers) {
     }
 }
 
-fn unagreed_here(containers: &Containers) -> Vec<UnagreedImage> {
-    let plans = containers.specs.plans();
-    let state = containers.node.state().borrow().clone();
-    let image = |service: &ServiceName| Some(plans.get(service)?.as_ref().ok()?.image.clone());
-    unagreed(&state, containers.node.id(), &containers.shared.lock().containers, image)
+/// The images of a service in the versions that the home runs: by part, or by [`WHOLE_SERVICE`].
+pub fn images_of(
+    containers: &Containers,
+    service: &ServiceName,
+) -> Result<BTreeMap<PartName, ImageSource>, String> {
+    let (services, apps) = containers.specs.all_plans();
+    match (services.get(service), apps.get(service)) {
+        (Some(Ok(plan)), _) => Ok([(WHOLE_SERVICE.to_owned(), plan.image.clone())].into()),
+        (_, Some(Ok(app))) => {
+            Ok(app.parts.iter().map(|(name, part)| (name.clone(), part.container.image.clone())).collect())
+        }
+        (Some(Err(why)), _) | (_, Some(Err(why))) => Err(why.clone()),
+        (None, None) => Err("it is not declared in home.yaml".into()),
+    }
 }
 
-/// The images of the services that are active here, unless a version is agreed, or home.yaml names one.
+fn container_of<'a>(whole: &'a ContainerStatus, part: &str) -> Option<&'a ContainerStatus> {
+    if part == WHOLE_SERVICE { Some(whole) } else { whole.parts.get(part) }
+}
+
+/// Keeps a container from starting that counts as current only because it was listed before an update changed the
+/// versions. Once an update has gone back, the new version would change the old data again.
+pub(super) async fn ensure_not_outdated(
+    containers: &Containers,
+    state: &State,
+    service: &ServiceName,
+) -> anyhow::Result<()> {
+    let Some(update) = state.updates.get(service) else { return Ok(()) };
+    let has_other_version = |seen: &ObservedContainer| {
+        update.wish.changes.iter().any(|(part, change)| {
+            let agreed = state.agreed_version(service, part, &change.image).unwrap_or_default();
+            container_of(&seen.found, part).is_some_and(|found| found.image_version != agreed)
+        })
+    };
+    if !containers.shared.lock().containers.get(service).is_some_and(has_other_version) {
+        return Ok(());
+    }
+    containers.refresh().await;
+    let found = containers.shared.lock();
+    let fits = |seen: &ObservedContainer| seen.current && !(seen.awaits_image && update.has_gone_back());
+    let is_known = found.engine_trouble.is_none();
+    anyhow::ensure!(
+        is_known && found.containers.get(service).is_some_and(fits),
+        "its container has another version than the home runs, and is replaced first"
+    );
+    Ok(())
+}
+
+fn unagreed_here(containers: &Containers) -> Vec<UnagreedImage> {
+    let state = containers.node.state().borrow().clone();
+    let active = state.services.iter().filter(|(_, service)| service.active == Some(containers.node.id()));
+    // What can't be planned does not start either.
+    let images =
+        active.filter_map(|(name, _)| Some((name.clone(), images_of(containers, name).ok()?))).collect();
+    unagreed(&state, containers.node.id(), &containers.shared.lock().containers, images)
+}
+
+/// The images of the services that are active here, unless a version is agreed, or home.yaml names one. Those of an app
+/// count from when it is active, also of parts that have ended or wait.
 fn unagreed(
     state: &State,
     node: NodeId,
     containers: &BTreeMap<ServiceName, ObservedContainer>,
-    image: impl Fn(&ServiceName) -> Option<ImageSource>,
+    images: BTreeMap<ServiceName, BTreeMap<PartName, ImageSource>>,
 ) -> Vec<UnagreedImage> {
     if state.feature_level < FEATURE_LEVEL {
         return Vec::new();
     }
-    let active = state.services.iter().filter(|(_, service)| service.active == Some(node));
-    let unagreed = active.filter_map(|(name, service)| {
-        let runs = containers.get(name).filter(|container| container.current && container.found.running)?;
-        match image(name)? {
-            ImageSource::Pull { reference, version: None, .. }
-                if runs.found.epoch == service.epoch && !reference.contains('@') =>
-            {
-                let (service, epoch, id) = (name.clone(), service.epoch, runs.found.image.clone());
-                Some(UnagreedImage { service, epoch, reference, id })
-            }
-            _ => None,
-        }
+    let all =
+        images.into_iter().flat_map(|(name, parts)| parts.into_iter().map(move |part| (name.clone(), part)));
+    let unagreed = all.filter_map(|(service, (part, source))| {
+        let epoch = state.services.get(&service).filter(|placed| placed.active == Some(node))?.epoch;
+        let whole = &containers.get(&service).filter(|container| container.current)?.found;
+        let counts = part != WHOLE_SERVICE || (whole.running && whole.epoch == epoch);
+        let is_open =
+            matches!(&source, ImageSource::Pull { reference, version: None, .. } if !reference.contains('@'));
+        let id = container_of(whole, &part)?.image.clone();
+        (counts && is_open).then_some(UnagreedImage { service, part, epoch, source, id })
     });
     unagreed.collect()
 }
@@ -98,15 +154,16 @@ fn unagreed(
 /// Returns whether the home has a version now. It has none of an image that was built or loaded by hand, because the
 /// other radiators could not get that.
 async fn agree(containers: &Containers, image: &UnagreedImage) -> anyhow::Result<bool> {
-    let Some(version) =
-        containers.engine.registry_digest(&image.id, &ImageSource::pull(&image.reference)).await?
-    else {
+    let Some(version) = containers.engine.registry_digest(&image.id, &image.source).await? else {
         return Ok(false);
     };
     let (service, epoch) = (image.service.clone(), image.epoch);
-    let agreed = ImageVersion { image: image.reference.clone(), version };
+    let agreed = ImageVersion { image: image.source.name(), version };
     info!(%service, image = %agreed.image, version = %agreed.version, "every radiator gets this version");
-    let command = Command::AgreeImageVersion { service, epoch, image: agreed };
+    let command = match image.part.as_str() {
+        WHOLE_SERVICE => Command::AgreeImageVersion { service, epoch, image: agreed },
+        part => Command::AgreePartVersion { service, epoch, part: part.to_owned(), image: agreed },
+    };
     if let Outcome::Refused(why) = containers.node.propose(command, within(COMMAND_TIMEOUT)).await? {
         debug!("{why}");
     }
@@ -148,6 +205,9 @@ async fn change_to_newest(containers: &Containers, line: &mut ApiConnection) -> 
             Err(why) => failed.push(format!("{service}: {why}")),
         }
     }
+    for app in containers.specs.app_plans().keys() {
+        say(line, format!("{app}: is an app, which `thermidor update {app}` changes")).await?;
+    }
     let mut images = BTreeMap::new();
     for (name, (source, services)) in wanted {
         let users = services.iter().map(ServiceName::as_str).collect::<Vec<_>>().join(", ");
@@ -185,7 +245,6 @@ async fn say(line: &mut ApiConnection, text: String) -> Result<(), CommandError>
 mod tests {
     use super::*;
     use thermidor_model::testing::{done, mail, serving_home};
-    use thermidor_services::docker::ContainerStatus;
 
     fn running(epoch: u64) -> BTreeMap<ServiceName, ObservedContainer> {
         let found = ContainerStatus {
@@ -211,21 +270,30 @@ mod tests {
     }
 
     #[test]
+    fn a_part_that_does_not_run_gets_a_version_too() {
+        let mut containers = running(0);
+        let whole = &mut containers.get_mut(&mail()).unwrap().found;
+        whole.running = false;
+        whole.parts = [("job".to_owned(), whole.clone())].into();
+        let images = [("job".to_owned(), ImageSource::pull("notes:1"))].into();
+        let found = unagreed(&serving_home(3, 1), 1, &containers, [(mail(), images)].into());
+        assert_eq!(
+            found.iter().map(|image| (image.part.as_str(), image.epoch)).collect::<Vec<_>>(),
+            [("job", 1)]
+        );
+    }
+
+    #[test]
     fn only_the_active_tells_which_version_the_home_runs_and_only_once() {
         let mut state = serving_home(3, 1);
         let asked = |state: &State, node, epoch, reference: &str| {
-            let image = |service: &ServiceName| {
-                let version = state.image_version(service, reference).map(str::to_owned);
-                Some(ImageSource::pull(reference).at_version(version))
-            };
-            unagreed(state, node, &running(epoch), image)
+            let version = state.image_version(&mail(), reference).map(str::to_owned);
+            let images = [(String::new(), ImageSource::pull(reference).at_version(version))].into();
+            unagreed(state, node, &running(epoch), [(mail(), images)].into())
         };
-        let image = UnagreedImage {
-            service: mail(),
-            epoch: 1,
-            reference: "nextcloud:30".into(),
-            id: "sha256:1".into(),
-        };
+        let source = ImageSource::pull("nextcloud:30");
+        let image =
+            UnagreedImage { service: mail(), part: String::new(), epoch: 1, source, id: "sha256:1".into() };
         assert_eq!(asked(&state, 1, 1, "nextcloud:30"), [image]);
         assert_eq!(asked(&state, 2, 1, "nextcloud:30"), [], "a standby");
         assert_eq!(asked(&state, 1, 0, "nextcloud:30"), [], "what runs is of an earlier epoch");

@@ -9,6 +9,7 @@ mod damaged_names;
 mod fill;
 mod find_snapshot;
 mod friend_backups;
+mod from_snapshot;
 mod history;
 mod plan;
 mod progress;

@@ -13,7 +13,7 @@ use thermidor_model::restore::{Restore, RestoreStage};
 use thermidor_model::{ServiceName, State, VolumeName};
 
 /// How long a service must have been stopped before its files are exchanged.
-const SETTLED: Duration = Duration::from_millis(700);
+pub(super) const SETTLED: Duration = Duration::from_millis(700);
 
 /// A volume and the folder where it is mounted here.
 pub(super) struct Place {

@@ -72,6 +72,16 @@ async fn ask_radiator(
     serde_json::from_slice(&said).map_err(|e| e.to_string())
 }
 
+/// Has a radiator carry out an order. Returns the snapshots that it has listed or taken.
+pub(in crate::daemon) async fn snapshots_after(
+    node: &Node,
+    holder: NodeId,
+    volume: &VolumeName,
+    order: SnapshotCommand,
+) -> Result<Vec<SnapshotView>, String> {
+    Ok(ask_radiator(node, holder, volume, order).await?.snapshots)
+}
+
 /// Carries out a request about snapshots. Returns a [`SnapshotList`] with all of them, or with the one that was
 /// changed.
 pub(in crate::daemon) async fn snapshot(

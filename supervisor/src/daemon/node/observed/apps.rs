@@ -152,7 +152,7 @@ impl Observed {
                 let begins_again = !container.is_some_and(|container| container.found.running)
                     && (run.as_ref().is_some_and(AppRun::is_stopping)
                         || !container.is_some_and(|container| container.current)
-                        || state.blocked_by_restore(name).is_some());
+                        || state.blocked_by_restore(name).or(state.blocked_by_update(name)).is_some());
                 let mut next =
                     run.filter(|_| !begins_again).unwrap_or_else(|| AppRun::begin(service.epoch, &seen));
                 next.observe(app, &seen, self.apps.has_gap, now_ms);

@@ -1,0 +1,93 @@
+//! Requests of `thermidor update`, and their answers.
+
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use thermidor_model::name::UnixMs;
+use thermidor_model::spec::PartName;
+use thermidor_model::update::{Update, UpdateEnd, UpdateStage, UpdateWish, VersionChange};
+use thermidor_model::{ServiceName, State};
+
+/// How long `status` shows how an update has ended, ms.
+const SHOWN_MS: u64 = 24 * 3_600_000;
+
+#[derive(Debug, Clone, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum UpdateRequest {
+    /// Asks the registries: a list of [`UpdateOffer`]. `None`: for all apps and services.
+    Check {
+        service: Option<ServiceName>,
+    },
+    /// The answer is that of `Show`.
+    Begin {
+        service: ServiceName,
+        wish: UpdateWish,
+    },
+    Cancel {
+        service: ServiceName,
+    },
+    /// The update under way, or the last one: [`UpdateLine`], or `null`.
+    Show {
+        service: ServiceName,
+    },
+}
+
+/// What is newer for an app or a service.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct UpdateOffer {
+    pub service: ServiceName,
+    /// By part; a service has the empty name.
+    pub changes: BTreeMap<PartName, VersionChange>,
+    /// Images that are left out, and data that would not go back.
+    pub notes: Vec<String>,
+    /// Why it can't be updated now.
+    pub errors: Vec<String>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct UpdateLine {
+    pub service: String,
+    pub number: u64,
+    /// `fetching`, `stopping`, `trying` or `going-back`; at the end `updated`, `unchanged`, `went-back` or `stays-new`.
+    pub state: String,
+    /// Whether nothing is left to do.
+    pub over: bool,
+    pub since_ms: UnixMs,
+    pub text: String,
+}
+
+impl UpdateLine {
+    pub fn of(service: &ServiceName, update: &Update) -> Self {
+        let state = match update.stage {
+            UpdateStage::Fetching => "fetching",
+            UpdateStage::Stopping => "stopping",
+            UpdateStage::Trying => "trying",
+            UpdateStage::Copying | UpdateStage::Swapping => "going-back",
+            UpdateStage::Cleaning(end) | UpdateStage::Over(end) => match end {
+                UpdateEnd::Good => "updated",
+                UpdateEnd::Unchanged => "unchanged",
+                UpdateEnd::WentBack => "went-back",
+                UpdateEnd::StaysNew => "stays-new",
+            },
+        };
+        Self {
+            service: service.to_string(),
+            number: update.number,
+            state: state.into(),
+            over: update.stage.is_over(),
+            since_ms: update.since_ms,
+            text: update.description(service),
+        }
+    }
+
+    pub fn is_good(&self) -> bool {
+        self.state == "updated"
+    }
+}
+
+/// The updates that are under way, or have ended lately.
+pub(super) fn update_lines(state: &State, now_ms: UnixMs) -> Vec<UpdateLine> {
+    let is_shown = |update: &Update| !update.stage.is_over() || now_ms.abs_diff(update.since_ms) < SHOWN_MS;
+    let shown =
+        state.updates.iter().filter(|(name, update)| state.services.contains_key(*name) && is_shown(update));
+    shown.map(|(service, update)| UpdateLine::of(service, update)).collect()
+}

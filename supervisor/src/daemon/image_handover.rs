@@ -1,0 +1,305 @@
+//! One radiator fetches an image and hands it on. Whoever lacks one asks the others of its architecture first, waits while
+//! one of them downloads it, and goes to the registry only if none has it.
+
+use super::home_keys;
+use bytes::Bytes;
+use futures::future::{BoxFuture, join_all};
+use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+use std::env::consts::ARCH;
+use std::io;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+use thermidor_model::state::{APPS_ARE_KNOWN, Role};
+use thermidor_model::{NodeId, ServiceName};
+use thermidor_raft::Node;
+use thermidor_services::docker::{
+    Engine, EngineError, ImageSupply, OfferedImage, RegistryLogin, WantedImage,
+};
+use tokio::sync::mpsc;
+use tokio::task::JoinHandle;
+use tracing::{info, warn};
+
+/// The name of the request between members. Its body is a [`HandoverRequest`].
+pub const KIND: &str = "image";
+
+const ASK_MAX: Duration = Duration::from_secs(2);
+const ASK_EVERY: Duration = Duration::from_millis(300);
+
+/// How long another radiator's download is waited for.
+const WAIT_MAX: Duration = Duration::from_secs(600);
+
+/// How long after it has arrived an image is handed on by its tag. An older one may not be what the tag means.
+const FRESH: Duration = Duration::from_secs(3600);
+
+/// A piece is sent once it has this many bytes, or after this time. Other answers wait behind one piece at most.
+const PIECE_BYTES: usize = 256 << 10;
+const PIECE_AFTER: Duration = Duration::from_secs(5);
+const PIECE_MAX: Duration = Duration::from_secs(30);
+
+/// How long an export waits for the next request.
+const EXPORT_PATIENCE: Duration = Duration::from_secs(120);
+/// How many of the engine's own pieces are kept ready.
+const EXPORT_AHEAD: usize = 4;
+
+/// The first byte of a piece.
+const MORE: u8 = 0;
+const LAST: u8 = 1;
+
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+enum HandoverRequest {
+    /// The answer is a [`Holding`].
+    Has { image: WantedImage, architecture: String },
+    /// Begins an export in place of the last one for this member.
+    Export { id: String, ticket: u64 },
+    /// The answer is [`MORE`] or [`LAST`], and the next bytes of that export.
+    Piece { ticket: u64 },
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+enum Holding {
+    Nothing,
+    /// It lacks the image too, and asks the others.
+    Asking,
+    Downloading,
+    Here(OfferedImage),
+}
+
+#[derive(Debug, PartialEq, Eq)]
+enum NextSource {
+    Member(NodeId, OfferedImage),
+    Wait,
+    Registry,
+}
+
+/// Of several that lack an image, the one with the lowest number downloads it.
+fn next_source(me: NodeId, answers: Vec<(NodeId, Holding)>) -> NextSource {
+    let mut next = NextSource::Registry;
+    for (member, holding) in answers {
+        match holding {
+            Holding::Here(offered) => return NextSource::Member(member, offered),
+            Holding::Downloading => next = NextSource::Wait,
+            Holding::Asking if member < me => next = NextSource::Wait,
+            Holding::Asking | Holding::Nothing => {}
+        }
+    }
+    next
+}
+
+struct ImageExport {
+    ticket: u64,
+    pieces: mpsc::Receiver<Bytes>,
+    task: JoinHandle<Result<(), EngineError>>,
+}
+
+pub struct ImageHandover {
+    node: Node,
+    engine: Engine,
+    /// What this radiator is getting.
+    wanted: Mutex<BTreeMap<WantedImage, Holding>>,
+    /// When images have arrived here.
+    arrived: Mutex<BTreeMap<WantedImage, Instant>>,
+    /// One for each member; it is taken out while a piece is read.
+    exports: Mutex<BTreeMap<NodeId, ImageExport>>,
+}
+
+/// Tells the others that an image is wanted here, until it is dropped.
+struct WantedHere<'a>(&'a ImageHandover, &'a WantedImage);
+
+impl WantedHere<'_> {
+    fn set(&self, holding: Holding) {
+        self.0.wanted.lock().insert(self.1.clone(), holding);
+    }
+}
+
+impl Drop for WantedHere<'_> {
+    fn drop(&mut self) {
+        self.0.wanted.lock().remove(self.1);
+    }
+}
+
+async fn ask(node: &Node, to: NodeId, request: &HandoverRequest, limit: Duration) -> io::Result<Bytes> {
+    node.call(to, KIND, serde_json::to_vec(request)?.into(), limit).await.map_err(io::Error::other)
+}
+
+/// The next bytes of an export, and whether more follow.
+async fn next_piece(node: &Node, from: NodeId, ticket: u64) -> io::Result<(Bytes, bool)> {
+    let piece = ask(node, from, &HandoverRequest::Piece { ticket }, PIECE_MAX).await?;
+    let has_more = *piece.first().ok_or(io::ErrorKind::UnexpectedEof)? == MORE;
+    Ok((piece.slice(1..), has_more))
+}
+
+impl ImageHandover {
+    pub fn new(node: Node, engine: Engine) -> Arc<Self> {
+        Arc::new(Self {
+            node,
+            engine,
+            wanted: Mutex::default(),
+            arrived: Mutex::default(),
+            exports: Mutex::default(),
+        })
+    }
+
+    async fn get(&self, image: &WantedImage) -> Result<(), EngineError> {
+        let wanted = WantedHere(self, image);
+        wanted.set(Holding::Asking);
+        if !self.get_from_members(image).await {
+            wanted.set(Holding::Downloading);
+            self.engine.download(image).await?;
+        }
+        let mut arrived = self.arrived.lock();
+        arrived.retain(|_, at| at.elapsed() < FRESH);
+        arrived.insert(image.clone(), Instant::now());
+        Ok(())
+    }
+
+    /// Returns whether the image is here now.
+    async fn get_from_members(&self, image: &WantedImage) -> bool {
+        let (state, me) = (self.node.state().borrow().clone(), self.node.id());
+        if state.feature_level < APPS_ARE_KNOWN {
+            return false;
+        }
+        let radiators =
+            state.members.iter().filter(|(id, member)| **id != me && member.role == Role::Radiator);
+        let mut others: BTreeSet<NodeId> = radiators.map(|(id, _)| *id).collect();
+        let began = Instant::now();
+        while began.elapsed() < WAIT_MAX {
+            let asked: Vec<_> = others.iter().map(|member| self.holding_of(*member, image)).collect();
+            match next_source(me, join_all(asked).await) {
+                NextSource::Registry => break,
+                NextSource::Wait => tokio::time::sleep(ASK_EVERY).await,
+                NextSource::Member(member, offered) => {
+                    let from = state.name_of(member);
+                    info!(image = %image.name, "getting the image from {from}");
+                    match self.load(member, image, &offered).await {
+                        Ok(()) => return true,
+                        Err(e) => warn!(image = %image.name, "can't get the image from {from}: {e:#}"),
+                    }
+                    others.remove(&member);
+                }
+            }
+        }
+        false
+    }
+
+    /// A member that does not answer has nothing to give.
+    async fn holding_of(&self, member: NodeId, image: &WantedImage) -> (NodeId, Holding) {
+        let request = HandoverRequest::Has { image: image.clone(), architecture: ARCH.into() };
+        let answer = ask(&self.node, member, &request, ASK_MAX).await;
+        (
+            member,
+            answer.ok().and_then(|answer| serde_json::from_slice(&answer).ok()).unwrap_or(Holding::Nothing),
+        )
+    }
+
+    async fn load(&self, from: NodeId, image: &WantedImage, offered: &OfferedImage) -> anyhow::Result<()> {
+        let (node, ticket) = (self.node.clone(), rand::random::<u64>());
+        ask(&node, from, &HandoverRequest::Export { id: offered.id.clone(), ticket }, ASK_MAX).await?;
+        let archive = futures::stream::unfold(Some(node), move |node: Option<Node>| async move {
+            let node = node?;
+            Some(match next_piece(&node, from, ticket).await {
+                Ok((piece, has_more)) => (Ok(piece), has_more.then_some(node)),
+                Err(e) => (Err(e), None),
+            })
+        });
+        Ok(self.engine.load_image(image, offered, archive).await?)
+    }
+
+    /// Answers another radiator.
+    pub async fn answer(&self, from: NodeId, body: Bytes) -> Result<Bytes, String> {
+        let request: HandoverRequest = serde_json::from_slice(&body).map_err(|e| e.to_string())?;
+        match request {
+            HandoverRequest::Has { image, architecture } => {
+                let holding =
+                    if architecture == ARCH { self.holding(&image).await? } else { Holding::Nothing };
+                serde_json::to_vec(&holding).map(Bytes::from).map_err(|e| e.to_string())
+            }
+            HandoverRequest::Export { id, ticket } => {
+                let ((sender, pieces), engine) = (mpsc::channel(EXPORT_AHEAD), self.engine.clone());
+                let task =
+                    tokio::spawn(async move { engine.export_image(&id, &sender, EXPORT_PATIENCE).await });
+                self.exports.lock().insert(from, ImageExport { ticket, pieces, task });
+                Ok(Bytes::new())
+            }
+            HandoverRequest::Piece { ticket } => self.piece(from, ticket).await,
+        }
+    }
+
+    async fn holding(&self, image: &WantedImage) -> Result<Holding, String> {
+        let wanted = self.wanted.lock().get(image).cloned();
+        if let Some(holding) = wanted {
+            return Ok(holding);
+        }
+        let is_fresh = self.arrived.lock().get(image).is_some_and(|at| at.elapsed() < FRESH);
+        if !is_fresh && !image.name.contains('@') {
+            return Ok(Holding::Nothing);
+        }
+        let offered = self.engine.offer_image(image).await.map_err(|e| e.to_string())?;
+        Ok(offered.map_or(Holding::Nothing, Holding::Here))
+    }
+
+    fn take_export(&self, to: NodeId, ticket: u64) -> Option<ImageExport> {
+        let mut exports = self.exports.lock();
+        if exports.get(&to)?.ticket == ticket { exports.remove(&to) } else { None }
+    }
+
+    async fn piece(&self, to: NodeId, ticket: u64) -> Result<Bytes, String> {
+        let mut export = self.take_export(to, ticket).ok_or("that export has ended")?;
+        let (mut piece, until) = (vec![MORE], tokio::time::Instant::now() + PIECE_AFTER);
+        while piece.len() < PIECE_BYTES {
+            let Ok(next) = tokio::time::timeout_at(until, export.pieces.recv()).await else { break };
+            let Some(bytes) = next else {
+                export.task.await.map_err(|e| e.to_string())?.map_err(|e| e.to_string())?;
+                piece[0] = LAST;
+                return Ok(piece.into());
+            };
+            piece.extend_from_slice(&bytes);
+        }
+        // The member may have begun another one meanwhile.
+        self.exports.lock().entry(to).or_insert(export);
+        Ok(piece.into())
+    }
+}
+
+impl ImageSupply for ImageHandover {
+    fn logins(&self) -> BTreeMap<String, RegistryLogin> {
+        let state = self.node.state().borrow().clone();
+        let mut logins = BTreeMap::new();
+        for (registry, login) in state.spec().into_iter().flat_map(|spec| &spec.registries) {
+            match home_keys::open_named(&self.node, &state, &login.password) {
+                Ok(password) => drop(logins.insert(registry.clone(), (login.user.clone(), password))),
+                Err(e) => warn!(%registry, "can't use the login of home.yaml: {e:#}"),
+            }
+        }
+        logins
+    }
+
+    fn fetch<'a>(&'a self, image: &'a WantedImage) -> BoxFuture<'a, Result<(), EngineError>> {
+        Box::pin(self.get(image))
+    }
+
+    fn may_go_back(&self, service: &ServiceName) -> bool {
+        let state = self.node.state().borrow().clone();
+        state.updates.get(service).is_some_and(|update| update.stage.end().is_none())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn of_all_that_lack_an_image_one_downloads_it_and_the_others_get_it_from_there() {
+        let all_ask =
+            |me| next_source(me, (1..=3).filter(|n| *n != me).map(|n| (n, Holding::Asking)).collect());
+        assert_eq!([1, 2, 3].map(all_ask), [NextSource::Registry, NextSource::Wait, NextSource::Wait]);
+        assert_eq!(next_source(1, vec![(2, Holding::Nothing), (3, Holding::Downloading)]), NextSource::Wait);
+        assert_eq!(next_source(3, vec![(1, Holding::Nothing)]), NextSource::Registry);
+        let offered = OfferedImage { id: "sha256:1".into(), layers: vec![], digests: vec![] };
+        let answers = vec![(2, Holding::Downloading), (3, Holding::Here(offered.clone()))];
+        assert_eq!(next_source(1, answers), NextSource::Member(3, offered));
+    }
+}

@@ -1,0 +1,135 @@
+//! Answers `thermidor update`.
+
+use super::daemon_parts::Updates;
+use crate::api::CommandError;
+use crate::api::updates::{UpdateLine, UpdateOffer, UpdateRequest};
+use crate::clock::{unix_ms, within};
+use crate::daemon::command_support::{COMMAND_TIMEOUT, older_member, propose_command, to_json};
+use crate::daemon::no_quorum;
+use crate::daemon::node::image_versions::images_of;
+use futures::future::join_all;
+use serde_json::Value;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use thermidor_model::spec::MountSource;
+use thermidor_model::state::{APPS_ARE_KNOWN, Role};
+use thermidor_model::update::{UpdateOrder, VersionChange};
+use thermidor_model::{Command, ServiceName, State};
+use thermidor_services::docker::ImageSource;
+
+impl Updates {
+    pub async fn answer(&self, state: &State, request: UpdateRequest) -> Result<Value, CommandError> {
+        let node = &self.containers.node;
+        if node.identity().own.role == Role::Witness {
+            return Err(CommandError::new("a witness runs no services, so it can't look for their images")
+                .with_hint("run `thermidor update` on a radiator"));
+        }
+        if state.feature_level < APPS_ARE_KNOWN {
+            return Err(older_member());
+        }
+        let (service, order) = match request {
+            UpdateRequest::Check { service } => return to_json(&self.check(service).await?),
+            UpdateRequest::Show { service } => return line(state, &service),
+            UpdateRequest::Begin { service, wish } => (service, UpdateOrder::Begin { wish }),
+            UpdateRequest::Cancel { service } => (service, UpdateOrder::Cancel),
+        };
+        propose_command(node, Command::Update { service: service.clone(), order }).await?;
+        let state = self.current_state().await?;
+        line(&state, &service)
+    }
+
+    /// With what was agreed on a moment ago.
+    async fn current_state(&self) -> Result<Arc<State>, CommandError> {
+        let node = &self.containers.node;
+        node.current_state(within(COMMAND_TIMEOUT)).await.map_err(|_| no_quorum::error(node))
+    }
+
+    async fn check(&self, named: Option<ServiceName>) -> Result<Vec<UpdateOffer>, CommandError> {
+        let state = self.current_state().await?;
+        let mut services: Vec<&ServiceName> =
+            state.spec().into_iter().flat_map(|spec| spec.services.keys()).collect();
+        if let Some(named) = &named {
+            services.retain(|service| *service == named);
+            if services.is_empty() {
+                return Err(CommandError::new(state.unknown_service(named)));
+            }
+        }
+        let mut offers = Vec::new();
+        for service in services {
+            offers.push(self.offer(&state, service, named.is_some()));
+        }
+        Ok(join_all(offers).await)
+    }
+
+    async fn offer(&self, state: &State, service: &ServiceName, is_named: bool) -> UpdateOffer {
+        let (mut changes, mut notes, mut errors) = (BTreeMap::new(), BTreeSet::new(), Vec::new());
+        let images = images_of(&self.containers, service).unwrap_or_else(|why| {
+            errors.push(why);
+            BTreeMap::new()
+        });
+        // Parts with the same image change to the same version.
+        let mut newer: BTreeMap<String, Option<String>> = BTreeMap::new();
+        for (part, image) in images {
+            let name = image.name();
+            if let Some(note) = left_out(&image, service, is_named) {
+                notes.insert(note);
+                continue;
+            }
+            let new = match (newer.get(&image.reference()).cloned(), &image) {
+                (Some(known), _) => known,
+                (None, ImageSource::Build { .. }) => Some((unix_ms() / 1000).to_string()),
+                (None, ImageSource::Pull { .. }) => {
+                    self.containers.engine.newer_version(&image).await.unwrap_or_else(|e| {
+                        errors.push(e.to_string());
+                        None
+                    })
+                }
+            };
+            newer.insert(image.reference(), new.clone());
+            let old = state.agreed_version(service, &part, &name).map(str::to_owned);
+            changes.extend(new.map(|new| (part, VersionChange { image: name, old, new })));
+        }
+        if !changes.is_empty() {
+            errors.extend(state.update_refusal(service));
+            notes.extend(
+                self.without_snapshot(state, service).map(|why| format!("there is no way back: {why}")),
+            );
+            notes.extend(outside_of_the_snapshot(state, service));
+        }
+        UpdateOffer { service: service.clone(), changes, notes: notes.into_iter().collect(), errors }
+    }
+}
+
+fn line(state: &State, service: &ServiceName) -> Result<Value, CommandError> {
+    to_json(&state.updates.get(service).map(|update| UpdateLine::of(service, update)))
+}
+
+/// Why no newer version of an image is looked for.
+fn left_out(image: &ImageSource, service: &ServiceName, is_named: bool) -> Option<String> {
+    match image {
+        ImageSource::Build { .. } if is_named => None,
+        ImageSource::Build { .. } => {
+            Some(format!("`thermidor update {service}` builds again what the radiators build"))
+        }
+        ImageSource::Pull { version: Some(_), .. } => None,
+        ImageSource::Pull { reference, .. } if reference.contains('@') => {
+            Some(format!("{reference} names its version"))
+        }
+        ImageSource::Pull { reference, .. } => {
+            Some(format!("{reference} has no common version: it has not run yet, or was loaded by hand"))
+        }
+    }
+}
+
+/// A note for each place outside of its volume to which an app may write.
+fn outside_of_the_snapshot(state: &State, service: &ServiceName) -> Vec<String> {
+    let app = state.spec().and_then(|spec| spec.services.get(service)?.app.as_deref());
+    let mounts = app.into_iter().flat_map(|app| app.parts.values()).flat_map(|part| &part.mounts);
+    let places = mounts.filter(|mount| !mount.read_only).filter_map(|mount| match &mount.source {
+        MountSource::Host { path: place, .. } | MountSource::Remote { name: place, .. } => Some(place),
+        _ => None,
+    });
+    places
+        .map(|place| format!("{place} is not in the snapshot, and stays as the new version leaves it"))
+        .collect()
+}

@@ -1,0 +1,116 @@
+//! The images of an update: every radiator that stands by gets the new ones first, and those that lose are removed last.
+
+use super::daemon_parts::{ImageProgress, Updates};
+use crate::daemon::node::image_versions::images_of;
+use bytes::Bytes;
+use futures::future::join_all;
+use std::time::Duration;
+use thermidor_model::update::{StageResult, Update, UpdateEnd};
+use thermidor_model::{NodeId, ServiceName, State};
+use tracing::{debug, info};
+
+/// The name of the request between members. Its body is an update's number, and its answer an [`ImageProgress`].
+pub const KIND: &str = "update-images";
+
+const ASK_EVERY: Duration = Duration::from_millis(500);
+const ASK_MAX: Duration = Duration::from_secs(5);
+
+impl Updates {
+    /// Waits until this radiator and the standbys have the new images. One that is away gets them when it returns.
+    pub(super) async fn have_fetched(&self, service: &ServiceName, update: &Update) -> StageResult {
+        let node = &self.containers.node;
+        let ask = |radiator: NodeId| async move {
+            let answer = node.call(radiator, KIND, update.number.to_string().into(), ASK_MAX).await;
+            let progress =
+                answer.ok().and_then(|answer| serde_json::from_slice::<ImageProgress>(&answer).ok());
+            (radiator, progress)
+        };
+        loop {
+            let state = node.state().borrow().clone();
+            let mut is_done = true;
+            for (radiator, progress) in join_all(state.members_with_data(service).into_iter().map(ask)).await
+            {
+                match progress {
+                    Some(ImageProgress::Done) => {}
+                    Some(ImageProgress::Failed(why)) => {
+                        return StageResult::Failed(format!("{}: {why}", state.name_of(radiator)));
+                    }
+                    None if radiator != node.id() => debug!(%service, radiator, "a standby does not answer"),
+                    Some(ImageProgress::Busy) | None => is_done = false,
+                }
+            }
+            if is_done {
+                return StageResult::Done;
+            }
+            tokio::time::sleep(ASK_EVERY).await;
+        }
+    }
+
+    /// Answers the active radiator.
+    pub fn answer_member(&self, body: &[u8]) -> Result<Bytes, String> {
+        let number = serde_json::from_slice(body).map_err(|e| e.to_string())?;
+        serde_json::to_vec(&self.fetch(number)).map(Bytes::from).map_err(|e| e.to_string())
+    }
+
+    /// Begins to get the images of an update, unless that has begun.
+    fn fetch(&self, number: u64) -> ImageProgress {
+        let state = self.containers.node.state().borrow().clone();
+        // This radiator has yet to hear of it.
+        let Some((service, update)) = state.updates.iter().find(|(_, update)| update.number == number) else {
+            return ImageProgress::Busy;
+        };
+        let is_active =
+            state.services.get(service).is_some_and(|s| s.active == Some(self.containers.node.id()));
+        let stands_by =
+            self.containers.shared.lock().containers.get(service).is_some_and(|seen| seen.current);
+        if !is_active && !stands_by {
+            return ImageProgress::Done;
+        }
+        let mut fetches = self.fetches.lock();
+        fetches.retain(|number, _| state.updates.values().any(|update| update.number == *number));
+        let begin = || {
+            let (updates, service, update) = (self.clone(), service.clone(), update.clone());
+            tokio::spawn(async move {
+                let fetched = updates.get_new_images(&service, &update).await;
+                let progress = fetched.map_or_else(ImageProgress::Failed, |()| ImageProgress::Done);
+                updates.fetches.lock().insert(number, progress);
+            });
+            ImageProgress::Busy
+        };
+        fetches.entry(number).or_insert_with(begin).clone()
+    }
+
+    async fn get_new_images(&self, service: &ServiceName, update: &Update) -> Result<(), String> {
+        let mut images = images_of(&self.containers, service)?;
+        for (part, change) in &update.wish.changes {
+            let image = images.remove(part).filter(|image| image.name() == change.image);
+            let image = image.ok_or_else(|| format!("home.yaml no longer has {}", change.image))?;
+            let image = image.at_version(Some(change.new.clone()));
+            self.containers.engine.ensure_image(&image).await.map_err(|e| e.to_string())?;
+        }
+        Ok(())
+    }
+
+    /// Removes the images of the version that the home has decided against.
+    pub(super) async fn remove_unused_images(&self, state: &State, service: &ServiceName, update: &Update) {
+        // A service that has left home.yaml has no images to name.
+        let Ok(mut images) = images_of(&self.containers, service) else { return };
+        for (part, change) in &update.wish.changes {
+            let unused = match update.stage.end() {
+                Some(UpdateEnd::Good) => change.old.clone(),
+                Some(UpdateEnd::WentBack) => Some(change.new.clone()),
+                _ => return,
+            };
+            if unused.as_deref().is_some_and(|version| state.is_version_in_use(version)) {
+                continue;
+            }
+            let Some(image) = images.remove(part).filter(|image| image.name() == change.image) else {
+                continue;
+            };
+            let name = image.at_version(unused).reference();
+            if let Err(e) = self.containers.engine.remove_unused_image(&name).await {
+                info!(%service, "the image {name} stays: {e}");
+            }
+        }
+    }
+}

@@ -1,0 +1,131 @@
+//! Updates of apps and services. The applied state says what to do; the radiator on which the service is active does it
+//! stage by stage, and after a failover the next one continues.
+
+mod commands;
+mod daemon_parts;
+mod images;
+mod snapshots;
+mod verdict;
+
+pub use daemon_parts::Updates;
+pub use images::KIND;
+
+use super::command_support::COMMAND_TIMEOUT;
+use crate::clock::within;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+use thermidor_model::state::{Phase, Weight};
+use thermidor_model::update::{StageResult, Update, UpdateOrder, UpdateStage};
+use thermidor_model::{Command, ServiceName, State};
+use tokio::task::JoinHandle;
+use tracing::{info, warn};
+
+/// Pause before a stage or a report is tried again. A failover, which ends the attempt, takes less than all of them.
+const AGAIN: Duration = Duration::from_secs(5);
+const ATTEMPTS_MAX: u32 = 4;
+
+/// An update's number, its stage, and the epoch in which that is done.
+type StageKey = (u64, UpdateStage, u64);
+
+/// Works on updates for as long as the daemon lives. Without one it only waits.
+pub async fn run(updates: Updates) {
+    let node = &updates.containers.node;
+    let mut states = node.state();
+    let mut tasks: BTreeMap<ServiceName, (StageKey, JoinHandle<()>)> = BTreeMap::new();
+    let mut tidied = BTreeSet::new();
+    loop {
+        let state = states.borrow_and_update().clone();
+        let due = |service: &ServiceName| {
+            let (update, placed) = (state.open_update(service)?, state.services.get(service)?);
+            // A service that leaves must be able to detach its volumes.
+            let is_here = placed.active == Some(node.id()) && placed.phase == Phase::Run;
+            is_here.then_some((update.number, update.stage, placed.epoch))
+        };
+        tasks.retain(|service, (key, task)| {
+            let goes_on = due(service) == Some(*key);
+            if !goes_on {
+                task.abort();
+            }
+            goes_on
+        });
+        for (service, update) in &state.updates {
+            let parts = || (updates.clone(), state.clone(), service.clone(), update.clone());
+            if let Some(key) = due(service).filter(|_| !tasks.contains_key(service)) {
+                let (updates, state, name, update) = parts();
+                let task = tokio::spawn(async move { updates.work_on(&state, &name, &update, key.2).await });
+                tasks.insert(service.clone(), (key, task));
+            }
+            if update.stage.end().is_some() && tidied.insert(update.number) {
+                let (updates, state, name, update) = parts();
+                tokio::spawn(async move { updates.remove_unused_images(&state, &name, &update).await });
+            }
+        }
+        if states.changed().await.is_err() {
+            return;
+        }
+    }
+}
+
+impl Updates {
+    /// Does a stage, and records its result.
+    async fn work_on(&self, state: &State, service: &ServiceName, update: &Update, epoch: u64) {
+        let (number, stage) = (update.number, update.stage);
+        let mut attempts = 0;
+        let result = loop {
+            let why = match self.do_stage(state, service, update, epoch).await {
+                Ok(result) => break result,
+                Err(e) => format!("{e:#}"),
+            };
+            warn!(%service, ?stage, "its update can't continue: {why}");
+            attempts += 1;
+            match stage {
+                // The service waits meanwhile, and nothing is lost by giving up.
+                UpdateStage::Stopping => break StageResult::Failed(why),
+                // Half of the files may have changed places, so no version can run on them.
+                UpdateStage::Swapping if attempts == ATTEMPTS_MAX => {
+                    let text =
+                        format!("{service} stays stopped until its earlier data is back in place: {why}");
+                    let key = format!("update/{service}/stuck");
+                    self.record(Command::Tell { weight: Weight::Mail, key, text }).await;
+                }
+                _ if attempts == ATTEMPTS_MAX => break StageResult::Failed(why),
+                _ => {}
+            }
+            tokio::time::sleep(AGAIN).await;
+        };
+        info!(%service, ?stage, ?result, "a stage of its update has ended");
+        let order = UpdateOrder::Report { number, epoch, stage, result };
+        self.record(Command::Update { service: service.clone(), order }).await;
+    }
+
+    async fn do_stage(
+        &self,
+        state: &State,
+        service: &ServiceName,
+        update: &Update,
+        epoch: u64,
+    ) -> anyhow::Result<StageResult> {
+        match update.stage {
+            UpdateStage::Fetching => Ok(self.have_fetched(service, update).await),
+            UpdateStage::Stopping => self.take_snapshots(state, service, update, epoch).await,
+            UpdateStage::Trying => Ok(self.judge(state, service, update, epoch).await),
+            UpdateStage::Copying => self.copy_back(state, service, update).await,
+            UpdateStage::Swapping => {
+                let _no_start = self.restores.until_still(state, service).await?;
+                Ok(match self.restores.swap_staged(state, service, update.number).await? {
+                    true => StageResult::Done,
+                    false => StageResult::Failed("the copy of its snapshot is gone".into()),
+                })
+            }
+            UpdateStage::Cleaning(_) | UpdateStage::Over(_) => self.clean(state, service, update).await,
+        }
+    }
+
+    /// Proposes a command until the home has answered. After a refusal the state has changed, which ends this task.
+    async fn record(&self, command: Command) {
+        while let Err(e) = self.containers.node.propose(command.clone(), within(COMMAND_TIMEOUT)).await {
+            warn!("can't record the progress of an update yet: {e}");
+            tokio::time::sleep(AGAIN).await;
+        }
+    }
+}

@@ -1,0 +1,192 @@
+//! The snapshots of an update: taken on every replica, copied back from the active's own, and removed at the end.
+
+use super::daemon_parts::Updates;
+use crate::api::SnapshotCommand;
+use crate::daemon::command_support::propose_command;
+use crate::daemon::volumes::snapshots::snapshots_after;
+use crate::daemon::volumes::write_back;
+use anyhow::{Context as _, anyhow, bail, ensure};
+use futures::future::join_all;
+use std::collections::BTreeSet;
+use std::time::Duration;
+use thermidor_model::update::{StageResult, Update, UpdateEnd};
+use thermidor_model::{Command, NodeId, ServiceName, SnapshotName, State, VolumeName};
+use thermidor_services::volume::control::VolumeControl;
+use thermidor_services::volume::snapshot::SnapshotView;
+use tracing::{info, warn};
+
+/// How long a move to a radiator that has the snapshots may take to begin.
+const MOVE_MAX: Duration = Duration::from_secs(60);
+
+fn prefix(update: &Update) -> String {
+    format!("update-{}-", update.number)
+}
+
+/// Each epoch has its own name, so an earlier active can't take or replace one that counts.
+fn snapshot_name(update: &Update, epoch: u64) -> anyhow::Result<SnapshotName> {
+    Ok(SnapshotName::new(format!("{}{epoch}", prefix(update)))?)
+}
+
+impl Updates {
+    async fn ask(
+        &self,
+        on: NodeId,
+        volume: &VolumeName,
+        order: SnapshotCommand,
+    ) -> anyhow::Result<Vec<SnapshotView>> {
+        snapshots_after(&self.containers.node, on, volume, order).await.map_err(anyhow::Error::msg)
+    }
+
+    /// A snapshot on a radiator; `None`: it is not there. An error if it was given up.
+    async fn find(
+        &self,
+        on: NodeId,
+        volume: &VolumeName,
+        name: &SnapshotName,
+    ) -> anyhow::Result<Option<SnapshotView>> {
+        let found =
+            self.ask(on, volume, SnapshotCommand::List).await?.into_iter().find(|one| one.name == *name);
+        if let Some(why) = found.as_ref().and_then(|found| found.lost.as_ref()) {
+            bail!("the snapshot of {volume} was given up: {why}");
+        }
+        Ok(found)
+    }
+
+    pub(super) async fn take_snapshots(
+        &self,
+        state: &State,
+        service: &ServiceName,
+        update: &Update,
+        epoch: u64,
+    ) -> anyhow::Result<StageResult> {
+        let _no_start = self.restores.until_still(state, service).await?;
+        if let Some(why) = self.without_snapshot(state, service) {
+            info!(%service, "its update has no way back: {why}");
+            return Ok(StageResult::Done);
+        }
+        let node = &self.containers.node;
+        if let Some(warning) = write_back::before_snapshot(node, state, service).await {
+            bail!("{warning}");
+        }
+        let name = &snapshot_name(update, epoch)?;
+        let take = |on: NodeId| async move { (on, self.take_on(state, service, on, name).await) };
+        let mut holders = BTreeSet::new();
+        for (on, taken) in join_all(state.members_with_data(service).into_iter().map(take)).await {
+            match taken {
+                Ok(()) => drop(holders.insert(on)),
+                Err(e) if on == node.id() => return Err(e),
+                Err(e) => warn!(%service, "{} has no snapshot for its update: {e:#}", state.name_of(on)),
+            }
+        }
+        Ok(StageResult::Snapshots(holders))
+    }
+
+    async fn take_on(
+        &self,
+        state: &State,
+        service: &ServiceName,
+        on: NodeId,
+        name: &SnapshotName,
+    ) -> anyhow::Result<()> {
+        let volumes: Vec<&VolumeName> = state.volumes_of(service).map(|(volume, _)| volume).collect();
+        for volume in volumes {
+            // The service has not run since an earlier attempt took it.
+            if self.find(on, volume, name).await?.is_none() {
+                let taken = self.ask(on, volume, SnapshotCommand::Take { name: name.clone() }).await;
+                taken.with_context(|| format!("can't take a snapshot of {volume}"))?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Puts the snapshots' files beside the present ones. If only another radiator still has them, the service moves there.
+    pub(super) async fn copy_back(
+        &self,
+        state: &State,
+        service: &ServiceName,
+        update: &Update,
+    ) -> anyhow::Result<StageResult> {
+        let snapshot = update.snapshot.as_ref().context("it has no snapshot")?;
+        let (name, me) = (snapshot_name(update, snapshot.epoch)?, self.containers.node.id());
+        let volumes: Vec<&VolumeName> = state.volumes_of(service).map(|(volume, _)| volume).collect();
+        let no_start = self.restores.until_still(state, service).await?;
+        let here = match snapshot.holders.contains(&me) {
+            true => self.ensure_kept(me, &volumes, &name).await,
+            false => Err(anyhow!("{} has no snapshot of it", state.name_of(me))),
+        };
+        if let Err(lost) = here {
+            drop(no_start);
+            for to in snapshot.holders.clone() {
+                if to != me && self.ensure_kept(to, &volumes, &name).await.is_ok() {
+                    match propose_command(
+                        &self.containers.node,
+                        Command::Wish { service: service.clone(), to },
+                    )
+                    .await
+                    {
+                        // The move ends this task.
+                        Ok(_) => tokio::time::sleep(MOVE_MAX).await,
+                        Err(e) => {
+                            warn!(%service, "can't move it to its snapshot on {}: {e}", state.name_of(to))
+                        }
+                    }
+                }
+            }
+            return Err(lost);
+        }
+        for volume in volumes {
+            let control = VolumeControl::new(&self.containers.paths.run, volume.clone());
+            let mount = control.mount_snapshot(name.clone()).await;
+            let mount = mount.with_context(|| format!("can't mount the snapshot of {volume}"))?;
+            let staged = self.restores.stage_snapshot(volume, mount).await;
+            // One that is given up is unmounted, and then looks like an empty folder.
+            let is_mounted = self.find(me, volume, &name).await?.is_some_and(|found| found.mounted.is_some());
+            ensure!(is_mounted, "the snapshot of {volume} was unmounted while it was read");
+            staged.with_context(|| format!("can't copy from the snapshot of {volume}"))?;
+        }
+        Ok(StageResult::Done)
+    }
+
+    async fn ensure_kept(
+        &self,
+        on: NodeId,
+        volumes: &[&VolumeName],
+        name: &SnapshotName,
+    ) -> anyhow::Result<()> {
+        for volume in volumes {
+            self.find(on, volume, name)
+                .await?
+                .with_context(|| format!("the snapshot of {volume} is gone"))?;
+        }
+        Ok(())
+    }
+
+    pub(super) async fn clean(
+        &self,
+        state: &State,
+        service: &ServiceName,
+        update: &Update,
+    ) -> anyhow::Result<StageResult> {
+        let mut removals = Vec::new();
+        for (name, volume) in state.volumes_of(service).filter(|(_, volume)| !volume.driver.is_folder()) {
+            removals.extend(volume.replicas.keys().map(|on| self.remove_on(*on, name, update)));
+        }
+        for error in join_all(removals).await.into_iter().filter_map(Result::err) {
+            info!(%service, "a snapshot of its update stays until it is too old: {error:#}");
+        }
+        if matches!(update.stage.end(), Some(UpdateEnd::WentBack | UpdateEnd::StaysNew)) {
+            self.restores.delete_set_aside(state, service).await?;
+        }
+        Ok(StageResult::Done)
+    }
+
+    async fn remove_on(&self, on: NodeId, volume: &VolumeName, update: &Update) -> anyhow::Result<()> {
+        for SnapshotView { name, .. } in self.ask(on, volume, SnapshotCommand::List).await? {
+            if name.as_str().starts_with(&prefix(update)) {
+                self.ask(on, volume, SnapshotCommand::Unmount { name: name.clone() }).await?;
+                self.ask(on, volume, SnapshotCommand::Remove { name }).await?;
+            }
+        }
+        Ok(())
+    }
+}

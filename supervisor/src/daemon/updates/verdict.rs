@@ -1,0 +1,192 @@
+//! Decides whether the new version is good: it has to be healthy for a while, without a start in between.
+
+use super::daemon_parts::Updates;
+use crate::clock::unix_ms;
+use std::time::{Duration, Instant};
+use thermidor_model::app_start::PartState;
+use thermidor_model::placement::CRASHES_MAX;
+use thermidor_model::update::{StageResult, Update, UpdateWish};
+use thermidor_model::{ServiceName, State};
+use thermidor_services::docker::{ContainerStatus, EngineError};
+
+const LOOK_EVERY: Duration = Duration::from_secs(1);
+
+/// The time that a radiator has at least, if it takes over late.
+const TAKE_OVER: Duration = Duration::from_secs(60);
+
+/// How a service is at one moment.
+#[derive(Debug, Clone, PartialEq, Eq)]
+enum Wellness {
+    /// With the start times of its containers.
+    Well(Vec<Option<String>>),
+    Unwell(String),
+    Crashing(String),
+    /// A part has failed, and is not started again.
+    Failed(String),
+}
+
+/// What was seen so far. Pure: times come in as arguments, counted from when this radiator began to look.
+struct Judge {
+    wait: Duration,
+    timeout: Duration,
+    well_since: Option<(Duration, Vec<Option<String>>)>,
+}
+
+impl Judge {
+    /// `passed` is the time since the switch.
+    fn new(wish: &UpdateWish, passed: Duration) -> Self {
+        let timeout = Duration::from_secs(wish.timeout_s);
+        let timeout = timeout.saturating_sub(passed).max(TAKE_OVER.min(timeout));
+        Self { wait: Duration::from_secs(wish.wait_s), timeout, well_since: None }
+    }
+
+    fn verdict(&mut self, seen: Wellness, now: Duration) -> Option<StageResult> {
+        let before = self.well_since.take();
+        let why = match seen {
+            Wellness::Well(starts) => match before {
+                Some((since, same)) if same == starts => {
+                    self.well_since = Some((since, starts));
+                    return (now - since >= self.wait).then_some(StageResult::Done);
+                }
+                _ if now < self.timeout || before.is_none() => {
+                    self.well_since = Some((now, starts));
+                    return None;
+                }
+                _ => "it keeps starting again".to_owned(),
+            },
+            Wellness::Failed(why) => why,
+            Wellness::Crashing(why) if now >= self.wait => why,
+            Wellness::Unwell(why) | Wellness::Crashing(why) if now >= self.timeout => why,
+            Wellness::Unwell(_) | Wellness::Crashing(_) => return None,
+        };
+        Some(StageResult::Failed(format!("the new version did not become healthy ({why})")))
+    }
+}
+
+impl Updates {
+    pub(super) async fn judge(
+        &self,
+        state: &State,
+        service: &ServiceName,
+        update: &Update,
+        epoch: u64,
+    ) -> StageResult {
+        let passed = Duration::from_millis(unix_ms().saturating_sub(update.since_ms));
+        let (mut judge, began) = (Judge::new(&update.wish, passed), Instant::now());
+        loop {
+            // What was known before is about the old version.
+            self.containers.refresh().await;
+            tokio::time::sleep(LOOK_EVERY).await;
+            let seen = self.wellness(state, service, epoch).await;
+            let seen = seen.unwrap_or_else(|e| Wellness::Unwell(e.to_string()));
+            if let Some(result) = judge.verdict(seen, began.elapsed()) {
+                return result;
+            }
+        }
+    }
+
+    async fn wellness(
+        &self,
+        state: &State,
+        service: &ServiceName,
+        epoch: u64,
+    ) -> Result<Wellness, EngineError> {
+        let found = match self.observed_wellness(state, service, epoch) {
+            Ok(found) => found,
+            Err(unwell) => return Ok(unwell),
+        };
+        // The engine has no result of a health check before its first interval is over.
+        let engine = &self.containers.engine;
+        let is_open = |found: &ContainerStatus| found.running && found.healthy.is_none();
+        if found.parts.is_empty() && is_open(&found) && engine.awaits_health_check(&found.id).await? {
+            return Ok(Wellness::Unwell("its health check has not passed".into()));
+        }
+        for (name, part) in &found.parts {
+            if is_open(part) && engine.is_part_healthy(service, name).await? == Some(false) {
+                return Ok(Wellness::Unwell(format!("{name} fails its health test")));
+            }
+        }
+        let all = found.parts.values().chain([&found]);
+        Ok(Wellness::Well(all.map(|container| container.started_at.clone()).collect()))
+    }
+
+    /// The container of the new version, if nothing that is known speaks against it.
+    fn observed_wellness(
+        &self,
+        state: &State,
+        service: &ServiceName,
+        epoch: u64,
+    ) -> Result<ContainerStatus, Wellness> {
+        let observed = self.containers.shared.lock();
+        let is_new = |epoch_seen: u64| epoch_seen == epoch && observed.engine_trouble.is_none();
+        let seen = observed.containers.get(service).filter(|seen| seen.current && !seen.awaits_image);
+        let instance = observed.instance(service, Instant::now()).filter(|instance| is_new(instance.epoch));
+        let (Some(seen), Some(instance)) = (seen, instance) else {
+            let why = observed.engine_trouble.as_ref().or(observed.step_troubles.get(service));
+            return Err(Wellness::Unwell(why.map_or("it has not started", String::as_str).to_owned()));
+        };
+        let is_well = if seen.found.parts.is_empty() {
+            let is_job =
+                state.spec().and_then(|spec| spec.services.get(service)).is_some_and(|spec| !spec.restart);
+            let has_completed = is_job && instance.ended_by_itself && seen.found.exit_code == Some(0);
+            let passes = !observed.probes.contains_key(service) || instance.healthy == Some(true);
+            has_completed || (instance.running && passes && seen.found.healthy != Some(false))
+        } else {
+            instance.healthy == Some(true)
+        };
+        if is_well {
+            return Ok(seen.found.clone());
+        }
+        let why = if instance.detail.is_empty() { "it is not healthy".to_owned() } else { instance.detail };
+        Err(if instance.parts.values().any(|part| part.state == PartState::Failed) {
+            Wellness::Failed(why)
+        } else if instance.ended_count >= CRASHES_MAX {
+            Wellness::Crashing(why)
+        } else {
+            Wellness::Unwell(why)
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn well(start: &str) -> Wellness {
+        Wellness::Well(vec![Some(start.into())])
+    }
+
+    /// The second of the verdict and whether it is good, with 60 s to wait and 600 s to become healthy.
+    fn verdict(passed_s: u64, seen: impl Fn(u64) -> Wellness) -> (u64, bool) {
+        let wish = UpdateWish { changes: Default::default(), wait_s: 60, timeout_s: 600 };
+        let mut judge = Judge::new(&wish, Duration::from_secs(passed_s));
+        let at = |s| Some((s, judge.verdict(seen(s), Duration::from_secs(s))? == StageResult::Done));
+        (0..1000).find_map(at).unwrap()
+    }
+
+    fn unwell() -> Wellness {
+        Wellness::Unwell("it migrates".into())
+    }
+
+    #[test]
+    fn it_is_good_once_one_start_has_stayed_healthy() {
+        assert_eq!(verdict(0, |_| well("a")), (60, true));
+        assert_eq!(verdict(0, |s| if s < 30 { well("a") } else { well("b") }), (90, true));
+        assert_eq!(verdict(0, |s| if s == 30 { unwell() } else { well("a") }), (91, true));
+        assert_eq!(verdict(0, |s| if s < 599 { unwell() } else { well("a") }), (659, true));
+    }
+
+    #[test]
+    fn it_fails_when_its_time_is_over_and_sooner_if_waiting_does_not_help() {
+        assert_eq!(verdict(0, |_| unwell()), (600, false));
+        assert_eq!(verdict(0, |s| well(&(s / 50).to_string())), (600, false));
+        assert_eq!(verdict(0, |_| Wellness::Crashing("it ends".into())), (60, false));
+        assert_eq!(verdict(0, |_| Wellness::Failed("its job has failed".into())), (0, false));
+    }
+
+    #[test]
+    fn a_radiator_that_takes_over_has_the_rest_of_the_time_or_a_minute() {
+        assert_eq!(verdict(100, |_| unwell()), (500, false));
+        assert_eq!(verdict(5000, |_| unwell()), (60, false));
+    }
+}
