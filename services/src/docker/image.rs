@@ -94,7 +94,7 @@ impl Engine {
                 let wanted = WantedImage { name: name.clone(), platform: platform.clone() };
                 let fetched = match self.registries.supply.get() {
                     Some(supply) => supply.fetch(&wanted).await,
-                    None => self.download(&wanted).await,
+                    None => self.download_image(&wanted).await,
                 };
                 match version {
                     Some(_) => fetched.map_err(|e| e.of_version(reference))?,
@@ -118,7 +118,7 @@ impl Engine {
     }
 
     /// Gets an image from its registry.
-    pub async fn download(&self, image: &WantedImage) -> Result<(), EngineError> {
+    pub async fn download_image(&self, image: &WantedImage) -> Result<(), EngineError> {
         tracing::info!(image = %image.name, "pulling the image");
         self.pull(&image.name, image.platform.as_deref()).await
     }

@@ -52,12 +52,6 @@ impl Engine {
         }
     }
 
-    async fn is_podman(&self) -> Result<bool, EngineError> {
-        let client = self.client().await?;
-        let version = self.call("tell its version", self.config.limits.ask, client.version()).await?;
-        Ok(version.components.iter().flatten().any(|component| component.name.contains("Podman")))
-    }
-
     async fn build_through_api(
         &self,
         order: &BuildOrder<'_>,

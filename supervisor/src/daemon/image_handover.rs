@@ -148,7 +148,7 @@ impl ImageHandover {
         wanted.set(Holding::Asking);
         if !self.get_from_members(image).await {
             wanted.set(Holding::Downloading);
-            self.engine.download(image).await?;
+            self.engine.download_image(image).await?;
         }
         let mut arrived = self.arrived.lock();
         arrived.retain(|_, at| at.elapsed() < FRESH);
