@@ -119,7 +119,7 @@ impl Engine {
         what: &str,
         started: StartExecResults,
     ) -> Result<ExecEnd, EngineError> {
-        let mut said = Vec::new();
+        let mut said: Vec<u8> = Vec::new();
         // Podman ends the output when the input is closed.
         if let StartExecResults::Attached { mut output, input: _open } = started {
             // The exit code decides, also if the connection breaks.

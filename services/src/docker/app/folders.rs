@@ -3,7 +3,7 @@
 
 use super::plan::{AppPlan, PartPlan};
 use crate::docker::subpath::create_below;
-use crate::docker::{BindMount, EngineError};
+use crate::docker::{BindMount, EngineError, epoch_file};
 use rustix::fs::{AtFlags, FileType, Mode, OFlags, openat, statat, unlinkat};
 use rustix::io::Errno;
 use std::collections::BTreeSet;
@@ -92,22 +92,41 @@ fn kind_or_folder(root: &Path, below: &Path) -> io::Result<FileType> {
     }
 }
 
-/// The engine creates no container whose mounts lead nowhere, but takes a folder in place of a file. Blocks.
-pub(super) fn place_holders(binds: &[BindMount]) -> Result<(), EngineError> {
+/// The engine creates no container whose mounts lead nowhere, but takes a folder in place of a file. Creates the folders
+/// that are missing, and returns the paths at which no empty folder may stay. Blocks.
+pub(super) fn place_holders(
+    binds: &[BindMount],
+    files: &BTreeSet<String>,
+) -> Result<BTreeSet<PathBuf>, EngineError> {
+    let mut holders = BTreeSet::new();
     for bind in binds {
-        kind_or_folder(&bind.host, subpath(bind)).map_err(|e| cant_mount(bind, e))?;
+        let mut path = PathBuf::new();
+        for name in subpath(bind) {
+            path.push(name);
+            let kind = VolumeEntry::at(&bind.host, &path).and_then(|entry| entry.kind());
+            if kind.map_err(|e| cant_mount(bind, e))?.is_none() {
+                create_below(&bind.host, &path).map_err(|e| cant_mount(bind, e))?;
+                holders.insert(path.clone());
+            }
+        }
+        // An interrupted creation may have left one.
+        holders.extend(is_file(bind, files).then_some(path));
     }
-    Ok(())
+    Ok(holders)
 }
 
-/// Removes the empty folders that stand where files are to come: the volume may be mounted. Blocks.
-pub(super) fn remove_file_holders(binds: &[BindMount], files: &BTreeSet<String>) -> Result<(), EngineError> {
-    for bind in binds.iter().filter(|bind| is_file(bind, files)) {
-        let entry = VolumeEntry::at(&bind.host, subpath(bind)).map_err(|e| cant_mount(bind, e))?;
-        match unlinkat(&entry.folder, entry.name, AtFlags::REMOVEDIR) {
-            Ok(()) | Err(Errno::NOENT | Errno::NOTDIR | Errno::NOTEMPTY) => {}
-            Err(e) => return Err(cant_mount(bind, e.into())),
-        }
+/// The volume may be mounted. Then such a folder would be in a file's way, or keep the one above it from being filled.
+/// Blocks.
+pub(super) fn remove_holders(root: &Path, holders: &BTreeSet<PathBuf>) -> Result<(), EngineError> {
+    for path in holders.iter().rev() {
+        let removed = VolumeEntry::at(root, path).and_then(|entry| {
+            match unlinkat(&entry.folder, entry.name, AtFlags::REMOVEDIR) {
+                // The last: the mountpoint of a volume that is not mounted is immutable.
+                Err(Errno::NOENT | Errno::NOTDIR | Errno::NOTEMPTY | Errno::PERM) => Ok(()),
+                removed => removed.map_err(io::Error::from),
+            }
+        });
+        removed.map_err(|e| epoch_file::files("remove", &root.join(path), e))?;
     }
     Ok(())
 }

@@ -3,12 +3,11 @@
 use super::memory::EngineFacts;
 use super::plan::AppPlan;
 use crate::docker::{Engine, EngineError};
-use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-use thermidor_model::host_needs::lack_words;
-use thermidor_model::spec::{DeviceRequestSpec, MountSource};
+use thermidor_model::host_needs::{host_paths, lack_words};
+use thermidor_model::spec::{AppSpec, DeviceRequestSpec};
 
 /// How long the engine's description of itself is believed.
 const FACTS_KEPT: Duration = Duration::from_secs(60);
@@ -42,13 +41,15 @@ impl Engine {
         missing.dedup();
         match missing.is_empty() {
             true => Ok(()),
-            false => Err(lack(&missing)),
+            false => {
+                Err(EngineError::Unfit(lack_words(&missing.iter().map(String::as_str).collect::<Vec<_>>())))
+            }
         }
     }
 
     /// A path may be on a file server that does not answer. Then one thread waits for it, and nothing else.
     async fn missing_paths(&self, plan: &AppPlan) -> Result<Vec<String>, EngineError> {
-        let paths = host_paths(plan);
+        let paths = needed_paths(plan);
         if paths.is_empty() {
             return Ok(Vec::new());
         }
@@ -82,21 +83,10 @@ impl Engine {
     }
 }
 
-fn lack(missing: &[String]) -> EngineError {
-    EngineError::Unfit(lack_words(missing))
-}
-
-fn host_paths(plan: &AppPlan) -> Vec<String> {
-    let mut paths = BTreeSet::new();
-    for part in plan.parts.values() {
-        paths.extend(part.spec.options.devices.iter().map(|device| &device.host));
-        paths.extend(part.spec.mounts.iter().filter_map(|mount| match &mount.source {
-            MountSource::Host { path, .. } => Some(path),
-            _ => None,
-        }));
-    }
-    // A device may also be given by a name that only the engine knows.
-    paths.into_iter().filter(|path| path.starts_with('/')).cloned().collect()
+fn needed_paths(plan: &AppPlan) -> Vec<String> {
+    let parts = plan.parts.iter().map(|(name, part)| (name.clone(), part.spec.clone())).collect();
+    let declared = AppSpec { parts, ..AppSpec::default() };
+    host_paths(&declared).into_iter().map(String::from).collect()
 }
 
 fn missing_card(request: &DeviceRequestSpec, facts: &EngineFacts) -> Option<&'static str> {

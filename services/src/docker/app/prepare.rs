@@ -1,6 +1,6 @@
 //! Creates an app's networks and containers before they are needed, so that a failover only has to start them.
 
-use super::folders::{image_volumes, place_holders, remove_file_holders};
+use super::folders::{image_volumes, place_holders, remove_holders};
 use super::plan::{AppPlan, short_hash};
 use super::request::NewPart;
 use super::wiring::wire;
@@ -99,14 +99,14 @@ impl Engine {
             found.into_iter().map(|part| (part.name, part.inspected.id)).collect();
         while let Some(name) = next_to_create(plan, &ids)? {
             let (part, wiring) = (&plan.parts[name], &wirings[name]);
-            let image = part.container.image.reference();
+            let image = self.local_name(&part.container.image).await?;
             let inspected: Value =
                 self.get(&format!("inspect image {image}"), &format!("/images/{image}/json")).await?;
             let mut binds = part.container.mounts.clone();
             binds.extend(image_volumes(plan, name, part, &inspected["Config"]["Volumes"]));
             let new =
                 NewPart { plan, name, part, binds, wiring, ids: &ids, cgroup_parent: cgroup_parent.clone() };
-            let id = self.create_part(&new).await?;
+            let id = self.create_part(&new, &image).await?;
             ids.insert(name.clone(), id);
         }
         for older in replaced {
@@ -115,8 +115,8 @@ impl Engine {
         Ok(())
     }
 
-    /// Returns the container's id.
-    async fn create_part(&self, new: &NewPart<'_>) -> Result<String, EngineError> {
+    /// `image` is the name that its image has here. Returns the container's id.
+    async fn create_part(&self, new: &NewPart<'_>, image: &str) -> Result<String, EngineError> {
         let (service, options) = (&new.plan.service, &new.part.spec.options);
         let (client, name) = (self.client().await?, self.part_container(service, new.name));
         let (what, version) = (format!("create {name}"), client.client_version());
@@ -131,6 +131,7 @@ impl Engine {
         }
         let mut body = serde_json::to_value(self.part_body(new)?)
             .map_err(|e| EngineError::Garbled { what: what.clone(), why: e.to_string() })?;
+        body["Image"] = json!(image);
         if options.mac_address.is_some() && (version.major_version, version.minor_version) < MAC_BY_NETWORK {
             body["MacAddress"] = json!(options.mac_address);
         }
@@ -138,11 +139,11 @@ impl Engine {
         if let Some(platform) = &options.platform {
             path = format!("{path}&platform={}", quoted(platform));
         }
-        let binds = new.binds.clone();
-        blocking(move || place_holders(&binds)).await?;
-        let made = self.post::<Value>(&what, &path, &body).await;
         let (binds, files) = (new.binds.clone(), new.plan.files.clone());
-        blocking(move || remove_file_holders(&binds, &files)).await?;
+        let holders = blocking(move || place_holders(&binds, &files)).await?;
+        let made = self.post::<Value>(&what, &path, &body).await;
+        let root = new.plan.folder.clone();
+        blocking(move || remove_holders(&root, &holders)).await?;
         let made = made?;
         for warning in made["Warnings"].as_array().into_iter().flatten() {
             tracing::warn!(%service, part = new.name, "{warning}");

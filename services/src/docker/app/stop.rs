@@ -161,8 +161,7 @@ pub(super) type PartStep<'a> = (&'a FoundPart, BoxFuture<'a, Result<(), EngineEr
 /// of the engine ends all.
 pub(super) async fn dependents_first(mut waiting: Vec<PartStep<'_>>) -> Result<(), EngineError> {
     let mut left: Vec<&FoundPart> = waiting.iter().map(|(part, _)| *part).collect();
-    let mut begun: FuturesUnordered<BoxFuture<'_, (PartName, Result<(), EngineError>)>> =
-        FuturesUnordered::new();
+    let mut begun = FuturesUnordered::new();
     let mut result = Ok(());
     loop {
         let free = waiting
