@@ -1,6 +1,7 @@
 //! What every container engine, Docker or Podman, must do: prepare, start, adopt, stop and kill containers, and keep
 //! their limits. The including test chooses the engine with `set`.
 
+mod apps;
 mod filler;
 mod networks;
 mod own_volumes;
