@@ -12,13 +12,13 @@ use std::sync::Arc;
 use thermidor_lab::Radiator;
 
 const ADDRESS: &str = "127.0.0.1:5000";
-/// The image only sleeps. Its label `edition` tells which one it is.
+/// The image only sleeps. Its label `edition` and its variable `EDITION` tell which one it is.
 pub const IMAGE: &str = "127.0.0.1:5000/probe";
 
 const MANIFEST: &str = "application/vnd.oci.image.manifest.v1+json";
 
-/// Packs this computer's `sleep` with its libraries.
-const PACK: &str = "tar -ch --hard-dereference -f - /bin/sleep $(ldd /bin/sleep | grep -o '/[^ ]*')";
+/// Packs this computer's `sleep` and `sh` with their libraries.
+const PACK: &str = "tar -ch --hard-dereference -f - /bin/sleep /bin/sh $( (ldd /bin/sleep; ldd /bin/sh) | grep -o '/[^ ]*' | sort -u)";
 
 #[derive(Clone)]
 struct Blob {
@@ -55,7 +55,11 @@ impl ImageRegistry {
         let config = json!({
             "architecture": if cfg!(target_arch = "aarch64") { "arm64" } else { "amd64" },
             "os": "linux",
-            "config": { "Cmd": ["/bin/sleep", "infinity"], "Labels": { "edition": edition } },
+            "config": {
+                "Cmd": ["/bin/sleep", "infinity"],
+                "Env": [format!("EDITION={edition}")],
+                "Labels": { "edition": edition },
+            },
             "rootfs": { "type": "layers", "diff_ids": [layer.digest] },
         });
         let config = self.store("application/vnd.oci.image.config.v1+json", config.to_string().as_bytes())?;
@@ -68,6 +72,11 @@ impl ImageRegistry {
         let manifest = self.store(MANIFEST, manifest.to_string().as_bytes())?;
         self.blobs.lock().insert("latest".into(), manifest);
         Ok(())
+    }
+
+    /// From now on it has no image at all.
+    pub fn withdraw(&self) {
+        self.blobs.lock().clear();
     }
 
     fn store(&self, media_type: &'static str, bytes: &[u8]) -> Result<Blob> {

@@ -44,6 +44,7 @@ mod stolen_radiator;
 mod superseded_home;
 mod taken_port;
 mod test_restore;
+mod update;
 mod vault_failover;
 mod vault_faults;
 mod volume_in_use;
