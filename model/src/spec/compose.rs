@@ -28,6 +28,7 @@ pub(super) const READ_KEYS: &[&str] = &[
     "place",
     "backup",
     "lan",
+    "web",
 ];
 
 /// Keys of a service that have no effect, and why.

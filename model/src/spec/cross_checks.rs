@@ -2,6 +2,7 @@
 
 use super::diagnostics::{Findings, Place};
 use super::home::Drafts;
+use super::service::Draft;
 use super::suggest::nearest;
 use crate::name::{ServiceName, VolumeName};
 use std::collections::{BTreeMap, BTreeSet};
@@ -9,7 +10,6 @@ use std::collections::{BTreeMap, BTreeSet};
 pub(super) fn check(drafts: &Drafts<'_>, findings: &mut Findings) {
     radiators(drafts, findings);
     volumes(drafts, findings);
-    ports(drafts, findings);
 }
 
 fn radiators(drafts: &Drafts<'_>, findings: &mut Findings) {
@@ -93,9 +93,8 @@ fn volumes(drafts: &Drafts<'_>, findings: &mut Findings) {
     }
 }
 
-fn ports(drafts: &Drafts<'_>, findings: &mut Findings) {
-    let mut all: Vec<(u16, Place, &ServiceName)> = drafts
-        .services
+pub(super) fn ports(services: &BTreeMap<ServiceName, Draft>, findings: &mut Findings) {
+    let mut all: Vec<(u16, Place, &ServiceName)> = services
         .iter()
         .flat_map(|(service, d)| d.ports.iter().map(move |(port, place)| (port.published, *place, service)))
         .collect();
@@ -104,7 +103,7 @@ fn ports(drafts: &Drafts<'_>, findings: &mut Findings) {
     let mut reported = BTreeSet::new();
     for pair in all.windows(2) {
         let [(port, first, one), (again, second, other)] = pair else { continue };
-        let is_app = |name: &ServiceName| drafts.services[name].spec.app.is_some();
+        let is_app = |name: &ServiceName| services[name].spec.app.is_some();
         let app = [*other, *one].into_iter().find(|name| is_app(name));
         if port == again && (app.is_none() || reported.insert((*first, *second))) {
             let help = match app {

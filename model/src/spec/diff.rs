@@ -5,6 +5,7 @@ mod mounts;
 mod networks;
 mod registries;
 mod settings;
+mod sites;
 mod value_text;
 
 pub use heating::unknown_to_a_member;
@@ -170,6 +171,7 @@ pub fn difference(old: Option<&HomeSpec>, new: &HomeSpec, state: &State) -> Diff
     radiators(old, new, state, &mut out);
     placement(old, new, &mut out);
     services(old, new, state, &mut out);
+    sites::sites(old, new, &mut out);
     volumes(old, new, state, &mut out);
     notify(old, new, &mut out);
     registries::compare(old, new, &mut out);
@@ -376,6 +378,7 @@ fn source_text(service: &ServiceSpec) -> String {
         (Some(RecipeSpec::Vault(vault)), _, _) => {
             format!("vault, {} for each friend", size_text(vault.lend_bytes))
         }
+        (Some(RecipeSpec::Web(_)), _, _) => "web server".into(),
         (None, _, Some(build)) => format!("built from {}", build.context),
         (None, Some(image), None) => image.clone(),
         (None, None, None) => String::new(),

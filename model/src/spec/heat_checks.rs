@@ -33,6 +33,7 @@ pub(super) fn check(spec: &HomeSpec, root: &Node, findings: &mut Findings) {
         let slow = match service.recipe {
             Some(RecipeSpec::Mail(_)) => "mail is slow",
             Some(RecipeSpec::Vault(_)) => "friends' backups are slow",
+            Some(RecipeSpec::Web(_)) => "every site is slow",
             Some(RecipeSpec::Yacy(_)) | None => continue,
         };
         findings.notice(

@@ -11,7 +11,7 @@ use super::{
 };
 use super::{
     app, backup, compose, cross_checks, energy, filler, heat_checks, interpolate, mqtt, radiator, sensor,
-    service, volumes, yaml_tree,
+    service, volumes, web, yaml_tree,
 };
 use crate::name::{HomeName, RadiatorName, ServiceName, VolumeName};
 use std::collections::BTreeMap;
@@ -102,20 +102,28 @@ fn read(root: &Node, outside: &SpecInputs<'_>, findings: &mut Findings) -> Optio
     compose::report_unread_top_keys(fields, findings);
     let drafts = Drafts { radiators, services, volumes };
     cross_checks::check(&drafts, findings);
-    app::check(&drafts.services, drafts.volumes.len(), findings);
-    let spec = HomeSpec {
+    let mut services = drafts.services;
+    let mut spec = HomeSpec {
         home: home?,
         formerly,
         address,
         radiators: drafts.radiators.into_iter().filter_map(|(n, (_, r))| Some((n, r?))).collect(),
         placement,
-        services: drafts.services.into_iter().map(|(n, d)| (n, d.spec)).collect(),
+        services: services.iter().map(|(n, d)| (n.clone(), d.spec.clone())).collect(),
         volumes: drafts.volumes.into_iter().filter_map(|(n, (_, v))| Some((n, v?))).collect(),
         notify,
         backup_up,
         heating,
         registries,
     };
+    web::complete(&mut spec, root, findings);
+    // Ports that were left to the web server clash with none.
+    for (name, draft) in &mut services {
+        draft.spec.clone_from(&spec.services[name]);
+        draft.ports.retain(|(port, _)| spec.services[name].ports.contains(port));
+    }
+    cross_checks::ports(&services, findings);
+    app::check(&services, spec.volumes.len(), findings);
     heat_checks::check(&spec, root, findings);
     Some(spec)
 }

@@ -37,6 +37,8 @@ mod service;
 mod suggest;
 mod units;
 mod volumes;
+mod web;
+mod web_sites;
 mod web_types;
 mod yaml_tree;
 

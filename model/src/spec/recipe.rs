@@ -7,7 +7,7 @@ use super::service::{SpecInputs, choice};
 use super::yaml_tree::{Key, Node, Value};
 use super::{
     CertificateSpec, MailAccountSpec, MailSpec, PROBE_EVERY_DEFAULT_S, PortSpec, RecipeSpec, SecretName,
-    VaultSpec, VaultTermsSpec, YacySpec,
+    VaultSpec, VaultTermsSpec, WEB_DATA, WebSpec, YacySpec,
 };
 use crate::friends::ADDRESSES_MAX;
 use crate::name::HomeName;
@@ -17,12 +17,14 @@ use std::collections::{BTreeMap, BTreeSet};
 pub(super) struct Defaults {
     pub ports: Vec<PortSpec>,
     pub volume_path: Option<&'static str>,
+    /// Whether it gets a volume if it names none.
+    pub brings_volume: bool,
     pub stop_grace_s: u64,
 }
 
 impl Default for Defaults {
     fn default() -> Self {
-        Self { ports: Vec::new(), volume_path: None, stop_grace_s: 10 }
+        Self { ports: Vec::new(), volume_path: None, brings_volume: false, stop_grace_s: 10 }
     }
 }
 
@@ -63,18 +65,23 @@ fn defaults(recipe: &str) -> Defaults {
         "mail" => Defaults {
             ports: MAIL_PORTS.map(|p| PortSpec { published: p, target: p, proxy_protocol: true }).to_vec(),
             volume_path: Some("/srv/mail"),
+            brings_volume: false,
             stop_grace_s: 10,
         },
         "vault" => Defaults {
             ports: vec![PortSpec { published: VAULT_PORT, target: VAULT_PORT, proxy_protocol: false }],
             volume_path: Some("/srv/vault"),
+            brings_volume: false,
             stop_grace_s: 10,
         },
         "yacy" => Defaults {
             ports: vec![PortSpec { published: YACY_PORT, target: YACY_PORT, proxy_protocol: false }],
             volume_path: Some("/opt/yacy_search_server/DATA"),
+            brings_volume: false,
             stop_grace_s: YACY_STOP_S,
         },
+        // Its ports and its volume are added when the whole file is read.
+        "web" => Defaults { volume_path: Some(WEB_DATA), brings_volume: true, ..Defaults::default() },
         _ => Defaults::default(),
     }
 }
@@ -105,9 +112,10 @@ pub(super) fn read(
     let spec = inner.and_then(|inner| match name {
         "mail" => mail(inner, outside, findings).map(RecipeSpec::Mail),
         "vault" => vault(inner, findings).map(RecipeSpec::Vault),
+        "web" => Some(RecipeSpec::Web(web(inner, outside, findings))),
         "yacy" => yacy(inner, findings).map(RecipeSpec::Yacy),
         other => {
-            choice(recipe, &fields.at("recipe"), other, &["mail", "vault", "yacy"], findings);
+            choice(recipe, &fields.at("recipe"), other, &["mail", "vault", "web", "yacy"], findings);
             None
         }
     });
@@ -154,25 +162,8 @@ fn certificate(
     const PATH: &str = "certificate";
     let mut fields = Fields::of(node, key.place, PATH, findings)?;
     let chain = fields.need("chain", "fullchain.pem", findings);
-    let chain_pem = chain.and_then(|n| {
-        let file = non_empty_text(n, "certificate.chain", findings)?;
-        let text = match (outside.files)(file) {
-            Ok(text) => text,
-            Err(e) => {
-                findings.error(n.place, e);
-                return None;
-            }
-        };
-        if !text.contains("-----BEGIN CERTIFICATE-----") {
-            findings
-                .error(n.place, format!("`{file}` contains no certificate"))
-                .help("name a PEM file, such as certbot's fullchain.pem");
-            return None;
-        }
-        // The file may contain more than certificates, perhaps the private key: that must not get into the home's
-        // state.
-        Some(certificates_of(&text))
-    });
+    let example = "such as certbot's fullchain.pem";
+    let chain_pem = chain.and_then(|n| certificate_file(n, "certificate.chain", example, outside, findings));
     let given = fields.need("key", "secret:mail/certificate-key", findings);
     let given = given.and_then(|n| Some((n, non_empty_text(n, "certificate.key", findings)?)));
     fields.finish(&["chain", "key"], findings);
@@ -192,6 +183,32 @@ fn certificate(
     let hash = blake3::hash(chain_pem.as_bytes()).to_hex();
     let name = SecretName(format!("{CERTIFICATE_KEYS}{}", &hash[..16]));
     Some(CertificateSpec { chain_pem, key: name, key_file: Some(given.to_string()) })
+}
+
+/// The certificates in the PEM file that a value names.
+fn certificate_file(
+    node: &Node,
+    path: &str,
+    example: &str,
+    outside: &SpecInputs<'_>,
+    findings: &mut Findings,
+) -> Option<String> {
+    let file = non_empty_text(node, path, findings)?;
+    let text = match (outside.files)(file) {
+        Ok(text) => text,
+        Err(e) => {
+            findings.error(node.place, e);
+            return None;
+        }
+    };
+    if !text.contains("-----BEGIN CERTIFICATE-----") {
+        findings
+            .error(node.place, format!("`{file}` contains no certificate"))
+            .help(format!("name a PEM file, {example}"));
+        return None;
+    }
+    // The file may contain more than certificates, perhaps the private key: that must not get into the home's state.
+    Some(certificates_of(&text))
 }
 
 /// Only the certificates of a PEM file.
@@ -322,6 +339,37 @@ fn yacy(mut fields: Fields<'_>, findings: &mut Findings) -> Option<YacySpec> {
         .map_or(Some(None), |n| password(n, &fields.at("password"), "search", findings).map(Some));
     fields.finish(&["network", "heap", "password"], findings);
     Some(YacySpec { network: network?, heap_mib: heap_mib?, password: password? })
+}
+
+fn web(mut fields: Fields<'_>, outside: &SpecInputs<'_>, findings: &mut Findings) -> WebSpec {
+    let mut setting = |key: &str, what: &str, example: &str, is_valid: fn(&str) -> bool| {
+        let node = fields.take(key)?;
+        let given = non_empty_text(node, &fields.at(key), findings)?.trim();
+        // Caddy would replace what stands in braces.
+        if !is_valid(given) || !given.chars().all(|c| c.is_ascii_graphic() && !"{}".contains(c)) {
+            findings
+                .error(node.place, format!("`{}`: `{given}` is not {what}", fields.at(key)))
+                .help(format!("write it as in `{example}`"));
+        }
+        Some(given.to_string())
+    };
+    let email = setting("email", "a mail address", "marie@example.org", |given| {
+        given.split_once('@').is_some_and(|(local, host)| !local.is_empty() && mail_domain(host).is_some())
+    });
+    let acme = setting("acme", "the URL of an ACME directory", "https://ca.example.org/directory", |given| {
+        given.strip_prefix("https://").is_some_and(|rest| !rest.is_empty() && !rest.starts_with('/'))
+    });
+    let acme_root_pem = fields.take("acme_root").and_then(|node| {
+        let path = fields.at("acme_root");
+        if acme.is_none() {
+            findings
+                .error(node.place, format!("`{path}` needs `acme:`"))
+                .help("it is the root for the connection to that directory; Let's Encrypt needs none");
+        }
+        certificate_file(node, &path, "such as the authority's root.crt", outside, findings)
+    });
+    fields.finish(&["email", "acme", "acme_root"], findings);
+    WebSpec { email, acme, acme_root_pem, home_names: BTreeSet::new() }
 }
 
 fn vault(mut fields: Fields<'_>, findings: &mut Findings) -> Option<VaultSpec> {

@@ -75,7 +75,7 @@ fn of_service(service: &ServiceSpec) -> Vec<(String, &SecretName)> {
         Some(RecipeSpec::Yacy(yacy)) => {
             used.extend(yacy.password.iter().map(|secret| ("settings.password".to_string(), secret)));
         }
-        Some(RecipeSpec::Vault(_)) | None => {}
+        Some(RecipeSpec::Vault(_) | RecipeSpec::Web(_)) | None => {}
     }
     used
 }

@@ -57,7 +57,7 @@ pub(super) fn read(
     if !has_source && findings.problems.len() == before {
         findings
             .error(key.place, format!("`{path}` has nothing to run"))
-            .help("give it an `image:`, a `build:` folder or a `recipe:` (mail, vault, yacy)");
+            .help("give it an `image:`, a `build:` folder or a `recipe:` (mail, vault, web, yacy)");
     }
     let command = fields.take("command").and_then(|n| argv(n, &fields.at("command"), findings));
     let entrypoint = fields.take("entrypoint").and_then(|n| argv(n, &fields.at("entrypoint"), findings));
@@ -70,7 +70,7 @@ pub(super) fn read(
         Some(node) => volumes::read_mounts(node, &path, defaults.volume_path, findings),
         None => Vec::new(),
     };
-    if let (Some(at), true) = (defaults.volume_path, mounts.is_empty())
+    if let (Some(at), true) = (defaults.volume_path, mounts.is_empty() && !defaults.brings_volume)
         && findings.problems.len() == before
     {
         findings.error(key.place, format!("`{path}` keeps its data in {at}, which needs a volume")).help(
@@ -104,6 +104,8 @@ pub(super) fn read(
     };
     let backup = fields.take_entry("backup").and_then(|(k, n)| backup::read(k, n, &path, findings));
     let lan = fields.take("lan").and_then(|n| super::fields::boolean(n, &fields.at("lan"), findings));
+    // `web::complete` reads it.
+    fields.take("web");
     refuse_reserved_name(key, findings);
     compose::report_unread_service_keys(fields, findings);
     let spec = ServiceSpec {

@@ -254,7 +254,7 @@ fn recipes_and_notifications() {
     one(
         &home("services:\n  m: { recipe: mial }\n"),
         "2:16",
-        &["mail or vault or yacy, not `mial`", "did you mean `mail`?"],
+        &["mail or vault or web or yacy, not `mial`", "did you mean `mail`?"],
     );
     one(&mail("      accounts: {}\n"), "4:5", &["`services.mail.settings` needs `domain:`"]);
     one(&mail("      domain: localhost\n"), "5:15", &["`localhost`, which is not a domain"]);

@@ -9,3 +9,4 @@ mod home;
 mod networks;
 mod schema;
 mod upload_limits;
+mod web;

@@ -90,6 +90,8 @@ fn the_schema_has_the_keys_that_are_read() {
         ("/$defs/EnvFile", service(&format!("env_file: [{{ {z} }}]")), "services.w.env_file"),
         ("/$defs/MailSettings", recipe("mail"), "services.w.settings"),
         ("/$defs/YacySettings", recipe("yacy"), "services.w.settings"),
+        ("/$defs/WebSettings", recipe("web"), "services.w.settings"),
+        ("/$defs/SiteLong", service(&format!("web: {{ {z} }}")), "services.w.web"),
         ("/$defs/VaultSettings", recipe("vault"), "services.w.settings"),
         (
             "/$defs/VaultTerms",

@@ -1,7 +1,7 @@
 //! Changes of `recipe:` and `settings:`, each setting by itself.
 
 use super::super::units::{duration_text, exact_size_text};
-use super::super::{MailAccountSpec, MailSpec, RecipeSpec, SecretName, VaultSpec, YacySpec};
+use super::super::{MailAccountSpec, MailSpec, RecipeSpec, SecretName, VaultSpec, WebSpec, YacySpec};
 use super::{Difference, RESTARTS, value_text};
 use crate::name::ServiceName;
 use std::collections::BTreeSet;
@@ -17,6 +17,7 @@ pub(super) fn settings(
         (Some(RecipeSpec::Mail(was)), Some(RecipeSpec::Mail(now))) => mail(&path, was, now, out),
         (Some(RecipeSpec::Vault(was)), Some(RecipeSpec::Vault(now))) => vault(&path, was, now, out),
         (Some(RecipeSpec::Yacy(was)), Some(RecipeSpec::Yacy(now))) => yacy(&path, was, now, out),
+        (Some(RecipeSpec::Web(was)), Some(RecipeSpec::Web(now))) => web(&path, was, now, out),
         (was, now) => out.field(format!("services.{service}.recipe"), name(was), name(now), RESTARTS),
     }
 }
@@ -27,6 +28,7 @@ fn name(recipe: Option<&RecipeSpec>) -> String {
         Some(RecipeSpec::Mail(_)) => "mail",
         Some(RecipeSpec::Yacy(_)) => "yacy",
         Some(RecipeSpec::Vault(_)) => "vault",
+        Some(RecipeSpec::Web(_)) => "web",
     }
     .into()
 }
@@ -97,6 +99,18 @@ fn yacy(path: &str, was: &YacySpec, now: &YacySpec, out: &mut Difference) {
     };
     for ((key, from), (_, to)) in fields(was).into_iter().zip(fields(now)) {
         out.field(format!("{path}.{key}"), from, to, RESTARTS);
+    }
+}
+
+fn web(path: &str, was: &WebSpec, now: &WebSpec, out: &mut Difference) {
+    let fields = |web: &WebSpec| {
+        let root =
+            web.acme_root_pem.as_ref().map(|pem| blake3::hash(pem.as_bytes()).to_hex()[..8].to_string());
+        [("email", web.email.clone()), ("acme", web.acme.clone()), ("acme_root", root)]
+    };
+    for ((key, from), (_, to)) in fields(was).into_iter().zip(fields(now)) {
+        let (from, to) = (from.unwrap_or_default(), to.unwrap_or_default());
+        out.field(format!("{path}.{key}"), from, to, "open connections to all sites end");
     }
 }
 

@@ -3,6 +3,7 @@
 #![allow(dead_code, reason = "the types below are only described, never built")]
 
 mod heating;
+mod web;
 
 use heating::{Energy, Filler, Mqtt, Radiator, Sensor};
 use schemars::JsonSchema;
@@ -99,7 +100,7 @@ enum Words {
 #[derive(JsonSchema)]
 #[schemars(deny_unknown_fields)]
 struct Service {
-    /// A kind of service that Thermidor can set up: `mail`, `vault` or `yacy`.
+    /// A kind of service that Thermidor can set up: `mail`, `vault`, `web` or `yacy`.
     recipe: Option<Recipe>,
     /// Settings of the recipe.
     settings: Option<Settings>,
@@ -143,6 +144,8 @@ struct Service {
     place: Option<PlaceShape>,
     /// Backups to friends.
     backup: Option<Backup>,
+    /// The names under which browsers reach it by HTTPS.
+    web: Option<web::Sites>,
     /// Ignored.
     container_name: Option<String>,
     /// Ignored.
@@ -183,6 +186,7 @@ enum BackupWhile {
 enum Recipe {
     Mail,
     Vault,
+    Web,
     Yacy,
 }
 
@@ -191,6 +195,7 @@ enum Recipe {
 enum Settings {
     Mail(MailSettings),
     Vault(VaultSettings),
+    Web(web::WebSettings),
     Yacy(YacySettings),
 }
 

@@ -1,0 +1,49 @@
+//! The shapes of `web:` and of the recipe `web`.
+
+use schemars::JsonSchema;
+
+#[derive(JsonSchema)]
+#[schemars(untagged)]
+pub(super) enum Sites {
+    One(Site),
+    Many(Vec<Site>),
+}
+
+#[derive(JsonSchema)]
+#[schemars(untagged)]
+pub(super) enum Site {
+    Name(String),
+    Long(SiteLong),
+}
+
+#[derive(JsonSchema)]
+#[schemars(deny_unknown_fields)]
+pub(super) struct SiteLong {
+    /// The host name: `cloud.example.org`.
+    name: String,
+    /// The part of the app that answers. Default: the one that has the port.
+    part: Option<String>,
+    /// The port in its container. Default: the only one that may speak HTTP.
+    port: Option<u16>,
+    /// Whether that port speaks TLS. Default: only 443, 8443 and 9443.
+    tls: Option<bool>,
+    /// `home`: the home's own authority signs the name, as it does those of the LAN.
+    authority: Option<SiteAuthority>,
+}
+
+#[derive(JsonSchema)]
+#[schemars(rename_all = "lowercase")]
+enum SiteAuthority {
+    Home,
+}
+
+#[derive(JsonSchema)]
+#[schemars(deny_unknown_fields)]
+pub(super) struct WebSettings {
+    /// The contact address of the ACME account.
+    email: Option<String>,
+    /// The URL of an ACME directory. Default: Let's Encrypt.
+    acme: Option<String>,
+    /// A PEM file beside this one, with the root that is trusted for the connection to that directory.
+    acme_root: Option<String>,
+}
