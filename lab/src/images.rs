@@ -16,6 +16,7 @@ use std::time::Duration;
 use thermidor_services::docker::ImageSource;
 use thermidor_services::recipe::boinc::boinc_image;
 use thermidor_services::recipe::mail::mail_image;
+use thermidor_services::recipe::web::web_image;
 use thermidor_services::recipe::yacy;
 
 /// The tag of the base image, which Dockerfiles name in `FROM`.
@@ -56,7 +57,7 @@ pub fn record() -> Image {
 /// The images that a lab's radiators start with, since they can't reach an image registry.
 pub fn home_images() -> Vec<Image> {
     let mut images = vec![record()];
-    for image in [mail_image(), yacy::stand_in(), boinc_image()] {
+    for image in [mail_image(), web_image(), yacy::stand_in(), boinc_image()] {
         let tag = image.reference();
         if let ImageSource::Build { context, .. } = image {
             images.push(Image { tag, context: BuildSource::Packed(context.to_vec()) });

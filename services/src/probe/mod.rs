@@ -5,6 +5,7 @@ mod http;
 pub mod imap;
 mod mail;
 pub mod mailboxes;
+pub mod web;
 
 pub use http::page;
 pub use mail::{MailProbe, client_config, greet};

@@ -1,15 +1,11 @@
-//! Writes the files that pass accounts, aliases, certificate and names to the mail container. A set of files is written
-//! beside the old one and becomes current with one rename, so the container sees a change completely or not at all. It
-//! checks once a second.
+//! The files that pass accounts, aliases, certificate and names to the mail container.
 
+use super::config_files;
 use rand::RngCore;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
-use std::fs;
 use std::io;
-use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
-use thermidor_host::durable_file::{self, remove_dir_if_there, remove_if_there, sync_dir};
 use thermidor_model::spec::PROBE_ACCOUNT;
 
 /// Rounds of SHA512-crypt: the algorithm's default.
@@ -91,51 +87,8 @@ pub fn hash_password_with(password: &str, seed: &[u8; SALT]) -> Result<String, C
 /// changed; an equal configuration is not written again.
 pub fn write_config(folder: &Path, config: &MailConfig) -> Result<bool, ConfigError> {
     let files = render(config)?;
-    let mut hash = blake3::Hasher::new();
-    for (name, text) in &files {
-        hash.update(name.as_bytes()).update(&(text.len() as u64).to_le_bytes()).update(text.as_bytes());
-    }
-    let version = hash.finalize().to_hex()[..16].to_owned();
-    let name = format!("v-{version}");
-    let current = folder.join("current");
-    let failed = |path: &Path| {
-        let path = path.to_owned();
-        move |source| ConfigError::Files { path, source }
-    };
-    fs::create_dir_all(folder).map_err(failed(folder))?;
-    let before = fs::read_link(&current).ok();
-    if before.as_deref() == Some(Path::new(&name)) {
-        return Ok(false);
-    }
-    let fresh = folder.join(&name);
-    let half = folder.join(format!(".{name}.half"));
-    let write = || -> io::Result<()> {
-        remove_dir_if_there(&half)?;
-        remove_dir_if_there(&fresh)?;
-        fs::create_dir(&half)?;
-        for (name, text) in &files {
-            durable_file::create(&half.join(name), text.as_bytes())?;
-        }
-        durable_file::create(&half.join("version"), format!("{version}\n").as_bytes())?;
-        fs::rename(&half, &fresh)?;
-        let link = folder.join(".current.new");
-        remove_if_there(&link)?;
-        symlink(&name, &link)?;
-        fs::rename(&link, &current)?;
-        sync_dir(folder)?;
-        // The container may still read the previous set; it has finished with older ones.
-        for entry in fs::read_dir(folder)? {
-            let path = entry?.path();
-            let old = path.file_name().is_some_and(|n| n.to_string_lossy().starts_with("v-"));
-            let kept = path == fresh || before.as_ref().is_some_and(|b| path == folder.join(b));
-            if old && !kept {
-                remove_dir_if_there(&path)?;
-            }
-        }
-        Ok(())
-    };
-    write().map_err(failed(&fresh))?;
-    Ok(true)
+    config_files::write(folder, &files)
+        .map_err(|source| ConfigError::Files { path: folder.to_owned(), source })
 }
 
 /// Renders the files, by name. Every value is checked, because the formats have no quoting.

@@ -1,6 +1,7 @@
 //! The files that configure the mail container.
 
 use super::*;
+use std::fs;
 
 fn config() -> MailConfig {
     let account = |aliases: &[&str]| Account {

@@ -4,10 +4,14 @@ pub mod app;
 pub mod boinc;
 pub mod certificate;
 mod compose;
+mod config_files;
 pub mod image_context;
 pub mod mail;
 mod mail_config;
 pub mod vault;
+pub mod web;
+pub mod web_authority;
+pub mod web_config;
 pub mod yacy;
 
 use crate::docker::{BindMount, ContainerSpec};
@@ -75,6 +79,7 @@ pub fn resolve(
         Some(RecipeSpec::Mail(settings)) => mail::resolve(service, spec, settings, inputs),
         Some(RecipeSpec::Yacy(settings)) => yacy::resolve(service, spec, settings, inputs),
         Some(RecipeSpec::Vault(_)) => vault::resolve(service, spec, inputs),
+        Some(RecipeSpec::Web(_)) => web::resolve(service, spec, inputs),
     }
 }
 
@@ -82,7 +87,7 @@ pub fn resolve(
 /// if the recipe has those. The ingress uses this list.
 pub fn ports(spec: &ServiceSpec) -> Vec<PortSpec> {
     match &spec.recipe {
-        None => spec.ports.clone(),
+        None | Some(RecipeSpec::Web(_)) => spec.ports.clone(),
         Some(RecipeSpec::Mail(_)) => mail::ports(&spec.ports),
         Some(RecipeSpec::Yacy(_)) => yacy::ports(&spec.ports),
         Some(RecipeSpec::Vault(_)) => vault::ports(&spec.ports),

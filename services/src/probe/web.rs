@@ -1,0 +1,154 @@
+//! Looks at the certificate that the web server shows for a site, and finds in its log why it has none.
+
+use super::within;
+use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
+use serde::Serialize;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+use thermidor_model::name::UnixMs;
+use tokio::net::TcpStream;
+use tokio_rustls::TlsConnector;
+use x509_parser::prelude::{FromDer, X509Certificate};
+
+/// Most characters of an authority's answer that are quoted.
+const REASON_MAX: usize = 300;
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct SiteCertificate {
+    pub issuer: String,
+    pub begins_ms: UnixMs,
+    pub ends_ms: UnixMs,
+}
+
+/// What is wrong with a site's certificate, as the rest of a sentence that begins with its name.
+pub fn fault(certificate: Option<&SiteCertificate>, now_ms: UnixMs) -> Option<String> {
+    let Some(SiteCertificate { begins_ms, ends_ms, .. }) = certificate else {
+        return Some("has no certificate".into());
+    };
+    match ends_ms.checked_sub(now_ms) {
+        None => Some("has a certificate that has expired".into()),
+        // Caddy begins to renew when a third is left.
+        Some(left_ms) if left_ms < ends_ms.saturating_sub(*begins_ms) / 6 => {
+            Some(format!("has a certificate that ends in {} hours and is not renewed", left_ms / 3_600_000))
+        }
+        Some(_) => None,
+    }
+}
+
+/// Nothing is sent over the connection, and the roots of an ACME authority are not known here.
+#[derive(Debug)]
+struct AnyCertificate;
+
+impl thermidor_tls::Trust for AnyCertificate {
+    fn verify_certificate(
+        &self,
+        _: &CertificateDer<'_>,
+        _: &[CertificateDer<'_>],
+        _: UnixTime,
+    ) -> Result<(), rustls::Error> {
+        Ok(())
+    }
+}
+
+/// The certificate that the server at this address shows for a name; `None` if it has none.
+pub async fn certificate(
+    address: SocketAddr,
+    name: &str,
+    limit: Duration,
+) -> Result<Option<SiteCertificate>, String> {
+    let config = thermidor_tls::client(Arc::new(AnyCertificate), None).map_err(|e| e.to_string())?;
+    let name = ServerName::try_from(name.to_owned()).map_err(|e| format!("{name}: {e}"))?;
+    within(limit, async {
+        let stream = TcpStream::connect(address).await.map_err(|e| format!("{address}: {e}"))?;
+        let stream = match TlsConnector::from(Arc::new(config)).connect(name, stream).await {
+            Ok(stream) => stream,
+            Err(e) => {
+                let cause = e.get_ref().and_then(|cause| cause.downcast_ref::<rustls::Error>());
+                let is_alert = matches!(cause, Some(rustls::Error::AlertReceived(_)));
+                return if is_alert { Ok(None) } else { Err(format!("{address}: {e}")) };
+            }
+        };
+        stream.get_ref().1.peer_certificates().and_then(|chain| chain.first()).map(described).transpose()
+    })
+    .await
+}
+
+fn described(der: &CertificateDer<'_>) -> Result<SiteCertificate, String> {
+    let (_, certificate) = X509Certificate::from_der(der).map_err(|e| e.to_string())?;
+    let ms = |seconds: i64| u64::try_from(seconds).unwrap_or(0) * 1000;
+    let mut names = certificate.issuer().iter_organization().chain(certificate.issuer().iter_common_name());
+    let issuer = names.find_map(|name| name.as_str().ok()).unwrap_or_default().to_owned();
+    let validity = certificate.validity();
+    Ok(SiteCertificate {
+        issuer,
+        begins_ms: ms(validity.not_before.timestamp()),
+        ends_ms: ms(validity.not_after.timestamp()),
+    })
+}
+
+/// Why the last try to get a certificate for this name failed, from lines of the web server's log.
+pub fn last_failure(log: &[String], name: &str) -> Option<String> {
+    let error = log.iter().rev().find_map(|line| {
+        let entry: serde_json::Value = serde_json::from_str(line.get(line.find('{')?..)?).ok()?;
+        let is_it = entry["msg"] == "could not get certificate from issuer" && entry["identifier"] == name;
+        entry["error"]
+            .as_str()
+            .filter(|error| is_it && !error.contains("context canceled"))
+            .map(str::to_owned)
+    })?;
+    // The types of RFC 8555, 6.7.
+    let meanings = [
+        ("error:dns", "the authority does not find the name in the DNS"),
+        (
+            "error:connection",
+            "the authority can't connect: forward ports 80 and 443 of the router to the home",
+        ),
+        ("error:unauthorized", "the name leads to another server"),
+        ("error:tls", "the name leads to another server"),
+        ("error:rateLimited", "the authority was asked too often, and is asked again later"),
+        ("error:rejectedIdentifier", "the authority does not sign this name; `authority: home` does"),
+        ("error:caa", "a CAA entry in the DNS forbids this authority"),
+        ("x509:", "the ACME directory's own certificate is not trusted: see `acme_root`"),
+        ("dial tcp", "the ACME directory can't be reached; one in the LAN needs `lan: true`"),
+    ];
+    let meaning =
+        meanings.iter().find(|(mark, _)| error.contains(mark)).map_or("the authority refuses", |m| m.1);
+    let quoted: String = error.chars().filter(|c| !c.is_control()).take(REASON_MAX).collect();
+    Some(format!("{meaning} ({quoted})"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_certificate_is_faulty_once_half_of_the_time_for_its_renewal_has_passed() {
+        const DAY_MS: u64 = 86_400_000;
+        let certificate = SiteCertificate { issuer: String::new(), begins_ms: 0, ends_ms: 90 * DAY_MS };
+        let on = |day: u64| fault(Some(&certificate), day * DAY_MS);
+        assert_eq!(on(70), None);
+        assert_eq!(on(88).unwrap(), "has a certificate that ends in 48 hours and is not renewed");
+        assert_eq!(on(91).unwrap(), "has a certificate that has expired");
+        assert_eq!(fault(None, 0).unwrap(), "has no certificate");
+    }
+
+    #[test]
+    fn the_last_failure_of_a_name_is_told_in_plain_words() {
+        let line = |name: &str, error: &str| {
+            let message = "could not get certificate from issuer";
+            serde_json::json!({ "level": "error", "msg": message, "identifier": name, "error": error })
+                .to_string()
+        };
+        let log = [
+            line("a.example.org", "HTTP 400 urn:ietf:params:acme:error:dns - NXDOMAIN"),
+            line("a.example.org", "HTTP 400 urn:ietf:params:acme:error:connection - Timeout"),
+            line("a.example.org", "solving challenges: context canceled"),
+            line("b.example.org", "something new"),
+            "thermidor: took configuration 1".to_owned(),
+        ];
+        assert!(last_failure(&log, "a.example.org").unwrap().starts_with("the authority can't connect"));
+        assert_eq!(last_failure(&log, "b.example.org").unwrap(), "the authority refuses (something new)");
+        assert_eq!(last_failure(&log, "c.example.org"), None);
+    }
+}

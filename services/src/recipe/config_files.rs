@@ -1,0 +1,52 @@
+//! Passes files to a running container. A set of files is written beside the old one and becomes current with one
+//! rename, so the container sees a change completely or not at all. It checks `current/version` once a second.
+
+use std::collections::BTreeMap;
+use std::os::unix::fs::symlink;
+use std::path::Path;
+use std::{fs, io};
+use thermidor_host::durable_file::{self, remove_dir_if_there, remove_if_there, sync_dir};
+
+/// Makes these files, by name, the content of `folder/current`. Returns whether anything changed; an equal set is not
+/// written again.
+pub(super) fn write(folder: &Path, files: &BTreeMap<impl AsRef<str>, String>) -> io::Result<bool> {
+    let mut hash = blake3::Hasher::new();
+    for (name, text) in files {
+        hash.update(name.as_ref().as_bytes())
+            .update(&(text.len() as u64).to_le_bytes())
+            .update(text.as_bytes());
+    }
+    let version = hash.finalize().to_hex()[..16].to_owned();
+    let name = format!("v-{version}");
+    let current = folder.join("current");
+    fs::create_dir_all(folder)?;
+    let before = fs::read_link(&current).ok();
+    if before.as_deref() == Some(Path::new(&name)) {
+        return Ok(false);
+    }
+    let fresh = folder.join(&name);
+    let half = folder.join(format!(".{name}.half"));
+    remove_dir_if_there(&half)?;
+    remove_dir_if_there(&fresh)?;
+    fs::create_dir(&half)?;
+    for (name, text) in files {
+        durable_file::create(&half.join(name.as_ref()), text.as_bytes())?;
+    }
+    durable_file::create(&half.join("version"), format!("{version}\n").as_bytes())?;
+    fs::rename(&half, &fresh)?;
+    let link = folder.join(".current.new");
+    remove_if_there(&link)?;
+    symlink(&name, &link)?;
+    fs::rename(&link, &current)?;
+    sync_dir(folder)?;
+    // The container may still read the previous set; it has finished with older ones.
+    for entry in fs::read_dir(folder)? {
+        let path = entry?.path();
+        let old = path.file_name().is_some_and(|n| n.to_string_lossy().starts_with("v-"));
+        let kept = path == fresh || before.as_ref().is_some_and(|b| path == folder.join(b));
+        if old && !kept {
+            remove_dir_if_there(&path)?;
+        }
+    }
+    Ok(true)
+}

@@ -1,0 +1,252 @@
+//! The files of the web server. `front.json` configures the Caddy that serves clients; it names no site, so it stays
+//! the same when sites change. Each site is an empty file `NAME@INNER_PORT`, which that Caddy looks up for every
+//! request. `keeper.json` configures the Caddy that obtains certificates.
+
+use super::config_files;
+use super::web_authority::{WebAuthority, WebRoot};
+use serde_json::{Value, json};
+use std::collections::BTreeMap;
+use std::io;
+use std::path::Path;
+use thermidor_model::spec::{HomeSpec, LAN_DOMAINS, WEB_HTTPS, WebSpec};
+
+/// Where the container sees the files.
+const CURRENT: &str = "/etc/thermidor/current";
+
+/// A wildcard stands for one label. Names with more dots than this are listed one by one.
+const DOTS_MAX: usize = 4;
+
+/// Writes the files into the folder that the container sees as `/etc/thermidor`. Returns whether anything changed.
+/// Until the home has an authority, the names that it signs have no certificate.
+pub fn write(folder: &Path, home: &HomeSpec, authority: Option<&WebAuthority>) -> io::Result<bool> {
+    config_files::write(folder, &render(home, authority)?)
+}
+
+fn render(home: &HomeSpec, authority: Option<&WebAuthority>) -> io::Result<BTreeMap<String, String>> {
+    let (_, server, settings) =
+        home.web_server().ok_or_else(|| io::Error::other("no web server is declared"))?;
+    let mut files = BTreeMap::new();
+    let mut names = Vec::new();
+    for (_, site) in home.sites() {
+        let name = site.name.as_str();
+        if !name.bytes().all(|b| b.is_ascii_lowercase() || b.is_ascii_digit() || b".-".contains(&b)) {
+            return Err(io::Error::other(format!("`{name}` is not a host name")));
+        }
+        files.insert(
+            format!("{name}@{}{}", site.inner_port, if site.tls { "@tls" } else { "" }),
+            String::new(),
+        );
+        if authority.is_some() || !settings.is_signed_at_home(name) {
+            names.push(name);
+        }
+    }
+    let mut front: Value = serde_json::from_str(include_str!("../../web/front.json"))?;
+    let https =
+        server.ports.iter().find(|port| port.target == WEB_HTTPS).map_or(WEB_HTTPS, |port| port.published);
+    prepend(&mut front, "https", vec![announce_http3(), forward(false), forward(true)]);
+    prepend(&mut front, "https", find_site(https));
+    prepend(&mut front, "http", find_site(https));
+    let mut keeper = json!({
+        "admin": front["admin"],
+        "storage": front["storage"],
+        "apps": { "tls": { "certificates": { "automate": names } } },
+    });
+    let acme = acme_issuer(settings, &mut files);
+    for (role, config, on_demand) in [("front", &mut front, true), ("keeper", &mut keeper, false)] {
+        let mut policies = vec![json!({ "issuers": [acme], "on_demand": on_demand })];
+        if let Some(authority) = authority {
+            // Caddy stores certificates under their authority's id, so a new key leads to new ones.
+            let id = format!("home-{}", short_hash(&authority.key_pem));
+            let issuer = json!({ "module": "internal", "ca": id });
+            let subjects = home_subjects(settings, &names);
+            policies.insert(0, json!({ "subjects": subjects, "issuers": [issuer], "on_demand": on_demand }));
+            config["apps"]["pki"]["certificate_authorities"][id.as_str()] = json!({
+                "name": "Thermidor",
+                "install_trust": false,
+                "root": { "certificate": format!("{CURRENT}/home.crt"), "private_key": format!("{CURRENT}/home.key") },
+                // Each has its own intermediate, because Caddy renews that without a lock.
+                "storage": { "module": "file_system", "root": format!("/run/thermidor/{role}") },
+            });
+        }
+        config["apps"]["tls"]["automation"]["policies"] = policies.into();
+        files.insert(format!("{role}.json"), config.to_string());
+    }
+    if let Some(authority) = authority {
+        files.insert("home.crt".into(), authority.root.pem.clone());
+        files.insert("home.key".into(), authority.key_pem.clone());
+    }
+    let wait = || "The home is creating its certificate. Try again in a minute.\n".to_owned();
+    files.insert("page.html".into(), authority.map_or_else(wait, |authority| page(&authority.root)));
+    Ok(files)
+}
+
+fn short_hash(text: &str) -> String {
+    blake3::hash(text.as_bytes()).to_hex()[..12].to_owned()
+}
+
+fn prepend(config: &mut Value, server: &str, mut routes: Vec<Value>) {
+    let present = &mut config["apps"]["http"]["servers"][server]["routes"];
+    routes.extend(present.as_array().into_iter().flatten().cloned());
+    *present = routes.into();
+}
+
+/// Routes that set the variable `site` to the name of the request's site's file, if it has one.
+fn find_site(https_port: u16) -> Vec<Value> {
+    let lower = |letter: char| json!({ "search": letter, "replace": letter.to_ascii_lowercase() });
+    let letters: Vec<Value> = ('A'..='Z').map(lower).collect();
+    let published = if https_port == WEB_HTTPS { String::new() } else { format!(":{https_port}") };
+    let to_lower_case = json!({
+        "match": [{ "vars_regexp": { "{http.request.host}": { "pattern": "[A-Z]" } } }],
+        "handle": [{ "handler": "headers", "request": { "replace": { "Host": letters } } }],
+    });
+    let file = json!({
+        "match": [{ "file": { "root": CURRENT, "try_files": ["/{http.request.host}@*"] } }],
+        "handle": [{ "handler": "vars", "site": "{http.matchers.file.relative}", "published": published }],
+    });
+    let look_up = json!({
+        "match": [{ "vars_regexp": { "{http.request.host}": { "pattern": "^[a-z0-9.-]+$" } } }],
+        "handle": [{ "handler": "subroute", "routes": [file] }],
+    });
+    vec![to_lower_case, look_up]
+}
+
+/// Caddy would announce its own port, which is not the client's if the web server is published at another.
+fn announce_http3() -> Value {
+    let header = json!({ "Alt-Svc": ["h3=\":{http.request.port}\"; ma=2592000"] });
+    json!({
+        "match": [{ "vars_regexp": { "{http.request.port}": { "pattern": "^[0-9]+$" } } }],
+        "handle": [{ "handler": "headers", "response": { "set": header } }],
+    })
+}
+
+/// The route to the ingress, for the sites with TLS or for those without.
+fn forward(tls: bool) -> Value {
+    // A connection that was kept could lead to where the app was before a move.
+    let mut transport = json!({ "protocol": "http", "keep_alive": { "enabled": false }, "compression": false, "versions": ["1.1"] });
+    if tls {
+        // Apps sign their own certificates, and the ingress leads to nobody else.
+        transport["tls"] = json!({ "insecure_skip_verify": true, "server_name": "{http.request.host}" });
+    }
+    let retry = json!({
+        "retries": 8,
+        "try_duration": "8s",
+        "try_interval": "250ms",
+        "retry_match": [{ "method": ["GET", "HEAD"] }],
+    });
+    let client = json!({ "set": { "X-Real-Ip": ["{http.request.remote.host}"] }, "delete": ["Forwarded"] });
+    let proxy = json!({
+        "handler": "reverse_proxy",
+        "upstreams": [{ "dial": "{env.THERMIDOR_GATEWAY}:{http.regexp.site.1}" }],
+        "transport": transport,
+        "load_balancing": retry,
+        "headers": { "request": client },
+        "flush_interval": "100ms",
+    });
+    let pattern = if tls { "@([0-9]+)@tls$" } else { "@([0-9]+)$" };
+    json!({ "match": [{ "vars_regexp": { "site": { "name": "site", "pattern": pattern } } }], "handle": [proxy] })
+}
+
+/// Adds the file of `acme_root`, if there is one.
+fn acme_issuer(settings: &WebSpec, files: &mut BTreeMap<String, String>) -> Value {
+    // `front` answers the challenges, which it finds in the storage. `keeper` must only stay away from its ports.
+    let challenges = json!({
+        "bind_host": "127.0.0.1",
+        "http": { "alternate_port": 2080 },
+        "tls-alpn": { "alternate_port": 2443 },
+    });
+    let mut issuer =
+        json!({ "module": "acme", "ca": settings.acme, "email": settings.email, "challenges": challenges });
+    if let Some(pem) = &settings.acme_root_pem {
+        let name = format!("acme-{}.crt", short_hash(pem));
+        issuer["trusted_roots_pem_files"] = json!([format!("{CURRENT}/{name}")]);
+        files.insert(name, pem.clone());
+    }
+    issuer
+}
+
+/// What the home signs, as far as possible without naming a site.
+fn home_subjects(settings: &WebSpec, names: &[&str]) -> Vec<String> {
+    let mut subjects = vec!["*".to_owned()];
+    for domain in LAN_DOMAINS {
+        subjects.extend((1..=DOTS_MAX).map(|labels| format!("{}{domain}", "*.".repeat(labels))));
+    }
+    for name in names.iter().filter(|name| settings.is_signed_at_home(name)) {
+        let dots = name.matches('.').count();
+        if dots > DOTS_MAX || (dots > 0 && settings.home_names.contains(*name)) {
+            subjects.push((*name).to_owned());
+        }
+    }
+    subjects
+}
+
+/// The page from which devices install the root.
+fn page(root: &WebRoot) -> String {
+    let escaped = |text: &str| text.replace('&', "&amp;").replace('<', "&lt;");
+    let names: Vec<&str> = root.permitted.iter().map(String::as_str).collect();
+    include_str!("../../web/page.html")
+        .replace("@FINGERPRINT@", &root.fingerprint)
+        .replace("@NAMES@", &escaped(&names.join(", ")))
+        .replace("@NAME@", &escaped(&root.name))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::collections::BTreeSet;
+
+    fn files(sites: &str, settings: &str, authority: Option<&WebAuthority>) -> BTreeMap<String, String> {
+        let text = format!(
+            "home: maison\nradiators: {{ salon: {{ heats: room, power: 100 }} }}\nservices:\n  \
+             web: {{ recipe: web, settings: {{ {settings} }} }}\n  \
+             notes: {{ image: notes, ports: [ \"8080:80\" ], web: {sites} }}\n"
+        );
+        let no_file = |name: &str| Err(format!("no {name}"));
+        let (home, _) = thermidor_model::spec::parse(&text, "home.yaml", &BTreeMap::new(), &no_file).unwrap();
+        render(&home, authority).unwrap()
+    }
+
+    fn keeper_tls(files: &BTreeMap<String, String>) -> Value {
+        serde_json::from_str::<Value>(&files["keeper.json"]).unwrap()["apps"]["tls"].clone()
+    }
+
+    #[test]
+    fn sites_come_and_go_without_a_change_for_the_caddy_that_serves() {
+        let authority = WebAuthority::create("maison", &BTreeSet::new()).unwrap();
+        let one = files("a.lan", "", Some(&authority));
+        let more = files(
+            "[ b.lan, nas, cloud.example.org, { name: c.home.arpa, port: 443 } ]",
+            "",
+            Some(&authority),
+        );
+        assert_eq!(one["front.json"], more["front.json"]);
+        assert_ne!(one["keeper.json"], more["keeper.json"]);
+        let sites: Vec<&String> = more.keys().filter(|name| name.contains('@')).collect();
+        assert_eq!(sites.len(), 4);
+        assert!(sites[1].starts_with("c.home.arpa@") && sites[1].ends_with("@tls"), "{sites:?}");
+        assert!(more["page.html"].contains(&authority.root.fingerprint));
+    }
+
+    #[test]
+    fn a_name_of_the_home_never_goes_to_a_public_authority() {
+        let sites = "[ a.lan, a.b.c.d.e.lan, { name: nas.example.org, authority: home }, cloud.example.org ]";
+        assert_eq!(
+            keeper_tls(&files(sites, "", None))["certificates"]["automate"],
+            json!(["cloud.example.org"])
+        );
+        let authority = WebAuthority::create("maison", &BTreeSet::new()).unwrap();
+        let tls = keeper_tls(&files(sites, "", Some(&authority)));
+        let subjects = tls["automation"]["policies"][0]["subjects"].as_array().unwrap();
+        for subject in ["*.lan", "a.b.c.d.e.lan", "nas.example.org"] {
+            assert!(subjects.contains(&json!(subject)), "{subject}");
+        }
+        assert!(!subjects.contains(&json!("cloud.example.org")));
+    }
+
+    #[test]
+    fn a_setting_stays_text() {
+        let tls = keeper_tls(&files("a.example.org", r#"email: 'a","ca":"x@example.org'"#, None));
+        let issuer = &tls["automation"]["policies"][0]["issuers"][0];
+        assert_eq!(issuer["email"], r#"a","ca":"x@example.org"#);
+        assert!(issuer["ca"].is_null());
+    }
+}

@@ -1,0 +1,13 @@
+# The home's web server: Debian's Caddy under one small supervisor.
+FROM debian:bookworm-slim
+
+RUN apt-get update \
+ && DEBIAN_FRONTEND=noninteractive apt-get install -y --no-install-recommends caddy ca-certificates \
+ && rm -rf /var/lib/apt/lists/*
+
+COPY entrypoint /usr/local/bin/entrypoint
+RUN chmod 0755 /usr/local/bin/entrypoint && mkdir -p /srv/web /etc/thermidor
+
+EXPOSE 80 443 443/udp
+STOPSIGNAL SIGTERM
+ENTRYPOINT ["/usr/local/bin/entrypoint"]
