@@ -129,6 +129,8 @@ pub enum Request {
     },
     /// Names of all secrets.
     Secrets,
+    /// The root certificate for the names of the LAN, PEM, if the home has one.
+    WebAuthority,
     /// Adds a mail account, or changes its password or aliases.
     MailAccount {
         service: ServiceName,

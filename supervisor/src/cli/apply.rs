@@ -125,6 +125,7 @@ impl Proposal {
         contexts.retain(|hash, _| !is_here(hash.as_str()));
         let keys = certificates::read_keys(file, &text, &spec)?;
         let old = state.declared.as_ref().map(|d| &d.spec);
+        spec.keep_inner_ports(old);
         let home: HomeStatus = client::ask_for(paths, &Request::Status)?;
         let mut difference = compared(old, &spec, &state, &home, keep_overrides);
         spec.separate_networks(&state, &mut difference);

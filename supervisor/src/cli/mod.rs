@@ -45,6 +45,7 @@ mod update;
 mod upgrade;
 mod volume_check;
 mod volume_control;
+mod web;
 
 use crate::api::CommandError;
 use crate::cli::output::Output;
@@ -172,6 +173,8 @@ enum CliCommand {
         #[command(subcommand)]
         verb: mail::MailCommand,
     },
+    /// List the sites, their certificates and the DNS entries to make.
+    Web(Output),
     /// List services and the radiators they run on (same as `service ls`).
     Ps(Output),
     /// Show a service's logs.
@@ -503,6 +506,7 @@ fn run(paths: &Paths, verb: CliCommand) -> Result<(), CommandError> {
         CliCommand::Backup { verb } => backup::main(paths, verb),
         CliCommand::Secret { verb } => secret(paths, verb),
         CliCommand::Mail { verb } => mail::main(paths, verb),
+        CliCommand::Web(output) => web::main(paths, output.format),
         CliCommand::Logs { service, follow, tail } => show::logs(paths, service, follow, tail),
         CliCommand::Events { follow, output } => show::events(paths, follow, output.format),
         CliCommand::Top { once, output } => top::main(paths, once, output.format),

@@ -15,6 +15,7 @@ use crate::api::peers::PeerReport;
 use crate::api::status::{AccountLine, Explanation, HomeStatus, LeaderView, VERSION};
 use crate::api::{CommandError, Request, RestoreRequest, refusal};
 use crate::daemon::context::Context;
+use crate::daemon::node::web_config;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -95,6 +96,7 @@ async fn execute(context: &Context, request: Request) -> Result<Value, CommandEr
         Request::Energy { month } => to_json(&energy_report::report(node, &state, month).await),
         Request::State => to_json(&*state),
         Request::Secrets => to_json(&state.secrets.keys().collect::<Vec<_>>()),
+        Request::WebAuthority => to_json(&web_config::root_pem(node, &state)?),
         Request::MailAccounts { service } => mail_accounts(&state, &service),
         Request::Invite { ttl_s } => {
             let token = node.invite(Duration::from_secs(ttl_s)).await;

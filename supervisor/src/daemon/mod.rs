@@ -130,6 +130,7 @@ fn start_radiator(tasks: &mut JoinSet<()>, context: Context, thermostat_stop: &T
     let thermostat = Thermostat::new(node.clone(), engine.clone(), &paths, shared.clone(), thermostat_stop);
     let probes = Probes { node: node.clone(), paths: paths.clone(), engine, shared: shared.clone() };
     tasks.spawn(probes::run(probes));
+    tasks.spawn(node::web_config::keep_authority(node.clone()));
     tasks.spawn(volumes::deletion::run(node.clone(), paths.clone()));
     tasks.spawn(volumes::scrub::run(node.clone(), shared.clone()));
     tasks.spawn(volumes::write_back::run(node.clone(), paths.clone()));

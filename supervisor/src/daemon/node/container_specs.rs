@@ -1,6 +1,7 @@
 //! The configuration of each container: what home.yaml declares, with this radiator's folders, secrets and images.
 
 use super::super::friends::run_folder;
+use super::web_config;
 use crate::daemon::build_contexts::BuildContexts;
 use crate::daemon::home_keys;
 use crate::paths::{Paths, this_program};
@@ -132,6 +133,7 @@ impl ContainerSpecs {
                 std::fs::create_dir_all(&run).with_context(|| run.display().to_string())?;
                 self.write_vault_config(state, name, settings, &config)?;
             }
+            Some(RecipeSpec::Web(_)) => web_config::write(&self.node, state, &config)?,
             _ => {}
         }
         self.plan_on(state, name, spec, &volumes, [&config, &run])

@@ -401,7 +401,7 @@ fn may_stand_in(state: &State, node: NodeId, found: &ContainerStatus) -> bool {
     let last_before = service.active == Some(node) && found.epoch + 1 == service.epoch;
     let recipe = state.spec().and_then(|spec| spec.services.get(&found.service)?.recipe.as_ref());
     found.epoch > 0 && (present || last_before)
-        || matches!(recipe, Some(RecipeSpec::Mail(_) | RecipeSpec::Vault(_)))
+        || matches!(recipe, Some(RecipeSpec::Mail(_) | RecipeSpec::Vault(_) | RecipeSpec::Web(_)))
 }
 
 /// Whether this is an app as a whole. What is known only from the guard has neither parts nor an image.

@@ -26,3 +26,4 @@ mod shared_listing;
 pub(in crate::daemon) mod thermostat;
 pub(in crate::daemon) mod vault_config;
 mod volume_space;
+pub(in crate::daemon) mod web_config;

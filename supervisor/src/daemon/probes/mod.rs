@@ -3,6 +3,7 @@
 
 pub(in crate::daemon) mod health;
 pub(in crate::daemon) mod vault;
+mod web;
 
 use crate::clock::unix_ms;
 use crate::clock::{tick, within};
@@ -15,7 +16,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 use std::time::{Duration, Instant};
 use thermidor_host::slowness;
-use thermidor_model::spec::{MailSpec, PROBE_ACCOUNT, PROBE_EVERY_DEFAULT_S, RecipeSpec, ServiceSpec};
+use thermidor_model::spec::{
+    MailSpec, PROBE_ACCOUNT, PROBE_EVERY_DEFAULT_S, RecipeSpec, ServiceSpec, WEB_HTTPS,
+};
 use thermidor_model::state::Weight;
 use thermidor_model::{Command, ServiceName, State};
 use thermidor_raft::Node;
@@ -111,6 +114,9 @@ fn rhythm(spec: &ServiceSpec) -> Option<ProbeSchedule> {
             patience: slowness::stretched_less(PATIENCE),
         }),
         Some(RecipeSpec::Yacy(_)) => Some(ProbeSchedule { every, patience: PATIENCE_YACY }),
+        Some(RecipeSpec::Web(_)) => {
+            Some(ProbeSchedule { every, patience: slowness::stretched_less(PATIENCE) })
+        }
         Some(RecipeSpec::Vault(_)) => {
             Some(ProbeSchedule { every: VAULT_EVERY, patience: slowness::stretched_less(PATIENCE) })
         }
@@ -245,6 +251,10 @@ impl Probes {
                 None => Probed { healthy: None, legs: vec![], trouble: "its port is not published".into() },
             },
             Some(RecipeSpec::Vault(settings)) => self.probe_vault(state, service, spec, settings).await,
+            Some(RecipeSpec::Web(settings)) => match client_address(state, own, spec, &[WEB_HTTPS]) {
+                Some(address) => web::probe(&self.engine, state, service, settings, address).await,
+                None => Probed { healthy: None, legs: vec![], trouble: "its port is not published".into() },
+            },
             None => Probe::Health.run(service, own, &self.engine).await,
         }
     }

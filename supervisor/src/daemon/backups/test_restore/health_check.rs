@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use thermidor_model::ServiceName;
-use thermidor_model::spec::{RecipeSpec, ServiceSpec};
+use thermidor_model::spec::{RecipeSpec, ServiceSpec, WEB_HTTP};
 use thermidor_services::container_netns::ContainerNetns;
 use thermidor_services::docker::{ContainerStatus, Engine};
 use thermidor_services::probe::imap::{Imap, quoted};
@@ -58,6 +58,7 @@ impl ServiceCheck {
     pub fn of(spec: &ServiceSpec) -> Self {
         match (&spec.recipe, &spec.healthcheck) {
             (Some(RecipeSpec::Yacy(_)), _) => Self::Page { port: yacy::HTTP, path: yacy::ALIVE },
+            (Some(RecipeSpec::Web(_)), _) => Self::Page { port: WEB_HTTP, path: "/" },
             (_, Some(health)) if !health.is_off() => {
                 let health = health.with_defaults();
                 let once = health.interval_ms.saturating_add(health.timeout_ms);

@@ -13,6 +13,7 @@ use crate::clock::unix_ms;
 use crate::clock::within;
 use crate::daemon::friends::vault_connection::VaultConnection;
 use crate::daemon::node::mail_config::mail_authority;
+use crate::daemon::node::web_config;
 use health_check::{ServiceCheck, TestedService};
 use mailboxes::RestoredMailboxes;
 use sandbox::Sandbox;
@@ -162,6 +163,11 @@ impl RunningTestRestore<'_> {
                     settings,
                     &self.scratch.config(),
                 );
+                written.map_err(|e| TestRestoreError::for_a_person(format!("{e:#}")))?;
+                self.start(service, &plan, &ServiceCheck::of(spec), test_restore).await.map(drop)
+            }
+            Some(RecipeSpec::Web(_)) => {
+                let written = web_config::write(&self.backups.node, self.state, &self.scratch.config());
                 written.map_err(|e| TestRestoreError::for_a_person(format!("{e:#}")))?;
                 self.start(service, &plan, &ServiceCheck::of(spec), test_restore).await.map(drop)
             }

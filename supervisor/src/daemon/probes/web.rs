@@ -1,0 +1,58 @@
+//! The probe of the web server: every site must show a certificate that is renewed in time.
+
+use crate::clock::unix_ms;
+use futures::StreamExt;
+use std::net::SocketAddr;
+use std::time::{Duration, Instant};
+use thermidor_host::slowness;
+use thermidor_model::spec::WebSpec;
+use thermidor_model::{ServiceName, State};
+use thermidor_services::docker::Engine;
+use thermidor_services::probe::{Leg, Probed, web};
+
+/// Time limit for one handshake.
+const HANDSHAKE_MAX: Duration = Duration::from_secs(15);
+
+/// How many lines of the log are searched for the reason of a failure.
+const LOG_LINES: usize = 1000;
+
+pub(super) async fn probe(
+    engine: &Engine,
+    state: &State,
+    server: &ServiceName,
+    settings: &WebSpec,
+    address: SocketAddr,
+) -> Probed {
+    let began = Instant::now();
+    let names: Vec<String> =
+        state.spec().into_iter().flat_map(|home| home.sites()).map(|(_, site)| site.name.clone()).collect();
+    let mut faults = Vec::new();
+    for name in names {
+        match web::certificate(address, &name, slowness::stretched_less(HANDSHAKE_MAX)).await {
+            Ok(shown) => faults.extend(web::fault(shown.as_ref(), unix_ms()).map(|fault| (name, fault))),
+            Err(e) => return Probed { healthy: Some(false), legs: vec![], trouble: format!("{name}: {e}") },
+        }
+    }
+    let legs = vec![Leg { name: "certificates", took: began.elapsed() }];
+    let log = if faults.is_empty() { Vec::new() } else { log(engine, server).await };
+    let told = |(name, fault): &(String, String)| {
+        let advice = match settings.is_signed_at_home(name) {
+            true => format!("see `thermidor logs {server}`"),
+            false => "the internet must reach the home under this name, see `thermidor web`".to_owned(),
+        };
+        format!("{name} {fault}: {}", web::last_failure(&log, name).unwrap_or(advice))
+    };
+    let troubles: Vec<String> = faults.iter().map(told).collect();
+    Probed { healthy: Some(troubles.is_empty()), legs, trouble: troubles.join("; ") }
+}
+
+/// As much of the log as can be read: the fault is told without its reason too.
+async fn log(engine: &Engine, server: &ServiceName) -> Vec<String> {
+    match engine.logs(server, false, Some(LOG_LINES)).await {
+        Ok(lines) => lines.collect::<Vec<_>>().await.into_iter().flatten().map(|line| line.text).collect(),
+        Err(e) => {
+            tracing::debug!(%server, "can't read its log: {e}");
+            Vec::new()
+        }
+    }
+}
