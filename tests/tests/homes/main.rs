@@ -48,4 +48,5 @@ mod update;
 mod vault_failover;
 mod vault_faults;
 mod volume_in_use;
+mod web;
 mod whole_demo;
