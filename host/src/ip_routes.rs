@@ -14,7 +14,7 @@ pub struct IpRoute {
 
 impl IpRoute {
     pub fn all() -> io::Result<Vec<Self>> {
-        Ok(Self::parse_table(&std::fs::read_to_string("/proc/net/route")?))
+        Ok(Self::parse_table(&std::fs::read_to_string("/proc/thread-self/net/route")?))
     }
 
     /// The routes in a text like that of `/proc/net/route`.

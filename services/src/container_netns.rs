@@ -1,4 +1,4 @@
-//! Connects into the network namespace of a container that has only loopback.
+//! Works in the network namespace of a container, such as one that has only loopback.
 
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 use std::fs::{File, Metadata};
@@ -34,25 +34,27 @@ impl ContainerNetns {
         Ok(Self(Arc::new(namespace)))
     }
 
-    /// Connects to a loopback port in the namespace. A thread enters it for that and ends; the connection stays in the
-    /// namespace.
+    /// Connects to a loopback port in the namespace.
     pub async fn connect(&self, port: u16) -> io::Result<TcpStream> {
-        let (namespace, (sender, receiver)) = (self.0.clone(), oneshot::channel());
-        std::thread::Builder::new().name("inside".into()).spawn(move || {
-            // The caller may have been cancelled; then nobody needs the connection.
-            let _nobody_waits = sender.send(dial(&namespace, port));
-        })?;
-        let stream = receiver.await.map_err(io::Error::other)??;
+        let to = SocketAddr::from((Ipv4Addr::LOCALHOST, port));
+        let stream = self.run(move || std::net::TcpStream::connect_timeout(&to, CONNECT_MAX)).await?;
         stream.set_nonblocking(true)?;
         TcpStream::from_std(stream)
     }
-}
 
-/// Must run on a thread that ends afterwards. Blocks.
-fn dial(namespace: &File, port: u16) -> io::Result<std::net::TcpStream> {
-    move_into_link_name_space(namespace.as_fd(), Some(LinkNameSpaceType::Network))?;
-    let to = SocketAddr::from((Ipv4Addr::LOCALHOST, port));
-    std::net::TcpStream::connect_timeout(&to, CONNECT_MAX)
+    /// A thread enters the namespace, does the work and ends. Sockets that it has opened stay in the namespace.
+    pub async fn run<T: Send + 'static>(
+        &self,
+        work: impl FnOnce() -> io::Result<T> + Send + 'static,
+    ) -> io::Result<T> {
+        let (namespace, (sender, receiver)) = (self.0.clone(), oneshot::channel());
+        std::thread::Builder::new().name("inside".into()).spawn(move || {
+            let entered = move_into_link_name_space(namespace.as_fd(), Some(LinkNameSpaceType::Network));
+            // The caller may have been cancelled; then nobody needs the result.
+            let _nobody_waits = sender.send(entered.map_err(io::Error::from).and_then(|()| work()));
+        })?;
+        receiver.await.map_err(io::Error::other)?
+    }
 }
 
 fn is_same(one: &Metadata, other: &Metadata) -> bool {

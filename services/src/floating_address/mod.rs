@@ -9,7 +9,7 @@ mod raw_socket;
 mod removed_addresses;
 
 pub use controller::{AddressController, AddressStatus};
-pub use netlink::{AddressError, Interface, Netlink};
+pub use netlink::{AddressError, Assigned, Interface, Netlink};
 pub use removed_addresses::RemovedAddresses;
 
 use serde::{Deserialize, Serialize};

@@ -108,6 +108,10 @@ impl Netlink {
         Ok(Self { handle, task: tokio::spawn(connection) })
     }
 
+    pub(crate) fn handle(&self) -> &rtnetlink::Handle {
+        &self.handle
+    }
+
     pub async fn interfaces(&self) -> Result<Vec<Interface>, AddressError> {
         let listed = kernel("list the interfaces");
         let mut interfaces = Vec::new();

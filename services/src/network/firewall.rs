@@ -1,5 +1,6 @@
 //! Keeps the rules in the kernel, through the program nft, and reads what they have refused.
 
+use super::return_route;
 use super::rules::{FirewallRules, TABLE};
 use serde::Deserialize;
 use serde_json::Value;
@@ -22,6 +23,8 @@ pub enum FirewallError {
         "nft failed ({0}); it needs a kernel with nf_tables, and a reboot after an upgrade of the kernel"
     )]
     Failed(String),
+    #[error("the kernel refused to change its routing rules: {0}")]
+    Routing(String),
 }
 
 /// What a container has tried to reach in the last ten minutes, and could with `lan: true`.
@@ -42,6 +45,8 @@ pub struct Firewall {
     loaded: Vec<Value>,
     failure: Option<FirewallError>,
     refused: Vec<RefusedTarget>,
+    /// Why the routing rules for apps are not in force.
+    routing_failure: Option<String>,
 }
 
 impl Firewall {
@@ -49,12 +54,14 @@ impl Firewall {
     pub async fn update(&mut self, rules: &FirewallRules) {
         let text = rules.text();
         if self.tried.as_ref() != Some(&text) {
+            self.keep_return_route(rules).await;
             self.load(text).await;
         }
     }
 
     /// Reads the table from the kernel, and loads the rules if it is gone or was changed.
     pub async fn verify(&mut self, rules: &FirewallRules) {
+        self.keep_return_route(rules).await;
         let text = rules.text();
         if self.failure.is_none() && self.tried.as_ref() == Some(&text) {
             match list().await {
@@ -84,6 +91,18 @@ impl Firewall {
         &self.refused
     }
 
+    /// Without it clients get through all the same, and the ingress reports that apps don't see them.
+    async fn keep_return_route(&mut self, rules: &FirewallRules) {
+        if rules.apps.is_none() {
+            return;
+        }
+        let failure = return_route::ensure().await.err().map(|e| e.to_string());
+        if let Some(why) = failure.as_ref().filter(|_| failure != self.routing_failure) {
+            tracing::warn!("can't add the routing rules with which apps see their clients' addresses: {why}");
+        }
+        self.routing_failure = failure;
+    }
+
     async fn load(&mut self, text: String) {
         let listed = match nft(&["-f", "-"], &text).await {
             Ok(_) => list().await,
@@ -99,10 +118,12 @@ impl Firewall {
     }
 }
 
-/// Removes the table, if there is one.
+/// Removes the table and the routing rules, if there are any.
 pub async fn remove_rules() -> Result<(), FirewallError> {
     match nft(&["-f", "-"], &format!("table {TABLE}\ndelete table {TABLE}\n")).await {
-        Ok(_) | Err(FirewallError::Missing) => Ok(()),
+        Ok(_) | Err(FirewallError::Missing) => {
+            return_route::remove().await.map_err(|e| FirewallError::Routing(e.to_string()))
+        }
         Err(e) => Err(e),
     }
 }

@@ -1,15 +1,19 @@
 //! The firewall's rules as a text for nft: `rules.nft` with the sets of this home.
 
+use super::port_ranges::port_range_texts;
+use super::return_route::CLIENT_MARK;
 use super::subnet::{KernelRoute, Subnet};
 use std::collections::BTreeSet;
 use std::fmt::Display;
+use std::io;
 use std::net::Ipv4Addr;
+use thermidor_host::ip_routes::IpRoute;
 
 /// Family and name of the table in `rules.nft`.
 pub const TABLE: &str = "inet thermidor";
 
 /// How the names of the services' bridges begin.
-const BRIDGES: &str = "br-thm";
+pub const BRIDGES: &str = "br-thm";
 /// The kernel's limit for the name of an interface.
 const NAME_MAX: usize = 15;
 
@@ -31,6 +35,39 @@ pub fn bridge_name(home: &str, service: &impl Display) -> String {
     format!("{BRIDGES}{}", &hash[..NAME_MAX - BRIDGES.len()])
 }
 
+/// The bridge of a service or an app in whose subnet an address is.
+pub fn bridge_towards(ip: Ipv4Addr) -> io::Result<Option<String>> {
+    let is_it = |route: &IpRoute| route.on_link && route.interface.starts_with(BRIDGES) && route.leads_to(ip);
+    Ok(IpRoute::all()?.into_iter().find(is_it).map(|route| route.interface))
+}
+
+/// What apps and the web server add to the rules: `app_rules.nft`.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct AppRules {
+    /// The bridges on which parts reach one another.
+    pub bridges: BTreeSet<String>,
+    pub published_udp: BTreeSet<u16>,
+    /// The web server's bridge with each port at which it reaches a site.
+    pub inner: BTreeSet<(String, u16)>,
+}
+
+impl AppRules {
+    fn text(&self) -> String {
+        include_str!("app_rules.nft")
+            .trim_end()
+            .replace("@MARK@", &format!("{CLIENT_MARK:#x}"))
+            .replace(
+                "@INSIDE@",
+                &elements(self.bridges.iter().map(|bridge| format!("\"{bridge}\" . \"{bridge}\""))),
+            )
+            .replace("@UDP@", &elements(port_range_texts(&self.published_udp, "-")))
+            .replace(
+                "@INNER@",
+                &elements(self.inner.iter().map(|(bridge, port)| format!("\"{bridge}\" . {port}"))),
+            )
+    }
+}
+
 /// What the rules depend on. A bridge that is not named gets no LAN.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct FirewallRules {
@@ -42,6 +79,8 @@ pub struct FirewallRules {
     pub published: BTreeSet<u16>,
     /// This machine's routes: a LAN may have public addresses.
     pub routes: Vec<KernelRoute>,
+    /// `None` in a home without apps and web server.
+    pub apps: Option<AppRules>,
 }
 
 impl FirewallRules {
@@ -50,7 +89,10 @@ impl FirewallRules {
         let lans = self.routes.iter().filter(|route| route.on_link && route.to.prefix() >= LAN_PREFIX_MIN);
         let public = lans.map(|route| route.to).filter(|to| !PRIVATE.iter().any(|own| own.overlaps(*to)));
         let private: BTreeSet<Subnet> = public.chain(PRIVATE).collect();
-        include_str!("rules.nft")
+        let lines = include_str!("rules.nft").split_inclusive('\n');
+        let text: String = lines.filter(|line| self.apps.is_some() || !line.contains("@APPS@")).collect();
+        text.replace("@APPS@", "")
+            .replace("@APP_RULES@", &self.apps.as_ref().map(AppRules::text).unwrap_or_default())
             .replace("@BRIDGES@", BRIDGES)
             .replace("@LAN@", &elements(self.lan.iter().map(|bridge| format!("\"{bridge}\""))))
             .replace("@HOME@", &elements(&self.home))
@@ -85,6 +127,7 @@ mod tests {
                 route("198.51.100.0/24", false),
                 route("44.0.0.0/9", true),
             ],
+            apps: None,
         };
         let text = rules.text();
         let sets: Vec<&str> = text.lines().map(str::trim).filter(|line| line.contains("elements")).collect();
@@ -99,6 +142,23 @@ mod tests {
             ]
         );
         assert!(text.starts_with(&format!("table {TABLE}\ndelete table {TABLE}\n")), "{text}");
+    }
+
+    #[test]
+    fn only_a_home_with_apps_has_their_rules() {
+        let without = FirewallRules::default().text();
+        assert!(!without.contains("app_") && !without.contains("mark"), "{without}");
+        let apps = AppRules {
+            bridges: ["br-thm1".to_owned()].into(),
+            published_udp: [53, 5000, 5001, 5002].into(),
+            inner: [("br-thm2".to_owned(), 7700)].into(),
+        };
+        let with = FirewallRules { apps: Some(apps), ..Default::default() }.text();
+        for wanted in
+            ["{ \"br-thm1\" . \"br-thm1\" }", "{ 53, 5000-5002 }", "{ \"br-thm2\" . 7700 }", "jump app_input"]
+        {
+            assert!(with.contains(wanted), "{wanted}: {with}");
+        }
     }
 
     #[test]

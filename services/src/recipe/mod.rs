@@ -8,6 +8,7 @@ mod config_files;
 pub mod image_context;
 pub mod mail;
 mod mail_config;
+pub mod publications;
 pub mod vault;
 pub mod web;
 pub mod web_authority;

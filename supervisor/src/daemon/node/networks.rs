@@ -7,10 +7,13 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::time::Duration;
 use thermidor_host::slowness;
-use thermidor_model::spec::{FillerSpec, HomeSpec};
+use thermidor_model::spec::{FillerSpec, HomeSpec, ServiceSpec};
 use thermidor_model::{ServiceName, State};
-use thermidor_services::network::{Firewall, FirewallRules, RefusedTarget, RulesetChanges, kernel_routes};
+use thermidor_services::network::{
+    AppRules, Firewall, FirewallRules, RefusedTarget, RulesetChanges, kernel_routes,
+};
 use thermidor_services::recipe;
+use thermidor_services::recipe::publications::{PortKind, is_web_server, publications, sees_clients};
 use tokio::time::{Instant, sleep_until};
 use tracing::{debug, warn};
 
@@ -94,11 +97,38 @@ fn wanted_rules(containers: &Containers, firewall: &Firewall) -> Option<Firewall
         return None;
     }
     let routes = kernel_routes().inspect_err(|e| warn!("can't read the table of routes: {e}"));
-    let declared = declared_rules(&state, |service| containers.engine.bridge(service));
+    let declared = declared_rules(&state, |network| containers.engine.bridge(&network));
     Some(FirewallRules { routes: routes.unwrap_or_default(), ..declared })
 }
 
-fn declared_rules(state: &State, bridge: impl Fn(&ServiceName) -> String) -> FirewallRules {
+/// The bridges of a service or an app. `bridge` names that of a network.
+fn bridges_of(name: &ServiceName, service: &ServiceSpec, bridge: &impl Fn(&str) -> String) -> Vec<String> {
+    match &service.app {
+        Some(app) => app.networks.keys().map(|network| bridge(&format!("{name}/{network}"))).collect(),
+        None => vec![bridge(name.as_str())],
+    }
+}
+
+fn app_rules(spec: &HomeSpec, bridge: &impl Fn(&str) -> String) -> Option<AppRules> {
+    if !spec.services.values().any(sees_clients) {
+        return None;
+    }
+    let ports = |kind: PortKind| -> BTreeSet<u16> {
+        let all = spec.services.values().flat_map(publications);
+        all.filter(|port| port.kind == kind).map(|port| port.published).collect()
+    };
+    let mut rules = AppRules { published_udp: ports(PortKind::Udp), ..AppRules::default() };
+    for (name, service) in &spec.services {
+        if service.app.is_some() {
+            rules.bridges.extend(bridges_of(name, service, bridge));
+        } else if is_web_server(service) {
+            rules.inner.extend(ports(PortKind::Inner).into_iter().map(|port| (bridge(name.as_str()), port)));
+        }
+    }
+    Some(rules)
+}
+
+fn declared_rules(state: &State, bridge: impl Fn(&str) -> String) -> FirewallRules {
     let services = || state.spec().into_iter().flat_map(|spec| &spec.services);
     let floating = state.spec().and_then(|spec| spec.address).map(|address| address.ip);
     let addresses = state.members.values().map(|member| member.address.ip()).chain(floating);
@@ -107,10 +137,14 @@ fn declared_rules(state: &State, bridge: impl Fn(&ServiceName) -> String) -> Fir
         IpAddr::V6(_) => None,
     };
     FirewallRules {
-        lan: services().filter(|(_, service)| service.reaches_lan()).map(|(name, _)| bridge(name)).collect(),
+        lan: services()
+            .filter(|(_, service)| service.reaches_lan())
+            .flat_map(|(name, service)| bridges_of(name, service, &bridge))
+            .collect(),
         home: addresses.filter_map(ipv4).collect(),
         published: services().flat_map(|(_, service)| recipe::ports(service)).map(|p| p.published).collect(),
         routes: Vec::new(),
+        apps: state.spec().and_then(|spec| app_rules(spec, &bridge)),
     }
 }
 
@@ -123,14 +157,15 @@ fn problems(containers: &Containers, firewall: &Firewall) -> Vec<String> {
     let state = containers.node.state().borrow().clone();
     let told = |name: ServiceName| {
         // Who has written `lan: false` wants it refused.
-        state.spec()?.services.get(&name).filter(|service| service.lan.is_none())?;
-        refusals(&name, &containers.engine.bridge(&name), firewall.refused())
+        let service = state.spec()?.services.get(&name).filter(|service| service.lan.is_none())?;
+        let bridges = bridges_of(&name, service, &|network: &str| containers.engine.bridge(&network));
+        refusals(&name, &bridges, firewall.refused())
     };
     running(containers).into_iter().filter_map(told).collect()
 }
 
-fn refusals(service: &ServiceName, bridge: &str, all: &[RefusedTarget]) -> Option<String> {
-    let own = all.iter().filter(|refused| refused.bridge == bridge);
+fn refusals(service: &ServiceName, bridges: &[String], all: &[RefusedTarget]) -> Option<String> {
+    let own = all.iter().filter(|refused| bridges.contains(&refused.bridge));
     let mut tried: Vec<String> = own.map(|refused| format!("{}/{}", refused.to, refused.protocol)).collect();
     let more = tried.len().saturating_sub(NAMED_MAX);
     tried.truncate(NAMED_MAX);
@@ -166,7 +201,7 @@ pub async fn remove_unused(containers: Containers) {
 mod tests {
     use super::*;
     use std::net::{Ipv4Addr, SocketAddrV4};
-    use thermidor_model::spec::{AddressSpec, PortSpec, ServiceSpec};
+    use thermidor_model::spec::{AddressSpec, AppNetwork, AppSpec, PortSpec, RecipeSpec, WebSite, WebSpec};
     use thermidor_model::testing::{declare, done, home_spec, joined, mail, plain_service};
 
     #[test]
@@ -180,13 +215,34 @@ mod tests {
         let mut state = joined(3);
         let declared = declare(&state, spec);
         done(&mut state, declared);
-        let rules = declared_rules(&state, |service| service.to_string());
+        let rules = declared_rules(&state, str::to_owned);
+        assert_eq!(rules.apps, None);
         assert_eq!(rules.lan, BTreeSet::from(["hub".to_owned()]));
         assert!(rules.published.contains(&8080) && !rules.published.contains(&80));
         let is_open = |ip: IpAddr| rules.home.iter().any(|open| IpAddr::V4(*open) == ip);
         assert!(
             is_open(floating.into()) && state.members.values().all(|member| is_open(member.address.ip()))
         );
+    }
+
+    #[test]
+    fn each_network_of_an_app_is_open_inside_and_inner_ports_are_the_web_servers_alone() {
+        let networks = ["back", "default"].map(|name| (name.to_owned(), AppNetwork::default())).into();
+        let site = WebSite { name: "a.lan".into(), part: None, port: 80, tls: false, inner_port: 7700 };
+        let app = Some(AppSpec { networks, ..AppSpec::default() }.into());
+        let recipe = Some(RecipeSpec::Web(WebSpec::default()));
+        let ports =
+            [80, 443].map(|port| PortSpec { published: port, target: port, proxy_protocol: false }).into();
+        let mut spec = home_spec(1);
+        spec.services
+            .insert("cloud".parse().unwrap(), ServiceSpec { app, web: vec![site], ..plain_service() });
+        spec.services.insert("web".parse().unwrap(), ServiceSpec { recipe, ports, ..plain_service() });
+        let wanted = AppRules {
+            bridges: ["cloud/back", "cloud/default"].map(str::to_owned).into(),
+            published_udp: [443].into(),
+            inner: [("web".to_owned(), 7700)].into(),
+        };
+        assert_eq!(app_rules(&spec, &str::to_owned), Some(wanted));
     }
 
     #[test]
@@ -197,9 +253,9 @@ mod tests {
             protocol: "tcp".into(),
         };
         let all = [21, 22, 23, 24, 25].map(refused);
-        assert_eq!(refusals(&mail(), "another", &all), None);
+        assert_eq!(refusals(&mail(), &["another".to_owned()], &all), None);
         assert_eq!(
-            refusals(&mail(), "own", &all).unwrap(),
+            refusals(&mail(), &["own".to_owned()], &all).unwrap(),
             "mail: it was kept from reaching 192.168.1.9:21/tcp, 192.168.1.9:22/tcp, 192.168.1.9:23/tcp and 2 more. \
              In home.yaml, `lan: true` allows that, and `lan: false` ends this message"
         );
