@@ -1,6 +1,7 @@
 //! What a radiator runs: containers, recipes, volumes, ingress and the floating address.
 //!
-//! Unsafe code is allowed here in one place, the raw socket that announces the floating address.
+//! Unsafe code is allowed here in two places: the raw socket that announces the floating address, and the ingress'
+//! `IP_PKTINFO`.
 
 #![deny(unsafe_code)]
 

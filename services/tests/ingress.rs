@@ -1,6 +1,8 @@
 //! Two or three ingresses on their own loopback addresses, with real TLS between them: which connections pass, are
 //! parked, cut or refused.
 
+#[path = "ingress/apps.rs"]
+mod apps;
 #[path = "ingress/failed_volume.rs"]
 mod failed_volume;
 #[path = "ingress/floating.rs"]
@@ -11,6 +13,8 @@ mod half_closed;
 mod handover;
 #[path = "ingress/limits.rs"]
 mod limits;
+#[path = "ingress/udp.rs"]
+mod udp;
 
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair};
 use rustls::pki_types::{CertificateDer, PrivatePkcs8KeyDer, ServerName};
@@ -213,6 +217,7 @@ impl Home {
             backend: Some(backend.ip()),
             ports: vec![PortRoute { published, target: backend.port(), proxy_protocol }],
             park_max_ms: None,
+            parts: vec![],
         };
         let members = radiators.iter().map(|r| (r.node, r.tunnel)).collect();
         let table = Routes { park_max_ms: 15_000, members, services: vec![mail], ..Routes::default() };

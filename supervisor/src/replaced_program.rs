@@ -12,6 +12,7 @@ use std::process::{Command, Stdio};
 use std::sync::Arc;
 use std::time::Duration;
 use thermidor_host::durable_file::{remove_if_there, write_volatile};
+use thermidor_services::ingress::STATUS_FILE;
 use tokio::signal::unix::{SignalKind, signal};
 
 const CHECK_EVERY: Duration = Duration::from_secs(10);
@@ -41,6 +42,15 @@ pub fn running_process(paths: &Paths, verb: &str) -> Option<Pid> {
 /// The same if its program was replaced.
 pub fn outdated_process(paths: &Paths, verb: &str) -> Option<Pid> {
     running_process(paths, verb).filter(|pid| runs_replaced_program(&pid.as_raw_nonzero().to_string()))
+}
+
+/// What `status` and `doctor` say without an ingress.
+pub const NO_INGRESS: &str = "the ingress does not run, so no published port is open here; start it with \
+                              `systemctl start thermidor-ingress`";
+
+/// The first released ingress writes a status, but no pid file.
+pub fn may_run_first_ingress(paths: &Paths) -> bool {
+    paths.run.join(STATUS_FILE).exists() && !pid_file(paths, "ingress").exists()
 }
 
 /// Calls `change` once the program of this process, `thermidor VERB`, was replaced by one that works, and the process

@@ -1,24 +1,22 @@
 //! One client's connection: reach the service, park while that is impossible, then copy data.
 
 use super::copy::{SessionEnd, copy_both_ways, read_chunk, splice_both_ways};
+use super::dial::{ConnectError, DIAL_MAX, dial};
 use super::rare_event::rare_event;
-use super::routes::{Destination, Route, Routes};
+use super::routes::{Destination, PortRoute, Route, Routes};
 use super::session_registry::{SessionGuard, SessionLease};
 use super::tunnel::{self, TunnelRequest};
 use super::waiting_clients::WaitingClient;
 use super::{Shared, proxy_protocol, tcp};
-use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 use thermidor_host::slowness;
-use thermidor_model::{NodeId, ServiceName};
+use thermidor_model::ServiceName;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::Instant;
 
-/// Limit for connecting to a container or peer before the next attempt.
-const DIAL_MAX: Duration = Duration::from_millis(400);
 /// Shortest and longest pause between attempts of the one parked connection that tries for its port.
 const PAUSE_MIN: Duration = Duration::from_millis(10);
 const PAUSE_MAX: Duration = Duration::from_millis(40);
@@ -29,37 +27,6 @@ const READY: Duration = Duration::from_millis(50);
 const ADDRESS_AWAY_MAX: Duration = Duration::from_secs(2);
 /// Longest greeting in the first chunk, bytes.
 const GREETING_MAX: usize = 4 << 10;
-
-/// Why an attempt to reach the service failed.
-#[derive(Debug, thiserror::Error)]
-pub enum ConnectError {
-    #[error("{0}")]
-    Nowhere(&'static str),
-    #[error("can't reach {address}: {source}")]
-    Unreached { address: SocketAddr, source: io::Error },
-    #[error("the tunnel to member {node} failed: {why}")]
-    Tunnel { node: NodeId, why: String },
-    #[error("member {node} does not serve it at the moment")]
-    Peer { node: NodeId },
-    #[error("member {node} did not answer in time")]
-    Silent { node: NodeId },
-    #[error("another peer ({found:?}) answered at the address of member {wanted}")]
-    Stranger {
-        wanted: NodeId,
-        /// The member that the certificate belongs to; `None`: none of this home's.
-        found: Option<NodeId>,
-    },
-    #[error("the service closed the connection before its greeting")]
-    NoGreeting,
-    #[error("can't watch the service's volumes: {0}")]
-    Unwatched(io::Error),
-}
-
-impl ConnectError {
-    pub(super) fn tunnel(node: NodeId, error: &dyn std::fmt::Display) -> Self {
-        ConnectError::Tunnel { node, why: error.to_string() }
-    }
-}
 
 trait ByteStream: AsyncRead + AsyncWrite + Unpin + Send {
     /// Says whether what is not sent yet is dropped when this is closed, also by the end of the process.
@@ -85,22 +52,24 @@ impl ByteStream for tokio_rustls::client::TlsStream<TcpStream> {
     }
 }
 
-pub(super) async fn dial(address: SocketAddr) -> Result<TcpStream, ConnectError> {
-    let dialled = tcp::connect(address, slowness::stretched(DIAL_MAX)).await;
-    dialled.map_err(|source| ConnectError::Unreached { address, source })
-}
-
-/// Connects to a container and sends it the client's address if it expects a PROXY header.
+/// Connects to a container: from the client's address if it is to see that, and with a PROXY header if it expects one.
 pub(super) async fn connect_to_container(
+    shared: &Shared,
+    route: &Route,
+    port: PortRoute,
     backend: SocketAddr,
-    proxy_protocol: bool,
     client: SocketAddr,
     server: SocketAddr,
 ) -> Result<TcpStream, ConnectError> {
+    let unreached = |source| ConnectError::Unreached { address: backend, source };
+    if let Some(part) = route.seeing_clients(port) {
+        // Boxed, so that the task of a service's client does not grow.
+        let connecting = Box::pin(shared.sources.connect(part, client.ip(), slowness::stretched(DIAL_MAX)));
+        return connecting.await.map_err(unreached);
+    }
     let mut stream = dial(backend).await?;
-    if proxy_protocol {
-        let written = stream.write_all(&proxy_protocol::header(client, server)).await;
-        written.map_err(|source| ConnectError::Unreached { address: backend, source })?;
+    if port.proxy_protocol {
+        stream.write_all(&proxy_protocol::header(client, server)).await.map_err(unreached)?;
     }
     Ok(stream)
 }
@@ -281,7 +250,7 @@ async fn reach(
     let upstream: Box<dyn ByteStream> = match routes.destination(shared.link.node, published, attempt, holds)
     {
         Destination::Here(backend) => {
-            Box::new(connect_to_container(backend, port.proxy_protocol, from, server).await?)
+            Box::new(connect_to_container(shared, route, port, backend, from, server).await?)
         }
         Destination::Through(node, address) => {
             let service = route.name.clone();

@@ -75,7 +75,15 @@ mod tests {
         let path = dir.path().join("leases");
         let under = SessionLease { service: "mail".parse().unwrap(), epoch: 4, leased: true };
         let name = under.service.clone();
-        let route = Route { name, epoch: 4, active: None, backend: None, ports: vec![], park_max_ms: None };
+        let route = Route {
+            name,
+            epoch: 4,
+            active: None,
+            backend: None,
+            ports: vec![],
+            park_max_ms: None,
+            parts: vec![],
+        };
         let (_publish, table) =
             watch::channel(Arc::new(Routes { services: vec![route], ..Routes::default() }));
         let cuts = SessionRegistry::new(dir.path());

@@ -3,15 +3,17 @@
 use super::address_drain::syn_filter;
 use super::connection_limits::{ClientLimits, ClientOrigin};
 use super::rare_event::rare_event;
-use super::{PortHolder, Shared, connection, tcp, tunnel};
+use super::{PortHolder, Shared, connection, tcp, tunnel, udp};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
+use socket2::{SockRef, Type};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::{IpAddr, SocketAddr};
+use std::os::fd::{AsFd, OwnedFd};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::{TcpListener, TcpStream, UdpSocket};
 use tokio::sync::Semaphore;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
@@ -22,6 +24,8 @@ const RETRY: Duration = Duration::from_millis(500);
 const BACKLOG: i32 = 1024;
 /// Pause after a failed accept (no file descriptors left).
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
+/// For how many ports at a time the program in the way is looked up: that reads every process, and a range has hundreds.
+const HOLDERS_MAX: usize = 16;
 
 /// A port to listen on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -29,26 +33,41 @@ pub enum ListenPort {
     /// A service's published port.
     Published(SocketAddr),
     Tunnel(SocketAddr),
+    /// A port for the home's web server.
+    Inner(SocketAddr),
+    Udp(SocketAddr),
 }
 
 impl ListenPort {
     pub fn address(self) -> SocketAddr {
         match self {
-            ListenPort::Published(address) | ListenPort::Tunnel(address) => address,
+            Self::Published(address) | Self::Tunnel(address) | Self::Inner(address) | Self::Udp(address) => {
+                address
+            }
         }
     }
+
+    fn is_udp(self) -> bool {
+        matches!(self, Self::Udp(_))
+    }
+}
+
+#[derive(Clone)]
+enum PortSocket {
+    Tcp(Arc<TcpListener>),
+    Udp(Arc<UdpSocket>),
 }
 
 /// A listening socket, and the task that accepts its connections.
 struct OpenPort {
-    socket: Arc<TcpListener>,
+    socket: PortSocket,
     task: JoinHandle<()>,
 }
 
 pub struct Listeners {
     open: BTreeMap<ListenPort, OpenPort>,
-    /// Sockets of the previous ingress that no port has claimed yet.
-    inherited: Vec<std::net::TcpListener>,
+    /// Sockets of the previous ingress that no port has claimed yet, by their address and whether they are UDP.
+    inherited: BTreeMap<(SocketAddr, bool), OwnedFd>,
     failed: BTreeMap<ListenPort, String>,
     retry_at: Instant,
     /// Limits of open clients and of open tunnels.
@@ -61,10 +80,14 @@ pub struct Listeners {
 
 impl Listeners {
     /// No listeners yet; at most `connections_max` clients, and as many tunnels.
-    pub fn new(connections_max: usize, inherited: Vec<std::net::TcpListener>) -> Self {
+    pub fn new(connections_max: usize, inherited: Vec<OwnedFd>) -> Self {
+        let with_key = |socket: OwnedFd| {
+            let address = SockRef::from(&socket).local_addr().ok()?.as_socket()?;
+            Some(((address, is_udp(&socket)), socket))
+        };
         Self {
             open: BTreeMap::new(),
-            inherited,
+            inherited: inherited.into_iter().filter_map(with_key).collect(),
             failed: BTreeMap::new(),
             retry_at: Instant::now(),
             clients: ClientLimits::new(connections_max),
@@ -86,23 +109,27 @@ impl Listeners {
         });
         self.failed.retain(|port, _| wanted.contains(port));
         let again = Instant::now() >= self.retry_at;
+        let mut refusals = 0;
         for port in wanted {
             let known = self.open.contains_key(port) || (self.failed.contains_key(port) && !again);
             if known {
                 continue;
             }
-            match self.inherit(*port).unwrap_or_else(|| listen(*port)) {
-                Ok(listener) => {
+            match self.inherit_or_open(*port) {
+                Ok(socket) => {
                     if self.failed.remove(port).is_some() {
                         tracing::info!(address = %port.address(), "listening now");
                     }
-                    let socket = Arc::new(listener);
                     let task = self.spawn(shared.clone(), *port, socket.clone());
                     self.open.insert(*port, OpenPort { socket, task });
                 }
                 Err(e) => {
                     self.failed.entry(*port).or_insert_with(|| {
-                        let why = refusal(port.address(), &e);
+                        refusals += 1;
+                        if refusals > HOLDERS_MAX {
+                            return e.to_string();
+                        }
+                        let why = refusal(*port, &e);
                         tracing::warn!(address = %port.address(), why, "can't listen on this address; trying again");
                         why
                     });
@@ -115,10 +142,13 @@ impl Listeners {
         before != (self.open.len(), self.failed.clone())
     }
 
-    fn inherit(&mut self, port: ListenPort) -> Option<io::Result<TcpListener>> {
-        let is_it = |socket: &std::net::TcpListener| socket.local_addr().is_ok_and(|at| at == port.address());
-        let place = self.inherited.iter().position(is_it)?;
-        Some(TcpListener::from_std(self.inherited.swap_remove(place)))
+    fn inherit_or_open(&mut self, port: ListenPort) -> io::Result<PortSocket> {
+        Ok(match (self.inherited.remove(&(port.address(), port.is_udp())), port.is_udp()) {
+            (Some(socket), true) => PortSocket::Udp(Arc::new(UdpSocket::from_std(socket.into())?)),
+            (Some(socket), false) => PortSocket::Tcp(Arc::new(TcpListener::from_std(socket.into())?)),
+            (None, true) => PortSocket::Udp(Arc::new(udp::listen(port.address())?)),
+            (None, false) => PortSocket::Tcp(Arc::new(listen(port)?)),
+        })
     }
 
     /// Closes the inherited sockets that the routing table does not name.
@@ -127,9 +157,9 @@ impl Listeners {
     }
 
     fn published(&self) -> impl Iterator<Item = (SocketAddr, &TcpListener)> {
-        self.open.iter().filter_map(|(port, open)| match port {
-            ListenPort::Published(at) => Some((*at, &*open.socket)),
-            ListenPort::Tunnel(_) => None,
+        self.open.iter().filter_map(|(port, open)| match (port, &open.socket) {
+            (ListenPort::Published(at), PortSocket::Tcp(listener)) => Some((*at, &**listener)),
+            _ => None,
         })
     }
 
@@ -139,7 +169,7 @@ impl Listeners {
             return;
         }
         for (at, listener) in self.published() {
-            let socket = socket2::SockRef::from(listener);
+            let socket = SockRef::from(listener);
             let _it_may_have_none = socket.detach_filter();
             if let Some(ip) = address.filter(|ip| ip.is_ipv4() == at.is_ipv4())
                 && let Err(e) = socket.attach_filter(&syn_filter(ip))
@@ -165,16 +195,22 @@ impl Listeners {
         }
     }
 
-    /// Stops accepting, and returns the sockets. They keep listening: new connections wait in the kernel's backlog.
-    pub async fn release(&mut self) -> Vec<Arc<TcpListener>> {
+    /// Stops serving the UDP ports or the others, and returns their sockets. New connections and datagrams wait there.
+    pub async fn release(&mut self, udp: bool) -> Vec<Arc<dyn AsFd + Send + Sync>> {
         // The next ingress may be of a version that would never remove the filter.
         self.hold_back(None);
-        let mut sockets = Vec::new();
-        for OpenPort { socket, task } in std::mem::take(&mut self.open).into_values() {
+        let (released, kept): (BTreeMap<_, _>, _) =
+            std::mem::take(&mut self.open).into_iter().partition(|(port, _)| port.is_udp() == udp);
+        self.open = kept;
+        let mut sockets: Vec<Arc<dyn AsFd + Send + Sync>> = Vec::new();
+        for OpenPort { socket, task } in released.into_values() {
             task.abort();
             // On another thread it may have accepted a client that is not counted yet.
             let _aborted = task.await;
-            sockets.push(socket);
+            match socket {
+                PortSocket::Tcp(listener) => sockets.push(listener),
+                PortSocket::Udp(socket) => sockets.push(socket),
+            }
         }
         sockets
     }
@@ -195,36 +231,42 @@ impl Listeners {
         self.clients.is_idle() && self.tunnels.available_permits() + reserved >= self.connections_max
     }
 
-    pub fn listening(&self) -> Vec<SocketAddr> {
-        self.open.keys().map(|port| port.address()).collect()
+    pub fn listening(&self, udp: bool) -> Vec<SocketAddr> {
+        self.open.keys().filter(|port| port.is_udp() == udp).map(|port| port.address()).collect()
     }
 
     /// The addresses that cannot be opened, and why.
-    pub fn failed(&self) -> BTreeMap<SocketAddr, String> {
-        self.failed.iter().map(|(port, why)| (port.address(), why.clone())).collect()
+    pub fn failed(&self, udp: bool) -> BTreeMap<SocketAddr, String> {
+        let failed = self.failed.iter().filter(|(port, _)| port.is_udp() == udp);
+        failed.map(|(port, why)| (port.address(), why.clone())).collect()
     }
 
-    fn spawn(&self, shared: Shared, port: ListenPort, listener: Arc<TcpListener>) -> JoinHandle<()> {
-        match port {
-            ListenPort::Published(at) => {
-                tokio::spawn(accept_clients(shared, listener, at, self.clients.clone()))
-            }
-            ListenPort::Tunnel(at) => {
+    fn spawn(&self, shared: Shared, port: ListenPort, socket: PortSocket) -> JoinHandle<()> {
+        match (socket, port) {
+            (PortSocket::Udp(socket), _) => tokio::spawn(shared.udp.serve_port(socket, port.address())),
+            (PortSocket::Tcp(listener), ListenPort::Tunnel(at)) => {
                 tokio::spawn(accept_tunnels(shared, listener, at, self.tunnels.clone()))
+            }
+            (PortSocket::Tcp(listener), _) => {
+                tokio::spawn(accept_clients(shared, listener, port, self.clients.clone()))
             }
         }
     }
 }
 
 /// While the port has no room, further connections wait in the kernel's backlog.
-async fn accept_clients(shared: Shared, listener: Arc<TcpListener>, at: SocketAddr, limits: ClientLimits) {
-    let shared = Arc::new(shared);
+async fn accept_clients(shared: Shared, listener: Arc<TcpListener>, port: ListenPort, limits: ClientLimits) {
+    let (shared, at, is_inner) = (Arc::new(shared), port.address(), matches!(port, ListenPort::Inner(_)));
     if let Err(e) = tcp::set_options(&*listener) {
         tracing::debug!(address = %at, error = %e, "can't set the clients' options on their listener");
     }
     loop {
         limits.wait_for_room(at.port()).await;
         let (stream, from) = accept(&listener, at).await;
+        if is_inner && shared.routes().web_server != Some(from.ip()) {
+            tracing::debug!(%from, address = %at, "closed a connection to a port that is the web server's alone");
+            continue;
+        }
         spawn_client(shared.clone(), &limits, stream, from);
     }
 }
@@ -282,10 +324,19 @@ impl Drop for Listeners {
     }
 }
 
+fn is_udp(socket: &OwnedFd) -> bool {
+    SockRef::from(socket).r#type().is_ok_and(|kind| kind == Type::DGRAM)
+}
+
+/// Whether a socket of the previous ingress is that of a port, not of a client.
+pub fn is_port(socket: &OwnedFd) -> bool {
+    is_udp(socket) || SockRef::from(socket).is_listener().unwrap_or(false)
+}
+
 /// Why a listener could not be opened, for people.
-fn refusal(address: SocketAddr, error: &io::Error) -> String {
+fn refusal(port: ListenPort, error: &io::Error) -> String {
     let holder = match error.kind() {
-        io::ErrorKind::AddrInUse => PortHolder::find(address.port()),
+        io::ErrorKind::AddrInUse => PortHolder::in_the_way_of(port.address(), port.is_udp()),
         _ => None,
     };
     holder.map_or_else(|| error.to_string(), |holder| holder.to_string())
@@ -293,7 +344,7 @@ fn refusal(address: SocketAddr, error: &io::Error) -> String {
 
 fn listen(port: ListenPort) -> io::Result<TcpListener> {
     let address = port.address();
-    let socket = socket2::Socket::new(socket2::Domain::for_address(address), socket2::Type::STREAM, None)?;
+    let socket = socket2::Socket::new(socket2::Domain::for_address(address), Type::STREAM, None)?;
     if address.is_ipv6() {
         // A published port has a listener of its own for IPv4.
         socket.set_only_v6(matches!(port, ListenPort::Published(_)))?;

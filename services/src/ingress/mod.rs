@@ -2,12 +2,15 @@
 //! radiator. While there is none, connections are parked.
 
 mod address_drain;
+mod client_sources;
 mod connection;
 mod connection_limits;
 mod copy;
+mod dial;
 mod kernel_events;
 mod lease_watch;
 mod listeners;
+mod part_route;
 mod port_holder;
 mod proxy_protocol;
 mod rare_event;
@@ -17,17 +20,21 @@ mod session_registry;
 mod splice_pipes;
 mod tcp;
 mod tunnel;
+mod udp;
 mod waiting_clients;
 
 pub use address_drain::DrainStatus;
+pub use part_route::PartRoute;
 pub use port_holder::PortHolder;
 pub use routes::{LeavingAddress, PortRoute, ROUTES_FILE, ROUTES_VERSION, Route, Routes, RoutesError};
 
 use crate::floating_address::RemovedAddresses;
+use crate::network::DNS_PORT;
 use crate::peer_tls::PeerTls;
 use address_drain::AddressDrain;
+use client_sources::{ClientSources, source_towards};
 use kernel_events::KernelEvents;
-use listeners::{ListenPort, Listeners};
+use listeners::{ListenPort, Listeners, is_port};
 use retry_gate::Gates;
 use routes::RoutesFile;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
@@ -44,10 +51,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 use thermidor_host::durable_file::write_volatile;
 use thermidor_host::slowness;
+use thermidor_model::ServiceName;
 use thermidor_tls::UnfinishedHandshakes;
 use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
+use udp::UdpRelay;
 use waiting_clients::WaitingClients;
 
 /// The file in the run folder with the ingress's status: where it listens and where it cannot.
@@ -121,6 +130,17 @@ pub struct IngressStatus {
     /// Set while the routing table names an address that is leaving.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub drain: Option<DrainStatus>,
+    /// Whether this version reads [`Route::parts`].
+    #[serde(default)]
+    pub knows_apps: bool,
+    /// `listening` and `failed` are about TCP.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub listening_udp: Vec<SocketAddr>,
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub failed_udp: BTreeMap<SocketAddr, String>,
+    /// Apps that see the radiator's address in place of a client's, because they did not answer that.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub clients_unseen: BTreeSet<ServiceName>,
 }
 
 impl IngressStatus {
@@ -129,7 +149,7 @@ impl IngressStatus {
         serde_json::from_slice(&std::fs::read(run_dir.join(STATUS_FILE)).ok()?).ok()
     }
 
-    /// The ports that it can't open, and why: one entry for IPv4 and IPv6.
+    /// The TCP ports that it can't open, and why: one entry for IPv4 and IPv6.
     pub fn failed_ports(self) -> BTreeMap<u16, String> {
         self.failed.into_iter().map(|(at, why)| (at.port(), why)).collect()
     }
@@ -143,6 +163,8 @@ struct Shared {
     table: watch::Receiver<Arc<Routes>>,
     gates: Arc<Gates>,
     pipes: Arc<SplicePipes>,
+    sources: Arc<ClientSources>,
+    udp: Arc<UdpRelay>,
     waiting: WaitingClients,
     /// Cancelled when the waiting clients are to go to the next ingress.
     handing_over: CancellationToken,
@@ -178,11 +200,25 @@ pub async fn run_until_handover(
     // In a set, so that the tasks end with this future, in whichever way.
     let mut followers = JoinSet::new();
     followers.spawn(following);
+    let (leases, cuts) = (Leases::new(&options.lease_page), SessionRegistry::new(&options.run_dir));
+    // A child token ends the sessions also when this future is dropped.
+    let (sources, sessions) = (Arc::<ClientSources>::default(), ending.child_token());
+    let link = options.link.clone();
+    let udp = UdpRelay::new(
+        link.clone(),
+        leases.clone(),
+        cuts.clone(),
+        table.clone(),
+        sources.clone(),
+        sessions.clone(),
+    );
     let shared = Shared {
-        link: options.link.clone(),
-        leases: Leases::new(&options.lease_page),
-        cuts: SessionRegistry::new(&options.run_dir),
+        link,
+        leases,
+        cuts,
         table,
+        sources,
+        udp,
         gates: Arc::default(),
         pipes: Arc::new(SplicePipes::new(PIPES_MAX)),
         waiting: WaitingClients::default(),
@@ -191,16 +227,14 @@ pub async fn run_until_handover(
         handshakes: UnfinishedHandshakes::default(),
         departures,
         idle: options.idle.clone(),
-        // A child token ends the sessions also when this future is dropped.
-        ending: ending.child_token(),
+        ending: sessions,
     };
     followers.spawn(lease_watch::run(shared.cuts.clone(), shared.leases.clone(), shared.table.clone()));
     let _end_sessions = shared.ending.clone().drop_guard();
     let mut file = RoutesFile::new(&options.run_dir);
     let (listening, clients): (Vec<OwnedFd>, Vec<OwnedFd>) =
-        handover.inherited.into_iter().partition(is_listener);
-    let mut listeners =
-        Listeners::new(options.connections_max, listening.into_iter().map(Into::into).collect());
+        handover.inherited.into_iter().partition(is_port);
+    let mut listeners = Listeners::new(options.connections_max, listening);
     for client in clients {
         listeners.adopt(&shared, client.into());
     }
@@ -236,10 +270,14 @@ pub async fn run_until_handover(
         shared.cuts.sweep(&shared.routes(), &shared.leases);
         drain = drain_address(&shared, &mut listeners, drain);
         let status = IngressStatus {
-            listening: listeners.listening(),
-            failed: listeners.failed(),
+            listening: listeners.listening(false),
+            failed: listeners.failed(false),
             table_fault: table_fault.clone(),
             drain: drain.as_ref().map(AddressDrain::status),
+            knows_apps: true,
+            listening_udp: listeners.listening(true),
+            failed_udp: listeners.failed(true),
+            clients_unseen: clients_unseen(&shared),
         };
         write_status(&options.run_dir, status, &mut written);
         let busy = drain.is_some() || (watch.is_none() && shared.cuts.sessions() > 0);
@@ -280,8 +318,11 @@ fn drain_address(
     Some(drain)
 }
 
-fn is_listener(socket: &OwnedFd) -> bool {
-    socket2::SockRef::from(socket).is_listener().unwrap_or(false)
+fn clients_unseen(shared: &Shared) -> BTreeSet<ServiceName> {
+    let routes = shared.routes();
+    let silent = shared.sources.silent(|ip| routes.parts().any(|(_, part)| part.backend == Some(ip)));
+    let unseen = routes.parts().filter(|(_, part)| part.backend.is_some_and(|ip| silent.contains(&ip)));
+    unseen.map(|(route, _)| route.name.clone()).collect()
 }
 
 /// Stops accepting, lets open sessions end, and returns the listeners and the clients that still wait.
@@ -291,10 +332,7 @@ async fn hand_over(
     file: &mut RoutesFile,
     publish: &watch::Sender<Arc<Routes>>,
 ) -> Vec<Arc<dyn AsFd + Send + Sync>> {
-    let mut sockets: Vec<Arc<dyn AsFd + Send + Sync>> = Vec::new();
-    for listener in listeners.release().await {
-        sockets.push(listener);
-    }
+    let mut sockets = listeners.release(false).await;
     for limit in [DRAIN_MAX, LAST_GREETED_MAX] {
         let began = Instant::now();
         while !listeners.are_idle() && began.elapsed() < slowness::stretched_less(limit) {
@@ -320,6 +358,8 @@ async fn hand_over(
     for client in clients {
         sockets.push(Arc::new(client));
     }
+    // Last, so that datagrams pass while sessions end. Their flows begin anew at the next ingress.
+    sockets.extend(listeners.release(true).await);
     sockets
 }
 
@@ -336,9 +376,26 @@ async fn changed(watch: Option<&KernelEvents>) {
 }
 
 fn wanted_ports(options: &IngressOptions, routes: &Routes) -> BTreeSet<ListenPort> {
-    let ports = routes.services.iter().flat_map(|route| &route.ports).map(|port| port.published);
-    let at = |port| options.listen.iter().map(move |ip| ListenPort::Published(SocketAddr::new(*ip, port)));
-    ports.flat_map(at).chain([ListenPort::Tunnel(options.tunnel)]).collect()
+    let has_family = |ip: &&IpAddr| options.listen.iter().any(|own| own.is_ipv6() == ip.is_ipv6());
+    let for_dns: Vec<IpAddr> = routes.dns_addresses.iter().filter(has_family).copied().collect();
+    let at = |port: u16| {
+        let ips = if port == DNS_PORT && !for_dns.is_empty() { &for_dns } else { &options.listen };
+        ips.iter().map(move |ip| SocketAddr::new(*ip, port))
+    };
+    let tcp = routes.services.iter().flat_map(|route| &route.ports).map(|port| port.published);
+    let udp = routes.parts().flat_map(|(_, part)| part.udp.keys().copied());
+    let mut wanted = BTreeSet::from([ListenPort::Tunnel(options.tunnel)]);
+    wanted.extend(tcp.flat_map(at).map(ListenPort::Published));
+    wanted.extend(udp.flat_map(at).map(ListenPort::Udp));
+    match routes.web_server.map(source_towards) {
+        Some(Ok(gateway)) => {
+            let inner = routes.parts().flat_map(|(_, part)| part.inner.keys());
+            wanted.extend(inner.map(|port| ListenPort::Inner(SocketAddr::new(gateway, *port))));
+        }
+        Some(Err(e)) => tracing::warn!(error = %e, "no route leads to the web server: it reaches no site"),
+        None => {}
+    }
+    wanted
 }
 
 /// Writes [`STATUS_FILE`] if something has changed.

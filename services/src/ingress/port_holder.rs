@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::fmt;
 use std::fs;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
 use thermidor_host::tcp_sockets::TcpSocket;
 
@@ -41,9 +42,15 @@ impl fmt::Display for PortHolder {
 impl PortHolder {
     /// The program that listens on a TCP port of this machine; `None`: nobody does, or only root may see who.
     pub fn find(port: u16) -> Option<Self> {
-        let tables = ["/proc/self/net/tcp", "/proc/self/net/tcp6"].map(fs::read_to_string);
+        Self::in_the_way_of((Ipv4Addr::UNSPECIFIED, port).into(), false)
+    }
+
+    /// The same for one address, and for UDP too.
+    pub(super) fn in_the_way_of(address: SocketAddr, is_udp: bool) -> Option<Self> {
+        let names = if is_udp { ["udp", "udp6"] } else { ["tcp", "tcp6"] };
+        let tables = names.map(|name| fs::read_to_string(format!("/proc/self/net/{name}")));
         let sockets: BTreeSet<String> =
-            tables.iter().flatten().flat_map(|table| sockets_on(table, port)).collect();
+            tables.iter().flatten().flat_map(|table| sockets_on(table, address, is_udp)).collect();
         if sockets.is_empty() {
             return None;
         }
@@ -58,10 +65,14 @@ impl PortHolder {
     }
 }
 
-/// The sockets that listen on a port, as the links in /proc/PID/fd name them.
-fn sockets_on(table: &str, port: u16) -> Vec<String> {
+/// The sockets that listen on a port, as the links in /proc/PID/fd name them. The tables of UDP have the same columns.
+fn sockets_on(table: &str, at: SocketAddr, is_udp: bool) -> Vec<String> {
+    let overlaps = |other: SocketAddr| {
+        other.port() == at.port()
+            && (other.ip() == at.ip() || other.ip().is_unspecified() || at.ip().is_unspecified())
+    };
     let sockets = table.lines().filter_map(TcpSocket::parse);
-    let listening = sockets.filter(|socket| socket.is_listening && socket.local.port() == port);
+    let listening = sockets.filter(|socket| (is_udp || socket.is_listening) && overlaps(socket.local));
     listening.map(|socket| format!("socket:[{}]", socket.inode)).collect()
 }
 

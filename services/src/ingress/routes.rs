@@ -1,8 +1,9 @@
 //! The routing table, which the daemon writes and the ingress follows, and the one decision based on it: where a
 //! connection goes.
 
+use super::part_route::{PartAddress, PartRoute};
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
@@ -32,6 +33,12 @@ pub struct Routes {
     /// Set from when the floating address is to leave this radiator until it has left.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub leaving_address: Option<LeavingAddress>,
+    /// The container of the home's web server, if it runs on this radiator. Only it may use inner ports.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub web_server: Option<IpAddr>,
+    /// If there are any, port 53 is opened at these addresses only.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub dns_addresses: BTreeSet<IpAddr>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -50,10 +57,14 @@ pub struct Route {
     pub active: Option<NodeId>,
     /// The container's address, if it runs on this radiator.
     pub backend: Option<IpAddr>,
+    /// The TCP ports that are open to everybody.
     pub ports: Vec<PortRoute>,
     /// How long a connection is parked, ms, if that is longer than for the other services.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub park_max_ms: Option<u64>,
+    /// For the ports that these name, their backends count.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub parts: Vec<PartRoute>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -88,6 +99,8 @@ impl Default for Routes {
             members: BTreeMap::new(),
             services: Vec::new(),
             leaving_address: None,
+            web_server: None,
+            dns_addresses: BTreeSet::new(),
         }
     }
 }
@@ -98,6 +111,11 @@ impl Routes {
         write_volatile(&run_dir.join(ROUTES_FILE), &serde_json::to_vec(self)?)
     }
 
+    /// The table in a run folder; `None`: there is none yet.
+    pub fn read(run_dir: &Path) -> Option<Result<Self, RoutesError>> {
+        RoutesFile::new(run_dir).read_if_changed()
+    }
+
     /// A service by name.
     pub fn service(&self, name: &ServiceName) -> Option<&Route> {
         self.services.iter().find(|route| route.name == *name)
@@ -106,6 +124,20 @@ impl Routes {
     /// The service that a published port belongs to. If two claim it, the first gets it.
     pub fn by_port(&self, published: u16) -> Option<(&Route, PortRoute)> {
         self.services.iter().find_map(|route| route.port(published).map(|port| (route, port)))
+    }
+
+    /// The app that a published UDP port belongs to, and where it leads if the app runs here.
+    pub(super) fn by_udp_port(&self, published: u16) -> Option<(&Route, Option<PartAddress>)> {
+        self.parts().find_map(|(route, part)| Some((route, part.address(*part.udp.get(&published)?))))
+    }
+
+    /// Whether anything is published.
+    pub fn has_ports(&self) -> bool {
+        self.services.iter().any(|route| !route.ports.is_empty() || !route.parts.is_empty())
+    }
+
+    pub fn parts(&self) -> impl Iterator<Item = (&Route, &PartRoute)> {
+        self.services.iter().flat_map(|route| route.parts.iter().map(move |part| (route, part)))
     }
 
     /// How long a connection to a published port is parked at most.
@@ -126,7 +158,7 @@ impl Routes {
         let Some((route, port)) = self.by_port(published) else {
             return Destination::Nowhere("no service publishes this port");
         };
-        let straight = match (route.active, route.backend) {
+        let straight = match (route.active, route.backend_at(published)) {
             (None, _) => Destination::Nowhere("no radiator is active"),
             (Some(active), _) if active != me => match self.members.get(&active) {
                 Some(address) => Destination::Through(active, *address),
@@ -151,8 +183,23 @@ impl Routes {
 }
 
 impl Route {
+    /// A published or an inner TCP port.
     pub fn port(&self, published: u16) -> Option<PortRoute> {
-        self.ports.iter().find(|port| port.published == published).copied()
+        self.ports.iter().find(|port| port.published == published).copied().or_else(|| {
+            let target = *self.parts.iter().find_map(|part| part.inner.get(&published))?;
+            let proxy_protocol = self.ports.iter().any(|port| port.target == target && port.proxy_protocol);
+            Some(PortRoute { published, target, proxy_protocol })
+        })
+    }
+
+    fn backend_at(&self, published: u16) -> Option<IpAddr> {
+        let has_it = |part: &&PartRoute| part.tcp.contains(&published) || part.inner.contains_key(&published);
+        self.parts.iter().find(has_it).map_or(self.backend, |part| part.backend)
+    }
+
+    /// Where a TCP port leads if its container is to see the client's address.
+    pub(super) fn seeing_clients(&self, port: PortRoute) -> Option<PartAddress> {
+        self.parts.iter().find(|part| part.tcp.contains(&port.published))?.address(port.target)
     }
 }
 
@@ -243,6 +290,7 @@ mod tests {
                 backend: backend.then(|| "172.17.0.2".parse().unwrap()),
                 ports: vec![PortRoute { published: 25, target: 2525, proxy_protocol: true }],
                 park_max_ms: None,
+                parts: vec![],
             }],
             ..Routes::default()
         }
@@ -268,6 +316,24 @@ mod tests {
             routes(Some(1), false).destination(1, 25, 0, holds),
             Destination::Nowhere("the container has no address yet")
         );
+    }
+
+    #[test]
+    fn each_port_of_an_app_leads_to_its_own_part_and_udp_is_not_tcp() {
+        let mut table = routes(Some(1), true);
+        let part = |ip: &str| PartRoute { backend: ip.parse().ok(), ..PartRoute::default() };
+        table.services[0].parts = vec![
+            PartRoute { tcp: [25].into(), udp: [(53, 5353)].into(), ..part("10.0.0.2") },
+            PartRoute { inner: [(7700, 80)].into(), ..part("10.0.0.3") },
+            PartRoute { inner: [(7701, 80)].into(), ..PartRoute::default() },
+        ];
+        let to = |published| table.destination(1, published, 0, |_, _| true);
+        assert_eq!(to(25), Destination::Here("10.0.0.2:2525".parse().unwrap()));
+        assert_eq!(to(7700), Destination::Here("10.0.0.3:80".parse().unwrap()));
+        assert_eq!(to(7701), Destination::Nowhere("the container has no address yet"));
+        assert_eq!(to(53), Destination::Nowhere("no service publishes this port"));
+        assert_eq!(table.by_udp_port(53).unwrap().1.unwrap().plain, "10.0.0.2:5353".parse().unwrap());
+        assert!(table.by_udp_port(25).is_none());
     }
 
     #[test]

@@ -218,6 +218,7 @@ mod tests {
             backend: None,
             ports: vec![],
             park_max_ms: None,
+            parts: vec![],
         };
         let table = |epoch| Routes { services: vec![route(epoch)], ..Routes::default() };
         let cuts = SessionRegistry::new(dir.path());

@@ -23,6 +23,11 @@ pub fn set_options_unless_inherited(client: &TcpStream) -> io::Result<()> {
 
 pub async fn connect(address: SocketAddr, within: Duration) -> io::Result<TcpStream> {
     let socket = Socket::new(Domain::for_address(address), Type::STREAM.nonblocking(), None)?;
+    connect_socket(socket, address, within).await
+}
+
+/// The socket must not block.
+pub async fn connect_socket(socket: Socket, address: SocketAddr, within: Duration) -> io::Result<TcpStream> {
     set_options(&socket)?;
     match socket.connect(&address.into()) {
         Err(e) if e.raw_os_error() == Some(libc::EINPROGRESS) => {}

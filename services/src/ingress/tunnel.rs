@@ -1,8 +1,10 @@
 //! A tunnel between the ingresses of two radiators: one mutually authenticated TLS connection per client. The caller
 //! sends an opening frame, the receiver accepts or refuses it.
 
-use super::connection::{ConnectError, connect_to_container, dial};
+use super::connection::connect_to_container;
+use super::dial::{ANSWER_MAX, ConnectError, dial_member};
 use super::routes::Destination;
+use super::udp::LINK_OPENING;
 use super::{Shared, copy};
 use crate::ingress::session_registry::{SessionGuard, SessionLease};
 use crate::peer_tls::PeerTls;
@@ -14,7 +16,7 @@ use thermidor_host::slowness;
 use thermidor_model::{NodeId, ServiceName};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
-use tokio_rustls::{TlsAcceptor, TlsConnector, client, server};
+use tokio_rustls::{TlsAcceptor, client, server};
 
 /// The first bytes of the opening frame; they identify the version of both frames.
 const MAGIC: [u8; 4] = *b"TMI1";
@@ -25,8 +27,6 @@ const ANSWER: usize = 9;
 const ACCEPTED: u8 = 0;
 /// Limit for a peer to open its tunnel.
 const OPENING_MAX: Duration = Duration::from_secs(2);
-/// Limit for a peer's answer. Without one it is dead or busy: the connection is parked and tries again.
-const ANSWER_MAX: Duration = Duration::from_millis(1500);
 
 /// The opening frame: what the tunnel is for.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -49,17 +49,21 @@ impl TunnelRequest {
         Ok(bytes)
     }
 
-    async fn read(from: &mut (impl AsyncReadExt + Unpin)) -> io::Result<Self> {
+    /// `None`: the peer opens a link for datagrams.
+    async fn read(from: &mut (impl AsyncReadExt + Unpin)) -> io::Result<Option<Self>> {
         let invalid = |why: &str| io::Error::new(io::ErrorKind::InvalidData, why.to_string());
         let mut head = [0; 6];
         from.read_exact(&mut head).await?;
+        if head == LINK_OPENING {
+            return Ok(None);
+        }
         let len = usize::from(u16::from_le_bytes([head[4], head[5]]));
         if head[..4] != MAGIC || len > FRAME_MAX {
             return Err(invalid("not the opening frame of a tunnel"));
         }
         let mut body = vec![0; len];
         from.read_exact(&mut body).await?;
-        postcard::from_bytes(&body).map_err(|e| invalid(&e.to_string()))
+        postcard::from_bytes(&body).map(Some).map_err(|e| invalid(&e.to_string()))
     }
 }
 
@@ -71,16 +75,7 @@ pub async fn open(
     opening: &TunnelRequest,
 ) -> Result<(client::TlsStream<TcpStream>, u64), ConnectError> {
     let opened = async {
-        let stream = dial(address).await?;
-        let mut tls = TlsConnector::from(link.client.clone())
-            .connect(link.server_name.clone(), stream)
-            .await
-            .map_err(|e| ConnectError::tunnel(node, &e))?;
-        let peer =
-            tls.get_ref().1.peer_certificates().and_then(|c| c.first()).and_then(|c| (link.peer_of)(c));
-        if peer != Some(node) {
-            return Err(ConnectError::Stranger { wanted: node, found: peer });
-        }
+        let mut tls = dial_member(link, node, address).await?;
         let frame = opening.encode().map_err(|e| ConnectError::tunnel(node, &e))?;
         tls.write_all(&frame).await.map_err(|e| ConnectError::tunnel(node, &e))?;
         tls.flush().await.map_err(|e| ConnectError::tunnel(node, &e))?;
@@ -103,7 +98,13 @@ pub async fn accept(shared: &Shared, stream: TcpStream, from: SocketAddr) {
     )
     .await;
     let (mut tls, opening) = match opened {
-        Ok(Some(Ok(opened))) => opened,
+        Ok(Some(Ok((tls, _, Some(opening))))) => (tls, opening),
+        Ok(Some(Ok((tls, peer, None)))) => {
+            // It stays open, so it does not count as a tunnel: the ingress would never be idle.
+            let serving = shared.udp.clone().serve_member(tls, peer);
+            tokio::spawn(shared.ending.clone().run_until_cancelled_owned(serving));
+            return;
+        }
         Ok(None) => return tracing::debug!(%from, "closed a connection to the tunnel port for a newer one"),
         Ok(Some(Err(e))) if has_hung_up(&e) => {
             return tracing::debug!(%from, "a peer closed its connection to the tunnel port without opening a tunnel");
@@ -155,19 +156,19 @@ fn answer(verdict: u8, epoch: u64) -> [u8; ANSWER] {
 async fn receive(
     shared: &Shared,
     stream: TcpStream,
-) -> io::Result<(server::TlsStream<TcpStream>, TunnelRequest)> {
+) -> io::Result<(server::TlsStream<TcpStream>, NodeId, Option<TunnelRequest>)> {
     let link = &shared.link;
     stream.set_nodelay(true)?;
     let mut tls = TlsAcceptor::from(link.server.clone()).accept(stream).await?;
     let peer = tls.get_ref().1.peer_certificates().and_then(|c| c.first()).and_then(|c| (link.peer_of)(c));
-    if !peer.is_some_and(|peer| shared.routes().members.contains_key(&peer)) {
+    let Some(member) = peer.filter(|peer| shared.routes().members.contains_key(peer)) else {
         return Err(io::Error::new(
             io::ErrorKind::PermissionDenied,
             format!("the peer ({peer:?}) is not a member of this home"),
         ));
-    }
+    };
     let opening = TunnelRequest::read(&mut tls).await?;
-    Ok((tls, opening))
+    Ok((tls, member, opening))
 }
 
 /// Connects to the container for a peer, if this radiator may serve it.
@@ -184,7 +185,7 @@ async fn serve(shared: &Shared, opening: &TunnelRequest) -> Result<(TcpStream, S
     match routes.destination(shared.link.node, opening.published, 0, holds) {
         Destination::Here(backend) => {
             let stream =
-                connect_to_container(backend, port.proxy_protocol, opening.client, opening.server).await?;
+                connect_to_container(shared, route, port, backend, opening.client, opening.server).await?;
             let under = SessionLease { service: route.name.clone(), epoch: route.epoch, leased: true };
             Ok((stream, shared.cuts.enter(under).map_err(ConnectError::Unwatched)?))
         }
@@ -216,7 +217,7 @@ mod tests {
         };
         let bytes = opening.encode().unwrap();
         assert!(bytes.len() <= FRAME_MAX + 6, "{}", bytes.len());
-        assert_eq!(TunnelRequest::read(&mut &bytes[..]).await.unwrap(), opening);
+        assert_eq!(TunnelRequest::read(&mut &bytes[..]).await.unwrap(), Some(opening));
         assert!(TunnelRequest::read(&mut &bytes[..20]).await.is_err(), "cut short");
         for garbage in [&b"GET / HTTP/1.1\r\n\r\n"[..], b"TMI1\xff\xff", b"TMI1\x03\x00\xff\xff\xff"] {
             assert!(TunnelRequest::read(&mut &garbage[..]).await.is_err());

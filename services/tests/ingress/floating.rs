@@ -11,7 +11,7 @@ use thermidor_services::lease_page::PageLease;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 
-fn ip(args: &str) {
+pub fn ip(args: &str) {
     let done = Command::new("ip").args(args.split(' ')).output().unwrap();
     assert!(done.status.success(), "ip {args}: {}", String::from_utf8_lossy(&done.stderr));
 }
@@ -32,7 +32,7 @@ impl Neighbour {
 }
 
 /// Moves the calling thread into a new network namespace, which ends with it.
-fn leave_the_network() {
+pub fn leave_the_network() {
     #[allow(deprecated)] // a thread of our own, which shares no network with what it does
     rustix::thread::unshare(rustix::thread::UnshareFlags::NEWNET).unwrap();
     ip("link set lo up");

@@ -7,6 +7,7 @@ use thermidor_services::ingress::{Handover, run_until_handover};
 /// An ingress that returns its sockets after a handover.
 struct Ingress {
     requested: CancellationToken,
+    idle: Arc<std::sync::atomic::AtomicBool>,
     task: tokio::task::JoinHandle<Vec<OwnedFd>>,
 }
 
@@ -16,13 +17,13 @@ impl Ingress {
         let mut options =
             IngressOptions::new(dir, &dir.join("leases"), radiator.link.clone(), radiator.tunnel);
         options.listen = vec![radiator.ip()];
-        let requested = CancellationToken::new();
+        let (requested, idle) = (CancellationToken::new(), options.idle.clone());
         let handover = Handover { inherited, requested: requested.clone() };
         let task = tokio::spawn(async move {
             let sockets = run_until_handover(options, CancellationToken::new(), handover).await.unwrap();
             sockets.iter().map(|socket| socket.as_fd().try_clone_to_owned().unwrap()).collect::<Vec<_>>()
         });
-        Self { requested, task }
+        Self { requested, idle, task }
     }
 
     /// In place of the one that the radiator has.
@@ -78,4 +79,22 @@ async fn a_client_without_a_greeting_passes_to_the_next_ingress() {
         greet_all(service, "late");
         reads(&mut client, "late").await;
     }
+}
+
+#[tokio::test]
+async fn no_datagram_is_lost_between_two_ingresses_and_a_link_does_not_keep_one_busy() {
+    let (mut home, published) = (Home::new(echo("mail").await.0, false), port());
+    home.table.services[0].parts = vec![udp::part("app", [published]).await];
+    home.publish_routes();
+    let first = Ingress::first(&mut home.radiators[0]).await;
+    let [here, through] = [0, 1].map(|place| SocketAddr::new(home.radiators[place].ip(), published));
+    let client = udp::client().await;
+    udp::ask(&client, through, "before").await;
+    until("an idle ingress", || first.idle.load(Ordering::Relaxed)).await;
+
+    let inherited = first.hand_over().await;
+    client.send_to(b"between", here).await.unwrap();
+    let _second = Ingress::start(&home.radiators[0], inherited);
+    soon("the answer", udp::answer_to(&client, here, "between")).await;
+    udp::ask(&client, through, "after").await;
 }

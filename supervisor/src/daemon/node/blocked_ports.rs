@@ -2,17 +2,21 @@
 
 use crate::paths::TUNNEL_PORT;
 use std::collections::BTreeMap;
+use std::net::SocketAddr;
 use std::path::Path;
 use std::time::Instant;
 use thermidor_model::telemetry::{BlockedPort, Report};
 use thermidor_model::{ServiceName, State};
 use thermidor_services::ingress::IngressStatus;
-use thermidor_services::recipe;
+use thermidor_services::recipe::publications::{PortKind, publications};
+
+/// How many ports of a service are named: a range may have hundreds.
+const NAMED_MAX: usize = 8;
 
 /// Since when each port has kept the home's clients out.
 #[derive(Default)]
 pub struct BlockedPorts {
-    since: BTreeMap<u16, Instant>,
+    since: BTreeMap<(PortKind, u16), Instant>,
 }
 
 impl BlockedPorts {
@@ -20,40 +24,63 @@ impl BlockedPorts {
     /// one of its ports is not healthy, whatever its probe finds there: that may be the other program.
     pub fn add_to(&mut self, report: &mut Report, run_dir: &Path, state: &State, now: Instant) {
         let status = IngressStatus::read(run_dir).unwrap_or_default();
-        let keeping_clients_out = in_family_of_address(&status, state);
         let before = std::mem::take(&mut self.since);
-        for (port, why) in status.failed_ports() {
-            let Some(service) = publisher(state, port) else {
-                if port == TUNNEL_PORT {
-                    report.troubles.push(format!(
-                        "port {port}, over which other radiators forward connections, is not open: {why}"
-                    ));
+        for (kind, failed) in [(PortKind::Tcp, &status.failed), (PortKind::Udp, &status.failed_udp)] {
+            let keeping_clients_out = in_family_of_address(failed, state);
+            let ports: BTreeMap<u16, &String> = failed.iter().map(|(at, why)| (at.port(), why)).collect();
+            let mut named: BTreeMap<&ServiceName, usize> = BTreeMap::new();
+            for (port, why) in ports {
+                let Some(service) = publisher(state, kind, port) else {
+                    report.troubles.extend(unpublished(state, kind, port, why));
+                    continue;
+                };
+                let count = named.entry(service).or_default();
+                *count += 1;
+                if *count <= NAMED_MAX {
+                    let udp = if kind == PortKind::Udp { "/udp" } else { "" };
+                    add_trouble(report, service, format!("port {port}{udp} of {service} is not open: {why}"));
                 }
-                continue;
-            };
-            add_trouble(report, service, format!("port {port} of {service} is not open: {why}"));
-            let Some(why) = keeping_clients_out.get(&port).cloned() else { continue };
-            let since = before.get(&port).copied().unwrap_or(now);
-            self.since.insert(port, since);
-            let blocked_ms = now.duration_since(since).as_millis() as u64;
-            if report.blocked_ports.get(service).is_none_or(|other| other.blocked_ms < blocked_ms) {
-                report.blocked_ports.insert(service.clone(), BlockedPort { port, why, blocked_ms });
+                let Some(why) = keeping_clients_out.get(&port).cloned() else { continue };
+                let since = before.get(&(kind, port)).copied().unwrap_or(now);
+                self.since.insert((kind, port), since);
+                let blocked_ms = now.duration_since(since).as_millis() as u64;
+                if report.blocked_ports.get(service).is_none_or(|other| other.blocked_ms < blocked_ms) {
+                    report.blocked_ports.insert(service.clone(), BlockedPort { port, why, blocked_ms });
+                }
             }
         }
+        report.troubles.extend(status.clients_unseen.iter().map(|service| {
+            format!(
+                "{service}: it sees the radiator's address in place of its clients', because its answers to them do not \
+                 come back: firewall or routing rules are missing here, or it sends them through a VPN"
+            )
+        }));
     }
 }
 
 /// The ports that are not open in the family of the floating address, and why. Only they count for placement, or a
 /// kernel without IPv6 would drive every service away.
-fn in_family_of_address(status: &IngressStatus, state: &State) -> BTreeMap<u16, String> {
+fn in_family_of_address(failed: &BTreeMap<SocketAddr, String>, state: &State) -> BTreeMap<u16, String> {
     let is_ipv6 = state.spec().and_then(|spec| spec.address).is_some_and(|address| address.ip.is_ipv6());
-    let failed = status.failed.iter().filter(|(at, _)| at.is_ipv6() == is_ipv6);
+    let failed = failed.iter().filter(|(at, _)| at.is_ipv6() == is_ipv6);
     failed.map(|(at, why)| (at.port(), why.clone())).collect()
 }
 
-fn publisher(state: &State, port: u16) -> Option<&ServiceName> {
+fn publisher(state: &State, kind: PortKind, port: u16) -> Option<&ServiceName> {
     let mut services = state.spec()?.services.iter();
-    services.find(|(_, spec)| recipe::ports(spec).iter().any(|p| p.published == port)).map(|(name, _)| name)
+    let found =
+        services.find(|(_, spec)| publications(spec).iter().any(|p| (p.kind, p.published) == (kind, port)));
+    found.map(|(name, _)| name)
+}
+
+/// The trouble of a port that is not for clients.
+fn unpublished(state: &State, kind: PortKind, port: u16, why: &str) -> Option<String> {
+    let purpose = match kind {
+        PortKind::Udp => return None,
+        _ if port == TUNNEL_PORT => "other radiators forward connections".to_owned(),
+        _ => format!("the web server reaches {}", publisher(state, PortKind::Inner, port)?),
+    };
+    Some(format!("port {port}, over which {purpose}, is not open: {why}"))
 }
 
 fn add_trouble(report: &mut Report, service: &ServiceName, words: String) {

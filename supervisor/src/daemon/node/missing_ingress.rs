@@ -1,15 +1,11 @@
 //! Notices that no ingress runs. Its status file can't tell: it stays as the last one wrote it.
 
 use crate::paths::Paths;
-use crate::replaced_program::pid_file;
+use crate::replaced_program::{NO_INGRESS, may_run_first_ingress};
 use std::time::{Duration, Instant};
-use thermidor_services::ingress::STATUS_FILE;
 
 /// A restart takes less.
 const TOLD_AFTER: Duration = Duration::from_secs(5);
-
-const TROUBLE: &str = "the ingress does not run, so no published port is open here; start it with \
-                       `systemctl start thermidor-ingress`";
 
 /// Since when the ingress has been missed.
 #[derive(Default)]
@@ -20,16 +16,16 @@ pub struct MissingIngress {
 impl MissingIngress {
     /// `is_missed`: the home publishes ports, and no pid file names a running ingress.
     pub fn trouble(&mut self, paths: &Paths, is_missed: bool, now: Instant) -> Option<String> {
-        // The first released ingress writes a status, but no pid file.
-        let may_be_old = || paths.run.join(STATUS_FILE).exists() && !pid_file(paths, "ingress").exists();
-        self.since = (is_missed && !may_be_old()).then_some(self.since.unwrap_or(now));
-        (now.duration_since(self.since?) >= TOLD_AFTER).then(|| TROUBLE.to_owned())
+        self.since = (is_missed && !may_run_first_ingress(paths)).then_some(self.since.unwrap_or(now));
+        (now.duration_since(self.since?) >= TOLD_AFTER).then(|| NO_INGRESS.to_owned())
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::replaced_program::pid_file;
+    use thermidor_services::ingress::STATUS_FILE;
 
     #[test]
     fn an_ingress_that_stays_away_is_a_trouble_but_one_that_restarts_or_is_old_is_none() {

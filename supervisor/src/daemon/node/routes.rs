@@ -3,6 +3,8 @@
 use super::guard_client::GuardConnection;
 use super::missing_ingress::MissingIngress;
 use super::observed::SharedObserved;
+use super::older_ingress;
+use super::part_routes::{PartRoutes, RunningPart};
 use crate::clock::tick;
 use crate::daemon::placement_changes::placement_changed;
 use crate::paths::{Paths, TUNNEL_PORT};
@@ -33,19 +35,25 @@ pub async fn run(node: Node, paths: Paths, shared: SharedObserved, guard: GuardC
     let mut seen = shared.containers_changed.subscribe();
     let mut leaving = shared.leaving_address.subscribe();
     let mut missing = MissingIngress::default();
+    let mut parts = PartRoutes::default();
     loop {
         let home = state.borrow_and_update().clone();
         seen.borrow_and_update();
         let mut table = draw(&home, node.id(), |service| shared.lock().backend(service));
+        parts.add_to(&mut table, &home, node.id(), |service, part| {
+            RunningPart::of(&shared.lock(), service, part)
+        });
+        parts.add_dns_addresses(&mut table, &home, node.id()).await;
         table.leaving_address = *leaving.borrow_and_update();
+        let outdated = older_ingress::renew_for(&table, &paths);
         // Versions whose ingress has no such file may refuse a table with fields that they don't know.
         let lacks_ingress = running_process(&paths, "ingress").is_none();
         if lacks_ingress {
-            keep_to_first_fields(&mut table);
+            keep_to_first_fields(&mut table, outdated.is_some());
         }
-        let is_missed = lacks_ingress && table.services.iter().any(|route| !route.ports.is_empty());
+        let is_missed = lacks_ingress && table.has_ports();
         let trouble = missing.trouble(&paths, is_missed, Instant::now());
-        shared.lock().ingress_trouble = trouble;
+        shared.lock().ingress_trouble = trouble.or(outdated).or(parts.trouble());
         let mut is_troubled = lacks_ingress || shared.lock().engine_trouble.is_some();
         if written.as_ref() != Some(&table) {
             match table.save(&paths.run) {
@@ -63,6 +71,10 @@ pub async fn run(node: Node, paths: Paths, shared: SharedObserved, guard: GuardC
                 is_troubled = true;
             }
         }
+        // After the table is written: no other service waits for this.
+        if parts.give_ipv6().await {
+            continue;
+        }
         tokio::select! {
             lives = placement_changed(&mut state, &home) => if !lives { return },
             changed = seen.changed() => if changed.is_err() { return },
@@ -72,8 +84,14 @@ pub async fn run(node: Node, paths: Paths, shared: SharedObserved, guard: GuardC
     }
 }
 
-/// Leaves out what the first released ingress does not know.
-fn keep_to_first_fields(table: &mut Routes) {
+/// Leaves out what the first released ingress does not know. What apps need stays unless an older one has run: the next
+/// ingress must not open port 53 on all addresses, or close the UDP ports that it inherits.
+fn keep_to_first_fields(table: &mut Routes, is_older: bool) {
+    if is_older {
+        table.web_server = None;
+        table.dns_addresses.clear();
+        table.services.iter_mut().for_each(|route| route.parts.clear());
+    }
     table.leaving_address = None;
     table.services.iter_mut().for_each(|route| route.park_max_ms = None);
 }
@@ -97,6 +115,7 @@ fn draw(state: &State, node: NodeId, backend: impl Fn(&ServiceName) -> Option<st
             backend: if mine { backend(name) } else { None },
             ports: ports.collect(),
             park_max_ms: (service.active.is_some() || service.moving.is_some()).then_some(restart_max_ms),
+            parts: Vec::new(),
         })
     });
     Routes {
@@ -109,7 +128,7 @@ fn draw(state: &State, node: NodeId, backend: impl Fn(&ServiceName) -> Option<st
             .map(|(n, m)| (*n, SocketAddr::new(m.address.ip(), TUNNEL_PORT)))
             .collect(),
         services: services.collect(),
-        leaving_address: None,
+        ..Routes::default()
     }
 }
 
@@ -117,14 +136,76 @@ fn draw(state: &State, node: NodeId, backend: impl Fn(&ServiceName) -> Option<st
 mod tests {
     use super::*;
     use std::collections::BTreeSet;
-    use thermidor_model::testing::serving_home;
-    use thermidor_services::ingress::LeavingAddress;
+    use thermidor_model::spec::{
+        AppPort, AppSpec, PartName, PartNetwork, PartSpec, PortSpec, ServiceSpec, WebSite,
+    };
+    use thermidor_model::testing::{mail, plain_service, serving_home};
+    use thermidor_services::ingress::{LeavingAddress, PartRoute};
+
+    /// With parts that have the addresses 10.0.0.N, where N is the length of the name.
+    fn table_with_parts(state: &State, node: NodeId) -> Routes {
+        let running = |_: &ServiceName, part: Option<&PartName>| {
+            let ip = std::net::IpAddr::from([10, 0, 0, part?.len() as u8]);
+            Some(RunningPart { pid: None, addresses: vec![ip] })
+        };
+        let mut table = draw(state, node, |_| None);
+        PartRoutes::default().add_to(&mut table, state, node, running);
+        table
+    }
+
+    #[test]
+    fn the_table_of_a_home_without_apps_has_nothing_about_them() {
+        let state = serving_home(3, 1);
+        let written = serde_json::to_string(&table_with_parts(&state, 1)).unwrap();
+        assert!(["parts", "web_server", "dns"].iter().all(|key| !written.contains(key)), "{written}");
+    }
+
+    #[test]
+    fn ports_lead_to_the_part_that_owns_the_network_and_only_public_tcp_ports_are_listed_for_every_ingress() {
+        let port = |published, udp| AppPort { published, target: 80, udp };
+        let behind_vpn = PartSpec {
+            ports: vec![port(8080, false), port(53, true)],
+            network: PartNetwork::OfPart("vpn".into()),
+            ..PartSpec::default()
+        };
+        let parts = [("a", PartSpec::default()), ("client", behind_vpn), ("vpn", PartSpec::default())];
+        let app = ServiceSpec {
+            app: Some(
+                AppSpec {
+                    parts: parts.map(|(name, part)| (name.to_owned(), part)).into(),
+                    ..AppSpec::default()
+                }
+                .into(),
+            ),
+            ports: vec![PortSpec { published: 8080, target: 80, proxy_protocol: false }],
+            web: vec![WebSite {
+                name: "a.lan".into(),
+                part: Some("a".into()),
+                port: 81,
+                tls: false,
+                inner_port: 7700,
+            }],
+            ..plain_service()
+        };
+        let mut state = serving_home(3, 1);
+        state.declared.as_mut().unwrap().spec.services.insert(mail(), app);
+        let here = table_with_parts(&state, 1).services.remove(0);
+        let at = |ip: &str| PartRoute { backend: ip.parse().ok(), ..PartRoute::default() };
+        let site = PartRoute { inner: [(7700, 81)].into(), ..at("10.0.0.1") };
+        let vpn = PartRoute { tcp: [8080].into(), udp: [(53, 80)].into(), ..at("10.0.0.3") };
+        assert_eq!(here.ports, [PortRoute { published: 8080, target: 80, proxy_protocol: false }]);
+        assert_eq!(here.backend, vpn.backend);
+        assert_eq!(here.parts, [site, vpn]);
+        assert!(table_with_parts(&state, 2).parts().all(|(_, part)| part.backend.is_none()));
+    }
 
     #[test]
     fn the_first_released_ingress_gets_only_fields_that_it_knows() {
         let mut table = draw(&serving_home(3, 1), 1, |_| None);
         table.leaving_address = Some(LeavingAddress { ip: "10.0.0.50".parse().unwrap(), epoch: 1 });
-        keep_to_first_fields(&mut table);
+        table.web_server = "172.16.240.2".parse().ok();
+        table.services[0].parts.push(PartRoute::default());
+        keep_to_first_fields(&mut table, true);
         let keys =
             |value: &serde_json::Value| value.as_object().unwrap().keys().cloned().collect::<BTreeSet<_>>();
         let named = |names: &[&str]| names.iter().map(ToString::to_string).collect::<BTreeSet<_>>();

@@ -78,6 +78,7 @@ fn routes(nodes: [NodeId; 2], ports: &[u16]) -> Result<Routes> {
         backend: Some(Ipv4Addr::LOCALHOST.into()),
         ports: ports.iter().map(to_backend).collect(),
         park_max_ms: None,
+        parts: vec![],
     };
     let tunnel = SocketAddr::from((Ipv4Addr::LOCALHOST, TUNNEL_PORT));
     Ok(Routes {
