@@ -151,7 +151,11 @@ impl Proposal {
     fn blocked_ports(&self) -> Vec<String> {
         let ports = |spec: &HomeSpec| {
             let each = spec.services.iter().flat_map(|(name, service)| {
-                recipe::ports(service).into_iter().map(move |port| (port.published, name.to_string()))
+                // An app's port 53 is opened beside the machine's own name servers.
+                let ports = recipe::ports(service).into_iter().map(|port| port.published);
+                let ports = ports
+                    .filter(|port| service.app.is_none() || *port != thermidor_services::network::DNS_PORT);
+                ports.map(|port| (port, name.to_string())).collect::<Vec<_>>()
             });
             each.collect::<BTreeMap<u16, String>>()
         };

@@ -1,14 +1,16 @@
 //! `thermidor doctor`: what this machine lacks, and the command that fixes it.
 
-use super::checks::{self, Finding, clock, firewall};
+use super::checks::{self, Finding, app_ports, clock, firewall};
 use super::listen_address::saved_address;
 use crate::api::{CommandError, Request, client, status};
 use crate::cli::output::Format;
 use crate::paths::{HOME_PORT, Paths};
+use crate::replaced_program::{NO_INGRESS, may_run_first_ingress, running_process};
 use serde::Serialize;
+use std::collections::BTreeMap;
 use thermidor_model::state::Role;
 use thermidor_raft::Identity;
-use thermidor_services::ingress::IngressStatus;
+use thermidor_services::ingress::{IngressStatus, Routes};
 
 #[derive(Serialize)]
 struct Findings {
@@ -36,7 +38,7 @@ pub fn main(paths: &Paths, format: Format) -> Result<(), CommandError> {
     }
 }
 
-/// The checks of this machine as a member. Rules of a firewall that may or may not be in the way fail none.
+/// The checks of this machine as a member. Rules of a firewall count only for ports that no other member can try.
 fn member(paths: &Paths, is_witness: bool) -> Vec<Finding> {
     let port = saved_address(paths).map_or(HOME_PORT, |address| address.port());
     let mut tried = firewall::member_ports(port, is_witness);
@@ -50,6 +52,17 @@ fn member(paths: &Paths, is_witness: bool) -> Vec<Finding> {
         clock::check(&peers),
     ];
     findings.extend(firewall::tried(&peers));
+    match Routes::read(&paths.run).filter(|_| !is_witness) {
+        Some(Ok(table)) if table.has_ports() => {
+            let runs = running_process(paths, "ingress").is_some() || may_run_first_ingress(paths);
+            findings.push(Finding::new("ingress", (!runs).then(|| NO_INGRESS.to_owned())));
+            findings.extend(app_ports::read_from_rules(&table));
+        }
+        Some(Err(e)) => {
+            findings.push(Finding::new("ingress", Some(format!("{e}; run `systemctl restart thermidor`"))))
+        }
+        _ => {}
+    }
     findings
 }
 
@@ -73,10 +86,14 @@ fn home(paths: &Paths) -> Option<String> {
 
 /// The home's port if another program has it, and those that the ingress can't open. It writes them down within a second.
 fn ports(paths: &Paths, home_port: u16) -> Option<String> {
-    let mut failed = IngressStatus::read(&paths.run).map(IngressStatus::failed_ports).unwrap_or_default();
+    let status = IngressStatus::read(&paths.run).unwrap_or_default();
+    let udp: BTreeMap<u16, String> =
+        status.failed_udp.iter().map(|(at, why)| (at.port(), why.clone())).collect();
+    let mut failed = status.failed_ports();
     failed.extend(checks::other_holder(home_port).map(|holder| (home_port, holder.to_string())));
+    let tcp = failed.iter().map(|(port, why)| format!("port {port} is not open: {why}"));
     let words: Vec<String> =
-        failed.iter().map(|(port, why)| format!("port {port} is not open: {why}")).collect();
+        tcp.chain(udp.iter().map(|(port, why)| format!("port {port}/udp is not open: {why}"))).collect();
     (!words.is_empty()).then(|| words.join("; "))
 }
 
@@ -96,6 +113,20 @@ fn run_folder(paths: &Paths) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_missing_ingress_is_reported_once_a_port_is_published() {
+        let dir = tempfile::tempdir().unwrap();
+        let paths = Paths { data: dir.path().into(), run: dir.path().into() };
+        let said = || member(&paths, false).into_iter().find(|f| f.what == "ingress").and_then(|f| f.wrong);
+        assert_eq!(said(), None);
+        let route = serde_json::json!({
+            "name": "mail", "epoch": 1, "ports": [{ "published": 25, "target": 25, "proxy_protocol": false }],
+        });
+        let services = vec![serde_json::from_value(route).unwrap()];
+        Routes { services, ..Routes::default() }.save(&paths.run).unwrap();
+        assert_eq!(said().as_deref(), Some(NO_INGRESS));
+    }
 
     #[test]
     fn a_machine_without_a_home_is_reported_with_the_commands_that_give_it_one() {

@@ -11,7 +11,7 @@ use std::process::{Command, Stdio};
 const VOLUME_PORTS: RangeInclusive<u16> = 7500..=7599;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Firewall {
+pub(super) enum Firewall {
     Ufw,
     Firewalld,
     Nftables,
@@ -50,7 +50,7 @@ fn blocked_words(peers: &[PeerLine], firewall: Option<Firewall>) -> String {
 }
 
 /// The firewall that drops what its rules do not allow, and those rules.
-fn active() -> Option<(Firewall, String)> {
+pub(super) fn active() -> Option<(Firewall, String)> {
     let printed = |program: &str, arguments: &[&str]| {
         let mut command = Command::new(find_program(program)?);
         let done = command.args(arguments).env("LC_ALL", "C").stdin(Stdio::null()).output().ok()?;
@@ -78,7 +78,7 @@ fn drops_input(ruleset: &str) -> bool {
 }
 
 /// Whether the port is among the numbers and ranges in the rules.
-fn names_port(rules: &str, port: u16) -> bool {
+pub(super) fn names_port(rules: &str, port: u16) -> bool {
     rules.split(|c: char| !c.is_ascii_digit() && !"-:.".contains(c)).any(|word| {
         let (first, last) = word.split_once(['-', ':']).unwrap_or((word, word));
         matches!((first.parse::<u16>(), last.parse::<u16>()), (Ok(first), Ok(last)) if (first..=last).contains(&port))

@@ -1,6 +1,7 @@
 //! What may be in a radiator's way, and the command that fixes it. `doctor` lists these checks; `init`, `join` and
 //! `add` show them as their steps.
 
+pub mod app_ports;
 pub mod clock;
 mod engine;
 pub mod firewall;
