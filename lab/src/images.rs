@@ -21,6 +21,7 @@ use thermidor_services::recipe::yacy;
 
 /// The tag of the base image, which Dockerfiles name in `FROM`.
 pub const BASE: &str = "debian:bookworm-slim";
+const BASE_FILE: &str = "base.tar";
 /// How long the engine that builds images may take to start or stop.
 const ENGINE_SETTLE: Duration = Duration::from_secs(60);
 
@@ -119,11 +120,8 @@ fn digest(images: &[Image]) -> String {
 /// Returns the seed with these images, and builds it in the folder `cache` first if necessary. `say` prints messages
 /// about long steps; `reaper` is the same as for a lab.
 pub fn seed(cache: &Path, images: &[Image], reaper: &[String], say: &dyn Fn(&str)) -> Result<Seed, LabError> {
-    fs::create_dir_all(cache).map_err(at("make", cache))?;
+    let _lock = lock(cache)?;
     let cache = &fs::canonicalize(cache).map_err(at("find", cache))?;
-    let path = cache.join("building");
-    let lock = File::create(&path).map_err(at("open", &path))?;
-    flock(&lock, FlockOperation::LockExclusive).map_err(|e| at("lock", &path)(e.into()))?;
     let name = format!("seed-{}", digest(images));
     let done = cache.join(&name);
     if done.exists() {
@@ -145,6 +143,37 @@ pub fn seed(cache: &Path, images: &[Image], reaper: &[String], say: &dyn Fn(&str
     Seed::take(done)
 }
 
+/// The same in a folder of its own below `cache`. A seed has every image that was ever built in its folder, so large
+/// ones are kept apart from those that all labs copy.
+pub fn seed_apart(
+    cache: &Path,
+    folder: &str,
+    images: &[Image],
+    reaper: &[String],
+    say: &dyn Fn(&str),
+) -> Result<Seed, LabError> {
+    let apart = cache.join(folder);
+    let link = apart.join(BASE_FILE);
+    if !link.exists() {
+        let _lock = lock(cache)?;
+        fs::create_dir_all(&apart).map_err(at("make", &apart))?;
+        // Another process may have been quicker.
+        if !link.exists() {
+            fs::hard_link(base(cache, say)?, &link).map_err(at("make", &link))?;
+        }
+    }
+    seed(&apart, images, reaper, say)
+}
+
+/// Makes the folder, and waits until nobody else builds in it.
+fn lock(cache: &Path) -> Result<File, LabError> {
+    fs::create_dir_all(cache).map_err(at("make", cache))?;
+    let path = cache.join("building");
+    let lock = File::create(&path).map_err(at("open", &path))?;
+    flock(&lock, FlockOperation::LockExclusive).map_err(|e| at("lock", &path)(e.into()))?;
+    Ok(lock)
+}
+
 /// Removes seeds that no lab on this computer uses.
 fn remove_unused(cache: &Path) -> Result<(), LabError> {
     for old in fs::read_dir(cache).map_err(at("read", cache))?.flatten() {
@@ -164,7 +193,7 @@ fn remove_tree(path: &Path) -> Result<(), LabError> {
 
 /// The base image as a tar file; debootstrap makes it if it does not exist.
 fn base(cache: &Path, say: &dyn Fn(&str)) -> Result<PathBuf, LabError> {
-    let done = cache.join("base.tar");
+    let done = cache.join(BASE_FILE);
     if done.exists() {
         return Ok(done);
     }

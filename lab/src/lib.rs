@@ -20,6 +20,7 @@ pub mod images;
 pub mod namespaces;
 pub mod radiator;
 pub mod registry;
+mod stand_ins;
 pub mod supervised_process;
 pub mod switch;
 mod wall_clock;
@@ -94,6 +95,13 @@ impl Options {
     /// Uses a seed with these images, and builds it first if necessary.
     pub fn with_images(mut self, images: &[images::Image], say: &dyn Fn(&str)) -> Result<Self, LabError> {
         self.seed = Some(images::seed(&self.base, images, &self.reaper(), say)?);
+        Ok(self)
+    }
+
+    /// Uses a seed with the stand-ins for the images of `examples/apps/`.
+    pub fn with_stand_ins(mut self, say: &dyn Fn(&str)) -> Result<Self, LabError> {
+        let images = stand_ins::stand_ins();
+        self.seed = Some(images::seed_apart(&self.base, "stand-ins", &images, &self.reaper(), say)?);
         Ok(self)
     }
 }
