@@ -8,6 +8,7 @@ pub mod homes;
 pub mod image_registry;
 pub mod mail_load;
 pub mod malformed_input;
+pub mod programs;
 pub mod replicas;
 pub mod silent_engine;
 

@@ -8,10 +8,10 @@ mod targets;
 
 use super::figures::{Bound, Figure, quantile};
 use super::{BenchEnvironment, Group, setting, vault};
+use crate::programs::pinned_program;
 use anyhow::{Context, Result, ensure};
 use later::UnchangedBackup;
-use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::path::Path;
 use targets::{RoundTrip, TripFolders};
 
 pub const GROUP: Group = Group {
@@ -73,7 +73,7 @@ fn measure(ground: &BenchEnvironment) -> Result<Vec<Figure>> {
         "THERMIDOR_BENCH_PERCENT and THERMIDOR_BENCH_ROUNDS must not be 0"
     );
     let [bytes, count, blobs] = [LARGE_BYTES, SMALL_FILES, BLOBS].map(|size| size * percent / 100);
-    let server = rest_server()?;
+    let server = pinned_program("rest-server")?;
     let dir = tempfile::tempdir_in(&ground.scratch).context("make a folder")?;
     let (large, small) = (dir.path().join("large"), dir.path().join("small"));
 
@@ -86,13 +86,6 @@ fn measure(ground: &BenchEnvironment) -> Result<Vec<Figure>> {
     let blobs_mib = later::vault_memory(dir.path(), blobs)?;
     ground.log(format!("{blobs} blobs: the vault took {blobs_mib:.1} MiB at most"));
     figures(&large, &small, blobs_mib)
-}
-
-fn rest_server() -> Result<PathBuf> {
-    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../scripts/program");
-    let found = Command::new(script).arg("rest-server").stderr(Stdio::inherit()).output().context(script)?;
-    ensure!(found.status.success(), "there is no rest-server");
-    Ok(String::from_utf8(found.stdout)?.trim_end().into())
 }
 
 /// Measures the three targets in turn; another one is the first in each round.

@@ -1,0 +1,13 @@
+//! Other projects' programs in the exact versions of `scripts/program`.
+
+use anyhow::{Context, Result, ensure};
+use std::path::PathBuf;
+use std::process::{Command, Stdio};
+
+/// The path of that program. The first call fetches it.
+pub fn pinned_program(name: &str) -> Result<PathBuf> {
+    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../scripts/program");
+    let found = Command::new(script).arg(name).stderr(Stdio::inherit()).output().context(script)?;
+    ensure!(found.status.success(), "there is no {name}");
+    Ok(String::from_utf8(found.stdout)?.trim_end().into())
+}
