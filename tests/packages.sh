@@ -26,7 +26,7 @@ for file in \
   lib/systemd/system/thermidor{,-guard,-ingress}.service; do
   has "$file"
 done
-for file in README.md docs/*.md examples/*.yaml; do has "share/doc/thermidor/$file"; done
+for file in README.md docs/*.md examples/*.yaml examples/apps/guestbook/src/index.php; do has "share/doc/thermidor/$file"; done
 
 build() { # name, version
   sed -i "s/^Version: .*/Version: $2/" "$folder/root/DEBIAN/control"

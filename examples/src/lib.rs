@@ -10,6 +10,7 @@ pub const EXAMPLES: &[(&str, &str)] = &[
     ("home-heat.yaml", include_str!("../home-heat.yaml")),
     ("home-simulated.yaml", include_str!("../home-simulated.yaml")),
     ("home-compose.yaml", include_str!("../home-compose.yaml")),
+    ("home-apps.yaml", include_str!("../home-apps.yaml")),
 ];
 
 #[cfg(test)]
@@ -20,8 +21,10 @@ mod tests {
 
     #[test]
     fn every_example_is_a_home_without_anything_to_say() {
+        let folder = std::path::Path::new(env!("CARGO_MANIFEST_DIR"));
+        let beside = |path: &str| std::fs::read_to_string(folder.join(path)).map_err(|e| e.to_string());
         for (name, text) in EXAMPLES {
-            let read = parse(text, name, &BTreeMap::new(), &|_| Err("no file".to_string()));
+            let read = parse(text, name, &BTreeMap::new(), &beside);
             let (spec, notices) = read.unwrap_or_else(|e| panic!("{}", e.render(false)));
             assert!(!spec.services.is_empty() && !spec.volumes.is_empty(), "{name}");
             let said: Vec<String> = notices.iter().map(ToString::to_string).collect();

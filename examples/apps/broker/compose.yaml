@@ -1,0 +1,12 @@
+# An MQTT broker. Retained messages move with it.
+services:
+  mosquitto:
+    image: eclipse-mosquitto:2
+    restart: unless-stopped
+    ports: [ "1883:1883" ]
+    volumes:
+      - ./mosquitto.conf:/mosquitto/config/mosquitto.conf:ro
+      - data:/mosquitto/data
+
+volumes:
+  data:
