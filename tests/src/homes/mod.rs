@@ -1,5 +1,6 @@
 //! Homes that several tests begin with.
 
+pub mod apps;
 pub mod friends;
 pub mod mail_clients;
 pub mod packaged;

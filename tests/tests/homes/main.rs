@@ -3,6 +3,9 @@
 
 #![forbid(unsafe_code)]
 
+mod apps;
+mod apps_backup;
+mod apps_examples;
 mod build_context;
 mod cancelled_restore;
 mod cli;

@@ -1,0 +1,233 @@
+//! The guestbook of `examples/apps/` in a home of three: it starts in order, moves, loses its power under pgbench, loses
+//! a part, is fenced, and gets a changed file. Then a second one is imported from Docker Compose.
+
+use anyhow::{Context, Result, anyhow, ensure};
+use rustix::process::Signal;
+use std::fs;
+use std::net::SocketAddr;
+use std::os::unix::fs::chown;
+use thermidor_lab::Radiator;
+use thermidor_lab::command::output_and_status;
+use thermidor_lab::home::Home;
+use thermidor_tests::homes::apps::{
+    APP_PATIENCE_S, GUESTBOOK, GUESTBOOK_PORT, apps_yaml, container_of, declare_apps, docker_compose,
+    eventually, form_with_examples, in_part, in_projects, move_app, radiator_of, request_page, sign,
+    wait_for_entries, wait_for_page, wait_until_whole, write_project_file,
+};
+use thermidor_tests::homes::three_radiators::RADIATORS;
+
+const APP: &str = "guestbook: { compose: ./apps/guestbook, size: 512m }";
+/// What the test adds to the example.
+const OVERRIDE: &str =
+    "services:\n  db: { ports: [ \"5432:5432\" ] }\n  php: { volumes: [ ./uploads:/uploads ] }\n";
+const LASTING_PARTS: [&str; 4] = ["web", "php", "db", "cache"];
+/// PHP's user and group.
+const WWW_DATA: u32 = 33;
+/// A machine with an engine that is no member.
+const VISITOR: &str = "visitor";
+const PGBENCH_CLIENTS: i64 = 4;
+
+#[test]
+fn an_app_of_four_containers_keeps_its_data_through_moves_faults_and_changes() -> Result<()> {
+    let mut home = form_with_examples("apps", &RADIATORS)?;
+    home.lab.add(VISITOR)?;
+    it_starts_in_order_with_its_folder(&home).context("the first start")?;
+    it_moves_with_all_its_data(&home).context("a move")?;
+    a_killed_part_starts_again_alone(&home).context("a killed part")?;
+    a_power_cut_loses_no_transaction(&home).context("a power cut")?;
+    the_guard_kills_every_part(&home).context("a lost lease")?;
+    a_changed_file_arrives_and_data_stay(&home).context("a changed file")?;
+    a_running_project_is_imported_beside_it(&home).context("an import")
+}
+
+fn inspect(radiator: &Radiator, part: &str, format: &str) -> Result<String> {
+    let container = container_of(GUESTBOOK, part);
+    Ok(radiator.run("docker", &["inspect", "--format", format, &container])?.trim().to_owned())
+}
+
+/// The first process of each part but the job.
+fn first_processes(radiator: &Radiator) -> Result<Vec<u32>> {
+    LASTING_PARTS.iter().map(|part| Ok(inspect(radiator, part, "{{.State.Pid}}")?.parse()?)).collect()
+}
+
+fn check_order_of_starts(radiator: &Radiator) -> Result<()> {
+    let time = |part: &str, field: &str| -> Result<jiff::Timestamp> {
+        Ok(inspect(radiator, part, &format!("{{{{.State.{field}}}}}"))?.parse()?)
+    };
+    // It fails unless the database is ready.
+    assert_eq!(inspect(radiator, "migrate", "{{.State.Status}} {{.State.ExitCode}}")?, "exited 0");
+    let order = [
+        time("db", "StartedAt")?,
+        time("migrate", "FinishedAt")?,
+        time("php", "StartedAt")?,
+        time("web", "StartedAt")?,
+    ];
+    assert!(order.is_sorted(), "{order:?}");
+    assert!(time("cache", "StartedAt")? < order[2]);
+    Ok(())
+}
+
+fn check_uploads(home: &Home) -> Result<()> {
+    let uploads = in_part(home, GUESTBOOK, "php", "cd /uploads; stat -c %u:%g . note; cat note")?;
+    assert_eq!(uploads, "33:33\n33:33\nfrom the folder\nfrom the app");
+    Ok(())
+}
+
+fn it_starts_in_order_with_its_folder(home: &Home) -> Result<()> {
+    write_project_file(home, "guestbook/compose.override.yaml", OVERRIDE)?;
+    write_project_file(home, "guestbook/uploads/note", "from the folder\n")?;
+    for path in ["guestbook/uploads", "guestbook/uploads/note"] {
+        chown(in_projects(home, path)?, Some(WWW_DATA), Some(WWW_DATA))?;
+    }
+    declare_apps(home, &[APP])?;
+    wait_for_entries(home, GUESTBOOK_PORT, &[])?;
+    sign(home, GUESTBOOK_PORT, "first")?;
+    check_order_of_starts(radiator_of(home, GUESTBOOK)?)?;
+    in_part(home, GUESTBOOK, "php", "echo from the app >>/uploads/note; sync /uploads/note")?;
+    check_uploads(home)
+}
+
+fn it_moves_with_all_its_data(home: &Home) -> Result<()> {
+    let from = radiator_of(home, GUESTBOOK)?;
+    // Commands are run on salon, so the faults must hit another one.
+    move_app(home, GUESTBOOK, if from.name() == "bureau" { "ballon" } else { "bureau" })?;
+    wait_for_entries(home, GUESTBOOK_PORT, &["first"])?;
+    assert_eq!(from.run("docker", &["ps", "--quiet"])?, "");
+    check_order_of_starts(radiator_of(home, GUESTBOOK)?)?;
+    check_uploads(home)
+}
+
+fn a_killed_part_starts_again_alone(home: &Home) -> Result<()> {
+    let radiator = radiator_of(home, GUESTBOOK)?;
+    let job_started = || inspect(radiator, "migrate", "{{.State.StartedAt}}");
+    let (before, job_before) = (first_processes(radiator)?, job_started()?);
+    radiator.run("kill", &["-KILL", &before[3].to_string()])?;
+    let after = eventually("Redis to start again", || {
+        let after = first_processes(radiator)?;
+        ensure!(![0, before[3]].contains(&after[3]), "it has not");
+        Ok(after)
+    })?;
+    wait_for_entries(home, GUESTBOOK_PORT, &["first"])?;
+    assert_eq!(first_processes(radiator)?, [&before[..3], &after[3..]].concat());
+    assert_eq!(job_started()?, job_before);
+    Ok(())
+}
+
+/// Runs pgbench on the visitor's machine; returns all that it printed.
+fn pgbench(home: &Home, args: &[&str]) -> Result<String> {
+    let visitor = home.lab.radiator(VISITOR)?;
+    visitor.engine_ready()?;
+    // Without keepalives it would wait for ever for a radiator that has no power.
+    let database = format!(
+        "host={} user=guestbook password=warm keepalives_idle=1 keepalives_interval=1",
+        home.lab.floating()
+    );
+    let mut command = visitor.command("docker")?;
+    command.args(["run", "--rm", "--network=host", "postgres:15", "timeout", "120", "pgbench"]);
+    let said = output_and_status(command.args(args).arg(database))?;
+    Ok(String::from_utf8_lossy(&[said.stdout, said.stderr].concat()).into_owned())
+}
+
+fn numbers(home: &Home, query: &str) -> Result<Vec<i64>> {
+    let row = in_part(home, GUESTBOOK, "db", &format!("psql --username guestbook -At --command '{query}'"))?;
+    row.split('|').map(|number| number.parse().with_context(|| row.clone())).collect()
+}
+
+fn a_power_cut_loses_no_transaction(home: &Home) -> Result<()> {
+    let filled = pgbench(home, &["--initialize", "--quiet"])?;
+    ensure!(filled.contains("done in"), "{filled}");
+    wait_until_whole(home, GUESTBOOK)?;
+    let active = radiator_of(home, GUESTBOOK)?;
+    let count = || Ok::<_, anyhow::Error>(numbers(home, "SELECT count(*) FROM pgbench_history")?[0]);
+    let report = std::thread::scope(|scope| {
+        let load = scope.spawn(|| pgbench(home, &["--time=100", &format!("--client={PGBENCH_CLIENTS}")]));
+        eventually("300 transactions", || {
+            ensure!(count()? >= 300, "there are fewer");
+            Ok(())
+        })?;
+        active.power_off()?;
+        load.join().map_err(|_| anyhow!("pgbench's thread panicked"))?
+    })?;
+    ensure!(report.contains("Run was aborted"), "{report}");
+    let committed =
+        report.lines().find_map(|l| l.strip_prefix("number of transactions actually processed: "));
+    let committed: i64 = committed.with_context(|| report.clone())?.parse()?;
+
+    wait_for_entries(home, GUESTBOOK_PORT, &["first"])?;
+    let kept = eventually("the database", count)?;
+    println!("pgbench saw {committed} transactions committed; {kept} are there");
+    // Each client may have had one whose answer was lost.
+    assert!((committed..=committed + PGBENCH_CLIENTS).contains(&kept));
+    let sums = numbers(
+        home,
+        "SELECT (SELECT sum(abalance) FROM pgbench_accounts), (SELECT sum(tbalance) FROM pgbench_tellers), \
+         (SELECT sum(bbalance) FROM pgbench_branches), (SELECT sum(delta) FROM pgbench_history)",
+    )?;
+    assert_eq!(sums, [sums[0]; 4]);
+    sign(home, GUESTBOOK_PORT, "second")?;
+    active.power_on()?;
+    active.engine_ready()?;
+    wait_until_whole(home, GUESTBOOK)
+}
+
+/// The daemon is frozen, so nobody else can end them.
+fn the_guard_kills_every_part(home: &Home) -> Result<()> {
+    if radiator_of(home, GUESTBOOK)?.name() == home.current_radiator() {
+        move_app(home, GUESTBOOK, "ballon")?;
+        wait_for_entries(home, GUESTBOOK_PORT, &["first", "second"])?;
+    }
+    let active = radiator_of(home, GUESTBOOK)?;
+    let parts = first_processes(active)?;
+    // The other processes of a container end with its first one.
+    let alive = || active.pids_where(|_| true).into_iter().filter(|pid| parts.contains(pid)).count();
+    assert_eq!(alive(), LASTING_PARTS.len());
+    ensure!(active.unit("run", |unit| unit.signal(Signal::STOP))?, "the daemon did not run");
+    home.lab.cut_all(active.name())?;
+    let runs_elsewhere = |name: &str| name != active.name();
+    home.wait(APP_PATIENCE_S, "a failover", |s| s.runs_on(GUESTBOOK).is_some_and(runs_elsewhere))?;
+    eventually("every part to end", || {
+        ensure!(alive() == 0, "{} run beside those on the other radiator", alive());
+        Ok(())
+    })?;
+    wait_for_entries(home, GUESTBOOK_PORT, &["first", "second"])?;
+    ensure!(active.unit("run", |unit| unit.signal(Signal::CONT))?, "the daemon is gone");
+    home.lab.heal()?;
+    wait_until_whole(home, GUESTBOOK)
+}
+
+fn a_changed_file_arrives_and_data_stay(home: &Home) -> Result<()> {
+    wait_for_page(home, GUESTBOOK_PORT, "/motto", "Stay warm\n")?;
+    let settings = in_projects(home, "guestbook/nginx.conf")?;
+    fs::write(&settings, fs::read_to_string(&settings)?.replace("Stay warm", "Stay warmer"))?;
+    write_project_file(home, "guestbook/uploads/note", "changed in the folder\n")?;
+    declare_apps(home, &[APP])?;
+    wait_for_page(home, GUESTBOOK_PORT, "/motto", "Stay warmer\n")?;
+    wait_for_entries(home, GUESTBOOK_PORT, &["first", "second"])?;
+    check_uploads(home)
+}
+
+/// It has the same names for its parts and its volume.
+fn a_running_project_is_imported_beside_it(home: &Home) -> Result<()> {
+    const PORT: u16 = 8090;
+    for file in ["compose.yaml", ".env", "nginx.conf", "schema.sql", "src/index.php"] {
+        let text = fs::read_to_string(in_projects(home, &format!("guestbook/{file}"))?)?;
+        write_project_file(home, &format!("diary/{file}"), &text.replace("8080:", &format!("{PORT}:")))?;
+    }
+    let (salon, folder) = (home.lab.radiator(home.current_radiator())?, in_projects(home, "diary")?);
+    docker_compose(salon, &folder, &["up", "--detach"])?;
+    // The lab's engines publish no ports.
+    let format = "{{range .NetworkSettings.Networks}}{{.IPAddress}}{{end}}";
+    let web =
+        SocketAddr::new(salon.run("docker", &["inspect", "-f", format, "diary-web-1"])?.trim().parse()?, 80);
+    eventually("the diary", || salon.on_network(|| request_page(web, "/", None))?)?;
+    salon.on_network(|| request_page(web, "/", Some("dear diary")))??;
+
+    let yaml = salon.dir().join("home.yaml");
+    fs::write(&yaml, apps_yaml(home, &[APP, "diary: { compose: ./apps/diary, size: 512m }"])?)?;
+    home.run_here(&["import", "diary", "--file", &yaml.to_string_lossy(), "--yes"])?;
+    wait_for_entries(home, PORT, &["dear diary"])?;
+    assert_eq!(docker_compose(salon, &folder, &["ps", "--quiet"])?.trim(), "");
+    sign(home, PORT, "at home")?;
+    wait_for_entries(home, PORT, &["dear diary", "at home"])?;
+    wait_for_entries(home, GUESTBOOK_PORT, &["first", "second"])
+}
