@@ -2,6 +2,7 @@
 //!
 //! A group is a module with a function that returns its figures, and is listed in [`GROUPS`].
 
+pub mod apps;
 pub mod backup;
 pub mod consensus;
 pub mod events;
@@ -32,6 +33,7 @@ use std::process::Command;
 pub const GROUPS: &[Group] = &[
     failover::GROUP,
     events::GROUP,
+    apps::GROUP,
     consensus::GROUP,
     volumes::GROUP,
     volumes::database::GROUP,
