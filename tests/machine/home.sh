@@ -195,6 +195,71 @@ make_heat() {
 }
 only_one_container() { [ "$(docker ps --all --quiet | wc -l)" = 1 ]; }
 
+# Two parts: `clock` writes to the app's folder, and `web` is asked for it by its name and from outside.
+run_an_app() {
+  mkdir -p pair/shared
+  cat >pair/compose.yaml <<'YAML'
+services:
+  clock:
+    image: notes:1
+    command: [ sh, -c, "while busybox sleep 1; do echo tick >>/shared/ticks; done" ]
+    volumes: [ ./shared:/shared ]
+    stop_grace_period: 1s
+  web:
+    image: notes:1
+    command: [ /bin/busybox, httpd, -f, -p, "80", -h, /shared ]
+    ports: [ "7080:80" ]
+    volumes: [ ./shared:/shared ]
+    depends_on: [ clock ]
+    stop_grace_period: 1s
+YAML
+  { cat home.yaml; echo 'apps: { pair: { compose: ./pair, size: 64m } }'; } >pair.yaml
+  thermidor apply pair.yaml --yes
+  soon app_ticks
+  docker exec thermidor.maison.pair.clock /bin/busybox wget -qO- http://web/ticks | grep tick
+  thermidor volume snapshot pair --name one
+  soon app_ticks
+}
+ticks() { timeout 20 busybox wget -qO- http://10.0.2.15:7080/ticks | wc -l; }
+app_ticks() {
+  local before
+  before=$(ticks) && sleep 3 && [ "$(ticks)" -gt "$before" ]
+}
+process_of() { docker inspect --format '{{.State.Pid}}' "thermidor.maison.pair.$1"; }
+group_above() { dirname "/sys/fs/cgroup$(sed -n 's/^0:://p' "/proc/$(process_of "$1")/cgroup")"; }
+
+# A backup pauses this group. It needs a friend, so the group is frozen here in its place.
+the_app_has_one_group() {
+  local group part
+  group=$(group_above clock)
+  grep -E '[0-9a-f]{64}' <<<"$group"
+  [ "$(group_above web)" = "$group" ]
+  echo 1 >"$group/cgroup.freeze"
+  for part in "$group"/*/cgroup.events; do soon grep -x 'frozen 1' "$part"; done
+  echo 0 >"$group/cgroup.freeze"
+  soon app_ticks
+}
+
+# Without the daemon nobody renews the lease, and nobody else is there to end the parts.
+the_guard_kills_the_app() {
+  local clock web
+  clock=$(process_of clock)
+  web=$(process_of web)
+  test -e "/proc/$clock" -a -e "/proc/$web"
+  systemctl stop thermidor
+  soon test ! -e "/proc/$clock" -a ! -e "/proc/$web"
+  systemctl start thermidor
+  soon app_ticks
+}
+
+remove_the_app() {
+  systemctl start thermidor
+  soon thermidor apply home.yaml --yes
+  soon only_one_container
+  is_whole
+  soon thermidor volume rm pair --yes
+}
+
 freeze_the_daemon() {
   local before
   before=$(main_process thermidor)
@@ -366,6 +431,10 @@ case "$(cat state 2>/dev/null)" in
     test_that a_service_reaches_the_internet_and_not_the_lan reaches_what_it_may
     test_that services_go_on_while_the_daemon_is_killed kill_the_daemon
     test_that filler_follows_its_limit_and_ends_with_the_daemon make_heat
+    test_that an_app_of_two_parts_runs run_an_app
+    test_that the_parts_of_an_app_are_in_one_group the_app_has_one_group
+    test_that the_guard_kills_every_part the_guard_kills_the_app
+    test_that an_app_is_removed remove_the_app
     test_that a_daemon_that_hangs_is_restarted freeze_the_daemon
     test_that services_go_on_while_guard_and_ingress_are_killed kill_the_others
     test_that a_service_returns_after_its_volume_process_was_killed kill_the_volume
