@@ -79,7 +79,7 @@ fn the_examples_are_read_as_by_docker_compose() -> Result<()> {
 fn corpus() -> Result<()> {
     let folder = std::env::var("CORPUS").context("set CORPUS to a folder of Compose projects")?;
     let (oracle, all) = (pinned_program("docker-compose")?, compose_files(Path::new(&folder))?);
-    let (mut counts, mut valid, mut equal, mut with_socket) = (BTreeMap::new(), 0, 0, 0);
+    let (mut counts, mut valid, mut equal, mut with_socket) = (BTreeMap::new(), 0_u32, 0_u32, 0_u32);
     for file in &all {
         let project = Project::of(file)?;
         let verdict = project.compare(&oracle).with_context(|| file.display().to_string())?;

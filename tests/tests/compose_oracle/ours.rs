@@ -42,7 +42,7 @@ pub fn facts(app: &AppSpec, beside: &Path, home: &Path) -> Facts {
                 MountSource::Volume { at, .. } => match app.contents.get(at).map(|content| &content.origin) {
                     Some(Origin::Path(path)) => whole(path),
                     Some(Origin::DockerVolume(volume)) => format!("volume {volume}"),
-                    Some(Origin::Nothing) => UNNAMED.to_owned(),
+                    Some(Origin::Nothing) => below_a_volume(app, at).unwrap_or_else(|| UNNAMED.to_owned()),
                     Some(Origin::Text(text)) => format!("text {}", written(text)),
                     None => format!("{at}, which the app does not have"),
                 },
@@ -55,6 +55,16 @@ pub fn facts(app: &AppSpec, beside: &Path, home: &Path) -> Facts {
         }
     }
     facts
+}
+
+/// The source of a mount with a `subpath:`.
+fn below_a_volume(app: &AppSpec, at: &str) -> Option<String> {
+    app.contents.iter().find_map(|(outer, content)| match &content.origin {
+        Origin::DockerVolume(volume) => {
+            Some(format!("volume {volume}/{}", at.strip_prefix(outer.as_str())?.strip_prefix('/')?))
+        }
+        _ => None,
+    })
 }
 
 fn written(value: &EnvValue) -> String {

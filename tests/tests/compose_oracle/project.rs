@@ -87,8 +87,8 @@ impl Project {
     }
 
     pub fn names_the_socket(&self) -> bool {
-        let texts = self.files.iter().filter_map(|file| std::fs::read(self.folder.join(file)).ok());
-        texts.into_iter().any(|bytes| String::from_utf8_lossy(&bytes).contains("docker.sock"))
+        let mut texts = self.files.iter().filter_map(|file| std::fs::read(self.folder.join(file)).ok());
+        texts.any(|bytes| String::from_utf8_lossy(&bytes).contains("docker.sock"))
     }
 
     /// A home.yaml in the folder above. Its entry has no more than the files, and the one line that the socket needs.

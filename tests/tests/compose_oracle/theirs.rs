@@ -10,7 +10,7 @@ use std::path::Path;
 const SAME: &str = "image user working_dir hostname domainname init tty stdin_open read_only privileged stop_signal \
     platform runtime mac_address labels cap_add cap_drop security_opt group_add device_cgroup_rules sysctls dns \
     dns_search dns_opt pid ipc uts userns_mode cgroup mem_swappiness oom_score_adj oom_kill_disable cpu_shares cpuset \
-    environment depends_on network_mode";
+    environment depends_on";
 /// Our name of a number, and where a service may have it. The first place counts.
 const NUMBERS: [(&str, &[&str]); 6] = [
     ("memory_max_bytes", &["/deploy/resources/limits/memory", "/mem_limit"]),
@@ -23,7 +23,7 @@ const NUMBERS: [(&str, &[&str]); 6] = [
 /// The other keys that are compared. Of any further one Thermidor must say that it has no effect.
 const CONVERTED: &str = "deploy mem_limit mem_reservation memswap_limit cpus pids_limit shm_size command entrypoint \
     restart stop_grace_period healthcheck build ulimits extra_hosts devices tmpfs volumes volumes_from secrets configs \
-    ports expose networks links container_name profiles";
+    ports expose networks network_mode links container_name profiles";
 /// Docker's default.
 const STOP_GRACE_MS: u64 = 10_000;
 
@@ -165,7 +165,13 @@ fn put_ports(facts: &mut Facts, name: &str, service: &Value) -> Result<()> {
 fn put_networks(facts: &mut Facts, config: &Value, name: &str, service: &Value) {
     let links = entries(&config["services"]).flat_map(|(_, other)| words(&other["links"]));
     let aliases: Vec<&str> = links.filter_map(|link| link.strip_prefix(name)?.strip_prefix(':')).collect();
-    for (key, joined) in entries(&service["networks"]) {
+    // An app has no share in the engine's bridge, and gets its own instead.
+    let own_bridge = json!({ "default": null });
+    let is_on_bridge = matches!(service["network_mode"].as_str(), Some("bridge" | "default"));
+    if !is_on_bridge {
+        facts.put(&format!("{name} network_mode"), &service["network_mode"]);
+    }
+    for (key, joined) in entries(if is_on_bridge { &own_bridge } else { &service["networks"] }) {
         let own = [Some(name), service["container_name"].as_str(), service["hostname"].as_str()];
         let names: BTreeSet<&str> = own
             .into_iter()
@@ -233,6 +239,9 @@ fn source(config: &Value, mount: &Value) -> String {
     match (options["o"].as_str(), options["device"].as_str()) {
         (Some(flags), Some(folder)) if flags.split(',').any(|flag| flag == "bind") => bound(folder),
         (_, Some(_)) => format!("remote {options}"),
-        _ => format!("volume {}", text(&volume["name"])),
+        _ => {
+            let below = mount["volume"]["subpath"].as_str().map(|subpath| format!("/{subpath}"));
+            format!("volume {}{}", text(&volume["name"]), below.unwrap_or_default())
+        }
     }
 }
