@@ -21,6 +21,5 @@ apps:
     environment: { STICK: /dev/serial/by-id/usb-your-stick }
   chain:
     compose: ./apps/chain
-    size: 40g
     replication: none               # the chain can be fetched again
     heat: elastic

@@ -19,7 +19,7 @@ const APPS: [&str; 6] = [
     "dns: { compose: ./apps/dns, size: 64m }",
     "broker: { compose: ./apps/broker, size: 64m }",
     "zigbee: { compose: ./apps/zigbee, size: 64m, environment: { STICK: /run/zigbee-stick } }",
-    "chain: { compose: ./apps/chain, size: 64m, replication: none, heat: elastic, place: { only: [ salon ] } }",
+    "chain: { compose: ./apps/chain, replication: none, heat: elastic, place: { only: [ salon ] } }",
     "caller: { compose: ./apps/caller, size: 64m }",
 ];
 /// The lab's radiators share `/dev`, but not `/run`.
