@@ -48,18 +48,13 @@ pub fn write_project_file(home: &Home, path: &str, text: &str) -> Result<()> {
     std::fs::write(&path, text).with_context(|| format!("write {}", path.display()))
 }
 
-/// A home.yaml with all members and these entries of `apps:`.
-pub fn apps_yaml(home: &Home, apps: &[&str]) -> Result<String> {
+/// Applies a home.yaml with all members and these entries of `apps:`.
+pub fn declare_apps(home: &Home, apps: &[&str]) -> Result<()> {
     let members = home.wait(APP_PATIENCE_S, "the status", |status| status.quorum)?.radiators;
     let radiators: Vec<_> =
         members.iter().map(|member| format!("{}: {{ heats: room, power: 250 }}", member.name)).collect();
     let (address, radiators, apps) = (home.lab.floating(), radiators.join("\n  "), apps.join("\n  "));
-    Ok(format!("home: maison\naddress: {address}/24\nradiators:\n  {radiators}\napps:\n  {apps}\n"))
-}
-
-/// Applies [`apps_yaml`].
-pub fn declare_apps(home: &Home, apps: &[&str]) -> Result<()> {
-    home.apply(&apps_yaml(home, apps)?)
+    home.apply(&format!("home: maison\naddress: {address}/24\nradiators:\n  {radiators}\napps:\n  {apps}\n"))
 }
 
 /// Calls `attempt` until it succeeds.

@@ -10,9 +10,9 @@ use thermidor_lab::Radiator;
 use thermidor_lab::command::output_and_status;
 use thermidor_lab::home::Home;
 use thermidor_tests::homes::apps::{
-    APP_PATIENCE_S, GUESTBOOK, GUESTBOOK_PORT, apps_yaml, container_of, declare_apps, docker_compose,
-    eventually, form_with_examples, in_part, in_projects, move_app, radiator_of, request_page, sign,
-    wait_for_entries, wait_for_page, wait_until_whole, write_project_file,
+    APP_PATIENCE_S, GUESTBOOK, GUESTBOOK_PORT, container_of, declare_apps, docker_compose, eventually,
+    form_with_examples, in_part, in_projects, move_app, radiator_of, request_page, sign, wait_for_entries,
+    wait_for_page, wait_until_whole, write_project_file,
 };
 use thermidor_tests::homes::three_radiators::RADIATORS;
 
@@ -222,9 +222,8 @@ fn a_running_project_is_imported_beside_it(home: &Home) -> Result<()> {
     eventually("the diary", || salon.on_network(|| request_page(web, "/", None))?)?;
     salon.on_network(|| request_page(web, "/", Some("dear diary")))??;
 
-    let yaml = salon.dir().join("home.yaml");
-    fs::write(&yaml, apps_yaml(home, &[APP, "diary: { compose: ./apps/diary, size: 512m }"])?)?;
-    home.run_here(&["import", "diary", "--file", &yaml.to_string_lossy(), "--yes"])?;
+    declare_apps(home, &[APP, "diary: { compose: ./apps/diary, size: 512m }"])?;
+    home.run_here(&["import", "diary", "--yes"])?;
     wait_for_entries(home, PORT, &["dear diary"])?;
     assert_eq!(docker_compose(salon, &folder, &["ps", "--quiet"])?.trim(), "");
     sign(home, PORT, "at home")?;
