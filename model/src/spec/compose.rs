@@ -4,6 +4,12 @@ use super::diagnostics::Findings;
 use super::fields::{Fields, boolean, join, text, unknown};
 use super::yaml_tree::{Key, Node, Value};
 
+/// The way out of most refusals.
+pub(super) const AS_APP: &str = "name the Compose file under `apps:`, which takes this";
+
+/// Keys that an app can't have either.
+const NOT_IN_APPS: &[&str] = &["scale", "volume_driver", "provider", "models"];
+
 /// Keys of a service that are read.
 pub(super) const READ_KEYS: &[&str] = &[
     "image",
@@ -67,13 +73,10 @@ const REFUSED: &[(&str, &str)] = &[
         "network_mode",
         "each service has its own network; publish what is needed with `ports:`, and reach the LAN with `lan: true`",
     ),
-    (
-        "depends_on",
-        "services don't wait for one another yet; let this one retry, or use an image that contains both",
-    ),
+    ("depends_on", "services don't wait for one another; let this one retry"),
     (
         "networks",
-        "networks can't be declared yet; reach another service by its published port on the home's address",
+        "each service has its own network; reach another service by its published port on the home's address",
     ),
     ("secrets", "write `environment: { NAME: secret:NAME }` and `thermidor secret set NAME`"),
     ("configs", "put the file into a volume, or into the image with `build:`"),
@@ -153,7 +156,7 @@ const TOP_IGNORED: &[(&str, &str)] =
 const TOP_REFUSED: &[(&str, &str)] = &[
     (
         "networks",
-        "networks can't be declared yet; reach another service by its published port on the home's address",
+        "each service has its own network; reach another service by its published port on the home's address",
     ),
     ("secrets", "secrets are set with `thermidor secret set NAME` and used as `secret:NAME`"),
     ("configs", "put the file into a volume, or into the image with `build:`"),
@@ -218,7 +221,9 @@ fn sort_out(
     } else if let Some((_, why)) = ignored.iter().find(|(k, _)| *k == name) {
         findings.notice(key.place, format!("`{name}` is ignored: {why}"));
     } else if let Some((_, instead)) = refused.iter().find(|(k, _)| *k == name) {
-        findings.error(key.place, format!("`{}` is refused", join(path, name))).help(*instead);
+        let help =
+            if NOT_IN_APPS.contains(&name) { instead.to_string() } else { format!("{instead}; or {AS_APP}") };
+        findings.error(key.place, format!("`{}` is refused", join(path, name))).help(help);
     } else {
         unknown(key, path, taken, findings);
     }

@@ -1,6 +1,7 @@
 //! `ports:` in Compose's short and long form, TCP only.
 
 use super::PortSpec;
+use super::compose::AS_APP;
 use super::diagnostics::{Findings, Place};
 use super::fields::{Fields, boolean, items, text};
 use super::yaml_tree::{Node, Value};
@@ -41,15 +42,19 @@ fn short(given: &str, place: Place, path: &str, findings: &mut Findings) -> Opti
     }
     if let Some(host) = host {
         let published = published.unwrap_or(target);
-        findings
-            .error(place, format!("`{path}`: `{given}` binds to {host}"))
-            .help(format!("ports are published on the home's address: write `\"{published}:{target}\"`"));
+        let help = match host {
+            "0.0.0.0" | "[::]" => {
+                format!("ports are published on every address: write `\"{published}:{target}\"`")
+            }
+            _ => format!("a service's ports are open to the whole LAN: leave this one out, or {AS_APP}"),
+        };
+        findings.error(place, format!("`{path}`: `{given}` binds to {host}")).help(help);
         return None;
     }
     if target.contains('-') || published.is_some_and(|p| p.contains('-')) {
         findings
             .error(place, format!("`{path}`: `{given}` is a range"))
-            .help("write each port on its own line");
+            .help(format!("write each port on its own line, or {AS_APP}"));
         return None;
     }
     let target_port = port_number(target, given, place, path, findings)?;
@@ -69,7 +74,7 @@ fn tcp(protocol: &str, place: Place, path: &str, findings: &mut Findings) -> boo
     }
     let problem = findings.error(place, format!("`{path}`: {protocol} is refused"));
     if protocol == "udp" {
-        problem.help("only TCP ports are supported yet; leave this one out if the service works without it");
+        problem.help(format!("a service publishes only TCP; for UDP {AS_APP}"));
     } else {
         problem.help("only TCP is published; leave `/protocol` out");
     }
@@ -99,7 +104,7 @@ fn long(node: &Node, path: &str, findings: &mut Findings) -> Option<PortSpec> {
     if let Some((key, _)) = fields.take_entry("host_ip") {
         findings
             .error(key.place, format!("`{path}`: `host_ip` is refused"))
-            .help("ports are published on the home's address");
+            .help(format!("a service's ports are open to the whole LAN: leave this one out, or {AS_APP}"));
     }
     for ignored in ["mode", "name", "app_protocol"] {
         if let Some((key, _)) = fields.take_entry(ignored) {

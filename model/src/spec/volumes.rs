@@ -55,7 +55,7 @@ fn short(
     let mode = parts.next();
     if source.starts_with(['/', '.', '~']) {
         match target {
-            Some(target) => bind(source, target, place, path, findings),
+            Some(_) => bind(source, place, path, findings),
             None => {
                 findings.error(place, format!("`{path}`: the volume in `{given}` has no name")).help(
                     format!("give it one: `\"data:{given}\"`, and declare it under the top-level `volumes:`"),
@@ -114,19 +114,13 @@ fn mount_at(
     Some(MountSpec { volume, path: clean.to_string(), read_only, subpath: None })
 }
 
-fn bind(source: &str, target: &str, place: Place, path: &str, findings: &mut Findings) {
-    let base = source.trim_end_matches('/').rsplit('/').next().unwrap_or("");
-    let tamed: String =
-        base.to_ascii_lowercase().chars().filter(|c| c.is_ascii_alphanumeric() || *c == '-').collect();
-    let named = if VolumeName::new(tamed.as_str()).is_ok() { tamed } else { "data".to_string() };
+fn bind(source: &str, place: Place, path: &str, findings: &mut Findings) {
     let help = if source.ends_with(".sock") {
-        "a service must not control the radiator it runs on: remove this mount".to_string()
+        "a service must not control the radiator it runs on: remove this mount"
     } else if source.starts_with("/etc/localtime") || source.starts_with("/etc/timezone") {
-        "set the time zone with `environment: { TZ: Europe/Paris }`".to_string()
+        "set the time zone with `environment: { TZ: Europe/Paris }`"
     } else {
-        format!(
-            "use a volume, which moves with the service: `\"{named}:{target}\"`, and `{named}:` under the top-level `volumes:`"
-        )
+        "name the Compose file under `apps:`, where its folders and files move with it; a service has only named volumes"
     };
     findings
         .error(place, format!("`{path}`: `{source}` is a folder of one machine (a bind mount)"))
@@ -159,7 +153,7 @@ fn long(node: &Node, path: &str, recipe_path: Option<&str>, findings: &mut Findi
         "volume" => {}
         "bind" => {
             let source_text = source.and_then(|n| text(n, path, findings)).unwrap_or("");
-            bind(source_text, target_text, node.place, path, findings);
+            bind(source_text, node.place, path, findings);
             return None;
         }
         other => {
@@ -418,9 +412,10 @@ fn shared(
 
 fn compose_keys(fields: &mut Fields<'_>, findings: &mut Findings) {
     if let Some((key, _)) = fields.take_entry("driver_opts") {
-        findings
-            .error(key.place, format!("`{}` is refused", fields.at("driver_opts")))
-            .help("volumes are replicated by Thermidor: set `size:` and `replicas:`");
+        findings.error(key.place, format!("`{}` is refused", fields.at("driver_opts"))).help(format!(
+            "for a NAS that all radiators mount write `driver: shared` and `path:`, or {}",
+            compose::AS_APP
+        ));
     }
     if let Some(node) = fields.take("external") {
         compose::must_be_false(

@@ -92,6 +92,16 @@ fn a_syntax_error_is_shown_where_it_is() {
 }
 
 #[test]
+fn text_from_a_web_page_is_taken_or_explained() {
+    one("```yaml\nhome: maison\n```\n", "1:1", &["leave out the ``` lines"]);
+    let tab = errors("home: maison\nradiators:\n  salon: {}\n\tbureau: {}\n").to_string();
+    assert!(tab.starts_with("home.yaml:4:") && tab.contains("not with tabs"), "{tab}");
+    let pasted = format!("home: maison\n{ROOMS}---\nservices:\n  web: {{ image: x }}\n");
+    assert!(with_files(&pasted, "").unwrap().services.contains_key("web"));
+    one(&pasted.replace("image: x", "image: x, heat: warm"), "7:26", &["steady or elastic"]);
+}
+
+#[test]
 fn addresses() {
     one(&home("address: 192.168.1.50\n"), "1:10", &["write `192.168.1.50/24`"]);
     one(&home("address: maison.lan/24\n"), "1:10", &["not `maison.lan/24`", "DHCP"]);
@@ -196,10 +206,10 @@ fn ports_and_volumes() {
     one(&web("    ports: [\"8080\"]\n"), "4:13", &["no published port", "`\"8080:8080\"`"]);
     one(&web("    ports: [\"53:53/udp\"]\n"), "4:13", &["udp is refused", "only TCP"]);
     one(&web("    ports: [\"8000-8010:8000-8010\"]\n"), "4:13", &["is a range", "its own line"]);
-    one(&web("    ports: [\"127.0.0.1:80:80\"]\n"), "4:13", &["binds to 127.0.0.1", "write `\"80:80\"`"]);
+    one(&web("    ports: [\"127.0.0.1:80:80\"]\n"), "4:13", &["binds to 127.0.0.1", "leave this one out"]);
     one(&web("    ports: [\"99999:80\"]\n"), "4:13", &["`99999` is not from 1 to 65535"]);
     one(&web("    ports: [\"80:80\", \"80:81\"]\n"), "4:22", &["port 80 is published twice by web"]);
-    one(&web("    volumes: [\"./data:/data\"]\n"), "4:15", &["bind mount", "use a volume", "\"data:/data\""]);
+    one(&web("    volumes: [\"./data:/data\"]\n"), "4:15", &["bind mount", "under `apps:`"]);
     one(&web("    volumes: [\"/var/run/docker.sock:/x\"]\n"), "4:15", &["must not control the radiator"]);
     one(&web("    volumes: [\"dta:/data\"]\n"), "4:15", &["no volume `dta`", "did you mean `data`?"]);
     one(&web("    volumes: [\"music:/data\"]\n"), "4:15", &["no volume `music`", "declare it"]);
