@@ -12,7 +12,7 @@ use crate::state::{
 use std::collections::{BTreeMap, BTreeSet};
 
 /// TCP port of the first volume process; each volume takes the lowest free one from here on.
-const VOLUME_PORT_FIRST: u16 = 7500;
+pub(crate) const VOLUME_PORT_FIRST: u16 = 7500;
 
 /// Largest packed build context, bytes: every radiator has it in memory, and every backup of the home contains it.
 pub const CONTEXT_MAX_BYTES: usize = 4 << 20;

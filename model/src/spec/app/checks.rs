@@ -1,5 +1,6 @@
 //! Checks across apps: UDP ports, the home's own ports, and the size of all together.
 
+use crate::apply::VOLUME_PORT_FIRST;
 use crate::name::ServiceName;
 use crate::spec::diagnostics::{Findings, Place};
 use crate::spec::service::Draft;
@@ -8,9 +9,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// The ports of the home's own traffic and of its tunnels.
 const OWN_PORTS: [u16; 2] = [7470, 7471];
-
-/// Each replicated volume takes a port from here on.
-const VOLUME_PORT_FIRST: usize = 7500;
 
 /// Most bytes of all apps as they are stored: every `apply` sends them through the home's log.
 const STORED_MAX_BYTES: usize = 4 << 20;
@@ -26,8 +24,8 @@ pub(in crate::spec) fn check(
     for (name, draft) in services {
         let Some(app) = &draft.spec.app else { continue };
         for (port, place) in draft.ports.iter().map(|(port, place)| (port.published, *place)) {
-            let of_volumes = VOLUME_PORT_FIRST..VOLUME_PORT_FIRST + volumes;
-            if OWN_PORTS.contains(&port) || of_volumes.contains(&usize::from(port)) {
+            let is_of_volume = port.checked_sub(VOLUME_PORT_FIRST).is_some_and(|n| usize::from(n) < volumes);
+            if OWN_PORTS.contains(&port) || is_of_volume {
                 findings
                     .error(place, format!("port {port} of {name} is one that Thermidor itself needs"))
                     .help(format!("give `apps.{name}` another with `ports: {{ {port}: OTHER }}`"));

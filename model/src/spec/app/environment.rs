@@ -79,7 +79,7 @@ pub(super) fn read(
     let declared = passed_on(fields, "environment", project, findings);
     let path = fields.at("env_file");
     let mut of_files = Variables::new();
-    let mut places = BTreeMap::new();
+    let mut places: BTreeMap<String, Place> = BTreeMap::new();
     for item in fields.take("env_file").map(|node| items(node, &path, findings)).unwrap_or_default() {
         // As in Compose, a variable in a file comes from the project, else from `environment:`, else from earlier lines.
         let mut outer: Variables =

@@ -87,9 +87,8 @@ fn source(
             Some(DraftSource::Path { path, seed: false, propagation: line.propagation.clone() })
         }
         MountKind::Volume if line.source.is_empty() => {
-            // One folder for each, so that a volume within another does not keep that from being filled.
-            let name = line.target.trim_start_matches('/').replace('%', "%25").replace('/', "%2F");
-            let at = format!("unnamed/{part}/{name}");
+            // Where the engine keeps an image's own `VOLUME` of that path.
+            let at = format!("unnamed/{part}{}", line.target);
             Some(DraftSource::Stored { at, origin: Origin::Nothing, seed: !line.nocopy, subpath: None })
         }
         MountKind::Volume => named_volume(line, project, findings),

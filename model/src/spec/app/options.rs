@@ -41,7 +41,7 @@ pub(super) fn read(
         ulimits: ulimits(fields, findings),
         tmpfs: words(fields, "tmpfs", findings)
             .iter()
-            .map(|line| line.split_once(':').unwrap_or((line, "")))
+            .map(|line| line.split_once(':').unwrap_or((line.as_str(), "")))
             .map(|(path, options)| (clean(path), options.to_string()))
             .collect(),
         extra_hosts: extra_hosts(fields, findings),

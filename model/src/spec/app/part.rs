@@ -6,7 +6,6 @@ use super::mounts::{self, MountDraft};
 use super::networks;
 use super::part_names::PartNames;
 use super::project::ComposeProject;
-use super::tree::entries;
 use super::values::{
     OVERRIDE_FILE, child, children, close, duration, flag, integer, no_effect, parsed, pass_over,
     placed_word, placed_words, refuse, word, yes_or_no,
@@ -106,10 +105,6 @@ pub(super) fn read(
     let instead = "make it a service, and wait for it with `condition: service_completed_successfully`";
     refuse(&mut fields, "pre_start", instead, findings);
     fields.take("profiles");
-    // A key without a value asks for nothing.
-    for (key, _) in entries(node).iter().filter(|(_, value)| matches!(value.value, Value::Null)) {
-        fields.take(&key.text);
-    }
     close(fields, KEYS, findings);
     Some(draft)
 }
@@ -124,8 +119,8 @@ fn stop_grace_s(fields: &mut Fields<'_>, findings: &mut Findings) -> u64 {
 }
 
 fn health(service: &mut Fields<'_>, findings: &mut Findings) -> Option<HealthSpec> {
-    service.place_of("healthcheck")?;
-    let mut fields = child(service, "healthcheck", findings);
+    let (key, node) = service.take_entry("healthcheck")?;
+    let mut fields = Fields::of(node, key.place, &service.at("healthcheck"), findings)?;
     let test = match fields.take("test") {
         None => Vec::new(),
         Some(Node { value: Value::Text(line), .. }) => vec!["CMD-SHELL".to_string(), line.clone()],
@@ -149,7 +144,7 @@ fn health(service: &mut Fields<'_>, findings: &mut Findings) -> Option<HealthSpe
         start_period_ms: duration(&mut fields, "start_period", findings).unwrap_or(0),
         retries: integer(&mut fields, "retries", findings).unwrap_or(0),
     };
-    pass_over(&mut fields, "start_interval", "a part that others wait for is tested often anyway", findings);
+    pass_over(&mut fields, "start_interval", "it is not passed on", findings);
     close(fields, "test interval timeout retries start_period start_interval disable", findings);
     Some(spec)
 }
@@ -263,7 +258,7 @@ fn implied_dependencies(
 ) {
     let started = |restarts: bool| Dependency { condition: Condition::Started, is_optional: false, restarts };
     for (link, place) in placed_words(fields, "links", findings) {
-        let (name, alias) = link.split_once(':').unwrap_or((&link, &link));
+        let (name, alias) = link.split_once(':').unwrap_or((link.as_str(), link.as_str()));
         let Some(other) = names.part(name, place, &fields.at("links"), findings) else { continue };
         draft.spec.depends_on.entry(other.clone()).or_insert(started(true));
         draft.links.push((other, alias.to_string()));

@@ -11,7 +11,8 @@ const TREES: &str = "/bin /boot /dev /lib /lib32 /lib64 /proc /run /sbin /sys /t
     /var/lib/kubelet /var/lib/systemd /var/log/journal /etc/asound.conf /etc/ca-certificates /etc/fstab /etc/group \
     /etc/gshadow /etc/hostname /etc/hosts /etc/lsb-release /etc/machine-id /etc/mtab /etc/nsswitch.conf /etc/os-release \
     /etc/passwd /etc/pki/ca-trust /etc/resolv.conf /etc/shadow /etc/ssl/certs /etc/sudoers /etc/sudoers.d /etc/systemd \
-    /etc/udev /opt/vc";
+    /etc/udev /opt/vc /usr/local/bin /var/log/auth.log /var/log/kern.log /var/log/messages /var/log/secure \
+    /var/log/syslog";
 
 /// These; and what is below them, unless the app writes to it.
 const SHARED_TREES: &str = "/usr /var/lib/containerd /var/lib/containers /var/lib/docker /var/log";

@@ -126,11 +126,7 @@ pub(super) fn refuse_secrets(node: &mut Node, findings: &mut Findings) {
         Value::Null => {}
         Value::Text(text) => *text = without_secret(std::mem::take(text), node.place, findings),
         Value::List(items) => items.iter_mut().for_each(|item| refuse_secrets(item, findings)),
-        Value::Map(entries) => {
-            for (_, node) in entries.iter_mut().filter(|(key, _)| !key.text.starts_with("x-")) {
-                refuse_secrets(node, findings);
-            }
-        }
+        Value::Map(entries) => entries.iter_mut().for_each(|(_, node)| refuse_secrets(node, findings)),
     }
 }
 

@@ -2,9 +2,11 @@
 //! other modules, which know positions. A test compares the keys of both.
 #![allow(dead_code, reason = "the types below are only described, never built")]
 
+mod app;
 mod heating;
 mod web;
 
+use app::AppOrFiles;
 use heating::{Energy, Filler, Mqtt, Radiator, Sensor};
 use schemars::JsonSchema;
 use std::collections::BTreeMap;
@@ -43,6 +45,8 @@ struct Home {
     placement: Option<Placement>,
     /// The services, by name.
     services: Option<BTreeMap<String, Service>>,
+    /// The apps, by name: Compose projects as their authors ship them.
+    apps: Option<BTreeMap<String, AppOrFiles>>,
     /// The volumes, by name.
     volumes: Option<BTreeMap<String, Option<Volume>>>,
     /// Notifications by mail.

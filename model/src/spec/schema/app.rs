@@ -1,0 +1,61 @@
+//! The shape of an entry of `apps:`.
+
+use super::{Backup, Degraded, HeatShape, PlaceShape, Replication, Scalar, TextOr, TextOrNumber};
+use schemars::JsonSchema;
+use std::collections::BTreeMap;
+
+#[derive(JsonSchema)]
+#[schemars(untagged)]
+pub(super) enum AppOrFiles {
+    /// A Compose file, or a folder that has one.
+    One(String),
+    /// Compose files, of which a later one changes the earlier ones.
+    Many(Vec<String>),
+    Long(Box<App>),
+}
+
+/// An app: a Compose project with one volume, which moves as a whole.
+#[derive(JsonSchema)]
+#[schemars(deny_unknown_fields)]
+pub(super) struct App {
+    /// A Compose file, several, or a folder that has one; relative to this file.
+    compose: TextOr<Vec<String>>,
+    /// The active profiles. Default: `COMPOSE_PROFILES` of the project's `.env`.
+    profiles: Option<TextOr<Vec<String>>>,
+    /// Files with the project's variables, instead of its `.env`; relative to this file.
+    env_file: Option<TextOr<Vec<String>>>,
+    /// Variables for the Compose files, which win over all others. `secret:NAME` uses a sealed secret.
+    environment: Option<BTreeMap<String, Scalar>>,
+    /// Paths of the Compose file that stay folders of the radiator. The app runs only where they exist.
+    host: Option<TextOr<Vec<String>>>,
+    /// Allows Docker's socket, which makes the app root on every radiator on which it runs.
+    docker_socket: Option<SocketConsent>,
+    /// Publishes a port of the Compose file at another one, or not at all: `{ 80: 8081, 443: none }`.
+    ports: Option<BTreeMap<String, TextOrNumber>>,
+    /// The names under which the home's web server shows it.
+    web: Option<serde_json::Value>,
+    /// Size of its volume: `40g`. Default: 25g.
+    size: Option<TextOrNumber>,
+    /// Number of radiators that hold its data. Default: 3, or all if there are fewer.
+    replicas: Option<u32>,
+    /// With fewer replicas in sync than this its volume is degraded. Default: 2, or `replicas` if that is less.
+    durability: Option<u32>,
+    /// What to do while fewer than `durability` replicas are in sync. Default: `continue`.
+    on_degraded: Option<Degraded>,
+    /// `none`: its volume is a plain folder on one radiator.
+    replication: Option<Replication>,
+    /// `elastic`: the app may be slowed down or sped up for its heat. Default: `steady`.
+    heat: Option<HeatShape>,
+    /// The radiators on which it may run.
+    place: Option<PlaceShape>,
+    /// Backups to friends.
+    backup: Option<Backup>,
+    /// Whether it may reach its radiator and private addresses. Default: true.
+    lan: Option<bool>,
+}
+
+#[derive(JsonSchema)]
+#[schemars(rename_all = "kebab-case")]
+enum SocketConsent {
+    RootOnEveryRadiator,
+}
