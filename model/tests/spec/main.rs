@@ -1,5 +1,9 @@
 //! Reading home.yaml: what is accepted, refused and explained.
 
+mod apps;
+mod apps_errors;
+mod apps_loading;
+mod apps_mounts;
 mod difference;
 mod errors;
 mod golden;

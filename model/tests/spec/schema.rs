@@ -98,6 +98,7 @@ fn the_schema_has_the_keys_that_are_read() {
             service(&format!("recipe: vault, settings: {{ friends: {{ alice: {{ {z} }} }} }}")),
             "services.w.settings.friends.alice",
         ),
+        ("/$defs/App", format!("home: a\napps: {{ w: {{ {z} }} }}\n"), "apps.w"),
         ("/$defs/Volume", format!("home: a\nvolumes: {{ v: {{ {z} }} }}\n"), "volumes.v"),
         ("/$defs/HomeBackup", format!("home: a\nbackup: {{ {z} }}\n"), "backup"),
         ("/$defs/Registry", format!("home: a\nregistries: {{ a.io: {{ {z} }} }}\n"), "registries.a.io"),

@@ -1,0 +1,124 @@
+//! Apps: where what they mount lies.
+
+use super::apps::{app, app_with, service};
+use thermidor_model::spec::{AppSpec, Arrival, EnvValue, MountSource, Origin, SecretName};
+
+/// The source of each mount of a part, in short.
+fn sources(app: &AppSpec, part: &str) -> Vec<String> {
+    let each = app.parts[part].mounts.iter().map(|mount| match &mount.source {
+        MountSource::Volume { at, seed } => {
+            assert!(app.contents.contains_key(at), "{at}");
+            format!("{at}{}", if *seed { " seeded" } else { "" })
+        }
+        MountSource::Host { path, .. } => format!("host {path}"),
+        MountSource::HostIfThere(path) => format!("if there {path}"),
+        MountSource::EngineSocket => "socket".to_string(),
+        MountSource::Remote { name, options } => format!("{} {name}", options["type"]),
+    });
+    each.collect()
+}
+
+/// The sources of a part that mounts these paths.
+fn of_paths(keys: &str, paths: &[&str]) -> Vec<String> {
+    let mounts: Vec<String> = paths.iter().enumerate().map(|(i, path)| format!("'{path}:/m{i}'")).collect();
+    let compose = service(&format!("volumes: [ {} ]", mounts.join(", ")));
+    sources(&app_with(keys, &[("wiki/compose.yaml", &compose)]).0, "a")
+}
+
+#[test]
+fn folders_are_places_in_the_volume() {
+    let paths = ["./data/", "${PWD}/b", r".\c\d", "../x", "/mnt/films", "~/music", "${HOME}/books"];
+    let places = [
+        "folder/data",
+        "folder/b",
+        "folder/c/d",
+        "outside/1/x",
+        "paths/mnt/films",
+        "paths/~/music",
+        "paths/~/books",
+    ];
+    assert_eq!(of_paths("", &paths), places);
+}
+
+#[test]
+fn equal_and_nested_paths_stay_so() {
+    assert_eq!(
+        of_paths("", &["./a", "../wiki/a", "/srv/home/wiki/a/b"]),
+        ["folder/a", "folder/a", "folder/a/b"]
+    );
+    assert_eq!(of_paths("", &["./a", ".."]), ["outside/1/wiki/a", "outside/1"]);
+    assert_eq!(of_paths("", &["~/a", "/home/marie/a/b"]), ["paths/~/a", "paths/~/a/b"]);
+}
+
+#[test]
+fn the_system_and_what_host_names_stay_on_the_radiator() {
+    let system = ["/", "/dev/dri", "/run/dbus", "/lib/modules", "/etc/passwd", "/var/log", "/tmp/a.sock"];
+    assert_eq!(of_paths("", &system), system.map(|path| format!("host {path}")));
+    let others =
+        ["/etc/localtime", "/etc/ntfy", "/var/log/wiki", "//var/run/docker.sock", "./in/a", "/mnt/films"];
+    let keys = "host: [ ./in, /mnt ], docker_socket: root-on-every-radiator";
+    let expected = [
+        "if there /etc/localtime",
+        "paths/etc/ntfy",
+        "paths/var/log/wiki",
+        "socket",
+        "host /srv/home/wiki/in/a",
+        "host /mnt/films",
+    ];
+    assert_eq!(of_paths(keys, &others), expected);
+    assert_eq!(
+        sources(&app(&service("volumes: [ '/var/log/nginx:/l:ro' ]")).0, "a"),
+        ["host /var/log/nginx"]
+    );
+}
+
+#[test]
+fn volumes_of_every_kind() {
+    let (app, said) = app(
+        "services:\n  a:\n    image: x\n    volumes:\n      - d:/d\n      - My_db.1:/db:nocopy\n      \
+        - /var/cache\n      - { type: volume, source: d, target: /s, volume: { subpath: one } }\n      - old:/old\n      \
+        - nas:/nas\n      - bound:/bound\n      - { type: tmpfs, target: /t, tmpfs: { size: 1k, mode: 01777 } }\n  \
+        b: { image: x, volumes: [ './own:/d' ], volumes_from: [ 'a:ro' ] }\nvolumes:\n  d:\n  My_db.1: { name: db }\n  \
+        old: { external: true }\n  nas: { driver_opts: { type: nfs, o: addr=nas, device: ':/films' } }\n  \
+        bound: { driver: local, driver_opts: { type: none, o: bind, device: /mnt/a } }\n",
+    );
+    let expected = [
+        "volumes/d seeded",
+        "volumes/My_db.1",
+        "unnamed/a/var/cache seeded",
+        "volumes/d/one",
+        "volumes/old seeded",
+        "nfs nas",
+        "paths/mnt/a seeded",
+    ];
+    assert_eq!(sources(&app, "a"), expected);
+    assert_eq!(app.parts["a"].options.tmpfs["/t"], "size=1024,mode=1777");
+    for (at, name) in [("volumes/d", "wiki_d"), ("volumes/My_db.1", "db"), ("volumes/old", "old")] {
+        assert_eq!(app.contents[at].origin, Origin::DockerVolume(name.into()));
+    }
+    assert!(said.contains("old; `thermidor import`"), "{said}");
+    let of_b = sources(&app, "b");
+    assert_eq!(of_b[0], "folder/own");
+    assert_eq!(of_b[1..], expected[1..]);
+    assert!(app.parts["b"].mounts[1..].iter().all(|mount| mount.read_only));
+}
+
+#[test]
+fn a_content_is_read_only_if_no_part_can_write_to_it() {
+    let (app, _) = app(&service("volumes: [ './app.conf:/c:ro', './www:/w:ro', './www/up:/u' ]"));
+    let read_only: Vec<bool> = app.contents.values().map(|content| content.read_only).collect();
+    assert_eq!(read_only, [true, false, false]);
+}
+
+#[test]
+fn configs_and_secrets_are_files() {
+    let compose = service("configs: [ c ], secrets: [ f, { source: e, target: key } ]")
+        + "configs: { c: { content: 'a $OF_SHELL' } }\nsecrets: { f: { file: ./f.txt }, e: { environment: KEY } }\n";
+    let (app, _) = app_with("environment: { KEY: 'secret:key' }", &[("wiki/compose.yaml", &compose)]);
+    assert_eq!(sources(&app, "a"), ["configs/c", "folder/f.txt", "secrets/e"]);
+    let targets: Vec<&str> = app.parts["a"].mounts.iter().map(|mount| mount.path.as_str()).collect();
+    assert_eq!(targets, ["/c", "/run/secrets/f", "/run/secrets/key"]);
+    assert_eq!(app.contents["configs/c"].origin, Origin::Text(EnvValue::Plain("a shell".into())));
+    assert_eq!(app.contents["secrets/e"].origin, Origin::Text(EnvValue::Secret(SecretName("key".into()))));
+    assert_eq!(app.contents["secrets/e"].arrival, Arrival::File);
+}
