@@ -10,7 +10,7 @@ const PLUGGED: [&str; 3] = ["/dev/tty", "/dev/serial", "/dev/bus/usb"];
 const LACKS: &str = "this radiator has no ";
 
 /// The devices and paths that a radiator must have to run the app.
-fn host_paths(app: &AppSpec) -> BTreeSet<&str> {
+pub fn host_paths(app: &AppSpec) -> BTreeSet<&str> {
     let devices =
         app.parts.values().flat_map(|part| &part.options.devices).map(|device| device.host.as_str());
     let mounts = app.parts.values().flat_map(|part| &part.mounts).filter_map(|mount| match &mount.source {

@@ -1,7 +1,7 @@
 //! Finds out whether a Dockerfile was written for BuildKit, and what Docker's first builder can do about that.
 
 use std::io::{self, Read};
-use std::path::{Component, Path};
+use std::path::{Component, Path, PathBuf};
 
 /// The options of `RUN`, `COPY` and `ADD` that Docker's first builder knows.
 const FIRST_OPTIONS: [&str; 2] = ["--from", "--chown"];
@@ -20,11 +20,12 @@ pub(super) enum BuildKitNeed {
 
 /// The text of a Dockerfile in a packed context; empty if it is not there, which the builder reports.
 pub(super) fn read(context: &[u8], dockerfile: &str) -> io::Result<String> {
-    let wanted = || Path::new(dockerfile).components().filter(|part| *part != Component::CurDir);
+    let wanted: PathBuf =
+        Path::new(dockerfile).components().filter(|part| *part != Component::CurDir).collect();
     let mut archive = tar::Archive::new(context);
     for entry in archive.entries()? {
         let mut entry = entry?;
-        if entry.path()?.components().eq(wanted()) {
+        if entry.path()? == wanted {
             let mut bytes = Vec::new();
             entry.read_to_end(&mut bytes)?;
             return Ok(String::from_utf8_lossy(&bytes).into_owned());

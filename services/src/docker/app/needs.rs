@@ -41,9 +41,7 @@ impl Engine {
         missing.dedup();
         match missing.is_empty() {
             true => Ok(()),
-            false => {
-                Err(EngineError::Unfit(lack_words(&missing.iter().map(String::as_str).collect::<Vec<_>>())))
-            }
+            false => Err(EngineError::Unfit(lack_words(&missing))),
         }
     }
 

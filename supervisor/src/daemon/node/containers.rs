@@ -410,8 +410,9 @@ fn is_app(state: &State, found: &ContainerStatus) -> bool {
     !found.parts.is_empty() || (found.image.is_empty() && declared().is_some())
 }
 
-/// Whether the first process of a container, or of any part of an app, still runs. The kernel knows that while the engine is away.
-pub(super) fn lives(container: &ContainerStatus) -> bool {
+/// Whether the first process of a container, or of any part of an app, still runs. The kernel knows that while the
+/// engine is away.
+fn lives(container: &ContainerStatus) -> bool {
     let group = |pid: u32| std::fs::read_to_string(format!("/proc/{pid}/cgroup"));
     container.pid.is_some_and(|pid| group(pid).is_ok_and(|path| path.contains(&container.id)))
         || container.parts.values().any(lives)
