@@ -4,16 +4,22 @@
 use crate::name::{NodeId, ServiceName};
 use crate::spec::HomeSpec;
 use crate::state::{Role, State};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 /// From this feature level on, new build contexts are files.
 pub(crate) const FILES_FROM: u32 = 5;
 
 impl HomeSpec {
-    /// The hash of the build context of each service that has one.
-    pub fn context_hashes(&self) -> BTreeMap<ServiceName, String> {
-        let services = self.services.iter();
-        services.filter_map(|(name, s)| Some((name.clone(), s.build.as_ref()?.hash.clone()?))).collect()
+    /// The hash of each build context, and of each app's archive of files, with the service that uses it.
+    pub fn context_hashes(&self) -> BTreeSet<(ServiceName, String)> {
+        let mut all = BTreeSet::new();
+        for (name, service) in &self.services {
+            let of_parts = service.app.iter().flat_map(|app| app.parts.values()).map(|part| &part.build);
+            let builds = of_parts.chain([&service.build]).filter_map(|build| build.as_ref()?.hash.as_ref());
+            let files = service.app.as_ref().and_then(|app| app.files_hash.as_ref());
+            all.extend(builds.chain(files).map(|hash| (name.clone(), hash.clone())));
+        }
+        all
     }
 }
 
@@ -28,13 +34,13 @@ impl State {
         self.has_context_files() && !self.contexts.contains_key(hash)
     }
 
-    /// The files that a declaration needs: the hash, by service.
-    pub fn context_files_of(&self, spec: &HomeSpec) -> BTreeMap<ServiceName, String> {
+    /// The files that a declaration needs.
+    pub fn context_files_of(&self, spec: &HomeSpec) -> BTreeSet<(ServiceName, String)> {
         spec.context_hashes().into_iter().filter(|(_, hash)| self.is_context_file(hash)).collect()
     }
 
     /// The same for the present declaration.
-    pub fn used_context_files(&self) -> BTreeMap<ServiceName, String> {
+    pub fn used_context_files(&self) -> BTreeSet<(ServiceName, String)> {
         self.spec().map(|spec| self.context_files_of(spec)).unwrap_or_default()
     }
 
@@ -57,8 +63,24 @@ impl State {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::spec::BuildSpec;
     use crate::state::Off;
-    use crate::testing::{join, joined};
+    use crate::testing::{app_with_contents, home_with_app, join, joined};
+
+    #[test]
+    fn an_app_needs_its_archive_and_the_contexts_of_its_parts() {
+        let mut app = app_with_contents(&[]);
+        app.files_hash = Some("archive".into());
+        app.parts.get_mut("web").unwrap().build = Some(BuildSpec {
+            context: ".".into(),
+            dockerfile: "Dockerfile".into(),
+            args: Default::default(),
+            hash: Some("context".into()),
+        });
+        let needed = joined(1).context_files_of(&home_with_app("wiki", app));
+        let needed: Vec<_> = needed.iter().map(|(name, hash)| (name.as_str(), hash.as_str())).collect();
+        assert_eq!(needed, [("wiki", "archive"), ("wiki", "context")]);
+    }
 
     fn are_enough(state: &State, voters: &[NodeId], holders: &[NodeId]) -> bool {
         let (voters, holders) = (voters.iter().copied().collect(), holders.iter().copied().collect());

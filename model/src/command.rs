@@ -13,7 +13,7 @@ use crate::state::{ImageVersion, MailAccount, Off, Role, Sealed, State, Weight};
 use crate::timing::Timing;
 use crate::update::UpdateOrder;
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -279,6 +279,13 @@ pub enum Command {
         /// The set version it was computed from.
         set_was: u64,
         node: NodeId,
+    },
+    /// From the active: these contents of an app's volume are copied, and durable. From feature level 9 on.
+    DataArrived {
+        app: ServiceName,
+        /// The volume's epoch in which that was seen.
+        epoch: u64,
+        contents: BTreeSet<String>,
     },
     /// `thermidor volume rm`. Refused while a service uses the volume.
     RemoveVolume {

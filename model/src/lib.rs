@@ -3,6 +3,7 @@
 
 #![forbid(unsafe_code)]
 
+pub mod app_data;
 pub mod app_start;
 pub mod apply;
 pub mod backup;

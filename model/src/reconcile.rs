@@ -248,7 +248,8 @@ fn run(state: &State, node: NodeId, actual: &Actual, name: &ServiceName, service
         return Step::Attach { epoch, volumes: found.to_attach };
     }
     let for_backup = actual.stopped_for_backup.contains(name).then_some("is stopped for its backup");
-    let held = state.blocked_by_restore(name).or(state.blocked_by_update(name)).or(for_backup);
+    let for_data = state.awaits_data(name).then_some("waits for its data");
+    let held = state.blocked_by_restore(name).or(state.blocked_by_update(name)).or(for_backup).or(for_data);
     // While its new volumes are not ready on any radiator, the service runs as it was declared before.
     let changes = state.is_to_change_volumes(name);
     let lacks = state.volumes_of(name).any(|(_, v)| v.service != *name || v.active.is_none());

@@ -9,7 +9,7 @@ use crate::friends::{Friend, KitChange, KitRecord, PairingInvitation};
 use crate::name::{HomeName, NodeId, RadiatorName, ReplicaId, ServiceName, UnixMs, VolumeName};
 use crate::replication::Position;
 use crate::restore::Restore;
-use crate::spec::{HomeSpec, OnDegraded, PartName, ServiceSpec, VolumeDriver};
+use crate::spec::{Arrival, HomeSpec, OnDegraded, PartName, ServiceSpec, VolumeDriver};
 use crate::superseded::NewerGeneration;
 use crate::timing::Timing;
 use crate::update::Update;
@@ -384,6 +384,9 @@ pub struct Volume {
     /// a person decides.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub passed_over: BTreeMap<NodeId, PassedOver>,
+    /// For an app: the contents that have arrived or on which it may have run, also former ones.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub settled: BTreeMap<String, Arrival>,
 }
 
 /// A replica without which a volume was served again.

@@ -3,8 +3,9 @@
 use crate::name::{HomeName, NodeId, RadiatorName, ReplicaId, ServiceName, VolumeName};
 use crate::restore::MAIL_DATA;
 use crate::spec::{
-    HeatClass, Heats, HomeSpec, MailSpec, MountSpec, OnDegraded, PlaceSpec, PlacementSpec, RadiatorSpec,
-    RecipeSpec, ServiceSpec, VolumeDriver, VolumeSpec,
+    AppSpec, Arrival, Content, HeatClass, Heats, HomeSpec, MailSpec, MountSource, MountSpec, OnDegraded,
+    Origin, PartMount, PartSpec, PlaceSpec, PlacementSpec, RadiatorSpec, RecipeSpec, ServiceSpec,
+    VolumeDriver, VolumeSpec,
 };
 use crate::state::{FEATURE_LEVEL, Role};
 use crate::timing::Timing;
@@ -117,6 +118,32 @@ pub fn home_spec(radiators: usize) -> HomeSpec {
         heating: Default::default(),
         formerly: None,
     }
+}
+
+/// An app in the folder `wiki`, whose one part `web` may write to these contents. `folder/X` comes from `./X`.
+pub fn app_with_contents(contents: &[(&str, Arrival)]) -> AppSpec {
+    let mut app = AppSpec { project: "wiki".into(), folder: "wiki".into(), ..AppSpec::default() };
+    let mut part = PartSpec { image: Some("example/web:1".into()), ..PartSpec::default() };
+    for (number, &(at, arrival)) in contents.iter().enumerate() {
+        let origin =
+            at.strip_prefix("folder").map_or(Origin::Nothing, |path| Origin::Path(format!(".{path}")));
+        app.contents.insert(at.into(), Content { origin, read_only: false, arrival });
+        let source = MountSource::Volume { at: at.into(), seed: false };
+        part.mounts.push(PartMount { source, path: format!("/mnt/{number}"), read_only: false });
+    }
+    app.parts.insert("web".into(), part);
+    app
+}
+
+/// [`home_spec`] with one radiator, and with an app too.
+pub fn home_with_app(name: &str, app: AppSpec) -> HomeSpec {
+    let (mut spec, volume) = (home_spec(1), VolumeName::new(name).expect("a name"));
+    let volumes = vec![mount(volume.clone(), "/")];
+    let service =
+        ServiceSpec { image: None, volumes, own_network: true, app: Some(app.into()), ..plain_service() };
+    spec.services.insert(ServiceName::new(name).expect("a name"), service);
+    spec.volumes.insert(volume, volume_spec(64 << 20, 1));
+    spec
 }
 
 /// Applies a command that must not be refused, and checks the invariants.

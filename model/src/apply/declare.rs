@@ -5,7 +5,7 @@ use crate::base64_bytes::SharedBytes;
 use crate::command::Outcome;
 use crate::name::{RadiatorName, ServiceName, UnixMs, VolumeName};
 use crate::restore::RestoreStage;
-use crate::spec::{HomeSpec, RecipeSpec, ServiceSpec};
+use crate::spec::{HomeSpec, RecipeSpec, ServiceSpec, unknown_apps};
 use crate::state::{
     APPLIED_EVENT, Declared, MailAccount, Phase, Sealed, Service, State, Volume, Weight, declared_service_of,
 };
@@ -38,7 +38,7 @@ impl State {
                 "the home was changed meanwhile (revision {revision}): run the command again"
             ));
         }
-        if let Some(why) = self.name_refusal(spec) {
+        if let Some(why) = self.name_refusal(spec).or_else(|| unknown_apps(spec, self)) {
             return invalid(why);
         }
         for (name, wanted) in &spec.volumes {
@@ -76,6 +76,7 @@ impl State {
         self.rename_stopped(spec);
         self.declare_services(at, spec);
         self.declare_volumes(spec);
+        self.settle_declared_contents(spec);
         self.declare_contexts(spec, contexts);
         self.overrides.stopped.retain(|service| spec.services.contains_key(service));
         if !keep_overrides {
@@ -261,6 +262,7 @@ impl State {
                 in_sync: BTreeSet::new(),
                 set_version: 0,
                 passed_over: BTreeMap::new(),
+                settled: BTreeMap::new(),
             });
             volume.size_bytes = wanted.size_bytes;
             volume.replicas_wanted = wanted.replicas;
@@ -270,8 +272,7 @@ impl State {
     }
 
     fn declare_contexts(&mut self, spec: &HomeSpec, contexts: &BTreeMap<String, SharedBytes>) {
-        let used: BTreeSet<&String> =
-            spec.services.values().filter_map(|s| s.build.as_ref().and_then(|b| b.hash.as_ref())).collect();
+        let used: BTreeSet<String> = spec.context_hashes().into_iter().map(|(_, hash)| hash).collect();
         self.contexts.extend(contexts.iter().map(|(h, b)| (h.clone(), b.clone())));
         self.contexts.retain(|hash, _| used.contains(hash));
     }

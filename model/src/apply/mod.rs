@@ -1,6 +1,7 @@
 //! The only way to change the home's state. It is deterministic: the same log gives the same state, bit for bit. A
 //! refused command changes nothing.
 
+mod app_data;
 mod backup_folders;
 mod context_pieces;
 mod declare;
@@ -134,6 +135,7 @@ impl State {
             }
             Command::RemoveVolume { volume } => self.remove_volume(at, volume),
             Command::ImageRemoved { volume, node, id } => self.image_removed(at, volume, *node, *id),
+            Command::DataArrived { app, epoch, contents } => self.data_arrived(at, app, *epoch, contents),
             Command::Restore { service, order } => self.restore(at, service, order),
             Command::Tell { weight, key, text } => {
                 self.record_event(at, *weight, key, text.clone());

@@ -332,6 +332,10 @@ fn decide_running(case: &ServiceCase<'_>, active: NodeId, moving: bool) -> Servi
             ),
         };
     }
+    // A move would interrupt the copy, and the project that is imported still has the ports.
+    if let Some(words) = case.view.state.awaited_data_text(name) {
+        return case.stay(active, format!("it {words}"));
+    }
     leave_blocked_port(case, active).unwrap_or_else(|| move_for_heat(case, active, moving))
 }
 

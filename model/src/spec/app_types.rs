@@ -23,7 +23,7 @@ pub struct AppSpec {
     pub networks: BTreeMap<String, AppNetwork>,
     /// Where the contents of its volume come from, by the path in the volume: one for each [`MountSource::Volume`].
     /// Paths begin with `folder` (the project's folder), `outside` (`../`), `paths` (absolute ones), `volumes` (named
-    /// ones), `unnamed/PART`, `configs` or `secrets`.
+    /// ones), `unnamed/PART`, `configs` or `secrets`. `apply` may add [`crate::app_data::UNNAMED`].
     pub contents: BTreeMap<String, Content>,
     /// BLAKE3 of the archive of the files that travel with `apply`. It is stored as a build context is.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -53,7 +53,7 @@ pub enum Origin {
     Text(EnvValue),
 }
 
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Arrival {
     /// It begins as an empty folder.
     #[default]

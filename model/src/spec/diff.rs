@@ -1,5 +1,6 @@
 //! What `apply` would change, shown before it is done.
 
+mod apps;
 mod heating;
 mod mounts;
 mod networks;
@@ -7,13 +8,15 @@ mod registries;
 mod settings;
 mod sites;
 mod value_text;
+mod volumes;
 
+pub use apps::unknown_apps;
 pub use heating::unknown_to_a_member;
 
 use super::units::{clock_text, duration_text, exact_size_text, size_text};
-use super::{BackupSpec, Heats, HomeSpec, PortSpec, RadiatorSpec, RecipeSpec, ServiceSpec, VolumeSpec};
+use super::{BackupSpec, Heats, HomeSpec, PortSpec, RadiatorSpec, RecipeSpec, ServiceSpec};
 use crate::backup::{RETRY_DEFAULT_MS, Subject};
-use crate::name::{ServiceName, VolumeName};
+use crate::name::ServiceName;
 use crate::state::State;
 use mounts::{handed_on, hidden_files, mounts, unknown_subpath};
 use serde::{Deserialize, Serialize};
@@ -171,8 +174,9 @@ pub fn difference(old: Option<&HomeSpec>, new: &HomeSpec, state: &State) -> Diff
     radiators(old, new, state, &mut out);
     placement(old, new, &mut out);
     services(old, new, state, &mut out);
+    apps::of_home(old, new, state, &mut out);
     sites::sites(old, new, &mut out);
-    volumes(old, new, state, &mut out);
+    volumes::of_home(old, new, state, &mut out);
     notify(old, new, &mut out);
     registries::compare(old, new, &mut out);
     let up = |spec: &HomeSpec| value_text::upload_limits(&spec.backup_up);
@@ -180,6 +184,7 @@ pub fn difference(old: Option<&HomeSpec>, new: &HomeSpec, state: &State) -> Diff
     overrides(new, state, &mut out);
     out.refusals.extend(unknown_subpath(new, state));
     out.refusals.extend(unknown_to_a_member(new, state));
+    out.refusals.extend(unknown_apps(new, state));
     out.refusals.extend(unknown_lan(new, state));
     out.refusals.extend(hidden_files(old, new, state));
     out.refusals.extend(state.interrupted_restores(new).into_iter().chain(state.interrupted_updates(new)));
@@ -279,8 +284,8 @@ fn services(old: Option<&HomeSpec>, new: &HomeSpec, state: &State, out: &mut Dif
     let none = BTreeMap::new();
     let before = old.map_or(&none, |o| &o.services);
     let (renamed, with_backups) = (state.renamed(new), state.renamed_with_backups(new));
-    for (name, service) in &new.services {
-        match before.get(name) {
+    for (name, service) in new.services.iter().filter(|(_, service)| service.app.is_none()) {
+        match before.get(name).filter(|was| was.app.is_none()) {
             None => {
                 let was = renamed.iter().find(|(_, heir)| *heir == name).map(|(was, _)| was);
                 let consequence = match (was, accounts(state, name)) {
@@ -298,7 +303,8 @@ fn services(old: Option<&HomeSpec>, new: &HomeSpec, state: &State, out: &mut Dif
             }
         }
     }
-    for (name, service) in before.iter().filter(|(n, _)| !new.services.contains_key(*n)) {
+    let is_gone = |name: &ServiceName| new.services.get(name).is_none_or(|now| now.app.is_some());
+    for (name, service) in before.iter().filter(|(name, was)| was.app.is_none() && is_gone(name)) {
         let consequence = match renamed.get(name) {
             Some(heir) => {
                 let mut backups = backups_of_renamed(name, heir, with_backups.contains_key(name), state);
@@ -508,70 +514,6 @@ fn set<T>(
     for new in now.difference(&was) {
         out.add(what.clone(), new.clone(), consequence);
     }
-}
-
-fn volumes(old: Option<&HomeSpec>, new: &HomeSpec, state: &State, out: &mut Difference) {
-    let none = BTreeMap::new();
-    let before = old.map_or(&none, |o| &o.volumes);
-    for (name, volume) in &new.volumes {
-        // A volume that was removed from the YAML earlier still exists with its data.
-        let kept = state.volumes.get(name);
-        if let Some(have) = kept
-            && volume.driver != have.driver
-        {
-            out.refusals.push(have.driver.driver_change_refusal(&volume.driver, name));
-        } else if let Some(have) = kept
-            && volume.size_bytes < have.size_bytes
-        {
-            out.refusals.push(format!(
-                "volume {name} has {} and can't shrink to {}: create one with another name, copy the data, and remove the old one",
-                size_text(have.size_bytes),
-                size_text(volume.size_bytes)
-            ));
-        }
-        match before.get(name) {
-            None => {
-                let consequence =
-                    if kept.is_some() { "the existing volume is used again, with its data" } else { "" };
-                out.add(format!("volumes.{name}"), volume_text(volume), consequence);
-            }
-            Some(was) => volume_fields(name, was, volume, out),
-        }
-    }
-    for (name, volume) in before.iter().filter(|(n, _)| !new.volumes.contains_key(*n)) {
-        let consequence = format!("kept until `thermidor volume rm {name}`");
-        out.remove(format!("volumes.{name}"), volume_text(volume), consequence);
-    }
-}
-
-fn volume_text(volume: &VolumeSpec) -> String {
-    if volume.driver.is_folder() {
-        return format!("a folder, {}", volume.driver);
-    }
-    let replicas = if volume.replicas == 1 { "replica" } else { "replicas" };
-    format!(
-        "{}, {} {replicas}, durability {}",
-        size_text(volume.size_bytes),
-        volume.replicas,
-        volume.durability
-    )
-}
-
-fn volume_fields(name: &VolumeName, was: &VolumeSpec, now: &VolumeSpec, out: &mut Difference) {
-    let what = |key: &str| format!("volumes.{name}.{key}");
-    // A size that was reached can't be taken back: see the refusals.
-    let grows = if now.size_bytes > was.size_bytes { "it grows" } else { "it has not grown to the old size" };
-    out.field(what("size"), exact_size_text(was.size_bytes), exact_size_text(now.size_bytes), grows);
-    let (from, to) = (was.replicas.to_string(), now.replicas.to_string());
-    match was.replicas.saturating_sub(now.replicas) {
-        0 => out.field(what("replicas"), from, to, "its data is copied"),
-        1 => out.lose(what("replicas"), from, to, "one copy of its data is deleted"),
-        fewer => out.lose(what("replicas"), from, to, format!("{fewer} copies of its data are deleted")),
-    }
-    out.field(what("durability"), was.durability.to_string(), now.durability.to_string(), "");
-    let degraded = |volume: &VolumeSpec| value_text::on_degraded(volume.on_degraded).to_string();
-    out.field(what("on_degraded"), degraded(was), degraded(now), "");
-    out.field(what("driver"), was.driver.to_string(), now.driver.to_string(), "");
 }
 
 fn notify(old: Option<&HomeSpec>, new: &HomeSpec, out: &mut Difference) {

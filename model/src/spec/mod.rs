@@ -58,7 +58,7 @@ pub use declaration::{
     ServiceSpec, SmtpSpec, VaultSpec, VaultTermsSpec, VolumeDriver, VolumeSpec, YacySpec,
 };
 pub use diagnostics::{Notice, Place, Problem, SpecErrors};
-pub use diff::{Change, Difference, Kind, difference, unknown_to_a_member};
+pub use diff::{Change, Difference, Kind, difference, unknown_apps, unknown_to_a_member};
 pub use env_file::parse_env_file;
 pub use heating::{
     AirMailSpec, AirSpec, ElementSpec, EnergySpec, FillerSpec, HomeHeating, MqttSpec, PriceSpec,

@@ -36,6 +36,7 @@ pub fn config(replicas: &[NodeId], in_sync: &[NodeId]) -> Volume {
         in_sync: in_sync.iter().copied().collect(),
         set_version: 10,
         passed_over: Default::default(),
+        settled: Default::default(),
     }
 }
 

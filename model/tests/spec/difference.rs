@@ -133,6 +133,7 @@ fn a_shrinking_volume_and_a_foreign_home_are_refused_before_they_are_proposed() 
             in_sync: Default::default(),
             set_version: 0,
             passed_over: Default::default(),
+            settled: Default::default(),
         },
     );
     let difference = difference(None, &spec(OLD), &state);

@@ -264,6 +264,7 @@ impl Home {
             in_sync: Default::default(),
             set_version: 0,
             passed_over: Default::default(),
+            settled: Default::default(),
         };
         state.volumes.insert(volume(), record);
         let mut radiators = BTreeMap::new();

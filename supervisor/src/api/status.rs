@@ -258,6 +258,8 @@ impl HomeStatus {
         warnings.extend(state.services.iter().filter_map(|(name, s)| ended_words(state, leader?, name, s)));
         warnings
             .extend(state.services.keys().filter_map(|name| different_images::warning(state, leader?, name)));
+        let awaiting = |name: &ServiceName| Some(format!("{name} {}", state.awaited_data_text(name)?));
+        warnings.extend(state.services.keys().filter_map(awaiting));
         warnings.extend(state.services.keys().filter_map(|name| old_image::warning(state, leader?, name)));
         let differ = |v: &VolumeLine| {
             let words = v.check.iter().flat_map(|c| c.differences.clone());
@@ -406,7 +408,7 @@ fn service_line(
             }
         }
         _ if stays_ended => "down",
-        _ if degraded => "waits",
+        _ if degraded || state.awaits_data(name) => "waits",
         _ => "starts",
     };
     let ready = leader.into_iter().flat_map(|l| &l.reports);

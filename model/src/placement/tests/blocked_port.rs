@@ -126,3 +126,17 @@ fn a_port_that_is_blocked_only_on_the_holder_moves_the_address_and_no_service() 
         "{actions:?}"
     );
 }
+
+#[test]
+fn an_app_that_waits_for_its_data_stays_beside_the_project_that_has_its_port() {
+    use crate::spec::Arrival;
+    let mut home = Home::running_in(SALON);
+    let mut spec = home_spec();
+    let app = crate::testing::app_with_contents(&[(crate::app_data::UNNAMED, Arrival::CopiedOnce)]);
+    spec.services.get_mut(&mail()).unwrap().app = Some(app.into());
+    home.declare(spec);
+    block(&mut home, &[SALON]);
+    home.run(PORT_BLOCKED_MAX_MS + 3_000);
+    assert_eq!(home.active(), Some(SALON));
+    assert!(home.sentence().contains("`thermidor import mail` copies that"), "{}", home.sentence());
+}

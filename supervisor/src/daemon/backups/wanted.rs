@@ -97,7 +97,9 @@ pub fn content_hash(state: &State) -> String {
         state.kit_change.as_ref().map(|change| change.waiting.keys().collect::<Vec<_>>()),
     );
     // This always serializes; should it fail, the home is backed up once more than needed.
-    let text = serde_json::to_vec(&told).unwrap_or_else(|_| unix_ms().to_le_bytes().to_vec());
+    let mut text = serde_json::to_vec(&told).unwrap_or_else(|_| unix_ms().to_le_bytes().to_vec());
+    // A recovered home must know which folders of apps were copied.
+    text.extend(state.volumes.values().flat_map(|volume| volume.settled.keys()).flat_map(|at| at.bytes()));
     blake3::hash(&text).to_hex().to_string()
 }
 

@@ -1,5 +1,5 @@
 //! This radiator's build contexts: it fetches those that home.yaml uses from the other radiators, hands them to builds and
-//! to the home's backup, and deletes the rest.
+//! to the home's backup, and deletes the rest. An app's archive of files is kept as one of them.
 
 #[cfg(test)]
 mod tests;
@@ -97,7 +97,7 @@ impl BuildContexts {
     }
 
     /// Returns a context once it is on this radiator's disk. If it has to be fetched, `first` is asked first.
-    async fn get(&self, hash: &str, first: Option<NodeId>) -> Result<Bytes, String> {
+    pub(super) async fn get(&self, hash: &str, first: Option<NodeId>) -> Result<Bytes, String> {
         if let Some(bytes) = self.read(hash).await {
             return Ok(bytes);
         }
@@ -155,8 +155,8 @@ impl BuildContexts {
     }
 
     /// Gets every context in use. Returns why those of some services are not here.
-    async fn get_all(&self, used: &BTreeMap<ServiceName, String>) -> BTreeMap<ServiceName, String> {
-        self.found.lock().retain(|hash, _| used.values().any(|wanted| wanted == hash));
+    async fn get_all(&self, used: &BTreeSet<(ServiceName, String)>) -> BTreeMap<ServiceName, String> {
+        self.found.lock().retain(|hash, _| used.iter().any(|(_, wanted)| wanted == hash));
         let mut missing = BTreeMap::new();
         for (service, hash) in used {
             let got = self.get(hash, None).await;
@@ -227,6 +227,6 @@ impl BuildContexts {
 }
 
 fn drop_used(names: &mut Vec<String>, state: &State) {
-    let used: BTreeSet<String> = state.used_context_files().into_values().collect();
+    let used: BTreeSet<String> = state.used_context_files().into_iter().map(|(_, hash)| hash).collect();
     names.retain(|name| !used.contains(name));
 }

@@ -204,7 +204,7 @@ async fn an_unused_context_is_deleted_but_not_while_an_apply_may_still_declare_i
     let (old, used, coming) = (packed(1), packed(2), packed(3));
     salon.apply(&old).await.unwrap();
     salon.apply(&used).await.unwrap();
-    assert_eq!(salon.state().await.used_context_files()[&mail()], hash_of(&used));
+    assert_eq!(salon.state().await.used_context_files(), [(mail(), hash_of(&used))].into());
     salon.contexts().write(&hash_of(&coming), Bytes::from(coming.clone())).await.unwrap();
     let unused_max = Duration::from_millis(200);
     salon.contexts().delete_unused(unused_max).await.unwrap();

@@ -126,7 +126,7 @@ impl BuildContexts {
         spec: &HomeSpec,
         brought: BTreeMap<String, SharedBytes>,
     ) -> Result<(), CommandError> {
-        let in_use: BTreeSet<String> = state.used_context_files().into_values().collect();
+        let in_use: BTreeSet<String> = state.used_context_files().into_iter().map(|(_, hash)| hash).collect();
         let mut new = BTreeSet::new();
         for (service, hash) in state.context_files_of(spec) {
             if self.is_witness() {

@@ -146,6 +146,7 @@ impl VolumeHome {
             in_sync: BTreeSet::new(),
             set_version: 0,
             passed_over: Default::default(),
+            settled: Default::default(),
         };
         state.volumes.insert(volume()?, record);
         let mut radiators = BTreeMap::new();
