@@ -1,6 +1,6 @@
 //! Gives a restored entry its owner, permissions, extended attributes and times.
 
-use super::open_folder::{OpenFolder, replaced};
+use super::open_folder::{HeldEntry, OpenFolder, replaced};
 use crate::restic::reader::{Entry, EntryKind};
 use rustix::fs::{AtFlags, CWD, FileType, Timespec, Timestamps, UTIME_OMIT, XattrFlags};
 use rustix::io::Errno;
@@ -30,22 +30,44 @@ pub(super) fn apply(root: &OpenFolder, path: &Path, entry: &Entry) -> io::Result
     if FileType::from_raw_mode(held.about.mode()) != file_type(entry.kind) {
         return Err(replaced());
     }
-    let path = held.path();
-    // The owner comes first: changing it removes the set-user-ID bit and capabilities.
-    match std::os::unix::fs::chown(&path, Some(entry.uid), Some(entry.gid)) {
-        Err(e) if e.kind() == io::ErrorKind::PermissionDenied && !rustix::process::geteuid().is_root() => {}
-        changed => changed?,
+    let extended = entry.extended_attributes.iter().map(|it| (it.name.as_bytes(), it.value.as_slice()));
+    let metadata = FileMetadata {
+        owner: (entry.uid, entry.gid),
+        permissions: entry.permissions(),
+        extended: extended.collect(),
+        times: Timestamps { last_access: time(&entry.atime), last_modification: time(&entry.mtime) },
+    };
+    metadata.give_to(&held)
+}
+
+pub struct FileMetadata<'a> {
+    /// User and group.
+    pub owner: (u32, u32),
+    pub permissions: u32,
+    /// Names and values of extended attributes.
+    pub extended: Vec<(&'a [u8], &'a [u8])>,
+    pub times: Timestamps,
+}
+
+impl FileMetadata<'_> {
+    pub fn give_to(&self, held: &HeldEntry) -> io::Result<()> {
+        let path = held.path();
+        // The owner comes first: changing it removes the set-user-ID bit and capabilities.
+        match std::os::unix::fs::chown(&path, Some(self.owner.0), Some(self.owner.1)) {
+            Err(e)
+                if e.kind() == io::ErrorKind::PermissionDenied && !rustix::process::geteuid().is_root() => {}
+            changed => changed?,
+        }
+        set_attributes(&path, &self.extended)?;
+        if !held.about.is_symlink() {
+            std::fs::set_permissions(&path, Permissions::from_mode(self.permissions))?;
+        }
+        Ok(rustix::fs::utimensat(CWD, &path, &self.times, AtFlags::empty())?)
     }
-    set_attributes(&path, entry)?;
-    if entry.kind != EntryKind::Symlink {
-        std::fs::set_permissions(&path, Permissions::from_mode(entry.permissions()))?;
-    }
-    let times = Timestamps { last_access: time(&entry.atime), last_modification: time(&entry.mtime) };
-    Ok(rustix::fs::utimensat(CWD, &path, &times, AtFlags::empty())?)
 }
 
 /// A file system without extended attributes gets the files all the same.
-fn set_attributes(path: &Path, entry: &Entry) -> io::Result<()> {
+fn set_attributes(path: &Path, extended: &[(&[u8], &[u8])]) -> io::Result<()> {
     let mut names = Vec::with_capacity(NAMES_MAX);
     match rustix::fs::listxattr(path, rustix::buffer::spare_capacity(&mut names)) {
         Err(Errno::NOTSUP) => return Ok(()),
@@ -57,8 +79,8 @@ fn set_attributes(path: &Path, entry: &Entry) -> io::Result<()> {
             rustix::fs::removexattr(path, name)?;
         }
     }
-    for attribute in &entry.extended_attributes {
-        match rustix::fs::setxattr(path, &attribute.name, &attribute.value, XattrFlags::empty()) {
+    for &(name, value) in extended {
+        match rustix::fs::setxattr(path, name, value, XattrFlags::empty()) {
             Ok(()) | Err(Errno::NOTSUP) => {}
             Err(error) => return Err(error.into()),
         }

@@ -23,14 +23,15 @@ pub use contents::{Contents, ListedSize, NeededSpace};
 pub use damage::{Damage, DamagedFiles};
 pub use free_space::{NotEnoughSpace, check_space, free_for_restore, free_for_test_restore};
 pub use merge::{MergeResult, merge};
-pub use open_folder::OpenFolder;
+pub use metadata::FileMetadata;
+pub use open_folder::{HeldEntry, OpenFolder};
 pub use pieces::FetchProgress;
 pub use selection::{PresentFiles, Selection};
 pub use staging::{delete_kept_files, discard_restored, new_staging, staging, sync_staging};
 pub use swap::{ExchangeResult, exchange, finish, has_restored, source};
 pub use unchanged::link_unchanged;
 pub(crate) use volume_root::RESTORE_ENTRIES;
-pub use volume_root::{BEFORE, STAGING, is_not_service_data};
+pub use volume_root::{BEFORE, STAGING, is_not_service_data, remove};
 
 #[cfg(test)]
 mod tests;

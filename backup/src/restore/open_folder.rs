@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 pub struct OpenFolder(File);
 
 /// A file, folder or link that is held without being opened: opening a device or a pipe has effects.
-pub(super) struct HeldEntry {
+pub struct HeldEntry {
     file: File,
     pub about: Metadata,
 }
@@ -45,18 +45,18 @@ impl OpenFolder {
     }
 
     /// The same for a folder that must exist.
-    pub(super) fn existing_folder(&self, below: impl AsRef<Path>) -> io::Result<Self> {
+    pub fn existing_folder(&self, below: impl AsRef<Path>) -> io::Result<Self> {
         self.folder(below)?.ok_or_else(replaced)
     }
 
     /// Holds whatever is at a path below this folder.
-    pub(super) fn hold(&self, below: impl AsRef<Path>) -> io::Result<HeldEntry> {
+    pub fn hold(&self, below: impl AsRef<Path>) -> io::Result<HeldEntry> {
         let file = self.open_below(below.as_ref(), OFlags::PATH | OFlags::NOFOLLOW)?;
         Ok(HeldEntry { about: file.metadata()?, file })
     }
 
     /// Opens a regular file below this folder.
-    pub(super) fn file(&self, below: impl AsRef<Path>, for_writing: bool) -> io::Result<File> {
+    pub fn file(&self, below: impl AsRef<Path>, for_writing: bool) -> io::Result<File> {
         let held = self.hold(below)?;
         if !held.about.is_file() {
             return Err(replaced());
@@ -66,12 +66,12 @@ impl OpenFolder {
 
     /// The path of one of its entries, for as long as this is open. Only for operations that do not follow a link in
     /// the last part of a path.
-    pub(super) fn entry(&self, name: impl AsRef<OsStr>) -> PathBuf {
+    pub fn entry(&self, name: impl AsRef<OsStr>) -> PathBuf {
         path_of(&self.0).join(name.as_ref())
     }
 
     /// What an entry is; `None` if it does not exist.
-    pub(super) fn about(&self, name: impl AsRef<OsStr>) -> io::Result<Option<Metadata>> {
+    pub fn about(&self, name: impl AsRef<OsStr>) -> io::Result<Option<Metadata>> {
         match self.entry(name).symlink_metadata() {
             Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(None),
             about => about.map(Some),
@@ -79,14 +79,14 @@ impl OpenFolder {
     }
 
     /// The names of its entries, sorted.
-    pub(super) fn names(&self) -> io::Result<Vec<OsString>> {
+    pub fn names(&self) -> io::Result<Vec<OsString>> {
         let entries = std::fs::read_dir(path_of(&self.0))?;
         let mut names: Vec<_> = entries.map(|entry| Ok(entry?.file_name())).collect::<io::Result<_>>()?;
         names.sort();
         Ok(names)
     }
 
-    pub(super) fn as_file(&self) -> &File {
+    pub fn as_file(&self) -> &File {
         &self.0
     }
 
@@ -99,5 +99,5 @@ impl OpenFolder {
 
 /// The error for an entry that is no longer what it was a moment ago.
 pub(super) fn replaced() -> io::Error {
-    io::Error::other("something else has moved or replaced it during the restore")
+    io::Error::other("something else has moved or replaced it meanwhile")
 }

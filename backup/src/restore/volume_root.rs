@@ -38,7 +38,7 @@ pub(super) fn is_there(path: &Path) -> io::Result<bool> {
 }
 
 /// Deletes a file, link or folder if it exists.
-pub(super) fn remove(path: &Path) -> io::Result<()> {
+pub fn remove(path: &Path) -> io::Result<()> {
     let removed = match path.symlink_metadata() {
         Ok(about) if about.is_dir() => std::fs::remove_dir_all(path),
         Ok(_) => std::fs::remove_file(path),

@@ -1,0 +1,211 @@
+//! What Docker Compose has left of a project on this machine, for `thermidor import`. Nothing here deletes anything.
+
+use super::{Engine, EngineError, LABEL_HOME};
+use bollard::models::{
+    ContainerInspectResponse, ContainerUpdateBody, MountPoint, RestartPolicy, RestartPolicyNameEnum, Volume,
+};
+use bollard::query_parameters::{
+    InspectContainerOptions, ListContainersOptionsBuilder, StartContainerOptions, StopContainerOptionsBuilder,
+};
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+const LABEL_PROJECT: &str = "com.docker.compose.project";
+const LABEL_FOLDER: &str = "com.docker.compose.project.working_dir";
+const LABEL_PART: &str = "com.docker.compose.service";
+/// `True` for the containers of `docker compose run`.
+const LABEL_ONE_OFF: &str = "com.docker.compose.oneoff";
+
+/// How long a container may take to stop if it does not say, s. A database that is killed is copied as after a crash.
+const STOP_GRACE_S: u64 = 60;
+
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct ComposeProject {
+    pub containers: Vec<ProjectContainer>,
+    /// The folder of each volume that exists, or why it has none that can be read.
+    pub volumes: BTreeMap<String, Result<PathBuf, String>>,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct ProjectContainer {
+    pub id: String,
+    pub name: String,
+    /// Its service in the Compose file; `None` for a container of `docker compose run`.
+    pub part: Option<String>,
+    pub is_running: bool,
+    /// Whether it has a restart policy.
+    pub restarts: bool,
+    pub stop_grace_s: u64,
+    /// By the path in the container.
+    pub mounts: BTreeMap<PathBuf, ProjectMount>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum ProjectMount {
+    Bind(PathBuf),
+    Volume(String),
+}
+
+impl Engine {
+    /// The containers of the project with this name, else those that were started in this folder under another name.
+    /// The volumes are theirs and the `named` ones.
+    pub async fn compose_project(
+        &self,
+        name: &str,
+        folder: Option<&Path>,
+        mut named: BTreeSet<String>,
+    ) -> Result<ComposeProject, EngineError> {
+        let (client, limit) = (self.client().await?, self.config.limits.act);
+        let what = format!("describe the Compose project {name}");
+        let options = ListContainersOptionsBuilder::default().all(true).build();
+        let listed = self.call(&what, limit, client.list_containers(Some(options))).await?;
+        let labelled = |label: &str, wanted: &Path| -> Vec<String> {
+            let ids = listed.iter().filter_map(|container| {
+                let labels = container.labels.as_ref().filter(|labels| !labels.contains_key(LABEL_HOME))?;
+                let is_wanted = Path::new(labels.get(label)?) == wanted && labels.contains_key(LABEL_PART);
+                container.id.clone().filter(|_| is_wanted)
+            });
+            ids.collect()
+        };
+        let mut ids = labelled(LABEL_PROJECT, Path::new(name));
+        if let Some(folder) = folder.filter(|_| ids.is_empty()) {
+            ids = labelled(LABEL_FOLDER, folder);
+        }
+        let mut project = ComposeProject::default();
+        for id in ids {
+            match self
+                .call(&what, limit, client.inspect_container(&id, None::<InspectContainerOptions>))
+                .await
+            {
+                Err(e) if e.is_status(404) => {}
+                found => project.containers.push(described(id, found?)),
+            }
+        }
+        project.containers.sort_by(|a, b| a.name.cmp(&b.name));
+        for mount in project.containers.iter().flat_map(|container| container.mounts.values()) {
+            if let ProjectMount::Volume(name) = mount {
+                named.insert(name.clone());
+            }
+        }
+        for name in named {
+            match self.call(&what, limit, client.inspect_volume(&name)).await {
+                Err(e) if e.is_status(404) => {}
+                found => project.volumes.extend([(name, folder_of(&found?))]),
+            }
+        }
+        Ok(project)
+    }
+
+    pub async fn stop_project_container(&self, container: &ProjectContainer) -> Result<(), EngineError> {
+        let client = self.client().await?;
+        let seconds = i32::try_from(container.stop_grace_s).unwrap_or(i32::MAX);
+        let options = StopContainerOptionsBuilder::default().t(seconds).build();
+        let limit = self.config.limits.act + Duration::from_secs(container.stop_grace_s);
+        let stopping = client.stop_container(&container.id, Some(options));
+        match self.call(&format!("stop {}", container.name), limit, stopping).await {
+            Err(e) if e.is_status(304) || e.is_status(404) => Ok(()),
+            stopped => stopped,
+        }
+    }
+
+    pub async fn start_project_container(&self, container: &ProjectContainer) -> Result<(), EngineError> {
+        let client = self.client().await?;
+        let starting = client.start_container(&container.id, None::<StartContainerOptions>);
+        match self.call(&format!("start {}", container.name), self.config.limits.act, starting).await {
+            Err(e) if e.is_status(304) => Ok(()),
+            started => started,
+        }
+    }
+
+    /// Keeps a container from starting with the engine.
+    pub async fn turn_restart_off(&self, container: &ProjectContainer) -> Result<(), EngineError> {
+        let client = self.client().await?;
+        let never = RestartPolicy { name: Some(RestartPolicyNameEnum::NO), maximum_retry_count: None };
+        let body = ContainerUpdateBody { restart_policy: Some(never), ..Default::default() };
+        let what = format!("turn off the restart policy of {}", container.name);
+        self.call(&what, self.config.limits.act, client.update_container(&container.id, body)).await
+    }
+}
+
+fn described(id: String, found: ContainerInspectResponse) -> ProjectContainer {
+    let (config, state) = (found.config.unwrap_or_default(), found.state.unwrap_or_default());
+    let labels = config.labels.unwrap_or_default();
+    let is_one_off = labels.get(LABEL_ONE_OFF).is_some_and(|word| word.eq_ignore_ascii_case("true"));
+    let policy = found.host_config.and_then(|host| host.restart_policy?.name);
+    ProjectContainer {
+        id,
+        name: found.name.unwrap_or_default().trim_start_matches('/').to_owned(),
+        part: labels.get(LABEL_PART).filter(|_| !is_one_off).cloned(),
+        is_running: [state.running, state.paused, state.restarting].contains(&Some(true)),
+        restarts: !matches!(policy, None | Some(RestartPolicyNameEnum::NO | RestartPolicyNameEnum::EMPTY)),
+        stop_grace_s: config.stop_timeout.and_then(|s| u64::try_from(s).ok()).unwrap_or(STOP_GRACE_S),
+        mounts: found.mounts.into_iter().flatten().filter_map(mounted).collect(),
+    }
+}
+
+fn mounted(point: MountPoint) -> Option<(PathBuf, ProjectMount)> {
+    let mount = match point.typ.as_deref()? {
+        "bind" => ProjectMount::Bind(point.source?.into()),
+        "volume" => ProjectMount::Volume(point.name?),
+        _ => return None,
+    };
+    Some((point.destination?.into(), mount))
+}
+
+/// A volume with a `device` is at its mountpoint only while a container uses it.
+fn folder_of(volume: &Volume) -> Result<PathBuf, String> {
+    let is_bind =
+        volume.options.get("o").is_some_and(|all| all.split(',').any(|o| o == "bind" || o == "rbind"));
+    match volume.options.get("device") {
+        _ if volume.driver != "local" => Err(format!("it has the driver {}", volume.driver)),
+        None => Ok(PathBuf::from(&volume.mountpoint)),
+        Some(device) if is_bind => Ok(PathBuf::from(device)),
+        Some(device) => Err(format!("it is mounted from {device}")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    #[test]
+    fn a_container_is_described_with_its_folders_and_volumes() {
+        let found = json!({
+            "Name": "/wiki-db-1",
+            "State": { "Running": true },
+            "Config": { "Labels": { "com.docker.compose.service": "db", "com.docker.compose.oneoff": "False" } },
+            "HostConfig": { "RestartPolicy": { "Name": "always" } },
+            "Mounts": [
+                { "Type": "volume", "Name": "wiki_db", "Source": "/volumes/wiki_db/_data", "Destination": "/db" },
+                { "Type": "bind", "Source": "/srv/wiki/pages", "Destination": "/pages" },
+                { "Type": "tmpfs", "Destination": "/tmp" },
+            ],
+        });
+        let container = described("1".into(), serde_json::from_value(found).unwrap());
+        assert_eq!((container.name.as_str(), container.part.as_deref()), ("wiki-db-1", Some("db")));
+        assert!(container.is_running && container.restarts);
+        let mounts: Vec<_> = container.mounts.into_values().collect();
+        assert_eq!(
+            mounts,
+            [ProjectMount::Volume("wiki_db".into()), ProjectMount::Bind("/srv/wiki/pages".into())]
+        );
+    }
+
+    #[test]
+    fn a_volume_is_read_where_its_files_stay_after_a_stop() {
+        let with = |options: &[(&str, &str)]| {
+            let options = options.iter().map(|&(key, value)| (key.to_owned(), value.to_owned())).collect();
+            folder_of(&Volume {
+                driver: "local".into(),
+                mountpoint: "/v".into(),
+                options,
+                ..Default::default()
+            })
+        };
+        assert_eq!(with(&[]), Ok(PathBuf::from("/v")));
+        assert_eq!(with(&[("o", "bind"), ("device", "/srv/db")]), Ok(PathBuf::from("/srv/db")));
+        assert!(with(&[("o", "addr=nas"), ("device", ":/films")]).is_err());
+    }
+}
