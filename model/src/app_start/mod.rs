@@ -89,7 +89,7 @@ pub fn decide_parts(app: &AppSpec, run: &AppRun, now_ms: u64) -> AppDecision {
 
 /// How likely it is that a condition will be met, the best first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Prospect {
+enum PartProspect {
     OnItsWay,
     /// The other part has failed, but may recover.
     Doubtful,
@@ -101,7 +101,7 @@ struct PartDecider<'a> {
     run: &'a AppRun,
     now_ms: u64,
     /// The parts that wait for others.
-    held: BTreeMap<&'a PartName, Prospect>,
+    held: BTreeMap<&'a PartName, PartProspect>,
     made: AppDecision,
 }
 
@@ -119,7 +119,7 @@ impl<'a> PartDecider<'a> {
         }
         if let Some((prospect, words)) = self.worst_wait(part) {
             self.held.insert(name, prospect);
-            let state = if prospect == Prospect::Never { PartState::Blocked } else { PartState::Waits };
+            let state = if prospect == PartProspect::Never { PartState::Blocked } else { PartState::Waits };
             return PartReport::new(state, &words);
         }
         let due_ms = record.due_ms();
@@ -157,13 +157,13 @@ impl<'a> PartDecider<'a> {
     }
 
     /// Of all that a part waits for, what is least likely to come.
-    fn worst_wait(&mut self, part: &PartSpec) -> Option<(Prospect, String)> {
+    fn worst_wait(&mut self, part: &PartSpec) -> Option<(PartProspect, String)> {
         let waits = part.depends_on.iter().filter_map(|(other, dependency)| self.wait(other, *dependency));
         waits.max_by_key(|(prospect, _)| *prospect)
     }
 
     /// `None`: this dependency keeps nothing from starting.
-    fn wait(&mut self, other: &PartName, dependency: Dependency) -> Option<(Prospect, String)> {
+    fn wait(&mut self, other: &PartName, dependency: Dependency) -> Option<(PartProspect, String)> {
         let record = self.run.record(other);
         let is_over = record.is_over(self.app.parts.get(other)?.restart);
         let runs = record.stage == PartStage::Running && !self.made.stop.contains(other);
@@ -179,27 +179,27 @@ impl<'a> PartDecider<'a> {
         }
         let needs_health = dependency.condition == Condition::Healthy;
         let (prospect, why) = match self.held.get(other) {
-            Some(Prospect::OnItsWay) => (Prospect::OnItsWay, String::new()),
+            Some(PartProspect::OnItsWay) => (PartProspect::OnItsWay, String::new()),
             Some(prospect) => (*prospect, ", which waits for a part that has failed".into()),
-            None if is_over => (Prospect::Never, format!(", which {}", record.last_end)),
+            None if is_over => (PartProspect::Never, format!(", which {}", record.last_end)),
             None if needs_health && record.lacks_test => (
-                Prospect::Never,
+                PartProspect::Never,
                 format!(
                     ", which has no health test: give {other} a `healthcheck:`, or write `condition: service_started`"
                 ),
             ),
             None if needs_health && runs && record.verdict == Some(false) => {
-                (Prospect::Doubtful, ", whose health test fails".into())
+                (PartProspect::Doubtful, ", whose health test fails".into())
             }
             None if !runs && record.crashes > 0 => {
-                (Prospect::Doubtful, format!(", which {}", record.last_end))
+                (PartProspect::Doubtful, format!(", which {}", record.last_end))
             }
-            None => (Prospect::OnItsWay, String::new()),
+            None => (PartProspect::OnItsWay, String::new()),
         };
-        if dependency.is_optional && prospect != Prospect::OnItsWay {
+        if dependency.is_optional && prospect != PartProspect::OnItsWay {
             return None;
         }
-        if needs_health && runs && prospect != Prospect::Never {
+        if needs_health && runs && prospect != PartProspect::Never {
             self.made.test.insert(other.clone());
         }
         Some((prospect, format!("for {other} to {goal}{why}")))

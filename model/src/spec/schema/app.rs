@@ -33,7 +33,7 @@ pub(super) struct App {
     /// Publishes a port of the Compose file at another one, or not at all: `{ 80: 8081, 443: none }`.
     ports: Option<BTreeMap<String, TextOrNumber>>,
     /// The names under which the home's web server shows it.
-    web: Option<serde_json::Value>,
+    web: Option<super::web::Sites>,
     /// Size of its volume: `40g`. Default: 25g.
     size: Option<TextOrNumber>,
     /// Number of radiators that hold its data. Default: 3, or all if there are fewer.
