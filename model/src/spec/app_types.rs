@@ -15,7 +15,8 @@ pub const APP_RECORDS: &str = ".thermidor";
 pub struct AppSpec {
     /// The Compose project's name, under which Docker Compose would keep its volumes.
     pub project: String,
-    /// The folder of its first Compose file, relative to home.yaml unless it was written as an absolute path.
+    /// The folder of its first Compose file, relative to home.yaml unless it was written as an absolute path. `apply`
+    /// makes it and the origins absolute for `thermidor import`.
     pub folder: String,
     /// Those of its active profiles.
     pub parts: BTreeMap<PartName, PartSpec>,
@@ -36,7 +37,8 @@ pub struct Content {
     pub origin: Origin,
     /// Whether no part may write to it.
     pub read_only: bool,
-    /// How it gets into the volume. `apply` sets it from what it finds at the origin.
+    /// How it gets into the volume. `apply` sets it from what it finds at the origin. Until then
+    /// [`Arrival::File`] marks configs and secrets, which must exist.
     #[serde(default, skip_serializing_if = "is_default")]
     pub arrival: Arrival,
 }

@@ -33,7 +33,7 @@ pub(super) fn place(
         let arrival = if matches!(origin, Origin::Text(_)) { Arrival::File } else { Arrival::Empty };
         contents.entry(at.to_string()).or_insert(Content { origin, read_only: true, arrival });
     };
-    let mut written: Vec<String> = Vec::new();
+    let (mut written, mut configs): (Vec<String>, Vec<String>) = (Vec::new(), Vec::new());
     for (name, MountDraft { source, target, read_only, place }) in mounts {
         let source = match source {
             DraftSource::Settled(source) => source,
@@ -47,7 +47,7 @@ pub(super) fn place(
                 add(&at, Origin::Nothing);
                 MountSource::Volume { at, seed }
             }
-            DraftSource::Path { path, seed, propagation } => {
+            DraftSource::Path { path, seed, propagation, is_config } => {
                 if propagation.is_some() {
                     let sentence =
                         "mounts below % are not passed on: name it under the app's `host:` for that";
@@ -55,6 +55,7 @@ pub(super) fn place(
                 }
                 let at = place_in_volume(&path, &data);
                 add(&at, Origin::Path(path.origin));
+                configs.extend(is_config.then(|| at.clone()));
                 MountSource::Volume { at, seed }
             }
         };
@@ -74,6 +75,9 @@ pub(super) fn place(
     }
     for (at, content) in &mut contents {
         content.read_only = !written.iter().any(|other| overlap(at, other));
+        if configs.contains(at) {
+            content.arrival = Arrival::File;
+        }
     }
     contents
 }

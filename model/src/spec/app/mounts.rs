@@ -26,7 +26,7 @@ pub(super) struct MountDraft {
 
 pub(super) enum DraftSource {
     /// Whether that is data of the app or stays on the radiator depends on all its mounts.
-    Path { path: MachinePath, seed: bool, propagation: Option<String> },
+    Path { path: MachinePath, seed: bool, propagation: Option<String>, is_config: bool },
     /// In the app's volume, or in a folder below it.
     Stored { at: String, origin: Origin, seed: bool, subpath: Option<String> },
     /// Neither.
@@ -84,7 +84,12 @@ fn source(
     match &line.kind {
         MountKind::Bind => {
             let path = project.machine_path(&line.source, line.place);
-            Some(DraftSource::Path { path, seed: false, propagation: line.propagation.clone() })
+            Some(DraftSource::Path {
+                path,
+                seed: false,
+                propagation: line.propagation.clone(),
+                is_config: false,
+            })
         }
         MountKind::Volume if line.source.is_empty() => {
             // Where the engine keeps an image's own `VOLUME` of that path.
@@ -147,6 +152,7 @@ fn named_volume(
             path: project.machine_path(&written, device_place),
             seed,
             propagation: None,
+            is_config: false,
         });
     }
     if REMOTE_TYPES.contains(&option("type")) {
@@ -225,6 +231,7 @@ fn file_source(
                 path: project.machine_path(&file, place),
                 seed: false,
                 propagation: None,
+                is_config: true,
             });
         }
         (false, None, Some((variable, place)), None) => {

@@ -65,15 +65,16 @@ pub(super) fn of_home(old: Option<&HomeSpec>, new: &HomeSpec, state: &State, out
             continue;
         }
         let has_data = state.volumes.get(name.as_str()).is_some_and(|volume| volume.epoch > 0);
-        let consequence = match removed.iter().find(|(_, gone)| gone.folder == app.folder) {
-            Some((gone, _)) => {
-                format!("it does not get the data of {gone}: an app's volume has the app's name")
-            }
-            None if has_data && state.settled_contents(name).is_empty() => {
-                format!("it does not see the files that a service has left in volume {name}")
-            }
-            None => String::new(),
-        };
+        let consequence =
+            match removed.iter().find(|(_, gone)| gone.folder == app.folder || gone.project == app.project) {
+                Some((gone, _)) => {
+                    format!("it does not get the data of {gone}: an app's volume has the app's name")
+                }
+                None if has_data && state.settled_contents(name).is_empty() => {
+                    format!("it does not see the files that a service has left in volume {name}")
+                }
+                None => String::new(),
+            };
         out.add(format!("apps.{name}"), format!("from {}", app.folder), consequence);
         for (part, spec) in &app.parts {
             out.add(format!("apps.{name}.{part}"), part_text(spec), "");
@@ -101,8 +102,6 @@ fn own_keys(name: &ServiceName, was: &ServiceSpec, now: &ServiceSpec, out: &mut 
 
 fn changed(name: &ServiceName, was: &AppSpec, now: &AppSpec, state: &State, out: &mut Difference) {
     let what = |key: &str| format!("apps.{name}.{key}");
-    out.field(what("name"), was.project.clone(), now.project.clone(), "");
-    out.field(what("compose"), was.folder.clone(), now.folder.clone(), "");
     for (part, spec) in &now.parts {
         let Some(before) = was.parts.get(part) else {
             out.add(what(part), part_text(spec), APP_RESTARTS);
