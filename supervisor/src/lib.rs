@@ -4,6 +4,7 @@
 
 mod advice;
 pub mod api;
+mod app_data;
 pub mod cli;
 mod clock;
 mod context_files;

@@ -64,6 +64,28 @@ pub fn follow(
     silent_max: Option<Duration>,
     mut more: impl FnMut(Reply) -> bool,
 ) -> Result<(), CommandError> {
+    let stream = send(paths, request, silent_max)?;
+    for line in BufReader::new(stream).lines() {
+        let reply: Reply =
+            serde_json::from_str(&line.map_err(|e| broken(paths, e))?).map_err(other_version)?;
+        match reply {
+            Reply::Refused(refused) => return Err(refused),
+            reply => {
+                if !more(reply) {
+                    return Ok(());
+                }
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Connects and sends a request.
+pub fn send(
+    paths: &Paths,
+    request: &Request,
+    silent_max: Option<Duration>,
+) -> Result<UnixStream, CommandError> {
     let socket = paths.api_socket();
     let mut stream = UnixStream::connect(&socket).map_err(|e| {
         if !thermidor_raft::Identity::exists(&paths.data) {
@@ -82,28 +104,20 @@ pub fn follow(
              folder with `--data`",
         )
     })?;
-    let broken = |e: std::io::Error| match e.kind() {
+    stream.set_read_timeout(silent_max).map_err(|e| broken(paths, e))?;
+    let mut line = serde_json::to_vec(request).map_err(|e| CommandError::new(e.to_string()))?;
+    line.push(b'\n');
+    stream.write_all(&line).map_err(|e| broken(paths, e))?;
+    Ok(stream)
+}
+
+fn broken(paths: &Paths, e: std::io::Error) -> CommandError {
+    match e.kind() {
         std::io::ErrorKind::WouldBlock | std::io::ErrorKind::TimedOut => {
             CommandError::new("the daemon did not answer in time; the home may still carry out the command")
                 .with_hint("`thermidor status` shows what happens")
         }
         _ => refusal::recorded(paths)
             .unwrap_or_else(|| CommandError::new(format!("lost the connection to the daemon: {e}"))),
-    };
-    stream.set_read_timeout(silent_max).map_err(broken)?;
-    let mut line = serde_json::to_vec(request).map_err(|e| CommandError::new(e.to_string()))?;
-    line.push(b'\n');
-    stream.write_all(&line).map_err(broken)?;
-    for line in BufReader::new(stream).lines() {
-        let reply: Reply = serde_json::from_str(&line.map_err(broken)?).map_err(other_version)?;
-        match reply {
-            Reply::Refused(refused) => return Err(refused),
-            reply => {
-                if !more(reply) {
-                    return Ok(());
-                }
-            }
-        }
     }
-    Ok(())
 }

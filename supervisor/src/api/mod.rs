@@ -55,6 +55,10 @@ pub enum Request {
         /// Packed build contexts that this radiator does not have yet, by hash.
         contexts: BTreeMap<String, SharedBytes>,
     },
+    /// Copies data into an app's volume: the connection goes on with the messages of a copy.
+    CopyData {
+        app: ServiceName,
+    },
     /// Changes every service to the newest version of its image; the replies are lines of progress.
     RenewImages,
     /// Looks for newer images, or begins, ends or shows an update.

@@ -74,7 +74,7 @@ pub fn main(paths: &Paths, args: &AddArgs) -> Result<(), CommandError> {
     let new_service =
         args.service.new_service(args.domain.as_deref(), args.account.as_deref(), &old, &state, &home)?;
     let (text, additions) = extended(file, text, &old, &new_service)?;
-    let proposal = Proposal::of(paths, file, text.clone(), args.consent.keep_overrides)?;
+    let mut proposal = Proposal::of(paths, file, text.clone(), args.consent.keep_overrides)?;
     // An old copy of the file would undo what was applied since.
     if state.declared.as_ref().is_some_and(|d| d.text != before) && proposal.difference.needs_consent() {
         let name = file.display();
@@ -101,6 +101,7 @@ pub fn main(paths: &Paths, args: &AddArgs) -> Result<(), CommandError> {
         return Err(CommandError::new(text).with_hint("run it again"));
     }
     let draft = Draft::of(file, &text)?;
+    let copies = std::mem::take(&mut proposal.copies);
     carry_out(paths, proposal, &text, &new_service.login, &password)?;
     if let Password::Drawn(password) = &password {
         println!("{} has the password {password}", new_service.login.user);
@@ -108,6 +109,7 @@ pub fn main(paths: &Paths, args: &AddArgs) -> Result<(), CommandError> {
     }
     draft.save()?;
     print_step(&format!("declared, and written to {}", file.display()));
+    copies.run(paths)?;
     if args.no_wait {
         eprintln!("`thermidor status` shows how the home follows.");
         return Ok(());

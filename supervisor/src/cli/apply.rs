@@ -1,5 +1,7 @@
 //! `thermidor apply`: reads home.yaml, shows what would change, asks, then applies it.
 
+mod apps;
+
 use super::{certificates, text_file};
 use crate::api::status::{HomeStatus, RadiatorLine};
 use crate::api::{CommandError, Reply, Request, client};
@@ -7,6 +9,7 @@ use crate::cli::output::{confirmed, print_bytes};
 use crate::context_files::ContextFiles;
 use crate::format::bytes;
 use crate::paths::Paths;
+use apps::{AppFolders, PendingCopies};
 use clap::Args;
 use std::collections::BTreeMap;
 use std::io::IsTerminal;
@@ -55,7 +58,7 @@ pub fn main(paths: &Paths, args: &ApplyArgs) -> Result<(), CommandError> {
 }
 
 fn apply(paths: &Paths, file: &Path, consent: &Consent) -> Result<(), CommandError> {
-    let proposal = Proposal::of(paths, file, read(file)?, consent.keep_overrides)?;
+    let mut proposal = Proposal::of(paths, file, read(file)?, consent.keep_overrides)?;
     proposal.show(None);
     if consent.dry_run || (proposal.difference.is_empty() && proposal.contexts.is_empty()) {
         return proposal.ensure_not_refused();
@@ -64,9 +67,10 @@ fn apply(paths: &Paths, file: &Path, consent: &Consent) -> Result<(), CommandErr
         eprintln!("This machine lacks a build context, which applying the file brings back.");
     }
     proposal.confirm(consent)?;
+    let copies = std::mem::take(&mut proposal.copies);
     proposal.execute(paths)?;
     eprintln!("Applied. `thermidor status` shows how the home follows.");
-    Ok(())
+    copies.run(paths)
 }
 
 /// Changes the home to the newest images. That takes as long as downloading and building them here.
@@ -109,6 +113,8 @@ pub struct Proposal {
     state: State,
     keep_overrides: bool,
     pub difference: Difference,
+    /// To be run after [`Self::execute`].
+    pub copies: PendingCopies,
 }
 
 impl Proposal {
@@ -117,7 +123,11 @@ impl Proposal {
         let (mut spec, notices) = validate(file, &text)?;
         notices.iter().for_each(|notice| eprintln!("warning: {}:{notice}", notice.file));
         let mut contexts = pack_contexts(file, &mut spec)?;
-        let state: State = client::ask_for(paths, &Request::State)?;
+        let state: Result<State, CommandError> = client::ask_for(paths, &Request::State);
+        let mut folders = AppFolders::of(paths, file, &mut spec, state.as_ref().ok())?;
+        let state =
+            state.inspect_err(|_| folders.refusals.iter().for_each(|words| eprintln!("! {words}")))?;
+        contexts.append(&mut folders.archives);
         let is_here = |hash: &str| match state.is_context_file(hash) {
             true => ContextFiles::of(paths).read(hash).is_some(),
             false => state.contexts.contains_key(hash),
@@ -128,8 +138,9 @@ impl Proposal {
         spec.keep_inner_ports(old);
         let home: HomeStatus = client::ask_for(paths, &Request::Status)?;
         let mut difference = compared(old, &spec, &state, &home, keep_overrides);
+        folders.add_to(&mut difference);
         spec.separate_networks(&state, &mut difference);
-        Ok(Self { text, spec, contexts, keys, state, keep_overrides, difference })
+        Ok(Self { text, spec, contexts, keys, state, keep_overrides, difference, copies: folders.copies })
     }
 
     /// Prints the changes, and to stderr what is missing and why the home refuses them. `to_come` is a secret that will
@@ -236,8 +247,12 @@ pub fn validate(file: &Path, text: &str) -> Result<(HomeSpec, Vec<Notice>), Comm
 fn pack_contexts(file: &Path, spec: &mut HomeSpec) -> Result<BTreeMap<String, SharedBytes>, CommandError> {
     let folder = file.parent().map(Path::to_path_buf).unwrap_or_default();
     let mut packed = BTreeMap::new();
-    for (name, service) in &mut spec.services {
-        let Some(build) = &mut service.build else { continue };
+    let builds = spec.services.iter_mut().flat_map(|(name, service)| {
+        let of_parts =
+            service.app.iter_mut().flat_map(|app| app.parts.values_mut()).map(|part| &mut part.build);
+        of_parts.chain([&mut service.build]).flatten().map(move |build| (name, build))
+    });
+    for (name, build) in builds {
         let context = folder.join(&build.context);
         let refused = |e: std::io::Error| {
             CommandError::new(format!("{name}: can't read the build context {}: {e}", context.display()))

@@ -7,6 +7,8 @@ mod backup;
 mod backup_history;
 mod certificates;
 mod checks;
+mod compose_project;
+mod data_copy;
 mod details;
 mod doctor;
 mod earlier_home;
@@ -14,6 +16,7 @@ mod energy;
 mod failed_volume;
 mod friends;
 mod heat_text;
+mod import;
 mod init;
 mod invite;
 mod join;
@@ -126,6 +129,8 @@ enum CliCommand {
     Add(add::AddArgs),
     /// Show what a home.yaml would change, and change it.
     Apply(apply::ApplyArgs),
+    /// Move the data of a Compose project from Docker on this machine into its app.
+    Import(import::ImportArgs),
     /// Change apps and services to their newest images; go back where the new version fails.
     Update(update::UpdateArgs),
     /// Print the home.yaml that was applied last.
@@ -473,6 +478,7 @@ fn run(paths: &Paths, verb: CliCommand) -> Result<(), CommandError> {
         CliCommand::Kit { verb } => kit::main(paths, &verb),
         CliCommand::Add(args) => add::main(paths, &args),
         CliCommand::Apply(args) => apply::main(paths, &args),
+        CliCommand::Import(args) => import::main(paths, &args),
         CliCommand::Update(args) => update::main(paths, &args),
         CliCommand::HomeYaml => apply::print_declared(paths),
         CliCommand::Schema => crate::cli::output::print_json(&thermidor_model::spec::schema()),

@@ -1,6 +1,6 @@
 //! `restore`: restores a service's data from a friend's backup, into the home or into a folder.
 
-mod progress_bar;
+pub(super) mod progress_bar;
 
 use super::show::home;
 use crate::api::recovery::{RestoreLine, stage_text};

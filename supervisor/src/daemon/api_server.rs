@@ -1,5 +1,6 @@
 //! The Unix socket of the CLI: one request for each connection, limited in size and number.
 
+use super::app_files;
 use super::command_support::{ApiConnection, send_reply};
 use super::commands;
 use super::node::image_versions;
@@ -91,6 +92,7 @@ async fn converse(context: Context, stream: UnixStream) -> anyhow::Result<()> {
             restore_to(&context.restores, &mut line, service, wish, dir).await
         }
         Request::RenewImages => image_versions::renew(&context.containers, &mut line).await,
+        Request::CopyData { app } => app_files::relay(&context.node, &context.leader, line, app).await,
         Request::Events { follow } => events(&context.node, &mut line, follow).await,
         request => {
             let reply = commands::answer(&context, request).await.map_or_else(Reply::Refused, Reply::Ok);

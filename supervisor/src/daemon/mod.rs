@@ -2,6 +2,7 @@
 
 mod air_mail;
 mod api_server;
+mod app_files;
 mod backups;
 mod build_contexts;
 mod command_support;
@@ -164,6 +165,13 @@ fn handlers(here: &Arc<OnceLock<Arc<Context>>>) -> BTreeMap<&'static str, Handle
         (
             build_contexts::KIND,
             handler(here, |c, from, body| async move { c.build_contexts.answer(from, body).await }),
+        ),
+        (
+            app_files::KIND,
+            handler(
+                here,
+                |c, _, body| async move { app_files::answer(&c.node, &c.paths, &c.shared, body).await },
+            ),
         ),
         (energy_report::KIND, handler(here, |c, _, _| async move { energy_report::answer(&c.shared) })),
         (

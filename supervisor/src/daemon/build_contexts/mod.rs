@@ -83,6 +83,14 @@ impl BuildContexts {
         }
     }
 
+    /// An app's archive of files, fetched if need be.
+    pub async fn archive(&self, state: &State, hash: &str) -> Result<Bytes, String> {
+        match self.for_build(state, hash) {
+            Ok(Some(bytes)) => Ok(bytes),
+            _ => self.get(hash, None).await,
+        }
+    }
+
     /// The state with the contexts that it uses inside, as the home's backup has it. One that nobody has is left out, and
     /// `status` reports it: accounts, secrets and a new recovery kit must not wait for it.
     pub async fn state_for_export(&self, state: &State) -> State {
@@ -97,7 +105,7 @@ impl BuildContexts {
     }
 
     /// Returns a context once it is on this radiator's disk. If it has to be fetched, `first` is asked first.
-    pub(super) async fn get(&self, hash: &str, first: Option<NodeId>) -> Result<Bytes, String> {
+    async fn get(&self, hash: &str, first: Option<NodeId>) -> Result<Bytes, String> {
         if let Some(bytes) = self.read(hash).await {
             return Ok(bytes);
         }

@@ -3,6 +3,7 @@
 use super::containers::Containers;
 use super::networks;
 use super::observed::uptime_ms;
+use crate::daemon::app_files;
 use crate::guard::FenceRegistry;
 use anyhow::{Context as _, bail};
 use futures::future::join_all;
@@ -49,6 +50,9 @@ pub async fn start(containers: &Containers, service: &ServiceName, epoch: u64) -
     let Some((decided, is_first)) = due else { return Ok(()) };
     if is_first {
         containers.shared.lock().stopping.remove(service);
+    }
+    if running_parts(containers, service).is_empty() {
+        app_files::deliver(containers, service).await?;
     }
     networks::before_start(containers).await;
     // Registered before each start: if the lease ends from now on, the guard kills what the start produces.

@@ -32,7 +32,7 @@ type PlansOfState = (Arc<State>, u64, Arc<ContainerPlans>, Arc<AppPlans>);
 pub struct ContainerSpecs {
     pub(super) node: Node,
     pub(super) paths: Paths,
-    build_contexts: BuildContexts,
+    pub(in crate::daemon) build_contexts: BuildContexts,
     plans: Arc<Mutex<Option<PlansOfState>>>,
     /// Hashes of the passwords that home.yaml refers to.
     pub(super) hashes: Arc<Mutex<BTreeMap<String, (String, String)>>>,

@@ -4,6 +4,7 @@
 use super::observed::SharedObserved;
 use super::volume_space;
 use crate::clock::tick;
+use crate::daemon::app_files::{apps_here, kept_warnings};
 use crate::daemon::volumes::former_images;
 use crate::daemon::volumes::write_back::served_by;
 use crate::paths::Paths;
@@ -80,9 +81,11 @@ pub async fn run(node: Node, paths: Paths, shared: SharedObserved) {
         shared.lock().disk = space;
         shared.lock().reusable_bytes = reusable;
         let (me, paths) = (node.id(), paths.clone());
-        let serves = served_by(&state, me).next().is_some();
+        let serves = served_by(&state, me).next().is_some() || apps_here(&state, me).next().is_some();
+        let of_volumes =
+            move || [volume_space::troubles(&state, me, &paths), kept_warnings(&state, me, &paths)].concat();
         let troubles = match serves {
-            true => tokio::task::spawn_blocking(move || volume_space::troubles(&state, me, &paths)).await,
+            true => tokio::task::spawn_blocking(of_volumes).await,
             false => Ok(Vec::new()),
         };
         match troubles {

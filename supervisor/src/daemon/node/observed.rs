@@ -53,6 +53,9 @@ struct CrashHistory {
     detail: String,
 }
 
+/// The volume's epoch and the number of the copy that may write to it.
+pub type CopySession = Option<(u64, u64)>;
+
 /// Everything that is known of this radiator.
 #[derive(Debug, Default)]
 pub struct Observed {
@@ -70,6 +73,8 @@ pub struct Observed {
     pub short: BTreeMap<VolumeName, String>,
     /// Locked while a service starts; counts the starts that have covered the folders of a restore.
     pub covered_starts: BTreeMap<ServiceName, std::sync::Arc<tokio::sync::Mutex<u64>>>,
+    /// Locked while the daemon writes to an app's volume.
+    pub copy_sessions: BTreeMap<ServiceName, Arc<tokio::sync::Mutex<CopySession>>>,
     /// Epochs that the guard has fenced.
     pub fenced: BTreeMap<ServiceName, u64>,
     /// The disk that holds the volumes.
@@ -78,7 +83,7 @@ pub struct Observed {
     pub reusable_bytes: BTreeMap<VolumeName, u64>,
     /// A warning about a full disk.
     pub space_trouble: Option<String>,
-    /// Warnings about volumes that are full, or nearly.
+    /// Warnings about volumes that are full, or nearly, and about files that apps have kept there.
     pub full_volumes: Vec<String>,
     /// That the firewall's rules can't be loaded, or what they have refused.
     pub network_troubles: Vec<String>,

@@ -3,6 +3,7 @@
 use super::daemon_parts::Restores;
 use super::find_snapshot::ALL_VOLUMES;
 use crate::clock::timestamp;
+use crate::daemon::app_files::tell_restored;
 use crate::paths::Paths;
 use anyhow::Context as _;
 use std::path::{Path, PathBuf};
@@ -78,7 +79,9 @@ impl Restores {
                     self.is_ready(state, service, restore.stage),
                     "its container has not stopped yet"
                 );
-                self.swap(state, service, restore).await
+                let has_earlier = self.swap(state, service, restore).await?;
+                tell_restored(&self.node, &self.paths, state, service).await?;
+                Ok(has_earlier)
             }
             RestoreStage::Cleaning => {
                 self.clean_volumes(state, service, restore::delete_kept_files).await.map(|()| false)

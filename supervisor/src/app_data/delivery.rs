@@ -1,0 +1,226 @@
+//! Puts the files that travel with `apply` into the volume. A record has what was delivered, so three things are
+//! compared: a file is replaced only if its source has changed and the app has not changed it.
+
+use super::archive::{ArchivedEntry, EntryBody, FileArchive};
+use super::attributes::{FileAttributes, RawPath};
+use super::placing::discard_staging;
+use super::volume_files::{is_vacant, parent_of, read_piece, read_record, records, write_record};
+use anyhow::{Context as _, ensure};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use std::ffi::OsStr;
+use std::fs::{self, File, Permissions};
+use std::io::{self, ErrorKind, Write};
+use std::os::unix::fs::PermissionsExt;
+use std::path::{Path, PathBuf};
+use thermidor_backup::restore::{OpenFolder, remove};
+use thermidor_model::apply::CONTEXT_MAX_BYTES;
+use thermidor_model::spec::{APP_RECORDS, AppSpec, Arrival};
+
+const RECORD: &str = "delivered.json";
+
+/// The files that the app has changed and whose sources have changed too. It is read often, so it is a file of its own.
+const KEPT: &str = "kept.json";
+
+/// Among the records: a file before it is moved to its place.
+const NEXT: &str = "next";
+
+#[derive(Default, Serialize, Deserialize)]
+struct DeliveryRecord {
+    /// The [`Delivery::version`] that was delivered last; empty: none.
+    version: String,
+    /// Each entry as it was in its source then.
+    entries: Vec<(RawPath, EntryHashes)>,
+}
+
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+struct EntryHashes {
+    body: String,
+    attributes: String,
+}
+
+#[derive(Clone)]
+pub struct Delivery {
+    contents: BTreeMap<PathBuf, Arrival>,
+    /// Configs and secrets that the Compose file spells out.
+    texts: BTreeMap<PathBuf, String>,
+    /// Changes with everything that is to be delivered.
+    version: String,
+}
+
+fn hash_of(value: &impl Serialize) -> io::Result<String> {
+    Ok(blake3::hash(&serde_json::to_vec(value)?).to_hex().to_string())
+}
+
+/// The paths of the files that were not delivered, because the app has changed them.
+pub fn kept_files(root: &OpenFolder) -> anyhow::Result<Vec<String>> {
+    read_record(root, KEPT)
+}
+
+impl Delivery {
+    pub fn of(app: &AppSpec, texts: BTreeMap<PathBuf, String>) -> io::Result<Self> {
+        let contents = app.contents.iter().map(|(at, content)| (at.into(), content.arrival)).collect();
+        Ok(Self { version: hash_of(&(&app.files_hash, &texts))?, contents, texts })
+    }
+
+    fn files(&self) -> impl Iterator<Item = &PathBuf> {
+        self.contents.iter().filter(|(_, arrival)| arrival.is_file()).map(|(at, _)| at)
+    }
+
+    /// Whether the volume has everything, as after a move. That needs no archive, and writes nothing.
+    pub fn is_done(&self, root: &OpenFolder) -> anyhow::Result<bool> {
+        discard_staging(root)?;
+        let is_current = read_record::<DeliveryRecord>(root, RECORD)?.version == self.version;
+        Ok(is_current && kept_files(root)?.is_empty() && self.files().all(|at| root.hold(at).is_ok()))
+    }
+
+    /// Can be repeated after an interruption at any point.
+    pub fn deliver(&self, root: &OpenFolder, mut archive: FileArchive) -> anyhow::Result<()> {
+        for (at, text) in &self.texts {
+            // As Compose makes them.
+            let attributes = FileAttributes { mode: 0o444, ..FileAttributes::default() };
+            let body = EntryBody::File(text.clone().into_bytes().into());
+            archive.0.insert(at.clone(), ArchivedEntry { body, attributes });
+        }
+        let record: DeliveryRecord = read_record(root, RECORD)?;
+        let is_first = record.version.is_empty();
+        let mut known: BTreeMap<PathBuf, EntryHashes> =
+            record.entries.into_iter().map(|(path, hashes)| (path.as_path().to_owned(), hashes)).collect();
+        let undeliverable = |path: &Path| format!("can't put {} into its volume", path.display());
+        for path in self.withdrawn(&known, &archive) {
+            let Some(hashes) = known.remove(&path) else { continue };
+            withdraw(root, &path, &hashes).with_context(|| undeliverable(&path))?;
+        }
+        let (records, mut kept) = (records(root)?, Vec::new());
+        for (path, entry) in &archive.0 {
+            ensure!(!path.starts_with(APP_RECORDS), "nothing is delivered to {APP_RECORDS}");
+            let hashes = EntryHashes { body: hash_of(&entry.body)?, attributes: hash_of(&entry.attributes)? };
+            let is_mounted = self.contents.contains_key(path);
+            let one =
+                EntryDelivery { path, entry, hashes: &hashes, known: known.get(path), is_mounted, is_first };
+            match one.carry_out(root, &records) {
+                Ok(true) => drop(known.insert(path.clone(), hashes)),
+                Ok(false) => kept.push(path.display().to_string()),
+                // The app has put a link or a file where its folder was.
+                Err(e) if e.kind() == ErrorKind::NotADirectory => kept.push(path.display().to_string()),
+                Err(e) => return Err(e).with_context(|| undeliverable(path)),
+            }
+        }
+        for at in self.files() {
+            create_if_missing(root, at).with_context(|| undeliverable(at))?;
+        }
+        if kept != kept_files(root)? {
+            write_record(root, KEPT, &kept)?;
+        }
+        let entries = known.into_iter().map(|(path, hashes)| (RawPath::of(path), hashes)).collect();
+        write_record(root, RECORD, &DeliveryRecord { version: self.version.clone(), entries })
+    }
+
+    /// What was deleted from a folder of settings that is still mounted, each before the folder that has it.
+    fn withdrawn(&self, known: &BTreeMap<PathBuf, EntryHashes>, archive: &FileArchive) -> Vec<PathBuf> {
+        let is_in_settings = |path: &Path| {
+            let nearest = path.ancestors().find_map(|folder| self.contents.get_key_value(folder));
+            nearest.is_some_and(|(at, arrival)| {
+                *arrival == Arrival::SettingsFolder && archive.0.contains_key(at)
+            })
+        };
+        known
+            .keys()
+            .rev()
+            .filter(|path| !archive.0.contains_key(*path) && is_in_settings(path))
+            .cloned()
+            .collect()
+    }
+}
+
+struct EntryDelivery<'a> {
+    path: &'a Path,
+    entry: &'a ArchivedEntry,
+    hashes: &'a EntryHashes,
+    known: Option<&'a EntryHashes>,
+    /// A part does not start without it.
+    is_mounted: bool,
+    /// The app has not run yet.
+    is_first: bool,
+}
+
+impl EntryDelivery<'_> {
+    /// Returns `false` if the app's version stays although the source has changed.
+    fn carry_out(&self, root: &OpenFolder, records: &OpenFolder) -> io::Result<bool> {
+        if self.known == Some(self.hashes) && (!self.is_mounted || root.hold(self.path).is_ok()) {
+            return Ok(true);
+        }
+        let (folder, name) = parent_of(root, self.path)?;
+        let (present, delivered) = (body_hash(&folder, name)?, self.known.map(|known| &known.body));
+        let is_unused = match &present {
+            None => true,
+            Some(present) if *present == self.hashes.body => {
+                self.entry.attributes.give_to(&folder.hold(name)?, self.entry.attributes.modified)?;
+                return Ok(true);
+            }
+            Some(_) if delivered.is_none() || folder.folder(name)?.is_some() => is_vacant(&folder, name)?,
+            Some(present) => Some(present) == delivered,
+        };
+        if is_unused {
+            return self.replace(&folder, name, records).map(|()| true);
+        }
+        // Before the first start it has come with a copy, which is newer than the archive.
+        Ok(self.is_first || delivered == Some(&self.hashes.body))
+    }
+
+    fn replace(&self, folder: &OpenFolder, name: &OsStr, records: &OpenFolder) -> io::Result<()> {
+        let next = records.entry(NEXT);
+        remove(&next)?;
+        let opened = match &self.entry.body {
+            EntryBody::Folder => fs::create_dir(&next).map(|()| None)?,
+            EntryBody::Link(target) => std::os::unix::fs::symlink(target.as_path(), &next).map(|()| None)?,
+            EntryBody::File(bytes) => {
+                let mut file = File::create_new(&next)?;
+                file.set_permissions(Permissions::from_mode(0o600))?;
+                file.write_all(bytes)?;
+                Some(file)
+            }
+        };
+        self.entry.attributes.give_to(&records.hold(NEXT)?, self.entry.attributes.modified)?;
+        opened.map_or(Ok(()), |file| file.sync_all())?;
+        if self.entry.body == EntryBody::Folder || folder.folder(name)?.is_some() {
+            remove(&folder.entry(name))?;
+        }
+        fs::rename(next, folder.entry(name))
+    }
+}
+
+/// The hash of what an entry would have in an archive; `None`: there is none.
+fn body_hash(folder: &OpenFolder, name: &OsStr) -> io::Result<Option<String>> {
+    let body = match folder.about(name)? {
+        None => return Ok(None),
+        Some(about) if about.is_dir() => EntryBody::Folder,
+        Some(about) if about.is_symlink() => EntryBody::Link(RawPath::of(fs::read_link(folder.entry(name))?)),
+        Some(about) if about.is_file() && about.len() <= CONTEXT_MAX_BYTES as u64 => {
+            EntryBody::File(read_piece(&folder.file(name, false)?, 0, about.len())?.into())
+        }
+        Some(_) => return Ok(Some("no archive has that".into())),
+    };
+    hash_of(&body).map(Some)
+}
+
+/// Deletes an entry that is as it was delivered, and a folder only if it is empty.
+fn withdraw(root: &OpenFolder, path: &Path, delivered: &EntryHashes) -> io::Result<()> {
+    let Some((above, name)) = path.parent().zip(path.file_name()) else { return Ok(()) };
+    let Some(folder) = root.folder(above)? else { return Ok(()) };
+    let has_entries =
+        folder.folder(name)?.map(|below| below.names()).transpose()?.is_some_and(|all| !all.is_empty());
+    if !has_entries && body_hash(&folder, name)?.as_ref() == Some(&delivered.body) {
+        remove(&folder.entry(name))?;
+    }
+    Ok(())
+}
+
+/// A file that was to be copied is missing after a start without data.
+fn create_if_missing(root: &OpenFolder, at: &Path) -> io::Result<()> {
+    let (folder, name) = parent_of(root, at)?;
+    if folder.about(name)?.is_none() {
+        File::create_new(folder.entry(name))?.set_permissions(Permissions::from_mode(0o644))?;
+    }
+    Ok(())
+}

@@ -1,0 +1,187 @@
+//! Finds the files and folders of this machine from which an app's awaited contents are copied.
+
+use super::copy::DataCopy;
+use super::source::DataSource;
+use anyhow::{Context as _, anyhow, ensure};
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::ErrorKind;
+use std::path::{Path, PathBuf};
+use thermidor_model::app_data::{UNNAMED, is_within};
+use thermidor_model::spec::{AppSpec, Arrival, Content, MountSource, Origin};
+use thermidor_services::docker::{ComposeProject, ProjectMount};
+
+/// What is at an origin.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum OriginKind {
+    Missing,
+    File,
+    EmptyFolder,
+    Folder,
+    /// A socket, a device or a pipe.
+    Special,
+}
+
+impl OriginKind {
+    pub fn of(path: &Path) -> anyhow::Result<Self> {
+        let unreadable = || format!("can't read {}", path.display());
+        let about = match path.metadata() {
+            Err(e) if matches!(e.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => {
+                return Ok(Self::Missing);
+            }
+            about => about.with_context(unreadable)?,
+        };
+        if !about.is_dir() {
+            return Ok(if about.is_file() { Self::File } else { Self::Special });
+        }
+        let is_empty = path.read_dir().with_context(unreadable)?.next().is_none();
+        Ok(if is_empty { Self::EmptyFolder } else { Self::Folder })
+    }
+
+    /// Whether there is something to copy into a content that arrives so.
+    pub fn fills(self, arrival: Arrival) -> bool {
+        self == if arrival.is_file() { Self::File } else { Self::Folder }
+    }
+}
+
+/// A path of a declaration, on this machine. `base` is the folder of home.yaml.
+pub fn resolve(base: &Path, path: &str) -> PathBuf {
+    let whole = match (Path::new(path).strip_prefix("~"), std::env::var_os("HOME")) {
+        (Ok(below), Some(home)) => Path::new(&home).join(below),
+        _ => base.join(path),
+    };
+    whole.components().collect()
+}
+
+pub struct AppOrigins<'a> {
+    pub settled: &'a BTreeMap<String, Arrival>,
+    pub project: &'a ComposeProject,
+    /// The folder of home.yaml.
+    pub base: &'a Path,
+}
+
+impl AppOrigins<'_> {
+    /// Where a content's origin would be, as the declaration has it.
+    pub fn declared(&self, at: &str, content: &Content) -> anyhow::Result<Option<PathBuf>> {
+        match &content.origin {
+            Origin::Path(path) => Ok(Some(resolve(self.base, path))),
+            Origin::DockerVolume(name) => self.in_volume(name, at),
+            Origin::Nothing | Origin::Text(_) => Ok(None),
+        }
+    }
+
+    /// `volumes/NAME/a` is the folder `a` of that volume.
+    fn in_volume(&self, name: &str, at: &str) -> anyhow::Result<Option<PathBuf>> {
+        let Some(folder) = self.project.volumes.get(name) else { return Ok(None) };
+        let folder = folder.as_ref().map_err(|why| anyhow!("can't copy Docker's volume {name}: {why}"))?;
+        let below =
+            if is_within(at, "volumes") { Path::new(at).iter().skip(2).collect() } else { PathBuf::new() };
+        Ok(Some(folder.join(below).components().collect()))
+    }
+
+    /// What `apply` copies: the awaited files and folders that are on this machine.
+    pub fn for_apply(&self, app: &AppSpec) -> anyhow::Result<Option<DataCopy>> {
+        let (mut origins, mut contents) = (BTreeMap::new(), BTreeSet::<String>::new());
+        let awaited = app.awaited(self.settled);
+        for (at, content) in self.unsettled(app) {
+            let Some(origin) = self.declared(at, content)? else { continue };
+            let (kind, is_awaited) = (OriginKind::of(&origin)?, awaited.contains_key(at.as_str()));
+            // A folder that was to be copied and is empty now is not that folder.
+            if !kind.fills(content.arrival) && (is_awaited || kind != OriginKind::EmptyFolder) {
+                continue;
+            }
+            contents.extend(is_awaited.then(|| at.clone()));
+            if contents.iter().any(|folder| is_within(at, folder)) {
+                origins.insert(at.clone(), origin);
+            }
+        }
+        (!contents.is_empty()).then(|| DataCopy::of(self.sources(origins)?, contents)).transpose()
+    }
+
+    /// What `import` copies: what the app waits for, and before its first start all that the project may write to. What
+    /// its containers really mount counts more than what the declaration says.
+    pub fn for_import(&self, app: &AppSpec) -> anyhow::Result<DataCopy> {
+        let awaited = app.awaited(self.settled);
+        let takes_all = awaited.contains_key(UNNAMED);
+        let mut mounted = self.mounted(app);
+        let mut origins = BTreeMap::new();
+        for (at, content) in self.unsettled(app).filter(|(at, _)| *at != UNNAMED) {
+            let mount = mounted.remove(at);
+            let is_awaited = awaited.keys().any(|folder| is_within(at, folder));
+            if matches!(content.origin, Origin::Text(_)) || !(is_awaited || (takes_all && !content.read_only))
+            {
+                continue;
+            }
+            let origin = match mount {
+                Some(mount) => self.of_mount(mount, at)?,
+                None => self.declared(at, content)?,
+            };
+            let kind = origin.as_deref().map_or(Ok(OriginKind::Missing), OriginKind::of)?;
+            let is_there = kind.fills(content.arrival)
+                || (kind == OriginKind::EmptyFolder && !content.arrival.is_file());
+            let is_optional = kind == OriginKind::Missing && !awaited.contains_key(at.as_str());
+            ensure!(
+                is_there || is_optional,
+                "{} is no {} on this machine: run the command where the project has its data",
+                content.source_text(at),
+                if content.arrival.is_file() { "file" } else { "folder" }
+            );
+            origins.extend(origin.filter(|_| is_there).map(|origin| (at.clone(), origin)));
+        }
+        // The volumes that images declare.
+        for (at, mount) in mounted.into_iter().filter(|(at, _)| takes_all && is_within(at, UNNAMED)) {
+            origins.extend(self.of_mount(mount, &at)?.map(|origin| (at, origin)));
+        }
+        DataCopy::of(self.sources(origins)?, awaited.into_keys().map(str::to_owned).collect())
+    }
+
+    fn unsettled<'s>(&'s self, app: &'s AppSpec) -> impl Iterator<Item = (&'s String, &'s Content)> {
+        app.contents.iter().filter(move |(at, _)| !self.settled.keys().any(|folder| is_within(at, folder)))
+    }
+
+    fn of_mount(&self, mount: &ProjectMount, at: &str) -> anyhow::Result<Option<PathBuf>> {
+        match mount {
+            ProjectMount::Bind(path) => Ok(Some(path.clone())),
+            ProjectMount::Volume(name) => self.in_volume(name, at),
+        }
+    }
+
+    /// What the project's containers mount, by the path that it gets in the volume.
+    fn mounted(&self, app: &AppSpec) -> BTreeMap<String, &ProjectMount> {
+        let mut all = BTreeMap::new();
+        for container in &self.project.containers {
+            let Some((name, part)) = container.part.as_ref().and_then(|name| app.parts.get_key_value(name))
+            else {
+                continue;
+            };
+            for (path, mount) in &container.mounts {
+                let declared =
+                    part.mounts.iter().find(|declared| Path::new(&declared.path) == path.as_path());
+                let at = match (declared.map(|declared| &declared.source), mount) {
+                    (Some(MountSource::Volume { at, .. }), _) => at.clone(),
+                    (None, ProjectMount::Volume(_)) => format!("{UNNAMED}/{name}{}", path.display()),
+                    _ => continue,
+                };
+                all.entry(at).or_insert(mount);
+            }
+        }
+        all
+    }
+
+    /// An origin that lies in another one at the same place as in the volume comes with that.
+    fn sources(&self, origins: BTreeMap<String, PathBuf>) -> anyhow::Result<Vec<DataSource>> {
+        let mut sources: Vec<DataSource> = Vec::new();
+        for (at, origin) in origins {
+            let origin = origin.canonicalize().with_context(|| format!("can't read {}", origin.display()))?;
+            if let Some(outer) = sources.iter_mut().rfind(|outer| is_within(&at, &outer.at)) {
+                if origin.strip_prefix(&outer.origin) == Path::new(&at).strip_prefix(&outer.at) {
+                    continue;
+                }
+                outer.left_out.insert(PathBuf::from(&at));
+            }
+            let left_out =
+                self.settled.keys().filter(|below| is_within(below, &at)).map(PathBuf::from).collect();
+            sources.push(DataSource { at, origin, left_out });
+        }
+        Ok(sources)
+    }
+}

@@ -1,0 +1,106 @@
+//! The end of a copy: moves the files from the staging folder to their places, and never over data. The plan is recorded
+//! first, so whoever has the volume next completes it.
+
+use super::attributes::FileAttributes;
+use super::volume_files::{is_vacant, parent_of, read_record, records, write_record};
+use anyhow::{Context as _, ensure};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
+use std::io;
+use std::path::Path;
+use thermidor_backup::restore::{OpenFolder, remove};
+use thermidor_model::spec::APP_RECORDS;
+
+/// The staging folder, among the records.
+pub const STAGING: &str = "incoming";
+
+pub const RECORD: &str = "copied.json";
+
+#[derive(Default, Serialize, Deserialize)]
+pub struct CopyRecord {
+    /// Contents that are complete, in their places or in the staging folder.
+    pub arrived: BTreeSet<String>,
+    /// The paths that are still to be moved.
+    pub to_place: Vec<String>,
+    /// Paths that must stay as they are meanwhile.
+    pub settled: BTreeSet<String>,
+}
+
+/// The contents that were copied into this volume. Completes an end that was interrupted.
+pub fn arrived(root: &OpenFolder) -> anyhow::Result<BTreeSet<String>> {
+    let mut record: CopyRecord = read_record(root, RECORD)?;
+    place_all(root, &mut record)?;
+    Ok(record.arrived)
+}
+
+/// Returns the paths at which the volume had data already.
+pub fn finish(
+    root: &OpenFolder,
+    paths: Vec<String>,
+    contents: BTreeSet<String>,
+    mut settled: BTreeSet<String>,
+) -> anyhow::Result<Vec<String>> {
+    let is_content = |path: &String| !Path::new(path).starts_with(APP_RECORDS);
+    ensure!(paths.iter().all(is_content), "nothing is copied to {APP_RECORDS}");
+    let mut arrived = arrived(root)?;
+    settled.extend(arrived.iter().cloned());
+    arrived.extend(contents);
+    let mut record = CopyRecord { arrived, to_place: paths, settled };
+    write_record(root, RECORD, &record)?;
+    place_all(root, &mut record)
+}
+
+/// Deletes what copies have left that were never finished.
+pub fn discard_staging(root: &OpenFolder) -> anyhow::Result<()> {
+    arrived(root)?;
+    let Some(records) = root.folder(APP_RECORDS)? else { return Ok(()) };
+    remove(&records.entry(STAGING)).context("can't delete the rest of a copy")
+}
+
+fn place_all(root: &OpenFolder, record: &mut CopyRecord) -> anyhow::Result<Vec<String>> {
+    let mut kept = Vec::new();
+    if record.to_place.is_empty() {
+        return Ok(kept);
+    }
+    if let Some(staging) = records(root)?.folder(STAGING)? {
+        for path in &record.to_place {
+            let placed = place(root, &staging, Path::new(path), &record.settled, &mut kept);
+            placed.with_context(|| format!("can't move {path} to its place"))?;
+        }
+    }
+    record.to_place.clear();
+    write_record(root, RECORD, record)?;
+    Ok(kept)
+}
+
+fn place(
+    root: &OpenFolder,
+    staging: &OpenFolder,
+    path: &Path,
+    settled: &BTreeSet<String>,
+    kept: &mut Vec<String>,
+) -> io::Result<()> {
+    let (from, name) = parent_of(staging, path)?;
+    if from.about(name)?.is_none() || settled.iter().any(|folder| path.starts_with(folder)) {
+        return Ok(());
+    }
+    let (to, _) = parent_of(root, path)?;
+    let leads_to_settled = settled.iter().any(|below| Path::new(below).starts_with(path));
+    match (from.folder(name)?, to.folder(name)?) {
+        (Some(staged), Some(_)) if leads_to_settled => {
+            let attributes = FileAttributes::of(&from.hold(name)?)?;
+            for below in staged.names()? {
+                place(root, staging, &path.join(below), settled, kept)?;
+            }
+            attributes.give_to(&to.hold(name)?, attributes.modified)
+        }
+        _ if is_vacant(&to, name)? => {
+            remove(&to.entry(name))?;
+            std::fs::rename(from.entry(name), to.entry(name))
+        }
+        _ => {
+            kept.push(path.display().to_string());
+            Ok(())
+        }
+    }
+}

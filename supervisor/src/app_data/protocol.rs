@@ -1,0 +1,151 @@
+//! What the command line and the radiator with the volume say during a copy. Every request has one answer.
+
+use super::attributes::{FileAttributes, FileTime, RawPath};
+use anyhow::Context as _;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
+use std::fs::Metadata;
+use std::os::unix::fs::MetadataExt;
+use std::time::Duration;
+
+/// Longest request or answer, bytes.
+pub const MESSAGE_MAX: usize = 8 << 20;
+
+/// Files are compared and written in pieces of this size, bytes.
+pub const PIECE_MAX: u64 = 256 << 10;
+
+/// How long the radiator may take for one request.
+pub const ORDER_MAX: Duration = Duration::from_secs(110);
+
+#[derive(Debug, Serialize, Deserialize)]
+pub struct CopyRequest {
+    pub app: thermidor_model::ServiceName,
+    /// Drawn for each [`CopyOrder::Begin`]. It counts only in the epoch in which that arrived.
+    pub session: u64,
+    pub order: CopyOrder,
+}
+
+/// Paths are those in the volume. Until `Finish` the files lie in a staging folder that no part sees.
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum CopyOrder {
+    /// Ends any other session: [`CopyAnswer::Awaited`].
+    Begin,
+    /// Creates these entries: [`CopyAnswer::Files`].
+    Offer(Vec<OfferedEntry>),
+    /// Offsets and lengths in a file: [`CopyAnswer::Hashes`].
+    Hash { path: RawPath, pieces: Vec<(u64, u64)> },
+    /// The bytes follow the request.
+    Write(Vec<FilePiece>),
+    /// Makes everything durable that was written, and only then gives these entries their attributes.
+    Seal(Vec<SealedEntry>),
+    /// Moves these paths to their places, and records that these contents have arrived.
+    Finish { paths: Vec<String>, contents: BTreeSet<String> },
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub struct OfferedEntry {
+    pub path: RawPath,
+    pub kind: OfferedKind,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum OfferedKind {
+    /// A folder, with its sorted names from `after` on. Other names up to the last of them are deleted, and with
+    /// `is_last` also those beyond.
+    Folder {
+        after: Option<RawPath>,
+        names: Vec<RawPath>,
+        is_last: bool,
+    },
+    File(FileStamp),
+    Link(RawPath),
+    HardLink(RawPath),
+    Pipe,
+    /// Something that is not copied.
+    Nothing,
+}
+
+/// Tells whether a copy is that of a file as it is now.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FileStamp {
+    pub size: u64,
+    pub modified: FileTime,
+    /// The time of the last change of the source, mixed with its inode's number. No file can be given such a time, so
+    /// the copy has it as that of its last access.
+    pub mark: FileTime,
+}
+
+impl FileStamp {
+    pub fn of_source(about: &Metadata) -> Self {
+        let ns = (about.ctime_nsec() + (about.ino() % 1_000_000_000) as i64) % 1_000_000_000;
+        Self { mark: (about.ctime(), ns), ..Self::of_copy(about) }
+    }
+
+    pub fn of_copy(about: &Metadata) -> Self {
+        let (modified, mark) = ((about.mtime(), about.mtime_nsec()), (about.atime(), about.atime_nsec()));
+        Self { size: about.len(), modified, mark }
+    }
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub struct FilePiece {
+    pub path: RawPath,
+    pub offset: u64,
+    pub length: u64,
+    /// No bytes follow for it.
+    pub is_hole: bool,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub struct SealedEntry {
+    pub path: RawPath,
+    pub attributes: FileAttributes,
+    /// For a file [`FileStamp::mark`], if a later change would show in its stamp.
+    pub accessed: FileTime,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum CopyAnswer {
+    Done,
+    /// The contents for which the app waits.
+    Awaited(BTreeSet<String>),
+    /// For each [`OfferedKind::File`].
+    Files(Vec<PresentCopy>),
+    /// BLAKE3, hex.
+    Hashes(Vec<String>),
+    /// The paths at which the volume had files already, and has kept these.
+    Placed(Vec<String>),
+    /// Why the copy has to begin again in a moment.
+    Again(String),
+    Refused(String),
+}
+
+/// What the staging folder has of a file.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum PresentCopy {
+    Same,
+    /// One hole of the right size.
+    Blank,
+    /// An earlier or incomplete copy, of the right size.
+    Other,
+}
+
+impl CopyRequest {
+    /// A line of JSON, and then the bytes as they are.
+    pub fn encode(&self, bytes: &[u8]) -> serde_json::Result<Vec<u8>> {
+        let mut message = serde_json::to_vec(self)?;
+        message.push(b'\n');
+        message.extend_from_slice(bytes);
+        Ok(message)
+    }
+
+    /// Also returns where the bytes begin.
+    pub fn decode(message: &[u8]) -> anyhow::Result<(Self, usize)> {
+        let end = message.iter().position(|byte| *byte == b'\n').context("the request is incomplete")?;
+        Ok((serde_json::from_slice(&message[..end])?, end + 1))
+    }
+}

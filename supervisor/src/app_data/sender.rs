@@ -1,0 +1,323 @@
+//! One pass of a copy: makes the staging folder equal to the sources, and sends only what differs. It keeps the names of
+//! the folders that it is in, and the files with several names, in memory; everything else goes in batches.
+
+use super::attributes::{FileAttributes, FileTime, RawPath};
+use super::protocol::{
+    CopyAnswer, CopyOrder, FilePiece, FileStamp, OfferedEntry, OfferedKind, PIECE_MAX, PresentCopy,
+    SealedEntry,
+};
+use super::source::{DataSource, OpenSource, SourceEntry, WalkStep, extents, is_unchanged, open_file};
+use super::volume_files::read_piece;
+use anyhow::{Context as _, bail};
+use std::collections::HashMap;
+use std::ffi::OsString;
+use std::fs::File;
+use std::mem::take;
+use std::os::unix::fs::{FileTypeExt, MetadataExt};
+use std::path::{Path, PathBuf};
+use thermidor_backup::restore::HeldEntry;
+
+/// A request is sent once it has about this many bytes.
+const BATCH_BYTES: usize = 2 << 20;
+
+/// What an entry counts beside its path, so that a batch has at most 2048 of them.
+const ENTRY_BYTES: usize = 1024;
+
+/// Most names of a folder in one entry.
+const NAMES_MAX: usize = if cfg!(test) { 3 } else { 4096 };
+
+/// How much is written before it is made durable, bytes.
+const UNSEALED_MAX: usize = 128 << 20;
+
+/// A file that was changed so recently may be changed again without a new time, s: through a mapping, the kernel notes
+/// that only once until it has written the page back.
+pub const RECENT_S: i64 = 60;
+
+/// The way to the radiator with the volume.
+pub trait Destination {
+    /// [`CopyAnswer::Again`] and a lost connection are a [`CopyInterrupted`].
+    fn ask(&mut self, order: CopyOrder, bytes: &[u8]) -> anyhow::Result<CopyAnswer>;
+
+    /// This many bytes of the present pass are done.
+    fn show_progress(&mut self, bytes: u64);
+
+    /// Waits a moment before the next attempt, or gives up.
+    fn wait(&mut self, why: &CopyInterrupted) -> anyhow::Result<()>;
+}
+
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub struct CopyInterrupted(pub String);
+
+impl CopyAnswer {
+    pub fn into_result(self) -> anyhow::Result<Self> {
+        match self {
+            Self::Again(why) => Err(CopyInterrupted(why).into()),
+            Self::Refused(why) => Err(anyhow::Error::msg(why)),
+            answer => Ok(answer),
+        }
+    }
+}
+
+/// Returns a file that changed while it was read, if any did. Files that have not changed since `quiet_since` (s) are
+/// not read again by a later pass.
+pub fn send(
+    sources: &[DataSource],
+    quiet_since: i64,
+    to: &mut dyn Destination,
+) -> anyhow::Result<Option<PathBuf>> {
+    let mut pass = CopyPass {
+        to,
+        quiet_since,
+        offers: Vec::new(),
+        offered: Vec::new(),
+        offer_bytes: 0,
+        pieces: Vec::new(),
+        bytes: Vec::new(),
+        piece_bytes: 0,
+        seals: Vec::new(),
+        seal_bytes: 0,
+        unsealed_bytes: 0,
+        first_names: HashMap::new(),
+        done_bytes: 0,
+        torn: None,
+    };
+    for source in sources {
+        let open = source.open()?;
+        open.walk(&mut |step| pass.visit(&open, step))?;
+        pass.send_offers(&open)?;
+    }
+    pass.send_seals()?;
+    Ok(pass.torn)
+}
+
+struct CopyPass<'a> {
+    to: &'a mut dyn Destination,
+    quiet_since: i64,
+    offers: Vec<OfferedEntry>,
+    /// The entries that are written and sealed once those offers are answered.
+    offered: Vec<SourceEntry>,
+    offer_bytes: usize,
+    pieces: Vec<FilePiece>,
+    bytes: Vec<u8>,
+    piece_bytes: usize,
+    seals: Vec<SealedEntry>,
+    seal_bytes: usize,
+    unsealed_bytes: usize,
+    /// Of files with several names, by device and inode.
+    first_names: HashMap<(u64, u64), RawPath>,
+    done_bytes: u64,
+    torn: Option<PathBuf>,
+}
+
+fn weight(path: &Path) -> usize {
+    ENTRY_BYTES + path.as_os_str().len()
+}
+
+impl CopyPass<'_> {
+    fn visit(&mut self, open: &OpenSource<'_>, step: WalkStep<'_>) -> anyhow::Result<()> {
+        let entry = match step {
+            WalkStep::Enter(entry, names) => return self.offer_folder(open, entry, names),
+            WalkStep::Leave(entry) => {
+                self.offered.push(entry.clone());
+                return Ok(());
+            }
+            WalkStep::Other(entry) => entry,
+        };
+        let about = &entry.about;
+        let inode = (about.dev(), about.ino());
+        let kind = if let Some(first) = self.first_names.get(&inode).filter(|_| about.nlink() > 1) {
+            OfferedKind::HardLink(first.clone())
+        } else if about.is_file() {
+            self.first_names.extend((about.nlink() > 1).then(|| (inode, RawPath::of(&entry.at))));
+            OfferedKind::File(FileStamp::of_source(about))
+        } else if about.is_symlink() {
+            open.link_target(entry)?
+                .map_or(OfferedKind::Nothing, |target| OfferedKind::Link(RawPath::of(target)))
+        } else if about.file_type().is_fifo() {
+            OfferedKind::Pipe
+        } else {
+            OfferedKind::Nothing
+        };
+        match &kind {
+            OfferedKind::HardLink(first) => self.offer_bytes += first.as_path().as_os_str().len(),
+            OfferedKind::Nothing => {}
+            _ => self.offered.push(entry.clone()),
+        }
+        self.offer(open, entry, kind)
+    }
+
+    fn offer_folder(
+        &mut self,
+        open: &OpenSource<'_>,
+        entry: &SourceEntry,
+        names: &[OsString],
+    ) -> anyhow::Result<()> {
+        let (mut after, mut rest) = (None, names);
+        loop {
+            let (now, later) = rest.split_at(rest.len().min(NAMES_MAX));
+            self.offer_bytes += now.iter().map(|name| name.len() + 8).sum::<usize>();
+            let (names, is_last) = (now.iter().map(RawPath::of).collect(), later.is_empty());
+            self.offer(open, entry, OfferedKind::Folder { after, names, is_last })?;
+            if is_last {
+                return Ok(());
+            }
+            (after, rest) = (now.last().map(RawPath::of), later);
+        }
+    }
+
+    fn offer(&mut self, open: &OpenSource<'_>, entry: &SourceEntry, kind: OfferedKind) -> anyhow::Result<()> {
+        self.offers.push(OfferedEntry { path: RawPath::of(&entry.at), kind });
+        self.offer_bytes += weight(&entry.at);
+        if self.offer_bytes >= BATCH_BYTES { self.send_offers(open) } else { Ok(()) }
+    }
+
+    fn send_offers(&mut self, open: &OpenSource<'_>) -> anyhow::Result<()> {
+        self.offer_bytes = 0;
+        let CopyAnswer::Files(copies) = self.to.ask(CopyOrder::Offer(take(&mut self.offers)), &[])? else {
+            bail!("the radiator has not said which files it lacks");
+        };
+        let mut copies = copies.into_iter();
+        for entry in take(&mut self.offered) {
+            let copy = match entry.about.is_file() {
+                true => Some(copies.next().context("the radiator has left out a file")?),
+                false => None,
+            };
+            if copy == Some(PresentCopy::Same) {
+                self.advance(open.data_bytes(&entry)?);
+            } else if !self.fill(open, &entry, copy)? {
+                self.torn.get_or_insert_with(|| open.shown(&entry));
+            }
+        }
+        Ok(())
+    }
+
+    /// Sends an entry's bytes and attributes. Returns whether it has stayed as it was offered.
+    fn fill(
+        &mut self,
+        open: &OpenSource<'_>,
+        entry: &SourceEntry,
+        copy: Option<PresentCopy>,
+    ) -> anyhow::Result<bool> {
+        let Some(held) = open.hold(entry)? else { return Ok(false) };
+        let unreadable = || open.unreadable(entry);
+        let mut accessed = (entry.about.mtime(), 0);
+        if let Some(copy) = copy {
+            let file = open_file(&held).with_context(unreadable)?;
+            self.send_file(open, entry, &file, copy == PresentCopy::Other)?;
+            if !is_unchanged(&file, entry).with_context(unreadable)? {
+                return Ok(false);
+            }
+            let mark = FileStamp::of_source(&entry.about).mark;
+            accessed = if mark.0 < self.quiet_since { mark } else { (mark.0 - 1, 0) };
+        }
+        self.seal(open, entry, &held, accessed)?;
+        Ok(true)
+    }
+
+    fn send_file(
+        &mut self,
+        open: &OpenSource<'_>,
+        entry: &SourceEntry,
+        file: &File,
+        compares: bool,
+    ) -> anyhow::Result<()> {
+        let unreadable = || open.unreadable(entry);
+        let (size, mut end) = (entry.about.len(), 0);
+        let mut read: Vec<(u64, Vec<u8>)> = Vec::new();
+        for (from, to) in
+            extents(file, &entry.about).with_context(unreadable)?.into_iter().chain([(size, size)])
+        {
+            if compares && from > end {
+                self.write(&entry.at, end, from - end, None)?;
+            }
+            for offset in (from..to).step_by(PIECE_MAX as usize) {
+                read.push((
+                    offset,
+                    read_piece(file, offset, PIECE_MAX.min(to - offset)).with_context(unreadable)?,
+                ));
+                if read.len() * PIECE_MAX as usize >= BATCH_BYTES {
+                    self.write_differing(&entry.at, take(&mut read), compares)?;
+                }
+            }
+            end = to;
+        }
+        self.write_differing(&entry.at, read, compares)
+    }
+
+    fn write_differing(
+        &mut self,
+        path: &Path,
+        read: Vec<(u64, Vec<u8>)>,
+        compares: bool,
+    ) -> anyhow::Result<()> {
+        let mut present = Vec::new();
+        if compares && !read.is_empty() {
+            let pieces = read.iter().map(|(offset, bytes)| (*offset, bytes.len() as u64)).collect();
+            let CopyAnswer::Hashes(hashes) =
+                self.to.ask(CopyOrder::Hash { path: RawPath::of(path), pieces }, &[])?
+            else {
+                bail!("the radiator has not said what it has of {}", path.display());
+            };
+            present = hashes;
+        }
+        for (number, (offset, bytes)) in read.into_iter().enumerate() {
+            if present.get(number).is_none_or(|hash| blake3::hash(&bytes).to_hex().as_str() != hash.as_str())
+            {
+                self.write(path, offset, bytes.len() as u64, Some(&bytes))?;
+            }
+            self.advance(bytes.len() as u64);
+        }
+        Ok(())
+    }
+
+    /// Without bytes it is a hole.
+    fn write(&mut self, path: &Path, offset: u64, length: u64, bytes: Option<&[u8]>) -> anyhow::Result<()> {
+        self.pieces.push(FilePiece { path: RawPath::of(path), offset, length, is_hole: bytes.is_none() });
+        let bytes = bytes.unwrap_or_default();
+        self.bytes.extend_from_slice(bytes);
+        self.piece_bytes += weight(path) + bytes.len();
+        self.unsealed_bytes += bytes.len();
+        if self.unsealed_bytes >= UNSEALED_MAX {
+            self.send_seals()
+        } else if self.piece_bytes >= BATCH_BYTES {
+            self.send_pieces()
+        } else {
+            Ok(())
+        }
+    }
+
+    fn send_pieces(&mut self) -> anyhow::Result<()> {
+        if !self.pieces.is_empty() {
+            self.to.ask(CopyOrder::Write(take(&mut self.pieces)), &self.bytes)?;
+        }
+        self.bytes.clear();
+        self.piece_bytes = 0;
+        Ok(())
+    }
+
+    fn seal(
+        &mut self,
+        open: &OpenSource<'_>,
+        entry: &SourceEntry,
+        held: &HeldEntry,
+        accessed: FileTime,
+    ) -> anyhow::Result<()> {
+        let attributes = FileAttributes::of(held).with_context(|| open.unreadable(entry))?;
+        let extended: usize = attributes.extended.iter().map(|(name, value)| name.len() + value.len()).sum();
+        self.seal_bytes += weight(&entry.at) + extended;
+        self.seals.push(SealedEntry { path: RawPath::of(&entry.at), attributes, accessed });
+        if self.seal_bytes >= BATCH_BYTES { self.send_seals() } else { Ok(()) }
+    }
+
+    fn send_seals(&mut self) -> anyhow::Result<()> {
+        self.send_pieces()?;
+        (self.seal_bytes, self.unsealed_bytes) = (0, 0);
+        self.to.ask(CopyOrder::Seal(take(&mut self.seals)), &[]).map(drop)
+    }
+
+    fn advance(&mut self, bytes: u64) {
+        self.done_bytes += bytes;
+        self.to.show_progress(self.done_bytes);
+    }
+}

@@ -1,0 +1,158 @@
+//! The receiving end of a copy: a folder among the volume's records, which no part sees. It has no memory but its files.
+//! A file has its stamp only once its bytes are durable, so whatever a pulled plug leaves is compared again.
+
+use super::placing;
+use super::protocol::{
+    CopyAnswer, CopyOrder, FilePiece, FileStamp, MESSAGE_MAX, OfferedEntry, OfferedKind, PIECE_MAX,
+    PresentCopy,
+};
+use super::volume_files::{make_folder, parent_of, read_piece, records, sync_volume};
+use anyhow::{Context as _, ensure};
+use rustix::fs::{FallocateFlags, FileType, Mode};
+use std::collections::{BTreeMap, BTreeSet};
+use std::ffi::OsStr;
+use std::fs::{self, File};
+use std::io;
+use std::os::unix::fs::{FileExt, MetadataExt};
+use std::path::Path;
+use thermidor_backup::restore::{OpenFolder, remove};
+use thermidor_model::spec::Arrival;
+
+/// What the home knows of the app.
+pub struct AwaitedContents {
+    pub awaited: BTreeSet<String>,
+    pub settled: BTreeMap<String, Arrival>,
+}
+
+/// Carries out an order in the volume with this root.
+pub fn answer(
+    root: &OpenFolder,
+    app: &AwaitedContents,
+    order: CopyOrder,
+    bytes: &[u8],
+) -> anyhow::Result<CopyAnswer> {
+    let staging = || anyhow::Ok(make_folder(&records(root)?, Path::new(placing::STAGING))?);
+    match order {
+        CopyOrder::Begin => {
+            let arrived = placing::arrived(root)?;
+            Ok(CopyAnswer::Awaited(app.awaited.difference(&arrived).cloned().collect()))
+        }
+        CopyOrder::Offer(entries) => {
+            let (staging, mut copies) = (staging()?, Vec::new());
+            for entry in &entries {
+                copies.extend(create(&staging, entry).with_context(|| unwritable(entry.path.as_path()))?);
+            }
+            Ok(CopyAnswer::Files(copies))
+        }
+        CopyOrder::Hash { path, pieces } => {
+            let file = staging()?.file(path.as_path(), false).with_context(|| unwritable(path.as_path()))?;
+            let mut hashes = Vec::new();
+            for (offset, length) in pieces {
+                ensure!(length <= MESSAGE_MAX as u64, "a piece of {length} bytes is too large");
+                hashes.push(blake3::hash(&read_piece(&file, offset, length)?).to_hex().to_string());
+            }
+            Ok(CopyAnswer::Hashes(hashes))
+        }
+        CopyOrder::Write(pieces) => {
+            let (staging, mut rest) = (staging()?, bytes);
+            for piece in &pieces {
+                let length = if piece.is_hole { 0 } else { usize::try_from(piece.length)? };
+                let (now, later) = rest.split_at_checked(length).context("the request lacks bytes")?;
+                write(&staging, piece, now).with_context(|| unwritable(piece.path.as_path()))?;
+                rest = later;
+            }
+            Ok(CopyAnswer::Done)
+        }
+        CopyOrder::Seal(entries) => {
+            let staging = staging()?;
+            sync_volume(root)?;
+            for entry in &entries {
+                let path = entry.path.as_path();
+                let given =
+                    staging.hold(path).and_then(|held| entry.attributes.give_to(&held, entry.accessed));
+                given.with_context(|| unwritable(path))?;
+            }
+            Ok(CopyAnswer::Done)
+        }
+        CopyOrder::Finish { paths, contents } => {
+            ensure!(contents.is_subset(&app.awaited), "the app was changed meanwhile: run the command again");
+            placing::finish(root, paths, contents, app.settled.keys().cloned().collect())
+                .map(CopyAnswer::Placed)
+        }
+    }
+}
+
+fn unwritable(path: &Path) -> String {
+    format!("can't copy {} into the volume", path.display())
+}
+
+/// For a file, returns what was there.
+fn create(staging: &OpenFolder, entry: &OfferedEntry) -> io::Result<Option<PresentCopy>> {
+    let (folder, name) = parent_of(staging, entry.path.as_path())?;
+    let (path, present) = (folder.entry(name), folder.about(name)?);
+    match &entry.kind {
+        OfferedKind::File(stamp) => return create_file(&folder, name, stamp).map(Some),
+        OfferedKind::Folder { after, names, is_last } => {
+            if present.is_some_and(|about| !about.is_dir()) {
+                remove(&path)?;
+            }
+            let below = make_folder(&folder, Path::new(name))?;
+            let after = after.as_ref().map(|name| name.as_path().as_os_str());
+            let names: Vec<&OsStr> = names.iter().map(|name| name.as_path().as_os_str()).collect();
+            let is_meant =
+                |name: &OsStr| Some(name) > after && (*is_last || Some(name) < names.last().copied());
+            // Unsorted and one by one: a folder may have millions of names.
+            for present in fs::read_dir(below.entry("."))? {
+                let name = present?.file_name();
+                if is_meant(&name) && names.binary_search(&name.as_os_str()).is_err() {
+                    remove(&below.entry(&name))?;
+                }
+            }
+        }
+        OfferedKind::Link(target) => {
+            if !fs::read_link(&path).is_ok_and(|present| present.as_os_str() == target.as_path().as_os_str())
+            {
+                remove(&path)?;
+                std::os::unix::fs::symlink(target.as_path(), &path)?;
+            }
+        }
+        OfferedKind::HardLink(first) => {
+            let (beside, first) = parent_of(staging, first.as_path())?;
+            if present.map(|about| about.ino()) != beside.about(first)?.map(|about| about.ino()) {
+                remove(&path)?;
+                fs::hard_link(beside.entry(first), &path)?;
+            }
+        }
+        OfferedKind::Pipe => {
+            remove(&path)?;
+            rustix::fs::mknodat(folder.as_file(), name, FileType::Fifo, Mode::RUSR | Mode::WUSR, 0)?;
+        }
+        OfferedKind::Nothing => remove(&path)?,
+    }
+    Ok(None)
+}
+
+fn create_file(folder: &OpenFolder, name: &OsStr, stamp: &FileStamp) -> io::Result<PresentCopy> {
+    match folder.about(name)?.filter(fs::Metadata::is_file) {
+        Some(about) if FileStamp::of_copy(&about) == *stamp => Ok(PresentCopy::Same),
+        // Another name of it may belong to another file by now.
+        Some(about) if about.nlink() == 1 && about.len().min(stamp.size) > PIECE_MAX => {
+            folder.file(name, true)?.set_len(stamp.size)?;
+            Ok(PresentCopy::Other)
+        }
+        _ => {
+            remove(&folder.entry(name))?;
+            File::create_new(folder.entry(name))?.set_len(stamp.size)?;
+            Ok(PresentCopy::Blank)
+        }
+    }
+}
+
+fn write(staging: &OpenFolder, piece: &FilePiece, bytes: &[u8]) -> io::Result<()> {
+    let file = staging.file(piece.path.as_path(), true)?;
+    if !piece.is_hole {
+        return file.write_all_at(bytes, piece.offset);
+    }
+    let hole = FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE;
+    Ok(rustix::fs::fallocate(&file, hole, piece.offset, piece.length)?)
+}

@@ -1,0 +1,72 @@
+//! The end of an import: the old containers stop, and either the app gets their data or they run again. Never both.
+
+use super::copy::DataCopy;
+use super::sender::Destination;
+use anyhow::bail;
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use thermidor_model::spec::AppSpec;
+use thermidor_services::docker::ProjectContainer;
+
+/// The containers of a Compose project.
+pub trait OldContainers {
+    fn containers(&self) -> anyhow::Result<Vec<ProjectContainer>>;
+
+    fn stop(&self, container: &ProjectContainer) -> anyhow::Result<()>;
+
+    fn start(&self, container: &ProjectContainer) -> anyhow::Result<()>;
+
+    /// Turns its restart policy off, or warns.
+    fn keep_stopped(&self, container: &ProjectContainer);
+}
+
+/// Each container before those that it depends on; first those that are no part of the app.
+pub fn stop_order(app: &AppSpec, mut containers: Vec<ProjectContainer>) -> Vec<ProjectContainer> {
+    let mut depths: BTreeMap<&String, usize> = BTreeMap::new();
+    for _ in 0..app.parts.len() {
+        for (name, part) in &app.parts {
+            let below = part.depends_on.keys().filter_map(|other| depths.get(other)).max();
+            let depth = below.map_or(0, |depth| depth + 1);
+            depths.insert(name, depth);
+        }
+    }
+    let depth = |container: &ProjectContainer| depths.get(container.part.as_ref()?).copied();
+    containers.sort_by_key(|container| Reverse(depth(container).unwrap_or(usize::MAX)));
+    containers
+}
+
+/// `containers` are in [`stop_order`].
+pub fn take_over(
+    copy: &mut DataCopy,
+    to: &mut dyn Destination,
+    old: &dyn OldContainers,
+    containers: &[ProjectContainer],
+) -> anyhow::Result<()> {
+    let running = || containers.iter().filter(|container| container.is_running);
+    let still_stopped = || match old.containers()?.iter().find(|container| container.is_running) {
+        Some(container) => bail!("something has started {} again", container.name),
+        None => Ok(()),
+    };
+    let stopped = running().try_for_each(|container| old.stop(container));
+    let copied = stopped.and_then(|()| copy.after_stop(to, &still_stopped));
+    if copied.is_ok() || copy.is_undecided {
+        containers
+            .iter()
+            .filter(|container| container.restarts)
+            .for_each(|container| old.keep_stopped(container));
+    }
+    let Err(why) = copied else { return Ok(()) };
+    if copy.is_undecided {
+        bail!("{why:#}. The app may have the data, so the project's containers stay stopped");
+    }
+    let failures: Vec<String> =
+        running().rev().filter_map(|it| old.start(it).err()).map(|e| format!("{e:#}")).collect();
+    match (running().count(), failures.is_empty()) {
+        (0, _) => Err(why),
+        (_, true) => bail!("{why:#}. The project's containers run again"),
+        (_, false) => bail!(
+            "{why:#}. The project does not run again ({}): `docker compose start` starts it",
+            failures.join("; ")
+        ),
+    }
+}

@@ -1,0 +1,7 @@
+//! Both ends in one process, on temporary folders.
+
+mod arrivals;
+mod copies;
+mod deliveries;
+mod fixture;
+mod imports;

@@ -1,0 +1,10 @@
+//! The daemon's side of [`crate::app_data`]: delivers an app's files before it starts, and takes what is copied once.
+
+mod deliver;
+mod mounted_volume;
+mod receive;
+mod relay;
+
+pub use deliver::{apps_here, deliver, kept_warnings};
+pub use receive::{KIND, answer, tell_restored};
+pub use relay::relay;
