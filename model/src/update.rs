@@ -247,8 +247,10 @@ impl State {
                 "a restore of {service} is under way, or waits for `--keep` or `--undo`: see `thermidor status`"
             ));
         }
-        if self.is_to_change_volumes(service) {
-            return Some(format!("{service} has yet to get its new volumes: see `thermidor status`"));
+        if self.is_to_change_volumes(service) || self.awaits_data(service) {
+            return Some(format!(
+                "{service} has yet to get its new volumes or its data: see `thermidor status`"
+            ));
         }
         let runs = placed.active.is_some() && !self.overrides.stopped.contains(service);
         (!runs).then(|| format!("{service} runs nowhere: `thermidor explain {service}` says why"))

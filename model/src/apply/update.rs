@@ -4,7 +4,7 @@
 use super::{Applied, invalid, stale};
 use crate::command::Outcome;
 use crate::name::{ServiceName, UnixMs};
-use crate::spec::{HomeSpec, ServiceSpec};
+use crate::spec::HomeSpec;
 use crate::state::{APPS_ARE_KNOWN, ImageVersion, State, Weight};
 use crate::update::{
     GOING_BACK_GRACE_MS, StageResult, UPDATE_LIMIT_MAX_S, Update, UpdateEnd, UpdateOrder, UpdateSnapshot,
@@ -104,9 +104,11 @@ impl State {
 
     /// Why a declaration can't be applied now: an update needs its service and that one's volumes until it is over.
     pub(crate) fn interrupted_updates(&self, spec: &HomeSpec) -> Vec<String> {
+        // Data that arrives in an app meanwhile would be lost in going back.
         let volumes = |spec: &HomeSpec, name: &ServiceName| {
-            let names = |s: &ServiceSpec| s.volumes.iter().map(|m| m.volume.clone()).collect::<Vec<_>>();
-            spec.services.get(name).map(names)
+            let service = spec.services.get(name)?;
+            let contents = service.app.iter().flat_map(|app| app.contents.keys().cloned());
+            Some(service.volumes.iter().map(|m| m.volume.to_string()).chain(contents).collect::<Vec<_>>())
         };
         let torn = self.updates.keys().filter(|name| {
             self.is_between_versions(name)
