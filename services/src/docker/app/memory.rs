@@ -6,6 +6,7 @@ use serde::de::IgnoredAny;
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Instant;
+use thermidor_host::cgroup::app_group;
 use tokio::sync::OwnedMutexGuard;
 use tokio::task::JoinHandle;
 
@@ -18,6 +19,16 @@ pub(super) struct EngineFacts {
     pub runtimes: Option<HashMap<String, IgnoredAny>>,
     #[serde(skip)]
     pub is_podman: bool,
+}
+
+impl EngineFacts {
+    /// The parent group of an app's containers. A slice lies where the engine puts other containers: weights count only
+    /// among siblings, and at a shutdown the volumes wait for `machine.slice`.
+    pub(super) fn group_of_app(&self, id: &str, configured: Option<&str>) -> String {
+        let is_systemd = self.cgroup_driver == "systemd";
+        let usual = if self.is_podman { "machine.slice" } else { "system.slice" };
+        app_group(id, configured.or(is_systemd.then_some(usual)), is_systemd)
+    }
 }
 
 /// Everything here is by the name of the app's container, so restore tests have their own.

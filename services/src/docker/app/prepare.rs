@@ -12,7 +12,6 @@ use bollard::models::NetworkConnectRequest;
 use serde::de::IgnoredAny;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
-use thermidor_host::cgroup::app_group;
 use thermidor_model::spec::{MountSource, PartName};
 use thermidor_model::telemetry::Readiness;
 
@@ -92,7 +91,7 @@ impl Engine {
         self.remove_with_sharers(&plan.service, &mut found, rewired).await?;
 
         let configured = self.config.cgroup_parent.as_deref();
-        let group = app_group(&self.app_id(&plan.service), configured, facts.cgroup_driver == "systemd");
+        let group = facts.group_of_app(&self.app_id(&plan.service), configured);
         // The weight of a restore test only counts beside other containers.
         let cgroup_parent = if self.is_trial { configured.map(String::from) } else { Some(group) };
         let mut ids: BTreeMap<PartName, String> =

@@ -4,6 +4,7 @@ use super::epochs::AppEpochs;
 use super::exec::health_test;
 use super::folders::{image_volumes, make_mountable, place_holders, remove_holders};
 use super::label::{FoundPart, PartLabel};
+use super::memory::EngineFacts;
 use super::networks::check_subnets;
 use super::plan::AppPlan;
 use super::request::NewPart;
@@ -127,6 +128,17 @@ fn a_built_image_has_a_valid_name_and_serves_the_parts_that_name_it() {
     assert_eq!(name(&app, "worker"), whole);
     part(&mut app, "_My__App.").build_target = Some("test".into());
     assert_ne!(name(&app, "worker"), whole);
+}
+
+#[test]
+fn an_apps_slice_lies_beside_the_engines_other_containers() {
+    let group = |driver: &str, is_podman, configured: Option<&str>| {
+        EngineFacts { cgroup_driver: driver.into(), runtimes: None, is_podman }.group_of_app("ID", configured)
+    };
+    assert_eq!(group("systemd", false, None), "system-thermidor.app.ID.slice");
+    assert_eq!(group("systemd", true, None), "machine-thermidor.app.ID.slice");
+    assert_eq!(group("systemd", true, Some("lab.slice")), "lab-thermidor.app.ID.slice");
+    assert_eq!(group("cgroupfs", true, None), "/thermidor.app.ID");
 }
 
 #[test]
