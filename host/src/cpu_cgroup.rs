@@ -1,6 +1,6 @@
 //! The processor's quota and weight of a control group, in versions 1 and 2.
 
-use crate::cgroup::{Hierarchy, Membership, is_container, is_gone};
+use crate::cgroup::{Hierarchy, Membership, children, is_app, is_container, is_gone};
 use std::fs::{self, OpenOptions};
 use std::io::{self, ErrorKind, Write};
 use std::path::{Path, PathBuf};
@@ -8,6 +8,8 @@ use std::path::{Path, PathBuf};
 /// The kernel's default period, which the engines keep, and its least quota, µs.
 const PERIOD_US: f64 = 100_000.0;
 const QUOTA_MIN_US: f64 = 1000.0;
+/// The kernel's longest period, µs.
+const PERIOD_MAX_US: f64 = 1_000_000.0;
 
 /// A file of version 2 and its counterpart in version 1, each with a value.
 type Setting<'a> = [(&'a str, &'a str); 2];
@@ -91,9 +93,47 @@ impl CpuGroup {
         self.make_idle()
     }
 
+    /// Version 1 refuses a limit below that of a group in it. So a part with a higher one keeps its quota and gets a
+    /// longer period, which anybody can undo without knowing its `cpus:`.
     fn limit(&self, cores: Option<f64>) -> io::Result<()> {
-        let Some(cores) = cores else { return self.set(UNLIMITED) };
-        let quota_us = format!("{:.0}", (cores * PERIOD_US).max(QUOTA_MIN_US));
+        let parts = self.limited_parts()?;
+        let least_us = parts.iter().map(|(_, own_us)| (own_us * PERIOD_US / PERIOD_MAX_US).ceil());
+        let least_us = least_us.fold(QUOTA_MIN_US, f64::max);
+        let quota_us = cores.map(|cores| (cores * PERIOD_US).round().max(least_us));
+        let period_us = |own_us: f64| {
+            quota_us.map_or(PERIOD_US, |quota_us| (own_us * PERIOD_US / quota_us).ceil().max(PERIOD_US))
+        };
+        for (part, own_us) in &parts {
+            if part.number("cpu.cfs_period_us").is_some_and(|present_us| present_us < period_us(*own_us)) {
+                part.set_period(period_us(*own_us))?;
+            }
+        }
+        self.set_quota(quota_us)?;
+        parts.iter().try_for_each(|(part, own_us)| part.set_period(period_us(*own_us)))
+    }
+
+    /// In version 1, the parts of an app that have a quota, each with it.
+    fn limited_parts(&self) -> io::Result<Vec<(Self, f64)>> {
+        let groups = if is_app(&self.0) { children(&self.0)? } else { Vec::new() };
+        let limited = groups.into_iter().map(Self).filter_map(|part| {
+            let own_us = part.number("cpu.cfs_quota_us").filter(|own_us| *own_us > 0.0)?;
+            Some((part, own_us))
+        });
+        Ok(limited.collect())
+    }
+
+    fn number(&self, file: &str) -> Option<f64> {
+        fs::read_to_string(self.0.join(file)).ok()?.trim().parse().ok()
+    }
+
+    fn set_period(&self, period_us: f64) -> io::Result<()> {
+        let period_us = format!("{period_us:.0}");
+        self.set([("cpu.cfs_period_us", period_us.as_str()); 2])
+    }
+
+    fn set_quota(&self, quota_us: Option<f64>) -> io::Result<()> {
+        let Some(quota_us) = quota_us else { return self.set(UNLIMITED) };
+        let quota_us = format!("{quota_us:.0}");
         let with_period = format!("{quota_us} {PERIOD_US}");
         self.set([("cpu.max", with_period.as_str()), ("cpu.cfs_quota_us", quota_us.as_str())])
     }
@@ -157,6 +197,33 @@ mod tests {
             group.release(Some(1.5)).unwrap();
             assert_eq!(read(), released);
         }
+    }
+
+    #[test]
+    fn in_version_1_no_part_has_a_higher_limit_than_its_app() {
+        let dir = tempfile::tempdir().unwrap();
+        let app = dir.path().join(crate::cgroup::app_group(&"a".repeat(64), None, true));
+        for (group, quota) in [("", "-1"), ("free", "-1"), ("large", "200000"), ("small", "25000")] {
+            fs::create_dir_all(app.join(group)).unwrap();
+            for (file, value) in
+                [("cpu.cfs_quota_us", quota), ("cpu.cfs_period_us", "100000"), ("cpu.shares", "1024")]
+            {
+                fs::write(app.join(group).join(file), value).unwrap();
+            }
+        }
+        let limits = || {
+            ["", "free", "large", "small"].map(|group| {
+                let read = |file: &str| fs::read_to_string(app.join(group).join(file)).unwrap();
+                format!("{}/{}", read("cpu.cfs_quota_us"), read("cpu.cfs_period_us"))
+            })
+        };
+        let (own, group) = (limits(), CpuGroup::at(app.clone()));
+        group.throttle(0.1).unwrap();
+        assert_eq!(limits(), ["20000/100000", "-1/100000", "200000/1000000", "25000/125000"]);
+        group.throttle(0.3).unwrap();
+        assert_eq!(limits(), ["30000/100000", "-1/100000", "200000/666667", "25000/100000"]);
+        group.release(None).unwrap();
+        assert_eq!(limits(), own);
     }
 
     #[test]

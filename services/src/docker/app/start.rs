@@ -65,6 +65,11 @@ impl Engine {
                 tracing::warn!(%service, "can't reset its control group: {e}");
             }
             self.seed_app(plan, &parts).await?;
+        } else if plan.parts.get(name).is_some_and(|planned| planned.container.cpus_max.is_some()) {
+            // Version 1 of control groups would refuse its limit while filler's quota for the app is lower.
+            for other in &parts {
+                other.inspected.lift_quota();
+            }
         }
         let (binds, files, epochs) =
             (planned_mounts(&part.inspected)?, plan.files.clone(), self.epochs.clone());
