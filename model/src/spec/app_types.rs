@@ -95,6 +95,9 @@ pub struct PartSpec {
     pub inner_ports: Vec<u16>,
     /// `volumes:`, `volumes_from:`, `configs:` and `secrets:`.
     pub mounts: Vec<PartMount>,
+    /// `volumes_from:`, each with whether it is read-only. Only the engine knows the volumes that their images declare.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub volumes_from: Vec<(PartName, bool)>,
     pub healthcheck: Option<HealthSpec>,
     /// `depends_on:`, and what `links:`, `volumes_from:` and `service:NAME` imply. It has no circle.
     pub depends_on: BTreeMap<PartName, Dependency>,

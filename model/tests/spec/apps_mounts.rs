@@ -101,6 +101,7 @@ fn volumes_of_every_kind() {
     assert_eq!(of_b[0], "folder/own");
     assert_eq!(of_b[1..], expected[1..]);
     assert!(app.parts["b"].mounts[1..].iter().all(|mount| mount.read_only));
+    assert_eq!(app.parts["b"].volumes_from, [("a".to_owned(), true)]);
 }
 
 #[test]

@@ -52,7 +52,7 @@ pub(super) fn read(
     let contents = contents::place(&mut drafts, entry, &project, findings);
     let order = start_order(&drafts, findings);
     for name in &order {
-        inherit_mounts(name, &mut drafts, findings);
+        inherit_mounts(name, &mut drafts);
     }
     let ports = ports::publish(&mut drafts, &networks, entry, home_ip, findings);
     let links: Vec<(PartName, String)> = drafts.values().flat_map(|draft| draft.links.clone()).collect();
@@ -133,16 +133,12 @@ fn start_order(drafts: &BTreeMap<PartName, PartDraft>, findings: &mut Findings) 
 }
 
 /// `volumes_from:`. A part's own mounts win, then those of the last one that it names.
-fn inherit_mounts(name: &str, drafts: &mut BTreeMap<PartName, PartDraft>, findings: &mut Findings) {
+fn inherit_mounts(name: &str, drafts: &mut BTreeMap<PartName, PartDraft>) {
     let Some(draft) = drafts.get(name) else { return };
-    let mut mounts = draft.spec.mounts.clone();
+    let (mut mounts, mut sources) = (draft.spec.mounts.clone(), Vec::new());
     for (other, read_only) in draft.volumes_from.iter().rev() {
         let Some(source) = drafts.get(other) else { continue };
-        if source.spec.mounts.is_empty() {
-            let sentence = "`volumes_from` shares only what is under `volumes:`, not an image's own `VOLUME`, and \
-                            nothing is there for %";
-            findings.sum_up(draft.place, sentence, other.as_str());
-        }
+        sources.insert(0, (other.clone(), *read_only));
         for mount in &source.spec.mounts {
             let is_taken = mounts.iter().any(|own| own.path == mount.path);
             if !is_taken && !draft.spec.options.tmpfs.contains_key(&mount.path) {
@@ -151,7 +147,7 @@ fn inherit_mounts(name: &str, drafts: &mut BTreeMap<PartName, PartDraft>, findin
         }
     }
     if let Some(draft) = drafts.get_mut(name) {
-        draft.spec.mounts = mounts;
+        (draft.spec.mounts, draft.spec.volumes_from) = (mounts, sources);
     }
 }
 

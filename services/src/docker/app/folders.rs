@@ -13,15 +13,23 @@ use std::os::fd::OwnedFd;
 use std::path::{Component, Path, PathBuf};
 
 /// Mounts for the volumes that a part's image declares, except where the part mounts something itself. The engine would
-/// keep them on one radiator, also below a folder that is mounted.
+/// keep them on one radiator, also below a folder that is mounted. `lent` are the mounts of each part in its
+/// `volumes_from:`; they win over its own image's, and the last one wins.
 pub(super) fn image_volumes(
     plan: &AppPlan,
     name: &str,
     part: &PartPlan,
     declared: &serde_json::Value,
+    lent: &[Vec<BindMount>],
 ) -> Vec<BindMount> {
     let mounted = part.spec.mounts.iter().map(|mount| &mount.path).chain(part.container.tmpfs.keys());
-    let mounted: BTreeSet<PathBuf> = mounted.map(|path| plain(path)).collect();
+    let mut mounted: BTreeSet<PathBuf> = mounted.map(|path| plain(path)).collect();
+    let mut binds = Vec::new();
+    for ((_, read_only), theirs) in part.spec.volumes_from.iter().zip(lent).rev() {
+        for bind in theirs.iter().filter(|bind| mounted.insert(plain(&bind.path))) {
+            binds.push(BindMount { read_only: bind.read_only || *read_only, ..bind.clone() });
+        }
+    }
     let declared: BTreeSet<PathBuf> =
         declared.as_object().into_iter().flatten().map(|(path, _)| plain(path)).collect();
     let bind = |path: &PathBuf| BindMount {
@@ -32,7 +40,8 @@ pub(super) fn image_volumes(
         mountpoint: plan.mountpoint.clone(),
         seed: true,
     };
-    declared.difference(&mounted).map(bind).collect()
+    binds.extend(declared.difference(&mounted).map(bind));
+    binds
 }
 
 /// A path in a container, without the root, `.` and `..`.

@@ -15,7 +15,7 @@ pub(super) const LABEL_CREATION: &str = "thermidor.creation";
 pub(super) struct PartLabel {
     /// The parts that stop after it.
     pub needs: BTreeSet<PartName>,
-    /// The ids of the containers whose name spaces it shares.
+    /// The ids of the containers whose name spaces or volumes it shares.
     pub owners: BTreeSet<String>,
     /// The engine's names of its networks; those that lead outside come first.
     pub networks: Vec<String>,

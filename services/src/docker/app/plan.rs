@@ -68,14 +68,15 @@ impl PartPlan {
         joined.into_iter().flat_map(BTreeMap::keys)
     }
 
-    /// The parts whose name spaces it shares.
+    /// The parts whose name spaces or volumes it shares. It is created after them, and again with them.
     pub(super) fn owners(&self) -> impl Iterator<Item = &str> {
         let network = match &self.spec.network {
             PartNetwork::OfPart(owner) => Some(owner.as_str()),
             _ => None,
         };
         let modes = [&self.spec.options.pid, &self.spec.options.ipc].into_iter().flatten();
-        modes.filter_map(|mode| mode.strip_prefix("service:")).chain(network)
+        let lenders = self.spec.volumes_from.iter().map(|(lender, _)| lender.as_str());
+        modes.filter_map(|mode| mode.strip_prefix("service:")).chain(network).chain(lenders)
     }
 }
 

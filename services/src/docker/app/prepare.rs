@@ -6,6 +6,7 @@ use super::request::NewPart;
 use super::wiring::wire;
 use crate::docker::create::{older_one_runs, readiness};
 use crate::docker::inspect::quoted;
+use crate::docker::lifecycle::{not_prepared, planned_mounts};
 use crate::docker::{ContainerStatus, Engine, EngineError};
 use crate::threads::blocking;
 use bollard::models::NetworkConnectRequest;
@@ -102,7 +103,12 @@ impl Engine {
             let inspected: Value =
                 self.get(&format!("inspect image {image}"), &format!("/images/{image}/json")).await?;
             let mut binds = part.container.mounts.clone();
-            binds.extend(image_volumes(plan, name, part, &inspected["Config"]["Volumes"]));
+            let mut lent = Vec::new();
+            for (lender, _) in &part.spec.volumes_from {
+                let found = self.inspect_named(&ids[lender]).await?;
+                lent.push(planned_mounts(&found.ok_or_else(|| not_prepared(lender))?)?);
+            }
+            binds.extend(image_volumes(plan, name, part, &inspected["Config"]["Volumes"], &lent));
             let new =
                 NewPart { plan, name, part, binds, wiring, ids: &ids, cgroup_parent: cgroup_parent.clone() };
             let id = self.create_part(&new, &image).await?;
@@ -160,7 +166,7 @@ impl Engine {
     }
 }
 
-/// A part without a container; those whose name spaces it shares have one.
+/// A part without a container; those whose name spaces or volumes it shares have one.
 fn next_to_create<'a>(
     plan: &'a AppPlan,
     ids: &BTreeMap<PartName, String>,
@@ -168,9 +174,9 @@ fn next_to_create<'a>(
     let missing = || plan.parts.iter().filter(|(name, _)| !ids.contains_key(*name));
     match (missing().find(|(_, part)| part.owners().all(|owner| ids.contains_key(owner))), missing().next()) {
         (Some((name, _)), _) => Ok(Some(name)),
-        (None, Some((name, _))) => {
-            Err(EngineError::Unfit(format!("{name} shares a name space with a part that can't be created")))
-        }
+        (None, Some((name, _))) => Err(EngineError::Unfit(format!(
+            "{name} shares a name space or volumes with a part that can't be created"
+        ))),
         (None, None) => Ok(None),
     }
 }

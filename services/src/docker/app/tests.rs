@@ -272,9 +272,23 @@ fn volumes_of_an_image_are_kept_unless_the_part_mounts_that_very_path() {
     part(&mut app, "db").options.tmpfs.insert("/run".into(), String::new());
     let plan = planned(&app);
     let declared = json!({ "/var/db/": {}, "/var/db/data": {}, "/run": {}, "../logs": {} });
-    let binds = image_volumes(&plan, "db", &plan.parts["db"], &declared);
+    let binds = image_volumes(&plan, "db", &plan.parts["db"], &declared, &[]);
     let kept: Vec<&str> = binds.iter().filter_map(|bind| bind.subpath.as_deref()).collect();
     assert_eq!(kept, ["unnamed/db/logs", "unnamed/db/var/db/data"]);
+}
+
+#[test]
+fn volumes_from_shares_the_volumes_of_the_others_image() {
+    let mut app = app(&["php", "web"]);
+    part(&mut app, "web").volumes_from.push(("php".into(), true));
+    part(&mut app, "web").mounts.push(in_volume("folder/logs", "/logs"));
+    let plan = planned(&app);
+    assert_eq!(plan.parts["web"].owners().collect::<Vec<_>>(), ["php"]);
+    let of_php = image_volumes(&plan, "php", &plan.parts["php"], &json!({ "/www": {}, "/logs": {} }), &[]);
+    let binds =
+        image_volumes(&plan, "web", &plan.parts["web"], &json!({ "/www": {}, "/cache": {} }), &[of_php]);
+    let kept: Vec<_> = binds.iter().map(|bind| (bind.subpath.as_deref().unwrap(), bind.read_only)).collect();
+    assert_eq!(kept, [("unnamed/php/www", true), ("unnamed/web/cache", false)]);
 }
 
 #[test]
