@@ -261,6 +261,7 @@ impl Containers {
             s.iter().map(told).collect::<Vec<_>>()
         };
         let news = told(&found.containers) != told(&seen) || found.engine_trouble.is_some();
+        found.apps.note_list_time(asked.elapsed());
         found.update_containers(seen, Instant::now());
         drop(found);
         if news {

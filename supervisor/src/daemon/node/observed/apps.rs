@@ -4,6 +4,7 @@ use super::Observed;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 use thermidor_host::clock::boottime_ns;
 use thermidor_host::durable_file::{read_if_there, write_volatile};
 use thermidor_model::app_start::{AppDecision, AppRun, PartState, SeenPart, decide_parts};
@@ -15,6 +16,9 @@ use thermidor_services::docker::ContainerStatus;
 use tracing::{info, warn};
 
 const FILE: &str = "app-runs.json";
+
+/// A list that takes this long may have waited for a restart of the engine: systemd keeps its socket open meanwhile.
+const RESTART_MIN: Duration = Duration::from_secs(1);
 
 type RunsByApp = BTreeMap<ServiceName, AppRun>;
 
@@ -69,6 +73,11 @@ impl AppRuns {
 
     pub(super) fn note_gap(&mut self) {
         self.has_gap = true;
+    }
+
+    /// The engine has taken so long for the list that is about to be stored.
+    pub fn note_list_time(&mut self, took: Duration) {
+        self.has_gap |= took >= RESTART_MIN;
     }
 
     fn keep(&mut self) {
@@ -235,6 +244,17 @@ mod tests {
         assert_eq!(list(&mut third, Some("08:00"), false), Some(PartsDue::Start));
         assert_eq!(third.apps.decisions()[&mail()].start.len(), 2, "the job runs again");
         assert_eq!(third.instance(&mail(), Instant::now()).unwrap().ended_count, 0);
+    }
+
+    #[test]
+    fn a_server_starts_again_after_a_restart_of_the_engine_that_only_delays_a_list() {
+        for (took, expected) in [(Duration::ZERO, PartsDue::Nothing), (RESTART_MIN, PartsDue::Start)] {
+            let mut found = Observed::default();
+            list(&mut found, None, false);
+            assert_eq!(list(&mut found, Some("08:00"), true), Some(PartsDue::Nothing));
+            found.apps.note_list_time(took);
+            assert_eq!(list(&mut found, Some("08:00"), false), Some(expected));
+        }
     }
 
     #[test]
