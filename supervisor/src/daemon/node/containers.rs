@@ -317,9 +317,7 @@ impl Containers {
             self.shared.lock().containers = registered;
         }
         let state = self.node.state().borrow().clone();
-        // Any of an app's processes may end while the others go on.
-        let is_alive =
-            |found: &ContainerStatus| lives(found) || is_app(&state, found) && self.has_processes(found);
+        let is_alive = |found: &ContainerStatus| self.lives(&state, found);
         if self.shared.lock().note_engine_failure(why.to_string(), Instant::now(), is_alive) {
             self.shared.containers_changed.send_modify(|n| *n += 1);
             self.shared.wake.notify_one();
@@ -327,8 +325,17 @@ impl Containers {
         }
     }
 
-    /// Whether anything runs in the control group that the guard knows for a service, or may.
-    fn has_processes(&self, found: &ContainerStatus) -> bool {
+    /// Whether a container or an app still runs, or may. The kernel knows that while the engine is away.
+    fn lives(&self, state: &State, found: &ContainerStatus) -> bool {
+        let group = |pid: u32| std::fs::read_to_string(format!("/proc/{pid}/cgroup"));
+        let mut pids = found.pid.into_iter().chain(found.parts.values().filter_map(|part| part.pid));
+        if pids.any(|pid| group(pid).is_ok_and(|path| path.contains(&found.id))) {
+            return true;
+        }
+        if !is_app(state, found) {
+            return false;
+        }
+        // It may have parts that were never listed.
         let Ok(registry) = FenceRegistry::read(&self.paths.run) else { return true };
         registry.services.get(&found.service).is_some_and(|known| !known.place.is_empty().unwrap_or(false))
     }
@@ -409,14 +416,6 @@ fn may_stand_in(state: &State, node: NodeId, found: &ContainerStatus) -> bool {
 fn is_app(state: &State, found: &ContainerStatus) -> bool {
     let declared = || state.spec()?.services.get(&found.service)?.app.as_ref();
     !found.parts.is_empty() || (found.image.is_empty() && declared().is_some())
-}
-
-/// Whether the first process of a container, or of any part of an app, still runs. The kernel knows that while the
-/// engine is away.
-fn lives(container: &ContainerStatus) -> bool {
-    let group = |pid: u32| std::fs::read_to_string(format!("/proc/{pid}/cgroup"));
-    container.pid.is_some_and(|pid| group(pid).is_ok_and(|path| path.contains(&container.id)))
-        || container.parts.values().any(lives)
 }
 
 /// Watches for as long as the daemon lives: on events of the engine, on changes of the state, and periodically.
