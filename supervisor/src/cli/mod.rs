@@ -13,6 +13,7 @@ mod details;
 mod doctor;
 mod earlier_home;
 mod energy;
+mod exec;
 mod failed_volume;
 mod friends;
 mod heat_text;
@@ -193,6 +194,8 @@ enum CliCommand {
         #[arg(long, default_value_t = 100)]
         tail: u32,
     },
+    /// Run a command in a service, or in a part of an app.
+    Exec(exec::ExecArgs),
     /// Show what happened in the home.
     Events {
         /// Keep printing new events.
@@ -514,6 +517,7 @@ fn run(paths: &Paths, verb: CliCommand) -> Result<(), CommandError> {
         CliCommand::Mail { verb } => mail::main(paths, verb),
         CliCommand::Web(output) => web::main(paths, output.format),
         CliCommand::Logs { service, follow, tail } => show::logs(paths, service, follow, tail),
+        CliCommand::Exec(args) => exec::main(paths, &args),
         CliCommand::Events { follow, output } => show::events(paths, follow, output.format),
         CliCommand::Top { once, output } => top::main(paths, once, output.format),
         CliCommand::Energy(args) => energy::main(paths, &args),
