@@ -369,7 +369,7 @@ fn web(mut fields: Fields<'_>, outside: &SpecInputs<'_>, findings: &mut Findings
         certificate_file(node, &path, "such as the authority's root.crt", outside, findings)
     });
     fields.finish(&["email", "acme", "acme_root"], findings);
-    WebSpec { email, acme, acme_root_pem, home_names: BTreeSet::new() }
+    WebSpec { email, acme, acme_root_pem, home_names: BTreeSet::new(), open_names: BTreeSet::new() }
 }
 
 fn vault(mut fields: Fields<'_>, findings: &mut Findings) -> Option<VaultSpec> {

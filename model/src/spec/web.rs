@@ -33,6 +33,7 @@ pub(super) fn complete(spec: &mut HomeSpec, root: &Node, findings: &mut Findings
     free_ports(spec, &server, root, findings);
     if let Some(RecipeSpec::Web(settings)) = spec.services.get_mut(&server).and_then(|s| s.recipe.as_mut()) {
         choose_authorities(settings, &drafts, findings);
+        open_to_internet(settings, &drafts, findings);
     }
     spec.keep_inner_ports(None);
     if spec.sites().any(|(_, site)| site.inner_port == 0) {
@@ -272,6 +273,22 @@ fn choose_authorities(settings: &mut WebSpec, drafts: &[SiteDraft], findings: &m
         } else if settings.acme.is_none() && PRIVATE_BY_HABIT.iter().any(|domain| name.ends_with(domain)) {
             let line = format!("`web: {{ name: {name}, authority: home }}`");
             findings.notice(*place, format!("Let's Encrypt will not sign {name}: write {line}"));
+        }
+    }
+}
+
+fn open_to_internet(settings: &mut WebSpec, drafts: &[SiteDraft], findings: &mut Findings) {
+    for SiteDraft { name, place, internet, .. } in drafts {
+        match (*internet, settings.is_signed_at_home(name)) {
+            (Some(true), true) => {
+                settings.open_names.insert(name.clone());
+            }
+            (Some(false), false) => {
+                findings
+                    .error(*place, format!("{name} is a public name, which can't have `internet: false`"))
+                    .help("write `authority: home`: then it answers only the LAN");
+            }
+            _ => {}
         }
     }
 }

@@ -27,6 +27,7 @@ pub(super) struct SiteDraft {
     pub place: Place,
     /// `authority: home`
     pub is_signed_at_home: bool,
+    pub internet: Option<bool>,
     part: Option<PartName>,
     port: Option<u16>,
     tls: Option<bool>,
@@ -55,6 +56,7 @@ fn site(node: &Node, path: &str, findings: &mut Findings) -> Option<SiteDraft> {
     let part = fields.take("part").and_then(|n| non_empty_text(n, &fields.at("part"), findings));
     let port = fields.take("port").and_then(|n| whole(n, &fields.at("port"), 1..=u16::MAX, findings));
     let tls = fields.take("tls").and_then(|n| boolean(n, &fields.at("tls"), findings));
+    let internet = fields.take("internet").and_then(|n| boolean(n, &fields.at("internet"), findings));
     let authority = fields.take("authority");
     if let Some(node) = authority
         && let Some(given) = non_empty_text(node, &fields.at("authority"), findings)
@@ -62,7 +64,7 @@ fn site(node: &Node, path: &str, findings: &mut Findings) -> Option<SiteDraft> {
     {
         choice(node, &fields.at("authority"), given, &["home"], findings);
     }
-    fields.finish(&["name", "part", "port", "tls", "authority"], findings);
+    fields.finish(&["name", "part", "port", "tls", "authority", "internet"], findings);
     let place = name?.place;
     let given = non_empty_text(name?, path, findings)?.trim();
     let Some(name) = host_name(given) else {
@@ -74,6 +76,7 @@ fn site(node: &Node, path: &str, findings: &mut Findings) -> Option<SiteDraft> {
         name,
         place,
         is_signed_at_home,
+        internet,
         part,
         port,
         tls,

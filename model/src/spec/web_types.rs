@@ -25,12 +25,19 @@ pub struct WebSpec {
     pub acme_root_pem: Option<String>,
     /// The sites that the home signs although they are not below [`LAN_DOMAINS`].
     pub home_names: BTreeSet<String>,
+    /// The sites that the home signs and that answer the internet all the same.
+    pub open_names: BTreeSet<String>,
 }
 
 impl WebSpec {
     /// Whether the certificate for a name comes from the home's own authority.
     pub fn is_signed_at_home(&self, name: &str) -> bool {
         is_lan_name(name) || self.home_names.contains(name)
+    }
+
+    /// Whether a site refuses clients from the internet.
+    pub fn is_for_lan_only(&self, name: &str) -> bool {
+        self.is_signed_at_home(name) && !self.open_names.contains(name)
     }
 }
 

@@ -72,6 +72,14 @@ fn the_home_signs_the_names_of_the_lan() {
 }
 
 #[test]
+fn opening_a_name_of_the_lan_is_a_change_and_a_public_name_is_not_closed() {
+    let (closed, open) = (spec(&[&notes("a.lan")]), spec(&[&notes("{ name: a.lan, internet: true }")]));
+    let plan = difference(Some(&closed), &open, &joined(1)).to_string();
+    assert!(plan.contains("signed by the home, open to the internet"), "{plan}");
+    assert_refused(&[&notes("{ name: a.example.org, internet: false }")], "authority: home");
+}
+
+#[test]
 fn a_site_keeps_its_inner_port_and_avoids_published_ones() {
     let alone = spec(&[&notes("notes.lan")]);
     let port = site(&alone, "notes.lan").inner_port;

@@ -2,6 +2,7 @@
 
 mod dns_addresses;
 mod firewall;
+mod lan_prefixes;
 mod part_entrance;
 mod port_ranges;
 mod return_route;
@@ -11,6 +12,7 @@ mod subnet;
 
 pub use dns_addresses::{DNS_PORT, dns_addresses};
 pub use firewall::{Firewall, FirewallError, RefusedTarget, remove_rules};
+pub use lan_prefixes::{LanPrefix, lan_prefixes};
 pub use part_entrance::{Ipv6Backend, PROBE_PORT, answering_address, give_ipv6};
 pub use port_ranges::port_range_texts;
 pub use return_route::CLIENT_MARK;

@@ -1,9 +1,11 @@
 //! The files of the web server. `front.json` configures the Caddy that serves clients; it names no site, so it stays
 //! the same when sites change. Each site is an empty file `NAME@INNER_PORT`, which that Caddy looks up for every
-//! request. `keeper.json` configures the Caddy that obtains certificates.
+//! request; `NAME@lan@INNER_PORT` answers only private addresses, and those that begin as a file `lan-PREFIX` says.
+//! `keeper.json` configures the Caddy that obtains certificates.
 
 use super::config_files;
 use super::web_authority::{WebAuthority, WebRoot};
+use crate::network::{LanPrefix, lan_prefixes};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::io;
@@ -19,7 +21,18 @@ const DOTS_MAX: usize = 4;
 /// Writes the files into the folder that the container sees as `/etc/thermidor`. Returns whether anything changed.
 /// Until the home has an authority, the names that it signs have no certificate.
 pub fn write(folder: &Path, home: &HomeSpec, authority: Option<&WebAuthority>) -> io::Result<bool> {
-    config_files::write(folder, &render(home, authority)?)
+    let mut files = render(home, authority)?;
+    files.extend(lan_prefixes()?.into_iter().flat_map(prefix_files).map(|name| (name, String::new())));
+    config_files::write(folder, &files)
+}
+
+/// Caddy compares texts, and in an address `::` may stand for the zeros at the end of its prefix.
+fn prefix_files(prefix: LanPrefix) -> Vec<String> {
+    let name = |groups: usize| {
+        let texts: Vec<String> = prefix[..groups].iter().map(|group| format!("{group:x}")).collect();
+        format!("lan-{}:", texts.join(":"))
+    };
+    (2..=prefix.len()).filter(|groups| prefix[*groups..].iter().all(|group| *group == 0)).map(name).collect()
 }
 
 fn render(home: &HomeSpec, authority: Option<&WebAuthority>) -> io::Result<BTreeMap<String, String>> {
@@ -32,10 +45,9 @@ fn render(home: &HomeSpec, authority: Option<&WebAuthority>) -> io::Result<BTree
         if !name.bytes().all(|b| b.is_ascii_lowercase() || b.is_ascii_digit() || b".-".contains(&b)) {
             return Err(io::Error::other(format!("`{name}` is not a host name")));
         }
-        files.insert(
-            format!("{name}@{}{}", site.inner_port, if site.tls { "@tls" } else { "" }),
-            String::new(),
-        );
+        let lan = if settings.is_for_lan_only(name) { "@lan" } else { "" };
+        let tls = if site.tls { "@tls" } else { "" };
+        files.insert(format!("{name}{lan}@{}{tls}", site.inner_port), String::new());
         if authority.is_some() || !settings.is_signed_at_home(name) {
             names.push(name);
         }
@@ -43,7 +55,8 @@ fn render(home: &HomeSpec, authority: Option<&WebAuthority>) -> io::Result<BTree
     let mut front: Value = serde_json::from_str(include_str!("../../web/front.json"))?;
     let https =
         server.ports.iter().find(|port| port.target == WEB_HTTPS).map_or(WEB_HTTPS, |port| port.published);
-    prepend(&mut front, "https", vec![announce_http3(), forward(false), forward(true)]);
+    let lan_only: Value = serde_json::from_str(include_str!("../../web/lan_only.json"))?;
+    prepend(&mut front, "https", vec![lan_only, announce_http3(), forward(false), forward(true)]);
     prepend(&mut front, "https", find_site(https));
     prepend(&mut front, "http", find_site(https));
     let mut keeper = json!({
@@ -240,6 +253,21 @@ mod tests {
             assert!(subjects.contains(&json!(subject)), "{subject}");
         }
         assert!(!subjects.contains(&json!("cloud.example.org")));
+    }
+
+    #[test]
+    fn what_the_home_signs_is_for_the_lan_unless_it_is_opened() {
+        let files = files("[ a.lan, nas, { name: b.lan, internet: true }, cloud.example.org ]", "", None);
+        let closed: Vec<&str> = files.keys().filter_map(|file| Some(file.split_once("@lan@")?.0)).collect();
+        assert_eq!(closed, ["a.lan", "nas"]);
+        let front = &files["front.json"];
+        assert!(front.find("@lan@").unwrap() < front.find("reverse_proxy").unwrap(), "{front}");
+    }
+
+    #[test]
+    fn a_prefix_has_a_file_for_each_way_to_write_it() {
+        assert_eq!(prefix_files([0x2001, 0xdb8, 0, 2]), ["lan-2001:db8:0:2:"]);
+        assert_eq!(prefix_files([0x2001, 0xdb8, 5, 0]), ["lan-2001:db8:5:", "lan-2001:db8:5:0:"]);
     }
 
     #[test]

@@ -23,7 +23,9 @@ fn described(spec: &HomeSpec) -> BTreeMap<(String, String), String> {
         let tls = if site.tls { " with TLS" } else { "" };
         let is_own = spec.web_server().is_some_and(|(_, _, web)| web.is_signed_at_home(&site.name));
         let signed = if is_own { ", signed by the home" } else { "" };
-        let text = format!("{} at port {}{part}{tls}{signed}", site.name, site.port);
+        let is_open = spec.web_server().is_some_and(|(_, _, web)| web.open_names.contains(&site.name));
+        let open = if is_open { ", open to the internet" } else { "" };
+        let text = format!("{} at port {}{part}{tls}{signed}{open}", site.name, site.port);
         all.insert((format!("{section}.{service}.web"), site.name.clone()), text);
     }
     all

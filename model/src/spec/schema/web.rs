@@ -29,6 +29,8 @@ pub(super) struct SiteLong {
     tls: Option<bool>,
     /// `home`: the home's own authority signs the name, as it does those of the LAN.
     authority: Option<SiteAuthority>,
+    /// Whether a name that the home signs answers clients outside the LAN. Default: false.
+    internet: Option<bool>,
 }
 
 #[derive(JsonSchema)]

@@ -7,7 +7,7 @@ use crate::daemon::home_keys;
 use crate::paths::{Paths, this_program};
 use anyhow::Context as _;
 use parking_lot::Mutex;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
 use thermidor_model::spec::{RecipeSpec, SecretName, ServiceSpec};
@@ -15,6 +15,7 @@ use thermidor_model::state::State;
 use thermidor_model::{ServiceName, VolumeName};
 use thermidor_raft::Node;
 use thermidor_services::docker::{AppPlan, ContainerSpec};
+use thermidor_services::network::{LanPrefix, lan_prefixes};
 use thermidor_services::recipe::{self, ResolveInputs, VolumePlace};
 use tracing::warn;
 
@@ -24,8 +25,11 @@ pub type ContainerPlans = BTreeMap<ServiceName, Result<ContainerSpec, String>>;
 /// The same for each app. An app is not in [`ContainerPlans`].
 pub type AppPlans = BTreeMap<ServiceName, Result<AppPlan, String>>;
 
-/// The configurations for one applied state, and one count of [`BuildContexts::changes`].
-type PlansOfState = (Arc<State>, u64, Arc<ContainerPlans>, Arc<AppPlans>);
+/// What the configurations depend on beside the state: [`BuildContexts::changes`], and for a web server the LAN.
+type PlanGround = (u64, Option<BTreeSet<LanPrefix>>);
+
+/// The configurations for one applied state.
+type PlansOfState = (Arc<State>, PlanGround, Arc<ContainerPlans>, Arc<AppPlans>);
 
 /// Computes the configurations, once for each applied state. Cheap to clone.
 #[derive(Clone)]
@@ -57,7 +61,9 @@ impl ContainerSpecs {
     pub(super) fn all_plans(&self) -> (Arc<ContainerPlans>, Arc<AppPlans>) {
         let state = self.node.state().borrow().clone();
         let mut kept = self.plans.lock();
-        let changes = self.build_contexts.changes();
+        // Writing the web server's files reports a failure.
+        let lan = state.spec().and_then(|home| home.web_server()).and_then(|_| lan_prefixes().ok());
+        let changes = (self.build_contexts.changes(), lan);
         if let Some((_, _, plans, apps)) =
             kept.as_ref().filter(|(of, at, ..)| Arc::ptr_eq(of, &state) && *at == changes)
         {
