@@ -58,6 +58,13 @@ fn tcp(published: u16, target: u16) -> AppPort {
 }
 
 #[test]
+fn the_radiators_keep_the_port_of_their_dhcp_client() {
+    let (part, said) = part(r#"ports: [ "68:68/udp", "68:68" ]"#);
+    assert_eq!(part.ports, [tcp(68, 68)]);
+    assert!(said.contains("68/udp of a"), "{said}");
+}
+
+#[test]
 fn an_app_is_one_service_with_one_volume_and_needs_no_word() {
     let compose = "---\nversion: '3.8'\nx-same: &same { restart: unless-stopped }\nservices:\n  web:\n    <<: *same\n    \
         image: x\n    container_name: wiki_web\n    ports: [ '8080:80', '53:53/udp' ]\n    stop_grace_period: 20s\n    \

@@ -11,6 +11,11 @@ use std::net::IpAddr;
 /// Most ports that one app publishes: every radiator has a socket for each.
 const PORTS_MAX: usize = 1024;
 
+/// The UDP ports of DHCP clients, for IPv4 and IPv6. A radiator that can't open them may lose its address.
+const DHCP_CLIENT: [u16; 2] = [68, 546];
+
+const OF_RADIATORS: &str = "not published, since the radiators renew their own addresses there: %; DHCP needs \
+                            `network_mode: host`";
 const OF_ONE_ADDRESS: &str = "not published, since they are for one address of a machine: %; the app's `web:` shows one \
                               under a name, and its `ports: { PORT: PORT }` publishes it";
 const WITHOUT_NUMBER: &str = "not published, since the file gives them no port outside: %; the app's `ports: { PORT: \
@@ -90,6 +95,9 @@ pub(super) fn publish(
                 }
             };
             match published {
+                Some((published, place)) if port.udp && DHCP_CLIENT.contains(&published) => {
+                    findings.sum_up(place, OF_RADIATORS, format!("{published}/udp of {name}"));
+                }
                 Some((published, place)) => {
                     let port = AppPort { published, target: port.target, udp: port.udp };
                     if taken.insert(port) {
