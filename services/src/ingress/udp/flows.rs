@@ -65,6 +65,7 @@ pub struct Flows {
     ending: CancellationToken,
     open: Mutex<HashMap<FlowKey, FlowEntry>>,
     room: Arc<Semaphore>,
+    short_idle: Duration,
 }
 
 impl Flows {
@@ -76,7 +77,16 @@ impl Flows {
         ending: CancellationToken,
     ) -> Arc<Self> {
         let room = Arc::new(Semaphore::new(QUEUED_MAX));
-        Arc::new(Self { leases, cuts, sources, published, ending, open: Mutex::default(), room })
+        Arc::new(Self {
+            leases,
+            cuts,
+            sources,
+            published,
+            ending,
+            open: Mutex::default(),
+            room,
+            short_idle: SHORT_IDLE,
+        })
     }
 
     /// Passes a datagram to its flow, which begins if there is none.
@@ -166,7 +176,7 @@ impl OpenFlow<'_> {
         let (mut via, mut datagrams): (Option<ViaMember>, u64) = (None, 0);
         let mut unanswered: Vec<Vec<u8>> = Vec::new();
         let (mut used, mut checked) = (Instant::now(), Instant::now());
-        let mut idle = std::pin::pin!(sleep_until(used + SHORT_IDLE));
+        let mut idle = std::pin::pin!(sleep_until(used + self.flows.short_idle));
         loop {
             let passed = tokio::select! {
                 next = queued.next() => {
@@ -191,7 +201,7 @@ impl OpenFlow<'_> {
                     self.reply(via.as_ref(), &payload)
                 }),
                 () = &mut idle => {
-                    let end = used + if datagrams > SHORT_MAX { LASTING_IDLE } else { SHORT_IDLE };
+                    let end = used + if datagrams > SHORT_MAX { LASTING_IDLE } else { self.flows.short_idle };
                     if end <= Instant::now() {
                         return Ok(());
                     }
@@ -251,6 +261,43 @@ impl OpenFlow<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::lease_page::{LeasePage, PageLease};
+
+    #[tokio::test]
+    async fn a_silent_short_flow_ends_and_leaves_nothing_while_a_longer_one_stays() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("leases");
+        let page = LeasePage::create(&path).unwrap();
+        page.set("dns", PageLease { epoch: 1, until_ns: u64::MAX }).unwrap();
+        let (leases, cuts) = (Leases::new(&path), SessionRegistry::new(dir.path()));
+        let mut flows =
+            Flows::new(leases, cuts, Arc::default(), PublishedSockets::default(), CancellationToken::new());
+        Arc::get_mut(&mut flows).unwrap().short_idle = Duration::from_millis(50);
+        let app = UdpSocket::bind("127.0.0.1:0").await.unwrap();
+        let server = app.local_addr().unwrap();
+        let route = Route {
+            name: "dns".parse().unwrap(),
+            epoch: 1,
+            active: None,
+            backend: None,
+            ports: vec![],
+            park_max_ms: None,
+            parts: vec![],
+        };
+        for port in [1, 1, 1, 2, 2] {
+            let ends = FlowEnds { client: SocketAddr::new(server.ip(), port), server };
+            flows.pass(&route, PartAddress { plain: server, ipv6: None }, ends, (vec![7], None));
+        }
+        assert_eq!(flows.cuts.sessions(), 2);
+        let one_has_ended = async {
+            while flows.cuts.sessions() == 2 {
+                tokio::time::sleep(Duration::from_millis(10)).await;
+            }
+        };
+        tokio::time::timeout(SHORT_IDLE, one_has_ended).await.unwrap();
+        let left: Vec<u16> = flows.open.lock().keys().map(|(ends, _)| ends.client.port()).collect();
+        assert_eq!(left, [1]);
+    }
 
     #[test]
     fn when_all_places_are_taken_the_oldest_short_flows_end() {
