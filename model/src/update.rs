@@ -10,6 +10,10 @@ use std::collections::{BTreeMap, BTreeSet};
 /// Stands for the one container of a service where an app has the name of a part.
 pub const WHOLE_SERVICE: &str = "";
 
+/// The version of a built image that was never built again, once the home has gone back to it. Without a version any
+/// build would do, also the one that has failed.
+pub const FIRST_BUILD: &str = "";
+
 /// How long after its time limits an update may still go back, ms: a failover may come in between.
 pub const GOING_BACK_GRACE_MS: u64 = 600_000;
 

@@ -7,8 +7,8 @@ use crate::name::{ServiceName, UnixMs};
 use crate::spec::HomeSpec;
 use crate::state::{APPS_ARE_KNOWN, ImageVersion, State, Weight};
 use crate::update::{
-    GOING_BACK_GRACE_MS, StageResult, UPDATE_LIMIT_MAX_S, Update, UpdateEnd, UpdateOrder, UpdateSnapshot,
-    UpdateStage, UpdateWish, WHOLE_SERVICE,
+    FIRST_BUILD, GOING_BACK_GRACE_MS, StageResult, UPDATE_LIMIT_MAX_S, Update, UpdateEnd, UpdateOrder,
+    UpdateSnapshot, UpdateStage, UpdateWish, WHOLE_SERVICE,
 };
 
 const CANCELLED: &str = "the update was cancelled";
@@ -72,9 +72,9 @@ impl State {
             snapshot: None,
             why: String::new(),
         };
-        let versions = wish.changes.values().map(|change| match &change.old {
-            Some(old) => format!("{} from {old} to {}", change.image, change.new),
-            None => format!("{} to {}", change.image, change.new),
+        let versions = wish.changes.values().map(|change| match change.old.as_deref() {
+            Some(old) if old != FIRST_BUILD => format!("{} from {old} to {}", change.image, change.new),
+            _ => format!("{} to {}", change.image, change.new),
         });
         let text = format!("{service} is being updated: {}", versions.collect::<Vec<_>>().join(", "));
         self.updates.insert(service.clone(), update);
@@ -85,8 +85,12 @@ impl State {
     /// Gives the service the versions of this stage. A container that has another image by now keeps its version.
     fn set_versions(&mut self, service: &ServiceName, update: &Update) {
         for (part, change) in &update.wish.changes {
-            let version =
-                if has_new_versions(update) { Some(change.new.clone()) } else { change.old.clone() };
+            let first = (!change.new.starts_with("sha256:")).then(|| FIRST_BUILD.to_owned());
+            let version = if has_new_versions(update) {
+                Some(change.new.clone())
+            } else {
+                change.old.clone().or(first)
+            };
             let wanted = version.map(|version| ImageVersion { image: change.image.clone(), version });
             let replace = |agreed: Option<ImageVersion>| match agreed {
                 Some(other) if other.image != change.image => Some(other),

@@ -9,6 +9,7 @@ use std::fmt;
 use std::path::PathBuf;
 use thermidor_model::ServiceName;
 use thermidor_model::spec::{HealthSpec, PortSpec};
+use thermidor_model::update::FIRST_BUILD;
 
 /// The capabilities of Docker's default set that every container keeps; a recipe may name fewer or others. Left out:
 /// NET_RAW (forged packets on the bridge), MKNOD, SETPCAP, SETFCAP, AUDIT_WRITE.
@@ -80,8 +81,10 @@ impl ImageSource {
                     format!("{reference}:latest")
                 }
             }
-            Self::Build { version: Some(version), .. } => format!("{}-{version}", self.name()),
-            Self::Build { version: None, .. } => self.name(),
+            Self::Build { version: Some(version), .. } if version != FIRST_BUILD => {
+                format!("{}-{version}", self.name())
+            }
+            Self::Build { .. } => self.name(),
         }
     }
 

@@ -11,6 +11,7 @@ use futures::{Stream, StreamExt};
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
+use thermidor_model::update::FIRST_BUILD;
 
 /// How many of a build's last lines go into its error.
 pub(super) const LAST_LINES: usize = 12;
@@ -103,7 +104,7 @@ impl Engine {
             }
             ImageSource::Build { dockerfile, args, version, variant, context, .. } => {
                 tracing::info!(image = %name, "building the image");
-                let is_anew = version.is_some();
+                let is_anew = version.as_deref().is_some_and(|version| version != FIRST_BUILD);
                 self.build_image(&BuildOrder { name: &name, dockerfile, args, variant, is_anew, context })
                     .await?;
             }

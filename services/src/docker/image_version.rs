@@ -327,6 +327,10 @@ mod tests {
         let found = ContainerStatus { plan_hash: built("7").hash(), image_version: "7".into(), ..found };
         assert!(engine.is_current(&found, &built("7")).await);
         assert!(!engine.is_current(&found, &built("8")).await);
+        let first = built(thermidor_model::update::FIRST_BUILD);
+        assert!(!engine.is_current(&found, &first).await, "the home has gone back");
+        assert!(engine.is_current(&ContainerStatus { image_version: String::new(), ..found }, &first).await);
+        assert_eq!(first.image.reference(), mail_image().reference());
     }
 
     #[tokio::test]

@@ -197,3 +197,17 @@ fn the_first_version_of_a_part_stays_until_its_tag_changes() {
     assert_eq!(state.part_version(&mail(), "db", "notes:2"), Some(NEW));
     assert_eq!(state.part_version(&mail(), "db", IMAGE), None);
 }
+
+#[test]
+fn going_back_from_the_first_rebuild_names_the_build_before() {
+    let mut state = State { feature_level: APPS_ARE_KNOWN, ..serving_home(3, 1) };
+    let change = VersionChange { image: IMAGE.into(), old: None, new: "1700000000".into() };
+    let wish =
+        UpdateWish { changes: [(WHOLE_SERVICE.to_owned(), change)].into(), wait_s: 60, timeout_s: 600 };
+    done(&mut state, order(UpdateOrder::Begin { wish }));
+    for result in [StageResult::Done, taken(), failed(), StageResult::Done] {
+        let command = report(&state, result);
+        done(&mut state, command);
+    }
+    assert_eq!(state.image_version(&mail(), IMAGE), Some(FIRST_BUILD));
+}
