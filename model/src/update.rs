@@ -216,6 +216,11 @@ impl State {
         self.updates.get(service).filter(|update| !update.stage.is_over())
     }
 
+    /// Whether an update may still change the versions of a service.
+    pub fn is_update_undecided(&self, service: &ServiceName) -> bool {
+        self.updates.get(service).is_some_and(|update| update.stage.end().is_none())
+    }
+
     /// Whether an update has stopped the service, and it is not decided yet which data stays.
     pub fn is_between_versions(&self, service: &ServiceName) -> bool {
         let is_between = |stage: UpdateStage| stage != UpdateStage::Fetching && stage.end().is_none();
@@ -255,6 +260,9 @@ impl State {
             return Some(format!(
                 "{service} has yet to get its new volumes or its data: see `thermidor status`"
             ));
+        }
+        if self.awaits_data(service) {
+            return Some(format!("{service} has yet to get its data: see `thermidor status`"));
         }
         let runs = placed.active.is_some() && !self.overrides.stopped.contains(service);
         (!runs).then(|| format!("{service} runs nowhere: `thermidor explain {service}` says why"))

@@ -48,7 +48,7 @@ impl State {
         at: UnixMs,
         images: &BTreeMap<ServiceName, ImageVersion>,
     ) -> Applied {
-        if let Some(name) = images.keys().find(|name| self.open_update(name).is_some()) {
+        if let Some(name) = images.keys().find(|name| self.is_update_undecided(name)) {
             return invalid(format!(
                 "an update of {name} is under way: run the command again once it is over"
             ));

@@ -106,22 +106,24 @@ impl State {
         }
     }
 
-    /// Why a declaration can't be applied now: an update needs its service and that one's volumes until it is over.
+    /// Why a declaration can't be applied now: an update needs its service as it is until it is decided. Going back
+    /// would delete files that have arrived since the snapshot, and it can't undo another tag.
     pub(crate) fn interrupted_updates(&self, spec: &HomeSpec) -> Vec<String> {
-        // Data that arrives in an app meanwhile would be lost in going back.
-        let volumes = |spec: &HomeSpec, name: &ServiceName| {
-            let service = spec.services.get(name)?;
-            let contents = service.app.iter().flat_map(|app| app.contents.keys().cloned());
-            Some(service.volumes.iter().map(|m| m.volume.to_string()).chain(contents).collect::<Vec<_>>())
+        let differ = |was: &ServiceSpec, now: &ServiceSpec| {
+            (&was.app, &was.image, &was.build) != (&now.app, &now.image, &now.build)
+                || !was.volumes.iter().map(|m| &m.volume).eq(now.volumes.iter().map(|m| &m.volume))
         };
         let torn = self.updates.keys().filter(|name| {
-            self.is_between_versions(name)
-                && volumes(spec, name) != self.spec().and_then(|s| volumes(s, name))
+            match (self.spec().and_then(|s| s.services.get(*name)), spec.services.get(*name)) {
+                (Some(was), Some(now)) => self.is_update_undecided(name) && differ(was, now),
+                (Some(_), None) => self.is_between_versions(name),
+                (None, _) => false,
+            }
         });
         let refusal = |name: &ServiceName| {
             format!(
-                "{name} and its volumes must stay until its update is over: wait for that, or run `thermidor update \
-                 {name} --cancel`"
+                "{name} must keep its images, files and volumes until its update is over: wait for that, or run \
+                 `thermidor update {name} --cancel`"
             )
         };
         torn.map(refusal).collect()

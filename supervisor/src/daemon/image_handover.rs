@@ -283,7 +283,7 @@ impl ImageSupply for ImageHandover {
 
     fn may_go_back(&self, service: &ServiceName) -> bool {
         let state = self.node.state().borrow().clone();
-        state.updates.get(service).is_some_and(|update| update.stage.end().is_none())
+        state.is_update_undecided(service)
     }
 }
 

@@ -211,3 +211,18 @@ fn going_back_from_the_first_rebuild_names_the_build_before() {
     }
     assert_eq!(state.image_version(&mail(), IMAGE), Some(FIRST_BUILD));
 }
+
+#[test]
+fn another_image_waits_until_the_update_is_decided() {
+    for results in [&[][..], &[StageResult::Done, taken()][..]] {
+        let mut state = after_stages(WHOLE_SERVICE, results);
+        let mut spec = state.spec().unwrap().clone();
+        spec.services.get_mut(&mail()).unwrap().image = Some("notes:2".into());
+        assert_eq!(state.interrupted_updates(&spec).len(), 1);
+        // The cleaning waits for a service that runs nowhere, and another version may be what it needs.
+        done(&mut state, order(UpdateOrder::Cancel));
+        assert!(state.interrupted_updates(&spec).is_empty());
+        let pulled = ImageVersion { image: IMAGE.into(), version: "sha256:c".into() };
+        done(&mut state, Command::SetImageVersions { images: [(mail(), pulled)].into() });
+    }
+}
