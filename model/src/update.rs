@@ -118,6 +118,8 @@ pub enum StageResult {
     /// Ends `Stopping` with a way back: these radiators have the snapshots.
     Snapshots(BTreeSet<NodeId>),
     Failed(String),
+    /// Ends `Trying` without going back: nobody could see how the new version is.
+    Unjudged(String),
 }
 
 impl UpdateStage {

@@ -163,7 +163,7 @@ fn after(mut update: Update, at: UnixMs, epoch: u64, result: &StageResult) -> Up
             }
             UpdateStage::Copying
         }
-        (_, StageResult::Failed(why)) => return given_up(update, why),
+        (_, StageResult::Failed(why) | StageResult::Unjudged(why)) => return given_up(update, why),
         (UpdateStage::Fetching, _) => UpdateStage::Stopping,
         (UpdateStage::Stopping, StageResult::Snapshots(holders)) => {
             update.snapshot = Some(UpdateSnapshot { epoch, holders: holders.clone() });

@@ -226,3 +226,9 @@ fn another_image_waits_until_the_update_is_decided() {
         done(&mut state, Command::SetImageVersions { images: [(mail(), pulled)].into() });
     }
 }
+
+#[test]
+fn a_version_that_nobody_could_judge_keeps_what_was_written() {
+    let state = after_stages("db", &[StageResult::Done, taken(), StageResult::Unjudged("no engine".into())]);
+    assert_eq!(stage(&state), UpdateStage::Cleaning(UpdateEnd::StaysNew));
+}

@@ -14,6 +14,9 @@ const LOOK_EVERY: Duration = Duration::from_secs(1);
 /// The time that a radiator has at least, if it takes over late.
 const TAKE_OVER: Duration = Duration::from_secs(60);
 
+/// How long a version that was healthy may be unhealthy, although its timeout has passed.
+const RECOVERY: Duration = Duration::from_secs(60);
+
 /// How a service is at one moment.
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum Wellness {
@@ -23,6 +26,8 @@ enum Wellness {
     Crashing(String),
     /// A part has failed, and is not started again.
     Failed(String),
+    /// Clients may be writing, and nothing speaks for or against the new version.
+    Unseen(String),
 }
 
 /// What was seen so far. Pure: times come in as arguments, counted from when this radiator began to look.
@@ -30,6 +35,7 @@ struct Judge {
     wait: Duration,
     timeout: Duration,
     well_since: Option<(Duration, Vec<Option<String>>)>,
+    last_well: Option<Duration>,
 }
 
 impl Judge {
@@ -37,12 +43,22 @@ impl Judge {
     fn new(wish: &UpdateWish, passed: Duration) -> Self {
         let timeout = Duration::from_secs(wish.timeout_s);
         let timeout = timeout.saturating_sub(passed).max(TAKE_OVER.min(timeout));
-        Self { wait: Duration::from_secs(wish.wait_s), timeout, well_since: None }
+        Self { wait: Duration::from_secs(wish.wait_s), timeout, well_since: None, last_well: None }
     }
 
     fn verdict(&mut self, seen: Wellness, now: Duration) -> Option<StageResult> {
         let before = self.well_since.take();
+        let is_late = now >= self.timeout + self.wait;
+        let may_recover = !is_late && self.last_well.is_some_and(|at| now - at < RECOVERY);
+        if matches!(seen, Wellness::Well(_)) {
+            self.last_well = Some(now);
+        }
         let why = match seen {
+            Wellness::Unseen(why) => {
+                self.well_since = before;
+                return is_late.then(|| StageResult::Unjudged(format!("it could not be watched ({why})")));
+            }
+            Wellness::Unwell(_) if may_recover => return None,
             Wellness::Well(starts) => match before {
                 Some((since, same)) if same == starts => {
                     self.well_since = Some((since, starts));
@@ -78,7 +94,10 @@ impl Updates {
             self.containers.refresh().await;
             tokio::time::sleep(LOOK_EVERY).await;
             let seen = self.wellness(state, service, epoch).await;
-            let seen = seen.unwrap_or_else(|e| Wellness::Unwell(e.to_string()));
+            let seen = seen.unwrap_or_else(|e| match e.is_temporary() {
+                true => Wellness::Unseen(e.to_string()),
+                false => Wellness::Unwell(e.to_string()),
+            });
             if let Some(result) = judge.verdict(seen, began.elapsed()) {
                 return result;
             }
@@ -118,11 +137,18 @@ impl Updates {
         epoch: u64,
     ) -> Result<ContainerStatus, Wellness> {
         let observed = self.containers.shared.lock();
-        let is_new = |epoch_seen: u64| epoch_seen == epoch && observed.engine_trouble.is_none();
+        if let Some(why) = &observed.engine_trouble {
+            return Err(Wellness::Unseen(why.clone()));
+        }
+        if observed.containers.get(service).is_some_and(|seen| seen.awaits_image && seen.found.running) {
+            return Err(Wellness::Unseen(
+                "the old version runs until this radiator has the new image".into(),
+            ));
+        }
         let seen = observed.containers.get(service).filter(|seen| seen.current && !seen.awaits_image);
-        let instance = observed.instance(service, Instant::now()).filter(|instance| is_new(instance.epoch));
+        let instance = observed.instance(service, Instant::now()).filter(|instance| instance.epoch == epoch);
         let (Some(seen), Some(instance)) = (seen, instance) else {
-            let why = observed.engine_trouble.as_ref().or(observed.step_troubles.get(service));
+            let why = observed.step_troubles.get(service);
             return Err(Wellness::Unwell(why.map_or("it has not started", String::as_str).to_owned()));
         };
         let is_well = if seen.found.parts.is_empty() {
@@ -182,6 +208,24 @@ mod tests {
         assert_eq!(verdict(0, |s| well(&(s / 50).to_string())), (600, false));
         assert_eq!(verdict(0, |_| Wellness::Crashing("it ends".into())), (60, false));
         assert_eq!(verdict(0, |_| Wellness::Failed("its job has failed".into())), (0, false));
+    }
+
+    #[test]
+    fn a_short_lapse_after_the_timeout_does_not_cost_what_was_written() {
+        let lapse =
+            |until| move |s: u64| if s < 590 || (610..until).contains(&s) { unwell() } else { well("a") };
+        assert_eq!(verdict(0, lapse(615_u64)), (675, true));
+        assert_eq!(verdict(0, lapse(1000)), (660, false));
+        assert_eq!(verdict(0, |s| if s % 10 == 5 { unwell() } else { well("a") }), (665, false));
+    }
+
+    #[test]
+    fn what_cannot_be_watched_does_not_go_back() {
+        let wish = UpdateWish { changes: Default::default(), wait_s: 60, timeout_s: 600 };
+        let mut judge = Judge::new(&wish, Duration::ZERO);
+        let mut at = |s| judge.verdict(Wellness::Unseen("no engine".into()), Duration::from_secs(s));
+        assert_eq!(at(659), None);
+        assert!(matches!(at(660), Some(StageResult::Unjudged(_))));
     }
 
     #[test]
