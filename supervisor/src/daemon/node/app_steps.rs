@@ -109,7 +109,7 @@ fn is_wanted(containers: &Containers, service: &ServiceName, epoch: u64) -> bool
     let state = containers.node.state().borrow().clone();
     has_lease(containers, service, epoch)
         && state.services.get(service).is_some_and(|placed| placed.phase == Phase::Run)
-        && state.blocked_by_restore(service).is_none()
+        && state.blocked_by_restore(service).or(state.blocked_by_update(service)).is_none()
         && !containers.shared.lock().stopped_for_backup.contains(service)
 }
 

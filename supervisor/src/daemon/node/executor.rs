@@ -83,8 +83,13 @@ pub async fn execute(
         }
         Step::Start { epoch } => {
             let state = containers.node.state().borrow().clone();
-            super::image_versions::ensure_not_outdated(containers, &state, service).await?;
             let starting = async {
+                // This start may have waited while an update copied or exchanged the files.
+                let state = containers.node.state().borrow().clone();
+                if state.blocked_by_update(service).is_some() {
+                    return Ok(());
+                }
+                super::image_versions::ensure_not_outdated(containers, &state, service).await?;
                 match app_steps::declared(&state, service) {
                     Some(_) => app_steps::start(containers, service, *epoch).await,
                     None => start(containers, service, *epoch, began).await,

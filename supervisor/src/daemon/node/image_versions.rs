@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 use thermidor_model::spec::PartName;
 use thermidor_model::state::{ImageVersion, Role};
-use thermidor_model::update::WHOLE_SERVICE;
+use thermidor_model::update::{Update, WHOLE_SERVICE};
 use thermidor_model::{Command, NodeId, Outcome, ServiceName, State};
 use thermidor_services::docker::{ContainerStatus, ImageSource};
 use tracing::{debug, info};
@@ -108,13 +108,22 @@ pub(super) async fn ensure_not_outdated(
     }
     containers.refresh().await;
     let found = containers.shared.lock();
-    let fits = |seen: &ObservedContainer| seen.current && !(seen.awaits_image && update.has_gone_back());
+    let fits =
+        |seen: &ObservedContainer| seen.current && !(seen.awaits_image && is_rejected(update, &seen.found));
     let is_known = found.engine_trouble.is_none();
     anyhow::ensure!(
         is_known && found.containers.get(service).is_some_and(fits),
         "its container has another version than the home runs, and is replaced first"
     );
     Ok(())
+}
+
+/// Whether a container has the version from which an update has gone back. Any other may stand in for a missing image.
+fn is_rejected(update: &Update, whole: &ContainerStatus) -> bool {
+    update.has_gone_back()
+        && update.wish.changes.iter().any(|(part, change)| {
+            container_of(whole, part).is_some_and(|found| found.image_version == change.new)
+        })
 }
 
 fn unagreed_here(containers: &Containers) -> Vec<UnagreedImage> {
@@ -245,6 +254,7 @@ async fn say(line: &mut ApiConnection, text: String) -> Result<(), CommandError>
 mod tests {
     use super::*;
     use thermidor_model::testing::{done, mail, serving_home};
+    use thermidor_model::update::{UpdateEnd, UpdateStage, UpdateWish, VersionChange};
 
     fn running(epoch: u64) -> BTreeMap<ServiceName, ObservedContainer> {
         let found = ContainerStatus {
@@ -267,6 +277,22 @@ mod tests {
             parts: Default::default(),
         };
         [(mail(), ObservedContainer { found, current: true, awaits_image: false, ip: None })].into()
+    }
+
+    #[test]
+    fn after_going_back_only_the_failed_version_may_not_stand_in() {
+        let change = VersionChange { image: "mail".into(), old: None, new: "7".into() };
+        let update = Update {
+            number: 1,
+            wish: UpdateWish { changes: [(String::new(), change)].into(), wait_s: 1, timeout_s: 1 },
+            stage: UpdateStage::Over(UpdateEnd::WentBack),
+            since_ms: 0,
+            snapshot: None,
+            why: String::new(),
+        };
+        let old = running(1).remove(&mail()).unwrap().found;
+        assert!(!is_rejected(&update, &old));
+        assert!(is_rejected(&update, &ContainerStatus { image_version: "7".into(), ..old }));
     }
 
     #[test]
