@@ -42,21 +42,27 @@ struct UnagreedImage {
 /// Tells the home which versions run here, for as long as the daemon lives.
 pub async fn run(containers: Containers) {
     let mut changes = containers.shared.containers_changed.subscribe();
-    let mut unknown: BTreeMap<String, Instant> = BTreeMap::new();
+    // By the image's id: when its registry was asked in vain, and the pause after that.
+    let mut unknown: BTreeMap<String, (Instant, Duration)> = BTreeMap::new();
+    let is_due =
+        |last: Option<&(Instant, Duration)>| last.is_none_or(|(asked, pause)| asked.elapsed() >= *pause);
     loop {
         changes.borrow_and_update();
-        unknown.retain(|_, asked| asked.elapsed() < ASK_AGAIN);
-        if unagreed_here(&containers).iter().any(|image| !unknown.contains_key(&image.id)) {
+        unknown.retain(|_, (asked, _)| asked.elapsed() < 2 * ASK_AGAIN);
+        if unagreed_here(&containers).iter().any(|image| is_due(unknown.get(&image.id))) {
             // A container that was listed before an `apply` may have the image of another tag.
             containers.refresh().await;
         }
         for image in unagreed_here(&containers) {
-            if unknown.contains_key(&image.id) {
+            if !is_due(unknown.get(&image.id)) {
                 continue;
             }
             match agree(&containers, &image).await {
                 Ok(true) => {}
-                Ok(false) => drop(unknown.insert(image.id, Instant::now())),
+                Ok(false) => {
+                    let pause = next_pause(&image.part, unknown.get(&image.id).map(|(_, pause)| *pause));
+                    unknown.insert(image.id, (Instant::now(), pause));
+                }
                 Err(e) => {
                     debug!(service = %image.service, "the version of its image is not agreed yet: {e:#}")
                 }
@@ -67,6 +73,11 @@ pub async fn run(containers: Containers) {
             changed = changes.changed() => if changed.is_err() { return },
         }
     }
+}
+
+/// An app may migrate its data at its first start, so a part's registry is asked again soon, and then less often.
+fn next_pause(part: &str, last: Option<Duration>) -> Duration {
+    if part == WHOLE_SERVICE { ASK_AGAIN } else { last.map_or(LOOK_EVERY, |last| (last * 2).min(ASK_AGAIN)) }
 }
 
 /// The images of a service in the versions that the home runs: by part, or by [`WHOLE_SERVICE`].
@@ -293,6 +304,14 @@ mod tests {
         let old = running(1).remove(&mail()).unwrap().found;
         assert!(!is_rejected(&update, &old));
         assert!(is_rejected(&update, &ContainerStatus { image_version: "7".into(), ..old }));
+    }
+
+    #[test]
+    fn the_registry_of_a_part_is_asked_again_after_growing_pauses() {
+        let pauses =
+            std::iter::successors(Some(next_pause("db", None)), |last| Some(next_pause("db", Some(*last))));
+        let minutes: Vec<u64> = pauses.take(8).map(|pause| pause.as_secs() / 60).collect();
+        assert_eq!(minutes, [1, 2, 4, 8, 16, 32, 60, 60]);
     }
 
     #[test]
