@@ -38,7 +38,7 @@ impl Engine {
         if need == BuildKitNeed::Nothing || self.is_podman().await? {
             return self.build_through_api(order, Vec::new()).await;
         }
-        match (self.build_with_buildkit(order).await?, need) {
+        match (self.build_with_buildkit(Command::new("docker"), order).await?, need) {
             (true, _) => Ok(()),
             (false, BuildKitNeed::Required(what)) => Err(failed(format!(
                 "`{what}` in {} needs BuildKit: install `docker` with its plugin buildx on this radiator, which is the \
@@ -84,9 +84,13 @@ impl Engine {
     }
 
     /// Returns whether this machine has BuildKit's client.
-    async fn build_with_buildkit(&self, order: &BuildOrder<'_>) -> Result<bool, EngineError> {
+    async fn build_with_buildkit(
+        &self,
+        docker: Command,
+        order: &BuildOrder<'_>,
+    ) -> Result<bool, EngineError> {
         let (what, limit) = (format!("build image {}", order.name), self.config.limits.image);
-        let done = match tokio::time::timeout(limit, self.run_docker_build(order)).await {
+        let done = match tokio::time::timeout(limit, self.run_docker_build(docker, order)).await {
             Err(_) => return Err(EngineError::Slow { what, limit }),
             Ok(Err(source)) => return Err(EngineError::Files { what: format!("can't {what}"), source }),
             Ok(Ok(None)) => return Ok(false),
@@ -101,14 +105,18 @@ impl Engine {
     }
 
     /// `None`: there is no such program.
-    async fn run_docker_build(&self, order: &BuildOrder<'_>) -> io::Result<Option<Output>> {
+    async fn run_docker_build(
+        &self,
+        mut command: Command,
+        order: &BuildOrder<'_>,
+    ) -> io::Result<Option<Output>> {
         // Only root can read it. Root's own settings may choose a builder whose images do not reach this engine.
         let settings = tempfile::tempdir()?;
         std::fs::set_permissions(settings.path(), std::os::unix::fs::PermissionsExt::from_mode(0o700))?;
         let logins = self.registries.logins().await.unwrap_or_default();
         let plugins = self.config.docker_settings.join("cli-plugins");
         std::fs::write(settings.path().join("config.json"), settings_with(&logins, &plugins).to_string())?;
-        let mut command = Command::new("docker");
+        command.envs(order.args.iter().filter(|(name, _)| looks_secret(name)));
         command.args(arguments(order, self.config.build_network.as_deref()));
         command.env("DOCKER_HOST", format!("unix://{}", self.config.socket.display()));
         command.env("DOCKER_CONFIG", settings.path()).env("DOCKER_BUILDKIT", "1");
@@ -135,6 +143,14 @@ impl Engine {
     }
 }
 
+/// Every user of the machine can read a program's arguments, so such a value goes through the environment. Not all can:
+/// `PATH` or `DOCKER_HOST` would change what root runs.
+fn looks_secret(name: &str) -> bool {
+    let name = name.to_ascii_uppercase();
+    ["PASS", "TOKEN", "SECRET", "KEY"].iter().any(|word| name.contains(word))
+        && !["DOCKER_", "BUILDX_", "BUILDKIT_", "LD_"].iter().any(|start| name.starts_with(start))
+}
+
 fn arguments(order: &BuildOrder<'_>, network: Option<&str>) -> Vec<String> {
     let ImageVariant { target, platform } = order.variant;
     let mut all = vec!["build".to_owned(), "--progress=plain".to_owned()];
@@ -146,7 +162,10 @@ fn arguments(order: &BuildOrder<'_>, network: Option<&str>) -> Vec<String> {
         ("network", network),
     ];
     all.extend(options.into_iter().filter_map(|(name, value)| Some(format!("--{name}={}", value?))));
-    all.extend(order.args.iter().map(|(name, value)| format!("--build-arg={name}={value}")));
+    all.extend(order.args.iter().map(|(name, value)| match looks_secret(name) {
+        true => format!("--build-arg={name}"),
+        false => format!("--build-arg={name}={value}"),
+    }));
     if order.is_anew {
         all.extend(["--pull".to_owned(), "--no-cache".to_owned()]);
     }
@@ -167,6 +186,43 @@ fn last_words(said: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::docker::EngineConfig;
+
+    #[tokio::test]
+    async fn the_child_gets_the_context_and_no_secret_among_its_arguments() {
+        let dir = tempfile::tempdir().unwrap();
+        let config = EngineConfig {
+            socket: dir.path().join("none"),
+            docker_settings: dir.path().into(),
+            ..EngineConfig::new("maison", dir.path())
+        };
+        let engine = Engine::new(config).unwrap();
+        let order = BuildOrder {
+            name: "thermidor/a:1",
+            dockerfile: "Dockerfile",
+            args: &[("NPM_TOKEN".to_owned(), "hunter2".to_owned())].into(),
+            variant: &ImageVariant::default(),
+            is_anew: false,
+            // More than a pipe holds.
+            context: &Bytes::from(vec![0_u8; 1 << 20]),
+        };
+        let docker = |script: &str| {
+            let mut shell = Command::new("sh");
+            shell.args(["-c", script, "docker"]);
+            shell
+        };
+        let checks = r#"case "$*" in *hunter2*) exit 1;; esac
+            [ "$NPM_TOKEN" = hunter2 ] && [ -s "$DOCKER_CONFIG/config.json" ] && [ $(wc -c) = 1048576 ]"#;
+        assert!(engine.build_with_buildkit(docker(checks), &order).await.unwrap());
+
+        let failed = engine.build_with_buildkit(docker("echo 'ERROR: no make' >&2; exit 1"), &order).await;
+        assert!(failed.unwrap_err().to_string().contains("ERROR: no make"));
+        for lacking in
+            [docker(&format!("echo {NO_PLUGIN} >&2; exit 1")), Command::new(dir.path().join("docker"))]
+        {
+            assert!(!engine.build_with_buildkit(lacking, &order).await.unwrap());
+        }
+    }
 
     #[test]
     fn docker_build_gets_all_of_the_order_and_the_context_on_its_input() {
