@@ -18,11 +18,44 @@ fn sources(app: &AppSpec, part: &str) -> Vec<String> {
     each.collect()
 }
 
-/// The sources of a part that mounts these paths.
-fn of_paths(keys: &str, paths: &[&str]) -> Vec<String> {
+/// An app whose part mounts these paths, and its notices.
+fn mounting(keys: &str, paths: &[&str]) -> (AppSpec, String) {
     let mounts: Vec<String> = paths.iter().enumerate().map(|(i, path)| format!("'{path}:/m{i}'")).collect();
     let compose = service(&format!("volumes: [ {} ]", mounts.join(", ")));
-    sources(&app_with(keys, &[("wiki/compose.yaml", &compose)]).0, "a")
+    app_with(keys, &[("wiki/compose.yaml", &compose)])
+}
+
+fn of_paths(keys: &str, paths: &[&str]) -> Vec<String> {
+    sources(&mounting(keys, paths).0, "a")
+}
+
+/// The sources of a part that mounts `now`, after it has run with `before`.
+fn after(before: &[&str], now: &[&str]) -> Result<Vec<String>, String> {
+    let settled = mounting("", before).0.contents.into_keys().map(|at| (at, Arrival::CopiedOnce)).collect();
+    let whole = |path: &str| match path.strip_prefix('~') {
+        Some(rest) => format!("/home/marie{rest}"),
+        None => std::path::Path::new("/srv/home").join(path).display().to_string(),
+    };
+    let mut app = mounting("", now).0;
+    app.keep_places(&settled, &whole).map_err(|why| why.to_string())?;
+    Ok(sources(&app, "a"))
+}
+
+#[test]
+fn a_path_keeps_its_place_however_it_is_written_later() {
+    assert_eq!(after(&["./a"], &["/srv/home/wiki/a", "./b"]).unwrap(), ["folder/a", "folder/b"]);
+    assert_eq!(after(&["./a"], &["./a", "."]).unwrap(), ["folder/a", "folder"]);
+    assert_eq!(after(&["~/a"], &["/home/marie/a"]).unwrap(), ["paths/~/a"]);
+    assert_eq!(after(&["./a", ".."], &["./a", "./a/b"]).unwrap(), ["outside/1/wiki/a", "outside/1/wiki/a/b"]);
+    assert_eq!(after(&["./a", ".."], &["./a", ".."]).unwrap(), ["outside/1/wiki/a", "outside/1"]);
+}
+
+#[test]
+fn a_new_mount_that_would_hide_data_is_refused() {
+    for outer in ["..", "/srv/home/wiki"] {
+        let refused = after(&["./a"], &["./a", outer]).unwrap_err();
+        assert!(refused.contains("can't contain wiki/a, which has its data"), "{refused}");
+    }
 }
 
 #[test]

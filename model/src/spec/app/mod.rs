@@ -18,6 +18,7 @@ mod part;
 mod part_names;
 mod parts;
 mod paths;
+mod places;
 mod port_lines;
 mod ports;
 mod project;

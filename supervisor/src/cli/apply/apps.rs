@@ -71,6 +71,7 @@ impl AppFolders {
         let home_file = std::path::absolute(file)?;
         let base = home_file.parent().context("home.yaml is in no folder")?;
         let (settled, former) = (state.settled_contents(name), state.declared_app(name));
+        app.keep_places(settled, &|path| resolve(base, path).display().to_string())?;
         let is_new_volume = |at: &String, origin: &Origin| {
             matches!(origin, Origin::DockerVolume(_)) && !settled.contains_key(at)
         };
