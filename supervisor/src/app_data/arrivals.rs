@@ -280,6 +280,17 @@ impl ArchivePacker<'_> {
             OriginKind::File if self.pack(it, TRAVELS_MAX)? => Ok(Arrival::File),
             OriginKind::Folder if is_settings && self.pack(it, TRAVELS_MAX)? => Ok(Arrival::SettingsFolder),
             kind => {
+                // An import has taken all folders, also those that were empty when the app was declared.
+                let was_imported = self.around.origins.settled.get(UNNAMED) == Some(&Arrival::CopiedOnce);
+                if kind == OriginKind::Folder && !is_settings && !was_imported && !self.around.is_in_data(at)
+                {
+                    self.out.warnings.push(format!(
+                        "{} has files here, but the app began with an empty folder and may have written to it, so they \
+                         are not copied. To keep what the app has, move them away; to begin again with them, take the \
+                         app out of home.yaml, apply that, delete all its data with `thermidor volume rm`, and put it back",
+                        it.name()
+                    ));
+                }
                 if kind == OriginKind::File || (kind == OriginKind::Folder && is_settings) {
                     let name = it.name();
                     self.out

@@ -108,7 +108,6 @@ fn a_later_apply_changes_nothing_whatever_has_become_of_the_folder() {
     home.run();
     let first = home.declared().clone();
     File::open(ends.here.join("a.conf")).unwrap().set_modified(SystemTime::UNIX_EPOCH).unwrap();
-    put(&ends.here, "empty/stale", "1");
     fs::remove_dir_all(ends.here.join("films")).unwrap();
     put(&ends.here, "films/small", "1");
     assert!(home.apply(&ends, mounting(&MOUNTS)).unwrap().warnings.is_empty());
@@ -176,4 +175,19 @@ fn a_folder_in_another_comes_with_it_unless_a_link_leads_to_it() {
         [text(&ends.volume, "folder/data/db/table"), text(&ends.volume, "folder/data/photos/one")],
         ["1", "2"]
     );
+}
+
+#[test]
+fn data_that_comes_after_an_empty_start_is_not_copied_and_apply_says_so() {
+    let (ends, mut home) = (TwoEnds::new(), AppliedApp::default());
+    home.apply(&ends, mounting(&["./data"])).unwrap();
+    home.run();
+    put(&ends.here, "data/page", "1");
+    let warnings = home.apply(&ends, mounting(&["./data"])).unwrap().warnings;
+    assert!(matches!(&warnings[..], [only] if only.starts_with("./data has files here")), "{warnings:?}");
+    assert_eq!(home.arrivals(), [Arrival::Empty]);
+    assert!(home.origins(&ends).for_apply(home.declared()).unwrap().is_none());
+
+    home.settled.insert(UNNAMED.into(), Arrival::CopiedOnce);
+    assert!(home.apply(&ends, mounting(&["./data"])).unwrap().warnings.is_empty(), "it was imported");
 }
