@@ -217,6 +217,13 @@ fn data_path<'a>(
     (is_data && settled.keys().any(|folder| is_within(at, folder))).then_some(at)
 }
 
+/// Whether a mount to which the app could write comes into the volume from elsewhere.
+fn leaves_data_outside(was: &PartMount, now: &PartMount) -> bool {
+    !was.read_only
+        && matches!(was.source, MountSource::Host { .. } | MountSource::Remote { .. })
+        && matches!(now.source, MountSource::Volume { .. })
+}
+
 fn mounts(
     what: &str,
     (old, was): (&AppSpec, &PartSpec),
@@ -242,6 +249,13 @@ fn mounts(
                 let hidden = format!(
                     "{APP_RESTARTS} without the data that it has there now: that stays at {at} in its volume, and is \
                      back with the former name"
+                );
+                out.lose(what, mount_text(old, before), to, hidden);
+            }
+            None if leaves_data_outside(before, mount) => {
+                let hidden = format!(
+                    "{APP_RESTARTS} with what its volume has or gets for that path, which may be older than what it has \
+                     there now"
                 );
                 out.lose(what, mount_text(old, before), to, hidden);
             }
@@ -314,6 +328,16 @@ mod tests {
         let changes = after(&home_with_app("wiki", app_with_contents(&[("folder/pages", Arrival::Empty)])));
         let line = "~ apps.wiki.web.volumes: ./data at /mnt/0 -> ./pages at /mnt/0  (the app restarts without the data";
         assert!(changes.to_string().starts_with(line) && changes.needs_consent(), "{changes}");
+    }
+
+    #[test]
+    fn a_folder_that_is_no_longer_the_radiators_needs_consent() {
+        let mut app = wiki();
+        app.parts.get_mut("web").unwrap().mounts[0].source =
+            MountSource::Host { path: "/srv/data".into(), propagation: None };
+        let changes =
+            difference(Some(&home_with_app("wiki", app)), &home_with_app("wiki", wiki()), &joined(1));
+        assert!(changes.to_string().contains("may be older") && changes.needs_consent(), "{changes}");
     }
 
     #[test]
