@@ -113,6 +113,10 @@ fn waiting_app<'a>(
         return Err(CommandError::new(format!("{name} is being restored"))
             .with_hint(format!("wait for that, or run `thermidor restore {name} --cancel` first")));
     }
+    if state.open_update(name).is_some() {
+        return Err(CommandError::new(format!("{name} is being updated"))
+            .with_hint(format!("wait for that, or run `thermidor update {name} --cancel` first")));
+    }
     if !starts_empty && !needs_import(&awaited) {
         return Err(CommandError::new(format!("{name} waits only for folders, and not for Docker"))
             .with_hint("run `thermidor apply home.yaml`, which copies them"));

@@ -104,8 +104,12 @@ fn open_epoch(
     if !state.awaits_data(app) {
         return Err(format!("{app} waits for no data"));
     }
-    if let Some(why) = state.blocked_by_restore(app).or(state.blocked_by_update(app)) {
+    if let Some(why) = state.blocked_by_restore(app) {
         return Err(format!("{app} {why}"));
+    }
+    // Going back would discard the copy, which would still count as arrived.
+    if state.is_between_versions(app) {
+        return Err(format!("{app} is being updated; `thermidor update {app} --cancel` ends that"));
     }
     let found = shared.lock();
     if found.devices.get(app.as_str()) != Some(&Device::Attached(volume.epoch)) {
@@ -166,6 +170,7 @@ mod tests {
     use super::*;
     use thermidor_model::spec::Arrival;
     use thermidor_model::testing::{app_with_contents, declare, done, home_with_app, joined};
+    use thermidor_model::update::{Update, UpdateStage, UpdateWish};
 
     #[test]
     fn a_volume_takes_a_copy_only_where_it_is_attached_and_while_its_app_waits() {
@@ -187,6 +192,17 @@ mod tests {
         shared.lock().devices.insert("wiki".parse().unwrap(), Device::Attached(2));
         assert_eq!(open_epoch(&state, 1, &shared, &wiki), Ok(2));
         assert!(open_epoch(&state, 2, &shared, &wiki).is_err());
+        let wish = UpdateWish { changes: Default::default(), wait_s: 1, timeout_s: 1 };
+        let update = Update {
+            number: 1,
+            wish,
+            stage: UpdateStage::Trying,
+            since_ms: 0,
+            snapshot: None,
+            why: String::new(),
+        };
+        state.updates.insert(wiki.clone(), update);
+        assert!(open_epoch(&state, 1, &shared, &wiki).unwrap_err().starts_with("wiki is being updated"));
         state.volumes.get_mut("wiki").unwrap().settled.insert("folder/data".into(), Arrival::CopiedOnce);
         assert_eq!(open_epoch(&state, 1, &shared, &wiki), Err("wiki waits for no data".into()));
     }
