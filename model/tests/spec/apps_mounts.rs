@@ -156,3 +156,11 @@ fn configs_and_secrets_are_files() {
     assert_eq!(app.contents["secrets/e"].origin, Origin::Text(EnvValue::Secret(SecretName("key".into()))));
     assert_eq!(app.contents["secrets/e"].arrival, Arrival::File);
 }
+
+#[test]
+fn a_folder_that_has_the_engines_socket_is_named_unless_the_app_may_use_that() {
+    let paths = ["/", "/run/dbus", "/var/run/"];
+    let said = mounting("", &paths).1;
+    assert!(said.contains("Docker's socket lies in /, /var/run, so"), "{said}");
+    assert!(!mounting("docker_socket: root-on-every-radiator", &paths).1.contains("socket lies"));
+}

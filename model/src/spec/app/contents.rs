@@ -5,7 +5,7 @@ use super::mounts::{DraftSource, MountDraft};
 use super::part::PartDraft;
 use super::paths::{below, clean, overlap, resolve};
 use super::project::{ComposeProject, MachinePath};
-use super::system_paths::{PathKind, kind_of};
+use super::system_paths::{PathKind, has_engine_socket, kind_of};
 use crate::spec::diagnostics::Findings;
 use crate::spec::{Arrival, Content, MountSource, Origin, PartMount, PartName};
 use std::collections::BTreeMap;
@@ -66,6 +66,11 @@ pub(super) fn place(
                     "that makes it root on every radiator on which it runs; to allow it write `docker_socket: \
                      {SOCKET_CONSENT}` at the app in home.yaml"
                 ));
+            }
+            MountSource::Host { path, .. } if !entry.may_use_socket && has_engine_socket(path) => {
+                let sentence = "Docker's socket lies in %, so the app is root on every radiator on which it runs, also \
+                                with `:ro`; mount less, or agree with the app's `docker_socket:`";
+                findings.sum_up(place, sentence, path.as_str());
             }
             _ => {}
         }

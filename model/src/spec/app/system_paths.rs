@@ -17,6 +17,10 @@ const TREES: &str = "/bin /boot /dev /lib /lib32 /lib64 /proc /run /sbin /sys /t
 /// These; and what is below them, unless the app writes to it.
 const SHARED_TREES: &str = "/usr /var/lib/containerd /var/lib/containers /var/lib/docker /var/log";
 
+/// Folders in or below which an engine has its socket.
+const SOCKET_FOLDERS: &str =
+    "/ /run /var/run /run/podman /var/run/podman /run/containerd /var/run/containerd";
+
 const TIME_ZONE: &str = "/etc/localtime /etc/timezone /etc/TZ /usr/share/zoneinfo";
 
 #[derive(Clone, Copy, PartialEq)]
@@ -53,4 +57,8 @@ pub(super) fn kind_of(path: &str) -> PathKind {
     } else {
         PathKind::Data
     }
+}
+
+pub(super) fn has_engine_socket(path: &str) -> bool {
+    SOCKET_FOLDERS.split(' ').any(|folder| folder == path)
 }
