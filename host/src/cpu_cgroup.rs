@@ -15,9 +15,12 @@ const PERIOD_MAX_US: f64 = 1_000_000.0;
 type Setting<'a> = [(&'a str, &'a str); 2];
 
 const USUAL: Setting = [("cpu.weight", "100"), ("cpu.shares", "1024")];
-/// A twentieth of the usual weight. It also marks a group as throttled, for whoever finds it later.
+/// A twentieth of the usual weight, for kernels without idle groups. Like being idle, it also marks a group as throttled
+/// for whoever finds it later.
 const THROTTLED: Setting = [("cpu.weight", "5"), ("cpu.shares", "51")];
 const LOWEST: Setting = [("cpu.weight", "1"), ("cpu.shares", "2")];
+const IDLE: Setting = [("cpu.idle", "1"); 2];
+const NOT_IDLE: Setting = [("cpu.idle", "0"); 2];
 const UNLIMITED: Setting = [("cpu.max", "max 100000"), ("cpu.cfs_quota_us", "-1")];
 
 /// A group in the hierarchy that has the `cpu` controller. Changing one that is gone is no error. A value is written
@@ -64,27 +67,32 @@ impl CpuGroup {
         &self.0
     }
 
-    /// Limits it to so many cores, and lets its siblings go first.
+    /// Limits it to so many cores, and lets its siblings go first. A low weight is not enough for that: a process that
+    /// wakes would wait for the end of its time slice, and would not be sent to its core.
     pub fn throttle(&self, cores: f64) -> io::Result<()> {
-        // An idle group has no weight.
-        if !self.has("cpu.idle", "1") {
-            self.set(THROTTLED)?;
-        }
+        self.set(if self.can_be_idle() { IDLE } else { THROTTLED })?;
         self.limit(Some(cores))
     }
 
     /// Undoes [`Self::throttle`], leaving this limit. Does nothing to a group that is not throttled.
     pub fn release(&self, cores: Option<f64>) -> io::Result<()> {
-        if !THROTTLED.iter().any(|(file, value)| self.has(file, value)) {
+        if !THROTTLED.iter().chain(&IDLE).any(|(file, value)| self.has(file, value)) {
             return Ok(());
         }
         self.limit(cores)?;
+        if self.can_be_idle() {
+            self.set(NOT_IDLE)?;
+        }
         self.set(USUAL)
     }
 
     /// Lets it run only while its siblings don't; before Linux 5.15, gives it the lowest weight.
     pub fn make_idle(&self) -> io::Result<()> {
-        self.set(if self.0.join("cpu.idle").exists() { [("cpu.idle", "1"); 2] } else { LOWEST })
+        self.set(if self.can_be_idle() { IDLE } else { LOWEST })
+    }
+
+    fn can_be_idle(&self) -> bool {
+        self.0.join("cpu.idle").exists()
     }
 
     /// Makes it idle, and limits it to so many cores.
@@ -224,6 +232,23 @@ mod tests {
         assert_eq!(limits(), ["30000/100000", "-1/100000", "200000/666667", "25000/100000"]);
         group.release(None).unwrap();
         assert_eq!(limits(), own);
+    }
+
+    #[test]
+    fn a_throttled_group_is_idle_where_the_kernel_can_do_that() {
+        let (dir, files) = (tempfile::tempdir().unwrap(), ["cpu.max", "cpu.weight", "cpu.idle"]);
+        let read = || files.map(|file| fs::read_to_string(dir.path().join(file)).unwrap());
+        // As an earlier version left it.
+        for (file, value) in files.into_iter().zip(["7 7", "5", "0"]) {
+            fs::write(dir.path().join(file), value).unwrap();
+        }
+        let group = CpuGroup::at(dir.path().to_owned());
+        for weight in ["5", "100"] {
+            group.throttle(0.25).unwrap();
+            assert_eq!(read(), ["25000 100000", weight, "1"]);
+            group.release(None).unwrap();
+            assert_eq!(read(), ["max 100000", "100", "0"]);
+        }
     }
 
     #[test]
