@@ -263,7 +263,7 @@ async fn an_app_is_ready_only_while_the_radiator_has_what_it_needs() {
     });
     let mut plan = plan_on(plan.folder, None, &app);
     plan.parts.get_mut("hub").unwrap().container.image = ImageSource::pull("localhost:1/never/pulled:1");
-    let lacks = Readiness::Failed(format!("it lacks {stick} and the runtime other"));
+    let lacks = Readiness::Failed(format!("this radiator has no {stick} and no runtime other"));
     assert_eq!(stage.engine.prepare_app(&plan).await, lacks);
 }
 

@@ -34,7 +34,7 @@ impl Engine {
                 .runtime
                 .as_ref()
                 .filter(|name| !is_known(name) && !name.starts_with("io.containerd."));
-            missing.extend(runtime.map(|name| format!("the runtime {name}")));
+            missing.extend(runtime.map(|name| format!("runtime {name}")));
             let cards = options.device_requests.iter().filter_map(|request| missing_card(request, &facts));
             missing.extend(cards.map(String::from));
         }
@@ -93,11 +93,9 @@ fn missing_card(request: &DeviceRequestSpec, facts: &EngineFacts) -> Option<&'st
         // It would pass over the request without a word.
         _ if facts.is_podman => Some("Docker (Podman takes a graphics card only under `devices:`)"),
         "" | "amd" if exists(AMD_DRIVER) => None,
-        "amd" => Some("an AMD graphics card"),
-        "" | "nvidia" if !exists(NVIDIA_DRIVER) => Some("an NVIDIA graphics card with its driver"),
-        "" | "nvidia" if !NVIDIA_HOOKS.into_iter().any(exists) => {
-            Some("the package nvidia-container-toolkit")
-        }
+        "amd" => Some("AMD graphics card"),
+        "" | "nvidia" if !exists(NVIDIA_DRIVER) => Some("NVIDIA graphics card with its driver"),
+        "" | "nvidia" if !NVIDIA_HOOKS.into_iter().any(exists) => Some("package nvidia-container-toolkit"),
         _ => None,
     }
 }
