@@ -7,7 +7,7 @@
 mod app;
 mod build_context;
 mod cgroup;
-mod compose_project;
+pub mod compose_project;
 mod container_spec;
 mod create;
 mod dockerfile;
@@ -35,7 +35,6 @@ mod test_restore;
 pub use app::plan::{AppPlan, PartPlan};
 pub use build_context::pack_context;
 pub use cgroup::{Cgroup, cgroup_of};
-pub use compose_project::{ComposeProject, ProjectContainer, ProjectMount};
 pub use container_spec::{BindMount, CAPABILITIES, ContainerSpec, ImageSource, PIDS_MAX, Reach};
 pub(crate) use create::memory_of_machine;
 pub use engine_socket::{podman_socket, usual_socket};

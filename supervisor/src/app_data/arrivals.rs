@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use thermidor_model::app_data::{UNNAMED, is_within, needs_import};
 use thermidor_model::apply::CONTEXT_MAX_BYTES;
 use thermidor_model::spec::{AppSpec, Arrival, Content, Origin};
-use thermidor_services::docker::ProjectMount;
+use thermidor_services::docker::compose_project::ProjectMount;
 
 /// A file or folder that takes more than this when packed, about 1 MiB of its own, is copied once; bytes.
 const TRAVELS_MAX: usize = 1400 << 10;

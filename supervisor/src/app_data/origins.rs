@@ -8,7 +8,7 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use thermidor_model::app_data::{UNNAMED, is_within};
 use thermidor_model::spec::{AppSpec, Arrival, Content, MountSource, Origin};
-use thermidor_services::docker::{ComposeProject, ProjectMount};
+use thermidor_services::docker::compose_project::{ComposeProject, ProjectMount};
 
 /// What is at an origin.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

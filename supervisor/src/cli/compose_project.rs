@@ -5,7 +5,8 @@ use super::processes::engine_socket;
 use crate::paths::Paths;
 use std::path::{Path, PathBuf};
 use thermidor_model::spec::{AppSpec, Origin};
-use thermidor_services::docker::{ComposeProject, Engine, EngineConfig};
+use thermidor_services::docker::compose_project::ComposeProject;
+use thermidor_services::docker::{Engine, EngineConfig};
 use tokio::runtime::Runtime;
 
 /// The daemon's engine, unless Docker's own commands are told another one of this machine.

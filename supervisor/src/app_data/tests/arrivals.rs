@@ -10,7 +10,7 @@ use std::time::SystemTime;
 use thermidor_model::app_data::UNNAMED;
 use thermidor_model::spec::{AppSpec, Arrival};
 use thermidor_model::testing::app_with_contents;
-use thermidor_services::docker::ComposeProject;
+use thermidor_services::docker::compose_project::ComposeProject;
 
 /// What a home remembers from one `apply` to the next.
 #[derive(Default)]

@@ -7,7 +7,7 @@ use std::cell::RefCell;
 use std::path::PathBuf;
 use thermidor_model::app_data::{UNNAMED, needs_import};
 use thermidor_model::spec::{AppSpec, Arrival, Condition, Content, Dependency, Origin, PartSpec};
-use thermidor_services::docker::{ProjectContainer, ProjectMount};
+use thermidor_services::docker::compose_project::{ProjectContainer, ProjectMount};
 
 const AWAITED: [&str; 3] = ["folder/data", UNNAMED, "volumes/db"];
 

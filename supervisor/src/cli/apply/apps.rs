@@ -18,7 +18,8 @@ use thermidor_model::app_data::{UNNAMED, needs_import};
 use thermidor_model::base64_bytes::SharedBytes;
 use thermidor_model::spec::{AppSpec, Change, Difference, HomeSpec, Kind, Origin};
 use thermidor_model::{ServiceName, State};
-use thermidor_services::docker::{ComposeProject, EngineError};
+use thermidor_services::docker::EngineError;
+use thermidor_services::docker::compose_project::ComposeProject;
 
 /// What the apps of a home.yaml need beyond their declaration.
 #[derive(Default)]
