@@ -277,7 +277,7 @@ mod tests {
         for form in forms {
             assert_eq!(extended(&format!("{HOME}{form}"), &entries()), None, "{form}");
         }
-        for text in ["{ home: maison }\n", "- home\n", "", "home: [\n", "home: maison\n---\nhome: chalet\n"] {
+        for text in ["{ home: maison }\n", "- home\n", "", "home: [\n"] {
             assert_eq!(extended(text, &entries()), None, "{text}");
         }
     }

@@ -114,10 +114,11 @@ pub fn docker_compose(machine: &Radiator, folder: &Path, args: &[&str]) -> Resul
 
 /// The body of the answer to a GET, or to a POST of this text. Any status but 200 is an error.
 pub fn request_page(to: SocketAddr, path: &str, posted: Option<&str>) -> Result<String> {
-    let mut stream = TcpStream::connect_timeout(&to, CONNECT_MAX).with_context(|| format!("reach {to}"))?;
-    // A POST can't be repeated, so it gets more time.
-    let (method, limit) =
-        if posted.is_some() { ("POST", Duration::from_secs(APP_PATIENCE_S)) } else { ("GET", ANSWER_MAX) };
+    // A POST can't be repeated, so it gets more time: the floating address may be moving.
+    let patience = Duration::from_secs(APP_PATIENCE_S);
+    let (method, connect_max, limit) =
+        if posted.is_some() { ("POST", patience, patience) } else { ("GET", CONNECT_MAX, ANSWER_MAX) };
+    let mut stream = TcpStream::connect_timeout(&to, connect_max).with_context(|| format!("reach {to}"))?;
     let body = posted.unwrap_or_default();
     stream.set_read_timeout(Some(limit))?;
     let request = format!("{method} {path} HTTP/1.0\r\nContent-Length: {}\r\n\r\n{body}", body.len());
