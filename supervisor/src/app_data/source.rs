@@ -9,7 +9,7 @@ use std::ffi::OsString;
 use std::fs::{File, Metadata};
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::{FileTypeExt, MetadataExt, OpenOptionsExt};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use thermidor_backup::restore::{HeldEntry, OpenFolder};
 
 /// The unit in which a volume stores files, bytes.
