@@ -4,7 +4,7 @@
 use super::{Applied, invalid, stale};
 use crate::command::Outcome;
 use crate::name::{ServiceName, UnixMs};
-use crate::spec::HomeSpec;
+use crate::spec::{HomeSpec, ServiceSpec};
 use crate::state::{APPS_ARE_KNOWN, ImageVersion, State, Weight};
 use crate::update::{
     FIRST_BUILD, GOING_BACK_GRACE_MS, StageResult, UPDATE_LIMIT_MAX_S, Update, UpdateEnd, UpdateOrder,
