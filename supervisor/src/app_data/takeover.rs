@@ -6,7 +6,7 @@ use anyhow::bail;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use thermidor_model::spec::AppSpec;
-use thermidor_services::docker::ProjectContainer;
+use thermidor_services::docker::compose_project::ProjectContainer;
 
 /// The containers of a Compose project.
 pub trait OldContainers {

@@ -20,7 +20,7 @@ use std::time::{Duration, Instant};
 use thermidor_model::app_data::needs_import;
 use thermidor_model::spec::{AppSpec, nearest};
 use thermidor_model::{ServiceName, State};
-use thermidor_services::docker::ProjectContainer;
+use thermidor_services::docker::compose_project::ProjectContainer;
 use tokio::signal::unix::{SignalKind, signal};
 
 /// After a first pass that took so long, a second one is made while the project still runs.
