@@ -218,6 +218,11 @@ async fn names_of_the_lan_pass_everything_and_change_without_a_cut() {
     let page = web.page_of("notes.lan");
     assert_eq!(web.get(&["-H", "X-Forwarded-For: 192.0.2.1", "https://Notes.LAN/"]).unwrap(), page);
     assert_eq!(web.get(&["https://notes.lan/flaky"]).unwrap(), page, "a GET is repeated");
+    if rustix::process::geteuid().is_root() {
+        let outsider =
+            web.get(&["--local-port", "600-999", "-w", "%{http_code}", "https://notes.lan/"]).unwrap();
+        assert!(outsider.ends_with("403"), "{outsider}");
+    }
     let redirect = web.get(&["-w", "%{redirect_url}", "http://notes.lan/a?b"]).unwrap();
     assert_eq!(redirect, "https://notes.lan/a?b");
     let down = eventually(|| web.get(&["-w", "%{http_code}", "https://down.lan/"]));

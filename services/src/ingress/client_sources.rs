@@ -1,6 +1,7 @@
 //! Reaches a container from its client's own address. Where that can't work or gets no answer, the container is reached
 //! plainly: from the radiator's address on its network.
 
+use super::outsiders::{connect_outsider, is_outsider};
 use super::part_route::PartAddress;
 use super::tcp;
 use crate::network::{CLIENT_MARK, PROBE_PORT, bridge_towards};
@@ -55,21 +56,29 @@ pub struct ClientSources {
 }
 
 impl ClientSources {
-    /// `plain_max` limits the plain way.
+    /// `plain_max` limits the plain way. On that way the web server is still told who is outside.
     pub async fn connect(
         &self,
         part: PartAddress,
         client: IpAddr,
+        is_web_server: bool,
         plain_max: Duration,
     ) -> io::Result<TcpStream> {
+        let plainly = async {
+            if is_web_server && is_outsider(client) {
+                connect_outsider(source_towards(part.plain.ip())?, part.plain, plain_max).await
+            } else {
+                tcp::connect(part.plain, plain_max).await
+            }
+        };
         let class = ClientClass::of(part, client, false);
         let Some(backend) = self.backend_for(part, client).filter(|_| self.answers(class) != Some(false))
         else {
-            return tcp::connect(part.plain, plain_max).await;
+            return plainly.await;
         };
         let mut tried = connect_as(client, backend).await;
         if tried.is_err() {
-            let plain = tcp::connect(part.plain, plain_max).await?;
+            let plain = plainly.await?;
             // It may have begun to listen only now, or its backlog was full.
             tried = connect_as(client, backend).await;
             if let Err(e) = &tried {

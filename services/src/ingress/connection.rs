@@ -63,8 +63,10 @@ pub(super) async fn connect_to_container(
 ) -> Result<TcpStream, ConnectError> {
     let unreached = |source| ConnectError::Unreached { address: backend, source };
     if let Some(part) = route.seeing_clients(port) {
+        let is_web_server = shared.routes().web_server == Some(part.plain.ip());
         // Boxed, so that the task of a service's client does not grow.
-        let connecting = Box::pin(shared.sources.connect(part, client.ip(), slowness::stretched(DIAL_MAX)));
+        let connecting =
+            Box::pin(shared.sources.connect(part, client.ip(), is_web_server, slowness::stretched(DIAL_MAX)));
         return connecting.await.map_err(unreached);
     }
     let mut stream = dial(backend).await?;

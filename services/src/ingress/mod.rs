@@ -10,6 +10,7 @@ mod dial;
 mod kernel_events;
 mod lease_watch;
 mod listeners;
+mod outsiders;
 mod part_route;
 mod port_holder;
 mod proxy_protocol;

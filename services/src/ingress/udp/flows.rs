@@ -6,6 +6,7 @@ use super::frames::{DatagramHead, FlowEnds, FrameQueue};
 use super::packet_info::receive_reply;
 use super::published_sockets::PublishedSockets;
 use crate::ingress::client_sources::{ClientSources, open_udp};
+use crate::ingress::outsiders::is_outsider;
 use crate::ingress::part_route::PartAddress;
 use crate::ingress::rare_event::rare_event;
 use crate::ingress::routes::Route;
@@ -90,7 +91,14 @@ impl Flows {
     }
 
     /// Passes a datagram to its flow, which begins if there is none.
-    pub fn pass(self: &Arc<Self>, route: &Route, part: PartAddress, ends: FlowEnds, datagram: ToPart) {
+    pub fn pass(
+        self: &Arc<Self>,
+        route: &Route,
+        part: PartAddress,
+        is_web_server: bool,
+        ends: FlowEnds,
+        datagram: ToPart,
+    ) {
         let key = (ends, datagram.1.as_ref().map(|via| via.node).filter(|_| ends.client.ip().is_loopback()));
         let mut open = self.open.lock();
         let fits = |flow: &FlowEntry| {
@@ -99,7 +107,7 @@ impl Flows {
         if !open.get(&key).is_some_and(fits) {
             open.remove(&key);
             make_room(&mut open);
-            match self.begin(route, part, key) {
+            match self.begin(route, part, is_web_server, key) {
                 Ok(flow) => open.insert(key, flow),
                 Err(e) => return tracing::debug!(service = %route.name, error = %e, "can't begin a flow"),
             };
@@ -111,7 +119,13 @@ impl Flows {
         }
     }
 
-    fn begin(self: &Arc<Self>, route: &Route, part: PartAddress, key: FlowKey) -> io::Result<FlowEntry> {
+    fn begin(
+        self: &Arc<Self>,
+        route: &Route,
+        part: PartAddress,
+        is_web_server: bool,
+        key: FlowKey,
+    ) -> io::Result<FlowEntry> {
         let (service, epoch) = (route.name.clone(), route.epoch);
         let seat =
             Arc::new(self.cuts.enter(SessionLease { service: service.clone(), epoch, leased: true })?);
@@ -119,7 +133,7 @@ impl Flows {
         let head = DatagramHead { service, epoch, ends: key.0, has_moved: false };
         let flows = self.clone();
         tokio::spawn(async move {
-            let flow = OpenFlow { flows: &flows, head, part, seat: seat.clone() };
+            let flow = OpenFlow { flows: &flows, head, part, is_web_server, seat: seat.clone() };
             tokio::select! {
                 biased;
                 () = rare_event(flows.ending.cancelled()) => {}
@@ -155,6 +169,7 @@ struct OpenFlow<'a> {
     flows: &'a Flows,
     head: DatagramHead,
     part: PartAddress,
+    is_web_server: bool,
     seat: Arc<SessionGuard>,
 }
 
@@ -230,6 +245,10 @@ impl OpenFlow<'_> {
     }
 
     fn open(&self, as_client: Option<SocketAddr>) -> io::Result<FlowSocket> {
+        if as_client.is_none() && self.is_web_server && is_outsider(self.head.ends.client.ip()) {
+            // Its browser goes on over TCP.
+            return Err(io::Error::other("the web server would take it for a client of the LAN"));
+        }
         let socket =
             open_udp(as_client.map(|_| self.head.ends.client), as_client.unwrap_or(self.part.plain))?;
         Ok(FlowSocket { socket, as_client })
@@ -286,7 +305,7 @@ mod tests {
         };
         for port in [1, 1, 1, 2, 2] {
             let ends = FlowEnds { client: SocketAddr::new(server.ip(), port), server };
-            flows.pass(&route, PartAddress { plain: server, ipv6: None }, ends, (vec![7], None));
+            flows.pass(&route, PartAddress { plain: server, ipv6: None }, false, ends, (vec![7], None));
         }
         assert_eq!(flows.cuts.sessions(), 2);
         let one_has_ended = async {

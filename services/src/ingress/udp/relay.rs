@@ -91,7 +91,10 @@ impl UdpRelay {
         let Some((route, part)) = routes.by_udp_port(published) else { return };
         let ends = FlowEnds { client, server: SocketAddr::new(asked, published) };
         match (self.serves(route), part) {
-            (true, Some(part)) => self.flows.pass(route, part, ends, (payload, None)),
+            (true, Some(part)) => {
+                let is_web_server = routes.web_server == Some(part.plain.ip());
+                self.flows.pass(route, part, is_web_server, ends, (payload, None));
+            }
             (false, _) if !is_broadcast => {
                 let head =
                     DatagramHead { service: route.name.clone(), epoch: route.epoch, ends, has_moved: false };
@@ -108,7 +111,8 @@ impl UdpRelay {
         if route.epoch > head.epoch && route.active != Some(self.link.node) {
             via.replies.push(&DatagramHead { has_moved: true, ..head }, &[], None);
         } else if let Some(part) = part.filter(|_| route.epoch >= head.epoch && self.serves(route)) {
-            self.flows.pass(route, part, head.ends, (payload.to_vec(), Some(via.clone())));
+            let is_web_server = routes.web_server == Some(part.plain.ip());
+            self.flows.pass(route, part, is_web_server, head.ends, (payload.to_vec(), Some(via.clone())));
         }
     }
 }

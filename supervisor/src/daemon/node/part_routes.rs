@@ -48,6 +48,9 @@ pub struct PartRoutes {
     /// Those of the last table.
     needs: BTreeSet<Ipv6Need>,
     given: BTreeMap<Ipv6Need, Option<Ipv6Backend>>,
+    /// The web server's need in the last table, and at the last try.
+    web_need: Option<Ipv6Need>,
+    web_tried: Option<Ipv6Need>,
     dns_addresses: BTreeSet<IpAddr>,
     trouble: Option<String>,
 }
@@ -62,6 +65,7 @@ impl PartRoutes {
         running: impl Fn(&ServiceName, Option<&PartName>) -> Option<RunningPart>,
     ) {
         self.needs.clear();
+        self.web_need = None;
         for route in &mut table.services {
             let Some(spec) = state.spec().and_then(|home| home.services.get(&route.name)) else { continue };
             for (name, (mut part, ports)) in declared_parts(spec) {
@@ -79,6 +83,7 @@ impl PartRoutes {
             }
             if is_web_server(spec) {
                 table.web_server = route.backend;
+                self.web_need = self.needs.iter().find(|need| need.service == route.name).cloned();
             }
         }
     }
@@ -113,10 +118,16 @@ impl PartRoutes {
         table.dns_addresses = self.dns_addresses.iter().copied().chain(floating).collect();
     }
 
+    /// Whether the last table names a web server that has not been offered IPv6 yet.
+    pub fn has_new_web_server(&self) -> bool {
+        self.web_need.is_some() && self.web_need != self.web_tried
+    }
+
     /// Gives IPv6 to the containers of the last table that lack it. Returns whether the table must be drawn again.
     pub async fn give_ipv6(&mut self) -> bool {
         self.given.retain(|need, _| self.needs.contains(need));
         self.trouble = None;
+        self.web_tried.clone_from(&self.web_need);
         let lacking: Vec<Ipv6Need> =
             self.needs.iter().filter(|need| !self.given.contains_key(*need)).cloned().collect();
         let before = self.given.len();

@@ -43,6 +43,10 @@ pub async fn run(node: Node, paths: Paths, shared: SharedObserved, guard: GuardC
         parts.add_to(&mut table, &home, node.id(), |service, part| {
             RunningPart::of(&shared.lock(), service, part)
         });
+        // Clients that have waited for the web server must arrive with their own addresses.
+        if parts.has_new_web_server() && parts.give_ipv6().await {
+            continue;
+        }
         parts.add_dns_addresses(&mut table, &home, node.id()).await;
         table.leaving_address = *leaving.borrow_and_update();
         let outdated = older_ingress::renew_for(&table, &paths);
