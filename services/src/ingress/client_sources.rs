@@ -50,6 +50,8 @@ impl ClientClass {
 pub struct ClientSources {
     /// Whether the last try was answered, and when that was.
     tries: Mutex<BTreeMap<ClientClass, (bool, Instant)>>,
+    /// Held during a probe for UDP: a flood of new clients opens one socket for that, not one each.
+    probing: tokio::sync::Mutex<()>,
     refusing_ipv6: Mutex<BTreeMap<SocketAddr, Instant>>,
     /// Whether an address of this machine is the one on a bridge of its containers.
     gateways: Mutex<BTreeMap<IpAddr, bool>>,
@@ -100,6 +102,10 @@ impl ClientSources {
             return None;
         }
         let class = ClientClass::of(part, client, true);
+        if let Some(answers) = self.answers(class) {
+            return answers.then_some(backend);
+        }
+        let _alone = self.probing.lock().await;
         if let Some(answers) = self.answers(class) {
             return answers.then_some(backend);
         }

@@ -24,6 +24,8 @@ use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
 
 const FLOWS_MAX: usize = 4096;
+/// A flow that has lost its place keeps its task and its socket until it notices.
+const TASKS_MAX: usize = FLOWS_MAX + FLOWS_MAX / 8;
 /// What may wait for all flows together, bytes.
 const QUEUED_MAX: usize = 4 << 20;
 /// A flow is short until its client has sent more datagrams than this: a resolver asks for both families.
@@ -66,6 +68,7 @@ pub struct Flows {
     ending: CancellationToken,
     open: Mutex<HashMap<FlowKey, FlowEntry>>,
     room: Arc<Semaphore>,
+    tasks: Arc<Semaphore>,
     short_idle: Duration,
 }
 
@@ -86,6 +89,7 @@ impl Flows {
             ending,
             open: Mutex::default(),
             room,
+            tasks: Arc::new(Semaphore::new(TASKS_MAX)),
             short_idle: SHORT_IDLE,
         })
     }
@@ -126,6 +130,7 @@ impl Flows {
         is_web_server: bool,
         key: FlowKey,
     ) -> io::Result<FlowEntry> {
+        let task = self.tasks.clone().try_acquire_owned().map_err(io::Error::other)?;
         let (service, epoch) = (route.name.clone(), route.epoch);
         let seat =
             Arc::new(self.cuts.enter(SessionLease { service: service.clone(), epoch, leased: true })?);
@@ -133,6 +138,7 @@ impl Flows {
         let head = DatagramHead { service, epoch, ends: key.0, has_moved: false };
         let flows = self.clone();
         tokio::spawn(async move {
+            let _counted = task;
             let flow = OpenFlow { flows: &flows, head, part, is_web_server, seat: seat.clone() };
             tokio::select! {
                 biased;
@@ -292,6 +298,8 @@ mod tests {
         let mut flows =
             Flows::new(leases, cuts, Arc::default(), PublishedSockets::default(), CancellationToken::new());
         Arc::get_mut(&mut flows).unwrap().short_idle = Duration::from_millis(50);
+        // The third client finds no task.
+        Arc::get_mut(&mut flows).unwrap().tasks = Arc::new(Semaphore::new(2));
         let app = UdpSocket::bind("127.0.0.1:0").await.unwrap();
         let server = app.local_addr().unwrap();
         let route = Route {
@@ -303,7 +311,7 @@ mod tests {
             park_max_ms: None,
             parts: vec![],
         };
-        for port in [1, 1, 1, 2, 2] {
+        for port in [1, 1, 1, 2, 2, 3] {
             let ends = FlowEnds { client: SocketAddr::new(server.ip(), port), server };
             flows.pass(&route, PartAddress { plain: server, ipv6: None }, false, ends, (vec![7], None));
         }
