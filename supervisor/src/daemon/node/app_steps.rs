@@ -67,7 +67,8 @@ pub async fn start(containers: &Containers, service: &ServiceName, epoch: u64) -
         match started {
             Ok(()) => info!(%service, epoch, ms = began.elapsed().as_millis() as u64, "started {part}"),
             Err(e) => {
-                if !e.is_temporary() {
+                // After a failed hook the part has started, and `restart` decides whether it does again.
+                if !e.is_temporary() && !matches!(e, EngineError::Hook { .. }) {
                     let refused = |run: &mut AppRun| run.note_refusal(part, &e.to_string(), uptime_ms());
                     containers.shared.lock().apps.note(service, refused);
                 }

@@ -93,6 +93,7 @@ impl TestedApp<'_> {
         for part in &decided.start {
             match engine.start_part(plan, part, EPOCH).await {
                 Ok(_) => {}
+                Err(e @ EngineError::Hook { .. }) => tracing::warn!(%service, "in its restore test: {e}"),
                 Err(e) if e.is_temporary() => return Err(e),
                 Err(e) => self.run.note_refusal(part, &e.to_string(), uptime_ms()),
             }
