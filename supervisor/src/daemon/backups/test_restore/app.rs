@@ -48,7 +48,7 @@ pub async fn start(
             if since.elapsed() >= STEADY {
                 return Ok(since - began);
             }
-        } else if decided.healthy() == Some(false) || began.elapsed() > PATIENCE {
+        } else if has_failed(&decided) || began.elapsed() > PATIENCE {
             let why = match decided.healthy() {
                 Some(true) => format!("the health test of {} does not pass", untested.join(" and ")),
                 _ => decided.detail(),
@@ -65,6 +65,14 @@ pub async fn start(
     }
 }
 
+/// With little processor time a health test may fail for long before it passes.
+fn has_failed(decided: &AppDecision) -> bool {
+    decided
+        .parts
+        .values()
+        .any(|part| matches!(part.state, PartState::Blocked | PartState::Crashing | PartState::Failed))
+}
+
 struct TestedApp<'a> {
     engine: &'a Engine,
     plan: &'a AppPlan,
@@ -76,7 +84,10 @@ struct TestedApp<'a> {
 impl TestedApp<'_> {
     /// The parts that run, and may have a health test that has not passed.
     fn untested(&self, decided: &AppDecision) -> Vec<PartName> {
-        let running = decided.parts.iter().filter(|(_, part)| part.state == PartState::Runs);
+        let running = decided
+            .parts
+            .iter()
+            .filter(|(_, part)| matches!(part.state, PartState::Runs | PartState::Unhealthy));
         running.map(|(name, _)| name.clone()).filter(|name| !self.without_test.contains(name)).collect()
     }
 
@@ -111,5 +122,26 @@ impl TestedApp<'_> {
             }
         }
         Ok(decided)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use thermidor_model::app_start::SeenPart;
+    use thermidor_model::spec::{PartSpec, Restart};
+
+    #[test]
+    fn an_unhealthy_part_is_waited_for_and_a_failed_one_is_not() {
+        let part = PartSpec { restart: Restart::No, ..PartSpec::default() };
+        let app = AppSpec { parts: [("db".to_owned(), part)].into(), ..AppSpec::default() };
+        for running in [true, false] {
+            let (started_at, exit_code) = (Some("08:00".to_owned()), (!running).then_some(1));
+            let seen = SeenPart { started_at, running, exit_code, oom: false, healthy: Some(false) };
+            let mut run = AppRun::begin(EPOCH, &BTreeMap::new());
+            run.observe(&app, &[("db".to_owned(), seen)].into(), false, 0);
+            let decided = decide_parts(&app, &run, 0);
+            assert_eq!((decided.healthy(), has_failed(&decided)), (Some(false), !running));
+        }
     }
 }
