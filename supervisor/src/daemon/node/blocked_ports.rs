@@ -41,6 +41,7 @@ impl BlockedPorts {
                     add_trouble(report, service, format!("port {port}{udp} of {service} is not open: {why}"));
                 }
                 let Some(why) = keeping_clients_out.get(&port).cloned() else { continue };
+                let why = if kind == PortKind::Udp { format!("over udp, {why}") } else { why };
                 let since = before.get(&(kind, port)).copied().unwrap_or(now);
                 self.since.insert((kind, port), since);
                 let blocked_ms = now.duration_since(since).as_millis() as u64;
