@@ -188,6 +188,7 @@ async fn hooks_and_health_tests_run_and_parts_stop_in_their_order() {
     assert_eq!(engine.is_part_healthy(diary, "db").await.unwrap(), Some(false));
     fs::write(plan.folder.join("folder/well"), "").unwrap();
     assert_eq!(engine.is_part_healthy(diary, "db").await.unwrap(), Some(true));
+    assert!(engine.has_filled_a_folder(diary, "db").await && !engine.has_filled_a_folder(diary, "web").await);
     let failed = engine.start_part(&plan, "web", 1).await.unwrap_err();
     assert_eq!(failed.to_string(), "`post_start` of diary/web failed: exit code 3; last output: oops");
     assert_eq!(engine.is_part_healthy(diary, "web").await.unwrap(), None);

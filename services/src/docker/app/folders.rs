@@ -4,7 +4,7 @@
 use super::plan::{AppPlan, PartPlan};
 use crate::docker::subpath::create_below;
 use crate::docker::{BindMount, EngineError, epoch_file};
-use rustix::fs::{AtFlags, FileType, Mode, OFlags, openat, statat, unlinkat};
+use rustix::fs::{AtFlags, Dir, FileType, Mode, OFlags, openat, statat, unlinkat};
 use rustix::io::Errno;
 use std::collections::BTreeSet;
 use std::ffi::OsStr;
@@ -87,6 +87,14 @@ impl<'a> VolumeEntry<'a> {
 
 pub(super) fn subpath(bind: &BindMount) -> &Path {
     Path::new(bind.subpath.as_deref().unwrap_or_default())
+}
+
+/// A file is not empty in this sense, nor is what can't be read. Blocks.
+pub(super) fn is_empty_folder(bind: &BindMount) -> bool {
+    let Ok(folder) = create_below(&bind.host, subpath(bind)) else { return false };
+    Dir::read_from(&folder).is_ok_and(|mut entries| {
+        entries.all(|entry| entry.is_ok_and(|entry| matches!(entry.file_name().to_bytes(), b"." | b"..")))
+    })
 }
 
 fn cant_mount(bind: &BindMount, source: io::Error) -> EngineError {

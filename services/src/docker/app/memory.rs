@@ -1,5 +1,6 @@
 //! What the client of the engine keeps in memory about apps.
 
+use crate::docker::BindMount;
 use parking_lot::Mutex;
 use serde::Deserialize;
 use serde::de::IgnoredAny;
@@ -38,6 +39,8 @@ pub(in crate::docker) struct AppMemory {
     pub(super) facts: Mutex<Option<(Instant, Arc<EngineFacts>)>>,
     /// Searches for paths of the radiator that have not ended in time.
     pub(super) hung: Mutex<HashMap<String, JoinHandle<Vec<String>>>>,
+    /// By the name of a part's container: the folders that were empty at its last start.
+    pub(super) were_empty: Mutex<HashMap<String, Vec<BindMount>>>,
     locks: Mutex<HashMap<String, Arc<tokio::sync::Mutex<()>>>>,
 }
 

@@ -1,15 +1,16 @@
 //! Starts the parts of an app. The caller decides their order; several may start at the same time.
 
 use super::epochs::AppEpochs;
-use super::folders::{make_mountable, subpath};
+use super::folders::{is_empty_folder, make_mountable, subpath};
 use super::label::FoundPart;
 use super::plan::AppPlan;
 use crate::docker::lifecycle::{demand_mounted, not_prepared, planned_mounts};
-use crate::docker::{ContainerStatus, Engine, EngineError};
+use crate::docker::{BindMount, ContainerStatus, Engine, EngineError};
 use crate::fence::reset_app_group;
 use crate::threads::blocking;
 use std::collections::BTreeMap;
 use std::time::Duration;
+use thermidor_model::ServiceName;
 
 /// How long a start waits for the commands of `post_start:`.
 const POST_START_MAX: Duration = Duration::from_secs(120);
@@ -33,6 +34,13 @@ impl Engine {
             }
         }
         self.find_app(&plan.service).await?.ok_or_else(|| not_prepared(&shown))
+    }
+
+    /// Whether a folder that was empty when this client last started the part has something now, as after a database's
+    /// first start. One that stays empty says nothing.
+    pub async fn has_filled_a_folder(&self, service: &ServiceName, part: &str) -> bool {
+        let were_empty = self.apps.were_empty.lock().get(&self.part_container(service, part)).cloned();
+        blocking(move || !were_empty.unwrap_or_default().iter().all(is_empty_folder)).await
     }
 
     /// Does all that precedes a start, for one part at a time. `None`: the part runs already.
@@ -73,11 +81,13 @@ impl Engine {
         }
         let (binds, files, epochs) =
             (planned_mounts(&part.inspected)?, plan.files.clone(), self.epochs.clone());
-        blocking(move || {
+        let empty = blocking(move || -> Result<Vec<BindMount>, EngineError> {
             make_mountable(&binds, &files)?;
-            AppEpochs::begin(&epochs, &app, epoch)
+            AppEpochs::begin(&epochs, &app, epoch)?;
+            Ok(binds.into_iter().filter(|bind| !bind.read_only && is_empty_folder(bind)).collect())
         })
         .await?;
+        self.apps.were_empty.lock().insert(self.part_container(service, name), empty);
         Ok(Some(part.clone()))
     }
 

@@ -12,8 +12,9 @@ use tokio::task::JoinHandle;
 const PAUSE_MIN: Duration = Duration::from_millis(200);
 const PAUSE_MAX: Duration = Duration::from_secs(5);
 
-/// How long a test must keep passing in an app's first epoch. On an empty folder the images of PostgreSQL and MariaDB
-/// first run a server that passes the usual tests and takes no connections from other parts.
+/// How long a test must keep passing in an app's first epoch, and when a part has filled an empty folder. There the
+/// images of PostgreSQL and MariaDB first run a server that passes the usual tests and takes no connections from other
+/// parts.
 const FIRST_STEADY: Duration = Duration::from_secs(3);
 
 /// A task for each part that is tested.
@@ -46,14 +47,14 @@ fn wanted(containers: &Containers, app: &ServiceName, part: &str) -> Option<(Str
 
 async fn test_while_wanted(containers: Containers, app: ServiceName, part: PartName) {
     let Some(start) = wanted(&containers, &app, &part) else { return };
-    let steady = if start.1 == 1 { FIRST_STEADY } else { Duration::ZERO };
     let (began, mut passes_since) = (Instant::now(), None);
     while wanted(&containers, &app, &part).as_ref() == Some(&start) {
         let answer = match containers.engine.is_part_healthy(&app, &part).await {
             Ok(None) => Some(HealthAnswer::NoTest),
             Ok(Some(true)) => {
                 let since: Instant = *passes_since.get_or_insert_with(Instant::now);
-                (since.elapsed() >= steady).then_some(HealthAnswer::Passed)
+                let is_first = start.1 == 1 || containers.engine.has_filled_a_folder(&app, &part).await;
+                (!is_first || since.elapsed() >= FIRST_STEADY).then_some(HealthAnswer::Passed)
             }
             failed => {
                 tracing::debug!(service = %app, "the health test of {part} has not passed: {failed:?}");
