@@ -157,7 +157,7 @@ impl Update {
             UpdateStage::Stopping => format!("{service} is being updated: it stops before the switch"),
             UpdateStage::Trying => {
                 let otherwise = match self.snapshot {
-                    Some(_) => "If it fails, it goes back and loses what is written until then",
+                    Some(_) => "If it fails, it goes back and sets aside what is written until then",
                     None => "There is no way back",
                 };
                 format!(
@@ -173,7 +173,7 @@ impl Update {
                 UpdateEnd::Unchanged => format!("{service} was not updated, and is as before: {why}"),
                 UpdateEnd::WentBack => format!(
                     "{service} went back to the version and the data from before its update: {why}. What was \
-                     written while the new version ran is lost"
+                     written while the new version ran is set aside: `thermidor status` says where"
                 ),
                 UpdateEnd::StaysNew => format!(
                     "{service} stays on the new version, with its present data: {why}. To go back, {}",

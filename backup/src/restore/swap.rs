@@ -243,7 +243,7 @@ fn data_in(dir: &Path) -> io::Result<Vec<OsString>> {
 }
 
 /// The new path of an entry. Its own name is free, unless a service has run while half of the files were moved.
-fn free_place(dir: &Path, name: &OsStr) -> io::Result<PathBuf> {
+pub(super) fn free_place(dir: &Path, name: &OsStr) -> io::Result<PathBuf> {
     let mut place = dir.join(name);
     let mut number = 0_u32;
     while is_there(&place)? {

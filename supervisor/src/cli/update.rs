@@ -124,7 +124,7 @@ fn update_all(
     if !due.is_empty() {
         eprintln!(
             "Each one stops for a snapshot, and must then become healthy within {} and stay so for {}. Otherwise it \
-             goes back to the snapshot, and what was written since is lost.",
+             goes back to the snapshot, and what was written since is set aside.",
             args.timeout, args.wait
         );
         if !args.yes && !confirmed("Update?")? {

@@ -113,7 +113,7 @@ fn going_back_is_mailed_with_what_it_has_cost() {
     assert_eq!(
         told.text,
         "mail went back to the version and the data from before its update: it ends. What was written while the new \
-         version ran is lost"
+         version ran is set aside: `thermidor status` says where"
     );
     assert!(state.has_swapped_since(&agreed("db"), &mail()) && !state.has_swapped_since(&state, &mail()));
 }

@@ -27,5 +27,6 @@ pub(in crate::daemon) mod service_logs;
 mod shared_listing;
 pub(in crate::daemon) mod thermostat;
 pub(in crate::daemon) mod vault_config;
+mod set_aside;
 mod volume_space;
 pub(in crate::daemon) mod web_config;

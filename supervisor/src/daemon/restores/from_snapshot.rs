@@ -64,16 +64,17 @@ impl Restores {
         }
         for place in &all {
             let restored = place.in_snapshot();
+            place.run(restore::carry_set_aside).await?;
             place.run(move |root| restore::exchange(root, number, 0, &restored)).await?;
         }
         Ok(true)
     }
 
-    /// Deletes the files that are staged or set aside, once the volumes are attached.
-    pub async fn delete_set_aside(&self, state: &State, service: &ServiceName) -> anyhow::Result<()> {
+    /// Deletes the files that are staged, and those set aside that are also in use, once the volumes are attached.
+    pub async fn tidy_set_aside(&self, state: &State, service: &ServiceName) -> anyhow::Result<()> {
         while !self.is_ready(state, service, RestoreStage::Cleaning) {
             tokio::time::sleep(SETTLED).await;
         }
-        self.clean_volumes(state, service, restore::delete_kept_files).await
+        self.clean_volumes(state, service, restore::keep_only_changes).await
     }
 }

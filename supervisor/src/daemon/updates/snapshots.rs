@@ -175,7 +175,7 @@ impl Updates {
             info!(%service, "a snapshot of its update stays until it is too old: {error:#}");
         }
         if matches!(update.stage.end(), Some(UpdateEnd::WentBack | UpdateEnd::StaysNew)) {
-            self.restores.delete_set_aside(state, service).await?;
+            self.restores.tidy_set_aside(state, service).await?;
         }
         Ok(StageResult::Done)
     }

@@ -1,0 +1,89 @@
+//! What an update that has gone back leaves in a volume: the files that were written while the new version ran.
+
+use super::open_folder::OpenFolder;
+use super::staging::discard_restored;
+use super::swap::free_place;
+use super::volume_root::{BEFORE, JOURNAL, JOURNAL_NEW, is_folder, is_there, remove};
+use std::fs;
+use std::io;
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
+use thermidor_host::durable_file::sync_dir;
+
+/// Among the files that are set aside: those of the time before.
+const EARLIER: &str = ".thermidor-earlier";
+
+/// Ends an exchange for good. Of the files that it has set aside, those stay that are not also in use.
+pub fn keep_only_changes(root: &Path) -> io::Result<()> {
+    discard_restored(root)?;
+    let open = OpenFolder::open(root)?;
+    if let Some(aside) = open.folder(BEFORE)?
+        && remove_shared(&aside, Some(&open))?
+    {
+        fs::remove_dir(open.entry(BEFORE))?;
+    }
+    remove(&root.join(JOURNAL_NEW))?;
+    remove(&root.join(JOURNAL))?;
+    sync_dir(root)
+}
+
+/// Removes the second names of files that are in use, and empty folders. Returns whether nothing is left.
+fn remove_shared(aside: &OpenFolder, in_use: Option<&OpenFolder>) -> io::Result<bool> {
+    let Some(in_use) = in_use else { return Ok(aside.names()?.is_empty()) };
+    for name in aside.names()? {
+        if let Some(below) = aside.folder(&name)? {
+            if remove_shared(&below, in_use.folder(&name)?.as_ref())? {
+                fs::remove_dir(aside.entry(&name))?;
+            }
+        } else if aside.about(&name)?.zip(in_use.about(&name)?).is_some_and(|(a, b)| a.ino() == b.ino()) {
+            fs::remove_file(aside.entry(&name))?;
+        }
+    }
+    Ok(aside.names()?.is_empty())
+}
+
+/// Lets the exchange that follows set aside again what [`keep_only_changes`] has left, which it would delete. Does
+/// nothing once that exchange has begun.
+pub fn carry_set_aside(root: &Path) -> io::Result<()> {
+    if is_there(&root.join(JOURNAL))? || !is_folder(&root.join(BEFORE))? {
+        return Ok(());
+    }
+    fs::rename(root.join(BEFORE), free_place(root, EARLIER.as_ref())?)?;
+    sync_dir(root)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::restore::{exchange, new_staging};
+
+    /// Goes back to a snapshot that has only `box/old`.
+    fn go_back(root: &Path, number: u64) {
+        let staged = new_staging(root).unwrap().join("box");
+        fs::create_dir(&staged).unwrap();
+        fs::hard_link(root.join("box/old"), staged.join("old")).unwrap();
+        for _ in 0..2 {
+            carry_set_aside(root).unwrap();
+            exchange(root, number, 0, Path::new("")).unwrap();
+        }
+        keep_only_changes(root).unwrap();
+    }
+
+    #[test]
+    fn what_was_written_stays_aside_also_through_the_next_going_back() {
+        let dir = tempfile::tempdir().unwrap();
+        let (root, aside) = (dir.path(), dir.path().join(BEFORE));
+        fs::create_dir(root.join("box")).unwrap();
+        fs::write(root.join("box/old"), "old").unwrap();
+        go_back(root, 1);
+        assert!(!aside.exists(), "nothing was written");
+        for (number, text) in [(2, "first"), (3, "second")] {
+            fs::write(root.join("box/new"), text).unwrap();
+            go_back(root, number);
+        }
+        let read = |folder: &Path| fs::read_to_string(folder.join("box/new")).unwrap();
+        assert_eq!([read(&aside.join(EARLIER)), read(&aside)], ["first", "second"]);
+        assert!(!root.join("box/new").exists() && !root.join(EARLIER).exists());
+        assert_eq!(root.join("box/old").metadata().unwrap().nlink(), 1);
+    }
+}
