@@ -232,3 +232,17 @@ fn a_version_that_nobody_could_judge_keeps_what_was_written() {
     let state = after_stages("db", &[StageResult::Done, taken(), StageResult::Unjudged("no engine".into())]);
     assert_eq!(stage(&state), UpdateStage::Cleaning(UpdateEnd::StaysNew));
 }
+
+#[test]
+fn while_files_change_places_the_way_out_is_a_larger_volume() {
+    let mut state = after_stages(WHOLE_SERVICE, &[StageResult::Done, taken(), failed(), StageResult::Done]);
+    let mut larger = state.spec().unwrap().clone();
+    larger.volumes.values_mut().for_each(|volume| volume.size_bytes *= 2);
+    let mut other = larger.clone();
+    other.services.get_mut(&mail()).unwrap().image = Some("notes:2".into());
+    let refusal = state.interrupted_updates(&other).concat();
+    assert!(refusal.contains("raise `size:`") && !refusal.contains("--cancel"), "{refusal}");
+    let grow = declare(&state, larger);
+    assert!(!is_refused(&mut state, grow));
+    assert_eq!(stage(&state), UpdateStage::Swapping);
+}

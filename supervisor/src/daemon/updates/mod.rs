@@ -15,7 +15,7 @@ use crate::clock::within;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use thermidor_model::state::{Phase, Weight};
-use thermidor_model::update::{StageResult, Update, UpdateOrder, UpdateStage};
+use thermidor_model::update::{IF_FULL, StageResult, Update, UpdateOrder, UpdateStage};
 use thermidor_model::{Command, ServiceName, State};
 use tokio::task::JoinHandle;
 use tracing::{info, warn};
@@ -84,7 +84,7 @@ impl Updates {
                 // Half of the files may have changed places, so no version can run on them.
                 UpdateStage::Swapping if attempts == ATTEMPTS_MAX => {
                     let text =
-                        format!("{service} stays stopped until its earlier data is back in place: {why}");
+                        format!("{service} stays stopped until its earlier data is back in place: {why}. {IF_FULL}");
                     let key = format!("update/{service}/stuck");
                     self.record(Command::Tell { weight: Weight::Mail, key, text }).await;
                 }
