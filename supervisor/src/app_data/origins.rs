@@ -134,6 +134,23 @@ impl AppOrigins<'_> {
         DataCopy::of(self.sources(origins)?, awaited.into_keys().map(str::to_owned).collect())
     }
 
+    /// The paths of this machine that running containers mount and the declaration does not have, for people.
+    pub fn undeclared_mounts(&self, app: &AppSpec) -> Vec<String> {
+        let mut all = Vec::new();
+        for container in self.project.containers.iter().filter(|container| container.is_running) {
+            let Some(part) = &container.part else { continue };
+            let declared = app.parts.get(part).map(|part| part.mounts.as_slice()).unwrap_or_default();
+            for (path, mount) in &container.mounts {
+                if let ProjectMount::Bind(origin) = mount
+                    && !declared.iter().any(|it| Path::new(&it.path) == path.as_path())
+                {
+                    all.push(format!("{} at {} in {}", origin.display(), path.display(), container.name));
+                }
+            }
+        }
+        all
+    }
+
     fn unsettled<'s>(&'s self, app: &'s AppSpec) -> impl Iterator<Item = (&'s String, &'s Content)> {
         app.contents.iter().filter(move |(at, _)| !self.settled.keys().any(|folder| is_within(at, folder)))
     }

@@ -69,7 +69,19 @@ pub fn main(paths: &Paths, args: &ImportArgs) -> Result<(), CommandError> {
             CommandError::new(why).with_hint("then run `thermidor apply home.yaml`, and this command again")
         );
     }
-    if !agreed(args, "Import?")? {
+    let undeclared = origins.undeclared_mounts(app);
+    if !undeclared.is_empty() {
+        let text = format!(
+            "the project mounts what the Compose files of {name} don't have, and the app would start without it: {}",
+            undeclared.join(", ")
+        );
+        let how = "list the file with these mounts under the app's `compose:`, and run `thermidor apply home.yaml`";
+        if args.yes && !args.dry_run {
+            return Err(CommandError::new(text).with_hint(format!("{how}; to go without, leave out `--yes`")));
+        }
+        say(&format!("warning: {text}. To bring it along, {how}\n"));
+    }
+    if !agreed(args, if undeclared.is_empty() { "Import?" } else { "Import without these mounts?" })? {
         return Ok(());
     }
     let old = DockerContainers { engine: &engine, app };

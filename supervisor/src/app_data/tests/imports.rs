@@ -121,3 +121,12 @@ fn the_project_runs_again_after_a_failure_unless_the_app_may_have_its_data() {
         assert_eq!(ends.volume.join("volumes/db").exists(), is_last);
     }
 }
+
+#[test]
+fn a_mount_that_only_the_running_project_has_is_named() {
+    let (ends, mut home) = held();
+    for (path, origin) in [("/mnt/0", "/srv/data"), ("/photos", "/srv/photos")] {
+        home.project.containers[1].mounts.insert(path.into(), ProjectMount::Bind(origin.into()));
+    }
+    assert_eq!(home.origins(&ends).undeclared_mounts(home.declared()), ["/srv/photos at /photos in web"]);
+}
