@@ -304,9 +304,12 @@ impl ArchivePacker<'_> {
 
     fn travel_again(&mut self, it: &FoundContent, was: Arrival) -> anyhow::Result<()> {
         let former = self.around.former_archive.of_source(&it.source);
+        // An archive with a hash is never empty.
+        let lacks_archive = self.around.former.is_some_and(|app| app.files_hash.is_some())
+            && self.around.former_archive.0.is_empty();
         // Docker makes an empty folder where one is missing.
         let is_there = it.kind.fills(was)
-            || (it.kind == OriginKind::EmptyFolder && !was.is_file() && former.0.len() <= 1);
+            || (it.kind == OriginKind::EmptyFolder && !was.is_file() && former.0.len() <= 1 && !lacks_archive);
         if is_there && self.pack(it, usize::MAX)? {
             return Ok(());
         }
@@ -317,6 +320,12 @@ impl ArchivePacker<'_> {
             _ if was.is_file() => "is no longer a file",
             _ => "is no longer a folder",
         };
+        ensure!(
+            !lacks_archive,
+            "{} {why}, and this machine lacks the files that were applied last: put it back, or run `apply` on \
+             another radiator",
+            it.name()
+        );
         self.out.warnings.push(format!("{} {why}: the app keeps what it has", it.name()));
         self.add(former)
     }

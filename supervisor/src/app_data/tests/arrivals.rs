@@ -191,3 +191,15 @@ fn data_that_comes_after_an_empty_start_is_not_copied_and_apply_says_so() {
     home.settled.insert(UNNAMED.into(), Arrival::CopiedOnce);
     assert!(home.apply(&ends, mounting(&["./data"])).unwrap().warnings.is_empty(), "it was imported");
 }
+
+#[test]
+fn a_machine_with_neither_a_source_nor_the_former_archive_is_refused() {
+    let (ends, mut home, _) = usual();
+    home.run();
+    home.archive = FileArchive::default();
+    fs::remove_file(ends.here.join("conf/site")).unwrap();
+    let refused = home.apply(&ends, mounting(&MOUNTS)).unwrap_err().to_string();
+    assert!(refused.starts_with("./conf is an empty folder, and this machine lacks"), "{refused}");
+    put(&ends.here, "conf/site", "1");
+    home.apply(&ends, mounting(&MOUNTS)).unwrap();
+}
