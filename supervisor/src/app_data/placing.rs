@@ -33,6 +33,25 @@ pub fn arrived(root: &OpenFolder) -> anyhow::Result<BTreeSet<String>> {
     Ok(record.arrived)
 }
 
+/// Those of these contents that were never copied into the files that the volume has now, each with whether it is
+/// vacant. Writes nothing.
+pub fn never_copied<'a>(root: &OpenFolder, contents: &[&'a str]) -> anyhow::Result<Vec<(&'a str, bool)>> {
+    let mut all = Vec::new();
+    // Without records it is not mounted, or its app has not started yet.
+    if contents.is_empty() || root.folder(APP_RECORDS)?.is_none() {
+        return Ok(all);
+    }
+    let record: CopyRecord = read_record(root, RECORD)?;
+    for &at in contents {
+        let path = Path::new(at);
+        let Some((above, name)) = path.parent().zip(path.file_name()) else { continue };
+        if !record.arrived.iter().any(|folder| path.starts_with(folder)) {
+            all.push((at, root.folder(above)?.map_or(Ok(true), |folder| is_vacant(&folder, name))?));
+        }
+    }
+    Ok(all)
+}
+
 /// Returns the paths at which the volume had data already.
 pub fn finish(
     root: &OpenFolder,

@@ -4,6 +4,7 @@ use super::fixture::{TwoEnds, put, text};
 use crate::app_data::archive::FileArchive;
 use crate::app_data::arrivals::{AppSurroundings, Arrangement, arrange};
 use crate::app_data::origins::AppOrigins;
+use crate::app_data::placing::never_copied;
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::time::SystemTime;
@@ -202,4 +203,18 @@ fn a_machine_with_neither_a_source_nor_the_former_archive_is_refused() {
     assert!(refused.starts_with("./conf is an empty folder, and this machine lacks"), "{refused}");
     put(&ends.here, "conf/site", "1");
     home.apply(&ends, mounting(&MOUNTS)).unwrap();
+}
+
+#[test]
+fn a_volume_from_before_a_copy_shows_what_it_lacks() {
+    let (ends, mut home) = (TwoEnds::new(), AppliedApp::default());
+    let lacking = || never_copied(&ends.root(), &["folder/data", "folder/later"]).unwrap();
+    assert!(lacking().is_empty(), "it may not be mounted");
+    put(&ends.here, "data/page", "1");
+    home.apply(&ends, mounting(&["./data"])).unwrap();
+    let mut copy = home.origins(&ends).for_apply(home.declared()).unwrap().unwrap();
+    copy.at_rest(&mut ends.line(&["folder/data"])).unwrap();
+    assert_eq!(lacking(), [("folder/later", true)]);
+    put(&ends.volume, "folder/later/page", "the app's");
+    assert_eq!(lacking(), [("folder/later", false)]);
 }

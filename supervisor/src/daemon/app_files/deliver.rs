@@ -3,12 +3,14 @@
 use super::mounted_volume::{in_volume, mountpoint};
 use crate::app_data::archive::FileArchive;
 use crate::app_data::delivery::{Delivery, kept_files};
+use crate::app_data::placing::never_copied;
 use crate::daemon::node::containers::Containers;
 use crate::paths::Paths;
 use anyhow::{Context as _, anyhow, ensure};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use thermidor_backup::restore::OpenFolder;
+use thermidor_model::app_data::is_within;
 use thermidor_model::spec::{EnvValue, Origin};
 use thermidor_model::state::Phase;
 use thermidor_model::{NodeId, ServiceName, State};
@@ -85,5 +87,32 @@ pub fn kept_warnings(state: &State, node: NodeId, paths: &Paths) -> Vec<String> 
             point.join(path).display()
         ))
     };
-    apps_here(state, node).filter_map(of_app).collect()
+    let uncopied = apps_here(state, node).filter_map(|name| uncopied_warning(state, name, paths));
+    apps_here(state, node).filter_map(of_app).chain(uncopied).collect()
+}
+
+/// Data that counts as copied, in a volume that was restored to an earlier time or was lost.
+fn uncopied_warning(state: &State, name: &ServiceName, paths: &Paths) -> Option<String> {
+    if state.awaits_data(name) || state.is_restoring(name) || state.is_between_versions(name) {
+        return None;
+    }
+    let (app, settled) = (state.declared_app(name)?, state.settled_contents(name));
+    // One that lies in another has come with that, or was never to be copied.
+    let is_outermost = |at: &str| !settled.keys().any(|folder| folder != at && is_within(at, folder));
+    let copied = app.contents.iter().filter(|(at, it)| it.arrival.is_copied_once() && is_outermost(at));
+    let copied: Vec<&str> = copied.map(|(at, _)| at.as_str()).collect();
+    let lacking = never_copied(&OpenFolder::open(&mountpoint(paths, name)).ok()?, &copied).ok()?;
+    // `--keep` accepts what the app has written there since.
+    let is_undecided = state.restores.contains_key(name);
+    let lacking = lacking.into_iter().filter(|(_, is_vacant)| *is_vacant || is_undecided);
+    let sources: Vec<String> = lacking.map(|(at, _)| app.contents[at].source_text(at)).collect();
+    let back = if is_undecided { format!("run `thermidor restore {name} --undo`") } else { "restore a later backup".into() };
+    (!sources.is_empty()).then(|| {
+        format!(
+            "{name} runs without what was once copied from {}: its volume is from before that copy, or was lost. To get \
+             it back, {back}; to copy a folder again, rename it, also in the Compose file, and run `thermidor apply \
+             home.yaml`",
+            sources.join(", ")
+        )
+    })
 }
