@@ -15,6 +15,7 @@ use std::collections::BTreeMap;
 use std::io::IsTerminal;
 use std::path::{Path, PathBuf};
 use thermidor_model::VolumeName;
+use thermidor_model::app_data::needs_import;
 use thermidor_model::base64_bytes::SharedBytes;
 use thermidor_model::spec::{self, Difference, HomeSpec, Notice, VolumeSpec};
 use thermidor_model::state::{Overrides, State};
@@ -171,7 +172,12 @@ impl Proposal {
             each.collect::<BTreeMap<u16, String>>()
         };
         let known = self.state.spec().map(ports).unwrap_or_default();
-        let new = ports(&self.spec).into_iter().filter(|(port, _)| !known.contains_key(port));
+        // `import` stops the project that has their ports.
+        let mut starting = self.spec.clone();
+        starting.services.retain(|name, service| {
+            !service.app.as_ref().is_some_and(|app| needs_import(&app.awaited(self.state.settled_contents(name))))
+        });
+        let new = ports(&starting).into_iter().filter(|(port, _)| !known.contains_key(port));
         let words = |(port, service): (u16, String)| {
             PortHolder::find(port)
                 .map(|holder| format!("port {port} of {service} can't be opened here: {holder}"))

@@ -71,6 +71,11 @@ impl<'a> CopyConnection<'a> {
         self.waiting = None;
     }
 
+    /// Later passes go through everything, and send only what differs.
+    pub fn show_as_checked(&mut self) {
+        self.bar.label = "checked ";
+    }
+
     fn exchange(&mut self, request: &[u8]) -> io::Result<Vec<u8>> {
         let mut stream = match self.stream.take() {
             Some(stream) => stream,

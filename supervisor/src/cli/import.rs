@@ -181,6 +181,7 @@ fn import(
     say(&format!("Copying {}. The project is not touched until that is done.\n", bytes(copy.bytes())));
     let began = Instant::now();
     copy.in_use(to)?;
+    to.show_as_checked();
     if began.elapsed() >= LONG_PASS && containers.iter().any(|container| container.is_running) {
         copy.in_use(to)?;
     }
@@ -193,7 +194,7 @@ fn import(
     );
     to.patience = STOPPED_PATIENCE;
     old.cancel_at_signals(&to.is_cancelled)?;
-    say("Stopping the project, and copying the difference.\n");
+    say("Stopping the project. Everything is checked, and only the difference is copied.\n");
     take_over(copy, to, old, &stop_order(old.app, now))
 }
 

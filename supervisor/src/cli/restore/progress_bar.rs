@@ -16,16 +16,18 @@ pub struct ProgressBar {
     last: Option<(Duration, u64)>,
     /// Whether a line is on the terminal that must be cleared.
     is_drawn: bool,
+    /// Stands before the figures.
+    pub label: &'static str,
 }
 
 impl ProgressBar {
     pub fn new(on_terminal: bool) -> Self {
-        Self { on_terminal, last: None, is_drawn: false }
+        Self { on_terminal, last: None, is_drawn: false, label: "" }
     }
 
     /// The text to print now, if any.
     pub fn update(&mut self, now: Duration, done: u64, total: u64, left_s: Option<u64>) -> Option<String> {
-        let text = progress_text(done, total, left_s);
+        let text = format!("{}{}", self.label, progress_text(done, total, left_s));
         if self.on_terminal {
             self.is_drawn = true;
             return Some(format!("{CLEAR_LINE}{} {text}", bar(done, total)));
