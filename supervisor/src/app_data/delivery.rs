@@ -116,7 +116,8 @@ impl Delivery {
         write_record(root, RECORD, &DeliveryRecord { version: self.version.clone(), entries })
     }
 
-    /// What was deleted from a folder of settings that is still mounted, each before the folder that has it.
+    /// What was deleted from a folder of settings that is still mounted, each before the folder that has it, and
+    /// the configs and secrets that the Compose file no longer spells out.
     fn withdrawn(&self, known: &BTreeMap<PathBuf, EntryHashes>, archive: &FileArchive) -> Vec<PathBuf> {
         let is_in_settings = |path: &Path| {
             let nearest = path.ancestors().find_map(|folder| self.contents.get_key_value(folder));
@@ -124,10 +125,13 @@ impl Delivery {
                 *arrival == Arrival::SettingsFolder && archive.0.contains_key(at)
             })
         };
+        let is_former_text = |path: &Path| {
+            (path.starts_with("secrets") || path.starts_with("configs")) && !self.contents.contains_key(path)
+        };
         known
             .keys()
             .rev()
-            .filter(|path| !archive.0.contains_key(*path) && is_in_settings(path))
+            .filter(|path| !archive.0.contains_key(*path) && (is_in_settings(path) || is_former_text(path)))
             .cloned()
             .collect()
     }

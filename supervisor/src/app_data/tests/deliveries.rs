@@ -113,3 +113,14 @@ fn nothing_is_delivered_through_a_link() {
     assert!(start(&ends).1.contains(&"folder/conf/sites/b".to_owned()));
     assert_eq!(text(&outside.here, "b"), "1");
 }
+
+#[test]
+fn a_secret_that_is_removed_leaves_the_volume() {
+    let ends = prepared();
+    start(&ends);
+    let without = Delivery::of(&app_with_contents(&[]), BTreeMap::new()).unwrap();
+    assert!(!without.is_done(&ends.root()).unwrap());
+    without.deliver(&ends.root(), FileArchive::default()).unwrap();
+    assert!(!ends.volume.join("secrets/db").exists());
+    assert_eq!(text(&ends.volume, "folder/acme.json"), "1", "a former mount stays");
+}
