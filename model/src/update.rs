@@ -21,7 +21,8 @@ pub const GOING_BACK_GRACE_MS: u64 = 600_000;
 pub const UPDATE_LIMIT_MAX_S: u64 = 6 * 3600;
 
 /// The way out of [`UpdateStage::Swapping`], which can't be cancelled.
-pub const IF_FULL: &str = "If its volume is full, raise `size:` in home.yaml, change nothing else of it, and apply that";
+pub const IF_FULL: &str =
+    "If its volume is full, raise `size:` in home.yaml, change nothing else of it, and apply that";
 
 /// Another version of one image.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -55,7 +55,8 @@ pub fn carry_set_aside(root: &Path) -> io::Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::restore::{exchange, new_staging};
+    use crate::restore::staging::new_staging;
+    use crate::restore::swap::exchange;
 
     /// Goes back to a snapshot that has only `box/old`.
     fn go_back(root: &Path, number: u64) {

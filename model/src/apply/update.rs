@@ -7,8 +7,8 @@ use crate::name::{ServiceName, UnixMs};
 use crate::spec::{HomeSpec, ServiceSpec};
 use crate::state::{APPS_ARE_KNOWN, ImageVersion, State, Weight};
 use crate::update::{
-    FIRST_BUILD, GOING_BACK_GRACE_MS, IF_FULL, StageResult, UPDATE_LIMIT_MAX_S, Update, UpdateEnd, UpdateOrder,
-    UpdateSnapshot, UpdateStage, UpdateWish, WHOLE_SERVICE,
+    FIRST_BUILD, GOING_BACK_GRACE_MS, IF_FULL, StageResult, UPDATE_LIMIT_MAX_S, Update, UpdateEnd,
+    UpdateOrder, UpdateSnapshot, UpdateStage, UpdateWish, WHOLE_SERVICE,
 };
 
 const CANCELLED: &str = "the update was cancelled";
@@ -20,7 +20,9 @@ impl State {
             UpdateOrder::Cancel => match self.updates.get(service).filter(|u| u.stage.end().is_none()) {
                 None => return invalid(format!("no update of {service} is under way")),
                 Some(update) if update.stage == UpdateStage::Swapping => {
-                    return invalid(format!("{service} is going back, which can no longer be cancelled. {IF_FULL}"));
+                    return invalid(format!(
+                        "{service} is going back, which can no longer be cancelled. {IF_FULL}"
+                    ));
                 }
                 Some(update) => given_up(update.clone(), CANCELLED),
             },
@@ -122,7 +124,9 @@ impl State {
         });
         let refusal = |name: &ServiceName| {
             if self.updates[name].stage == UpdateStage::Swapping {
-                return format!("{name} must keep its images, files and volumes until it has gone back. {IF_FULL}");
+                return format!(
+                    "{name} must keep its images, files and volumes until it has gone back. {IF_FULL}"
+                );
             }
             format!(
                 "{name} must keep its images, files and volumes until its update is over: wait for that, or run \

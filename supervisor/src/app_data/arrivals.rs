@@ -309,7 +309,10 @@ impl ArchivePacker<'_> {
             && self.around.former_archive.0.is_empty();
         // Docker makes an empty folder where one is missing.
         let is_there = it.kind.fills(was)
-            || (it.kind == OriginKind::EmptyFolder && !was.is_file() && former.0.len() <= 1 && !lacks_archive);
+            || (it.kind == OriginKind::EmptyFolder
+                && !was.is_file()
+                && former.0.len() <= 1
+                && !lacks_archive);
         if is_there && self.pack(it, usize::MAX)? {
             return Ok(());
         }

@@ -175,7 +175,10 @@ impl Proposal {
         // `import` stops the project that has their ports.
         let mut starting = self.spec.clone();
         starting.services.retain(|name, service| {
-            !service.app.as_ref().is_some_and(|app| needs_import(&app.awaited(self.state.settled_contents(name))))
+            !service
+                .app
+                .as_ref()
+                .is_some_and(|app| needs_import(&app.awaited(self.state.settled_contents(name))))
         });
         let new = ports(&starting).into_iter().filter(|(port, _)| !known.contains_key(port));
         let words = |(port, service): (u16, String)| {

@@ -75,7 +75,8 @@ pub fn main(paths: &Paths, args: &ImportArgs) -> Result<(), CommandError> {
             "the project mounts what the Compose files of {name} don't have, and the app would start without it: {}",
             undeclared.join(", ")
         );
-        let how = "list the file with these mounts under the app's `compose:`, and run `thermidor apply home.yaml`";
+        let how =
+            "list the file with these mounts under the app's `compose:`, and run `thermidor apply home.yaml`";
         if args.yes && !args.dry_run {
             return Err(CommandError::new(text).with_hint(format!("{how}; to go without, leave out `--yes`")));
         }

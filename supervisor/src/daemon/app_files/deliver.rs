@@ -106,7 +106,11 @@ fn uncopied_warning(state: &State, name: &ServiceName, paths: &Paths) -> Option<
     let is_undecided = state.restores.contains_key(name);
     let lacking = lacking.into_iter().filter(|(_, is_vacant)| *is_vacant || is_undecided);
     let sources: Vec<String> = lacking.map(|(at, _)| app.contents[at].source_text(at)).collect();
-    let back = if is_undecided { format!("run `thermidor restore {name} --undo`") } else { "restore a later backup".into() };
+    let back = if is_undecided {
+        format!("run `thermidor restore {name} --undo`")
+    } else {
+        "restore a later backup".into()
+    };
     (!sources.is_empty()).then(|| {
         format!(
             "{name} runs without what was once copied from {}: its volume is from before that copy, or was lost. To get \

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::path::Path;
 use std::time::Instant;
+use thermidor_model::app_data::needs_import;
 use thermidor_model::telemetry::{BlockedPort, Report};
 use thermidor_model::{ServiceName, State};
 use thermidor_services::ingress::IngressStatus;
@@ -38,6 +39,12 @@ impl BlockedPorts {
                 *count += 1;
                 if *count <= NAMED_MAX {
                     let udp = if kind == PortKind::Udp { "/udp" } else { "" };
+                    let why = match needs_import(&state.awaited_contents(service)) {
+                        true => {
+                            format!("its project may have it until `thermidor import {service}` stops that")
+                        }
+                        false => why.clone(),
+                    };
                     add_trouble(report, service, format!("port {port}{udp} of {service} is not open: {why}"));
                 }
                 let Some(why) = keeping_clients_out.get(&port).cloned() else { continue };

@@ -82,8 +82,14 @@ pub async fn run(node: Node, paths: Paths, shared: SharedObserved) {
         shared.lock().reusable_bytes = reusable;
         let (me, paths) = (node.id(), paths.clone());
         let serves = served_by(&state, me).next().is_some() || apps_here(&state, me).next().is_some();
-        let of_volumes =
-            move || [volume_space::troubles(&state, me, &paths), kept_warnings(&state, me, &paths), super::set_aside::warnings(&state, me, &paths)].concat();
+        let of_volumes = move || {
+            [
+                volume_space::troubles(&state, me, &paths),
+                kept_warnings(&state, me, &paths),
+                super::set_aside::warnings(&state, me, &paths),
+            ]
+            .concat()
+        };
         let troubles = match serves {
             true => tokio::task::spawn_blocking(of_volumes).await,
             false => Ok(Vec::new()),

@@ -83,8 +83,9 @@ impl Updates {
                 UpdateStage::Stopping => break StageResult::Failed(why),
                 // Half of the files may have changed places, so no version can run on them.
                 UpdateStage::Swapping if attempts == ATTEMPTS_MAX => {
-                    let text =
-                        format!("{service} stays stopped until its earlier data is back in place: {why}. {IF_FULL}");
+                    let text = format!(
+                        "{service} stays stopped until its earlier data is back in place: {why}. {IF_FULL}"
+                    );
                     let key = format!("update/{service}/stuck");
                     self.record(Command::Tell { weight: Weight::Mail, key, text }).await;
                 }
