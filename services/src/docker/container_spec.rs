@@ -1,7 +1,6 @@
 //! Everything the engine needs to create a container, decided beforehand by a recipe.
 
 use super::image_supply::ImageVariant;
-use super::image_version::with_digest;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -110,6 +109,21 @@ impl ImageSource {
             Self::Pull { version, .. } | Self::Build { version, .. } => *version = wanted,
         }
         self
+    }
+}
+
+/// The name of one version of an image: `nextcloud@sha256:...` for `nextcloud:30`.
+pub(super) fn with_digest(reference: &str, digest: &str) -> String {
+    format!("{}@{digest}", without_tag(reference))
+}
+
+/// The repository alone.
+pub(super) fn without_tag(reference: &str) -> &str {
+    let reference = reference.split('@').next().unwrap_or(reference);
+    match reference.rsplit_once(':') {
+        // A colon before a slash belongs to the registry's port.
+        Some((name, tag)) if !tag.contains('/') => name,
+        _ => reference,
     }
 }
 

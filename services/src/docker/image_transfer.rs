@@ -1,8 +1,9 @@
 //! Exports and loads images, so that one radiator can hand them on to another. A loaded image has lost its digest, so it
 //! gets a tag that contains it.
 
+use super::container_spec::{with_digest, without_tag};
 use super::image_supply::{OfferedImage, WantedImage};
-use super::image_version::{digests_in, tag_for_digest, with_digest, without_tag};
+use super::image_version::{digests_in, tag_for_digest};
 use super::{Engine, EngineError};
 use bollard::query_parameters::{ImportImageOptionsBuilder, TagImageOptionsBuilder};
 use bytes::Bytes;

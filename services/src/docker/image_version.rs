@@ -1,6 +1,7 @@
 //! Versions of images. A tag such as `nextcloud:30` means another version each time the image is published, and its
 //! registry keeps each one under a digest. An image that the radiators build has a mark instead.
 
+use super::container_spec::{with_digest, without_tag};
 use super::{ContainerSpec, ContainerStatus, Engine, EngineError, ImageSource};
 use bollard::query_parameters::{ListContainersOptionsBuilder, RemoveImageOptions};
 use std::collections::HashMap;
@@ -187,25 +188,10 @@ impl Engine {
     }
 }
 
-/// The name of one version of an image: `nextcloud@sha256:...` for `nextcloud:30`.
-pub(super) fn with_digest(reference: &str, digest: &str) -> String {
-    format!("{}@{digest}", without_tag(reference))
-}
-
 /// The tag that stands for `NAME@DIGEST` on an image that was handed on; `None` for any other name.
 pub(super) fn tag_for_digest(name: &str) -> Option<String> {
     let (_, digest) = name.split_once("@sha256:")?;
     Some(format!("{}{DIGEST_TAG}{digest}", without_tag(name)))
-}
-
-/// The repository alone.
-pub(super) fn without_tag(reference: &str) -> &str {
-    let reference = reference.split('@').next().unwrap_or(reference);
-    match reference.rsplit_once(':') {
-        // A colon before a slash belongs to the registry's port.
-        Some((name, tag)) if !tag.contains('/') => name,
-        _ => reference,
-    }
 }
 
 /// The digests among an image's names that are of the same repository as `reference`.
