@@ -331,6 +331,11 @@ fn read<T: DeserializeOwned>(what: &str, answer: &[u8]) -> Result<T, EngineError
     let body = &answer[end + 4..];
     let status = head.strip_prefix("HTTP/1.").and_then(|rest| rest.split(' ').nth(1)?.parse::<u16>().ok());
     match status.ok_or_else(|| garbled("it has no HTTP status".into()))? {
+        // Podman answers a request to mount a container with the path alone.
+        200 if body.starts_with(b"/") => {
+            serde_json::from_value(String::from_utf8_lossy(body).trim_end().into())
+                .map_err(|e| garbled(e.to_string()))
+        }
         200 | 201 => serde_json::from_slice(body).map_err(|e| garbled(e.to_string())),
         status => {
             let why = serde_json::from_slice(body).map(|said: ErrorBody| said.message);

@@ -1,8 +1,10 @@
 //! Fills an empty volume from the image before the first start, owners included, as Docker does with named volumes.
 //! Without this, a service whose image runs as another user could not write there.
 
+use super::image_owners::ImageOwners;
 use super::inspect::Inspected;
 use super::{BindMount, Engine, EngineError};
+use crate::threads::blocking;
 use bollard::models::ContainerCreateBody;
 use bollard::query_parameters::{CreateContainerOptionsBuilder, DownloadFromContainerOptionsBuilder};
 use bytes::Bytes;
@@ -45,9 +47,9 @@ impl Engine {
         bind: &BindMount,
     ) -> Result<(), EngineError> {
         let archive = self.folder_of_image(container, labels, &inspected.image, &bind.path).await?;
-        let Some(archive) = archive else { return Ok(()) };
+        let Some((archive, owners)) = archive else { return Ok(()) };
         let folder = bind.source();
-        let filled = tokio::task::spawn_blocking(move || fill(&folder, &archive)).await;
+        let filled = tokio::task::spawn_blocking(move || fill(&folder, &archive, &owners)).await;
         let filled = filled.unwrap_or_else(|e| Err(io::Error::other(e)));
         filled.map_err(|e| files(&bind.source(), e))?;
         tracing::info!(container, path = %bind.path, "filled the empty volume from the image");
@@ -88,6 +90,23 @@ impl Engine {
         self.call(what, self.config.limits.act, client.create_container(Some(options), body)).await.map(drop)
     }
 
+    /// The owners that an archive of this folder of such a container lacks.
+    pub(super) async fn missing_owners(
+        &self,
+        container: &str,
+        folder: &Path,
+        what: &str,
+    ) -> Result<ImageOwners, EngineError> {
+        if !self.is_podman().await? {
+            return Ok(ImageOwners::default());
+        }
+        // Removing the container unmounts it.
+        let mount = format!("/v4.0.0/libpod/containers/{container}/mount");
+        let (root, folder) = (self.post::<PathBuf>(what, &mount, &json!({})).await?, folder.to_owned());
+        let owners = blocking(move || ImageOwners::read(&root, &folder)).await;
+        owners.map_err(|source| EngineError::Files { what: format!("can't {what}"), source })
+    }
+
     /// A tar of the folder as the image contains it; `None`: the image has no such folder.
     async fn folder_of_image(
         &self,
@@ -95,7 +114,7 @@ impl Engine {
         labels: HashMap<String, String>,
         image: &str,
         path: &str,
-    ) -> Result<Option<Vec<u8>>, EngineError> {
+    ) -> Result<Option<(Vec<u8>, ImageOwners)>, EngineError> {
         let client = self.client().await?;
         let limit = self.config.limits.act;
         let name = format!("{container}_seed");
@@ -115,9 +134,10 @@ impl Engine {
             Ok(all)
         };
         let archive = self.call(&what, limit, collect).await;
+        let owners = self.missing_owners(&name, Path::new(path), &what).await;
         self.remove_named(&name, &name, true).await?;
         match archive {
-            Ok(archive) => Ok(Some(archive)),
+            Ok(archive) => Ok(Some((archive, owners?))),
             Err(e) if e.is_status(404) => Ok(None),
             Err(e) => Err(e),
         }
@@ -125,7 +145,7 @@ impl Engine {
 }
 
 /// Unpacks the tar's single top folder into `folder`, whose own owner and mode follow it.
-fn fill(folder: &Path, archive: &[u8]) -> io::Result<()> {
+fn fill(folder: &Path, archive: &[u8], owners: &ImageOwners) -> io::Result<()> {
     let marker = folder.join(FILLING);
     fs::write(&marker, b"")?;
     let mut archive = tar::Archive::new(archive);
@@ -151,6 +171,7 @@ fn fill(folder: &Path, archive: &[u8]) -> io::Result<()> {
             entry.unpack(folder.join(below))?;
         }
     }
+    owners.give(folder)?;
     rustix::fs::syncfs(fs::File::open(folder)?)?;
     fs::remove_file(&marker)
 }
@@ -188,7 +209,7 @@ mod tests {
         fs::write(dir.path().join(FILLING), b"").unwrap();
         fs::write(dir.path().join("half"), b"").unwrap();
         assert!(is_empty(dir.path()).unwrap(), "interrupted");
-        fill(dir.path(), &archive(&["DATA/", "DATA/a/", "DATA/a/b"])).unwrap();
+        fill(dir.path(), &archive(&["DATA/", "DATA/a/", "DATA/a/b"]), &ImageOwners::default()).unwrap();
         assert!(dir.path().join("a/b").is_file());
         assert!(!is_empty(dir.path()).unwrap());
         use std::os::unix::fs::PermissionsExt;
@@ -198,7 +219,8 @@ mod tests {
     #[test]
     fn an_archive_with_paths_outside_of_the_volume_is_refused() {
         let dir = tempfile::tempdir().unwrap();
-        let error = fill(dir.path(), &archive(&["DATA/", "DATA/../../evil"])).unwrap_err();
+        let error =
+            fill(dir.path(), &archive(&["DATA/", "DATA/../../evil"]), &ImageOwners::default()).unwrap_err();
         assert!(error.to_string().contains("leads outside"), "{error}");
         assert!(!dir.path().parent().unwrap().join("evil").exists());
     }

@@ -170,7 +170,12 @@ impl Engine {
                     path.pop();
                     path = Path::new("/").join(plain(&path.join(target).to_string_lossy()));
                 }
-                found => return Ok(found),
+                InImage::Folder(copy) => {
+                    let owners = self.missing_owners(container, &path, what).await?;
+                    let given = blocking(move || owners.give(&copy).map(|()| InImage::Folder(copy)));
+                    return given.await.map_err(|e| seeding.failed(e));
+                }
+                InImage::NoFolder => return Ok(InImage::NoFolder),
             }
         }
         Err(seeding.failed(io::Error::other("its path has too many links")))
