@@ -153,3 +153,45 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn a_variable_that_is_not_set_mounts_nothing_of_the_system() {
+    let lines = "apps: { w: w }";
+    let volume = "volumes: { v: { driver_opts: { o: bind, device: '${MEDIA}/' } } }\n";
+    for (mount, path) in [
+        ("'${MEDIA}/:/media'", "/"),
+        ("'${A:-$MEDIA}/etc:/media:ro'", "/etc"),
+        ("{ type: bind, source: '$MEDIA/usr/x', target: /media, read_only: true }", "/usr/x"),
+        ("'v:/media'", "/"),
+    ] {
+        let compose = service(&format!("volumes: [ {mount} ]")) + volume;
+        let words = format!("${{MEDIA}} is not set, so this would mount {path} of the radiator");
+        one(lines, &[("w/compose.yaml", &compose)], "w/compose.yaml:2:", &words);
+        assert!(read(lines, &[("w/compose.yaml", &compose), ("w/.env", "MEDIA=\n")]).is_ok(), "{mount}");
+    }
+    let meant = service("volumes: [ '${A:-}/proc:/p', '/sys:/s$A', '${A}/films:/f' ]");
+    assert!(read(lines, &[("w/compose.yaml", &meant)]).is_ok());
+}
+
+#[test]
+fn the_example_of_a_missing_env_file_is_named() {
+    let (lines, words) = ("apps: { w: w }", "there is no .env, but w/.env.example");
+    for keys in ["user: '${A:?}'", "volumes: [ '$A/:/a' ]", "volumes: [ '$A:/a' ]"] {
+        one(lines, &[("w/compose.yaml", &service(keys)), ("w/.env.example", "")], "w/compose.yaml:2:", words);
+    }
+    let is_said = |keys: &str, other: &str| {
+        let compose = service(keys);
+        let files = [("w/compose.yaml", compose.as_str()), ("w/.env.example", ""), (other, "")];
+        read(lines, &files).unwrap().1.iter().any(|notice| notice.message.contains(words))
+    };
+    assert!(is_said("user: $A", "w/README"));
+    assert!(!is_said("user: $A", "w/.env") && !is_said("user: a", "w/README"));
+}
+
+#[test]
+fn a_mistaken_entry_is_shown_the_right_form() {
+    let compose = service("");
+    let files = [("w/compose.yaml", compose.as_str())];
+    one("apps: { w: ./w/docker-compose.yml }", &files, "home.yaml:4:", "did you mean `w/compose.yaml`?");
+    one("apps: { w: { compose: w, ports: [ '8082:80' ] } }", &files, "home.yaml:4:", "{ 8080: 8082 }");
+}

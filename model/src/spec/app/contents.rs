@@ -6,6 +6,7 @@ use super::part::PartDraft;
 use super::paths::{below, clean, overlap, resolve};
 use super::project::{ComposeProject, MachinePath};
 use super::system_paths::{PathKind, has_engine_socket, kind_of};
+use super::variables::with_example;
 use crate::spec::diagnostics::Findings;
 use crate::spec::{Arrival, Content, MountSource, Origin, PartMount, PartName};
 use std::collections::BTreeMap;
@@ -149,6 +150,21 @@ fn settle_those_of_the_radiator(
             _ if kept.iter().any(|outer| below(outer, &path.whole).is_some()) => of_radiator,
             PathKind::Data | PathKind::DataIfWritten => continue,
         };
+        if let Some(name) = path.unset.first()
+            && matches!(source, MountSource::Host { .. })
+            && kind(path) != PathKind::Data
+        {
+            let help = format!(
+                "set it in the project's .env, or in the app's `environment:` in home.yaml; if that path is meant, \
+                 set `{name}=` to nothing"
+            );
+            findings
+                .error(
+                    mount.place,
+                    format!("${{{name}}} is not set, so this would mount {} of the radiator", path.origin),
+                )
+                .help(with_example(&help, project.env_example.as_deref()));
+        }
         mount.source = DraftSource::Settled(source);
     }
 }

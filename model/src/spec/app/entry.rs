@@ -44,8 +44,6 @@ impl PortChange {
 
 impl AppEntry {
     pub fn take(name: &str, files: Option<&Node>, fields: &mut Fields<'_>, findings: &mut Findings) -> Self {
-        let mut ports = child(fields, "ports", findings);
-        let changes = ports.take_all();
         Self {
             name: name.to_string(),
             place: fields.place,
@@ -55,10 +53,7 @@ impl AppEntry {
             variables: variables(fields, findings),
             host: placed_words(fields, "host", findings),
             may_use_socket: may_use_socket(fields, findings),
-            ports: changes
-                .into_iter()
-                .filter_map(|(key, node)| port_change(key, node, &ports.path, findings))
-                .collect(),
+            ports: port_changes(fields, findings),
         }
     }
 }
@@ -96,6 +91,20 @@ fn may_use_socket(fields: &mut Fields<'_>, findings: &mut Findings) -> bool {
             .help("whoever commands Docker is root on the machine; leave the key out to refuse that");
     }
     true
+}
+
+fn port_changes(fields: &mut Fields<'_>, findings: &mut Findings) -> Vec<PortChange> {
+    let path = fields.at("ports");
+    let Some((key, node)) = fields.take_entry("ports") else { return Vec::new() };
+    if !matches!(node.value, Value::Map(_)) {
+        findings.error(key.place, format!("`{path}` must be a mapping, not {}", node.value.kind())).help(
+            "it changes the ports of the Compose file: if that has `8080:80`, `ports: { 8080: 8082 }` publishes it at 8082",
+        );
+        return Vec::new();
+    }
+    let all =
+        Fields::of(node, key.place, &path, findings).map_or_else(Vec::new, |mut ports| ports.take_all());
+    all.into_iter().filter_map(|(key, node)| port_change(key, node, &path, findings)).collect()
 }
 
 fn port_change(key: &Key, node: &Node, path: &str, findings: &mut Findings) -> Option<PortChange> {

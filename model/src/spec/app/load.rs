@@ -4,9 +4,9 @@ use super::entry::AppEntry;
 use super::merge::{SERVICE, merge, remove_reset, unify};
 use super::paths::{parent, resolve};
 use super::project::{ComposeProject, FileScope};
-use super::tree::{as_text, empty_map, get, get_mut, remove, retain, services_mut};
+use super::tree::{as_text, empty_map, entries, get, get_mut, remove, retain, services_mut};
 use super::values::{close, needed_word, placed_words, word};
-use super::variables::{Variables, interpolate, of_process, refuse_secrets};
+use super::variables::{Variables, interpolate, of_process, refuse_secrets, unset_in_source};
 use super::yaml;
 use crate::spec::diagnostics::{Findings, Place};
 use crate::spec::fields::{Fields, items};
@@ -22,6 +22,8 @@ const OVERRIDE_NAMES: [&str; 4] = [
     "docker-compose.override.yml",
     "docker-compose.override.yaml",
 ];
+
+const ENV_EXAMPLES: [&str; 4] = [".env.example", "example.env", ".env.sample", "sample.env"];
 
 /// Longest chain of `include` or `extends`; a longer one is taken for a circle.
 const CHAIN_MAX: usize = 16;
@@ -46,6 +48,9 @@ pub(super) fn load<'a>(
         && !project.has_file(&first);
     let folder = if is_folder { first } else { parent(&first) };
 
+    if env_files.is_empty() && !project.has_file(&resolve(&folder, ".env")) {
+        project.env_example = first_of(&project, &folder, ENV_EXAMPLES);
+    }
     let mut variables = of_process(inputs);
     variables.extend(entry.variables.clone());
     let mut variables = with_env_files(&project, variables, &folder, env_files, place, findings);
@@ -125,7 +130,17 @@ fn read_all(
             findings.error(*place, format!("`include` and `extends` read more than {READS_MAX} files"));
             return None;
         }
-        let text = project.read(path, *place, findings)?;
+        let Some(text) = project.read(path, *place, findings) else {
+            let has_usual_name = path.rsplit('/').next().is_some_and(|name| USUAL_NAMES.contains(&name));
+            if has_usual_name
+                && !project.has_file(path)
+                && let Some(other) = first_of(project, &parent(path), USUAL_NAMES)
+                && let Some(problem) = findings.problems.last_mut()
+            {
+                problem.help(format!("did you mean `{other}`?"));
+            }
+            return None;
+        };
         documents.extend(yaml::documents(path, &text, &mut project.marks, findings)?);
     }
     Some(documents)
@@ -141,7 +156,7 @@ fn project_name(
 ) -> Option<String> {
     let mut written = documents.iter().rev().find_map(|document| get(document, "name")).cloned();
     if let Some(node) = &mut written {
-        interpolate(node, variables, findings);
+        interpolate(node, variables, project.env_example.as_deref(), findings);
         refuse_secrets(node, findings);
     }
     let whole = project.whole(folder);
@@ -202,10 +217,31 @@ fn prepare(
             mounts.iter_mut().for_each(home_as_tilde);
         }
     }
-    interpolate(document, &scope.variables, findings);
+    for (place, source) in sources(document) {
+        project.unset_in_sources.insert(place, unset_in_source(source, &scope.variables));
+    }
+    interpolate(document, &scope.variables, project.env_example.as_deref(), findings);
     for (_, service) in services_mut(document) {
         unify(service, findings);
     }
+}
+
+/// What is written where a document mounts a path: in the `volumes:` of services, and as the `device:` of volumes.
+fn sources(document: &Node) -> Vec<(Place, &str)> {
+    let section = |name: &str| get(document, name).map(entries).unwrap_or_default();
+    let mut all = Vec::new();
+    for (_, service) in section("services") {
+        let Some(Node { value: Value::List(mounts), .. }) = get(service, "volumes") else { continue };
+        for mount in mounts {
+            all.extend(as_text(get(mount, "source").unwrap_or(mount)).map(|text| (mount.place, text)));
+        }
+    }
+    for (_, volume) in section("volumes") {
+        let options = get(volume, "driver_opts").map(entries).unwrap_or_default();
+        let device = options.iter().find(|(key, _)| key.text == "device");
+        all.extend(device.and_then(|(key, node)| Some((key.place, as_text(node)?))));
+    }
+    all
 }
 
 /// `${HOME}/data` is `~/data`, so that its place in the volume does not depend on who runs `apply`.

@@ -6,6 +6,7 @@ use super::tree::as_text;
 use super::values::{
     child, close, flag, integer, needed_word, no_effect, pass_over, placed_word, size, word,
 };
+use super::variables::with_example;
 use crate::spec::diagnostics::{Findings, Place};
 use crate::spec::fields::{Fields, items};
 use crate::spec::yaml_tree::Node;
@@ -97,9 +98,10 @@ fn short(
         [source, target] if !source.is_empty() => (source, target, ""),
         [source, target, mode] if !source.is_empty() => (source, target, mode),
         _ => {
-            findings.error(place, format!("`{path}`: `{given}` is not a mount")).help(
+            findings.error(place, format!("`{path}`: `{given}` is not a mount")).help(with_example(
                 "write `SOURCE:/path` or `SOURCE:/path:ro`; if a variable in it is not set, set it in .env",
-            );
+                project.env_example.as_deref(),
+            ));
             return None;
         }
     };

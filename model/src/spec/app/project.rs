@@ -35,6 +35,8 @@ pub(super) struct MachinePath {
     pub is_absolute: bool,
     /// Its place in the app's volume, unless another of the app's paths contains it.
     pub at: String,
+    /// The variables in it that are not set and have no default.
+    pub unset: Vec<String>,
 }
 
 pub(super) struct ComposeProject<'a> {
@@ -50,6 +52,10 @@ pub(super) struct ComposeProject<'a> {
     pub given: Variables,
     /// Those of them that no file has named yet.
     pub unnamed: RefCell<BTreeSet<String>>,
+    /// [`MachinePath::unset`], by the position of the mount.
+    pub unset_in_sources: BTreeMap<Place, Vec<String>>,
+    /// The example of a `.env` that the project lacks.
+    pub env_example: Option<String>,
 }
 
 impl<'a> ComposeProject<'a> {
@@ -63,6 +69,8 @@ impl<'a> ComposeProject<'a> {
             scopes: BTreeMap::new(),
             given: given.clone(),
             unnamed: RefCell::new(given.keys().cloned().collect()),
+            unset_in_sources: BTreeMap::new(),
+            env_example: None,
         }
     }
 
@@ -94,7 +102,8 @@ impl<'a> ComposeProject<'a> {
             true => place_of_rooted(&origin),
             false => place_of_relative(&self.own.folder, &origin),
         };
-        MachinePath { whole: self.whole(&origin), is_absolute: written.starts_with('/'), origin, at }
+        let unset = self.unset_in_sources.get(&place).cloned().unwrap_or_default();
+        MachinePath { whole: self.whole(&origin), is_absolute: written.starts_with('/'), origin, at, unset }
     }
 
     fn text(&self, path: &str) -> Result<String, String> {
@@ -114,6 +123,7 @@ impl<'a> ComposeProject<'a> {
         match self.text(path) {
             Ok(text) => Some(text),
             Err(why) => {
+                let why = why.split_once(&format!("{path}: ")).map_or(why.as_str(), |(_, reason)| reason);
                 let problem = findings.error(place, format!("{path} can't be read: {why}"));
                 if !self.has_file(path) && path.contains("env") {
                     problem.help("many projects ship an example of it, which is to be copied and filled in");

@@ -11,7 +11,26 @@ use std::collections::BTreeMap;
 
 pub(super) type Variables = BTreeMap<String, String>;
 
+/// Most colons that are tried as the end of a mount's source.
+const COLONS_MAX: usize = 32;
+
 const UNSET: &str = "not set, so empty: %; set them in the project's .env or in the app's `environment:`";
+
+const NO_ENV_FILE: &str = "there is no .env, but %: copy it to .env and fill it in";
+
+/// The help for a variable that is not set, with the example of the project's missing `.env`.
+pub(super) fn with_example(help: &str, example: Option<&str>) -> String {
+    example.map_or_else(|| help.to_string(), |path| format!("{help}; {}", NO_ENV_FILE.replace('%', path)))
+}
+
+/// The variables without value or default before the first colon of a mount as it is written.
+pub(super) fn unset_in_source(mount: &str, variables: &Variables) -> Vec<String> {
+    // A text that ends within `${A:-b}` does not expand.
+    let ends = mount.match_indices(':').map(|(end, _)| end).chain([mount.len()]);
+    let source =
+        ends.take(COLONS_MAX).find_map(|end| expand(&escape_lone_dollars(&mount[..end]), variables, 0).ok());
+    source.map(|source| source.unset).unwrap_or_default()
+}
 
 pub(super) fn secret_marker(name: &SecretName) -> String {
     format!("\0{}\0", name.0)
@@ -29,8 +48,13 @@ pub(super) fn of_process(inputs: &SpecInputs<'_>) -> Variables {
     variables
 }
 
-/// Replaces the variables in every value, but not in keys.
-pub(super) fn interpolate(node: &mut Node, variables: &Variables, findings: &mut Findings) {
+/// Replaces the variables in every value, but not in keys. `example` is that of a missing `.env`.
+pub(super) fn interpolate(
+    node: &mut Node,
+    variables: &Variables,
+    example: Option<&str>,
+    findings: &mut Findings,
+) {
     let place = node.place;
     match &mut node.value {
         Value::Text(text) if text.contains('$') => match expand(&escape_lone_dollars(text), variables, 0) {
@@ -40,21 +64,27 @@ pub(super) fn interpolate(node: &mut Node, variables: &Variables, findings: &mut
                     .help("write each $ of it as $$");
             }
             Ok(expanded) => {
+                if let Some(path) = example.filter(|_| !expanded.unset.is_empty()) {
+                    findings.sum_up(place, NO_ENV_FILE, path);
+                }
                 expanded.unset.into_iter().for_each(|name| findings.sum_up(place, UNSET, name));
                 *text = expanded.text;
             }
             Err(InterpolationError::Required { name, message }) => {
                 let why = if message.is_empty() { String::new() } else { format!(": {message}") };
-                findings
-                    .error(place, format!("${{{name}}} must be set{why}"))
-                    .help("set it in the project's .env, or in the app's `environment:` in home.yaml");
+                findings.error(place, format!("${{{name}}} must be set{why}")).help(with_example(
+                    "set it in the project's .env, or in the app's `environment:` in home.yaml",
+                    example,
+                ));
             }
             Err(failure) => report(failure, place, findings),
         },
         Value::Null | Value::Text(_) => {}
-        Value::List(items) => items.iter_mut().for_each(|item| interpolate(item, variables, findings)),
+        Value::List(items) => {
+            items.iter_mut().for_each(|item| interpolate(item, variables, example, findings))
+        }
         Value::Map(entries) => {
-            entries.iter_mut().for_each(|(_, node)| interpolate(node, variables, findings))
+            entries.iter_mut().for_each(|(_, node)| interpolate(node, variables, example, findings))
         }
     }
 }
