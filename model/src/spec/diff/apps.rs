@@ -1,8 +1,9 @@
-//! Changes of apps, and their refusal during an upgrade. Values are shown only for images, ports and mounts: a Compose
+//! Changes of apps, and their refusal during an upgrade. Values are shown only for images, ports, mounts and devices: a Compose
 //! file may put a password from its `.env` anywhere else.
 
 use super::super::{
-    AppPort, AppSpec, Arrival, HomeSpec, MountSource, Origin, PartMount, PartSpec, RecipeSpec, ServiceSpec,
+    AppPort, AppSpec, Arrival, DeviceMapping, HomeSpec, MountSource, Origin, PartMount, PartSpec, RecipeSpec,
+    ServiceSpec,
 };
 use super::{Difference, Kind, backup_text, set, value_text};
 use crate::app_data::is_within;
@@ -80,6 +81,7 @@ pub(super) fn of_home(old: Option<&HomeSpec>, new: &HomeSpec, state: &State, out
         out.add(format!("apps.{name}"), format!("from {}", app.folder), consequence);
         for (part, spec) in &app.parts {
             out.add(format!("apps.{name}.{part}"), part_text(spec), "");
+            of_the_radiator(&format!("apps.{name}.{part}"), app, spec, out);
         }
     }
     for (name, app) in removed {
@@ -107,6 +109,7 @@ fn changed(name: &ServiceName, was: &AppSpec, now: &AppSpec, state: &State, out:
     for (part, spec) in &now.parts {
         let Some(before) = was.parts.get(part) else {
             out.add(what(part), part_text(spec), APP_RESTARTS);
+            of_the_radiator(&what(part), now, spec, out);
             continue;
         };
         part_fields(&what(part), before, spec, out);
@@ -134,6 +137,22 @@ fn changed(name: &ServiceName, was: &AppSpec, now: &AppSpec, state: &State, out:
     }
 }
 
+/// The paths and devices of the radiator that a new part gets.
+fn of_the_radiator(what: &str, app: &AppSpec, part: &PartSpec, out: &mut Difference) {
+    for mount in &part.mounts {
+        if !matches!(mount.source, MountSource::Volume { .. } | MountSource::Remote { .. }) {
+            out.add(format!("{what}.volumes"), mount_text(app, mount), "");
+        }
+    }
+    for device in &part.options.devices {
+        out.add(format!("{what}.devices"), device_text(device), "");
+    }
+}
+
+fn device_text(device: &DeviceMapping) -> String {
+    format!("{} of the radiator at {}, {}", device.host, device.path, device.permissions)
+}
+
 fn part_text(part: &PartSpec) -> String {
     match (&part.build, &part.image) {
         (Some(build), _) => format!("built from {}", build.context),
@@ -155,9 +174,18 @@ fn part_fields(what: &str, was: &PartSpec, now: &PartSpec, out: &mut Difference)
     out.field(format!("{what}.image"), image(was), image(now), OTHER_IMAGE);
     by_name(&format!("{what}.environment"), &was.environment, &now.environment, out);
     set(format!("{what}.ports"), &was.ports, &now.ports, port_text, "", out);
+    let (had, has) = (&was.options.devices, &now.options.devices);
+    for gone in had.iter().filter(|device| !has.contains(device)) {
+        out.remove(format!("{what}.devices"), device_text(gone), APP_RESTARTS);
+    }
+    for device in has.iter().filter(|device| !had.contains(device)) {
+        out.add(format!("{what}.devices"), device_text(device), APP_RESTARTS);
+    }
     let others = |part: &PartSpec| {
         let mut all = fields(part);
-        all.retain(|key, _| !["", "image", "environment", "ports", "volumes"].contains(&key.as_str()));
+        all.retain(|key, _| {
+            !["", "image", "environment", "ports", "volumes", "devices"].contains(&key.as_str())
+        });
         all
     };
     by_name(what, &others(was), &others(now), out);
@@ -321,6 +349,30 @@ mod tests {
             "~ apps.wiki.files  (the app restarts)",
         ];
         assert_eq!(after(&home_with_app("wiki", app)).to_string().lines().collect::<Vec<_>>(), lines);
+    }
+
+    #[test]
+    fn paths_and_devices_of_the_radiator_are_listed() {
+        let mut app = wiki();
+        let part = app.parts.get_mut("web").unwrap();
+        let source = MountSource::Host { path: "/".into(), propagation: None };
+        part.mounts.push(PartMount { source, path: "/media".into(), read_only: true });
+        let stick = DeviceMapping {
+            host: "/dev/ttyUSB0".into(),
+            path: "/dev/stick".into(),
+            permissions: "rw".into(),
+        };
+        part.options.devices.push(stick);
+        let new = home_with_app("wiki", app);
+        for changes in [difference(Some(&home_spec(1)), &new, &joined(1)), after(&new)] {
+            let shown = changes.to_string();
+            for line in [
+                "+ apps.wiki.web.volumes: / of the radiator at /media, read-only",
+                "+ apps.wiki.web.devices: /dev/ttyUSB0 of the radiator at /dev/stick, rw",
+            ] {
+                assert!(shown.contains(line), "{shown}");
+            }
+        }
     }
 
     #[test]
