@@ -29,6 +29,12 @@ pub fn parse(
 ) -> Result<(HomeSpec, Vec<Notice>), SpecErrors> {
     let mut findings = Findings::default();
     let spec = yaml_tree::parse(content, &mut findings).and_then(|mut root| {
+        if is_compose_file(&root) {
+            findings.error(root.place, "the file needs `home:`; this looks like a Compose file").help(
+                format!("name it in a home.yaml, as in `apps: {{ NAME: {file_name} }}`, and apply that"),
+            );
+            return None;
+        }
         interpolate::interpolate(&mut root, env, &mut findings);
         read(&root, &SpecInputs { env, files }, &mut findings)
     });
@@ -36,6 +42,13 @@ pub fn parse(
         Some(spec) if findings.problems.is_empty() => Ok((spec, findings.into_notices(file_name))),
         _ => Err(findings.into_errors(file_name, content)),
     }
+}
+
+/// Whether it has `services:`, and no key that marks a home.yaml.
+fn is_compose_file(root: &Node) -> bool {
+    let Value::Map(entries) = &root.value else { return false };
+    let has = |name: &str| entries.iter().any(|(key, _)| key.text == name);
+    has("services") && !has("home") && !has("radiators") && !has("apps")
 }
 
 /// All sections as read, with positions for the checks across sections.

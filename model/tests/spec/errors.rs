@@ -59,6 +59,11 @@ fn backups_need_a_friend_and_a_time() {
 #[test]
 fn the_file_itself() {
     one("radiators: {}\n", "1:1", &["the file needs `home:`", "write `home: maison`"]);
+    one(
+        "services:\n  a: { image: '${A:?}', dns: x }\n",
+        "1:1",
+        &["looks like a Compose file", "apps: { NAME:"],
+    );
     one("- a\n", "1:1", &["the file is a list, not a mapping"]);
     one("home: [\n", "1:7", &["this is not valid YAML: unclosed bracket"]);
     one("home: maison\n  x: y\n", "2:4", &["this is not valid YAML"]);

@@ -220,6 +220,12 @@ impl Proposal {
 }
 
 pub fn read(file: &Path) -> Result<String, CommandError> {
+    if file.is_dir() {
+        let name = file.display();
+        return Err(CommandError::new(format!("can't read {name}: it is a folder")).with_hint(format!(
+            "give the path of a home.yaml; a Compose project is named in that, as in `apps: {{ NAME: {name} }}`"
+        )));
+    }
     text_file::read(file).map_err(|e| CommandError::new(format!("can't read {}: {e}", file.display())))
 }
 
@@ -356,6 +362,12 @@ mod tests {
         );
         let read = spec::parse(&text, "home.yaml", &BTreeMap::new(), &|_| Err("gone".to_string()));
         read.unwrap_or_else(|e| panic!("{}", e.render(false))).0
+    }
+
+    #[test]
+    fn a_folder_is_pointed_to_apps() {
+        let folder = tempfile::tempdir().unwrap();
+        assert!(read(folder.path()).unwrap_err().hint.unwrap().contains("apps: { NAME: "));
     }
 
     #[test]

@@ -99,6 +99,12 @@ fn offers_text(offers: &[UpdateOffer]) -> String {
         }
     }
     let mut lines = vec![match rows.is_empty() {
+        true if offers.iter().any(|offer| !offer.errors.is_empty()) => {
+            match offers.iter().all(|offer| !offer.errors.is_empty()) {
+                true => "The check for newer versions failed.".to_owned(),
+                false => "Not all could be checked; the others have no newer version.".to_owned(),
+            }
+        }
         true => "No newer version was found.".to_owned(),
         false => table(["NAME", "IMAGE", "RUNS", "NEWEST"], rows),
     }];
@@ -198,6 +204,14 @@ mod tests {
             "NAME IMAGE RUNS NEWEST mail db db:1 aaaaaaaaaaaa bbbbbbbbbbbb ! mail: it runs nowhere"
         );
         assert_eq!(offers_text(&[]), "No newer version was found.");
+    }
+
+    #[test]
+    fn a_check_that_failed_does_not_say_that_nothing_is_newer() {
+        let offer = |errors| UpdateOffer { service: mail(), changes: [].into(), notes: vec![], errors };
+        let failed = || offer(vec!["no answer".into()]);
+        assert_eq!(offers_text(&[failed()]), "The check for newer versions failed.\n! mail: no answer");
+        assert!(offers_text(&[failed(), offer(vec![])]).starts_with("Not all could be checked"));
     }
 
     #[test]
