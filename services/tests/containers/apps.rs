@@ -328,3 +328,55 @@ async fn a_network_that_was_pruned_is_created_again_with_all_its_parts() {
     assert!(started.parts.values().all(|part| !part.addresses.is_empty()), "{started:?}");
     stage.engine.kill(&plan.service).await.unwrap();
 }
+
+#[tokio::test]
+async fn parts_see_their_options_from_inside() {
+    let Some(stage) = set("parts_see_their_options_from_inside").await else { return };
+    let probes = [
+        ("sysctls", "cat /proc/sys/net/ipv4/tcp_keepalive_time", "1234"),
+        ("ulimits", "echo $(ulimit -Sn) $(ulimit -Hn)", "500 600"),
+        ("shm_size", "echo $(($(stat -fc '%b * %S' /dev/shm)))", "8388608"),
+        ("tmpfs", "echo $(stat -fc %T /scratch) $(($(stat -fc '%b * %S' /scratch)))", "tmpfs 1048576"),
+        ("extra_hosts", "grep -c '^192.0.2.5[[:space:]].*nas.lan' /etc/hosts", "1"),
+        // NET_ADMIN is bit 12.
+        ("cap_add", "echo $((0x$(grep CapEff /proc/self/status | cut -f2) >> 12 & 1))", "1"),
+        ("group_add", "id -G | grep -cw 4321", "1"),
+    ];
+    let script: Vec<_> = probes.iter().map(|(key, probe, _)| format!("{probe} > /data/{key}")).collect();
+    // SYS_ADMIN is bit 21.
+    let is_admin = "echo $((0x$(grep CapEff /proc/self/status | cut -f2) >> 21 & 1)) > /data/privileged";
+    let mut app = app(&[
+        ("tuned", script.join("; ").as_str()),
+        ("dns", "grep -c '^nameserver 192.0.2.53' /etc/resolv.conf > /data/dns"),
+        ("host", "readlink /proc/self/ns/net > /data/host"),
+        ("privileged", is_admin),
+    ]);
+    for part in app.parts.values_mut() {
+        part.command.as_mut().unwrap()[2].push_str(&format!("; {FOREVER}"));
+    }
+    let options = &mut part(&mut app, "tuned").options;
+    options.sysctls.insert("net.ipv4.tcp_keepalive_time".into(), "1234".into());
+    // Raising a hard limit may be refused.
+    options.ulimits.insert("nofile".into(), (500, 600));
+    options.shm_size_bytes = Some(8 << 20);
+    options.tmpfs.insert("/scratch".into(), "size=1m".into());
+    options.extra_hosts.push("nas.lan:192.0.2.5".into());
+    options.cap_add.push("NET_ADMIN".into());
+    options.group_add.push("4321".into());
+    // On a network of the app, resolv.conf names the engine's own name server, which asks this one.
+    part(&mut app, "dns").network = PartNetwork::Host;
+    part(&mut app, "dns").options.dns.push("192.0.2.53".into());
+    part(&mut app, "host").network = PartNetwork::Host;
+    part(&mut app, "privileged").options.privileged = true;
+
+    let (plan, _) = prepared(&stage, &app).await;
+    let started = start_all(&stage.engine, &plan, 1).await;
+    assert!(started.parts.values().all(|part| part.running), "{started:?}");
+    let expected = probes.iter().map(|(key, _, value)| (*key, *value));
+    for (key, value) in expected.chain([("dns", "1"), ("privileged", "1")]) {
+        assert_eq!(written(&plan, key).await, value, "{key}");
+    }
+    let of_other = fs::read_link(format!("/proc/{}/ns/net", started.parts["dns"].pid.unwrap())).unwrap();
+    assert_eq!(Path::new(&written(&plan, "host").await), of_other, "both are on the host's network");
+    stage.engine.kill(&plan.service).await.unwrap();
+}
