@@ -73,7 +73,11 @@ fn start_order(app: &AppSpec) -> Vec<Vec<&PartName>> {
 pub fn decide_parts(app: &AppSpec, run: &AppRun, now_ms: u64) -> AppDecision {
     let mut deciding = PartDecider { app, run, now_ms, held: BTreeMap::new(), made: AppDecision::default() };
     for name in start_order(app).into_iter().flatten() {
-        let report = deciding.decide(name, &app.parts[name]);
+        let (part, record) = (&app.parts[name], run.record(name));
+        let mut report = deciding.decide(name, part);
+        if record.stage != PartStage::Unstarted && !record.is_over(part.restart) {
+            report.ends = record.recent_crashes(now_ms);
+        }
         deciding.made.parts.insert(name.clone(), report);
     }
     let mut made = deciding.made;
@@ -151,6 +155,8 @@ impl<'a> PartDecider<'a> {
             PartReport::new(PartState::Crashing, &record.last_end)
         } else if record.verdict == Some(false) {
             PartReport::new(PartState::Unhealthy, "")
+        } else if record.recent_crashes(self.now_ms) > 0 {
+            PartReport::new(PartState::Runs, &record.last_end)
         } else {
             PartReport::new(PartState::Runs, "")
         }

@@ -9,6 +9,13 @@ pub struct PartReport {
     /// What it waits for, or how it has ended.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub detail: String,
+    /// Its ends in a row, until it has run for a minute or stays ended.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub ends: u32,
+}
+
+fn is_zero(count: &u32) -> bool {
+    *count == 0
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -48,7 +55,21 @@ impl PartState {
 
 impl PartReport {
     pub fn new(state: PartState, detail: &str) -> Self {
-        Self { state, detail: detail.to_owned() }
+        Self { state, detail: detail.to_owned(), ends: 0 }
+    }
+
+    /// Whether it has ended more than once lately, though not yet often enough for a mail or a move.
+    pub fn is_unsteady(&self) -> bool {
+        self.ends > 1 && matches!(self.state, PartState::Runs | PartState::Restarts)
+    }
+
+    /// Its words, and how often it has ended.
+    pub fn with_ends(&self) -> String {
+        match self.ends {
+            0 => self.to_string(),
+            1 => format!("{self}; it has ended once lately"),
+            ends => format!("{self}; it has ended {ends} times lately"),
+        }
     }
 }
 
@@ -59,6 +80,7 @@ impl fmt::Display for PartReport {
             PartState::Waits => return write!(f, "waits {}", self.detail),
             PartState::Blocked => return write!(f, "can't start: it waits {}", self.detail),
             PartState::Starts => "starts",
+            PartState::Runs if self.ends > 0 => "runs again",
             PartState::Runs => "runs",
             PartState::Healthy => "is healthy",
             PartState::Unhealthy => "fails its health test",

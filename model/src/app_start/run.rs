@@ -89,9 +89,14 @@ impl PartRecord {
         }
     }
 
-    pub fn keeps_crashing(&self, now_ms: u64) -> bool {
+    /// Its `crashes`, unless it has run steadily since.
+    pub fn recent_crashes(&self, now_ms: u64) -> u32 {
         let is_steady = self.stage == PartStage::Running && now_ms.saturating_sub(self.since_ms) >= STEADY_MS;
-        self.crashes >= CRASHES_SICK && !is_steady
+        if is_steady { 0 } else { self.crashes }
+    }
+
+    pub fn keeps_crashing(&self, now_ms: u64) -> bool {
+        self.recent_crashes(now_ms) >= CRASHES_SICK
     }
 
     fn start(&mut self, seen: &SeenPart, start_number: u64, now_ms: u64) {

@@ -183,6 +183,20 @@ fn a_crashed_part_starts_again_alone_after_growing_pauses_and_moves_nothing() {
 }
 
 #[test]
+fn the_ends_of_a_part_are_counted_while_it_runs_again() {
+    let mut tried = TriedApp::running();
+    tried.crash("cache");
+    assert!(!tried.decide().parts["cache"].is_unsteady());
+    tried.crash("cache");
+    let parts = tried.decide().parts;
+    assert!(parts["cache"].is_unsteady());
+    assert_eq!(parts["cache"].with_ends(), "runs again (ended with code 3); it has ended 2 times lately");
+    assert_eq!(parts["migrate"].with_ends(), "has completed");
+    tried.now_ms += STEADY_MS;
+    assert_eq!(tried.decide().parts["cache"].with_ends(), "runs");
+}
+
+#[test]
 fn crashes_count_for_a_move_if_no_part_works() {
     let mut tried = TriedApp::of([("web", part(Restart::Always, &[]))]);
     tried.obey();

@@ -401,6 +401,7 @@ fn service_line(
         (_, Phase::Stop { .. }, _) => "stops",
         (_, _, Some(Instance { running: true, epoch, healthy, .. })) if *epoch == service.epoch => {
             match healthy {
+                _ if instance.is_some_and(apps::is_unsteady) => "sick",
                 None if instance.is_some_and(apps::is_coming_up) => "starts",
                 Some(false) => "sick",
                 _ if blocked.is_some() => "sick",

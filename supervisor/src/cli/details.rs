@@ -71,7 +71,7 @@ pub fn service(s: &ServiceLine) -> String {
     ];
     if let Some(app) = &s.app {
         let parts: Vec<String> =
-            app.parts.iter().map(|part| format!("{} {}", part.name, part.report)).collect();
+            app.parts.iter().map(|part| format!("{} {}", part.name, part.report.with_ends())).collect();
         lines.push(("parts", or_dash(Some(&parts.join("\n")))));
         lines.extend(app.host_address.map(|ip| ("reached at", ip.to_string())));
     }

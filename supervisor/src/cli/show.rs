@@ -124,7 +124,7 @@ fn part_table(lines: &[ServiceLine]) -> Option<String> {
     let mut rows = Vec::new();
     for service in lines {
         let parts = service.app.iter().flat_map(|app| &app.parts);
-        rows.extend(parts.map(|part| [format!("{}/{}", service.name, part.name), part.report.to_string()]));
+        rows.extend(parts.map(|part| [format!("{}/{}", service.name, part.name), part.report.with_ends()]));
     }
     (!rows.is_empty()).then(|| table(["PART", "STATE"], rows))
 }

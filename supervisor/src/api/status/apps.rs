@@ -40,11 +40,17 @@ pub(super) fn is_coming_up(instance: &Instance) -> bool {
     instance.parts.values().any(|part| matches!(part.state, PartState::Waits | PartState::Starts))
 }
 
+/// Whether a part has ended more than once lately.
+pub(super) fn is_unsteady(instance: &Instance) -> bool {
+    instance.parts.values().any(PartReport::is_unsteady)
+}
+
 /// A warning for each part in trouble.
 pub(super) fn warnings(name: &str, app: Option<&AppLine>) -> Vec<String> {
-    let troubled = app.into_iter().flat_map(|app| &app.parts).filter(|part| part.report.state.is_trouble());
+    let parts = app.into_iter().flat_map(|app| &app.parts);
+    let troubled = parts.filter(|part| part.report.state.is_trouble() || part.report.is_unsteady());
     let warning = |part: &PartLine| {
-        let words = format!("{name}/{} {}", part.name, part.report);
+        let words = format!("{name}/{} {}", part.name, part.report.with_ends());
         match part.report.state {
             PartState::Blocked => words,
             PartState::Failed => format!(
