@@ -154,7 +154,7 @@ impl<'a> PartDecider<'a> {
         } else if record.keeps_crashing(self.now_ms) {
             PartReport::new(PartState::Crashing, &record.last_end)
         } else if record.verdict == Some(false) {
-            PartReport::new(PartState::Unhealthy, "")
+            PartReport::new(PartState::Unhealthy, &record.test_failure)
         } else if record.recent_crashes(self.now_ms) > 0 {
             PartReport::new(PartState::Runs, &record.last_end)
         } else {
@@ -197,6 +197,10 @@ impl<'a> PartDecider<'a> {
             None if needs_health && runs && record.verdict == Some(false) => {
                 (PartProspect::Doubtful, ", whose health test fails".into())
             }
+            None if needs_health && runs && !record.test_failure.is_empty() => (
+                PartProspect::OnItsWay,
+                format!(", whose health test has not passed ({})", record.test_failure),
+            ),
             None if !runs && record.crashes > 0 => {
                 (PartProspect::Doubtful, format!(", which {}", record.last_end))
             }

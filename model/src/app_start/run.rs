@@ -66,6 +66,8 @@ pub(super) struct PartRecord {
     /// Its health test has passed since its start, and since the engine last called it unhealthy.
     pub has_passed: bool,
     pub lacks_test: bool,
+    /// How its health test has failed, until it passes.
+    pub test_failure: String,
 }
 
 static UNSTARTED: std::sync::LazyLock<PartRecord> = std::sync::LazyLock::new(PartRecord::default);
@@ -103,6 +105,7 @@ impl PartRecord {
         self.started_at.clone_from(&seen.started_at);
         (self.stage, self.since_ms, self.start_number) = (PartStage::Running, now_ms, start_number);
         (self.is_being_stopped, self.has_passed, self.verdict) = (false, false, None);
+        self.test_failure.clear();
     }
 
     fn end(&mut self, seen: &SeenPart, now_ms: u64) {
@@ -199,6 +202,14 @@ impl AppRun {
         }
     }
 
+    /// Takes how such a test has failed, and keeps it as one line.
+    pub fn note_test_failure(&mut self, part: &str, started_at: &str, why: &str) {
+        let is_same = self.running_since(part) == Some(started_at);
+        let Some(record) = self.parts.get_mut(part).filter(|_| is_same) else { return };
+        let words = why.split(|c: char| c.is_whitespace() || c.is_control()).filter(|word| !word.is_empty());
+        record.test_failure = words.collect::<Vec<_>>().join(" ");
+    }
+
     /// Takes what the engine lists. `is_after_gap`: the engine or the daemon was away since the last list. If nothing
     /// runs then, the engine has ended the parts, and a server's code 0 does not mean that its work is done.
     pub fn observe(
@@ -224,6 +235,9 @@ impl AppRun {
                 if seen.healthy != record.verdict {
                     record.verdict = seen.healthy;
                     record.has_passed = seen.healthy.unwrap_or(record.has_passed);
+                }
+                if record.has_passed {
+                    record.test_failure.clear();
                 }
             } else if record.is_being_stopped
                 || (have_all_ended && !(seen.exit_code == Some(0) && is_job(app, name)))

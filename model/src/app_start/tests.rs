@@ -281,6 +281,21 @@ fn a_passed_test_counts_only_for_its_start_and_until_the_engine_disagrees() {
 }
 
 #[test]
+fn the_output_of_a_failing_health_test_is_told_until_it_passes() {
+    let mut tried = TriedApp::usual(Restart::No);
+    tried.obey();
+    let started_at = tried.seen["db"].started_at.clone().unwrap();
+    tried.run.note_test_failure("db", &started_at, "curl:\r\n not found");
+    let waits = "waits for db to be healthy, whose health test has not passed (curl: not found)";
+    assert_eq!(tried.decide().parts["migrate"].to_string(), waits);
+    tried.seen.get_mut("db").unwrap().healthy = Some(false);
+    assert_eq!(tried.decide().detail(), "db fails its health test (curl: not found)");
+    tried.answer("db", HealthAnswer::Passed);
+    tried.decide();
+    assert_eq!(tried.run.record("db").test_failure, "");
+}
+
+#[test]
 fn an_optional_dependency_is_awaited_until_it_fails() {
     let optional = |condition| Dependency { is_optional: true, ..on(condition) };
     let web = part(Restart::Always, &[("absent", optional(Started)), ("search", optional(Healthy))]);

@@ -24,6 +24,17 @@ enum ExecEnd {
     Late,
 }
 
+impl ExecEnd {
+    fn outcome(self, limit: Duration) -> Result<(), String> {
+        match self {
+            Self::Code(0, _) => Ok(()),
+            Self::Code(code, output) if output.is_empty() => Err(format!("exit code {code}")),
+            Self::Code(code, output) => Err(format!("exit code {code}; last output: {output}")),
+            Self::Late => Err(format!("it did not end within {} s", limit.as_secs())),
+        }
+    }
+}
+
 impl Engine {
     /// Runs a part's health test now, that of its image too, without waiting for the engine's next one. `None`: it has
     /// none. A part that has one and does not run is not healthy.
@@ -32,19 +43,29 @@ impl Engine {
         service: &ServiceName,
         part: &str,
     ) -> Result<Option<bool>, EngineError> {
+        Ok(self.test_part_health(service, part).await?.map(|tested| tested.is_ok()))
+    }
+
+    /// The same, with how the test has failed.
+    pub async fn test_part_health(
+        &self,
+        service: &ServiceName,
+        part: &str,
+    ) -> Result<Option<Result<(), String>>, EngineError> {
+        let not_running = || Some(Err("the part does not run".to_owned()));
         let Some(found) = self.inspect_named(&self.part_container(service, part)).await? else {
-            return Ok(Some(false));
+            return Ok(not_running());
         };
         let Some((command, limit)) = health_test(&found.config) else { return Ok(None) };
         if !found.state.running {
-            return Ok(Some(false));
+            return Ok(not_running());
         }
         let (hook, what) =
             (Hook { command, ..Hook::default() }, format!("test the health of {service}/{part}"));
         match self.run_in(&found.id, &hook, &what, limit).await {
-            Ok(end) => Ok(Some(matches!(end, ExecEnd::Code(0, _)))),
+            Ok(end) => Ok(Some(end.outcome(limit))),
             // It has just ended, or is paused.
-            Err(e) if e.is_status(409) => Ok(Some(false)),
+            Err(e) if e.is_status(409) => Ok(not_running()),
             Err(e) => Err(e),
         }
     }
@@ -62,10 +83,10 @@ impl Engine {
         for hook in hooks {
             let what = format!("run `{key}` of {part}");
             let why = match self.run_in(container, hook, &what, limit.saturating_sub(began.elapsed())).await {
-                Ok(ExecEnd::Code(0, _)) => continue,
-                Ok(ExecEnd::Code(code, output)) if output.is_empty() => format!("exit code {code}"),
-                Ok(ExecEnd::Code(code, output)) => format!("exit code {code}; last output: {output}"),
-                Ok(ExecEnd::Late) => format!("it did not end within {} s", limit.as_secs()),
+                Ok(end) => match end.outcome(limit) {
+                    Ok(()) => continue,
+                    Err(why) => why,
+                },
                 Err(EngineError::Refused { why, .. }) => why,
                 Err(e) => return Err(e),
             };

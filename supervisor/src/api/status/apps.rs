@@ -53,6 +53,7 @@ pub(super) fn warnings(name: &str, app: Option<&AppLine>) -> Vec<String> {
         let words = format!("{name}/{} {}", part.name, part.report.with_ends());
         match part.report.state {
             PartState::Blocked => words,
+            PartState::Unhealthy if !part.report.detail.is_empty() => words,
             PartState::Failed => format!(
                 "{words}. `thermidor logs {name}/{}` may show why; `thermidor service stop {name}` and then `start` \
                  run it again",

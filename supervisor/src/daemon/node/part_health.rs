@@ -1,10 +1,11 @@
 //! Runs the health test of a part for which another one waits. The engine would run it only after its `interval`.
+//! It also finds out what the test of an unhealthy part says.
 
 use super::containers::Containers;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 use thermidor_model::ServiceName;
-use thermidor_model::app_start::HealthAnswer;
+use thermidor_model::app_start::{HealthAnswer, PartState};
 use thermidor_model::spec::PartName;
 use tokio::task::JoinHandle;
 
@@ -17,24 +18,56 @@ const PAUSE_MAX: Duration = Duration::from_secs(5);
 /// parts.
 const FIRST_STEADY: Duration = Duration::from_secs(3);
 
+/// When the output of a failing test is first reported, and how often from then on. Failures are usual right after a
+/// start, and each new text is a new report to the leader.
+const TELL_AFTER: Duration = Duration::from_secs(5);
+const TELL_EVERY: Duration = Duration::from_secs(30);
+
 /// A task for each part that is tested.
 #[derive(Default)]
 pub struct PartTests {
     tasks: BTreeMap<(ServiceName, PartName), JoinHandle<()>>,
+    /// For unhealthy parts that nothing waits for.
+    inquiries: BTreeMap<(ServiceName, PartName), JoinHandle<()>>,
 }
 
 impl PartTests {
     /// Begins the tests that are wanted and not under way.
     pub fn begin_wanted(&mut self, containers: &Containers) {
         self.tasks.retain(|_, task| !task.is_finished());
+        self.inquiries.retain(|_, task| !task.is_finished());
         let found = containers.shared.lock();
         for (app, decided) in found.apps.decisions() {
             for part in &decided.test {
                 let begin = || tokio::spawn(test_while_wanted(containers.clone(), app.clone(), part.clone()));
                 self.tasks.entry((app.clone(), part.clone())).or_insert_with(begin);
             }
+            for (part, report) in &decided.parts {
+                if report.state == PartState::Unhealthy && !decided.test.contains(part) {
+                    let begin = || tokio::spawn(inquire(containers.clone(), app.clone(), part.clone()));
+                    self.inquiries.entry((app.clone(), part.clone())).or_insert_with(begin);
+                }
+            }
         }
     }
+}
+
+/// Runs the test once for its output. The task then stays, so that the next one does not begin at once.
+async fn inquire(containers: Containers, app: ServiceName, part: PartName) {
+    let started_at =
+        containers.shared.lock().apps.run(&app).and_then(|run| run.running_since(&part)).map(str::to_owned);
+    if let Some(started_at) = started_at {
+        match containers.engine.test_part_health(&app, &part).await {
+            Ok(Some(Err(why))) => tell_failure(&containers, &app, &part, &started_at, &why),
+            other => tracing::debug!(service = %app, "no failure of the health test of {part}: {other:?}"),
+        }
+    }
+    tokio::time::sleep(TELL_EVERY).await;
+}
+
+fn tell_failure(containers: &Containers, app: &ServiceName, part: &str, started_at: &str, why: &str) {
+    containers.shared.lock().apps.note(app, |run| run.note_test_failure(part, started_at, why));
+    containers.shared.wake.notify_one();
 }
 
 /// The part's present start and its epoch, while its health is waited for.
@@ -48,16 +81,23 @@ fn wanted(containers: &Containers, app: &ServiceName, part: &str) -> Option<(Str
 async fn test_while_wanted(containers: Containers, app: ServiceName, part: PartName) {
     let Some(start) = wanted(&containers, &app, &part) else { return };
     let (began, mut passes_since) = (Instant::now(), None);
+    let mut tell_at = began + TELL_AFTER;
     while wanted(&containers, &app, &part).as_ref() == Some(&start) {
-        let answer = match containers.engine.is_part_healthy(&app, &part).await {
+        let answer = match containers.engine.test_part_health(&app, &part).await {
             Ok(None) => Some(HealthAnswer::NoTest),
-            Ok(Some(true)) => {
+            Ok(Some(Ok(()))) => {
                 let since: Instant = *passes_since.get_or_insert_with(Instant::now);
                 let is_first = start.1 == 1 || containers.engine.has_filled_a_folder(&app, &part).await;
                 (!is_first || since.elapsed() >= FIRST_STEADY).then_some(HealthAnswer::Passed)
             }
             failed => {
                 tracing::debug!(service = %app, "the health test of {part} has not passed: {failed:?}");
+                if let Ok(Some(Err(why))) = &failed
+                    && Instant::now() >= tell_at
+                {
+                    tell_failure(&containers, &app, &part, &start.0, why);
+                    tell_at = Instant::now() + TELL_EVERY;
+                }
                 passes_since = None;
                 None
             }
