@@ -4,7 +4,7 @@ pub use super::leader_view::LeaderView;
 pub use super::recovery::{KitLine, KitPrint, KitReplaced, RestoreLine};
 use super::scrub::ScrubStatus;
 use crate::clock::{timestamp, unix_ms};
-pub use apps::{AppLine, PartLine};
+pub use apps::{AppLine, PartLine, app_obstacles};
 pub use no_majority::MissingVoters;
 pub use radiators::{RadiatorLine, has_filler};
 use serde::{Deserialize, Serialize};
@@ -173,6 +173,9 @@ pub struct Explanation {
     /// Of an app that has an active: the name of each part's container there.
     #[serde(default, skip_serializing_if = "std::collections::BTreeMap::is_empty")]
     pub containers: std::collections::BTreeMap<String, String>,
+    /// Of an app: what keeps it from working, in sentences.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub obstacles: Vec<String>,
 }
 
 /// The output of `ls` and `show`.

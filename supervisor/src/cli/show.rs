@@ -236,6 +236,9 @@ pub fn explain(paths: &Paths, service: ServiceName, format: Format) -> Result<()
         return print(&explained, format);
     }
     print_line(&explained.reason.sentence);
+    for sentence in &explained.obstacles {
+        print_line(sentence);
+    }
     let rows = explained.reason.ranks.iter().enumerate().map(|(i, r)| {
         let place = if r.rank.is_some() { (i + 1).to_string() } else { "-".into() };
         [place, r.name.to_string(), r.words.clone()]

@@ -285,6 +285,7 @@ async fn explain(
                 service: service.to_string(),
                 reason: reason.clone(),
                 containers,
+                obstacles: crate::api::status::app_obstacles(state, &view, &service),
             })
         }
         None => {

@@ -2,9 +2,11 @@
 
 use crate::api::leader_view::LeaderView;
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 use thermidor_model::app_start::{PartReport, PartState};
 use thermidor_model::host_needs::is_lack;
+use thermidor_model::spec::PartName;
 use thermidor_model::telemetry::{Instance, Readiness};
 use thermidor_model::{ServiceName, State};
 
@@ -29,10 +31,38 @@ pub(super) fn line(state: &State, name: &ServiceName, instance: Option<&Instance
     let app = state.spec()?.services.get(name)?.app.as_deref()?;
     let active = state.services.get(name)?.active.and_then(|node| state.members.get(&node));
     let parts = instance.into_iter().flat_map(|instance| &instance.parts);
+    let awaits_data = state.awaits_data(name);
     Some(AppLine {
-        parts: parts.map(|(name, report)| PartLine { name: name.clone(), report: report.clone() }).collect(),
+        parts: parts.map(|(name, report)| part_line(name, report, awaits_data)).collect(),
         host_address: active.filter(|_| app.uses_host_network()).map(|member| member.address.ip()),
     })
+}
+
+fn part_line(name: &str, report: &PartReport, awaits_data: bool) -> PartLine {
+    let report = match report.state {
+        PartState::Starts if awaits_data => PartReport::new(PartState::Waits, "for the app's data"),
+        _ => report.clone(),
+    };
+    PartLine { name: name.to_owned(), report }
+}
+
+/// What keeps an app from working, in sentences.
+pub fn app_obstacles(state: &State, leader: &LeaderView, name: &ServiceName) -> Vec<String> {
+    if let Some(words) = state.awaited_data_text(name) {
+        return vec![format!("{name} {words}")];
+    }
+    let active = state.services.get(name).and_then(|service| service.active);
+    let instance = active.and_then(|node| leader.reports.get(&node)?.instances.get(name));
+    instance.map(|found| part_obstacles(name.as_str(), &found.parts, &found.detail)).unwrap_or_default()
+}
+
+/// `detail` repeats the parts' states, unless a step of the whole app has failed.
+fn part_obstacles(name: &str, parts: &BTreeMap<PartName, PartReport>, detail: &str) -> Vec<String> {
+    let is_of_parts = parts.iter().any(|(part, report)| detail.starts_with(&format!("{part} {report}")));
+    let has_own_trouble = !parts.is_empty() && !detail.is_empty() && !is_of_parts;
+    let unwell = parts.iter().filter(|(_, report)| !report.state.is_well() || report.is_unsteady());
+    let sentences = unwell.map(|(part, report)| format!("{name}/{part} {}", report.with_ends()));
+    has_own_trouble.then(|| format!("{name}: {detail}")).into_iter().chain(sentences).collect()
 }
 
 /// Whether parts have yet to start.
@@ -80,6 +110,24 @@ pub(super) fn lack_warning(state: &State, leader: &LeaderView, name: &ServiceNam
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_part_does_not_start_while_the_data_are_awaited() {
+        let starts = PartReport::new(PartState::Starts, "");
+        assert_eq!(part_line("db", &starts, true).report.to_string(), "waits for the app's data");
+        assert_eq!(part_line("db", &starts, false).report, starts);
+    }
+
+    #[test]
+    fn obstacles_are_the_parts_that_are_not_well_and_a_failed_step() {
+        let parts = BTreeMap::from([
+            ("db".to_owned(), PartReport::new(PartState::Runs, "")),
+            ("web".to_owned(), PartReport::new(PartState::Waits, "for db to be healthy")),
+        ]);
+        let waits = "wiki/web waits for db to be healthy";
+        assert_eq!(part_obstacles("wiki", &parts, "web waits for db to be healthy"), [waits]);
+        assert_eq!(part_obstacles("wiki", &parts, "no space"), ["wiki: no space", waits]);
+    }
 
     #[test]
     fn a_part_in_trouble_is_named_with_its_log() {
