@@ -344,16 +344,8 @@ enum ServiceCommand {
         #[command(flatten)]
         output: Output,
     },
-    /// Stop a service until you start it again; its data stays.
-    Stop {
-        /// Name of the service.
-        name: ServiceName,
-    },
-    /// Start a service that was stopped.
-    Start {
-        /// Name of the service.
-        name: ServiceName,
-    },
+    #[command(flatten)]
+    Control(service_control::ServiceVerb),
 }
 
 #[derive(Debug, Subcommand)]
@@ -503,12 +495,7 @@ fn run(paths: &Paths, verb: CliCommand) -> Result<(), CommandError> {
         CliCommand::Service { verb: ServiceCommand::Show { name, output } } => {
             show::services(paths, Some(name.as_str()), output.format)
         }
-        CliCommand::Service { verb: ServiceCommand::Stop { name } } => {
-            service_control::set_stopped(paths, name, true)
-        }
-        CliCommand::Service { verb: ServiceCommand::Start { name } } => {
-            service_control::set_stopped(paths, name, false)
-        }
+        CliCommand::Service { verb: ServiceCommand::Control(verb) } => service_control::main(paths, verb),
         CliCommand::Stop { name } => Err(service_control::misplaced_verb("stop", name.as_deref())),
         CliCommand::Start { name } => Err(service_control::misplaced_verb("start", name.as_deref())),
         CliCommand::Volume { verb } => volume(paths, verb),

@@ -1,9 +1,34 @@
-//! `thermidor move`, `service stop` and `service start`.
+//! `thermidor move`, `service stop`, `service start` and `service restart`.
 
+use super::arguments::refused;
 use crate::api::status::HomeStatus;
 use crate::api::{CommandError, Request, client};
 use crate::paths::Paths;
+use clap::Subcommand;
+use std::time::Duration;
 use thermidor_model::{RadiatorName, ServiceName, State};
+use tokio::signal::unix::{SignalKind, signal};
+
+const LOOK_EVERY: Duration = Duration::from_millis(200);
+
+#[derive(Debug, Subcommand)]
+pub enum ServiceVerb {
+    /// Stop a service until you start it again; its data stays.
+    Stop {
+        /// Name of the service.
+        name: ServiceName,
+    },
+    /// Start a service that was stopped.
+    Start {
+        /// Name of the service.
+        name: ServiceName,
+    },
+    /// Stop a service and start it again; its jobs run again too.
+    Restart {
+        /// Name of the service.
+        name: ServiceName,
+    },
+}
 
 pub fn move_service(paths: &Paths, service: ServiceName, radiator: RadiatorName) -> Result<(), CommandError> {
     client::ask(paths, &Request::Move { service: service.clone(), radiator: radiator.clone() })?;
@@ -11,27 +36,80 @@ pub fn move_service(paths: &Paths, service: ServiceName, radiator: RadiatorName)
     Ok(())
 }
 
-pub fn set_stopped(paths: &Paths, service: ServiceName, stopped: bool) -> Result<(), CommandError> {
-    let runs_on = if stopped { None } else { runs_on(paths, &service) };
-    // Sent in any case: this radiator may not have heard of a stop yet.
-    client::ask(paths, &Request::SetStopped { service: service.clone(), stopped })?;
-    match (stopped, runs_on) {
-        (true, _) => eprintln!("{service} stops. `thermidor service start {service}` starts it again."),
-        (false, Some(radiator)) => eprintln!("{service} runs already, on {radiator}."),
-        (false, None) => eprintln!("{service} starts. `thermidor status` shows where."),
+pub fn main(paths: &Paths, verb: ServiceVerb) -> Result<(), CommandError> {
+    match verb {
+        ServiceVerb::Stop { name } => {
+            set_stopped(paths, &name, true)?;
+            eprintln!("{name} stops. `thermidor service start {name}` starts it again.");
+        }
+        ServiceVerb::Start { name } => {
+            let needless = needless_start(paths, &name);
+            // Sent in any case: this radiator may not have heard of a stop yet.
+            set_stopped(paths, &name, false)?;
+            eprintln!("{}", needless.unwrap_or_else(|| starts(&name)));
+        }
+        ServiceVerb::Restart { name } => {
+            let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+            runtime.map_err(refused)?.block_on(restart(paths, &name))?;
+            eprintln!("{}", starts(&name));
+        }
     }
     Ok(())
 }
 
-/// Where a service runs that nobody has stopped, if that can be found out.
-fn runs_on(paths: &Paths, service: &ServiceName) -> Option<String> {
+fn set_stopped(paths: &Paths, service: &ServiceName, stopped: bool) -> Result<(), CommandError> {
+    client::ask(paths, &Request::SetStopped { service: service.clone(), stopped }).map(drop)
+}
+
+fn starts(service: &ServiceName) -> String {
+    format!("{service} starts. `thermidor status` shows where.")
+}
+
+/// What to say of a service that nobody has stopped, if that can be found out.
+fn needless_start(paths: &Paths, service: &ServiceName) -> Option<String> {
     let state: State = client::ask_for(paths, &Request::State).ok()?;
     if state.overrides.stopped.contains(service) {
         return None;
     }
     let home: HomeStatus = client::ask_for(paths, &Request::Status).ok()?;
-    let line = home.services.into_iter().find(|line| line.name == service.as_str())?;
-    line.active.filter(|_| matches!(line.state.as_str(), "runs" | "sick"))
+    let line = home.services.into_iter().find(|line| line.name == service.as_str());
+    Some(match line.filter(|line| line.state == "runs").and_then(|line| line.active) {
+        Some(radiator) => format!("{service} runs already, on {radiator}."),
+        None => format!(
+            "{service} is not stopped. `thermidor service restart {service}` stops it and starts it again."
+        ),
+    })
+}
+
+async fn restart(paths: &Paths, service: &ServiceName) -> Result<(), CommandError> {
+    let listen = |kind| signal(kind).map_err(refused);
+    let mut interrupt = listen(SignalKind::interrupt())?;
+    let mut terminate = listen(SignalKind::terminate())?;
+    set_stopped(paths, service, true)?;
+    eprintln!("Waiting for {service} to stop.");
+    let waited = tokio::select! {
+        waited = wait_until_stopped(paths, service) => waited,
+        _ = interrupt.recv() => Err(CommandError::new("the restart was interrupted")),
+        _ = terminate.recv() => Err(CommandError::new("the restart was interrupted")),
+    };
+    let hint = format!("{service} is stopped: `thermidor service start {service}` starts it");
+    waited.and_then(|()| set_stopped(paths, service, false)).map_err(|e| e.with_hint(hint))
+}
+
+/// Also ends if somebody else starts the service meanwhile.
+async fn wait_until_stopped(paths: &Paths, service: &ServiceName) -> Result<(), CommandError> {
+    // This radiator may hear of the stop a moment after the leader.
+    let mut has_heard = false;
+    loop {
+        let state: State = client::ask_for(paths, &Request::State)?;
+        let is_asked = state.overrides.stopped.contains(service);
+        has_heard |= is_asked;
+        let has_active = state.services.get(service).is_some_and(|placed| placed.active.is_some());
+        if has_heard && !(is_asked && has_active) {
+            return Ok(());
+        }
+        tokio::time::sleep(LOOK_EVERY).await;
+    }
 }
 
 /// The answer to `thermidor stop` and `thermidor start`, which people know from Docker.

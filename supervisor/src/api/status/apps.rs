@@ -85,8 +85,8 @@ pub(super) fn warnings(name: &str, app: Option<&AppLine>) -> Vec<String> {
             PartState::Blocked => words,
             PartState::Unhealthy if !part.report.detail.is_empty() => words,
             PartState::Failed => format!(
-                "{words}. `thermidor logs {name}/{}` may show why; `thermidor service stop {name}` and then `start` \
-                 run it again",
+                "{words}. `thermidor logs {name}/{}` may show why; `thermidor service restart {name}` runs it \
+                 again",
                 part.name
             ),
             _ => format!("{words}. `thermidor logs {name}/{}` may show why", part.name),
