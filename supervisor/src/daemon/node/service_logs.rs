@@ -3,9 +3,10 @@
 
 use bytes::Bytes;
 use futures::StreamExt;
+use futures::future::join_all;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
-use thermidor_model::ServiceName;
+use thermidor_model::{NodeId, ServiceName};
 use thermidor_raft::Node;
 use thermidor_services::docker::Engine;
 
@@ -17,6 +18,9 @@ const BYTES_MAX: usize = 4 << 20;
 
 /// Time limit for one piece.
 const PIECE_MAX: Duration = Duration::from_secs(8);
+
+/// The same for a stopped service, for which all members are asked.
+const STOPPED_MAX: Duration = Duration::from_secs(3);
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct LogRequest {
@@ -104,7 +108,7 @@ async fn container_lines(
     Ok(taken.into())
 }
 
-/// The lines from the radiator that runs the service.
+/// The lines from the radiator that runs the service, or ran it before it was stopped.
 pub async fn lines(node: &Node, engine: &Engine, asked: &LogRequest) -> Result<Vec<LogLine>, String> {
     let state = node.state().borrow().clone();
     let Some(service) = state.services.get(&asked.service) else {
@@ -123,17 +127,41 @@ pub async fn lines(node: &Node, engine: &Engine, asked: &LogRequest) -> Result<V
         }
     }
     let Some(active) = service.active else {
+        // A reader who follows has these lines already, and waits for the next start.
+        if state.overrides.stopped.contains(&asked.service) && asked.after.is_none() {
+            let logs = state.members.keys().map(|member| lines_at(node, engine, *member, asked, STOPPED_MAX));
+            // Radiators that are off or have no container of it give errors.
+            if let Some(lines) = latest(join_all(logs).await.into_iter().flatten().collect()) {
+                return Ok(lines);
+            }
+        }
         return Err(format!(
             "{0} is not running on any radiator: see `thermidor explain {0}`",
             asked.service
         ));
     };
-    if active == node.id() {
+    lines_at(node, engine, active, asked, PIECE_MAX).await
+}
+
+/// The log that ends last: that of the radiator where the service ran last. `None`: all are empty.
+fn latest(logs: Vec<Vec<LogLine>>) -> Option<Vec<LogLine>> {
+    logs.into_iter().filter(|log| !log.is_empty()).max_by_key(|log| log.last().map(|line| line.at.clone()))
+}
+
+async fn lines_at(
+    node: &Node,
+    engine: &Engine,
+    member: NodeId,
+    asked: &LogRequest,
+    limit: Duration,
+) -> Result<Vec<LogLine>, String> {
+    if member == node.id() {
         return local_lines(engine, asked).await;
     }
+    let name = node.state().borrow().name_of(member);
     let body = serde_json::to_vec(asked).map_err(|e| e.to_string())?;
-    let said = node.call(active, "logs", body.into(), PIECE_MAX).await;
-    let said = said.map_err(|e| format!("{} runs it but does not answer: {e}", state.name_of(active)))?;
+    let said = node.call(member, "logs", body.into(), limit).await;
+    let said = said.map_err(|e| format!("{name} runs it but does not answer: {e}"))?;
     serde_json::from_slice(&said).map_err(|e| e.to_string())
 }
 
@@ -165,6 +193,13 @@ mod tests {
             merged(vec![log("db", &[10, 13]), log("cache", &[11, 12, 15])], at(14).parse().unwrap(), 3);
         let texts: Vec<&str> = lines.iter().map(|line| line.text.as_str()).collect();
         assert_eq!(texts, ["cache | 11", "cache | 12", "db    | 13"]);
+    }
+
+    #[test]
+    fn of_a_stopped_service_the_log_that_ends_last_is_shown() {
+        let log = |at: &str| vec![LogLine { at: at.into(), text: String::new() }];
+        assert_eq!(latest(vec![log("08:00"), log("09:00"), Vec::new(), log("07:00")]), Some(log("09:00")));
+        assert_eq!(latest(vec![Vec::new()]), None);
     }
 
     #[test]
