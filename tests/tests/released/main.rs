@@ -62,6 +62,11 @@ fn version_5afa932_opens_whole() {
     opens_whole("5afa932").unwrap();
 }
 
+#[test]
+fn version_96321e0_opens_whole() {
+    opens_whole("96321e0").unwrap();
+}
+
 /// The JSON output of a version, by command.
 type Answers = BTreeMap<String, Value>;
 
