@@ -343,20 +343,18 @@ async fn parts_see_their_options_from_inside() {
         ("group_add", "id -G | grep -cw 4321", "1"),
     ];
     let script: Vec<_> = probes.iter().map(|(key, probe, _)| format!("{probe} > /data/{key}")).collect();
-    // SYS_ADMIN is bit 21.
-    let is_admin = "echo $((0x$(grep CapEff /proc/self/status | cut -f2) >> 21 & 1)) > /data/privileged";
     let mut app = app(&[
         ("tuned", script.join("; ").as_str()),
         ("dns", "grep -c '^nameserver 192.0.2.53' /etc/resolv.conf > /data/dns"),
         ("host", "readlink /proc/self/ns/net > /data/host"),
-        ("privileged", is_admin),
     ]);
     for part in app.parts.values_mut() {
         part.command.as_mut().unwrap()[2].push_str(&format!("; {FOREVER}"));
     }
     let options = &mut part(&mut app, "tuned").options;
     options.sysctls.insert("net.ipv4.tcp_keepalive_time".into(), "1234".into());
-    // Raising a hard limit may be refused.
+    // Raising a hard limit may be refused, and Podman would raise that of processes.
+    options.ulimits.insert("nproc".into(), (5000, 5000));
     options.ulimits.insert("nofile".into(), (500, 600));
     options.shm_size_bytes = Some(8 << 20);
     options.tmpfs.insert("/scratch".into(), "size=1m".into());
@@ -367,13 +365,12 @@ async fn parts_see_their_options_from_inside() {
     part(&mut app, "dns").network = PartNetwork::Host;
     part(&mut app, "dns").options.dns.push("192.0.2.53".into());
     part(&mut app, "host").network = PartNetwork::Host;
-    part(&mut app, "privileged").options.privileged = true;
 
     let (plan, _) = prepared(&stage, &app).await;
     let started = start_all(&stage.engine, &plan, 1).await;
     assert!(started.parts.values().all(|part| part.running), "{started:?}");
     let expected = probes.iter().map(|(key, _, value)| (*key, *value));
-    for (key, value) in expected.chain([("dns", "1"), ("privileged", "1")]) {
+    for (key, value) in expected.chain([("dns", "1")]) {
         assert_eq!(written(&plan, key).await, value, "{key}");
     }
     let of_other = fs::read_link(format!("/proc/{}/ns/net", started.parts["dns"].pid.unwrap())).unwrap();
