@@ -1,6 +1,7 @@
 //! `heat`: the regulator in a reference room, a simulated year of six radiators, and filler on real processors.
 
 mod processors;
+mod siblings;
 
 use super::figures::{Bound, Figure, quantile};
 use super::{BenchEnvironment, Group};

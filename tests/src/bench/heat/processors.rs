@@ -1,5 +1,6 @@
 //! Filler on this machine's processors: measured against wanted power, and what it does to a busy service.
 
+use super::siblings::SiblingGroup;
 use crate::bench::figures::{Bound, Figure, quantile};
 use crate::bench::{BenchEnvironment, setting};
 use crate::options;
@@ -65,6 +66,7 @@ pub fn measure(ground: &BenchEnvironment, work: &Work) -> Result<Vec<Figure>> {
     let radiator = home.lab.radiator(RADIATOR)?;
     let service = SocketAddr::from((radiator.address(), 7000));
     radiator.on_network(|| write_lines(service))??;
+    let _siblings = SiblingGroup::enter(radiator)?;
 
     let without_ms = ask(radiator, service, step.min(WITHOUT))?;
     if !work.service.is_empty() {
@@ -80,6 +82,7 @@ pub fn measure(ground: &BenchEnvironment, work: &Work) -> Result<Vec<Figure>> {
         let median_ms = quantile(&latencies_ms, 0.5);
         ground
             .log(format!("{wanted_w:.1} W wanted, {measured_w:.1} W measured; answers in {median_ms:.2} ms"));
+        ground.log(format!("99 of 100 answers within {:.2} ms", quantile(&latencies_ms, 0.99)));
         errors.push(100.0 * (measured_w / wanted_w - 1.0).abs());
         with_ms.extend(latencies_ms);
     }
