@@ -194,8 +194,9 @@ fn a_radiator_heats_within_its_limit_without_a_leader_and_not_without_its_daemon
 /// One home for both, because a service is throttled only half a minute after its start.
 #[test]
 fn a_dead_broker_is_told_once_and_an_elastic_service_works_while_its_room_is_cold() {
-    let home =
-        Arc::new(Home::new(lab("heat-broker", &["salon", "bureau"], &home_images()).unwrap(), "salon"));
+    // With three, a service keeps its lease while one daemon is frozen.
+    let radiators = ["salon", "bureau", "chambre"];
+    let home = Arc::new(Home::new(lab("heat-broker", &radiators, &home_images()).unwrap(), "salon"));
     let (client, host) = (home.clone(), switch::address(CLIENT));
     let launch = Box::new(move |program: &str| client.lab.client(program));
     let mut broker = Mosquitto::start((host, 1883).into(), None, launch).unwrap();
@@ -205,7 +206,7 @@ fn a_dead_broker_is_told_once_and_an_elastic_service_works_while_its_room_is_col
         "home: maison\nmqtt: {{ host: {host}, home_assistant: false }}\nradiators:\n  \
          salon: {{ heats: room, power: 250, sensor: {COLD_HALL}, comfort: {{ target: 10 }} }}\n  \
          bureau:\n    heats: room\n    power: 250\n    sensor: {{ mqtt: {{ topic: z/bureau, stale: 3s }} }}\n    \
-         element: {}\n    comfort: {{ target: 19 }}\n\
+         element: {}\n    comfort: {{ target: 19 }}\n  chambre: {{ heats: room, power: 250 }}\n\
          services:\n  batch: {{ image: \"thermidor/record:1\", command: [ sleep, infinity ], heat: elastic, \
          place: {{ only: [ salon ] }} }}\n",
         bureau.element()
@@ -308,7 +309,7 @@ fn elastic_service_follows(salon: &Heater<'_>) {
     salon.home.run_here(&["target", "salon", "yaml"]).unwrap();
     soon(PATIENCE_S, "a tenth of a core again", || cores() == Some(0.1));
 
-    // Only the guard is left. It would also fence the service, but not within this time.
+    // Only the guard is left.
     let is_watch = |words: &[String]| words.last().is_some_and(|word| word == "filler");
     let signal = |signal| {
         assert!(salon.radiator.unit("run", |unit| unit.signal(signal)).unwrap());
