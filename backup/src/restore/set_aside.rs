@@ -55,7 +55,7 @@ pub fn carry_set_aside(root: &Path) -> io::Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::restore::staging::new_staging;
+    use crate::restore::staging::{delete_kept_files, new_staging};
     use crate::restore::swap::exchange;
 
     /// Goes back to a snapshot that has only `box/old`.
@@ -82,6 +82,8 @@ mod tests {
             fs::write(root.join("box/new"), text).unwrap();
             go_back(root, number);
         }
+        // As at the end of the restore of one path.
+        delete_kept_files(root).unwrap();
         let read = |folder: &Path| fs::read_to_string(folder.join("box/new")).unwrap();
         assert_eq!([read(&aside.join(EARLIER)), read(&aside)], ["first", "second"]);
         assert!(!root.join("box/new").exists() && !root.join(EARLIER).exists());

@@ -3,7 +3,7 @@
 
 use super::claim::FolderClaim;
 use super::swap::ensure_no_interrupted_exchange;
-use super::volume_root::{BEFORE, JOURNAL, JOURNAL_NEW, STAGING, is_folder, remove};
+use super::volume_root::{BEFORE, JOURNAL, JOURNAL_NEW, STAGING, is_folder, is_there, remove};
 use std::fs::{DirBuilder, File};
 use std::io;
 use std::os::unix::fs::DirBuilderExt;
@@ -59,7 +59,10 @@ pub fn discard_restored(root: &Path) -> io::Result<()> {
 /// interrupted.
 pub fn delete_kept_files(root: &Path) -> io::Result<()> {
     remove_staging(root)?;
-    remove(&root.join(BEFORE))?;
+    // Without a journal these files are not a restore's: an update has set them aside.
+    if is_there(&root.join(JOURNAL))? {
+        remove(&root.join(BEFORE))?;
+    }
     // The journal goes last, since it describes the other two.
     sync_dir(root)?;
     remove(&root.join(JOURNAL_NEW))?;

@@ -18,7 +18,7 @@ pub fn warnings(state: &State, node: NodeId, paths: &Paths) -> Vec<String> {
             if folder.symlink_metadata().is_ok_and(|about| about.is_dir()) {
                 all.push(format!(
                     "what was written to {service} during an update that went back is in {}, and in no backup. Copy \
-                     what you need, then delete that folder with `rm -r`; the next restore of {service} deletes it too",
+                     what you need, then delete that folder with `rm -r`",
                     folder.display()
                 ));
             }

@@ -96,7 +96,8 @@ impl Restores {
             let (root, restored) = (place.root.clone(), place.in_snapshot());
             let done =
                 tokio::task::spawn_blocking(move || match restore::has_restored(&root, number, &restored)? {
-                    true => restore::exchange(&root, number, turn, &restored),
+                    true => restore::carry_set_aside(&root)
+                        .and_then(|()| restore::exchange(&root, number, turn, &restored)),
                     false => Ok(restore::ExchangeResult { earlier: false }),
                 });
             earlier |= done.await?.with_context(|| format!("the volume {}", place.volume))?.earlier;
