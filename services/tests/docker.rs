@@ -5,13 +5,13 @@ mod boinc;
 mod containers;
 mod engine;
 
-use engine::{PATIENCE, TestEngine, name, script};
+use engine::{BASE, PATIENCE, TestEngine, name, script};
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use thermidor_model::telemetry::Readiness;
-use thermidor_services::docker::{Engine, EngineConfig, EngineError, Limits};
+use thermidor_services::docker::{ContainerSpec, Engine, EngineConfig, EngineError, Limits};
 use thermidor_services::recipe::image_context::{Asset, image};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::UnixListener;
@@ -44,6 +44,33 @@ async fn an_image_that_is_built_again_takes_no_step_from_the_cache() {
     stage.images.push(second.clone());
     let after_ms = stage.engine.packages_installed_ms(&second).await.unwrap().unwrap();
     assert!(after_ms > before_ms, "{before_ms}, then {after_ms}");
+}
+
+#[tokio::test]
+async fn a_dockerfile_of_today_is_built_by_buildkit() {
+    let Some(mut stage) = set("a_dockerfile_of_today_is_built_by_buildkit").await else { return };
+    let script_of_programs = concat!(env!("CARGO_MANIFEST_DIR"), "/../scripts/program");
+    let found = std::process::Command::new(script_of_programs).arg("docker-buildx").output().unwrap();
+    assert!(found.status.success(), "{found:?}");
+    let plugin = String::from_utf8(found.stdout).unwrap();
+    // It is in the folder `cli-plugins` of these settings.
+    let docker_settings = Path::new(plugin.trim_end()).ancestors().nth(2).unwrap().to_owned();
+    let engine = Engine::connect(EngineConfig { docker_settings, ..stage.config.clone() }).await.unwrap();
+    let dockerfile = format!(
+        "FROM {BASE}\nARG TARGETOS\nCOPY --chmod=750 <<END /note\nwarm\nEND\n\
+         RUN --mount=type=cache,target=/cache <<END\ntouch /cache/gone\necho $TARGETOS >>/note\nEND\n"
+    );
+    let asset = Asset { path: "Dockerfile", bytes: dockerfile.leak().as_bytes(), executable: false };
+    let built = image(&format!("today-{}", std::process::id()), &[asset]);
+    engine.ensure_image(&built).await.unwrap();
+    stage.images.push(built.reference());
+
+    let checks =
+        r#"[ "$(stat -c %a /note) $(xargs </note)" = "750 warm linux" ] && [ ! -e /cache/gone ] && exit 7"#;
+    let plan = ContainerSpec { image: built, ..script("today", &format!("sleep 1; {checks}")) };
+    assert_eq!(stage.engine.prepare(&plan).await, Readiness::Ready);
+    stage.engine.start(&name("today"), 1).await.unwrap();
+    assert_eq!(stage.until(&name("today"), "its end", |found| !found.running).await.exit_code, Some(7));
 }
 
 /// An engine on the test's own socket, with short time limits.
