@@ -204,6 +204,7 @@ services:
     image: notes:1
     command: [ sh, -c, "while busybox sleep 1; do echo tick >>/shared/ticks; done" ]
     volumes: [ ./shared:/shared ]
+    privileged: true
     stop_grace_period: 1s
   web:
     image: notes:1
@@ -217,6 +218,8 @@ YAML
   thermidor apply pair.yaml --yes
   soon app_ticks
   docker exec thermidor.maison.pair.clock /bin/busybox wget -qO- http://web/ticks | grep tick
+  docker exec thermidor.maison.pair.clock /bin/busybox mount -t tmpfs none /tmp
+  if docker exec thermidor.maison.pair.web /bin/busybox mount -t tmpfs none /tmp; then false; fi
   thermidor volume snapshot pair --name one
   soon app_ticks
 }

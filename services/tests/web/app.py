@@ -1,12 +1,13 @@
 """An app behind the web server. Arguments: its address, and for TLS a PEM file with certificate and key.
 
-Prints its port. `/flaky` closes every other connection without an answer, as an app does that stops.
+Prints its port, which is any unless `PORT` is set. `/flaky` closes every other connection without an answer, as an app does that stops.
 """
 
 import base64
 import hashlib
 import http.server
 import itertools
+import os
 import ssl
 import sys
 import threading
@@ -64,7 +65,7 @@ class App(http.server.BaseHTTPRequestHandler):
         pass
 
 
-server = http.server.ThreadingHTTPServer((sys.argv[1], 0), App)
+server = http.server.ThreadingHTTPServer((sys.argv[1], int(os.environ.get("PORT", "0"))), App)
 if len(sys.argv) > 2:
     tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     tls.load_cert_chain(sys.argv[2])

@@ -34,6 +34,7 @@ fn an_app_of_four_containers_keeps_its_data_through_moves_faults_and_changes() -
     it_starts_in_order_with_its_folder(&home).context("the first start")?;
     it_moves_with_all_its_data(&home).context("a move")?;
     a_killed_part_starts_again_alone(&home).context("a killed part")?;
+    a_restart_runs_every_part_anew(&home).context("a restart")?;
     a_power_cut_loses_no_transaction(&home).context("a power cut")?;
     the_guard_kills_every_part(&home).context("a lost lease")?;
     a_changed_file_arrives_and_data_stay(&home).context("a changed file")?;
@@ -111,6 +112,15 @@ fn a_killed_part_starts_again_alone(home: &Home) -> Result<()> {
     assert_eq!(first_processes(radiator)?, [&before[..3], &after[3..]].concat());
     assert_eq!(job_started()?, job_before);
     Ok(())
+}
+
+fn a_restart_runs_every_part_anew(home: &Home) -> Result<()> {
+    let job_started = || inspect(radiator_of(home, GUESTBOOK)?, "migrate", "{{.State.StartedAt}}");
+    let before = job_started()?;
+    home.run_here(&["service", "restart", GUESTBOOK])?;
+    wait_for_entries(home, GUESTBOOK_PORT, &["first"])?;
+    assert_ne!(job_started()?, before);
+    check_order_of_starts(radiator_of(home, GUESTBOOK)?)
 }
 
 /// Runs pgbench on the visitor's machine; returns all that it printed.

@@ -1,5 +1,8 @@
 //! The small projects of `examples/apps/` in one home, through a power cut; and an app that tells who calls.
 
+#[path = "apps_examples/site.rs"]
+mod site;
+
 use anyhow::{Context, Result, ensure};
 use std::io::Read;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpStream, UdpSocket};
@@ -14,12 +17,13 @@ use thermidor_tests::homes::apps::{
 };
 use thermidor_tests::homes::three_radiators::RADIATORS;
 
-const APPS: [&str; 6] = [
+const APPS: [&str; 7] = [
     "site: { compose: ./apps/site, size: 64m }",
     "dns: { compose: ./apps/dns, size: 64m }",
     "broker: { compose: ./apps/broker, size: 64m }",
     "zigbee: { compose: ./apps/zigbee, size: 64m, environment: { STICK: /run/zigbee-stick } }",
     "chain: { compose: ./apps/chain, replication: none, heat: elastic, place: { only: [ salon ] } }",
+    "page: { compose: ./apps/page, size: 64m, web: page.lan, place: { only: [ ballon ] } }",
     "caller: { compose: ./apps/caller, size: 64m }",
 ];
 /// The lab's radiators share `/dev`, but not `/run`.
@@ -32,12 +36,14 @@ fn the_examples_serve_through_a_power_cut_and_an_app_sees_who_calls() -> Result<
     let home = form_with_examples("apps-examples", &RADIATORS)?;
     write_project_file(&home, "caller/compose.yaml", include_str!("apps_examples/compose.yaml"))?;
     write_project_file(&home, "caller/caller.py", include_str!("apps_examples/caller.py"))?;
+    site::write_project(&home)?;
     add_ipv6(&home)?;
     let bureau = home.lab.radiator("bureau")?;
     plug_in_stick(bureau)?;
     declare_apps(&home, &APPS)?;
 
     the_caller_is_seen(&home)?;
+    site::everything_passes(&home).context("the app with a name")?;
     the_app_with_a_device_stays(&home)?;
     let blocks = wait_for_blocks(&home, 2)?;
     broker(&home, "mosquitto_pub", 1883, &["-t", "hall", "-r", "-q", "1", "-m", "19"])?;

@@ -202,17 +202,22 @@ fn a_dead_broker_is_told_once_and_an_elastic_service_works_while_its_room_is_col
     let mut broker = Mosquitto::start((host, 1883).into(), None, launch).unwrap();
     home.form().unwrap();
     let (salon, bureau) = (Heater::of(&home, "salon"), Heater::of(&home, "bureau"));
+    let part = r#"{ image: "thermidor/record:1", command: [ sleep, 9d ] }"#;
+    salon.write("chain.yaml", &format!("services:\n  node: {part}\n  index: {part}\n"));
     home.apply(&format!(
         "home: maison\nmqtt: {{ host: {host}, home_assistant: false }}\nradiators:\n  \
          salon: {{ heats: room, power: 250, sensor: {COLD_HALL}, comfort: {{ target: 10 }} }}\n  \
          bureau:\n    heats: room\n    power: 250\n    sensor: {{ mqtt: {{ topic: z/bureau, stale: 3s }} }}\n    \
-         element: {}\n    comfort: {{ target: 19 }}\n  chambre: {{ heats: room, power: 250 }}\n\
+         element: {}\n    comfort: {{ target: 19 }}\n  \
+         chambre: {{ heats: room, power: 250, sensor: {COLD_HALL}, comfort: {{ target: 10 }} }}\n\
+         apps:\n  chain: {{ compose: ./chain.yaml, size: 64m, heat: elastic, place: {{ only: [ chambre ] }} }}\n\
          services:\n  batch: {{ image: \"thermidor/record:1\", command: [ sleep, infinity ], heat: elastic, \
          place: {{ only: [ salon ] }} }}\n",
         bureau.element()
     ))
     .unwrap();
     broker_fails(&bureau, &mut broker);
+    elastic_app_follows(&Heater::of(&home, "chambre"));
     elastic_service_follows(&salon);
 }
 
@@ -291,23 +296,42 @@ fn broker_fails(bureau: &Heater<'_>, broker: &mut Mosquitto) {
     hears(broker);
 }
 
+/// `None`: no limit.
+fn cores_of(group: &CpuGroup) -> Option<f64> {
+    let read = |file: &str| fs::read_to_string(group.folder().join(file));
+    let quota = read("cpu.max").or_else(|_| read("cpu.cfs_quota_us")).unwrap();
+    let quota_us: u32 = quota.split_whitespace().next()?.parse().ok()?;
+    Some(f64::from(quota_us) / 1e5)
+}
+
+/// The control groups of the containers of a service or an app, which sleep for so long.
+fn groups_of(heater: &Heater<'_>, service: &str, time: &str) -> Vec<PathBuf> {
+    let here = Some(heater.radiator.name());
+    heater.home.wait(PATIENCE_S, "it to run", |s| s.runs_on(service) == here).unwrap();
+    let pids = heater.radiator.pids_where(|words| words.starts_with(&["sleep".into(), time.into()]));
+    pids.into_iter().map(|pid| cgroup_of(pid).unwrap().folder().to_owned()).collect()
+}
+
+fn quota_follows_the_room(heater: &Heater<'_>, group: &CpuGroup) {
+    let target = |to: &str| heater.home.run_here(&["target", heater.radiator.name(), to]).unwrap();
+    soon(PATIENCE_S, "a tenth of a core in the warm room", || cores_of(group) == Some(0.1));
+    target("25");
+    soon(PATIENCE_S, "most of a core in the cold room", || cores_of(group) > Some(0.8));
+    target("yaml");
+    soon(PATIENCE_S, "a tenth of a core again", || cores_of(group) == Some(0.1));
+}
+
+/// Its parts share one quota.
+fn elastic_app_follows(chambre: &Heater<'_>) {
+    let parts = groups_of(chambre, "chain", "9d");
+    let whole = parts[0].parent().unwrap();
+    assert_eq!(parts.iter().map(|part| part.parent()).collect::<Vec<_>>(), [Some(whole); 2]);
+    quota_follows_the_room(chambre, &CpuGroup::of_container(whole));
+}
+
 fn elastic_service_follows(salon: &Heater<'_>) {
-    salon.home.wait(PATIENCE_S, "the service to run", |s| s.runs_on("batch") == Some("salon")).unwrap();
-    let pid = salon.radiator.pids_where(|words| words.starts_with(&["sleep".into(), "infinity".into()]));
-    let container = pid.into_iter().find_map(|pid| cgroup_of(pid).ok()).expect("its process");
-    let group = CpuGroup::of_container(container.folder());
-    // `None`: no limit.
-    let cores = || {
-        let read = |file: &str| fs::read_to_string(group.folder().join(file));
-        let quota = read("cpu.max").or_else(|_| read("cpu.cfs_quota_us")).unwrap();
-        let quota_us: u32 = quota.split_whitespace().next()?.parse().ok()?;
-        Some(f64::from(quota_us) / 1e5)
-    };
-    soon(PATIENCE_S, "a tenth of a core in the warm room", || cores() == Some(0.1));
-    salon.home.run_here(&["target", "salon", "25"]).unwrap();
-    soon(PATIENCE_S, "most of a core in the cold room", || cores() > Some(0.8));
-    salon.home.run_here(&["target", "salon", "yaml"]).unwrap();
-    soon(PATIENCE_S, "a tenth of a core again", || cores() == Some(0.1));
+    let group = CpuGroup::of_container(&groups_of(salon, "batch", "infinity")[0]);
+    quota_follows_the_room(salon, &group);
 
     // Only the guard is left.
     let is_watch = |words: &[String]| words.last().is_some_and(|word| word == "filler");
@@ -319,6 +343,6 @@ fn elastic_service_follows(salon: &Heater<'_>) {
     };
     signal(Signal::STOP);
     group.throttle(1.0).unwrap();
-    soon(DEAD_MAN_S, "a tenth of a core while daemon and watch are frozen", || cores() == Some(0.1));
+    soon(DEAD_MAN_S, "a tenth of a core while daemon and watch are frozen", || cores_of(&group) == Some(0.1));
     signal(Signal::CONT);
 }
