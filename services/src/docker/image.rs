@@ -24,7 +24,9 @@ pub(super) struct Step {
 
 impl From<BuildInfo> for Step {
     fn from(info: BuildInfo) -> Self {
-        Self { said: info.stream, failed: info.error_detail.map(|e| e.message.unwrap_or_default()) }
+        // The builder colours what a step writes to standard error.
+        let said = info.stream.map(|text| text.replace("\x1b[91m", "").replace("\x1b[0m", ""));
+        Self { said, failed: info.error_detail.map(|e| e.message.unwrap_or_default()) }
     }
 }
 
