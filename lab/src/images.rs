@@ -41,6 +41,13 @@ pub enum BuildSource {
 }
 
 impl Image {
+    /// `None` if it is not built.
+    pub(crate) fn of_recipe(image: ImageSource) -> Option<Self> {
+        let tag = image.reference();
+        let ImageSource::Build { context, .. } = image else { return None };
+        Some(Self { tag, context: BuildSource::Packed(context.to_vec()) })
+    }
+
     /// An image with a program. The build has no files besides the Dockerfile, so the program replaces `@PROGRAM@`
     /// there, in hex.
     pub fn with_program(tag: &str, dockerfile: &str, program: &str) -> Self {
@@ -57,14 +64,8 @@ pub fn record() -> Image {
 
 /// The images that a lab's radiators start with, since they can't reach an image registry.
 pub fn home_images() -> Vec<Image> {
-    let mut images = vec![record()];
-    for image in [mail_image(), web_image(), yacy::stand_in(), boinc_image()] {
-        let tag = image.reference();
-        if let ImageSource::Build { context, .. } = image {
-            images.push(Image { tag, context: BuildSource::Packed(context.to_vec()) });
-        }
-    }
-    images
+    let recipes = [mail_image(), web_image(), yacy::stand_in(), boinc_image()];
+    std::iter::once(record()).chain(recipes.into_iter().filter_map(Image::of_recipe)).collect()
 }
 
 /// An engine's store with all images. It is locked, so that no other process removes it while a lab may copy it.

@@ -1,6 +1,7 @@
 //! What stands in for the images that `examples/apps/` names: one image of Debian's packages under all their names.
 
 use crate::images::{BuildSource, Image};
+use thermidor_services::recipe::web::web_image;
 
 const PROGRAMS: &str = "thermidor/stand-ins:1";
 
@@ -47,7 +48,7 @@ CMD ["mosquitto", "-c", "/mosquitto/config/mosquitto.conf"]"#,
     ("python:3.11-slim", r#"CMD ["python3"]"#),
 ];
 
-/// The image with the programs, then one for each name.
+/// The image with the programs, then one for each name, and the web server.
 pub fn stand_ins() -> Vec<Image> {
     let dockerfile = include_str!("../images/stand-ins.dockerfile");
     let programs = Image::with_program(PROGRAMS, dockerfile, include_str!("../images/stand-in.sh"));
@@ -55,5 +56,5 @@ pub fn stand_ins() -> Vec<Image> {
         tag: name.to_owned(),
         context: BuildSource::Dockerfile(format!("FROM {PROGRAMS}\n{lines}\n")),
     });
-    std::iter::once(programs).chain(named).collect()
+    std::iter::once(programs).chain(named).chain(Image::of_recipe(web_image())).collect()
 }

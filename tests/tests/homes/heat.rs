@@ -324,9 +324,8 @@ fn quota_follows_the_room(heater: &Heater<'_>, group: &CpuGroup) {
 /// Its parts share one quota.
 fn elastic_app_follows(chambre: &Heater<'_>) {
     let parts = groups_of(chambre, "chain", "9d");
-    let whole = parts[0].parent().unwrap();
-    assert_eq!(parts.iter().map(|part| part.parent()).collect::<Vec<_>>(), [Some(whole); 2]);
-    quota_follows_the_room(chambre, &CpuGroup::of_container(whole));
+    assert_eq!(parts, [parts[0].clone(), parts[0].clone()]);
+    quota_follows_the_room(chambre, &CpuGroup::of_container(&parts[0]));
 }
 
 fn elastic_service_follows(salon: &Heater<'_>) {
