@@ -9,6 +9,7 @@ use super::registry::{REGISTRY, Registration};
 use rustix::fs::{FlockOperation, flock};
 use rustix::process::{Pid, Signal, kill_process};
 use std::fs::{self, File};
+use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::sync::Arc;
@@ -22,6 +23,15 @@ use thermidor_services::recipe::yacy;
 /// The tag of the base image, which Dockerfiles name in `FROM`.
 pub const BASE: &str = "debian:bookworm-slim";
 const BASE_FILE: &str = "base.tar";
+/// As in the image of that name, packages are installed without fsync, manuals and translations.
+const SLIM: [(&str, &str); 2] = [
+    (
+        "etc/dpkg/dpkg.cfg.d/slim",
+        "force-unsafe-io\npath-exclude /usr/share/doc/*\npath-exclude /usr/share/info/*\n\
+         path-exclude /usr/share/locale/*\npath-exclude /usr/share/man/*\n",
+    ),
+    ("etc/apt/apt.conf.d/slim", "Acquire::Languages \"none\";\n"),
+];
 /// How long the engine that builds images may take to start or stop.
 const ENGINE_SETTLE: Duration = Duration::from_secs(60);
 
@@ -85,17 +95,46 @@ impl Seed {
         Ok(Self { store: path, _lock: Arc::new(folder) })
     }
 
-    /// Creates an engine's store at `root` from the seed. Layers are hard-linked instead of copied: engines never
-    /// write to them, and radiators then share them in the page cache.
+    /// Creates an engine's store at `root` from the seed. Layers are linked instead of copied: engines never write to
+    /// them, and radiators then share them in the page cache.
     pub fn copy_to(&self, root: &Path) -> Result<(), LabError> {
-        copy_store(&self.store, root)
+        copy_store(&self.store, root, true)
     }
 }
 
-fn copy_store(from: &Path, to: &Path) -> Result<(), LabError> {
+fn entries(folder: &Path) -> Result<Vec<PathBuf>, LabError> {
+    let paths = fs::read_dir(folder).map_err(at("read", folder))?.map(|entry| Ok(entry?.path()));
+    paths.collect::<std::io::Result<_>>().map_err(at("read", folder))
+}
+
+/// Gives each layer of overlay2 one symbolic link to its files, so that the size of the images costs no time.
+fn refer_to_layers(from: &Path, to: &Path) -> Result<(), LabError> {
+    for layer in entries(from)?.into_iter().filter(|path| path.is_dir()) {
+        let own = to.join(layer.file_name().unwrap_or_default());
+        fs::create_dir_all(&own).map_err(at("make", &own))?;
+        for part in entries(&layer)? {
+            let copy = own.join(part.file_name().unwrap_or_default());
+            let made = match fs::read_link(&part) {
+                Ok(target) => symlink(target, &copy),
+                Err(_) if part.ends_with("diff") => symlink(&part, &copy),
+                // The kernel's working folder, which it fills anew.
+                Err(_) if part.is_dir() => fs::create_dir(&copy),
+                Err(_) => fs::copy(&part, &copy).map(drop),
+            };
+            made.map_err(at("make", &copy))?;
+        }
+    }
+    Ok(())
+}
+
+/// If `may_refer`, the copy works only for as long as the original is there.
+fn copy_store(from: &Path, to: &Path, may_refer: bool) -> Result<(), LabError> {
     fs::create_dir_all(to).map_err(at("make", to))?;
-    for entry in fs::read_dir(from).map_err(at("read", from))? {
-        let path = entry.map_err(at("read", from))?.path();
+    for path in entries(from)? {
+        if may_refer && path.ends_with("overlay2") {
+            refer_to_layers(&path, &to.join("overlay2"))?;
+            continue;
+        }
         let is_layers = LAYERS.iter().any(|name| path.ends_with(name));
         let linked = is_layers && output(Command::new("cp").arg("-al").arg(&path).arg(to)).is_ok();
         if !linked {
@@ -138,7 +177,7 @@ pub fn seed(cache: &Path, images: &[Image], reaper: &[String], say: &dyn Fn(&str
     builder.stop()?;
     let unfinished = cache.join("seed.part");
     remove_tree(&unfinished)?;
-    copy_store(&cache.join("store"), &unfinished)?;
+    copy_store(&cache.join("store"), &unfinished, false)?;
     remove_unused(cache)?;
     fs::rename(&unfinished, &done).map_err(at("rename", &unfinished))?;
     Seed::take(done)
@@ -208,6 +247,10 @@ fn base(cache: &Path, say: &dyn Fn(&str)) -> Result<PathBuf, LabError> {
         let path = tree.join(folder);
         remove_tree(&path)?;
         fs::create_dir_all(&path).map_err(at("make", &path))?;
+    }
+    for (file, text) in SLIM {
+        let path = tree.join(file);
+        fs::write(&path, text).map_err(at("write", &path))?;
     }
     let part = cache.join("base.tar.part");
     output(Command::new("tar").arg("-C").arg(&tree).arg("-cf").arg(&part).arg("."))?;
@@ -336,13 +379,14 @@ mod tests {
     fn layers_are_linked_and_all_else_is_copied() {
         let dir = tempfile::tempdir().unwrap();
         let (from, to) = (dir.path().join("from"), dir.path().join("to"));
-        for folder in ["overlay2/layer", "image"] {
+        for folder in ["overlay2/layer/diff", "overlay2/layer", "image"] {
             fs::create_dir_all(from.join(folder)).unwrap();
             fs::write(from.join(folder).join("file"), "x").unwrap();
         }
         Seed::take(from.clone()).unwrap().copy_to(&to).unwrap();
         let inode = |path: PathBuf| std::os::unix::fs::MetadataExt::ino(&fs::metadata(path).unwrap());
-        assert_eq!(inode(from.join("overlay2/layer/file")), inode(to.join("overlay2/layer/file")));
+        assert_eq!(inode(from.join("overlay2/layer/diff")), inode(to.join("overlay2/layer/diff")));
+        assert_ne!(inode(from.join("overlay2/layer/file")), inode(to.join("overlay2/layer/file")));
         assert_ne!(inode(from.join("image/file")), inode(to.join("image/file")));
     }
 }
