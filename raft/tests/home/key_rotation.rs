@@ -121,8 +121,8 @@ async fn stolen_keys_are_refused_after_a_rotation_and_the_home_continues() {
 
     let (stop, served, serving) = writer(bureau.clone());
     let invited = salon.invite(Duration::from_secs(600)).await.unwrap();
-    let lead = leader(&[&salon, &bureau]).await;
-    lead.leave(3, [1, 2, 4].into(), deadline()).await.unwrap();
+    change_members(&[&salon, &bureau, &witness.node], |leads| leads.leave(3, [1, 2, 4].into(), deadline()))
+        .await;
     assert_eq!(salon.change_keys(deadline()).await.unwrap(), 1);
     changed(&[&salon, &bureau, &witness.node], 1).await;
     assert!(opens(&salon) && opens(&bureau));

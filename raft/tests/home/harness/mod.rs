@@ -15,7 +15,9 @@ use thermidor_model::name::HomeName;
 use thermidor_model::state::Weight;
 use thermidor_model::timing::Timing;
 use thermidor_model::{Command, NodeId, Outcome, RadiatorName, State};
-use thermidor_raft::{Handler, InitOptions, JoinError, JoinOptions, Node, StartOptions, init, join};
+use thermidor_raft::{
+    Handler, InitOptions, JoinError, JoinOptions, MembershipError, Node, StartOptions, init, join,
+};
 use tokio::time::Instant;
 
 /// The longest wait for any condition; long, since the machine may be busy.
@@ -170,8 +172,28 @@ pub async fn three_with(timing: Timing, snapshot_every: Option<u64>) -> Vec<Mach
     let first = new_home_with(timing, snapshot_every).await;
     let second = add(&first.node, "bureau", false, snapshot_every).await;
     let third = add(&first.node, "chambre", false, snapshot_every).await;
-    first.node.set_voters([1, 2, 3].into(), deadline()).await.expect("three voters");
+    make_three_vote([&first.node, &second.node, &third.node]).await;
     vec![first, second, third]
+}
+
+/// Gives the first three members a vote each; the first one leads afterwards.
+pub async fn make_three_vote(nodes: [&Node; 3]) {
+    change_members(&nodes, |leads| leads.set_voters([1, 2, 3].into(), deadline())).await;
+    make_leader(nodes[0], &nodes).await;
+}
+
+/// Has the leader change the members. On a busy machine it may lose its lead meanwhile; the next one is asked then.
+pub async fn change_members<'a, F>(among: &[&'a Node], change: impl Fn(&'a Node) -> F)
+where
+    F: Future<Output = Result<(), MembershipError>>,
+{
+    let until = deadline();
+    loop {
+        match change(leader(among).await).await {
+            Err(MembershipError::NotLeader(_)) if Instant::now() < until => {}
+            outcome => return outcome.expect("the members are changed"),
+        }
+    }
 }
 
 pub async fn eventually(what: &str, mut is_true: impl FnMut() -> bool) {

@@ -124,6 +124,6 @@ pub async fn three_slow(bytes_a_s: u32) -> Vec<SlowMember> {
     let first = SlowMember::new(None, "salon", bytes_a_s).await;
     let second = SlowMember::new(Some(first.node()), "bureau", bytes_a_s).await;
     let third = SlowMember::new(Some(first.node()), "chambre", bytes_a_s).await;
-    first.node().set_voters([1, 2, 3].into(), super::deadline()).await.expect("three voters");
+    super::make_three_vote([first.node(), second.node(), third.node()]).await;
     vec![first, second, third]
 }
