@@ -57,8 +57,8 @@ async fn a_dockerfile_of_today_is_built_by_buildkit() {
     let docker_settings = Path::new(plugin.trim_end()).ancestors().nth(2).unwrap().to_owned();
     let engine = Engine::connect(EngineConfig { docker_settings, ..stage.config.clone() }).await.unwrap();
     let dockerfile = format!(
-        "FROM {BASE}\nARG TARGETOS\nCOPY --chmod=750 <<END /note\nwarm\nEND\n\
-         RUN --mount=type=cache,target=/cache <<END\ntouch /cache/gone\necho $TARGETOS >>/note\nEND\n"
+        "FROM {BASE}\nARG TARGETOS\nCOPY --chmod=750 Dockerfile /note\n\
+         RUN --mount=type=cache,target=/cache touch /cache/gone && echo warm $TARGETOS >/note\n"
     );
     let asset = Asset { path: "Dockerfile", bytes: dockerfile.leak().as_bytes(), executable: false };
     let built = image(&format!("today-{}", std::process::id()), &[asset]);

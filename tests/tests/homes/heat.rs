@@ -309,7 +309,8 @@ fn groups_of(heater: &Heater<'_>, service: &str, time: &str) -> Vec<PathBuf> {
     let here = Some(heater.radiator.name());
     heater.home.wait(PATIENCE_S, "it to run", |s| s.runs_on(service) == here).unwrap();
     let pids = heater.radiator.pids_where(|words| words.starts_with(&["sleep".into(), time.into()]));
-    pids.into_iter().map(|pid| cgroup_of(pid).unwrap().folder().to_owned()).collect()
+    // The radiator itself has a sleeper too.
+    pids.into_iter().filter_map(|pid| Some(cgroup_of(pid).ok()?.folder().to_owned())).collect()
 }
 
 fn quota_follows_the_room(heater: &Heater<'_>, group: &CpuGroup) {
