@@ -5,6 +5,7 @@ use crate::backup::{BackupRecord, Subject};
 use crate::base64_bytes::SharedBytes;
 use crate::energy_ledger::Ledger;
 use crate::friends::{FriendIdentity, KitClaim, KitRecord, KitSplit, PairingInvitation, PublicKey};
+use crate::mail::MailChange;
 use crate::name::{HomeName, NodeId, RadiatorName, ReplicaId, ServiceName, UnixMs, VolumeName};
 use crate::replication::Position;
 use crate::restore::RestoreOrder;
@@ -189,6 +190,11 @@ pub enum Command {
         account: String,
         /// The account; `None` removes it.
         value: Option<MailAccount>,
+    },
+    /// Changes a record of a mail service.
+    Mail {
+        service: ServiceName,
+        change: Box<MailChange>,
     },
     /// Gives a service a new active and raises its epoch and those of its volumes. Answered with [`Outcome::Epoch`].
     /// Refused unless the service's epoch is `epoch_was` and `to` is in sync for each of its volumes.

@@ -19,6 +19,7 @@ pub mod heat;
 pub mod host_needs;
 pub mod invariants;
 pub mod lease;
+pub mod mail;
 pub mod name;
 mod next_backup_order;
 pub mod placement;

@@ -6,6 +6,7 @@ use crate::base64_bytes::SharedBytes;
 use crate::command::{ActivationReason, Outcome};
 use crate::energy_ledger::RadiatorLedger;
 use crate::friends::{Friend, KitChange, KitRecord, PairingInvitation};
+use crate::mail::MailRecords;
 use crate::name::{HomeName, NodeId, RadiatorName, ReplicaId, ServiceName, UnixMs, VolumeName};
 use crate::replication::Position;
 use crate::restore::Restore;
@@ -32,6 +33,9 @@ pub const HEATING_IS_KNOWN: u32 = 8;
 
 /// From this feature level on, every member knows apps, UDP ports and the recipe `web`.
 pub const APPS_ARE_KNOWN: u32 = 9;
+
+/// From this feature level on, every member knows [`crate::spec::MailFeatures`] and [`MailRecords`].
+pub const MAIL_FEATURES_ARE_KNOWN: u32 = 9;
 
 /// How many results of [`Command::Once`](crate::Command::Once) are remembered. A command sent again after more others
 /// than that is applied again; in practice a sender gives up within seconds.
@@ -114,6 +118,9 @@ pub struct State {
     /// Mail accounts made by the CLI, by service and local part. Accounts of a service that left home.yaml are kept
     /// until its last volume is deleted.
     pub mail_accounts: BTreeMap<ServiceName, BTreeMap<String, MailAccount>>,
+    /// Kept for as long as the accounts are.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub mail: BTreeMap<ServiceName, MailRecords>,
     /// Homes that this one was paired with.
     #[serde(default)]
     pub friends: BTreeMap<HomeName, Friend>,
@@ -183,6 +190,7 @@ impl Default for State {
             address: Address::default(),
             secrets: BTreeMap::new(),
             mail_accounts: BTreeMap::new(),
+            mail: BTreeMap::new(),
             friends: BTreeMap::new(),
             parted: BTreeMap::new(),
             pairing: None,

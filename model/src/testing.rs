@@ -72,6 +72,7 @@ pub fn mail_on(volume: VolumeName) -> ServiceSpec {
         message_max_bytes: 1_000_000,
         certificate: None,
         probe_every_s: 300,
+        features: Box::default(),
     };
     ServiceSpec {
         recipe: Some(RecipeSpec::Mail(settings)),

@@ -154,6 +154,9 @@ impl State {
             if !matches!(spec.services[&new].recipe, Some(RecipeSpec::Mail(_))) {
                 continue;
             }
+            if let Some(records) = self.mail.remove(&old) {
+                self.mail.entry(new.clone()).or_insert(records);
+            }
             let Some(accounts) = self.mail_accounts.remove(&old) else { continue };
             let known = self.mail_accounts.entry(new).or_default();
             for (name, account) in accounts {

@@ -14,6 +14,7 @@ mod idempotency;
 mod image_versions;
 mod key_rotation;
 mod kit_rotation;
+mod mail;
 mod members;
 mod mode;
 mod placement;
@@ -103,6 +104,7 @@ impl State {
             Command::SetMailAccount { service, account, value } => {
                 self.set_mail_account(service, account, value.as_ref())
             }
+            Command::Mail { service, change } => self.change_mail(at, service, change),
             Command::Wish { service, to } => self.request_move(service, *to),
             Command::ForgetWish { service, to, why } => {
                 self.drop_move_request(at, service, *to, why.as_deref())

@@ -2,6 +2,7 @@
 
 use super::app_types::{AppSpec, WebSite};
 use super::heating::{HomeHeating, RadiatorHeating};
+use super::mail_types::MailFeatures;
 use super::web_types::WebSpec;
 use crate::backup::{BackupSpec, UploadLimit};
 use crate::name::{HomeName, RadiatorName, ServiceName, VolumeName};
@@ -335,6 +336,8 @@ pub struct MailSpec {
     /// How often the probe sends a test message, s.
     #[serde(default = "probe_every_default_s")]
     pub probe_every_s: u64,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub features: Box<MailFeatures>,
 }
 
 /// Default interval of the mail probe, s.
@@ -361,7 +364,7 @@ pub struct CertificateSpec {
 pub struct MailAccountSpec {
     /// The secret's name, `mail/marie`.
     pub password: SecretName,
-    /// Other local parts that belong to the account.
+    /// Other local parts, or whole addresses, that belong to the account.
     pub aliases: BTreeSet<String>,
 }
 

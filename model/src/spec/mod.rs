@@ -24,6 +24,7 @@ mod heat_checks;
 mod heating;
 mod home;
 mod interpolate;
+mod mail_types;
 mod mqtt;
 mod ports;
 mod radiator;
@@ -65,6 +66,7 @@ pub use heating::{
     RadiatorHeating, RoomSpec, SwitchSpec,
 };
 pub use home::parse;
+pub use mail_types::{DnsProviderSpec, MailDnsSpec, MailFeatures, RelayLogin, RelaySpec, RelayUse};
 pub use recipe::{CERTIFICATE_KEYS, PROBE_ACCOUNT, VAULT_PORT, is_account_name, mail_domain};
 pub use schema::schema;
 pub use suggest::{nearest, unknown_name, unknown_name_hint};

@@ -148,6 +148,7 @@ fn mail(mut fields: Fields<'_>, outside: &SpecInputs<'_>, findings: &mut Finding
         message_max_bytes: message_max_bytes?,
         certificate: certificate.map_or(Some(None), |given| given.map(Some))?,
         probe_every_s: probe_every_s?,
+        features: Box::default(),
     })
 }
 

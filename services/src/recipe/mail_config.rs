@@ -26,6 +26,8 @@ pub struct MailConfig {
     /// Certificate chain, PEM, starting with the server's own.
     pub certificate_pem: String,
     pub key_pem: String,
+    /// The files of the features in `services/mail/features`, by name. A feature without its files is off.
+    pub files: BTreeMap<String, String>,
 }
 
 #[derive(Clone, PartialEq, Eq)]
@@ -86,7 +88,9 @@ pub fn hash_password_with(password: &str, seed: &[u8; SALT]) -> Result<String, C
 /// Writes a configuration into the folder that the container sees as `/etc/thermidor`. Returns whether anything
 /// changed; an equal configuration is not written again.
 pub fn write_config(folder: &Path, config: &MailConfig) -> Result<bool, ConfigError> {
-    let files = render(config)?;
+    let own = render(config)?;
+    let mut files = config.files.clone();
+    files.extend(own.into_iter().map(|(name, text)| (name.to_owned(), text)));
     config_files::write(folder, &files)
         .map_err(|source| ConfigError::Files { path: folder.to_owned(), source })
 }

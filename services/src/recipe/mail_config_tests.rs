@@ -19,6 +19,7 @@ fn config() -> MailConfig {
         probe_hash: None,
         certificate_pem: "CERT".into(),
         key_pem: "KEY".into(),
+        files: BTreeMap::new(),
     }
 }
 

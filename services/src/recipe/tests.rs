@@ -35,6 +35,7 @@ fn mail() -> ServiceSpec {
         message_max_bytes: 1000,
         certificate: None,
         probe_every_s: 300,
+        features: Box::default(),
     };
     ServiceSpec {
         recipe: Some(RecipeSpec::Mail(settings)),

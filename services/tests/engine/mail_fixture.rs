@@ -58,6 +58,7 @@ pub fn household(paper: &TestCertificate) -> MailConfig {
         probe_hash: Some(hash_password("only the home knows").unwrap()),
         certificate_pem: paper.certificate_pem.clone(),
         key_pem: paper.key_pem.clone(),
+        files: BTreeMap::new(),
     }
 }
 
@@ -72,6 +73,7 @@ pub fn plan(stage: &TestEngine) -> ContainerSpec {
         message_max_bytes: 1_000_000,
         certificate: None,
         probe_every_s: 300,
+        features: Box::default(),
     };
     let spec = ServiceSpec {
         recipe: Some(RecipeSpec::Mail(settings)),

@@ -7,6 +7,7 @@ pub mod client;
 pub mod energy;
 pub mod friends;
 mod leader_view;
+pub mod mail;
 pub mod peers;
 pub mod recovery;
 pub mod refusal;
@@ -149,6 +150,10 @@ pub enum Request {
     /// Mail accounts, from home.yaml and from the command line.
     MailAccounts {
         service: ServiceName,
+    },
+    Mail {
+        service: ServiceName,
+        ask: mail::MailRequest,
     },
     /// Continues with an older replica; everything written later is lost.
     Promote {

@@ -161,6 +161,7 @@ async fn execute(context: &Context, request: Request) -> Result<Value, CommandEr
             let declare = Command::Declare { revision_was, text, spec, keep_overrides, contexts, not_grown };
             propose_command(node, declare).await
         }
+        Request::Mail { service, ask } => super::mail::answer(&context.mail(), service, ask).await,
         Request::Update { ask } => context.updates.answer(&state, ask).await,
         Request::Upgrade { radiator, step } => upgrade::forward(node, radiator, step).await,
         Request::Put { value } => propose_command(node, Command::Put { value: value.into_bytes() }).await,

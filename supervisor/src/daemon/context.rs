@@ -5,6 +5,7 @@ use super::backups::{Backups, Holds};
 use super::build_contexts::BuildContexts;
 use super::image_handover::ImageHandover;
 use super::leader::Leader;
+use super::mail::MailParts;
 use super::node::container_specs::ContainerSpecs;
 use super::node::containers::Containers;
 use super::node::guard_client::GuardConnection;
@@ -53,6 +54,11 @@ pub struct Context {
 }
 
 impl Context {
+    pub fn mail(&self) -> MailParts {
+        let Self { node, paths, engine, shared, containers, .. } = self.clone();
+        MailParts { node, paths, engine, shared, specs: containers.specs }
+    }
+
     pub fn new(options: RunOptions, node: Node) -> anyhow::Result<Self> {
         let (leader, paths) = (Leader::new(node.clone()), options.paths);
         let config = EngineConfig::new(node.identity().own.home.to_string(), &paths.data);

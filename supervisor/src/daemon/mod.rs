@@ -14,6 +14,7 @@ mod home_assistant;
 mod home_keys;
 mod image_handover;
 mod leader;
+mod mail;
 mod mode;
 mod no_quorum;
 mod node;
@@ -101,6 +102,7 @@ pub async fn run(options: RunOptions) -> anyhow::Result<()> {
 
 /// Starts the tasks that a witness does not have.
 fn start_radiator(tasks: &mut JoinSet<()>, context: Context, thermostat_stop: &ThermostatStop) {
+    tasks.spawn(mail::run(context.mail()));
     let Context {
         node,
         leader,
@@ -179,6 +181,7 @@ fn handlers(here: &Arc<OnceLock<Arc<Context>>>) -> BTreeMap<&'static str, Handle
             handler(here, |c, from, body| async move { c.images.answer(from, body).await }),
         ),
         (updates::KIND, handler(here, |c, _, body| async move { c.updates.answer_member(&body) })),
+        (mail::KIND, handler(here, |c, _, body| async move { mail::answer_member(&c.mail(), body).await })),
         ("trim", handler(here, |c, _, body| async move { trim::answer(&c.paths, body).await })),
         ("snapshot", handler(here, |c, _, body| async move { snapshots::answer(&c.paths, body).await })),
         ("write-back", handler(here, |c, _, body| async move { write_back::answer(&c.paths, body).await })),

@@ -100,6 +100,9 @@ pub fn content_hash(state: &State) -> String {
     let mut text = serde_json::to_vec(&told).unwrap_or_else(|_| unix_ms().to_le_bytes().to_vec());
     // A recovered home must know which folders of apps were copied.
     text.extend(state.volumes.values().flat_map(|volume| volume.settled.keys()).flat_map(|at| at.bytes()));
+    for records in state.mail.values() {
+        text.extend(serde_json::to_vec(&(&records.people, &records.dkim)).unwrap_or_default());
+    }
     blake3::hash(&text).to_hex().to_string()
 }
 

@@ -59,6 +59,10 @@ impl ContainerSpecs {
                 (given.chain_pem.clone(), key)
             }
         };
+        let mut files = self.people_files(state, name, settings)?;
+        files.extend(self.filter_files(state, name, settings)?);
+        files.extend(self.route_files(state, name, settings)?);
+        files.extend(mail::calendar_files(settings));
         Ok(mail::MailConfig {
             domain: settings.domain.clone(),
             hostname: settings.hostname.clone(),
@@ -67,6 +71,7 @@ impl ContainerSpecs {
             probe_hash,
             certificate_pem,
             key_pem,
+            files,
         })
     }
 

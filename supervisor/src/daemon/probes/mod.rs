@@ -411,6 +411,7 @@ mod tests {
             message_max_bytes: 1000,
             certificate: Some(certificate),
             probe_every_s: 300,
+            features: Box::default(),
         };
         let declared = state.declared.as_mut().unwrap();
         let spec = declared.spec.services.get_mut(&service()).unwrap();

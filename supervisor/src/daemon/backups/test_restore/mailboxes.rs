@@ -127,6 +127,7 @@ mod tests {
             probe_hash: Some("$6$salt$known".into()),
             certificate_pem: "chain".into(),
             key_pem: "key".into(),
+            files: [].into(),
         };
         let (opened, password) =
             boxes(&[("paul", 1), ("Strange", 1)]).with_test_password(config.clone()).unwrap();

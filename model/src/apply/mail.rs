@@ -1,0 +1,32 @@
+//! Changes of a mail service's records.
+
+use super::{Applied, invalid};
+use crate::command::Outcome;
+use crate::mail::{MailChange, MailView};
+use crate::name::{ServiceName, UnixMs};
+use crate::state::{MAIL_FEATURES_ARE_KNOWN, State};
+
+impl State {
+    pub(super) fn change_mail(&mut self, at: UnixMs, service: &ServiceName, change: &MailChange) -> Applied {
+        if self.feature_level < MAIL_FEATURES_ARE_KNOWN {
+            return invalid("a member of the home has an older version: upgrade it first");
+        }
+        let Some(settings) = self.mail_settings(service) else {
+            return invalid(format!("{service} is not a service with the recipe `mail`"));
+        };
+        let view = MailView { at, service, settings, state: self };
+        let mut records = self.mail.get(service).cloned().unwrap_or_default();
+        let events = match change {
+            MailChange::People(change) => records.people.change(view, change),
+            MailChange::Dkim(change) => records.dkim.change(view, change),
+            MailChange::Checks(change) => records.checks.change(view, change),
+            MailChange::Imports(change) => records.imports.change(view, change),
+            MailChange::Holding(change) => records.holding.change(view, change),
+        }?;
+        self.mail.insert(service.clone(), records);
+        for event in events {
+            self.record_event(at, event.weight, &event.key, event.text);
+        }
+        Ok(Outcome::Done)
+    }
+}

@@ -1,0 +1,110 @@
+//! The settings of the recipe `mail` that make it a household's provider. Without them it only takes in, keeps and sends.
+
+use super::declaration::{SecretName, is_default};
+use crate::name::HomeName;
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct MailFeatures {
+    /// Domains besides the first. Each account has its name and its aliases without `@` in all of them.
+    #[serde(skip_serializing_if = "is_default")]
+    pub domains: BTreeSet<String>,
+    /// The accounts that get the mail of a name, or of a whole address.
+    #[serde(skip_serializing_if = "is_default")]
+    pub aliases: BTreeMap<String, BTreeSet<String>>,
+    /// By domain, the account that gets what is for nobody else.
+    #[serde(skip_serializing_if = "is_default")]
+    pub catch_all: BTreeMap<String, String>,
+    /// The quota of each account that has none of its own.
+    #[serde(skip_serializing_if = "is_default")]
+    pub quota_bytes: Option<u64>,
+    /// The own quotas of accounts in home.yaml.
+    #[serde(skip_serializing_if = "is_default")]
+    pub quotas: BTreeMap<String, u64>,
+    /// Whether people manage their filters by ManageSieve.
+    #[serde(skip_serializing_if = "is_default")]
+    pub sieve: bool,
+    #[serde(skip_serializing_if = "is_default")]
+    pub dkim: bool,
+    #[serde(skip_serializing_if = "is_default")]
+    pub spam_filter: bool,
+    #[serde(skip_serializing_if = "is_default")]
+    pub relays: Vec<RelaySpec>,
+    /// `None`: no record is written, and nothing is checked at night.
+    #[serde(skip_serializing_if = "is_default")]
+    pub dns: Option<MailDnsSpec>,
+    /// Whether the recipe `web` serves the pages for mail programs, MTA-STS and passwords.
+    #[serde(skip_serializing_if = "is_default")]
+    pub pages: bool,
+    /// `certificate: acme`: mail uses the certificate that the recipe `web` obtains for its host name.
+    #[serde(skip_serializing_if = "is_default")]
+    pub acme: bool,
+    #[serde(skip_serializing_if = "is_default")]
+    pub calendars: bool,
+    /// Friends whose homes take this one's mail in while it is off the net.
+    #[serde(skip_serializing_if = "is_default")]
+    pub held_by: BTreeSet<HomeName>,
+    /// Friends for whom this home does so.
+    #[serde(skip_serializing_if = "is_default")]
+    pub holds_for: BTreeSet<HomeName>,
+    /// Whether the image gets Debian's security updates by itself.
+    #[serde(skip_serializing_if = "is_default")]
+    pub auto_update: bool,
+}
+
+/// A mail server that sends in this home's place.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RelaySpec {
+    pub host: String,
+    /// TLS from the start on 465, STARTTLS on any other.
+    pub port: u16,
+    pub login: Option<RelayLogin>,
+    pub used_for: RelayUse,
+    /// What the SPF record needs for it, such as `include:spf.example.net`.
+    pub spf: Option<String>,
+    /// The root of its certificate, if Debian does not know it.
+    pub root_pem: Option<String>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RelayLogin {
+    pub user: String,
+    pub password: SecretName,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum RelayUse {
+    All,
+    /// Servers that refuse this home's address or can't be reached from it.
+    Refused,
+    Domains(BTreeSet<String>),
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct MailDnsSpec {
+    /// `None`: a person writes the records.
+    pub provider: Option<DnsProviderSpec>,
+    /// The home's addresses in the internet; found out if there are none.
+    pub addresses: Vec<IpAddr>,
+    /// The resolver that the checks ask, `HOST` or `HOST:PORT`; `None`: the radiator's.
+    pub resolver: Option<String>,
+}
+
+/// Where records are written. [`crate::mail::dns_providers`] lists the names and their keys.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DnsProviderSpec {
+    pub name: String,
+    pub values: BTreeMap<String, String>,
+    pub secrets: BTreeMap<String, SecretName>,
+}
+
+impl super::MailSpec {
+    /// The first domain, then the others.
+    pub fn all_domains(&self) -> impl Iterator<Item = &str> {
+        std::iter::once(&self.domain).chain(&self.features.domains).map(String::as_str)
+    }
+}

@@ -1,0 +1,49 @@
+//! What the daemon does for mail services besides running them.
+
+pub(super) mod acme;
+mod auto_update;
+mod daemon_parts;
+mod dkim;
+mod dns;
+mod holding;
+mod imports;
+mod in_container;
+pub(super) mod pages;
+mod people;
+mod queue;
+mod relays;
+
+pub(super) use daemon_parts::MailParts;
+pub(super) use in_container::{KIND, answer_member};
+
+use crate::api::CommandError;
+use crate::api::mail::MailRequest;
+use serde_json::Value;
+use thermidor_model::ServiceName;
+
+/// Each task sleeps until the state has work for it.
+pub(super) async fn run(parts: MailParts) {
+    tokio::select! {
+        () = acme::run(&parts) => {}
+        () = auto_update::run(&parts) => {}
+        () = dkim::run(&parts) => {}
+        () = dns::run(&parts) => {}
+        () = holding::run(&parts) => {}
+        () = imports::run(&parts) => {}
+        () = pages::run(&parts) => {}
+        () = relays::run(&parts) => {}
+    }
+}
+
+pub(super) async fn answer(
+    parts: &MailParts,
+    service: ServiceName,
+    ask: MailRequest,
+) -> Result<Value, CommandError> {
+    match ask {
+        MailRequest::People(ask) => people::answer(parts, service, ask).await,
+        MailRequest::Dns(ask) => dns::answer(parts, service, ask).await,
+        MailRequest::Imports(ask) => imports::answer(parts, service, ask).await,
+        MailRequest::Queue(ask) => queue::answer(parts, service, ask).await,
+    }
+}
