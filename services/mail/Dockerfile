@@ -6,24 +6,31 @@ RUN groupadd -g 5000 vmail && useradd -u 5000 -g 5000 -d /srv/mail -M -s /usr/sb
  && groupadd -g 5001 postfix && useradd -u 5001 -g 5001 -d /nonexistent -M -s /usr/sbin/nologin postfix \
  && groupadd -g 5002 postdrop \
  && groupadd -g 5003 dovecot && useradd -u 5003 -g 5003 -d /usr/lib/dovecot -M -s /usr/sbin/nologin dovecot \
- && groupadd -g 5004 dovenull && useradd -u 5004 -g 5004 -d /nonexistent -M -s /usr/sbin/nologin dovenull
+ && groupadd -g 5004 dovenull && useradd -u 5004 -g 5004 -d /nonexistent -M -s /usr/sbin/nologin dovenull \
+ && for user in _rspamd:5005 redis:5006 radicale:5007 held:5008; do \
+      groupadd -g "${user#*:}" "${user%:*}" \
+      && useradd -u "${user#*:}" -g "${user#*:}" -d /nonexistent -M -s /usr/sbin/nologin "${user%:*}" || exit 1; \
+    done
 
+# A half-built layer is thrown away, so dpkg need not wait for the disk.
 RUN apt-get update \
- && DEBIAN_FRONTEND=noninteractive apt-get install -y --no-install-recommends \
-      postfix dovecot-core dovecot-imapd dovecot-lmtpd socat \
+ && DEBIAN_FRONTEND=noninteractive apt-get install -y --no-install-recommends -o Dpkg::Options::=--force-unsafe-io \
+      postfix postfix-pcre libsasl2-modules ca-certificates openssl socat \
+      dovecot-core dovecot-imapd dovecot-lmtpd dovecot-sieve dovecot-managesieved \
+      rspamd redis-server radicale age \
  && rm -rf /var/lib/apt/lists/* /var/spool/postfix/* /etc/dovecot/private /etc/ssl/private/*
 
-COPY main.cf master.cf /usr/share/thermidor/
-COPY dovecot.conf /etc/dovecot/dovecot.conf
+COPY main.cf master.cf dovecot.conf hooks.sh /usr/share/thermidor/
+COPY features /usr/share/thermidor/features
 COPY entrypoint /usr/local/bin/entrypoint
 
 # What depends on the household is written below /run at each start; the root stays read-only.
-RUN rm -f /etc/postfix/main.cf /etc/postfix/master.cf \
- && ln -s /run/thermidor/main.cf /etc/postfix/main.cf \
- && cp /usr/share/thermidor/master.cf /etc/postfix/master.cf \
+RUN ln -sf /run/thermidor/current/main.cf /run/thermidor/current/master.cf /etc/postfix/ \
+ && ln -sf /run/thermidor/current/dovecot.conf /etc/dovecot/ \
+ && chmod -R a+rX /usr/share/thermidor \
  && chmod 0755 /usr/local/bin/entrypoint \
  && mkdir -p /srv/mail /etc/thermidor
 
-EXPOSE 25 465 587 993 10025 10465 10587 10993
+EXPOSE 25 465 587 993 4190 10025 10465 10587 10993 14190
 STOPSIGNAL SIGTERM
 ENTRYPOINT ["/usr/local/bin/entrypoint"]

@@ -30,16 +30,25 @@ pub const PROXY_OFFSET: u16 = 10_000;
 const CAPABILITIES: [&str; 7] =
     ["CHOWN", "DAC_OVERRIDE", "FOWNER", "KILL", "NET_BIND_SERVICE", "SETGID", "SETUID"];
 
+/// A file of `services/mail`. One that begins with `#!` is a program.
+macro_rules! asset {
+    ($path:literal) => {{
+        let bytes: &[u8] = include_bytes!(concat!("../../mail/", $path));
+        Asset { path: $path, bytes, executable: bytes.starts_with(b"#!") }
+    }};
+}
+
 pub fn mail_image() -> ImageSource {
-    let file = |path, bytes, executable| Asset { path, bytes, executable };
     image(
         "mail",
         &[
-            file("Dockerfile", include_bytes!("../../mail/Dockerfile"), false),
-            file("main.cf", include_bytes!("../../mail/main.cf"), false),
-            file("master.cf", include_bytes!("../../mail/master.cf"), false),
-            file("dovecot.conf", include_bytes!("../../mail/dovecot.conf"), false),
-            file("entrypoint", include_bytes!("../../mail/entrypoint"), true),
+            asset!("Dockerfile"),
+            asset!("main.cf"),
+            asset!("master.cf"),
+            asset!("dovecot.conf"),
+            asset!("entrypoint"),
+            asset!("hooks.sh"),
+            asset!("features/people.sh"),
         ],
     )
 }

@@ -1,0 +1,6 @@
+//! The features of the mail image on a real Docker, one module each.
+
+#[path = "../engine/mod.rs"]
+mod engine;
+
+mod people;

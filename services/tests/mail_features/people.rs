@@ -1,0 +1,1 @@
+//! Addresses, quotas, filters and passwords of the household.
