@@ -1,21 +1,144 @@
 # shellcheck shell=bash disable=SC2154
-# Accounts and their addresses.
+# Accounts: their addresses, passwords, quotas and filters. Beside accounts, aliases and passwd the daemon may give:
+#
+# domains        the further domains
+# addresses      ADDRESS MAILBOX,MAILBOX... in all domains; @DOMAIN is a catch-all
+# app-passwords  ACCOUNT:HASH, any number for each account
+# masters        NAME:HASH of those who may log in as ACCOUNT*NAME
+# quotas         ACCOUNT BYTES
+# managesieve    empty
 
 people_configure() {
-  chmod 0644 "$fresh/accounts" "$fresh/aliases" && chgrp dovecot "$fresh/passwd" && chmod 0640 "$fresh/passwd" || return 1
-  # Who may send under an address: the account itself, or that which an alias leads to.
-  sed 's/@[^@ ]*$//' "$fresh/accounts" "$fresh/aliases" > "$fresh/senders" || return 1
-  # Not Dovecot, which looks an account up each time: nothing at all happens to open sessions.
-  reloads Postfix accounts aliases
+  people_addresses && people_passwords && people_quotas && people_managesieve || return 1
+  chgrp dovecot "$fresh"/passwd* && chmod 0640 "$fresh"/passwd*
 }
 
-# Accounts that are gone lose their sessions.
+people_addresses() {
+  local domain
+  if [ -e "$fresh/domains" ]; then
+    while read -r domain; do add_to virtual_mailbox_domains "$domain"; done < "$fresh/domains"
+  fi
+  if [ -e "$fresh/addresses" ]; then
+    # A mailbox leads to itself, or a catch-all would take its mail.
+    awk 'FILENAME ~ /accounts$/ { $2 = $1 } !seen[$1]++' "$fresh/accounts" "$fresh/addresses" "$fresh/aliases" \
+      > "$fresh/aliases.all" && mv "$fresh/aliases.all" "$fresh/aliases" || return 1
+  fi
+  # ADDRESS ACCOUNT,ACCOUNT...: who gets the mail of an address may send under it.
+  awk '!seen[$1]++ { gsub(/@[^,]*/, "", $2); print }' "$fresh/accounts" "$fresh/aliases" > "$fresh/senders" || return 1
+  # Not Dovecot, which looks an account up each time: nothing at all happens to open sessions.
+  reloads Postfix accounts aliases
+  chmod 0644 "$fresh/accounts" "$fresh/aliases" "$fresh/senders"
+}
+
+# A file of Dovecot's has one password for a name, so each account's Nth app password is in passwd-app-N.
+people_passwords() {
+  local file
+  if [ -e "$fresh/app-passwords" ]; then
+    awk -F: -v to="$fresh/passwd-app-" '{ print > (to (++count[$1])) }' "$fresh/app-passwords" || return 1
+  fi
+  for file in "$fresh"/passwd-app-*; do
+    [ -e "$file" ] || continue
+    cat >> "$fresh/dovecot.conf" <<END || return 1
+passdb {
+  driver = passwd-file
+  args = scheme=SHA512-CRYPT username_format=%Ln $current/${file##*/}
+}
+END
+  done
+  [ -e "$fresh/masters" ] || return 0
+  mv "$fresh/masters" "$fresh/passwd-masters" && cat >> "$fresh/dovecot.conf" <<END
+auth_master_user_separator = *
+passdb {
+  driver = passwd-file
+  args = scheme=SHA512-CRYPT $current/passwd-masters
+  master = yes
+  result_success = continue
+}
+END
+}
+
+# A quota is enforced when mail is offered and when a program stores some, never at delivery.
+people_quotas() {
+  local programs=/usr/share/thermidor/features/people
+  [ -s "$fresh/quotas" ] || return 0
+  # The trash has more room, for programs that delete by copying there.
+  awk -F '[ :]' 'NR == FNR { bytes[$1] = $2; next }
+    $1 in bytes { $0 = $0 "userdb_quota_rule=*:bytes=" bytes[$1] " userdb_quota_rule2=Trash:storage=+10%%" } 1' \
+    "$fresh/quotas" "$fresh/passwd" > "$fresh/limited" && mv "$fresh/limited" "$fresh/passwd" || return 1
+  add_to thermidor_quota 'check_policy_service { unix:private/quota, timeout=20s, default_action=DUNNO }'
+  echo "quota_time_limit = 1d" >> "$fresh/main.cf" || return 1
+  echo "quota unix - n n - 0 spawn user=nobody argv=$programs/quota-policy" >> "$fresh/master.cf" || return 1
+  cat >> "$fresh/dovecot.conf" <<END
+plugin {
+  quota = count:Mailbox
+  quota_vsizes = yes
+  quota_grace = 0
+  quota_status_overquota = FULL
+  quota_warning = storage=100%% quota-warning 100 %n
+  quota_warning2 = storage=95%% quota-warning 95 %n
+  quota_warning3 = storage=80%% quota-warning 80 %n
+}
+protocol imap {
+  mail_plugins = \$mail_plugins quota imap_quota
+}
+protocol lmtp {
+  mail_plugins = \$mail_plugins quota
+  plugin {
+    quota = count:Mailbox:noenforcing
+  }
+}
+protocol doveadm {
+  mail_plugins = \$mail_plugins quota
+}
+protocol quota-status {
+  mail_plugins = \$mail_plugins quota
+}
+service quota-status {
+  executable = quota-status -p postfix
+  inet_listener {
+    address = 127.0.0.1
+    port = 20340
+  }
+}
+service quota-warning {
+  executable = script $programs/quota-warning $(setting domain)
+  user = vmail
+  extra_groups = postdrop
+  unix_listener quota-warning {
+    user = vmail
+  }
+}
+END
+}
+
+people_managesieve() {
+  [ -e "$fresh/managesieve" ] || return 0
+  cat >> "$fresh/dovecot.conf" <<'END'
+protocols = $protocols sieve
+service managesieve-login {
+  chroot =
+  inet_listener sieve_proxy {
+    port = 14190
+    haproxy = yes
+  }
+}
+END
+}
+
+# An account loses its sessions when it is gone, and when one of its app passwords is: that device may be stolen.
 people_follow() {
-  local name still
+  local name
   [ -n "$before" ] || return 0
-  still=$'\n'$(< "$fresh/passwd")
-  while IFS=':' read -r name _; do
-    [[ $still == *$'\n'"$name:"* ]] && continue
-    if doveadm kick "$name"; then say "$name is gone, and so are its sessions"; fi
-  done < "$before/passwd"
+  for name in $({
+    people_lost <(cut -d: -f1 "$before/passwd") <(cut -d: -f1 "$fresh/passwd")
+    people_lost "$before/app-passwords" "$fresh/app-passwords"
+  } | sort -u); do
+    if doveadm kick "$name"; then say "$name has lost a password, and so its sessions"; fi
+  done
+}
+
+# The first fields of the lines that only the old file has.
+people_lost() { # old new
+  [ -e "$1" ] || return 0
+  awk -F: -v new="$2" 'BEGIN { while ((getline line < new) > 0) kept[line] } !($0 in kept) { print $1 }' "$1"
 }

@@ -23,7 +23,7 @@ const TO: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::LOCALHOST)
 
 /// The recipe's Postfix without a home: eight mailboxes, to which Postfix delivers directly.
 const SCRIPT: &str = r#"set -e
-mkdir -p /run/thermidor
+mkdir -p /run/thermidor/current
 install -d -m 0700 -o postfix -g root /run/postfix
 users=
 for n in 0 1 2 3 4 5 6 7; do users="$users { u$n@bench.example = u$n/ }"; done
@@ -45,14 +45,14 @@ postconf -c /run/edited -e \
   'smtpd_recipient_restrictions =' \
   'smtpd_tls_security_level = none' \
   'smtpd_tls_chain_files ='
-cp /run/edited/main.cf /run/thermidor/
+cp /run/edited/main.cf /run/thermidor/current/
 {
   echo 'smtp inet n - n - - smtpd'
   grep '^[a-z]' /usr/share/thermidor/master.cf | grep -v ' inet '
   echo 'virtual unix - n n - - virtual'
 } >/etc/postfix/master.cf
 # Postfix waits until a file is a second old.
-touch -d '10 seconds ago' /run/thermidor/main.cf /etc/postfix/master.cf
+touch -d '10 seconds ago' /etc/postfix/main.cf /etc/postfix/master.cf
 install -d -m 0755 /srv/mail/queue /srv/mail/queue/pid
 install -d -m 0700 -o vmail -g vmail /srv/mail/boxes
 cd /srv/mail/queue
