@@ -1,4 +1,4 @@
-//! Runs commands in a part's container: its hooks, and its health test.
+//! Runs commands in a container: a part's hooks and its health test, and the tools of a recipe.
 
 use crate::docker::inspect::Config;
 use crate::docker::{Engine, EngineError};
@@ -15,6 +15,9 @@ const USUAL_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// How much of a command's last output is kept, bytes.
 const OUTPUT_MAX: usize = 400;
+
+/// The same for a tool, whose output is its answer.
+const ANSWER_MAX: usize = 4 << 20;
 
 /// The engine may know the exit code a moment after the output has ended.
 const CODE_EVERY: Duration = Duration::from_millis(10);
@@ -62,11 +65,29 @@ impl Engine {
         }
         let (hook, what) =
             (Hook { command, ..Hook::default() }, format!("test the health of {service}/{part}"));
-        match self.run_in(&found.id, &hook, &what, limit).await {
+        match self.run_in(&found.id, &hook, &what, limit, OUTPUT_MAX).await {
             Ok(end) => Ok(Some(end.outcome(limit))),
             // It has just ended, or is paused.
             Err(e) if e.is_status(409) => Ok(not_running()),
             Err(e) => Err(e),
+        }
+    }
+
+    /// Runs a command in a service's container. Returns its output, or why it has failed.
+    pub async fn run_tool(
+        &self,
+        service: &ServiceName,
+        command: Vec<String>,
+        limit: Duration,
+    ) -> Result<String, String> {
+        let found = self.inspect_named(&self.container(service)).await.map_err(|e| e.to_string())?;
+        let found = found.filter(|found| found.state.running);
+        let found = found.ok_or_else(|| format!("{service} is not running"))?;
+        let (hook, what) = (Hook { command, ..Hook::default() }, format!("run a command in {service}"));
+        match self.run_in(&found.id, &hook, &what, limit, ANSWER_MAX).await.map_err(|e| e.to_string())? {
+            ExecEnd::Code(0, output) => Ok(output),
+            ExecEnd::Code(_, output) if !output.is_empty() => Err(output),
+            end => end.outcome(limit).map(|()| String::new()),
         }
     }
 
@@ -82,7 +103,8 @@ impl Engine {
         let began = std::time::Instant::now();
         for hook in hooks {
             let what = format!("run `{key}` of {part}");
-            let why = match self.run_in(container, hook, &what, limit.saturating_sub(began.elapsed())).await {
+            let left = limit.saturating_sub(began.elapsed());
+            let why = match self.run_in(container, hook, &what, left, OUTPUT_MAX).await {
                 Ok(end) => match end.outcome(limit) {
                     Ok(()) => continue,
                     Err(why) => why,
@@ -102,6 +124,7 @@ impl Engine {
         hook: &Hook,
         what: &str,
         limit: Duration,
+        output_max: usize,
     ) -> Result<ExecEnd, EngineError> {
         let (client, limits) = (self.client().await?, self.config.limits);
         let config = ExecConfig {
@@ -116,7 +139,8 @@ impl Engine {
         };
         let id = self.call(what, limits.act, client.create_exec(container, config)).await?.id;
         let started = self.call(what, limits.act, client.start_exec(&id, None)).await?;
-        if let Ok(ended) = tokio::time::timeout(limit, self.follow_exec(&id, what, started)).await {
+        if let Ok(ended) = tokio::time::timeout(limit, self.follow_exec(&id, what, started, output_max)).await
+        {
             return ended;
         }
         let late: serde_json::Value = self.get(what, &format!("/exec/{id}/json")).await?;
@@ -139,6 +163,7 @@ impl Engine {
         id: &str,
         what: &str,
         started: StartExecResults,
+        output_max: usize,
     ) -> Result<ExecEnd, EngineError> {
         let mut said: Vec<u8> = Vec::new();
         // Podman ends the output when the input is closed.
@@ -146,7 +171,7 @@ impl Engine {
             // The exit code decides, also if the connection breaks.
             while let Some(Ok(piece)) = output.next().await {
                 said.extend_from_slice(&piece.into_bytes());
-                said.drain(..said.len().saturating_sub(OUTPUT_MAX));
+                said.drain(..said.len().saturating_sub(output_max));
             }
         }
         loop {
