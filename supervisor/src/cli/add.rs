@@ -11,7 +11,7 @@ use self::startup_wait::StartupWait;
 use super::apply::{self, Consent, Proposal};
 use super::arguments::duration_s;
 use super::checks::print_step;
-use super::mail::read_hidden;
+use super::secret_input::read_hidden;
 use crate::api::status::HomeStatus;
 use crate::api::{CommandError, Request, client};
 use crate::paths::Paths;

@@ -37,6 +37,7 @@ mod radiator_control;
 mod recover;
 mod rescue;
 mod restore;
+mod secret_input;
 mod secrets;
 mod service_control;
 mod show;
@@ -174,11 +175,8 @@ enum CliCommand {
         #[command(subcommand)]
         verb: SecretCommand,
     },
-    /// Manage mail accounts.
-    Mail {
-        #[command(subcommand)]
-        verb: mail::MailCommand,
-    },
+    /// Set mail up, and manage its accounts, DNS records, queue and imports.
+    Mail(mail::MailArgs),
     /// List the sites, their certificates and the DNS entries to make.
     Web(Output),
     /// List services and the radiators they run on (same as `service ls`).
@@ -501,7 +499,7 @@ fn run(paths: &Paths, verb: CliCommand) -> Result<(), CommandError> {
         CliCommand::Volume { verb } => volume(paths, verb),
         CliCommand::Backup { verb } => backup::main(paths, verb),
         CliCommand::Secret { verb } => secret(paths, verb),
-        CliCommand::Mail { verb } => mail::main(paths, verb),
+        CliCommand::Mail(args) => mail::main(paths, args),
         CliCommand::Web(output) => web::main(paths, output.format),
         CliCommand::Logs { service, follow, tail } => show::logs(paths, service, follow, tail),
         CliCommand::Exec(args) => exec::main(paths, &args),

@@ -1,7 +1,7 @@
 //! `thermidor secret set` and `secret rm`, with what home.yaml says of that secret.
 
-use super::mail::read_value;
 use super::output::confirmed;
+use super::secret_input::read_value;
 use crate::api::{CommandError, Request, client};
 use crate::paths::Paths;
 use std::io::IsTerminal;
