@@ -22,6 +22,10 @@ impl State {
             MailChange::Checks(change) => records.checks.change(view, change),
             MailChange::Imports(change) => records.imports.change(view, change),
             MailChange::Holding(change) => records.holding.change(view, change),
+            MailChange::Acme(change) => {
+                records.acme.change(change);
+                Ok(Vec::new())
+            }
         }?;
         self.mail.insert(service.clone(), records);
         for event in events {

@@ -1,5 +1,7 @@
 //! What the home knows of a mail service besides home.yaml and the accounts' passwords.
 
+pub mod acme;
+mod certificates;
 pub mod checks;
 pub mod dkim;
 pub mod dns_providers;
@@ -7,6 +9,7 @@ pub mod dns_records;
 pub mod holding;
 pub mod imports;
 pub mod people;
+pub mod sts;
 
 use crate::name::{ServiceName, UnixMs};
 use crate::spec::{MailSpec, RecipeSpec, is_default};
@@ -26,6 +29,8 @@ pub struct MailRecords {
     pub imports: imports::ImportsRecord,
     #[serde(skip_serializing_if = "is_default")]
     pub holding: holding::HoldingRecord,
+    #[serde(skip_serializing_if = "is_default")]
+    pub acme: acme::AcmeRecord,
 }
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -35,6 +40,7 @@ pub enum MailChange {
     Checks(checks::ChecksChange),
     Imports(imports::ImportsChange),
     Holding(holding::HoldingChange),
+    Acme(acme::AcmeChange),
 }
 
 /// What a change of one record may look at. It is refused with a [`crate::Refusal`], or returns its events.

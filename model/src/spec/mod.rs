@@ -24,6 +24,7 @@ mod heat_checks;
 mod heating;
 mod home;
 mod interpolate;
+mod mail_sites;
 mod mail_types;
 mod mqtt;
 mod ports;
@@ -66,6 +67,7 @@ pub use heating::{
     RadiatorHeating, RoomSpec, SwitchSpec,
 };
 pub use home::parse;
+pub use mail_sites::{MailSite, MailSiteRole};
 pub use mail_types::{DnsProviderSpec, MailDnsSpec, MailFeatures, RelayLogin, RelaySpec, RelayUse};
 pub use recipe::{CERTIFICATE_KEYS, PROBE_ACCOUNT, VAULT_PORT, is_account_name, mail_domain};
 pub use schema::schema;

@@ -1,6 +1,7 @@
 //! The sites of the whole home: the web server that they bring, the ports that it needs, and their inner ports.
 
 use super::diagnostics::{Findings, Place};
+use super::mail_sites;
 use super::web_sites::{self, SiteDraft};
 use super::web_types::is_lan_name;
 use super::yaml_tree::{Node, Value};
@@ -26,15 +27,16 @@ const PRIVATE_BY_HABIT: [&str; 5] = [".corp", ".fritz.box", ".home", ".localdoma
 /// Reads every `web:` of the file into the declaration, and adds what the web server needs.
 pub(super) fn complete(spec: &mut HomeSpec, root: &Node, findings: &mut Findings) {
     let drafts = read_sites(spec, root, findings);
-    let Some((server, place)) = server(spec, root, drafts.first().map(|draft| draft.place), findings) else {
-        return;
-    };
+    let of_mail = mail_sites::add(spec, &drafts, root, findings);
+    let first_site = drafts.first().map(|draft| draft.place).or(of_mail);
+    let Some((server, place)) = server(spec, root, first_site, findings) else { return };
     complete_server(spec, &server, root, place, findings);
     free_ports(spec, &server, root, findings);
     if let Some(RecipeSpec::Web(settings)) = spec.services.get_mut(&server).and_then(|s| s.recipe.as_mut()) {
         choose_authorities(settings, &drafts, findings);
         open_to_internet(settings, &drafts, findings);
     }
+    mail_sites::check_authority(spec, root, findings);
     spec.keep_inner_ports(None);
     if spec.sites().any(|(_, site)| site.inner_port == 0) {
         findings

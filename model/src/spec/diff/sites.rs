@@ -28,5 +28,8 @@ fn described(spec: &HomeSpec) -> BTreeMap<(String, String), String> {
         let text = format!("{} at port {}{part}{tls}{signed}{open}", site.name, site.port);
         all.insert((format!("{section}.{service}.web"), site.name.clone()), text);
     }
+    for site in spec.mail_sites() {
+        all.insert((format!("services.{}.web", site.service), site.name.clone()), site.name);
+    }
     all
 }

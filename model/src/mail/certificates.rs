@@ -1,0 +1,48 @@
+//! Which certificate a mail service uses.
+
+use super::acme::acme_secret;
+use crate::name::ServiceName;
+use crate::spec::MailSpec;
+use crate::state::State;
+
+impl State {
+    /// The chain that a mail service uses, if that is one from the web server.
+    pub fn acme_chain(&self, service: &ServiceName) -> Option<&str> {
+        let (settings, record) = (self.mail_settings(service)?, &self.mail.get(service)?.acme);
+        let is_used = settings.features.acme
+            && record.hostname == settings.hostname
+            && self.secrets.contains_key(&acme_secret(&settings.hostname));
+        is_used.then_some(record.chain_pem.as_str())
+    }
+
+    /// Each chain from the web server that a mail server may show, also in the seconds of a change. PEM.
+    pub fn acme_chains(&self, settings: &MailSpec) -> String {
+        let records = self.mail.values().map(|records| &records.acme);
+        let own = records.filter(|record| record.hostname == settings.hostname);
+        own.flat_map(|record| ["\n", record.chain_pem.as_str(), "\n", record.former_chain_pem.as_str()])
+            .collect()
+    }
+
+    /// For `status`: the mail services that use the home's own certificate and should not.
+    pub fn own_certificate_warnings(&self) -> Vec<String> {
+        let warning = |(service, settings): (&ServiceName, &MailSpec)| {
+            if settings.certificate.is_some() || self.acme_chain(service).is_some() {
+                None
+            } else if settings.features.acme {
+                Some(format!(
+                    "{service} uses the home's own certificate until the web server has one for {}: `thermidor \
+                     web` shows what that needs",
+                    settings.hostname
+                ))
+            } else {
+                settings.features.dns.is_some().then(|| {
+                    format!(
+                        "{service} uses the home's own certificate, so mail programs ask whether to trust it: \
+                         `certificate: acme` in its settings gets a public one"
+                    )
+                })
+            }
+        };
+        self.mail_services().filter_map(warning).collect()
+    }
+}

@@ -1,0 +1,28 @@
+//! The MTA-STS policy (RFC 8461): to which hosts others may deliver, and whether they insist on a valid certificate.
+
+use crate::name::ServiceName;
+use crate::state::State;
+
+/// How long senders keep the policy. A friend whose certificate is not a public one gets mail once they have forgotten it.
+const KEPT_S: u32 = 86_400;
+
+/// The text of `/.well-known/mta-sts.txt`.
+pub fn policy(state: &State, service: &ServiceName) -> String {
+    let own = state.mail_settings(service).map(|settings| settings.hostname.clone());
+    let friends = state.mail.get(service).map(|records| records.holding.backup_hosts()).unwrap_or_default();
+    let hosts: String =
+        own.into_iter().chain(friends).flat_map(|host| ["mx: ".into(), host, "\r\n".into()]).collect();
+    let mode = if has_public_certificate(state, service) { "enforce" } else { "testing" };
+    format!("version: STSv1\r\nmode: {mode}\r\n{hosts}max_age: {KEPT_S}\r\n")
+}
+
+/// The `id` of the record `_mta-sts`. It changes when the policy does.
+pub fn policy_id(state: &State, service: &ServiceName) -> String {
+    blake3::hash(policy(state, service).as_bytes()).to_hex()[..20].to_owned()
+}
+
+/// Who has signed a certificate from files is not known, and another ACME directory may be a private or a staging one.
+fn has_public_certificate(state: &State, service: &ServiceName) -> bool {
+    let web = state.spec().and_then(|home| home.web_server());
+    state.acme_chain(service).is_some() && web.is_some_and(|(_, _, settings)| settings.acme.is_none())
+}
