@@ -12,17 +12,19 @@ use std::path::{Path, PathBuf};
 
 /// The crates of this workspace on which each crate may depend: `model, host, tls <- raft, services, backup <-
 /// supervisor <- lab <- tests`, and `supervisor <- examples`. raft, services and backup never depend on one another;
-/// what several of them need is in host and tls. model depends on none of ours.
-const ARROWS: [(&str, &[&str]); 12] = [
+/// what several of them need is in host and tls. model and dns depend on none of ours.
+const ARROWS: [(&str, &[&str]); 14] = [
     ("model", &[]),
     ("model/tests", &["model"]),
     ("host", &[]),
     ("tls", &[]),
+    ("dns", &[]),
+    ("dns/native_tls", &[]),
     ("raft", &["model", "host", "tls"]),
     ("raft/histogram", &[]),
     ("services", &["model", "host", "tls"]),
     ("backup", &["model", "host", "tls"]),
-    ("supervisor", &["model", "host", "raft", "services", "backup"]),
+    ("supervisor", &["model", "host", "dns", "raft", "services", "backup"]),
     ("lab", &["model", "host", "services", "supervisor"]),
     ("tests", &["model", "host", "raft", "services", "backup", "supervisor", "lab"]),
     ("examples", &["model", "raft", "services", "backup", "supervisor"]),

@@ -22,7 +22,12 @@ pub(crate) fn client(headers: &HeaderMap) -> Result<reqwest::Client, SensorError
         true => Policy::default(),
         false => Policy::custom(|attempt| attempt.error("it redirects: give `url:` the final address")),
     };
+    // dns-update switches on more features of reqwest; devices are still asked in the plainest way.
     reqwest::Client::builder()
+        .tls_backend_rustls()
+        .http1_only()
+        .no_gzip()
+        .no_deflate()
         .timeout(READ_TIMEOUT)
         .default_headers(headers.clone())
         .redirect(redirects)
