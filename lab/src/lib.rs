@@ -14,6 +14,7 @@ pub mod commands;
 mod demo;
 pub mod disk;
 pub mod freeze;
+mod gateway;
 pub mod held_mounts;
 pub mod home;
 pub mod images;
@@ -64,6 +65,8 @@ pub struct Options {
     pub disk_mib: Option<u64>,
     /// Whether each radiator has its own wall clock, which [`Radiator::set_clock`] sets.
     pub own_clocks: bool,
+    /// Whether the client's machine is the router and the name server of all machines.
+    pub routed: bool,
     /// The program `thermidor-lab`, which the lab starts for its reaper and its clients.
     pub helper: PathBuf,
 }
@@ -85,6 +88,7 @@ impl Options {
             engine: true,
             disk_mib: None,
             own_clocks: false,
+            routed: false,
         }
     }
 
@@ -131,7 +135,11 @@ impl Lab {
         let clock = options.own_clocks.then(|| wall_clock::build(&dir)).transpose()?;
         let group = Cgroup::of_lab(name)?;
         let switch = Arc::new(Switch::start(group.child("switch"))?);
-        let client = Machine::start(group.child("client"), OwnNamespaces::Network)?;
+        let own = if options.routed { OwnNamespaces::NetworkAndMounts } else { OwnNamespaces::Network };
+        let client = Machine::start(group.child("client"), own)?;
+        if options.routed {
+            client.script(&gateway::client_script())?;
+        }
         switch.plug(CLIENT, &client)?;
         let mut lab = Self {
             radiators: Vec::new(),
@@ -179,6 +187,7 @@ impl Lab {
             engine,
             disk_mib: self.options.disk_mib,
             clock: self.clock.clone(),
+            routed: self.options.routed,
         };
         self.radiators.push(Radiator::new(plan, self.switch.clone())?);
         Ok(&self.radiators[self.radiators.len() - 1])

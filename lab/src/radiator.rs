@@ -5,6 +5,7 @@ use super::cgroup::Cgroup;
 use super::command::{LabError, at, output, output_and_status, until};
 use super::disk;
 use super::freeze;
+use super::gateway;
 use super::images::Seed;
 use super::namespaces::{Machine, OwnNamespaces};
 use super::registry::REGISTRY;
@@ -48,6 +49,7 @@ pub(super) struct RadiatorSettings {
     pub disk_mib: Option<u64>,
     /// The library that gives it its own wall clock.
     pub clock: Option<PathBuf>,
+    pub routed: bool,
 }
 
 #[derive(Debug)]
@@ -376,6 +378,9 @@ impl Radiator {
              echo '{{}}' >{inside}/daemon.json"
         ))?;
         self.parts.switch.plug(plan.port, &machine)?;
+        if plan.routed {
+            machine.script(&gateway::radiator_script())?;
+        }
         *self.parts.machine.lock() = Some(machine);
         Ok(())
     }

@@ -1,0 +1,34 @@
+//! Makes the client's machine the router and the name server of a lab. It has no way out, so a test puts there whatever
+//! the radiators are to find in the internet.
+
+use crate::CLIENT;
+use crate::switch::address;
+
+/// The name server of all machines (RFC 5737).
+const NAME_SERVER: &str = "203.0.113.53";
+
+/// For a machine with its own `/run`, into which `/etc/resolv.conf` may point.
+fn name_server_script() -> String {
+    format!(
+        "echo 'nameserver {NAME_SERVER}' >/run/lab-resolv.conf\n\
+         file=$(readlink -m /etc/resolv.conf)\n\
+         [ -e \"$file\" ] || install -D /dev/null \"$file\"\n\
+         mount --bind /run/lab-resolv.conf \"$file\""
+    )
+}
+
+pub(crate) fn client_script() -> String {
+    format!("mount -t tmpfs -o mode=755 tmpfs /run\n{}", name_server_script())
+}
+
+/// The lab's engines do not masquerade their containers, as others do.
+pub(crate) fn radiator_script() -> String {
+    format!(
+        "{}\n\
+         ip route add default via {}\n\
+         nft 'add table ip lab; add chain ip lab out {{ type nat hook postrouting priority 100; }}; \
+         add rule ip lab out oifname eth0 ip saddr 172.16.0.0/12 masquerade'",
+        name_server_script(),
+        address(CLIENT)
+    )
+}
