@@ -14,6 +14,7 @@ mod group;
 pub mod heat;
 pub mod ingress;
 pub mod install;
+pub mod mail;
 pub mod processes;
 pub mod scale;
 pub mod spread;
@@ -34,6 +35,7 @@ pub const GROUPS: &[Group] = &[
     failover::GROUP,
     events::GROUP,
     apps::GROUP,
+    mail::GROUP,
     consensus::GROUP,
     volumes::GROUP,
     volumes::database::GROUP,

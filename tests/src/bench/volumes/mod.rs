@@ -16,7 +16,7 @@ mod postgres;
 mod raft;
 mod random_data;
 mod report;
-mod rounds;
+pub(super) mod rounds;
 mod sides;
 pub mod sync;
 mod tls;
