@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use thermidor_model::ServiceName;
 use thermidor_model::spec::{MailSpec, PortSpec, ServiceSpec};
 
+pub use super::mail_calendars::calendar_files;
 pub use super::mail_config::{
     Account, ConfigError, MailConfig, SALT, hash_password, hash_password_with, is_account, write_config,
 };
@@ -48,6 +49,9 @@ pub fn mail_image() -> ImageSource {
             asset!("dovecot.conf"),
             asset!("entrypoint"),
             asset!("hooks.sh"),
+            asset!("features/calendars.sh"),
+            asset!("features/calendars/dovecot_login.py"),
+            asset!("features/calendars/serve.py"),
             asset!("features/people.sh"),
         ],
     )

@@ -3,4 +3,5 @@
 #[path = "../engine/mod.rs"]
 mod engine;
 
+mod calendars;
 mod people;
