@@ -14,6 +14,7 @@ pub mod folder_cover;
 pub mod host_path;
 pub mod ingress;
 pub mod lease_page;
+pub mod mail_import;
 pub mod mountinfo;
 pub mod network;
 pub mod peer_tls;

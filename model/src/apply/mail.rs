@@ -2,6 +2,7 @@
 
 use super::{Applied, invalid};
 use crate::command::Outcome;
+use crate::mail::imports::{IMPORT_SECRETS, ImportsChange, import_secret};
 use crate::mail::{MailChange, MailView};
 use crate::name::{ServiceName, UnixMs};
 use crate::state::{MAIL_FEATURES_ARE_KNOWN, State};
@@ -28,9 +29,22 @@ impl State {
             }
         }?;
         self.mail.insert(service.clone(), records);
+        if let MailChange::Imports(change) = change {
+            if let ImportsChange::Start { id, password, .. } = change {
+                self.secrets.insert(import_secret(*id), password.clone());
+            }
+            self.forget_import_passwords();
+        }
         for event in events {
             self.record_event(at, event.weight, &event.key, event.text);
         }
         Ok(Outcome::Done)
+    }
+
+    /// Deletes the passwords of imports that no longer run. They are among the secrets, to be sealed anew with them.
+    pub(super) fn forget_import_passwords(&mut self) {
+        let running = self.mail.values().flat_map(|records| records.imports.running());
+        let needed: Vec<String> = running.map(|job| import_secret(job.id)).collect();
+        self.secrets.retain(|name, _| !name.starts_with(IMPORT_SECRETS) || needed.contains(name));
     }
 }

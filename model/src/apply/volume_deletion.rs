@@ -60,7 +60,9 @@ impl State {
         let is_declared = self.spec().is_some_and(|s| s.services.contains_key(service));
         if !is_declared && !self.volumes.values().any(|v| v.service == *service) {
             self.mail_accounts.remove(service);
-            self.mail.remove(service);
+            if self.mail.remove(service).is_some() {
+                self.forget_import_passwords();
+            }
         }
     }
 

@@ -1,0 +1,213 @@
+//! The commands that read a mailbox. None of them changes it, not even a flag.
+
+use super::answer::ImapValue;
+use super::message::MESSAGE_MAX;
+use super::session::{ImapSession, ImportError};
+use crate::probe::imap::quoted;
+use std::collections::{BTreeMap, VecDeque};
+
+/// How many messages are asked for at once, and how many bytes unless one message has more.
+const GROUP_MAX: usize = 100;
+const GROUP_BYTES_MAX: usize = 4 << 20;
+pub const GMAIL: &str = "X-GM-EXT-1";
+
+#[derive(Debug, Clone)]
+pub struct ListedFolder {
+    /// As the server spells it.
+    pub name: String,
+    pub separator: Option<char>,
+    /// In lower case.
+    pub attributes: Vec<String>,
+}
+
+pub struct FolderStatus {
+    pub uid_validity: u32,
+    pub last_uid: u32,
+    pub messages: u32,
+}
+
+/// What is known of a message before it is fetched.
+#[derive(Debug, Default)]
+pub struct MessageFacts {
+    pub uid: u32,
+    pub size: usize,
+    pub flags: Vec<String>,
+    pub date: Option<String>,
+    pub gmail_id: Option<String>,
+    pub gmail_labels: Vec<String>,
+}
+
+/// The messages of the open folder that are still to be read.
+#[derive(Default)]
+pub struct Unread {
+    uids: VecDeque<u32>,
+    described: VecDeque<MessageFacts>,
+}
+
+impl ListedFolder {
+    pub fn has(&self, attribute: &str) -> bool {
+        self.attributes.iter().any(|own| own == attribute)
+    }
+}
+
+impl ImapSession {
+    /// The folders that can be opened.
+    pub(super) async fn folders(&mut self) -> Result<Vec<ListedFolder>, ImportError> {
+        let mut folders = Vec::new();
+        for values in self.ask("LIST \"\" \"*\"").await?.all("LIST")? {
+            let [attributes, separator, name, ..] = values.as_slice() else {
+                return Err(ImportError::Broken("a line in the list of folders has no name".into()));
+            };
+            folders.push(ListedFolder {
+                name: name.text(),
+                separator: separator.text().chars().next().filter(|_| !separator.is("NIL")),
+                attributes: attributes.items().iter().map(|a| a.text().to_ascii_lowercase()).collect(),
+            });
+        }
+        folders.retain(|folder| !folder.has("\\noselect") && !folder.has("\\nonexistent"));
+        Ok(folders)
+    }
+
+    /// What the names of the person's own folders begin with, such as `INBOX.`.
+    pub(super) async fn folder_prefix(&mut self) -> Result<String, ImportError> {
+        if !self.can("NAMESPACE") {
+            return Ok(String::new());
+        }
+        let kinds = self.ask("NAMESPACE").await?.all("NAMESPACE")?.concat();
+        let prefix = kinds.first().and_then(|personal| personal.items().first()?.items().first());
+        Ok(prefix.map(ImapValue::text).unwrap_or_default())
+    }
+
+    pub(super) async fn status(&mut self, folder: &str) -> Result<FolderStatus, ImportError> {
+        let answer = self.ask(&format!("STATUS {} (MESSAGES UIDNEXT UIDVALIDITY)", quoted(folder))).await?;
+        let status = answer.all("STATUS")?.concat().pop().and_then(|fields| {
+            Some(FolderStatus {
+                uid_validity: fields.number("UIDVALIDITY")?,
+                last_uid: fields.number("UIDNEXT")?.saturating_sub(1),
+                messages: fields.number("MESSAGES")?,
+            })
+        });
+        status.ok_or_else(|| ImportError::Refused("the server does not say what is in it".into()))
+    }
+
+    /// Opens a folder for reading, and returns its UIDVALIDITY.
+    pub(super) async fn examine(&mut self, folder: &str) -> Result<u32, ImportError> {
+        let answer = self.ask(&format!("EXAMINE {}", quoted(folder))).await?;
+        let validity = answer.responses.iter().find_map(|response| response.code("UIDVALIDITY"));
+        validity.ok_or_else(|| ImportError::Refused("the server gives it no UIDVALIDITY".into()))
+    }
+
+    /// The messages with UIDs above `done`, up to `until`.
+    pub(super) async fn unread(&mut self, done: u32, until: u32) -> Result<Unread, ImportError> {
+        if done >= until {
+            return Ok(Unread::default());
+        }
+        let found = self.ask(&format!("UID SEARCH UID {}:{until}", done + 1)).await?.all("SEARCH")?;
+        let uids = found.iter().flatten().filter_map(|uid| uid.text().parse::<u32>().ok());
+        let mut uids: Vec<u32> = uids.filter(|uid| (done + 1..=until).contains(uid)).collect();
+        uids.sort_unstable();
+        uids.dedup();
+        Ok(Unread { uids: uids.into(), described: VecDeque::new() })
+    }
+
+    /// The next messages that can be fetched together, by rising UID; none at the end of the folder.
+    pub(super) async fn next_group(&mut self, unread: &mut Unread) -> Result<Vec<MessageFacts>, ImportError> {
+        if unread.described.is_empty() && !unread.uids.is_empty() {
+            let count = unread.uids.len().min(GROUP_MAX);
+            let uids: Vec<u32> = unread.uids.drain(..count).collect();
+            unread.described = self.describe(&uids).await?;
+        }
+        let (mut group, mut bytes) = (Vec::new(), 0_usize);
+        while let Some(next) = unread.described.front() {
+            bytes = bytes.saturating_add(next.size);
+            if bytes > GROUP_BYTES_MAX && !group.is_empty() {
+                break;
+            }
+            group.extend(unread.described.pop_front());
+        }
+        Ok(group)
+    }
+
+    /// One damaged message can fail the command for all, so the others are then asked for one by one.
+    async fn describe(&mut self, uids: &[u32]) -> Result<VecDeque<MessageFacts>, ImportError> {
+        let gmail = if self.can(GMAIL) { " X-GM-MSGID X-GM-LABELS" } else { "" };
+        let items = format!("FLAGS INTERNALDATE RFC822.SIZE{gmail}");
+        let mut fetched = unless_refused(self.fetch(uids, &items).await)?;
+        let mut described = VecDeque::new();
+        for &uid in uids {
+            if !fetched.contains_key(&uid) {
+                fetched.extend(unless_refused(self.fetch(&[uid], &items).await)?);
+            }
+            let fields = ImapValue::List(fetched.remove(&uid).unwrap_or_default());
+            let text = |name: &str| fields.field(name).map(ImapValue::text);
+            let list = |name: &str| -> Vec<String> {
+                fields.field(name).into_iter().flat_map(ImapValue::items).map(ImapValue::text).collect()
+            };
+            described.push_back(MessageFacts {
+                uid,
+                size: text("RFC822.SIZE").and_then(|size| size.parse().ok()).unwrap_or(GROUP_BYTES_MAX),
+                flags: list("FLAGS"),
+                date: text("INTERNALDATE"),
+                gmail_id: text("X-GM-MSGID"),
+                gmail_labels: list("X-GM-LABELS"),
+            });
+        }
+        Ok(described)
+    }
+
+    /// The texts of the messages that are not too large and that the server hands out, by UID.
+    pub(super) async fn bodies(
+        &mut self,
+        of: &[&MessageFacts],
+    ) -> Result<BTreeMap<u32, Vec<u8>>, ImportError> {
+        let uids: Vec<u32> =
+            of.iter().filter(|facts| facts.size <= MESSAGE_MAX).map(|facts| facts.uid).collect();
+        let fetched = self.fetch(&uids, "BODY.PEEK[]").await?;
+        Ok(fetched
+            .into_iter()
+            .filter_map(|(uid, fields)| Some((uid, take_text(fields, "BODY[]")?)))
+            .collect())
+    }
+
+    /// The start of a message, if the server hands it out.
+    pub(super) async fn header(&mut self, uid: u32) -> Result<Vec<u8>, ImportError> {
+        let mut fetched = unless_refused(self.fetch(&[uid], "BODY.PEEK[HEADER]").await)?;
+        Ok(fetched.remove(&uid).and_then(|fields| take_text(fields, "BODY[HEADER]")).unwrap_or_default())
+    }
+
+    /// Names and values by UID. A server may spread those of one message over several responses.
+    async fn fetch(
+        &mut self,
+        uids: &[u32],
+        items: &str,
+    ) -> Result<BTreeMap<u32, Vec<ImapValue>>, ImportError> {
+        let mut fetched: BTreeMap<u32, Vec<ImapValue>> = BTreeMap::new();
+        if uids.is_empty() {
+            return Ok(fetched);
+        }
+        let set = uids.iter().map(u32::to_string).collect::<Vec<_>>().join(",");
+        let answer = self.ask(&format!("UID FETCH {set} (UID {items})")).await?;
+        for fields in answer.all("FETCH")?.into_iter().flatten() {
+            let uid = fields.number("UID");
+            if let (Some(uid), ImapValue::List(fields)) = (uid, fields) {
+                fetched.entry(uid).or_default().extend(fields);
+            }
+        }
+        Ok(fetched)
+    }
+}
+
+fn take_text(fields: Vec<ImapValue>, name: &str) -> Option<Vec<u8>> {
+    match fields.into_iter().skip_while(|value| !value.is(name)).nth(1)? {
+        ImapValue::Text(bytes) => Some(bytes),
+        _ => None,
+    }
+}
+
+/// For callers that deal with what is missing.
+pub fn unless_refused<T: Default>(result: Result<T, ImportError>) -> Result<T, ImportError> {
+    match result {
+        Err(ImportError::Refused(_)) => Ok(T::default()),
+        other => other,
+    }
+}

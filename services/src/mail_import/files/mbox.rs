@@ -1,0 +1,112 @@
+//! Splits an mbox into its messages, with LF or CRLF, quoted as mboxrd or mboxo.
+
+use crate::mail_import::message::{MESSAGE_MAX, OldMessage, header_date, quoted_from, without_line_end};
+use jiff::Timestamp;
+use std::io::{self, BufRead, Read};
+
+/// A longer line is read in pieces.
+const PIECE_MAX: u64 = 64 << 10;
+
+pub struct MboxMessage {
+    /// The number of its `From ` line.
+    pub line: u64,
+    /// Without folder and flags. One that is too large is cut off after the limit.
+    pub message: OldMessage,
+}
+
+pub struct MboxReader<R> {
+    from: R,
+    /// How many lines have been read to their end.
+    lines: u64,
+    /// The `From ` line of the next message, and its number.
+    next: Option<(Vec<u8>, u64)>,
+}
+
+/// Without the byte order mark and the empty lines that an editor may have put first.
+pub fn without_preamble(text: &[u8]) -> &[u8] {
+    text.strip_prefix(b"\xef\xbb\xbf").unwrap_or(text).trim_ascii_start()
+}
+
+/// The date in `From SENDER Mon Mar  1 10:00:00 2021`, which may have a zone before or after the year.
+fn separator_date(line: &[u8]) -> Option<Timestamp> {
+    let line = String::from_utf8_lossy(line);
+    let words: Vec<&str> = line.split_whitespace().collect();
+    let at = words
+        .iter()
+        .rposition(|word| word.contains(':') && word.starts_with(|c: char| c.is_ascii_digit()))?;
+    let [.., month, day] = &words[..at] else { return None };
+    let (time, rest) = (words[at], &words[at + 1..]);
+    let year = rest.iter().find(|word| word.len() == 4 && word.bytes().all(|byte| byte.is_ascii_digit()))?;
+    let zone = rest.iter().find(|word| word.starts_with(['+', '-'])).unwrap_or(&"+0000");
+    let seconds = if time.matches(':').count() == 1 { ":00" } else { "" };
+    Timestamp::strptime("%d %b %Y %H:%M:%S %z", format!("{day} {month} {year} {time}{seconds} {zone}")).ok()
+}
+
+/// Not every program quotes `From ` in a text, so a line must also look like a separator.
+fn is_separator(line: &[u8], follows_empty_line: bool) -> bool {
+    let Some(rest) = line.strip_prefix(b"From ") else { return false };
+    let rest = String::from_utf8_lossy(rest);
+    let words: Vec<&str> = rest.split_whitespace().collect();
+    let is_undated = match words[..] {
+        [] | ["-", ..] => true,
+        [sender] => sender.contains('@') || sender == "MAILER-DAEMON",
+        // With a date in another form.
+        [sender, ..] => sender.contains('@') && words.iter().any(|word| word.matches(':').count() == 2),
+    };
+    (follows_empty_line && is_undated) || separator_date(line).is_some()
+}
+
+impl<R: BufRead> MboxReader<R> {
+    pub fn new(from: R) -> Self {
+        Self { from, lines: 0, next: None }
+    }
+
+    /// Returns false at the end of the file.
+    fn piece(&mut self, piece: &mut Vec<u8>) -> io::Result<bool> {
+        piece.clear();
+        let read = (&mut self.from).take(PIECE_MAX).read_until(b'\n', piece)?;
+        self.lines += u64::from(piece.ends_with(b"\n"));
+        Ok(read > 0)
+    }
+
+    fn message(&mut self) -> io::Result<Option<MboxMessage>> {
+        let mut piece = Vec::new();
+        if self.lines == 0 {
+            while self.next.is_none() && self.piece(&mut piece)? {
+                let first = without_preamble(&piece);
+                self.next = (!first.is_empty()).then(|| (first.to_vec(), self.lines));
+            }
+        }
+        let Some((separator, line)) = self.next.take() else { return Ok(None) };
+        let (mut bytes, mut begins_line, mut empty_line) = (Vec::new(), true, 0);
+        while self.piece(&mut piece)? {
+            if begins_line && is_separator(&piece, empty_line > 0) {
+                self.next = Some((piece, self.lines));
+                break;
+            }
+            empty_line = if begins_line && without_line_end(&piece).is_empty() { piece.len() } else { 0 };
+            // The margin keeps a message that was cut off above the limit.
+            if bytes.len() <= MESSAGE_MAX + PIECE_MAX as usize {
+                let marks = usize::from(begins_line && quoted_from(&piece).is_some());
+                bytes.extend_from_slice(&piece[marks..]);
+            }
+            begins_line = piece.ends_with(b"\n");
+        }
+        bytes.truncate(bytes.len() - empty_line);
+        // Thunderbird writes `From -` and the time at which it fetched the message.
+        let written = separator.starts_with(b"From - ").then(|| header_date(&bytes)).flatten();
+        let received = written.or_else(|| separator_date(&separator));
+        Ok(Some(MboxMessage { line, message: OldMessage { received, bytes, ..OldMessage::default() } }))
+    }
+}
+
+impl<R: BufRead> Iterator for MboxReader<R> {
+    type Item = io::Result<MboxMessage>;
+
+    /// Ends after an error.
+    fn next(&mut self) -> Option<Self::Item> {
+        let read = self.message();
+        self.lines = self.lines.max(1);
+        read.transpose()
+    }
+}

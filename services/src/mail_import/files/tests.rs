@@ -1,0 +1,155 @@
+//! The formats, as the programs write them.
+
+use super::*;
+use std::fs;
+
+fn tree(files: &[(&str, &str)]) -> tempfile::TempDir {
+    let dir = tempfile::tempdir().unwrap();
+    for (name, text) in files {
+        let path = dir.path().join(name);
+        fs::create_dir_all(path.parent().unwrap()).unwrap();
+        fs::write(path, text).unwrap();
+    }
+    dir
+}
+
+fn read(path: &Path) -> Vec<FileEntry> {
+    survey(path).unwrap().files.iter().flat_map(entries).collect()
+}
+
+/// Folder, flags and date of each message.
+fn placed(path: &Path) -> Vec<String> {
+    let describe = |entry: FileEntry| match entry {
+        FileEntry::Message(_, message) => format!("{} {}", message.folder, message.arguments().trim_end()),
+        FileEntry::Deleted => "deleted".into(),
+        FileEntry::Unreadable(what) => what.replace(path.to_str().unwrap(), ""),
+    };
+    read(path).into_iter().map(describe).collect()
+}
+
+fn texts(mbox: &str) -> Vec<String> {
+    let text = |entry: FileEntry| match entry {
+        FileEntry::Message(_, message) => String::from_utf8(message.bytes).unwrap(),
+        other => panic!("{other:?}"),
+    };
+    read(&tree(&[("Inbox", mbox)]).path().join("Inbox")).into_iter().map(text).collect()
+}
+
+#[test]
+fn an_mbox_is_split_alike_with_any_line_ends_and_a_byte_order_mark() {
+    let mbox = "From a@b Mon Mar  1 10:00:00 2021\nSubject: 1\n\n>From me\n>>From you\n\nFrom here on, at 10:30\n\n\
+                From \nSubject: 2\n\nno empty line\nFrom c@d Tue Mar 02 11:00 +0100 2021\nSubject: 3\n\ncut o";
+    let wanted = [
+        "Subject: 1\n\nFrom me\n>From you\n\nFrom here on, at 10:30\n",
+        "Subject: 2\n\nno empty line\n",
+        "Subject: 3\n\ncut o",
+    ];
+    assert_eq!(texts(mbox), wanted);
+    assert_eq!(texts(&format!("\u{feff}\n{mbox}")), wanted);
+    assert_eq!(
+        texts(&format!("\u{feff}{}", mbox.replace('\n', "\r\n"))),
+        wanted.map(|t| t.replace('\n', "\r\n"))
+    );
+}
+
+#[test]
+fn the_rest_of_a_long_line_begins_no_message() {
+    let text = format!("Subject: 1\n\n{}From a@b Mon Mar  1 10:00:00 2021\n", "x".repeat(64 << 10));
+    assert_eq!(texts(&format!("From -\n{text}\n")), [text]);
+}
+
+#[test]
+fn thunderbirds_folders_keep_their_flags_and_leave_out_what_was_deleted() {
+    let message = |status: &str| {
+        format!(
+            "From - Sat Jan  1 00:00:00 2022\nX-Mozilla-Status: {status}\nX-Mozilla-Keys: $label1   \n\
+             Date: Mon, 1 Mar 2021 10:00:00 +0100\n\nhello\n\n"
+        )
+    };
+    let dir = tree(&[
+        ("Inbox", &[message("0003"), message("0009")].concat()),
+        ("Inbox.msf", "// <!-- <mdb:mork:z v=\"1.4\"/> -->"),
+        ("Work", ""),
+        ("Work.sbd/example.org", &message("0004")),
+        ("notes.txt", "buy milk"),
+    ]);
+    let mut found = placed(dir.path());
+    found.sort();
+    assert_eq!(
+        found,
+        [
+            "/notes.txt: it is neither an mbox nor a message",
+            "INBOX (\\Seen \\Answered $label1) \"01-Mar-2021 09:00:00 +0000\"",
+            "Work.example_org (\\Flagged $label1) \"01-Mar-2021 09:00:00 +0000\"",
+            "deleted",
+        ]
+    );
+    assert_eq!(survey(dir.path()).unwrap().empty_folders, ["Work"]);
+}
+
+#[test]
+fn a_message_of_takeout_goes_to_one_folder() {
+    let labels = [
+        "Important,Inbox,Unread,Category Updates,Work",
+        "Archived,Opened,\"Bills, old/2020\",\n Starred",
+        "=?UTF-8?Q?Bo=C3=AEte_de_r=C3=A9ception,Non_lus?=",
+        "=?UTF-8?B?w4l0w6k=?=",
+        "Archived",
+    ];
+    let mbox =
+        labels.map(|l| format!("From 1@xxx Mon Mar 01 10:00:00 +0000 2021\r\nX-Gmail-Labels: {l}\r\n\r\n"));
+    let dir = tree(&[("Takeout/Mail/All mail Including Spam and Trash.mbox", &mbox.concat())]);
+    let wanted = [
+        "INBOX (Work)",
+        "Bills, old.2020 (\\Flagged \\Seen Bills,_old/2020)",
+        "INBOX ()",
+        "&AMk-t&AOk- (\\Seen &AMk-t&AOk-)",
+        "Archive (\\Seen)",
+    ];
+    assert_eq!(placed(dir.path()), wanted.map(|start| format!("{start} \"01-Mar-2021 10:00:00 +0000\"")));
+}
+
+#[test]
+fn a_maildir_has_its_flags_and_dates_in_the_names() {
+    let dir = tree(&[
+        ("cur/1614592800.M1.host,S=12,W=14:2,RSb", "Subject: 1\n\n"),
+        ("new/1614592801.M2.host,S=12,W=14", "Subject: 2\n\n"),
+        ("tmp/1614592802.M3.host", "Subject: half"),
+        ("dovecot-keywords", "0 old\n1 $Work\n"),
+        ("dovecot-uidlist", "3 V1 N3"),
+        (".Sent Items.&AMk-t&AOk-/cur/1614592803.M4.host;2,F", "Subject: 4\n\n"),
+    ]);
+    assert_eq!(
+        placed(dir.path()),
+        [
+            "INBOX (\\Answered \\Seen $Work) \"01-Mar-2021 10:00:00 +0000\"",
+            "INBOX () \"01-Mar-2021 10:00:01 +0000\"",
+            "Sent.&AMk-t&AOk- (\\Flagged) \"01-Mar-2021 10:00:03 +0000\"",
+        ]
+    );
+}
+
+#[test]
+fn single_messages_go_to_the_folder_that_they_are_in() {
+    let message = "\u{feff}Date: 1 Mar 2021 10:00 GMT\r\n\r\nhello\r\n";
+    let dir = tree(&[("Letters/a.EML", message), ("Letters/2020/b.eml", message)]);
+    let wanted =
+        ["2020", "Letters"].map(|folder| format!("{folder} (\\Seen) \"01-Mar-2021 10:00:00 +0000\""));
+    assert_eq!(placed(&dir.path().join("Letters")), wanted);
+}
+
+#[test]
+fn what_is_no_mail_is_refused_with_what_to_do() {
+    let dir =
+        tree(&[("a.zip", "PK\x03\x04"), ("a.pst", "!BDN"), ("mac", "From a\rb: c\r"), ("empty/Inbox", "")]);
+    for (name, words) in [
+        ("a.zip", "a.zip: it is an archive: unpack it first"),
+        ("a.pst", "readpst"),
+        ("mac", "CR alone"),
+        ("empty", "there is no mail in"),
+        ("missing", "can't read"),
+    ] {
+        let refusal = survey(&dir.path().join(name)).unwrap_err();
+        assert!(refusal.contains(words), "{refusal}");
+    }
+}

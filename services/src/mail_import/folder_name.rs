@@ -1,0 +1,145 @@
+//! What a folder from elsewhere is called here.
+
+use super::fetch::ListedFolder;
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD_NO_PAD;
+
+pub const INBOX: &str = "INBOX";
+pub const ARCHIVE: &str = "Archive";
+/// A folder is a directory, and has its whole path as its name.
+const NAME_MAX: usize = 240;
+
+/// Our folder, its special use, and the names that it has where no use is given, in lower case.
+const SPECIAL: [(&str, &str, &str); 6] = [
+    (INBOX, "\\inbox", "inbox|boîte de réception|posteingang|recibidos|posta in arrivo|postvak in"),
+    (
+        "Sent",
+        "\\sent",
+        "sent|sent items|sent messages|sent mail|envoyés|éléments envoyés|messages envoyés|gesendet|\
+         gesendete elemente|gesendete objekte|enviados|posta inviata|verzonden",
+    ),
+    ("Drafts", "\\drafts", "drafts|draft|brouillons|entwürfe|borradores|bozze|concepten"),
+    (
+        "Trash",
+        "\\trash",
+        "trash|bin|deleted items|deleted messages|corbeille|éléments supprimés|papierkorb|gelöschte elemente|\
+         papelera|cestino|prullenbak",
+    ),
+    (
+        "Junk",
+        "\\junk",
+        "junk|spam|junk e-mail|junk email|bulk mail|indésirables|courrier indésirable|spamverdacht",
+    ),
+    (ARCHIVE, "\\archive", "archive|all mail|tous les messages|alle nachrichten"),
+];
+
+/// Our folder for one of this name, if it is a special one.
+pub fn special(name: &str) -> Option<&'static str> {
+    let name = name.to_lowercase();
+    SPECIAL.iter().find(|(_, _, names)| names.split('|').any(|known| known == name)).map(|(ours, ..)| *ours)
+}
+
+/// The folder below which Gmail shows its own.
+pub fn is_gmail_parent(name: &str) -> bool {
+    ["[Gmail]", "[Google Mail]"].contains(&name)
+}
+
+/// The name here for a path of plain names.
+pub fn from_path<S: AsRef<str>>(path: &[S]) -> String {
+    let parts = path.iter().map(|part| part.as_ref().trim());
+    let parts = parts.filter(|part| !part.is_empty() && !is_gmail_parent(part));
+    let fit = |c: char| if c.is_control() || "./*%".contains(c) { '_' } else { c };
+    let mut parts: Vec<String> = parts.map(|part| part.chars().map(fit).collect()).collect();
+    let Some(first) = parts.first_mut() else { return INBOX.into() };
+    if let Some(ours) = special(first) {
+        *first = ours.into();
+    } else if first.starts_with('~') {
+        first.replace_range(..1, "_");
+    }
+    let mut name = parts.join(".");
+    while encode(&name).len() > NAME_MAX || name.ends_with('.') {
+        name.pop();
+    }
+    encode(&name)
+}
+
+/// Whether a folder only shows messages that are in others too.
+pub fn is_view(folder: &ListedFolder) -> bool {
+    ["\\all", "\\flagged", "\\important"].iter().any(|attribute| folder.has(attribute))
+}
+
+/// The name here for a folder of an IMAP server whose folders begin with `prefix`.
+pub fn from_listed(folder: &ListedFolder, prefix: &str) -> String {
+    if is_view(folder) {
+        return ARCHIVE.into();
+    }
+    if let Some((ours, ..)) = SPECIAL.iter().find(|(_, special_use, _)| folder.has(special_use)) {
+        return (*ours).into();
+    }
+    let name = folder.name.strip_prefix(prefix).unwrap_or(&folder.name);
+    let path: Vec<String> = name.split(|c| Some(c) == folder.separator).map(decode).collect();
+    from_path(&path)
+}
+
+/// To IMAP's modified UTF-7.
+pub fn encode(name: &str) -> String {
+    let mut text = String::new();
+    let characters: Vec<char> = name.chars().collect();
+    for run in characters.chunk_by(|a, b| a.is_ascii() == b.is_ascii()) {
+        let run: String = run.iter().collect();
+        if run.is_ascii() {
+            text.push_str(&run.replace('&', "&-"));
+        } else {
+            let bytes: Vec<u8> = run.encode_utf16().flat_map(u16::to_be_bytes).collect();
+            text.push_str(&format!("&{}-", STANDARD_NO_PAD.encode(bytes).replace('/', ",")));
+        }
+    }
+    text
+}
+
+/// From modified UTF-7. A name that is not in it is taken as it is.
+pub fn decode(name: &str) -> String {
+    let decoded = || {
+        let mut runs = name.split('&');
+        let mut text = runs.next()?.to_owned();
+        for run in runs {
+            let (coded, plain) = run.split_once('-')?;
+            let bytes = STANDARD_NO_PAD.decode(coded.replace(',', "/")).ok()?;
+            let (pairs, rest) = bytes.as_chunks::<2>();
+            let units: Vec<u16> = pairs.iter().copied().map(u16::from_be_bytes).collect();
+            let run = String::from_utf16(&units).ok().filter(|_| rest.is_empty())?;
+            text.push_str(if coded.is_empty() { "&" } else { &run });
+            text.push_str(plain);
+        }
+        Some(text)
+    };
+    decoded().unwrap_or_else(|| name.to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn folders_of_other_servers_get_names_that_ours_takes() {
+        for (name, separator, attribute, prefix, here) in [
+            ("INBOX", '.', "", "INBOX.", "INBOX"),
+            ("INBOX.Work.2020", '.', "", "INBOX.", "Work.2020"),
+            ("Inbox/example.org", '/', "", "", "INBOX.example_org"),
+            ("a/b.c", '.', "", "", "a_b.c"),
+            ("&AMk-l&AOk-ments envoy&AOk-s/2019", '/', "", "", "Sent.2019"),
+            ("[Gmail]/Wys&AUI-ane", '/', "\\sent", "", "Sent"),
+            ("[Gmail]/Wszystkie", '/', "\\all", "", "Archive"),
+            ("~peter/&U,BTFw-/R&-D", '/', "", "", "_peter.&U,BTFw-.R&-D"),
+            ("Été & co", '/', "", "", "&AMk-t&AOk- &- co"),
+        ] {
+            let folder = ListedFolder {
+                name: name.into(),
+                separator: Some(separator),
+                attributes: vec![attribute.into()],
+            };
+            assert_eq!(from_listed(&folder, prefix), here);
+        }
+        assert!(from_path(&["é".repeat(300)]).len() <= NAME_MAX);
+    }
+}

@@ -1,0 +1,170 @@
+//! A message on its way: its header fields, what tells it from others, and the form in which IMAP takes it.
+
+use super::answer::printable;
+use jiff::Timestamp;
+use jiff::fmt::rfc2822::DateTimeParser;
+
+/// A message is held in memory while it is copied.
+pub const MESSAGE_MAX: usize = 100 << 20;
+pub const TOO_LARGE: &str = "it is larger than 100 MiB";
+
+/// Header fields in which mail programs and exports keep flags and labels.
+const BOOKKEEPING: [&str; 13] = [
+    "x-mozilla-status",
+    "x-mozilla-status2",
+    "x-mozilla-keys",
+    "x-account-key",
+    "x-uidl",
+    "x-gm-thrid",
+    "x-gmail-labels",
+    "status",
+    "x-status",
+    "x-keywords",
+    "x-uid",
+    "x-tuid",
+    "content-length",
+];
+const SYSTEM_FLAGS: [&str; 5] = ["\\Seen", "\\Answered", "\\Flagged", "\\Draft", "\\Deleted"];
+/// Dovecot's limit.
+const KEYWORD_MAX: usize = 50;
+
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct OldMessage {
+    /// The folder here, as IMAP spells it.
+    pub folder: String,
+    pub flags: Vec<String>,
+    pub received: Option<Timestamp>,
+    pub bytes: Vec<u8>,
+}
+
+impl OldMessage {
+    /// Flags and date for APPEND.
+    pub fn arguments(&self) -> String {
+        let flags: Vec<String> = self.flags.iter().filter_map(|name| flag(name)).collect();
+        // Dovecot keeps the date as a file's time, and takes 0 for none.
+        let received = self.received.or_else(|| header_date(&self.bytes)).filter(|at| at.as_second() > 0);
+        let date = received.map(|at| at.strftime("\"%d-%b-%Y %H:%M:%S +0000\" ").to_string());
+        format!("({}) {}", flags.join(" "), date.unwrap_or_default())
+    }
+}
+
+/// A flag as a client may set it. What a keyword can't contain becomes `_`.
+fn flag(name: &str) -> Option<String> {
+    if name.is_empty() || name.starts_with('\\') {
+        return SYSTEM_FLAGS
+            .iter()
+            .find(|known| known.eq_ignore_ascii_case(name))
+            .map(|known| (*known).to_owned());
+    }
+    let fit = |c: char| if c.is_ascii_graphic() && !"(){%*\"\\]".contains(c) { c } else { '_' };
+    Some(name.chars().map(fit).take(KEYWORD_MAX).collect())
+}
+
+pub fn without_line_end(mut line: &[u8]) -> &[u8] {
+    while let [rest @ .., b'\r' | b'\n'] = line {
+        line = rest;
+    }
+    line
+}
+
+fn lines(message: &[u8]) -> impl Iterator<Item = &[u8]> {
+    message.split(|byte| *byte == b'\n').map(without_line_end)
+}
+
+fn is_folded(line: &[u8]) -> bool {
+    matches!(line.first(), Some(b' ' | b'\t'))
+}
+
+fn value_of<'a>(line: &'a [u8], name: &str) -> Option<&'a [u8]> {
+    let (start, rest) = line.split_at_checked(name.len())?;
+    rest.strip_prefix(b":").filter(|_| start.eq_ignore_ascii_case(name.as_bytes()))
+}
+
+/// The first header field of a name, unfolded.
+pub fn header(message: &[u8], name: &str) -> Option<String> {
+    let mut lines = lines(message).take_while(|line| !line.is_empty());
+    let mut value = lines.find_map(|line| value_of(line, name))?.to_vec();
+    value.extend(lines.take_while(|line| is_folded(line)).flatten());
+    Some(String::from_utf8_lossy(&value).trim().to_owned())
+}
+
+/// When the last server received it, or else when it was written.
+pub fn header_date(message: &[u8]) -> Option<Timestamp> {
+    let parse = |text: &str| {
+        let text = text.split('(').next()?.split_whitespace().collect::<Vec<_>>().join(" ");
+        DateTimeParser::new().relaxed_weekday(true).parse_timestamp(text).ok()
+    };
+    let received = header(message, "Received").and_then(|text| parse(text.rsplit(';').next()?));
+    received.or_else(|| parse(&header(message, "Date")?))
+}
+
+/// An INTERNALDATE.
+pub fn imap_date(text: &str) -> Option<Timestamp> {
+    Timestamp::strptime("%d-%b-%Y %H:%M:%S %z", text.trim()).ok()
+}
+
+/// Names a message that is left behind so that a person finds it.
+pub fn left_behind(place: &str, message: &[u8], why: &str) -> String {
+    let field = |name: &str| Some(format!("{name}: {}", printable(&header(message, name)?)));
+    let fields: Vec<String> = ["From", "Date", "Subject"].into_iter().filter_map(field).collect();
+    let fields = if fields.is_empty() { String::new() } else { format!(" ({})", fields.join("; ")) };
+    format!("{}{fields}: {why}", printable(place))
+}
+
+/// A hash of the whole message but for what storing changes: line ends, empty lines at the end, bookkeeping in the
+/// header, the `>` that mbox puts before `From `, and NUL, which IMAP servers hand out as 0x80.
+pub fn fingerprint(message: &[u8]) -> [u8; 32] {
+    let mut hasher = blake3::Hasher::new();
+    let (mut in_header, mut is_left_out) = (true, false);
+    for line in lines(without_line_end(message)) {
+        in_header &= !line.is_empty();
+        if !(in_header && is_folded(line)) {
+            is_left_out = in_header && BOOKKEEPING.iter().any(|name| value_of(line, name).is_some());
+        }
+        if is_left_out {
+            continue;
+        }
+        for (index, part) in quoted_from(line).unwrap_or(line).split(|byte| *byte == 0).enumerate() {
+            if index > 0 {
+                hasher.update(&[0x80]);
+            }
+            hasher.update(part);
+        }
+        hasher.update(b"\n");
+    }
+    hasher.finalize().into()
+}
+
+/// Of a line such as `>>From here`, the part from `From` on.
+pub fn quoted_from(line: &[u8]) -> Option<&[u8]> {
+    let marks = line.iter().take_while(|byte| **byte == b'>').count();
+    Some(&line[marks..]).filter(|rest| marks > 0 && rest.starts_with(b"From "))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_message_is_the_same_however_it_was_stored_and_differs_by_any_word() {
+        let plain = fingerprint(b"Message-ID: <1@a>\r\n\r\nFrom me\r\nStatus: a\x80\r\n");
+        let exported =
+            b"X-Gmail-Labels: Inbox,\n Work\nMessage-ID: <1@a>\nStatus: RO\n\n>From me\nStatus: a\0\n\n";
+        assert_eq!(fingerprint(exported), plain);
+        assert_ne!(fingerprint(b"Message-ID: <1@a>\r\n\r\nFrom me\r\nStatus: b\x80\r\n"), plain);
+        assert_ne!(fingerprint(b"Message-ID: <2@a>\r\n\r\nFrom me\r\nStatus: a\x80\r\n"), plain);
+    }
+
+    #[test]
+    fn flags_and_dates_from_elsewhere_are_made_fit_for_a_command() {
+        let mut message = OldMessage {
+            flags: ["\\SEEN", "\\Recent", "$label1", "a b)\r\n"].map(String::from).to_vec(),
+            received: imap_date(" 7-Feb-1994 21:52:25 -0800"),
+            bytes: b"Received: by a;\n Mon,  2 Mar 2021 10:00:00 +0100 (CET)\nDate: never\n\n".to_vec(),
+            ..OldMessage::default()
+        };
+        assert_eq!(message.arguments(), "(\\Seen $label1 a_b___) \"08-Feb-1994 05:52:25 +0000\" ");
+        (message.flags, message.received) = (Vec::new(), None);
+        assert_eq!(message.arguments(), "() \"02-Mar-2021 09:00:00 +0000\" ");
+    }
+}

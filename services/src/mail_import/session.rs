@@ -1,0 +1,264 @@
+//! An IMAP session that carries whole messages: literals in both directions, and a limit on every size and wait.
+
+use super::answer::{ImapResponse, ImapValue, announced_literal, printable};
+use super::message::MESSAGE_MAX;
+use crate::probe::imap::quoted;
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use rustls::ClientConfig;
+use rustls::pki_types::ServerName;
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufStream};
+use tokio::net::TcpStream;
+use tokio_rustls::TlsConnector;
+use tokio_rustls::client::TlsStream;
+
+/// The port on which TLS begins with STARTTLS.
+const STARTTLS_PORT: u16 = 143;
+const CONNECT_MAX: Duration = Duration::from_secs(20);
+/// How long a server may be silent: opening a large folder takes its time.
+const SILENT_MAX: Duration = Duration::from_secs(180);
+/// The UIDs of a million messages fit into a line.
+const LINE_MAX: u64 = 16 << 20;
+const ANSWER_MAX: usize = MESSAGE_MAX + (32 << 20);
+const RESPONSES_MAX: usize = 100_000;
+/// How much of a literal must pass within [`SILENT_MAX`].
+const PIECE: usize = 64 << 10;
+/// What servers say when the same command may work later.
+const PASSING: [&str; 10] = [
+    "[unavailable]",
+    "[inuse]",
+    "[overquota]",
+    "[limit]",
+    "throttl",
+    "bandwidth",
+    "try again",
+    "too many",
+    "temporar",
+    "not connected",
+];
+
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum ImportError {
+    /// The server refuses this one command.
+    #[error("{0}")]
+    Refused(String),
+    /// The server asks for a pause.
+    #[error("{0}")]
+    Later(String),
+    /// The session is of no more use.
+    #[error("{0}")]
+    Broken(String),
+}
+
+/// The answer to a command that succeeded.
+pub(super) struct ImapAnswer {
+    pub responses: Vec<ImapResponse>,
+    /// The last line, without its tag.
+    pub done: String,
+}
+
+impl ImapAnswer {
+    /// The values that follow the word `kind` in each response of that kind.
+    pub fn all(self, kind: &str) -> Result<Vec<Vec<ImapValue>>, ImportError> {
+        let mut found = Vec::new();
+        for response in self.responses {
+            let start = String::from_utf8_lossy(&response.text[..response.text.len().min(200)]).into_owned();
+            let mut words = start.split_whitespace().skip(1);
+            if !words.find(|word| word.parse::<u32>().is_err()).is_some_and(|w| w.eq_ignore_ascii_case(kind))
+            {
+                continue;
+            }
+            let unreadable =
+                || ImportError::Refused(format!("can't read the answer `{}`", printable(&start)));
+            let values = response.values().ok_or_else(unreadable)?;
+            found.push(values.into_iter().skip_while(|value| !value.is(kind)).skip(1).collect());
+        }
+        Ok(found)
+    }
+}
+
+pub struct ImapSession {
+    stream: BufStream<TlsStream<TcpStream>>,
+    /// The server's name, for errors.
+    name: String,
+    tag: u64,
+    capabilities: Vec<ImapValue>,
+}
+
+impl ImapSession {
+    /// Connects to a host whose certificate has this name. Nothing but STARTTLS is ever sent without TLS.
+    pub async fn connect(
+        host: &str,
+        port: u16,
+        name: &str,
+        tls: Arc<ClientConfig>,
+    ) -> Result<Self, ImportError> {
+        let connecting = async {
+            let name = ServerName::try_from(name.to_owned()).map_err(io::Error::other)?;
+            let mut tcp = TcpStream::connect((host, port)).await?;
+            tcp.set_nodelay(true)?;
+            if port == STARTTLS_PORT {
+                tcp = start_tls(tcp).await?;
+            }
+            TlsConnector::from(tls).connect(name, tcp).await
+        };
+        let stream = limited(CONNECT_MAX, connecting).await;
+        let stream =
+            stream.map_err(|e| ImportError::Broken(format!("can't connect to {host}:{port}: {e}")))?;
+        let mut session =
+            Self { stream: BufStream::new(stream), name: name.to_owned(), tag: 0, capabilities: Vec::new() };
+        if port != STARTTLS_PORT {
+            let greeting =
+                limited(CONNECT_MAX, session.response(PIECE)).await.map_err(|e| session.broken(&e))?;
+            if !greeting.text.starts_with(b"* OK") {
+                let said = printable(&String::from_utf8_lossy(&greeting.text));
+                return Err(ImportError::Broken(format!("{name} greets with `{said}`")));
+            }
+        }
+        session.learn_capabilities().await?;
+        Ok(session)
+    }
+
+    pub async fn log_in(&mut self, user: &str, password: &str) -> Result<(), ImportError> {
+        let is_plain = |text: &str| text.bytes().all(|byte| (b' '..=b'~').contains(&byte));
+        if is_plain(user) && is_plain(password) && !self.can("LOGINDISABLED") {
+            self.ask(&format!("LOGIN {} {}", quoted(user), quoted(password))).await?;
+        } else if self.can("AUTH=PLAIN") {
+            let login = STANDARD.encode(format!("\0{user}\0{password}"));
+            self.exchange("AUTHENTICATE PLAIN", Some(login.as_bytes())).await?;
+        } else {
+            let command = format!("LOGIN {} {{{}}}", quoted(user), password.len());
+            self.exchange(&command, Some(password.as_bytes())).await?;
+        }
+        self.learn_capabilities().await
+    }
+
+    /// Says goodbye, so that the server does not count the connection against the next one.
+    pub async fn log_out(mut self) {
+        let _all_is_done = tokio::time::timeout(Duration::from_secs(2), self.ask("LOGOUT")).await;
+    }
+
+    pub(super) fn can(&self, capability: &str) -> bool {
+        self.capabilities.iter().any(|known| known.is(capability))
+    }
+
+    pub(super) async fn ask(&mut self, command: &str) -> Result<ImapAnswer, ImportError> {
+        self.exchange(command, None).await
+    }
+
+    /// `arguments` are flags and date, each followed by a space.
+    pub(super) async fn append(
+        &mut self,
+        folder: &str,
+        arguments: &str,
+        message: &[u8],
+    ) -> Result<ImapAnswer, ImportError> {
+        let command = format!("APPEND {} {arguments}{{{}}}", quoted(folder), message.len());
+        self.exchange(&command, Some(message)).await
+    }
+
+    async fn learn_capabilities(&mut self) -> Result<(), ImportError> {
+        self.capabilities = self.ask("CAPABILITY").await?.all("CAPABILITY")?.concat();
+        Ok(())
+    }
+
+    /// Sends `rest` when the server asks for it. Errors never contain the command, which may have a password.
+    async fn exchange(&mut self, command: &str, mut rest: Option<&[u8]>) -> Result<ImapAnswer, ImportError> {
+        self.tag += 1;
+        let tag = format!("t{} ", self.tag);
+        self.send(format!("{tag}{command}").as_bytes()).await.map_err(|e| self.broken(&e))?;
+        let (mut responses, mut room) = (Vec::new(), ANSWER_MAX);
+        while responses.len() < RESPONSES_MAX {
+            let response = self.response(room).await.map_err(|e| self.broken(&e))?;
+            room = room
+                .saturating_sub(response.text.len() + response.literals.iter().map(Vec::len).sum::<usize>());
+            if let Some(done) = response.text.strip_prefix(tag.as_bytes()) {
+                let done = String::from_utf8_lossy(done).into_owned();
+                if done.get(..2).is_some_and(|word| word.eq_ignore_ascii_case("OK")) {
+                    return Ok(ImapAnswer { responses, done });
+                }
+                return Err(self.refusal(&done, ImportError::Refused));
+            } else if response.text.starts_with(b"* BYE") {
+                return Err(self.refusal(&String::from_utf8_lossy(&response.text[2..]), ImportError::Broken));
+            } else if response.text.starts_with(b"+") {
+                let Some(rest) = rest.take() else { break };
+                self.send(rest).await.map_err(|e| self.broken(&e))?;
+            } else {
+                responses.push(response);
+            }
+        }
+        Err(self.broken(&io::Error::other("its answer does not end")))
+    }
+
+    fn refusal(&self, said: &str, otherwise: fn(String) -> ImportError) -> ImportError {
+        let (text, lower) = (format!("{} says `{}`", self.name, printable(said)), said.to_ascii_lowercase());
+        if PASSING.iter().any(|word| lower.contains(word)) {
+            ImportError::Later(text)
+        } else {
+            otherwise(text)
+        }
+    }
+
+    fn broken(&self, error: &io::Error) -> ImportError {
+        match error.kind() {
+            io::ErrorKind::UnexpectedEof => ImportError::Broken(format!("{} has hung up", self.name)),
+            _ => ImportError::Broken(format!("{}: {error}", self.name)),
+        }
+    }
+
+    async fn send(&mut self, line: &[u8]) -> io::Result<()> {
+        for piece in line.chunks(PIECE) {
+            limited(SILENT_MAX, self.stream.write_all(piece)).await?;
+        }
+        limited(SILENT_MAX, self.stream.write_all(b"\r\n")).await?;
+        limited(SILENT_MAX, self.stream.flush()).await
+    }
+
+    async fn response(&mut self, mut room: usize) -> io::Result<ImapResponse> {
+        let too_long = || io::Error::other("its answer is too long");
+        let mut response = ImapResponse::default();
+        loop {
+            let mut line = Vec::new();
+            limited(SILENT_MAX, (&mut self.stream).take(LINE_MAX).read_until(b'\n', &mut line)).await?;
+            if !line.ends_with(b"\n") {
+                let is_cut = line.len() as u64 == LINE_MAX;
+                return Err(if is_cut { too_long() } else { io::ErrorKind::UnexpectedEof.into() });
+            }
+            let line = line.trim_ascii_end();
+            room = room.checked_sub(line.len()).ok_or_else(too_long)?;
+            response.text.extend_from_slice(line);
+            let Some(length) = announced_literal(line) else { return Ok(response) };
+            room = room.checked_sub(length).ok_or_else(too_long)?;
+            let mut literal = vec![0; length];
+            for piece in literal.chunks_mut(PIECE) {
+                limited(SILENT_MAX, self.stream.read_exact(piece)).await?;
+            }
+            response.literals.push(literal);
+        }
+    }
+}
+
+async fn limited<T>(limit: Duration, work: impl Future<Output = io::Result<T>>) -> io::Result<T> {
+    let silent = |_| io::Error::other(format!("no answer in {} s", limit.as_secs()));
+    tokio::time::timeout(limit, work).await.map_err(silent)?
+}
+
+/// What the server sends after its consent and before TLS is dropped with the buffer.
+async fn start_tls(tcp: TcpStream) -> io::Result<TcpStream> {
+    let mut plain = BufStream::new(tcp);
+    let mut line = String::new();
+    (&mut plain).take(PIECE as u64).read_line(&mut line).await?;
+    plain.write_all(b"t0 STARTTLS\r\n").await?;
+    plain.flush().await?;
+    while line.starts_with('*') {
+        line.clear();
+        (&mut plain).take(PIECE as u64).read_line(&mut line).await?;
+    }
+    if !line.starts_with("t0 OK") {
+        return Err(io::Error::other("it offers no STARTTLS, and a password is not sent without"));
+    }
+    Ok(plain.into_inner())
+}
