@@ -118,9 +118,6 @@ impl ImportCounts {
     }
 
     pub fn leave_behind(&mut self, what: String) {
-        if self.named.contains(&what) {
-            return;
-        }
         self.left_behind += 1;
         if self.named.len() < NAMED_MAX {
             self.named.push(what);

@@ -42,6 +42,20 @@ pub struct MessageFacts {
 pub struct Unread {
     uids: VecDeque<u32>,
     described: VecDeque<MessageFacts>,
+    /// So many of the next messages are each a group of their own.
+    singles: usize,
+}
+
+impl Unread {
+    /// After a failure: finds the message of a group that causes it.
+    pub fn take_singly(&mut self) {
+        self.singles = GROUP_MAX;
+    }
+
+    /// Before any group is taken: leaves the first message out, and returns its UID.
+    pub fn skip_first(&mut self) -> Option<u32> {
+        self.uids.pop_front()
+    }
 }
 
 impl ListedFolder {
@@ -107,13 +121,14 @@ impl ImapSession {
         let mut uids: Vec<u32> = uids.filter(|uid| (done + 1..=until).contains(uid)).collect();
         uids.sort_unstable();
         uids.dedup();
-        Ok(Unread { uids: uids.into(), described: VecDeque::new() })
+        Ok(Unread { uids: uids.into(), ..Unread::default() })
     }
 
     /// The next messages that can be fetched together, by rising UID; none at the end of the folder.
     pub(super) async fn next_group(&mut self, unread: &mut Unread) -> Result<Vec<MessageFacts>, ImportError> {
         if unread.described.is_empty() && !unread.uids.is_empty() {
-            let count = unread.uids.len().min(GROUP_MAX);
+            let count = if unread.singles > 0 { 1 } else { unread.uids.len().min(GROUP_MAX) };
+            unread.singles = unread.singles.saturating_sub(1);
             let uids: Vec<u32> = unread.uids.drain(..count).collect();
             unread.described = self.describe(&uids).await?;
         }

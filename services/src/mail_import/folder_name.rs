@@ -77,7 +77,7 @@ pub fn from_listed(folder: &ListedFolder, prefix: &str) -> String {
         return (*ours).into();
     }
     let name = folder.name.strip_prefix(prefix).unwrap_or(&folder.name);
-    let path: Vec<String> = name.split(|c| Some(c) == folder.separator).map(decode).collect();
+    let path: Vec<String> = name.split(|c: char| Some(c) == folder.separator).map(decode).collect();
     from_path(&path)
 }
 

@@ -8,7 +8,7 @@ use super::message::{MESSAGE_MAX, OldMessage, TOO_LARGE, imap_date, left_behind}
 use super::own_mailbox::{MailboxAccess, OwnMailbox};
 use super::session::{ImapSession, ImportError};
 use std::collections::BTreeMap;
-use thermidor_model::mail::imports::{FolderPosition, ImportCounts, ImportProgress};
+use thermidor_model::mail::imports::{FolderPosition, ImportCounts, ImportProgress, NAMED_MAX};
 use tracing::warn;
 
 /// How often the source may hang up at one message before that is left behind.
@@ -104,19 +104,29 @@ impl ImapCopy {
             if !folder.is_view {
                 self.own.make_folder_once(&folder.target).await?;
             }
-            self.unread = Some(self.source.unread(position.done, position.until).await?);
+            let mut unread = self.source.unread(position.done, position.until).await?;
+            if position.failures > 0 {
+                unread.take_singly();
+            }
+            if position.failures >= FAILURES_MAX
+                && let Some(uid) = unread.skip_first()
+            {
+                leave(
+                    counts,
+                    left_behind(&place(folder, uid), &[], "the old server hangs up when it is asked for it"),
+                );
+                (position.done, position.failures) = (uid, 0);
+            }
+            self.unread = Some(unread);
         }
-        let group = self.source.next_group(self.unread.get_or_insert_default()).await?;
+        let group = self.source.next_group(self.unread.get_or_insert_default()).await;
+        let group = counting_failures(group, position)?;
         if group.is_empty() {
-            position.done = position.until;
+            (position.done, position.failures) = (position.until, 0);
             return Ok(false);
         }
-        // After a failure messages are fetched one by one, to find the one that causes it.
-        let mut bodies = BTreeMap::new();
-        if position.failures == 0 {
-            let wanted: Vec<&MessageFacts> = group.iter().filter(|facts| !self.is_known(facts)).collect();
-            bodies = unless_refused(counting_failures(self.source.bodies(&wanted).await, position))?;
-        }
+        let wanted: Vec<&MessageFacts> = group.iter().filter(|facts| !self.is_known(facts)).collect();
+        let mut bodies = unless_refused(counting_failures(self.source.bodies(&wanted).await, position))?;
         for facts in &group {
             let body = bodies.remove(&facts.uid);
             self.copy_message(folder, facts, body, position, counts).await?;
@@ -138,13 +148,9 @@ impl ImapCopy {
         position: &mut FolderPosition,
         counts: &mut ImportCounts,
     ) -> Result<(), ImportError> {
-        let place = format!("{}, UID {}", folder_name::decode(&folder.name), facts.uid);
+        let place = place(folder, facts.uid);
         if self.is_known(facts) {
             counts.known += 1;
-            return Ok(());
-        }
-        if position.failures >= FAILURES_MAX {
-            leave(counts, left_behind(&place, &[], "the old server hangs up when it is asked for it"));
             return Ok(());
         }
         let fetched = match body {
@@ -184,6 +190,10 @@ impl ImapCopy {
     }
 }
 
+fn place(folder: &SourceFolder, uid: u32) -> String {
+    format!("{}, UID {uid}", folder_name::decode(&folder.name))
+}
+
 fn has_work(progress: &ImportProgress) -> bool {
     progress.folders.values().any(|position| position.done < position.until)
 }
@@ -207,16 +217,22 @@ fn counting_failures<T>(
 }
 
 fn leave(counts: &mut ImportCounts, what: String) {
-    if !counts.named.contains(&what) {
-        warn!("an import leaves behind: {what}");
-    }
+    warn!("an import leaves behind: {what}");
     counts.leave_behind(what);
 }
 
+/// A folder is tried in each round, and named once.
 fn leave_folder(counts: &mut ImportCounts, folder: &SourceFolder, why: &str) {
-    // Without the time that Dovecot adds, so that the folder is named once however often it is tried.
-    let why = why.split(" (0.").next().unwrap_or(why);
-    leave(counts, format!("the folder {}: {why}", printable(&folder_name::decode(&folder.name))));
+    let start = format!("the folder {}: ", printable(&folder_name::decode(&folder.name)));
+    if counts.named.iter().any(|what| what.starts_with(&start)) {
+        return;
+    }
+    let what = format!("{start}{why}");
+    if counts.named.len() < NAMED_MAX {
+        leave(counts, what);
+    } else {
+        warn!("an import leaves behind: {what}");
+    }
 }
 
 /// The folders against the order of copying: views first, the inbox last.

@@ -118,7 +118,10 @@ impl ImportLedger {
             page.push_str(&format!("f {validity} {uid} {folder}\r\n"));
         }
         let saved = self.session.append(&self.folder, "(\\Seen) ", page.as_bytes()).await;
-        saved.map_err(|e| ImportError::Later(format!("can't note what has been imported: {e}")))?;
+        saved.map_err(|e| match e {
+            ImportError::Broken(_) => e,
+            _ => ImportError::Later(format!("can't note what has been imported: {e}")),
+        })?;
         self.unsaved_marks.clear();
         self.unsaved_folders.clear();
         Ok(())

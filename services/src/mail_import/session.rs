@@ -39,6 +39,8 @@ const PASSING: [&str; 10] = [
     "temporar",
     "not connected",
 ];
+/// After these codes the text may have a folder's name, with any of those words.
+const LASTING: [&str; 4] = ["[trycreate]", "[alreadyexists]", "[nonexistent]", "[cannot]"];
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ImportError {
@@ -195,11 +197,8 @@ impl ImapSession {
 
     fn refusal(&self, said: &str, otherwise: fn(String) -> ImportError) -> ImportError {
         let (text, lower) = (format!("{} says `{}`", self.name, printable(said)), said.to_ascii_lowercase());
-        if PASSING.iter().any(|word| lower.contains(word)) {
-            ImportError::Later(text)
-        } else {
-            otherwise(text)
-        }
+        let has = |words: &[&str]| words.iter().any(|word| lower.contains(word));
+        if has(&PASSING) && !has(&LASTING) { ImportError::Later(text) } else { otherwise(text) }
     }
 
     fn broken(&self, error: &io::Error) -> ImportError {

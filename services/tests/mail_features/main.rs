@@ -4,4 +4,5 @@
 mod engine;
 
 mod calendars;
+mod import;
 mod people;

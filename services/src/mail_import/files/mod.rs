@@ -18,7 +18,7 @@ use survey::{MailFile, MailFileKind};
 use thermidor_model::mail::imports::ImportCounts;
 
 /// After how many messages the ledger is saved.
-const SAVE_EVERY: u64 = 500;
+const SAVE_EVERY: u64 = 100;
 
 /// What became of a message, or of a file.
 pub enum FileReport<'a> {
@@ -53,7 +53,11 @@ pub async fn copy_files(
             FileEntry::Message(place, message) => match own.offer(&message, round, counts).await {
                 Ok(()) => None,
                 Err(ImportError::Refused(why)) => Some(left_behind(&place, &message.bytes, &why)),
-                Err(e) => return Err(e),
+                Err(e) => {
+                    // People make room by deleting what has just come.
+                    own.ledger.save().await?;
+                    return Err(e);
+                }
             },
             FileEntry::Deleted => {
                 deleted += 1;
@@ -76,7 +80,7 @@ pub async fn copy_files(
 
 fn entries(file: &MailFile) -> Box<dyn Iterator<Item = FileEntry> + '_> {
     let MailFile { path, folder, kind } = file;
-    let unreadable = |e: io::Error| FileEntry::Unreadable(format!("{}: {e}", path.display()));
+    let unreadable = move |e: io::Error| FileEntry::Unreadable(format!("{}: {e}", path.display()));
     match kind {
         MailFileKind::Mbox => match File::open(path) {
             Ok(opened) => {

@@ -1,0 +1,254 @@
+//! Imports from a second mail server, from a server that behaves like Gmail, and from files.
+
+use crate::engine::TestEngine;
+use crate::engine::mail_fixture::{HOST, TestCertificate, household, inbox, paper, serve};
+use rustls::pki_types::pem::PemObject;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use std::net::{IpAddr, SocketAddr};
+use std::path::Path;
+use std::sync::Arc;
+use thermidor_model::mail::imports::{ImportCounts, ImportProgress};
+use thermidor_services::mail_import::files::{copy_files, survey};
+use thermidor_services::mail_import::{ImapCopy, ImapSession, ImportError, MailboxAccess, OwnMailbox};
+use thermidor_services::probe::client_config;
+use thermidor_services::probe::imap::Imap;
+use thermidor_services::probe::mailboxes::count;
+use thermidor_services::recipe::mail::hash_password;
+use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufStream};
+use tokio::net::TcpListener;
+
+fn access(ip: IpAddr, paper: &TestCertificate, account: &str) -> MailboxAccess {
+    MailboxAccess {
+        address: SocketAddr::new(ip, 993),
+        server_name: HOST.into(),
+        authority_pem: paper.authority_pem.clone(),
+        account: account.into(),
+        user: format!("{account}*thermidor-import"),
+        password: "master".into(),
+        probe_password: "only the home knows".into(),
+    }
+}
+
+async fn round(
+    from: SocketAddr,
+    to: &MailboxAccess,
+    job: u32,
+    progress: &mut ImportProgress,
+) -> Result<(), ImportError> {
+    let tls = client_config(&to.authority_pem).unwrap();
+    let mut source = ImapSession::connect(&from.ip().to_string(), from.port(), HOST, tls).await?;
+    source.log_in("marie", "sesame").await?;
+    if let Some(mut copy) = ImapCopy::begin(source, to, job, progress).await? {
+        while copy.step(progress).await? {}
+        copy.finish().await;
+    }
+    Ok(())
+}
+
+async fn from_files(path: &Path, to: &MailboxAccess) -> Result<ImportCounts, ImportError> {
+    let (mut own, mut counts) = (OwnMailbox::open(to).await?, ImportCounts::default());
+    copy_files(&survey(path).unwrap(), &mut own, &mut counts, |_| {}).await?;
+    Ok(counts)
+}
+
+async fn ask(imap: &mut Imap, commands: &[&str]) -> String {
+    let mut lines = Vec::new();
+    for command in commands {
+        lines = imap.ask(command).await.unwrap();
+    }
+    lines.join("\n")
+}
+
+async fn put(imap: &mut Imap, folder_and_flags: &str, text: &str) {
+    let message = format!("Message-ID: <same@example.net>\r\n\r\n{text}\r\n");
+    imap.ask(&format!("APPEND {folder_and_flags} {{{}+}}\r\n{message}", message.len())).await.unwrap();
+}
+
+#[tokio::test]
+async fn old_mail_comes_along_once() {
+    let Some(old) = TestEngine::set("old_mail_comes_along_once").await else { return };
+    let new = TestEngine::set("old_mail_comes_along_once").await.unwrap();
+    let paper = paper();
+    let mut config = household(&paper);
+    let old_ip = serve(&old, &config).await;
+    config.files.insert("masters".into(), format!("thermidor-import:{}\n", hash_password("master").unwrap()));
+    config.files.insert("quotas".into(), "paul 102400\n".into());
+    let ip = serve(&new, &config).await;
+
+    from_a_server(old_ip, ip, &paper).await;
+    from_gmail(ip, &paper).await;
+    from_an_mbox_into_a_small_mailbox(&new.folder("export"), ip, &paper).await;
+}
+
+async fn from_a_server(old_ip: IpAddr, ip: IpAddr, paper: &TestCertificate) {
+    let (from, to) = (SocketAddr::new(old_ip, 993), access(ip, paper, "marie"));
+    let mut there = inbox(old_ip, paper, "marie", "sesame").await.unwrap();
+    let mut here = inbox(ip, paper, "marie", "sesame").await.unwrap();
+    ask(&mut there, &["CREATE \"Sent Items\"", "CREATE &AMk-t&AOk-.2020", "CREATE Empty", "CREATE Work"])
+        .await;
+    put(&mut there, "INBOX (\\Flagged $Work) \"07-Feb-1994 21:52:25 -0800\"", "one").await;
+    put(&mut there, "INBOX", "two").await;
+    put(&mut there, "&AMk-t&AOk-.2020", "two").await;
+    put(&mut there, "\"Sent Items\" (\\Seen)", "three").await;
+    put(&mut there, "Work", "four").await;
+    // As if stored just before a crash, and moved since.
+    put(&mut here, "Junk", "four").await;
+
+    let mut progress = ImportProgress::default();
+    round(from, &to, 1, &mut progress).await.unwrap();
+    assert_eq!(progress.counts.summary(), "4 copied, 1 here before, 0 left behind");
+    assert_eq!((progress.total, progress.rounds), (5, 1));
+    let first = ask(&mut here, &["SELECT INBOX", "FETCH 1 (FLAGS INTERNALDATE)"]).await;
+    for part in ["\\Flagged", "$Work", "08-Feb-1994 05:52:25 +0000"] {
+        assert!(first.contains(part), "{first}");
+    }
+    for (folder, messages) in [("INBOX", 2), ("Sent", 1), ("&AMk-t&AOk-.2020", 1), ("Empty", 0), ("Work", 0)]
+    {
+        let opened = here.ask(&format!("EXAMINE {folder}")).await.unwrap();
+        assert!(opened.contains(&format!("* {messages} EXISTS")), "{folder}: {opened:?}");
+    }
+    assert_eq!(ask(&mut there, &["EXAMINE INBOX", "SEARCH SEEN"]).await, "* SEARCH");
+    let unchanged = progress.clone();
+    round(from, &to, 1, &mut progress).await.unwrap();
+    assert_eq!(progress, unchanged);
+
+    // Here one is deleted and one moved; there one is moved, one is new, and a folder gets another UIDVALIDITY.
+    let tidy = ["SELECT INBOX", "STORE 1 +FLAGS (\\Deleted)", "EXPUNGE", "MOVE 1 Trash", "DELETE Empty"];
+    ask(&mut here, &tidy).await;
+    ask(&mut there, &["SELECT INBOX", "MOVE 1 Drafts", "DELETE \"Sent Items\"", "CREATE \"Sent Items\""])
+        .await;
+    put(&mut there, "\"Sent Items\"", "five").await;
+    put(&mut there, "\"Sent Items\"", "three").await;
+    round(from, &to, 1, &mut progress).await.unwrap();
+    assert_eq!(progress.counts.summary(), "5 copied, 3 here before, 0 left behind");
+
+    let mut again = ImportProgress::default();
+    round(from, &to, 2, &mut again).await.unwrap();
+    assert_eq!(again.counts.summary(), "0 copied, 6 here before, 0 left behind");
+    assert_eq!(count(&mut here).await.unwrap(), 5);
+    assert_eq!(ask(&mut here, &["LIST \"\" Empty"]).await, "");
+
+    to.forget().await.unwrap();
+    round(from, &to, 3, &mut ImportProgress::default()).await.unwrap();
+    let drafts = ask(&mut here, &["EXAMINE Drafts", "SEARCH BODY one"]).await;
+    assert_eq!(drafts, "* SEARCH 1");
+}
+
+/// Message 1 is in the inbox, 2 has a label, 4 is only archived, and at the text of 3 the server hangs up. The first
+/// session is throttled.
+fn gmail_answer(command: &str, open: &mut Vec<u32>, is_throttled: bool) -> Option<String> {
+    let uids = if command.contains("INBOX") {
+        vec![1]
+    } else if command.contains("Bills") {
+        vec![1, 2]
+    } else {
+        vec![1, 2, 3, 4]
+    };
+    let words: Vec<&str> = command.split(' ').collect();
+    Some(match words[..] {
+        ["CAPABILITY"] => "* CAPABILITY IMAP4rev1 X-GM-EXT-1\r\n".into(),
+        ["LIST", ..] => "* LIST (\\All) \"/\" \"[Gmail]/Alle\"\r\n* LIST (\\Noselect) \"/\" \"[Gmail]\"\r\n\
+                         * LIST () \"/\" {5}\r\nBills\r\n* LIST () \"/\" INBOX\r\n"
+            .into(),
+        ["STATUS", name, ..] => {
+            format!("* STATUS {name} (MESSAGES {} UIDNEXT 5 UIDVALIDITY 1)\r\n", uids.len())
+        }
+        ["EXAMINE", ..] => {
+            *open = uids;
+            "* OK [UIDVALIDITY 1] fine\r\n".into()
+        }
+        ["UID", "SEARCH", ..] => {
+            format!("* SEARCH {}\r\n", Vec::from_iter(open.iter().map(u32::to_string)).join(" "))
+        }
+        ["UID", "FETCH", ..] if is_throttled => {
+            "* BYE [OVERQUOTA] Account exceeded bandwidth limits\r\n".into()
+        }
+        ["UID", "FETCH", set, ..] => {
+            let mut answer = String::new();
+            for uid in set.split(',') {
+                let fields = match (command.contains("BODY.PEEK"), uid) {
+                    (true, "3") => return None,
+                    (true, _) => format!("BODY[] {{14}}\r\nSubject: {uid}\r\n\r\n"),
+                    _ => {
+                        format!("X-GM-MSGID 7{uid} X-GM-LABELS (\"\\\\Draft\" Bills) FLAGS () RFC822.SIZE 14")
+                    }
+                };
+                answer.push_str(&format!("* {uid} FETCH ({fields} UID {uid})\r\n"));
+            }
+            answer
+        }
+        _ => String::new(),
+    })
+}
+
+async fn gmail(paper: &TestCertificate) -> SocketAddr {
+    let chain = vec![CertificateDer::from_pem_slice(paper.certificate_pem.as_bytes()).unwrap()];
+    let key = PrivateKeyDer::from_pem_slice(paper.key_pem.as_bytes()).unwrap();
+    let config =
+        rustls::ServerConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()));
+    let config = config.with_safe_default_protocol_versions().unwrap().with_no_client_auth();
+    let tls = tokio_rustls::TlsAcceptor::from(Arc::new(config.with_single_cert(chain, key).unwrap()));
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = listener.local_addr().unwrap();
+    tokio::spawn(async move {
+        let mut is_throttled = true;
+        while let Ok((tcp, _)) = listener.accept().await {
+            let mut stream = BufStream::new(tls.accept(tcp).await.unwrap());
+            let (mut answer, mut open) = ("* OK ready\r\n".to_owned(), Vec::new());
+            while stream.write_all(answer.as_bytes()).await.is_ok() && stream.flush().await.is_ok() {
+                let mut line = String::new();
+                let _client_is_gone = stream.read_line(&mut line).await;
+                let Some((tag, command)) = line.trim_end().split_once(' ') else { break };
+                let Some(lines) = gmail_answer(command, &mut open, is_throttled) else { break };
+                answer = format!("{lines}{tag} OK done\r\n");
+            }
+            is_throttled = false;
+        }
+    });
+    address
+}
+
+async fn from_gmail(ip: IpAddr, paper: &TestCertificate) {
+    let (from, to) = (gmail(paper).await, access(ip, paper, "paul"));
+    let mut progress = ImportProgress::default();
+    assert!(matches!(round(from, &to, 4, &mut progress).await, Err(ImportError::Later(_))));
+    let mut failures = 0;
+    while let Err(e) = round(from, &to, 4, &mut progress).await {
+        failures += 1;
+        assert!(matches!(e, ImportError::Broken(_)) && failures < 10, "{e}");
+    }
+    assert_eq!(progress.counts.summary(), "3 copied, 3 here before, 1 left behind");
+    assert_eq!(
+        progress.counts.named,
+        ["[Gmail]/Alle, UID 3: the old server hangs up when it is asked for it"]
+    );
+    let mut here = inbox(ip, paper, "paul", "open it").await.unwrap();
+    for folder in ["EXAMINE INBOX", "EXAMINE Bills", "EXAMINE Archive"] {
+        assert_eq!(ask(&mut here, &[folder, "SEARCH KEYWORD Bills UNDRAFT"]).await, "* SEARCH 1");
+    }
+}
+
+async fn from_an_mbox_into_a_small_mailbox(folder: &Path, ip: IpAddr, paper: &TestCertificate) {
+    let (file, to) = (folder.join("Temporary.mbox"), access(ip, paper, "paul"));
+    let message = |subject: &str, lines: usize| {
+        format!(
+            "From a@b Mon Mar  1 10:00:00 2021\nSubject: {subject}\n\n{}\n",
+            "123456789\0\n".repeat(lines)
+        )
+    };
+    let mbox = [message("small", 1), message("huge", 20_000), message("large", 8000), message("more", 800)];
+    std::fs::write(&file, mbox[..3].concat()).unwrap();
+    let counts = from_files(&file, &to).await.unwrap();
+    assert_eq!(counts.summary(), "2 copied, 0 here before, 1 left behind");
+    assert!(
+        counts.named[0].ends_with("line 6 (Subject: huge): it is larger than what is left of the quota"),
+        "{counts:?}"
+    );
+
+    std::fs::write(&file, [0, 2, 3].map(|index| mbox[index].as_str()).concat()).unwrap();
+    let full = from_files(&file, &to).await.unwrap_err();
+    assert!(matches!(&full, ImportError::Later(why) if why.starts_with("the mailbox is full")), "{full}");
+    let mut here = inbox(ip, paper, "paul", "open it").await.unwrap();
+    ask(&mut here, &["SELECT Temporary", "STORE 2 +FLAGS (\\Deleted)", "CLOSE"]).await;
+    assert_eq!(from_files(&file, &to).await.unwrap().summary(), "1 copied, 2 here before, 0 left behind");
+}

@@ -1,0 +1,76 @@
+//! Requests of `thermidor mail import`, and their answers.
+
+use serde::{Deserialize, Serialize};
+use thermidor_model::mail::imports::{ImportJob, ImportSource};
+
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub enum ImportsRequest {
+    /// Answered with the account's [`ImportView`]s, oldest first.
+    List { account: String },
+    /// Answered with the account's address.
+    Address { account: String },
+    /// Tries the login, and starts an import. Answered with its number.
+    Start { account: String, source: ImportSource, password: String, again: bool },
+    /// Ends the account's imports.
+    Stop { account: String },
+    /// Answered with a `MailboxAccess`, with which the command itself stores messages.
+    Access { account: String, again: bool },
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum ImportPhase {
+    /// It has not been through all folders yet.
+    Copying,
+    /// It fetches what arrives.
+    Following,
+    Paused,
+    Ended,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ImportView {
+    pub id: u32,
+    pub host: String,
+    pub user: String,
+    pub state: ImportPhase,
+    /// Why it pauses, or has ended.
+    pub reason: Option<String>,
+    pub started_ms: u64,
+    pub mx_turned_ms: Option<u64>,
+    /// The messages in the old mailbox when the import began.
+    pub total: u64,
+    pub copied: u64,
+    pub copied_bytes: u64,
+    pub here_before: u64,
+    pub left_behind: u64,
+    /// The first of those, each with the reason.
+    pub named: Vec<String>,
+}
+
+impl From<&ImportJob> for ImportView {
+    fn from(job: &ImportJob) -> Self {
+        let (progress, counts) = (&job.progress, &job.progress.counts);
+        let state = match (&job.ended, &progress.paused) {
+            (Some(_), _) => ImportPhase::Ended,
+            (None, Some(_)) => ImportPhase::Paused,
+            (None, None) if progress.rounds == 0 => ImportPhase::Copying,
+            (None, None) => ImportPhase::Following,
+        };
+        Self {
+            id: job.id,
+            host: job.source.host.clone(),
+            user: job.source.user.clone(),
+            state,
+            reason: job.ended.clone().or_else(|| progress.paused.clone()),
+            started_ms: job.started_ms,
+            mx_turned_ms: progress.mx_turned_ms,
+            total: progress.total,
+            copied: counts.copied,
+            copied_bytes: counts.copied_bytes,
+            here_before: counts.known,
+            left_behind: counts.left_behind,
+            named: counts.named.clone(),
+        }
+    }
+}
