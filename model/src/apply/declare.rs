@@ -83,6 +83,7 @@ impl State {
             self.overrides.targets_c.retain(|name, _| !names_target(spec, name));
         }
         self.declared = Some(Declared { revision: revision + 1, text: text.to_string(), spec: spec.clone() });
+        self.forget_removed_mail_accounts();
         self.record_event(at, Weight::Note, APPLIED_EVENT, format!("revision {} was applied", revision + 1));
         Ok(Outcome::Done)
     }
@@ -386,6 +387,7 @@ impl State {
                         "{service} has no account {account}: `thermidor mail account ls` lists all accounts"
                     ));
                 }
+                self.forget_removed_mail_accounts();
             }
         }
         Ok(Outcome::Done)

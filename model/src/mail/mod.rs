@@ -2,6 +2,7 @@
 
 pub mod acme;
 mod certificates;
+pub mod addresses;
 pub mod checks;
 pub mod dkim;
 pub mod dns_providers;

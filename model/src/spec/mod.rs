@@ -72,7 +72,7 @@ pub use mail_types::{DnsProviderSpec, MailDnsSpec, MailFeatures, RelayLogin, Rel
 pub use recipe::{CERTIFICATE_KEYS, PROBE_ACCOUNT, VAULT_PORT, is_account_name, mail_domain};
 pub use schema::schema;
 pub use suggest::{nearest, unknown_name, unknown_name_hint};
-pub use units::exact_size_text;
+pub use units::{exact_size_text, size_bytes};
 pub use web_types::{LAN_DOMAINS, WEB_DATA, WEB_HTTP, WEB_HTTPS, WebSpec};
 pub use yaml_tree::TEXT_MAX_BYTES;
 

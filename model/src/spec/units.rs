@@ -35,7 +35,7 @@ pub(super) fn duration_ms(text: &str) -> Option<u64> {
 }
 
 /// Reads `50g`, `512m`, `1gb`, `1.5G`, `1024`; bytes, in powers of 1024.
-pub(super) fn size_bytes(text: &str) -> Option<u64> {
+pub fn size_bytes(text: &str) -> Option<u64> {
     let text = text.trim().to_ascii_lowercase();
     let digits = text.find(|c: char| !c.is_ascii_digit() && c != '.').unwrap_or(text.len());
     let number: f64 = text[..digits].parse().ok()?;

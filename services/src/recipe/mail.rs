@@ -10,8 +10,10 @@ use thermidor_model::spec::{MailSpec, PortSpec, ServiceSpec};
 
 pub use super::mail_calendars::calendar_files;
 pub use super::mail_config::{
-    Account, ConfigError, MailConfig, SALT, hash_password, hash_password_with, is_account, write_config,
+    Account, ConfigError, MailConfig, SALT, hash_password, hash_password_with, is_account, is_password_of,
+    write_config,
 };
+pub use super::mail_people::{IMPORT_LOGIN, PeopleConfig};
 
 /// Mountpoint in the container of the volume with mailboxes and queue.
 pub const DATA: &str = thermidor_model::restore::MAIL_DATA;
@@ -24,6 +26,8 @@ pub const CONFIG: &str = "/etc/thermidor";
 /// Ports of the container. Each has a twin, 10000 higher, which requires a PROXY header and accepts only connections of
 /// the ingress.
 pub const PORTS: [u16; 4] = [25, 465, 587, 993];
+/// The port of ManageSieve, which has a twin too. It is open only with `sieve`.
+const SIEVE_PORT: u16 = 4190;
 /// The distance between a port and its twin.
 pub const PROXY_OFFSET: u16 = 10_000;
 
@@ -53,6 +57,8 @@ pub fn mail_image() -> ImageSource {
             asset!("features/calendars/dovecot_login.py"),
             asset!("features/calendars/serve.py"),
             asset!("features/people.sh"),
+            asset!("features/people/quota-policy"),
+            asset!("features/people/quota-warning"),
         ],
     )
 }
@@ -66,7 +72,7 @@ pub(super) fn ports(declared: &[PortSpec]) -> Vec<PortSpec> {
     let twin = |port: &PortSpec| {
         // A declared twin gets the header too; without it, clients could write their own.
         let of = |own: &&u16| [**own, **own + PROXY_OFFSET].contains(&port.target);
-        match PORTS.iter().find(of) {
+        match PORTS.iter().chain(&[SIEVE_PORT]).find(of) {
             Some(own) => PortSpec { target: own + PROXY_OFFSET, proxy_protocol: true, ..*port },
             None => *port,
         }

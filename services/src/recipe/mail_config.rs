@@ -10,6 +10,8 @@ use thermidor_model::spec::PROBE_ACCOUNT;
 
 /// Rounds of SHA512-crypt: the algorithm's default.
 const ROUNDS: usize = 5000;
+/// The time of SHA512-crypt grows with the square of the length.
+const PASSWORD_MAX_BYTES: usize = 1024;
 /// Length of the salt, characters.
 pub const SALT: usize = 16;
 const SALT_OF: &[u8; 64] = b"./0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz";
@@ -78,8 +80,20 @@ pub fn hash_password(password: &str) -> Result<String, ConfigError> {
 /// The same with a salt made from secret bytes of the home, so that every radiator writes the same file, also after a
 /// restart.
 pub fn hash_password_with(password: &str, seed: &[u8; SALT]) -> Result<String, ConfigError> {
-    let bad = |_| ConfigError::Bad { what: "password", given: "(hidden)".into() };
     let salt: String = seed.iter().map(|byte| char::from(SALT_OF[usize::from(byte % 64)])).collect();
+    crypt(password, &salt)
+}
+
+/// Whether a hash of [`hash_password`] was made of this password. Takes some milliseconds.
+pub fn is_password_of(hash: &str, password: &str) -> bool {
+    let salt = hash.split('$').nth(2).unwrap_or_default();
+    // BLAKE3's hashes are compared in constant time.
+    let is_same = |again: String| blake3::hash(again.as_bytes()) == blake3::hash(hash.as_bytes());
+    password.len() <= PASSWORD_MAX_BYTES && crypt(password, salt).is_ok_and(is_same)
+}
+
+fn crypt(password: &str, salt: &str) -> Result<String, ConfigError> {
+    let bad = |_| ConfigError::Bad { what: "password", given: "(hidden)".into() };
     let params = sha_crypt::Sha512Params::new(ROUNDS).map_err(bad)?;
     let hash = sha_crypt::sha512_crypt_b64(password.as_bytes(), salt.as_bytes(), &params).map_err(bad)?;
     Ok(format!("$6${salt}${hash}"))
@@ -144,11 +158,15 @@ fn render(config: &MailConfig) -> Result<BTreeMap<&'static str, String>, ConfigE
 }
 
 fn login(local: &str, hash: &str) -> Result<String, ConfigError> {
+    Ok(format!("{local}:{{SHA512-CRYPT}}{}::::::\n", checked_hash(local, hash)?))
+}
+
+pub(super) fn checked_hash<'a>(local: &str, hash: &'a str) -> Result<&'a str, ConfigError> {
     check("password hash", hash, |h| {
         h.starts_with("$6$") && h.bytes().all(|b| b.is_ascii_graphic() && b != b':')
     })
     .map_err(|_| ConfigError::Bad { what: "SHA512-crypt hash", given: format!("the one of {local}") })?;
-    Ok(format!("{local}:{{SHA512-CRYPT}}{hash}::::::\n"))
+    Ok(hash)
 }
 
 fn claim<'a>(
@@ -166,7 +184,7 @@ fn claim<'a>(
     }
 }
 
-fn check(what: &'static str, given: &str, good: impl Fn(&str) -> bool) -> Result<(), ConfigError> {
+pub(super) fn check(what: &'static str, given: &str, good: impl Fn(&str) -> bool) -> Result<(), ConfigError> {
     if good(given) { Ok(()) } else { Err(ConfigError::Bad { what, given: given.to_owned() }) }
 }
 

@@ -8,6 +8,7 @@ mod config_files;
 pub mod image_context;
 pub mod mail;
 mod mail_config;
+mod mail_people;
 pub mod publications;
 pub mod vault;
 pub mod web;

@@ -194,6 +194,11 @@ pub struct AccountLine {
     pub aliases: Vec<String>,
     /// `home.yaml`, or `command line`.
     pub from: String,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub quota_bytes: Option<u64>,
+    /// Known while mail runs, if any account has a quota.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub used_bytes: Option<u64>,
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]

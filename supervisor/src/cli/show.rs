@@ -1,9 +1,7 @@
 //! Commands that only read: tables for people, JSON and YAML for programs.
 
 use super::{details, heat_text};
-use crate::api::status::{
-    AccountLine, EventLine, Explanation, HomeStatus, RadiatorLine, ServiceLine, VolumeLine,
-};
+use crate::api::status::{EventLine, Explanation, HomeStatus, RadiatorLine, ServiceLine, VolumeLine};
 use crate::api::{CommandError, Reply, Request, client, recovery, refusal};
 use crate::cli::output::{
     Format, celsius, local_time, print, print_line, print_list, probe_text, replica_state, table, watts,
@@ -216,16 +214,6 @@ pub fn secrets(paths: &Paths, format: Format) -> Result<(), CommandError> {
     match format {
         Format::Table => print_line(&table(["SECRET"], names.into_iter().map(|n| [n]))),
         format => print_list(names, format)?,
-    }
-    Ok(())
-}
-
-pub fn mail_accounts(paths: &Paths, service: ServiceName, format: Format) -> Result<(), CommandError> {
-    let lines: Vec<AccountLine> = client::ask_for(paths, &Request::MailAccounts { service })?;
-    let row = |a: AccountLine| [a.address, a.aliases.join(" "), a.from];
-    match format {
-        Format::Table => print_line(&table(["ACCOUNT", "ALIASES", "SET IN"], lines.into_iter().map(row))),
-        format => print_list(lines, format)?,
     }
     Ok(())
 }

@@ -312,6 +312,8 @@ fn mail_accounts(state: &State, service: &ServiceName) -> Result<Value, CommandE
         address: format!("{name}@{}", mail.domain),
         aliases: aliases.iter().cloned().collect(),
         from: from.into(),
+        quota_bytes: state.mail_quota_bytes(service, name),
+        used_bytes: None,
     };
     let declared = mail.accounts.iter().map(|(n, a)| line(n, &a.aliases, "home.yaml"));
     let made = state.mail_accounts.get(service).into_iter().flatten();
@@ -331,14 +333,13 @@ fn mail_account(
     if remove {
         return Ok(Command::SetMailAccount { service, account, value: None });
     }
-    let plain = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || "._-".contains(c);
     let names = std::iter::once(&account).chain(aliases.iter().flatten());
     if names.clone().any(|n| n == PROBE_ACCOUNT) {
         return Err(CommandError::new(format!(
             "{PROBE_ACCOUNT} is the mailbox of the home's own probe: choose another name"
         )));
     }
-    if let Some(bad) = names.into_iter().find(|n| n.is_empty() || n.len() > 64 || !n.chars().all(plain)) {
+    if let Some(bad) = names.clone().find(|n| !thermidor_services::recipe::mail::is_account(n)) {
         return Err(CommandError::new(format!(
             "`{bad}` is not a valid account name: use a-z, 0-9, `.`, `_` and `-`"
         )));
@@ -346,6 +347,12 @@ fn mail_account(
     let known = state.mail_accounts.get(&service).and_then(|a| a.get(&account));
     if aliases.is_none() && known.is_none() {
         return Err(no_such_account(state, &service, &account));
+    }
+    if aliases.is_some() {
+        names
+            .clone()
+            .try_for_each(|name| state.ensure_mail_name_is_free(&service, name, &account))
+            .map_err(CommandError::new)?;
     }
     let password_hash = match (password, known) {
         (Some(password), _) => thermidor_services::recipe::mail::hash_password(&password)

@@ -21,6 +21,8 @@ const QUEUE: &str = "/usr/share/thermidor/features/relay/queue";
 /// Values become single arguments, never a part of a shell's line. None may be a secret.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum Tool {
+    /// Prints a table of the space that each account uses.
+    UsedSpace,
     /// Prints a line of JSON for each waiting message.
     ListQueue,
     /// Without ids, all.
@@ -40,6 +42,7 @@ pub(super) enum Tool {
 impl Tool {
     fn command(self) -> Vec<String> {
         let (fixed, values): (&[&str], Vec<String>) = match self {
+            Self::UsedSpace => (&["doveadm", "-f", "tab", "quota", "get", "-A"], Vec::new()),
             Self::ListQueue => (&[QUEUE, "list"], Vec::new()),
             Self::RetryQueued { ids } => (&[QUEUE, "retry"], ids),
             Self::RemoveQueued { ids } => (&[QUEUE, "remove"], ids),

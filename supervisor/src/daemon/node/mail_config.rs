@@ -41,8 +41,9 @@ impl ContainerSpecs {
                 .secret(state, secret)
                 .with_context(|| format!("run `thermidor secret set {}`", secret.0))?;
             let password_hash = self.hash(&format!("{name}/{account}"), &password)?;
-            accounts
-                .insert(account.clone(), mail::Account { password_hash, aliases: declared.aliases.clone() });
+            // Whole addresses are in the files of `people_files`.
+            let aliases = declared.aliases.iter().filter(|alias| !alias.contains('@')).cloned().collect();
+            accounts.insert(account.clone(), mail::Account { password_hash, aliases });
         }
         for (account, made) in state.mail_accounts.get(name).into_iter().flatten() {
             let password_hash = made.password_hash.clone();
@@ -76,7 +77,7 @@ impl ContainerSpecs {
     }
 
     /// The hash of a password; the same on every radiator for as long as the password stays the same.
-    fn hash(&self, whose: &str, password: &str) -> anyhow::Result<String> {
+    pub(super) fn hash(&self, whose: &str, password: &str) -> anyhow::Result<String> {
         let mut hashes = self.hashes.lock();
         if let Some((_, hash)) = hashes.get(whose).filter(|(of, _)| of == password) {
             return Ok(hash.clone());
@@ -121,6 +122,15 @@ pub(in crate::daemon) fn mail_authority(state: &State, settings: &MailSpec) -> S
 
 /// The probe's password: derived from the home key, so that every radiator knows it and none stores it.
 pub(in crate::daemon) fn probe_password(node: &Node, name: &ServiceName) -> anyhow::Result<String> {
-    let bytes = home_keys::derive(node, &format!("probe password of {name}"))?;
+    derived_password(node, &format!("probe password of {name}"))
+}
+
+/// The same for [`mail::IMPORT_LOGIN`].
+pub(in crate::daemon) fn import_password(node: &Node, name: &ServiceName) -> anyhow::Result<String> {
+    derived_password(node, &format!("import password of {name}"))
+}
+
+fn derived_password(node: &Node, purpose: &str) -> anyhow::Result<String> {
+    let bytes = home_keys::derive(node, purpose)?;
     Ok(bytes.iter().map(|b| format!("{b:02x}")).collect())
 }

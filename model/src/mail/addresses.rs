@@ -1,0 +1,149 @@
+//! Who gets the mail of which address, from home.yaml and from commands.
+
+use crate::name::ServiceName;
+use crate::state::State;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// RFC 2142 requires these names. Unless they are somebody's, the first account gets their mail.
+const DUTIES: [&str; 2] = ["abuse", "postmaster"];
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct MailAlias {
+    /// A name in all domains, a whole address, or `@domain` for a catch-all.
+    pub name: String,
+    pub accounts: BTreeSet<String>,
+    /// Whether it is in home.yaml.
+    pub is_declared: bool,
+}
+
+impl State {
+    /// Those of home.yaml and those made by command, without the probe's.
+    pub fn mail_account_names(&self, service: &ServiceName) -> BTreeSet<String> {
+        let declared = self.mail_settings(service).into_iter().flat_map(|settings| settings.accounts.keys());
+        declared
+            .chain(self.mail_accounts.get(service).into_iter().flat_map(BTreeMap::keys))
+            .cloned()
+            .collect()
+    }
+
+    pub fn ensure_mail_account(&self, service: &ServiceName, account: &str) -> Result<(), String> {
+        if self.mail_account_names(service).contains(account) {
+            return Ok(());
+        }
+        Err(format!("{service} has no account {account}: `thermidor mail account ls` lists all accounts"))
+    }
+
+    /// Refuses a name whose mail goes to anybody but this account.
+    pub fn ensure_mail_name_is_free(
+        &self,
+        service: &ServiceName,
+        name: &str,
+        account: &str,
+    ) -> Result<(), String> {
+        if name != account && self.mail_account_names(service).contains(name) {
+            return Err(format!("{name} is an account: choose another name for the alias"));
+        }
+        let aliases = self.mail_aliases(service);
+        let mut owners = aliases.iter().filter(|alias| alias.name == name).flat_map(|alias| &alias.accounts);
+        match owners.find(|owner| *owner != account) {
+            Some(owner) => Err(format!("{name} is an alias of {owner}: see `thermidor mail alias ls`")),
+            None => Ok(()),
+        }
+    }
+
+    /// Sorted by name. A name that is both in home.yaml and made by command comes twice.
+    pub fn mail_aliases(&self, service: &ServiceName) -> Vec<MailAlias> {
+        let Some(settings) = self.mail_settings(service) else { return Vec::new() };
+        let mut all: BTreeMap<(String, bool), BTreeSet<String>> = BTreeMap::new();
+        let mut lead = |name: &str, account: &str, is_declared: bool| {
+            all.entry((name.to_owned(), is_declared)).or_default().insert(account.to_owned());
+        };
+        for (account, declared) in &settings.accounts {
+            declared.aliases.iter().for_each(|alias| lead(alias, account, true));
+        }
+        for (alias, accounts) in &settings.features.aliases {
+            accounts.iter().for_each(|account| lead(alias, account, true));
+        }
+        for (domain, account) in &settings.features.catch_all {
+            lead(&format!("@{domain}"), account, true);
+        }
+        for (account, made) in self.mail_accounts.get(service).into_iter().flatten() {
+            made.aliases.iter().for_each(|alias| lead(alias, account, false));
+        }
+        for (alias, accounts) in
+            self.mail.get(service).into_iter().flat_map(|records| &records.people.aliases)
+        {
+            accounts.iter().for_each(|account| lead(alias, account, false));
+        }
+        all.into_iter()
+            .map(|((name, is_declared), accounts)| MailAlias { name, accounts, is_declared })
+            .collect()
+    }
+
+    /// The accounts that get the mail of each address; `@domain` is a catch-all. A whole address counts before a name,
+    /// and nothing takes an account's address in the first domain from it.
+    pub fn mail_recipients(&self, service: &ServiceName) -> BTreeMap<String, BTreeSet<String>> {
+        let Some(settings) = self.mail_settings(service) else { return BTreeMap::new() };
+        let accounts = self.mail_account_names(service);
+        let mut given: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
+        for alias in self.mail_aliases(service) {
+            for account in alias.accounts.intersection(&accounts) {
+                given.entry(alias.name.clone()).or_default().insert(account.clone());
+            }
+        }
+        for account in &accounts {
+            given.insert(account.clone(), [account.clone()].into());
+            given.remove(&format!("{account}@{}", settings.domain));
+        }
+        if let Some(first) = accounts.first() {
+            for duty in DUTIES {
+                given.entry(duty.to_owned()).or_insert_with(|| [first.clone()].into());
+            }
+        }
+        let mut all = BTreeMap::new();
+        for (name, to) in given {
+            match name.split_once('@') {
+                None => {
+                    for domain in settings.all_domains() {
+                        all.entry(format!("{name}@{domain}")).or_insert_with(|| to.clone());
+                    }
+                }
+                Some((_, domain)) if settings.all_domains().any(|own| own == domain) => {
+                    all.insert(name, to);
+                }
+                // Its domain has left home.yaml.
+                Some(_) => {}
+            }
+        }
+        all
+    }
+
+    /// Every address that gets mail; `@domain` is a catch-all.
+    pub fn mail_addresses(&self, service: &ServiceName) -> BTreeSet<String> {
+        self.mail_recipients(service).into_keys().collect()
+    }
+
+    /// An account's own quota, or else that of the service.
+    pub fn mail_quota_bytes(&self, service: &ServiceName, account: &str) -> Option<u64> {
+        let settings = self.mail_settings(service)?;
+        let own = match settings.accounts.contains_key(account) {
+            true => settings.features.quotas.get(account),
+            false => self.mail.get(service).and_then(|records| records.people.quotas.get(account)),
+        };
+        own.copied().or(settings.features.quota_bytes)
+    }
+
+    /// A service that has left home.yaml keeps its records until it returns.
+    pub(crate) fn forget_removed_mail_accounts(&mut self) {
+        let services = self.mail_services().map(|(name, _)| (name.clone(), self.mail_account_names(name)));
+        for (service, accounts) in services.collect::<Vec<_>>() {
+            if let Some(records) = self.mail.get_mut(&service) {
+                records.people.keep_only(&accounts);
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+#[path = "people_tests.rs"]
+mod tests;

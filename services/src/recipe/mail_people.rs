@@ -1,0 +1,80 @@
+//! The files of `services/mail/features/people.sh`.
+
+use super::mail_config::{ConfigError, check, checked_hash};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// With this name's password, the IMAP user `ACCOUNT*thermidor-import` opens any account.
+pub const IMPORT_LOGIN: &str = "thermidor-import";
+
+#[derive(Clone, Default)]
+pub struct PeopleConfig {
+    /// The first domain, in which the mailboxes are.
+    pub domain: String,
+    pub other_domains: BTreeSet<String>,
+    /// The accounts that get the mail of each address; `@domain` is a catch-all.
+    pub recipients: BTreeMap<String, BTreeSet<String>>,
+    /// Each an account and a hash.
+    pub app_passwords: Vec<(String, String)>,
+    /// The hash of the password of [`IMPORT_LOGIN`].
+    pub import_hash: Option<String>,
+    /// By account, bytes.
+    pub quotas: BTreeMap<String, u64>,
+    pub managesieve: bool,
+}
+
+impl PeopleConfig {
+    /// Every value is checked, because the formats have no quoting.
+    pub fn files(&self) -> Result<BTreeMap<String, String>, ConfigError> {
+        let mut files: BTreeMap<String, String> = BTreeMap::new();
+        let mut add = |file: &str, line: String| files.entry(file.to_owned()).or_default().push_str(&line);
+        for domain in &self.other_domains {
+            add("domains", format!("{}\n", word(domain)?));
+        }
+        for (address, accounts) in &self.recipients {
+            let mut mailboxes = Vec::new();
+            for account in accounts {
+                mailboxes.push(format!("{}@{}", word(account)?, word(&self.domain)?));
+            }
+            add("addresses", format!("{} {}\n", word(address)?, mailboxes.join(",")));
+        }
+        for (account, hash) in &self.app_passwords {
+            add("app-passwords", format!("{}:{}\n", word(account)?, checked_hash(account, hash)?));
+        }
+        if let Some(hash) = &self.import_hash {
+            add("masters", format!("{IMPORT_LOGIN}:{}\n", checked_hash(IMPORT_LOGIN, hash)?));
+        }
+        for (account, bytes) in &self.quotas {
+            add("quotas", format!("{} {bytes}\n", word(account)?));
+        }
+        if self.managesieve {
+            add("managesieve", String::new());
+        }
+        Ok(files)
+    }
+}
+
+fn word(text: &str) -> Result<&str, ConfigError> {
+    let is_plain = |b: u8| b.is_ascii_lowercase() || b.is_ascii_digit() || b".-_@".contains(&b);
+    check("mail address", text, |text| !text.is_empty() && text.bytes().all(is_plain))?;
+    Ok(text)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn what_is_not_used_has_no_file_and_no_value_can_add_a_line() {
+        assert!(PeopleConfig::default().files().unwrap().is_empty());
+        let to = |address: &str| PeopleConfig {
+            domain: "example.org".into(),
+            recipients: [(address.to_owned(), ["marie".to_owned(), "paul".to_owned()].into())].into(),
+            ..PeopleConfig::default()
+        };
+        let files = to("@example.net").files().unwrap();
+        assert_eq!(files["addresses"], "@example.net marie@example.org,paul@example.org\n");
+        assert!(to("a@example.org b\nc").files().is_err());
+        let app_passwords = vec![("marie".to_owned(), "$6$a$b\npaul:$6$a$b".to_owned())];
+        assert!(PeopleConfig { app_passwords, ..PeopleConfig::default() }.files().is_err());
+    }
+}

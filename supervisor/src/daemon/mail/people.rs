@@ -1,0 +1,250 @@
+//! Aliases, quotas and passwords: what the command line asks for, and what a person may do for his own account.
+
+use super::daemon_parts::MailParts;
+use super::in_container::{Tool, run_in};
+use crate::api::CommandError;
+use crate::api::mail::people::{AliasLine, AppPasswordLine, PeopleRequest};
+use crate::daemon::command_support::{older_member, propose_command, to_json};
+use crate::daemon::home_keys;
+use rand::Rng;
+use serde_json::Value;
+use std::collections::BTreeMap;
+use thermidor_model::mail::MailChange;
+use thermidor_model::mail::people::PeopleChange;
+use thermidor_model::state::{MAIL_FEATURES_ARE_KNOWN, MailAccount};
+use thermidor_model::{Command, ServiceName, State};
+use thermidor_services::recipe::mail::{hash_password, is_password_of};
+
+/// Of a password that a person sets for himself, characters.
+const PASSWORD_MIN: usize = 10;
+const PASSWORD_MAX: usize = 200;
+
+/// Compared with when there is no such account, so that the answer takes as long.
+const NOBODYS_HASH: &str = "$6$0000000000000000$";
+
+/// Easy to type on a phone, and not to be mistaken for one another. Twenty of them have more than 90 bits.
+const APP_PASSWORD_LETTERS: &[u8] = b"abcdefghjkmnpqrstuvwxyz";
+
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub(super) enum PasswordRefusal {
+    /// Does not say which of the two.
+    #[error("the account or the password is wrong")]
+    Wrong,
+    /// The person can mend it, and may read the text.
+    #[error("{0}")]
+    Unfit(String),
+    /// The home can't do it now; the text is for the log.
+    #[error("{0}")]
+    Failed(String),
+}
+
+pub(super) async fn answer(
+    parts: &MailParts,
+    service: ServiceName,
+    ask: PeopleRequest,
+) -> Result<Value, CommandError> {
+    let state = parts.node.state().borrow().clone();
+    if state.mail_settings(&service).is_none() {
+        return Err(CommandError::new(format!("{service} is not a mail service: name one with --service")));
+    }
+    let change = match ask {
+        PeopleRequest::Aliases => return to_json(&aliases(&state, &service)),
+        PeopleRequest::AppPasswords => return to_json(&app_passwords(&state, &service)),
+        PeopleRequest::UsedSpace => {
+            let said = run_in(parts, &service, Tool::UsedSpace).await.map_err(CommandError::new)?;
+            return to_json(&used_bytes(&said));
+        }
+        PeopleRequest::AddAppPassword { account, label } => {
+            return to_json(&add_app_password(parts, &service, account, label).await?);
+        }
+        PeopleRequest::RemoveAlias { alias } => return remove_alias(parts, &state, &service, alias).await,
+        PeopleRequest::AddAlias { alias, accounts } => PeopleChange::AddAlias { alias, accounts },
+        PeopleRequest::SetQuota { account, bytes } => PeopleChange::SetQuota { account, bytes },
+        PeopleRequest::RemoveAppPassword { account, label } => {
+            PeopleChange::RemoveAppPassword { account, label }
+        }
+    };
+    propose(parts, &service, change).await
+}
+
+/// An app password is not good for this. For an account of home.yaml it sets the secret.
+pub(super) async fn change_own_password(
+    parts: &MailParts,
+    service: &ServiceName,
+    account: &str,
+    old: &str,
+    new: &str,
+) -> Result<(), PasswordRefusal> {
+    if !(PASSWORD_MIN..=PASSWORD_MAX).contains(&new.chars().count()) || new.contains(char::is_control) {
+        let why =
+            format!("the new password must have {PASSWORD_MIN} to {PASSWORD_MAX} characters, in one line");
+        return Err(PasswordRefusal::Unfit(why));
+    }
+    check_password(parts, service, account, old).await?;
+    let state = parts.node.state().borrow().clone();
+    let declared = &state.mail_settings(service).ok_or(PasswordRefusal::Wrong)?.accounts;
+    let made = state.mail_accounts.get(service).and_then(|all| all.get(account));
+    let command = match (made, declared.get(account)) {
+        (Some(made), _) => {
+            let value =
+                Some(MailAccount { password_hash: hash_password(new).map_err(failed)?, ..made.clone() });
+            Command::SetMailAccount { service: service.clone(), account: account.to_owned(), value }
+        }
+        (None, Some(own)) => {
+            let all = state.mail_services().flat_map(|(_, settings)| settings.accounts.values());
+            if all.filter(|other| other.password == own.password).count() > 1 {
+                let why = "another account has the same password in home.yaml, so it can't be changed here";
+                return Err(PasswordRefusal::Unfit(why.to_owned()));
+            }
+            let name = own.password.0.clone();
+            let sealed = Some(home_keys::seal(&parts.node, &name, new.as_bytes()).map_err(failed)?);
+            Command::SetSecret { name, sealed }
+        }
+        (None, None) => return Err(PasswordRefusal::Wrong),
+    };
+    propose_command(&parts.node, command).await.map(drop).map_err(failed)
+}
+
+/// Returns the app password, of which the home keeps only a hash. Another app password is not good for this.
+pub(super) async fn new_own_app_password(
+    parts: &MailParts,
+    service: &ServiceName,
+    account: &str,
+    password: &str,
+    label: &str,
+) -> Result<String, PasswordRefusal> {
+    check_password(parts, service, account, password).await?;
+    let added = add_app_password(parts, service, account.to_owned(), label.trim().to_owned()).await;
+    // The state refuses with exit code 1; a missing majority has another.
+    added.map_err(|e| if e.exit == 1 { PasswordRefusal::Unfit(e.text) } else { failed(e) })
+}
+
+async fn check_password(
+    parts: &MailParts,
+    service: &ServiceName,
+    account: &str,
+    password: &str,
+) -> Result<(), PasswordRefusal> {
+    let state = parts.node.state().borrow().clone();
+    let hash = parts.specs.account_hash(&state, service, account).map_err(failed)?;
+    let (hash, password) = (hash.unwrap_or_else(|| NOBODYS_HASH.to_owned()), password.to_owned());
+    let is_right =
+        tokio::task::spawn_blocking(move || is_password_of(&hash, &password)).await.map_err(failed)?;
+    if is_right { Ok(()) } else { Err(PasswordRefusal::Wrong) }
+}
+
+fn failed(why: impl std::fmt::Display) -> PasswordRefusal {
+    PasswordRefusal::Failed(format!("{why:#}"))
+}
+
+async fn propose(
+    parts: &MailParts,
+    service: &ServiceName,
+    change: PeopleChange,
+) -> Result<Value, CommandError> {
+    if parts.node.state().borrow().feature_level < MAIL_FEATURES_ARE_KNOWN {
+        return Err(older_member());
+    }
+    let change = Box::new(MailChange::People(change));
+    propose_command(&parts.node, Command::Mail { service: service.clone(), change }).await
+}
+
+async fn add_app_password(
+    parts: &MailParts,
+    service: &ServiceName,
+    account: String,
+    label: String,
+) -> Result<String, CommandError> {
+    let password = draw_app_password();
+    let hash = hash_password(&password).map_err(|e| CommandError::new(e.to_string()))?;
+    propose(parts, service, PeopleChange::AddAppPassword { account, label, hash }).await?;
+    Ok(password)
+}
+
+fn draw_app_password() -> String {
+    let letter =
+        |_| char::from(APP_PASSWORD_LETTERS[rand::rng().random_range(0..APP_PASSWORD_LETTERS.len())]);
+    [(); 4].map(|()| (0..5).map(letter).collect::<String>()).join("-")
+}
+
+/// Also one that came with `account add --alias`.
+async fn remove_alias(
+    parts: &MailParts,
+    state: &State,
+    service: &ServiceName,
+    alias: String,
+) -> Result<Value, CommandError> {
+    let made = state.mail_accounts.get(service);
+    let owner = made.and_then(|all| all.iter().find(|(_, made)| made.aliases.contains(&alias)));
+    if let Some((account, made)) = owner {
+        let mut value = made.clone();
+        value.aliases.remove(&alias);
+        let command = Command::SetMailAccount {
+            service: service.clone(),
+            account: account.clone(),
+            value: Some(value),
+        };
+        let done = propose_command(&parts.node, command).await?;
+        if !state.mail.get(service).is_some_and(|records| records.people.aliases.contains_key(&alias)) {
+            return Ok(done);
+        }
+    }
+    propose(parts, service, PeopleChange::RemoveAlias { alias }).await
+}
+
+fn aliases(state: &State, service: &ServiceName) -> Vec<AliasLine> {
+    let lines = state.mail_aliases(service).into_iter().map(|alias| AliasLine {
+        alias: alias.name,
+        accounts: alias.accounts.into_iter().collect(),
+        from: if alias.is_declared { "home.yaml" } else { "command line" }.to_owned(),
+    });
+    lines.collect()
+}
+
+fn app_passwords(state: &State, service: &ServiceName) -> Vec<AppPasswordLine> {
+    let mut lines = Vec::new();
+    for (account, own) in
+        state.mail.get(service).into_iter().flat_map(|records| &records.people.app_passwords)
+    {
+        for (label, password) in own {
+            lines.push(AppPasswordLine {
+                account: account.clone(),
+                label: label.clone(),
+                made_ms: password.made_ms,
+            });
+        }
+    }
+    lines
+}
+
+/// Reads the table of `doveadm quota get`, which counts in KiB.
+fn used_bytes(table: &str) -> BTreeMap<String, u64> {
+    let used = |line: &str| match line.split('\t').collect::<Vec<_>>()[..] {
+        [account, _, "STORAGE", kib, ..] => {
+            Some((account.to_owned(), kib.parse::<u64>().ok()?.saturating_mul(1024)))
+        }
+        _ => None,
+    };
+    table.lines().filter_map(used).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn used_space_is_read_from_dovecots_table() {
+        let table = "Username\tQuota name\tType\tValue\tLimit\t%\nmarie\tMailbox\tSTORAGE\t3\t-\t0\n\
+                     marie\tMailbox\tMESSAGE\t7\t-\t0\n";
+        assert_eq!(used_bytes(table), BTreeMap::from([("marie".to_owned(), 3072)]));
+    }
+
+    #[test]
+    fn an_app_password_is_new_each_time_and_fits_only_its_own_hash() {
+        let (one, other) = (draw_app_password(), draw_app_password());
+        assert_eq!(one.len(), 23);
+        let hash = hash_password(&one).unwrap();
+        assert!(is_password_of(&hash, &one));
+        assert!(!is_password_of(&hash, &other) && !is_password_of(NOBODYS_HASH, ""));
+    }
+}
