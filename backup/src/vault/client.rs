@@ -29,6 +29,7 @@ use serde::de::DeserializeOwned;
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::time::Duration;
+use thermidor_model::mail::holding::{HoldOffer, HoldRequest};
 use thermidor_model::name::{HomeName, UnixMs};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
@@ -322,6 +323,11 @@ impl VaultClient {
 
     pub async fn announce_kit(&mut self, reply: &Announcement) -> Result<(), VaultClientError> {
         self.ask(Method::POST, &endpoint_path("kit", &Folder::ROOT), json(reply)?).await.map(drop)
+    }
+
+    /// Asks the friend to hold this home's mail. Refused with 403 if it has not agreed, with 404 by an older vault.
+    pub async fn ask_to_hold(&mut self, request: &HoldRequest) -> Result<HoldOffer, VaultClientError> {
+        read(&self.ask(Method::POST, &endpoint_path("mail", &Folder::ROOT), json(request)?).await?)
     }
 
     /// Sends a retention challenge. Any answer but the right one is a failed challenge; an error means that the vault

@@ -18,6 +18,7 @@ use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Instant;
+use thermidor_model::mail::holding::HoldRequest;
 use thermidor_model::name::HomeName;
 use tokio::sync::Semaphore;
 
@@ -46,6 +47,8 @@ pub(super) struct SpaceState {
     pub newest: u64,
     /// The new kit that the friend announced last.
     pub announced_kit: Option<AnnouncedKit>,
+    /// Its last request to hold its mail.
+    pub hold_request: Option<HoldRequest>,
     /// Keys that every view of the past contains although they arrived later: those of the friend's present kit.
     /// Without them a home whose kit was replaced could not read the past.
     pub past_keys: BTreeSet<Item>,

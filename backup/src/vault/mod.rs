@@ -65,6 +65,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use thermidor_host::clock::unix_ms;
+use thermidor_model::mail::holding::HoldRequest;
 use thermidor_model::name::HomeName;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::Semaphore;
@@ -207,6 +208,11 @@ impl Vault {
         let known = space.terms().key;
         let announced = space.state().announced_kit;
         announced.filter(|announced| Some(announced.by) == known).map(|announced| announced.new)
+    }
+
+    /// A friend's last request to hold its mail, since the vault's start.
+    pub fn hold_request(&self, friend: &HomeName) -> Option<HoldRequest> {
+        self.space(friend.as_str()).and_then(|space| space.state().hold_request.clone())
     }
 
     /// The claim by which the friend's confirmed generation calls itself the only one. Blocks on the disk.

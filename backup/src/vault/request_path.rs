@@ -72,6 +72,8 @@ pub enum Endpoint {
     Capacity,
     /// Whether a blob still matches its name.
     Verify,
+    /// The request to hold the home's mail while it is off the net.
+    Mail,
 }
 
 /// The friend's name in a path. It is checked before anything else.
@@ -106,6 +108,7 @@ fn verb_of(word: &str) -> Option<Endpoint> {
         "generation" => Some(Endpoint::Generation),
         "kit" => Some(Endpoint::Kit),
         "verify" => Some(Endpoint::Verify),
+        "mail" => Some(Endpoint::Mail),
         "room" => Some(Endpoint::Capacity),
         _ => None,
     }

@@ -16,6 +16,7 @@ use serde::de::DeserializeOwned;
 use std::error::Error;
 use std::io;
 use std::sync::Arc;
+use thermidor_model::mail::holding::HoldRequest;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 use tokio::time::timeout;
 
@@ -29,6 +30,9 @@ const STATEMENT_MAX: usize = 16 << 20;
 /// Bytes of a claim about a generation, which is sent along with a refusal.
 const WORD_MAX: usize = 2048;
 
+/// Bytes of a request to hold mail.
+const HOLD_REQUEST_MAX: usize = 256 << 10;
+const HOLDS_NO_MAIL: &str = "this home has not agreed to hold your mail";
 const BLOB_METHODS: &str = "HEAD, GET, POST, DELETE";
 
 pub(super) async fn answer(vault: Vault, caller: Caller, request: Request<Sent>) -> ServerResponse {
@@ -115,9 +119,10 @@ async fn answer_request(
             (folder, View::AsOf(u64::MAX), place)
         }
         RequestPath::Restic(folder, view, place) => (folder, view, place),
-        RequestPath::Own(Endpoint::Deletions | Endpoint::Head | Endpoint::Generation | Endpoint::Kit, _)
-            if caller.is_read_only() && parts.method != Method::GET =>
-        {
+        RequestPath::Own(
+            Endpoint::Deletions | Endpoint::Head | Endpoint::Generation | Endpoint::Kit | Endpoint::Mail,
+            _,
+        ) if caller.is_read_only() && parts.method != Method::GET => {
             return Err(Refusal::Forbidden(PAST));
         }
         RequestPath::Own(verb, folder) => {
@@ -297,12 +302,21 @@ async fn answer_endpoint(
             let reply = blocking(move || space.verify_blob(&folder, asked)).await?;
             ok(serde_json::to_vec(&reply).map_err(io::Error::from)?)
         }
+        (Endpoint::Mail, &Method::POST) => {
+            let offer = space.terms().hold_offer.clone().ok_or(Refusal::Forbidden(HOLDS_NO_MAIL))?;
+            let request: HoldRequest = read(vault, body, HOLD_REQUEST_MAX).await?;
+            request.check().map_err(Refusal::Bad)?;
+            space.state().hold_request = Some(request);
+            ok(serde_json::to_vec(&offer).map_err(io::Error::from)?)
+        }
         (Endpoint::Capacity, &Method::GET) => {
             let room = blocking(move || space.capacity()).await?;
             ok(serde_json::to_vec(&room).map_err(io::Error::from)?)
         }
         (Endpoint::Capacity, _) => Err(Refusal::Method("GET")),
-        (Endpoint::Kit | Endpoint::Challenge | Endpoint::Verify, _) => Err(Refusal::Method("POST")),
+        (Endpoint::Kit | Endpoint::Challenge | Endpoint::Verify | Endpoint::Mail, _) => {
+            Err(Refusal::Method("POST"))
+        }
         _ => Err(Refusal::Method("GET, POST")),
     }
 }

@@ -4,6 +4,7 @@ use super::blob::BlobKind;
 use super::rate_limits::TransferLimits;
 use super::signed_statement::HomeKey;
 use std::time::Duration;
+use thermidor_model::mail::holding::HoldOffer;
 use thermidor_model::name::HomeName;
 
 /// A friend may keep one file for each that many bytes of its quota: the oldest volumes have no more inodes than that.
@@ -41,6 +42,8 @@ pub struct Terms {
     /// The share of all kept bytes that may wait for deletion at once, in percent.
     pub share_percent: u8,
     pub hours: TransferLimits,
+    /// The answer to its request to hold its mail; `None` refuses that.
+    pub hold_offer: Option<HoldOffer>,
 }
 
 impl Terms {
@@ -57,6 +60,7 @@ impl Terms {
             keep: Duration::from_secs(14 * 24 * 3600),
             share_percent: 50,
             hours: TransferLimits::default(),
+            hold_offer: None,
         }
     }
 

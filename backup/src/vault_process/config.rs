@@ -14,6 +14,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 use thermidor_host::durable_file::write_if_changed;
 use thermidor_model::backup::UploadLimit;
+use thermidor_model::mail::holding::HoldOffer;
 use thermidor_model::name::HomeName;
 use zeroize::Zeroizing;
 
@@ -37,6 +38,9 @@ pub struct VaultConfig {
     /// Homes whose data is to be deleted. Left out if empty, since earlier versions of the vault don't know this field.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub gone: BTreeSet<HomeName>,
+    /// For the friends whose mail this home has agreed to hold.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub hold_offers: BTreeMap<HomeName, HoldOffer>,
 }
 
 impl std::fmt::Debug for VaultConfig {
@@ -123,6 +127,7 @@ impl VaultConfig {
             seed_before: None,
             friends,
             gone: BTreeSet::new(),
+            hold_offers: BTreeMap::new(),
         }
     }
 

@@ -244,6 +244,7 @@ impl Listeners {
                 status.newest = usage.newest;
             }
             status.kit_said = self.vault.announced_kit(&name);
+            status.hold_request = self.vault.hold_request(&name);
             status.announced = self.vault.deletions(&name).iter().map(announced).collect();
             if let Some(visits) = self.visits().get(&name) {
                 status.last_seen = (visits.last > 0).then_some(visits.last);

@@ -13,7 +13,7 @@ pub use config::{ConfigError, FriendConfig, VaultConfig, write_local_time};
 pub use status::{AnnouncedStatus, FriendStatus, Status, StatusError};
 
 use crate::transport::{Acceptor, OwnCertificate, OwnCertificateError, Pins};
-use crate::vault::{OpenError, Vault, VaultSettings};
+use crate::vault::{OpenError, Terms, Vault, VaultSettings};
 use config::ConfigWatcher;
 use listeners::Listeners;
 use purge::RemovedData;
@@ -189,7 +189,8 @@ async fn apply_config(
         tracing::info!(friend = %gone, "this home is no longer lent any space");
     }
     for (friend, agreed) in &config.friends {
-        let (vault, name, terms) = (vault.clone(), friend.clone(), agreed.terms());
+        let terms = Terms { hold_offer: config.hold_offers.get(friend).cloned(), ..agreed.terms() };
+        let (vault, name) = (vault.clone(), friend.clone());
         // Blocks on the disk while it counts what is there.
         let lent = tokio::task::spawn_blocking(move || vault.lend(&name, terms)).await;
         match lent {

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
+use thermidor_model::mail::holding::HoldRequest;
 use thermidor_model::name::HomeName;
 use tokio::io::AsyncReadExt;
 use tokio::net::UnixStream;
@@ -42,6 +43,8 @@ pub struct FriendStatus {
     /// The keys of a new kit that it has announced, signed with the confirmed one.
     #[serde(default)]
     pub kit_said: Option<NewKeys>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub hold_request: Option<HoldRequest>,
 }
 
 /// A deletion list that a friend has announced.

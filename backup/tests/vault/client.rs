@@ -16,6 +16,7 @@ use thermidor_backup::vault::{
     BlobKind, BlobName, Caller, Challenge, Finding, Folder, Head, Outcome, SignedStatement, Signer,
     Statement, StatementBody, Vault, VaultClient, VaultClientError,
 };
+use thermidor_model::mail::holding::{HoldOffer, HoldOrder, HoldRequest};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio_rustls::TlsAcceptor;
@@ -34,6 +35,34 @@ async fn client(vault: &Vault) -> VaultClient {
     let vault = vault.clone();
     tokio::spawn(async move { vault.serve(there, Caller::Proved(home("bob"))).await });
     VaultClient::handshake(here, home("bob"), home("alice"), None, PATIENCE).await.unwrap()
+}
+
+#[tokio::test]
+async fn a_request_to_hold_mail_is_kept_only_if_that_is_agreed_and_it_is_sound() {
+    let order = HoldOrder {
+        hostname: "mail.bob.example".into(),
+        mailbox: "0".repeat(32),
+        piece_bytes: 4096,
+        domains: ["bob.example".to_owned()].into(),
+        recipients: ["a".repeat(64)].into(),
+    };
+    let request = HoldRequest { order, key: format!("age1{}", "q".repeat(58)) };
+    let stage = VaultFixture::new().await;
+    let mut client = client(&stage.vault).await;
+    let refused = client.ask_to_hold(&request).await;
+    assert!(
+        matches!(&refused, Err(VaultClientError::Refused { status, .. }) if status.as_u16() == 403),
+        "{refused:?}"
+    );
+
+    let offer = HoldOffer { host: "mail.alice.example".into(), ..HoldOffer::default() };
+    let mut agreed = terms();
+    agreed.hold_offer = Some(offer.clone());
+    stage.vault.lend(&home("bob"), agreed).unwrap();
+    assert!(client.ask_to_hold(&HoldRequest { key: "ssh-rsa".into(), ..request.clone() }).await.is_err());
+    assert_eq!(stage.vault.hold_request(&home("bob")), None);
+    assert_eq!(client.ask_to_hold(&request).await.unwrap(), offer);
+    assert_eq!(stage.vault.hold_request(&home("bob")), Some(request));
 }
 
 #[tokio::test(flavor = "multi_thread")]

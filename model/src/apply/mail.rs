@@ -27,6 +27,7 @@ impl State {
                 records.acme.change(change);
                 Ok(Vec::new())
             }
+            MailChange::Relays(change) => records.relays.change(view, change),
         }?;
         self.mail.insert(service.clone(), records);
         if let MailChange::Imports(change) = change {

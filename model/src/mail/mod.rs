@@ -11,6 +11,7 @@ pub mod holding;
 pub mod imports;
 pub mod people;
 pub mod sts;
+pub mod relays;
 
 use crate::name::{ServiceName, UnixMs};
 use crate::spec::{MailSpec, RecipeSpec, is_default};
@@ -32,6 +33,7 @@ pub struct MailRecords {
     pub holding: holding::HoldingRecord,
     #[serde(skip_serializing_if = "is_default")]
     pub acme: acme::AcmeRecord,
+    pub relays: relays::RelaysRecord,
 }
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -42,6 +44,7 @@ pub enum MailChange {
     Imports(imports::ImportsChange),
     Holding(holding::HoldingChange),
     Acme(acme::AcmeChange),
+    Relays(relays::RelaysChange),
 }
 
 /// What a change of one record may look at. It is refused with a [`crate::Refusal`], or returns its events.

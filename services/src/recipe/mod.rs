@@ -9,6 +9,7 @@ pub mod image_context;
 pub mod mail;
 mod mail_config;
 mod mail_people;
+pub mod mail_routes;
 pub mod publications;
 pub mod vault;
 pub mod web;

@@ -10,7 +10,7 @@ mod vaults;
 pub(super) use list::list;
 pub(super) use pairing::{accept_friend, invite_friend};
 pub(super) use remove::removal_command;
-pub(super) use vaults::{answer, run, run_folder, vault_status_of};
+pub(super) use vaults::{answer, run, run_folder, vault_status, vault_status_of};
 
 use anyhow::Context as _;
 use std::time::Duration;

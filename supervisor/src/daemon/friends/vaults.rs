@@ -143,7 +143,7 @@ pub(in crate::daemon) async fn vault_status_of(paths: &Paths, name: &ServiceName
 }
 
 /// The status of the home's vault, wherever it runs; `None`: the home has none.
-pub(super) async fn vault_status(
+pub(in crate::daemon) async fn vault_status(
     node: &Node,
     paths: &Paths,
     state: &State,

@@ -37,6 +37,8 @@ pub(super) enum Tool {
         to: String,
         token: String,
     },
+    /// Prints a new pair of keys for `age`.
+    DrawSealingKey,
 }
 
 impl Tool {
@@ -47,6 +49,7 @@ impl Tool {
             Self::RetryQueued { ids } => (&[QUEUE, "retry"], ids),
             Self::RemoveQueued { ids } => (&[QUEUE, "remove"], ids),
             Self::SendTest { from, to, token } => (&[QUEUE, "test"], vec![from, to, token]),
+            Self::DrawSealingKey => (&["sh", "-c", "age-keygen 2>/dev/null"], Vec::new()),
         };
         fixed.iter().map(|word| (*word).to_owned()).chain(values).collect()
     }

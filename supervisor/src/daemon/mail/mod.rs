@@ -12,6 +12,7 @@ pub(super) mod pages;
 mod people;
 mod queue;
 mod relays;
+mod turns;
 
 pub(super) use daemon_parts::MailParts;
 pub(super) use in_container::{KIND, answer_member};

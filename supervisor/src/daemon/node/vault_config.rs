@@ -35,6 +35,14 @@ impl ContainerSpecs {
         if let Some(before) = previous_kit(&self.node, state)? {
             config = config.with_previous_key(&before.transport()?);
         }
+        for (service, mail) in state.mail_services() {
+            let holding = state.mail.get(service).map(|records| records.holding.clone()).unwrap_or_default();
+            for friend in &mail.features.holds_for {
+                if let Some(offer) = holding.offer(mail, friend) {
+                    config.hold_offers.entry(friend.clone()).or_insert(offer);
+                }
+            }
+        }
         if config.write(folder)? {
             info!(service = %name, "wrote the vault's configuration, with {} friends", config.friends.len());
         }

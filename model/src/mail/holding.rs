@@ -1,0 +1,265 @@
+//! Which friends hold this home's mail while it is off the net, and for which friends this home does so.
+
+use super::{MailEvent, MailView};
+use crate::command::Refusal;
+use crate::name::HomeName;
+use crate::spec::{MailSpec, mail_domain};
+use crate::state::Weight;
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeInclusive;
+
+/// The sizes in which a home may want sealed messages handed over, bytes.
+pub const PIECE_BYTES: RangeInclusive<u64> = 1024..=4 << 20;
+
+const DOMAINS_MAX: usize = 50;
+const RECIPIENTS_MAX: usize = 2000;
+
+/// The secret with the key that opens what a friend has sealed for this home.
+pub fn opening_key(friend: &HomeName) -> String {
+    format!("thermidor/held-by/{friend}")
+}
+
+/// The secret with the key to which this home seals a friend's mail.
+pub fn sealing_key(friend: &HomeName) -> String {
+    format!("thermidor/holds-for/{friend}")
+}
+
+/// What a home asks its friend to hold.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct HoldOrder {
+    /// Its own mail server.
+    pub hostname: String,
+    /// The local part of the address there that takes sealed messages.
+    pub mailbox: String,
+    pub piece_bytes: u64,
+    pub domains: BTreeSet<String>,
+    /// SHA-256 of the mailbox, a blank and an address; of `@domain` for a catch-all.
+    pub recipients: BTreeSet<String>,
+}
+
+impl HoldOrder {
+    pub fn fingerprint(&self) -> String {
+        let Self { hostname, mailbox, piece_bytes, domains, recipients } = self;
+        let words: Vec<&str> = domains.iter().chain(recipients).map(String::as_str).collect();
+        let text = format!("{hostname} {mailbox} {piece_bytes} {}", words.join(" "));
+        blake3::hash(text.as_bytes()).to_hex().to_string()
+    }
+
+    /// Its words go into configuration files and commands.
+    pub fn check(&self) -> Result<(), &'static str> {
+        if self.domains.len() > DOMAINS_MAX || self.recipients.len() > RECIPIENTS_MAX {
+            return Err("a friend holds mail for at most 50 domains and 2000 addresses");
+        }
+        let is_sound = self.domains.iter().chain([&self.hostname]).all(|name| is_plain_name(name))
+            && is_hex(&self.mailbox, 32)
+            && self.recipients.iter().all(|hash| is_hex(hash, 64))
+            && PIECE_BYTES.contains(&self.piece_bytes);
+        if is_sound { Ok(()) } else { Err("the request to hold mail is malformed") }
+    }
+}
+
+fn is_plain_name(name: &str) -> bool {
+    mail_domain(name).as_deref() == Some(name)
+}
+
+fn is_hex(text: &str, length: usize) -> bool {
+    text.len() == length && text.bytes().all(|b| matches!(b, b'0'..=b'9' | b'a'..=b'f'))
+}
+
+/// What a home sends to its friend's vault.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct HoldRequest {
+    pub order: HoldOrder,
+    /// A recipient of `age`. Only the two homes know it, so what opens with it was sealed by the friend.
+    pub key: String,
+}
+
+impl std::fmt::Debug for HoldRequest {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("HoldRequest").field("order", &self.order).finish_non_exhaustive()
+    }
+}
+
+impl HoldRequest {
+    pub fn check(&self) -> Result<(), &'static str> {
+        // A second `1` would name a plug-in, which `age` runs.
+        let is_bech32 = |b: u8| b"qpzry9x8gf2tvdw0s3jn54khce6mua7l".contains(&b);
+        match self.key.strip_prefix("age1") {
+            Some(rest) if rest.len() == 58 && rest.bytes().all(is_bech32) => self.order.check(),
+            _ => Err("the key in the request to hold mail is malformed"),
+        }
+    }
+}
+
+/// The answer of a friend that has agreed.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct HoldOffer {
+    /// The name of its mail server, for an MX record.
+    pub host: String,
+    /// The fingerprint of the order that is in force there.
+    pub order: Option<String>,
+    /// The domains whose mail it takes.
+    pub domains: BTreeSet<String>,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct HoldingRecord {
+    /// An entry outlasts the setting, since the friend may still have mail.
+    pub held_by: BTreeMap<HomeName, MailHolder>,
+    /// So does one of these, since MX records may still name this home.
+    pub holds_for: BTreeMap<HomeName, HeldHome>,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct MailHolder {
+    /// Its mail server, while MX records are to name it.
+    pub host: Option<String>,
+    /// Why it holds nothing, or not everything.
+    pub trouble: Option<String>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct HeldHome {
+    pub order: HoldOrder,
+    /// Those of its domains whose MX records name its server, and after it this home's.
+    pub proved: BTreeSet<String>,
+}
+
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub enum HoldingChange {
+    HeldBy { friend: HomeName, holder: MailHolder },
+    HoldsFor { friend: HomeName, held: HeldHome },
+}
+
+impl HoldingRecord {
+    /// The friends' mail servers, for MX records after the home's own.
+    pub fn backup_hosts(&self) -> Vec<String> {
+        let hosts: BTreeSet<&String> = self.held_by.values().flat_map(|holder| &holder.host).collect();
+        hosts.into_iter().cloned().collect()
+    }
+
+    /// The domains whose mail is taken for a friend. One that two friends claim goes to neither: the DNS can't tell
+    /// which of them lies.
+    pub fn held_domains(&self, settings: &MailSpec, friend: &HomeName) -> BTreeSet<String> {
+        let agreed = || self.holds_for.iter().filter(|(home, _)| settings.features.holds_for.contains(*home));
+        let is_free = |domain: &&String| {
+            settings.all_domains().all(|own| own != domain.as_str())
+                && agreed().all(|(home, held)| home == friend || !held.order.domains.contains(*domain))
+        };
+        let proved = agreed().filter(|(home, _)| *home == friend).flat_map(|(_, held)| &held.proved);
+        proved.filter(is_free).cloned().collect()
+    }
+
+    /// `None`: this home has not agreed to hold that friend's mail.
+    pub fn offer(&self, settings: &MailSpec, friend: &HomeName) -> Option<HoldOffer> {
+        settings.features.holds_for.contains(friend).then(|| HoldOffer {
+            host: settings.hostname.clone(),
+            order: self.holds_for.get(friend).map(|held| held.order.fingerprint()),
+            domains: self.held_domains(settings, friend),
+        })
+    }
+
+    pub fn change(&mut self, view: MailView<'_>, change: &HoldingChange) -> Result<Vec<MailEvent>, Refusal> {
+        let service = view.service;
+        match change {
+            HoldingChange::HeldBy { friend, holder } => {
+                if holder.host.as_deref().is_some_and(|host| !is_plain_name(host)) {
+                    return Err(Refusal::Invalid(format!("{friend} names no valid mail server")));
+                }
+                if self.held_by.insert(friend.clone(), holder.clone()).as_ref() == Some(holder) {
+                    return Ok(Vec::new());
+                }
+                let (weight, text) = match (&holder.trouble, &holder.host) {
+                    (Some(why), _) => (Weight::Mail, format!("does not hold this home's mail: {why}")),
+                    (None, Some(host)) => {
+                        (Weight::Note, format!("takes this home's mail in at {host} while it is off the net"))
+                    }
+                    (None, None) => (Weight::Note, "is no longer asked to hold this home's mail".to_owned()),
+                };
+                let key = format!("held-by/{service}/{friend}");
+                Ok(vec![MailEvent { weight, key, text: format!("{service}: {friend} {text}") }])
+            }
+            HoldingChange::HoldsFor { friend, held } => {
+                held.order.check().map_err(|why| Refusal::Invalid(why.to_owned()))?;
+                if !held.proved.is_subset(&held.order.domains) {
+                    return Err(Refusal::Invalid(format!("{friend} has not asked for that domain")));
+                }
+                let before = self.held_domains(view.settings, friend);
+                self.holds_for.insert(friend.clone(), held.clone());
+                let domains = Vec::from_iter(self.held_domains(view.settings, friend));
+                if domains.iter().eq(&before) {
+                    return Ok(Vec::new());
+                }
+                let what = if domains.is_empty() { "no domain".to_owned() } else { domains.join(", ") };
+                let text = format!("{service}: holds the mail of {what} for {friend}");
+                Ok(vec![MailEvent {
+                    weight: Weight::Note,
+                    key: format!("holds-for/{service}/{friend}"),
+                    text,
+                }])
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::spec::RecipeSpec;
+    use crate::state::State;
+    use crate::testing::{box_volume, mail, mail_on};
+
+    fn home(name: &str) -> HomeName {
+        HomeName::new(name).unwrap()
+    }
+
+    fn order(domains: &[&str]) -> HoldOrder {
+        HoldOrder {
+            hostname: "mail.alpes.example".into(),
+            mailbox: "0".repeat(32),
+            piece_bytes: 4096,
+            domains: domains.iter().map(|domain| domain.to_string()).collect(),
+            recipients: ["a".repeat(64)].into(),
+        }
+    }
+
+    #[test]
+    fn a_domain_is_held_if_it_is_agreed_proved_and_nobody_elses() {
+        let Some(RecipeSpec::Mail(mut settings)) = mail_on(box_volume()).recipe else { unreachable!() };
+        settings.features.holds_for = [home("alpes"), home("jura")].into();
+        let (state, service) = (State::default(), mail());
+        let view = MailView { at: 1, service: &service, settings: &settings, state: &state };
+        let mut record = HoldingRecord::default();
+        let mut hear = |friend: &str, asked: &[&str], proved: &[&str]| {
+            let held = HeldHome { order: order(asked), proved: order(proved).domains };
+            record.change(view, &HoldingChange::HoldsFor { friend: home(friend), held }).unwrap();
+            Vec::from_iter(record.held_domains(&settings, &home(friend)))
+        };
+        let held = hear("alpes", &["a.example", "b.example", "example.org"], &["a.example", "example.org"]);
+        assert_eq!(held, ["a.example"]);
+        assert_eq!(hear("jura", &["a.example", "j.example"], &["a.example", "j.example"]), ["j.example"]);
+        assert!(hear("stranger", &["s.example"], &["s.example"]).is_empty());
+        assert_eq!(record.offer(&settings, &home("stranger")), None);
+    }
+
+    #[test]
+    fn a_request_has_nothing_that_a_file_or_a_command_could_mistake() {
+        let good = HoldRequest { order: order(&["a.example"]), key: format!("age1{}", "q".repeat(58)) };
+        assert_eq!(good.check(), Ok(()));
+        assert!(!format!("{good:?}").contains("age1"));
+        let with = |order| HoldRequest { order, ..good.clone() };
+        for bad in [
+            HoldRequest { key: format!("age1x1{}", "q".repeat(56)), ..good.clone() },
+            with(order(&["a.example\n"])),
+            with(HoldOrder { hostname: "a.example:25,exec=x".into(), ..order(&[]) }),
+            with(HoldOrder { mailbox: "a b".into(), ..order(&[]) }),
+            with(HoldOrder { piece_bytes: 0, ..order(&[]) }),
+        ] {
+            assert!(bad.check().is_err(), "{bad:?}");
+        }
+    }
+}
