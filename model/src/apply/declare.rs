@@ -5,7 +5,7 @@ use crate::base64_bytes::SharedBytes;
 use crate::command::Outcome;
 use crate::name::{RadiatorName, ServiceName, UnixMs, VolumeName};
 use crate::restore::RestoreStage;
-use crate::spec::{HomeSpec, RecipeSpec, ServiceSpec, unknown_apps};
+use crate::spec::{HomeSpec, RecipeSpec, ServiceSpec, unknown_apps, unknown_mail_features};
 use crate::state::{
     APPLIED_EVENT, Declared, MailAccount, Phase, Sealed, Service, State, Volume, Weight, declared_service_of,
 };
@@ -38,7 +38,8 @@ impl State {
                 "the home was changed meanwhile (revision {revision}): run the command again"
             ));
         }
-        if let Some(why) = self.name_refusal(spec).or_else(|| unknown_apps(spec, self)) {
+        let unknown = || unknown_mail_features(spec, self).or_else(|| unknown_apps(spec, self));
+        if let Some(why) = self.name_refusal(spec).or_else(unknown) {
             return invalid(why);
         }
         for (name, wanted) in &spec.volumes {

@@ -85,7 +85,7 @@ fn content(root: &Node, without: &[Entry]) -> Vec<String> {
 }
 
 /// A value without its position.
-fn plain(node: &Node) -> String {
+pub(super) fn plain(node: &Node) -> String {
     match &node.value {
         Value::Null => "null".into(),
         Value::Text(text) => format!("{text:?}"),

@@ -2,6 +2,8 @@
 
 mod apps;
 mod heating;
+mod mail;
+mod mail_refusals;
 mod mounts;
 mod networks;
 mod registries;
@@ -12,6 +14,7 @@ mod volumes;
 
 pub use apps::unknown_apps;
 pub use heating::unknown_to_a_member;
+pub use mail_refusals::unknown_mail_features;
 
 use super::units::{clock_text, duration_text, exact_size_text, size_text};
 use super::{BackupSpec, Heats, HomeSpec, PortSpec, RadiatorSpec, RecipeSpec, ServiceSpec};
@@ -185,6 +188,7 @@ pub fn difference(old: Option<&HomeSpec>, new: &HomeSpec, state: &State) -> Diff
     out.refusals.extend(unknown_subpath(new, state));
     out.refusals.extend(unknown_to_a_member(new, state));
     out.refusals.extend(unknown_apps(new, state));
+    out.refusals.extend(mail_refusals::of_home(new, state));
     out.refusals.extend(unknown_lan(new, state));
     out.refusals.extend(hidden_files(old, new, state));
     out.refusals.extend(state.interrupted_restores(new).into_iter().chain(state.interrupted_updates(new)));

@@ -7,6 +7,7 @@ mod app_types;
 mod backup;
 mod backup_checks;
 mod build;
+mod certificate_file;
 mod comfort;
 mod compose;
 mod cross_checks;
@@ -25,8 +26,10 @@ mod heating;
 mod home;
 mod interpolate;
 mod mail_sites;
+mod mail;
 mod mail_types;
 mod mqtt;
+mod new_keys;
 mod ports;
 mod radiator;
 mod recipe;
@@ -60,7 +63,9 @@ pub use declaration::{
     ServiceSpec, SmtpSpec, VaultSpec, VaultTermsSpec, VolumeDriver, VolumeSpec, YacySpec,
 };
 pub use diagnostics::{Notice, Place, Problem, SpecErrors};
-pub use diff::{Change, Difference, Kind, difference, unknown_apps, unknown_to_a_member};
+pub use diff::{
+    Change, Difference, Kind, difference, unknown_apps, unknown_mail_features, unknown_to_a_member,
+};
 pub use env_file::parse_env_file;
 pub use heating::{
     AirMailSpec, AirSpec, ElementSpec, EnergySpec, FillerSpec, HomeHeating, MqttSpec, PriceSpec,
@@ -68,8 +73,10 @@ pub use heating::{
 };
 pub use home::parse;
 pub use mail_sites::{MailSite, MailSiteRole};
+pub use mail::{CERTIFICATE_KEYS, PROBE_ACCOUNT, SIEVE_PORT, is_account_name, mail_domain, relay_address};
 pub use mail_types::{DnsProviderSpec, MailDnsSpec, MailFeatures, RelayLogin, RelaySpec, RelayUse};
-pub use recipe::{CERTIFICATE_KEYS, PROBE_ACCOUNT, VAULT_PORT, is_account_name, mail_domain};
+pub use new_keys::{NewKey, with_keys, written_keys};
+pub use recipe::VAULT_PORT;
 pub use schema::schema;
 pub use suggest::{nearest, unknown_name, unknown_name_hint};
 pub use units::{exact_size_text, size_bytes};

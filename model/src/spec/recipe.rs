@@ -1,14 +1,13 @@
 //! `recipe:` and `settings:`.
 
-use super::diagnostics::{Findings, Place};
-use super::environment::{password, secret_name};
-use super::fields::{Fields, duration, items, name as name_of, non_empty_text, size, text};
+use super::certificate_file::certificate_file;
+use super::diagnostics::Findings;
+use super::environment::password;
+use super::fields::{Fields, items, name as name_of, non_empty_text, size, text};
+use super::mail::{self, mail_domain};
 use super::service::{SpecInputs, choice};
 use super::yaml_tree::{Key, Node, Value};
-use super::{
-    CertificateSpec, MailAccountSpec, MailSpec, PROBE_EVERY_DEFAULT_S, PortSpec, RecipeSpec, SecretName,
-    VaultSpec, VaultTermsSpec, WEB_DATA, WebSpec, YacySpec,
-};
+use super::{PortSpec, RecipeSpec, VaultSpec, VaultTermsSpec, WEB_DATA, WebSpec, YacySpec};
 use crate::friends::ADDRESSES_MAX;
 use crate::name::HomeName;
 use std::collections::{BTreeMap, BTreeSet};
@@ -27,9 +26,6 @@ impl Default for Defaults {
         Self { ports: Vec::new(), volume_path: None, brings_volume: false, stop_grace_s: 10 }
     }
 }
-
-/// SMTP, submissions, submission, IMAPS.
-const MAIL_PORTS: [u16; 4] = [25, 465, 587, 993];
 
 /// Port of a vault, to which friends' homes connect.
 pub const VAULT_PORT: u16 = 7746;
@@ -51,19 +47,10 @@ const YACY_STOP_S: u64 = 60;
 /// Default Java heap of YaCy, MiB.
 const YACY_HEAP_MIB: u64 = 600;
 
-/// The mailbox to which the mail probe sends its test messages; no account may have this name.
-pub const PROBE_ACCOUNT: &str = "thermidor-probe";
-
-/// Prefix of the names of secrets that `apply` creates for certificate keys.
-pub const CERTIFICATE_KEYS: &str = "certificate/key-of-";
-
-/// Default size limit of a message, bytes.
-const MESSAGE_DEFAULT_BYTES: u64 = 50 << 20;
-
-fn defaults(recipe: &str) -> Defaults {
+fn defaults(recipe: &str, spec: Option<&RecipeSpec>) -> Defaults {
     match recipe {
         "mail" => Defaults {
-            ports: MAIL_PORTS.map(|p| PortSpec { published: p, target: p, proxy_protocol: true }).to_vec(),
+            ports: mail::default_ports(spec),
             volume_path: Some("/srv/mail"),
             brings_volume: false,
             stop_grace_s: 10,
@@ -110,7 +97,7 @@ pub(super) fn read(
         None => Some(Fields::empty(fields.place, &path)),
     };
     let spec = inner.and_then(|inner| match name {
-        "mail" => mail(inner, outside, findings).map(RecipeSpec::Mail),
+        "mail" => mail::read(inner, outside, findings).map(RecipeSpec::Mail),
         "vault" => vault(inner, findings).map(RecipeSpec::Vault),
         "web" => Some(RecipeSpec::Web(web(inner, outside, findings))),
         "yacy" => yacy(inner, findings).map(RecipeSpec::Yacy),
@@ -119,207 +106,8 @@ pub(super) fn read(
             None
         }
     });
-    (spec, defaults(name))
-}
-
-fn mail(mut fields: Fields<'_>, outside: &SpecInputs<'_>, findings: &mut Findings) -> Option<MailSpec> {
-    let domain = fields.need("domain", "example.org", findings);
-    let domain = domain.and_then(|n| host_name(n, &fields.at("domain"), findings));
-    let hostname = fields.take("hostname").map(|n| host_name(n, &fields.at("hostname"), findings));
-    let message_max_bytes = fields.take("message_max").map_or(Some(MESSAGE_DEFAULT_BYTES), |n| {
-        size(n, &fields.at("message_max"), 64 << 10..=1 << 30, findings)
-    });
-    let accounts = match fields.take("accounts") {
-        Some(node) => accounts(node, &fields.at("accounts"), findings),
-        None => BTreeMap::new(),
-    };
-    let probe_every_s = fields.take("probe_every").map_or(Some(PROBE_EVERY_DEFAULT_S), |n| {
-        duration(n, &fields.at("probe_every"), 5_000..=86_400_000, findings).map(|ms| ms / 1000)
-    });
-    let certificate = fields.take_entry("certificate").map(|(k, n)| certificate(k, n, outside, findings));
-    let known = ["domain", "hostname", "accounts", "message_max", "certificate", "probe_every"];
-    fields.finish(&known, findings);
-    let domain = domain?;
-    let hostname = hostname.unwrap_or_else(|| Some(format!("mail.{domain}")))?;
-    Some(MailSpec {
-        domain,
-        hostname,
-        accounts,
-        message_max_bytes: message_max_bytes?,
-        certificate: certificate.map_or(Some(None), |given| given.map(Some))?,
-        probe_every_s: probe_every_s?,
-        features: Box::default(),
-    })
-}
-
-/// `certificate:`: a chain in a file beside home.yaml, and its key as a sealed secret or in a file too. `apply` checks
-/// whether the two belong together, and the dates.
-fn certificate(
-    key: &Key,
-    node: &Node,
-    outside: &SpecInputs<'_>,
-    findings: &mut Findings,
-) -> Option<CertificateSpec> {
-    const PATH: &str = "certificate";
-    let mut fields = Fields::of(node, key.place, PATH, findings)?;
-    let chain = fields.need("chain", "fullchain.pem", findings);
-    let example = "such as certbot's fullchain.pem";
-    let chain_pem = chain.and_then(|n| certificate_file(n, "certificate.chain", example, outside, findings));
-    let given = fields.need("key", "secret:mail/certificate-key", findings);
-    let given = given.and_then(|n| Some((n, non_empty_text(n, "certificate.key", findings)?)));
-    fields.finish(&["chain", "key"], findings);
-    let (chain_pem, (key_node, given)) = (chain_pem?, given?);
-    if given.starts_with("secret:") {
-        let name = secret_name(given, key_node.place, findings)?;
-        return Some(CertificateSpec { chain_pem, key: name, key_file: None });
-    }
-    if given.contains("-----BEGIN") {
-        findings.conceal(key_node.place);
-        findings
-            .error(key_node.place, "the private key must not be in the file")
-            .help("name the file that contains it, or seal it and write `secret:NAME`");
-        return None;
-    }
-    // Another chain gets another secret, so that chain and key change together.
-    let hash = blake3::hash(chain_pem.as_bytes()).to_hex();
-    let name = SecretName(format!("{CERTIFICATE_KEYS}{}", &hash[..16]));
-    Some(CertificateSpec { chain_pem, key: name, key_file: Some(given.to_string()) })
-}
-
-/// The certificates in the PEM file that a value names.
-fn certificate_file(
-    node: &Node,
-    path: &str,
-    example: &str,
-    outside: &SpecInputs<'_>,
-    findings: &mut Findings,
-) -> Option<String> {
-    let file = non_empty_text(node, path, findings)?;
-    let text = match (outside.files)(file) {
-        Ok(text) => text,
-        Err(e) => {
-            findings.error(node.place, e);
-            return None;
-        }
-    };
-    if !text.contains("-----BEGIN CERTIFICATE-----") {
-        findings
-            .error(node.place, format!("`{file}` contains no certificate"))
-            .help(format!("name a PEM file, {example}"));
-        return None;
-    }
-    // The file may contain more than certificates, perhaps the private key: that must not get into the home's state.
-    Some(certificates_of(&text))
-}
-
-/// Only the certificates of a PEM file.
-fn certificates_of(text: &str) -> String {
-    let (mut kept, mut inside) = (String::new(), false);
-    for line in text.lines().map(str::trim_end) {
-        inside |= line == "-----BEGIN CERTIFICATE-----";
-        if inside {
-            kept.push_str(line);
-            kept.push('\n');
-        }
-        inside &= line != "-----END CERTIFICATE-----";
-    }
-    kept
-}
-
-fn host_name(node: &Node, path: &str, findings: &mut Findings) -> Option<String> {
-    let given = non_empty_text(node, path, findings)?;
-    let domain = mail_domain(given);
-    if domain.is_none() {
-        let given = given.trim().trim_end_matches('.').to_ascii_lowercase();
-        findings
-            .error(node.place, format!("`{path}` is `{given}`, which is not a domain"))
-            .help("write it as in `example.org`");
-    }
-    domain
-}
-
-/// A domain as it is used; `None` if the text is not a valid domain.
-pub fn mail_domain(given: &str) -> Option<String> {
-    let given = given.trim().trim_end_matches('.').to_ascii_lowercase();
-    let label_good = |l: &str| {
-        (1..=63).contains(&l.len())
-            && !l.starts_with('-')
-            && !l.ends_with('-')
-            && l.chars().all(|c| c.is_ascii_alphanumeric() || c == '-')
-    };
-    let sound = given.len() <= 253 && given.contains('.') && given.split('.').all(label_good);
-    sound.then_some(given)
-}
-
-fn accounts(node: &Node, path: &str, findings: &mut Findings) -> BTreeMap<String, MailAccountSpec> {
-    let mut read = BTreeMap::new();
-    // Who already has which local part, and where that is written.
-    let mut taken: BTreeMap<String, (String, Place)> = BTreeMap::new();
-    let Some(mut all) = Fields::of(node, node.place, path, findings) else { return read };
-    let entries = all.take_all();
-    for (key, _) in &entries {
-        taken.insert(key.text.clone(), (format!("the account {}", key.text), key.place));
-    }
-    for (key, value) in entries {
-        let path = format!("{path}.{}", key.text);
-        local_part(&key.text, key.place, findings);
-        let Some(mut fields) = Fields::of(value, key.place, &path, findings) else { continue };
-        let suggest = format!("mail/{}", key.text);
-        let password = fields
-            .need("password", &format!("secret:{suggest}"), findings)
-            .and_then(|n| password(n, &fields.at("password"), &suggest, findings));
-        let mut aliases = BTreeSet::new();
-        if let Some(node) = fields.take("aliases") {
-            for item in items(node, &fields.at("aliases"), findings) {
-                let Some(alias) = text(item, &fields.at("aliases"), findings) else { continue };
-                if !local_part(alias, item.place, findings) {
-                    continue;
-                }
-                if let Some((owner, place)) = taken.get(alias) {
-                    findings
-                        .error(item.place, format!("`{path}`: the alias `{alias}` is taken by {owner}"))
-                        .also(*place, format!("{owner} here"))
-                        .help("an address can belong to only one account");
-                    continue;
-                }
-                taken.insert(alias.to_string(), (format!("an alias of {}", key.text), item.place));
-                aliases.insert(alias.to_string());
-            }
-        }
-        fields.finish(&["password", "aliases"], findings);
-        if let Some(password) = password {
-            read.insert(key.text.clone(), MailAccountSpec { password, aliases });
-        }
-    }
-    read
-}
-
-/// Whether a mail account can have this name, the part of its address before the `@`.
-pub fn is_account_name(given: &str) -> bool {
-    let good = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || matches!(c, '.' | '-' | '_');
-    (1..=64).contains(&given.len())
-        && given.chars().all(good)
-        && given.starts_with(|c: char| c.is_ascii_alphanumeric())
-        && !given.ends_with('.')
-        && !given.contains("..")
-}
-
-fn local_part(given: &str, place: Place, findings: &mut Findings) -> bool {
-    let sound = is_account_name(given);
-    if !sound {
-        let help = match given.split_once('@') {
-            Some((local, _)) => format!("write only the part before the @: `{local}`"),
-            None => "use a-z, 0-9, `.`, `-` and `_`".to_string(),
-        };
-        findings.error(place, format!("`{given}` is not a valid account name")).help(help);
-    }
-    if given == PROBE_ACCOUNT {
-        findings
-            .error(place, format!("`{given}` is reserved for the home's own probe"))
-            .help("choose another name");
-        return false;
-    }
-    sound
+    let defaults = defaults(name, spec.as_ref());
+    (spec, defaults)
 }
 
 fn yacy(mut fields: Fields<'_>, findings: &mut Findings) -> Option<YacySpec> {

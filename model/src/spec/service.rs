@@ -6,7 +6,7 @@ use super::fields::{Fields, duration, items, name, non_empty_text, number, size,
 use super::suggest::{nearest, split_shell};
 use super::yaml_tree::{Key, Node, Value};
 use super::{HealthSpec, HeatClass, MountSpec, PlaceSpec, PortSpec, ServiceSpec};
-use super::{backup, build, environment, ports, recipe, volumes};
+use super::{backup, build, environment, mail, ports, recipe, volumes};
 use crate::name::RadiatorName;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -66,6 +66,7 @@ pub(super) fn read(
         Some(node) => ports::read(node, &path, &defaults.ports, findings),
         None => defaults.ports.iter().map(|p| (*p, key.place)).collect(),
     };
+    mail::check_ports(recipe.as_ref(), &ports, findings);
     let mounts = match fields.take("volumes") {
         Some(node) => volumes::read_mounts(node, &path, defaults.volume_path, findings),
         None => Vec::new(),

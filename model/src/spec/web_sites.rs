@@ -2,7 +2,7 @@
 
 use super::diagnostics::{Findings, Place};
 use super::fields::{Fields, boolean, non_empty_text, whole};
-use super::recipe::mail_domain;
+use super::mail::mail_domain;
 use super::service::choice;
 use super::web_types::LAN_DOMAINS;
 use super::yaml_tree::{Node, Value};

@@ -21,7 +21,9 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 use thermidor_model::apply::context_pieces;
 use thermidor_model::spec::unknown_name;
-use thermidor_model::spec::{HomeSpec, PROBE_ACCOUNT, RecipeSpec, unknown_apps, unknown_to_a_member};
+use thermidor_model::spec::{
+    HomeSpec, PROBE_ACCOUNT, RecipeSpec, unknown_apps, unknown_mail_features, unknown_to_a_member,
+};
 use thermidor_model::state::{MailAccount, Off};
 use thermidor_model::telemetry::ReplicaState;
 use thermidor_model::{Command, NodeId, RadiatorName, ServiceName, State, VolumeName};
@@ -185,7 +187,8 @@ async fn execute(context: &Context, request: Request) -> Result<Value, CommandEr
 
 /// Makes a declaration mean the same to every member, or refuses it.
 fn fit_to_older_members(spec: &mut HomeSpec, state: &State) -> Result<(), CommandError> {
-    if let Some(why) = unknown_to_a_member(spec, state).or_else(|| unknown_apps(spec, state)) {
+    let unknown = [unknown_to_a_member, unknown_mail_features, unknown_apps];
+    if let Some(why) = unknown.iter().find_map(|unknown| unknown(spec, state)) {
         return Err(CommandError::new(why));
     }
     if state.feature_level < HEALTH_DEFAULTS_ARE_THE_IMAGES {

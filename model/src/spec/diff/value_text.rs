@@ -4,7 +4,7 @@
 use super::super::units::{TEMPERATURE_UNITS, clock_text, duration_text, exact_size_text};
 use super::super::{
     BuildSpec, CertificateSpec, ComfortSpec, EnvValue, HealthSpec, HeatClass, OnDegraded, PlaceSpec,
-    SensorSpec, VaultTermsSpec,
+    SecretName, SensorSpec, VaultTermsSpec,
 };
 use crate::backup::{UploadLimit, Window};
 use crate::name::RadiatorName;
@@ -120,6 +120,15 @@ pub(super) fn on_degraded(then: OnDegraded) -> &'static str {
         OnDegraded::Continue => "continue",
         OnDegraded::Stop => "stop",
     }
+}
+
+pub(super) fn secret(name: &SecretName) -> String {
+    format!("secret:{}", name.0)
+}
+
+/// A root certificate, by its fingerprint.
+pub(super) fn root(pem: &str) -> String {
+    blake3::hash(pem.as_bytes()).to_hex()[..8].to_string()
 }
 
 /// A person's own certificate, by its fingerprint.

@@ -4,6 +4,7 @@
 
 mod app;
 mod heating;
+mod mail;
 mod web;
 
 use app::AppOrFiles;
@@ -197,7 +198,7 @@ enum Recipe {
 #[derive(JsonSchema)]
 #[schemars(untagged)]
 enum Settings {
-    Mail(MailSettings),
+    Mail(Box<mail::MailSettings>),
     Vault(VaultSettings),
     Web(web::WebSettings),
     Yacy(YacySettings),
@@ -225,42 +226,6 @@ struct VaultTerms {
     down: Option<String>,
     /// Times of the day at which it may send backups: `22:00-06:00`. Default: at any time.
     hours: Option<Vec<String>>,
-}
-
-#[derive(JsonSchema)]
-#[schemars(deny_unknown_fields)]
-struct MailSettings {
-    /// The mail domain.
-    domain: String,
-    /// The server's host name. Default: `mail.` and the domain.
-    hostname: Option<String>,
-    /// Accounts, by the part of the address before the @.
-    accounts: Option<BTreeMap<String, Account>>,
-    /// Size limit of a message. Default: 50m.
-    message_max: Option<String>,
-    /// A certificate of your own. Default: one signed by the home's authority.
-    certificate: Option<CertificateSettings>,
-    /// How often the probe sends a test message. Default: 5m.
-    probe_every: Option<String>,
-}
-
-#[derive(JsonSchema)]
-#[schemars(deny_unknown_fields)]
-struct CertificateSettings {
-    /// A PEM file beside this one, with the server's certificate and its issuers.
-    chain: String,
-    /// `secret:NAME`, or a PEM file beside this one, which `apply` seals.
-    key: String,
-}
-
-#[derive(JsonSchema)]
-#[schemars(deny_unknown_fields)]
-struct Account {
-    /// `secret:NAME`, set with `thermidor secret set NAME`.
-    #[schemars(regex(pattern = "^secret:"))]
-    password: String,
-    /// Other addresses of the account: the part before the @.
-    aliases: Option<Vec<String>>,
 }
 
 #[derive(JsonSchema)]

@@ -1,0 +1,46 @@
+//! PEM files that home.yaml names.
+
+use super::diagnostics::Findings;
+use super::fields::non_empty_text;
+use super::service::SpecInputs;
+use super::yaml_tree::Node;
+
+/// The certificates in the PEM file that a value names.
+pub(super) fn certificate_file(
+    node: &Node,
+    path: &str,
+    example: &str,
+    outside: &SpecInputs<'_>,
+    findings: &mut Findings,
+) -> Option<String> {
+    let file = non_empty_text(node, path, findings)?;
+    let text = match (outside.files)(file) {
+        Ok(text) => text,
+        Err(e) => {
+            findings.error(node.place, e);
+            return None;
+        }
+    };
+    if !text.contains("-----BEGIN CERTIFICATE-----") {
+        findings
+            .error(node.place, format!("`{file}` contains no certificate"))
+            .help(format!("name a PEM file, {example}"));
+        return None;
+    }
+    // The file may contain more than certificates, perhaps the private key: that must not get into the home's state.
+    Some(certificates_of(&text))
+}
+
+/// Only the certificates of a PEM file.
+fn certificates_of(text: &str) -> String {
+    let (mut kept, mut inside) = (String::new(), false);
+    for line in text.lines().map(str::trim_end) {
+        inside |= line == "-----BEGIN CERTIFICATE-----";
+        if inside {
+            kept.push_str(line);
+            kept.push('\n');
+        }
+        inside &= line != "-----END CERTIFICATE-----";
+    }
+    kept
+}
