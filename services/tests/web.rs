@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::io::{BufRead, BufReader, Write};
 use std::net::{IpAddr, SocketAddr, UdpSocket};
+use std::os::unix::net::UnixListener;
 use std::path::PathBuf;
 use std::process::{Child, ChildStdout, Command, Stdio};
 use std::time::{Duration, Instant};
@@ -15,6 +16,7 @@ use thermidor_model::spec::{HomeSpec, parse};
 use thermidor_model::telemetry::Readiness;
 use thermidor_services::docker::{BindMount, ContainerSpec};
 use thermidor_services::probe::web::{SiteCertificate, certificate};
+use thermidor_services::recipe::mail_pages::FORM_SOCKET;
 use thermidor_services::recipe::web::web_image;
 use thermidor_services::recipe::web_authority::WebAuthority;
 use thermidor_services::recipe::{ResolveInputs, VolumePlace, resolve, web_config};
@@ -87,7 +89,7 @@ impl WebServer {
         let stage = TestEngine::set(test).await?;
         let authority = WebAuthority::create("maison", &BTreeSet::from(["nas".to_owned()])).unwrap();
         let empty = home(&[], "", "");
-        web_config::write(&stage.folder("config"), &empty, Some(&authority)).unwrap();
+        web_config::write(&stage.folder("config"), &empty, Some(&authority), &BTreeMap::new()).unwrap();
         let spec = &empty.services["web"];
         let place = VolumePlace { folder: stage.folder("volume"), mountpoint: None };
         let inputs = ResolveInputs {
@@ -107,7 +109,10 @@ impl WebServer {
     }
 
     fn configure(&self, home: &HomeSpec) {
-        assert!(web_config::write(&self.stage.folder("config"), home, Some(&self.authority)).unwrap());
+        let policies = BTreeMap::from([(name("mail"), "mode: testing\r\n".to_owned())]);
+        assert!(
+            web_config::write(&self.stage.folder("config"), home, Some(&self.authority), &policies).unwrap()
+        );
     }
 
     /// The host's side of the bridge.
@@ -275,4 +280,44 @@ async fn a_public_name_gets_a_certificate_and_keeps_it() {
     web.ip = web.stage.engine.start(&name("web"), 2).await.unwrap().address.unwrap();
     web.wait_for(SITE);
     assert_eq!(web.certificate(SITE).await, Some(first));
+}
+
+#[tokio::test]
+async fn mail_has_its_pages_and_its_form_reaches_the_daemon() {
+    let Some(web) = WebServer::start("mail_has_its_pages_and_its_form_reaches_the_daemon").await else {
+        return;
+    };
+    let text = "home: maison\nradiators: { salon: { heats: room, power: 100 } }\nvolumes: { mail: { size: 1g } }\n\
+                services: { mail: { recipe: mail, volumes: [ \"mail:/srv/mail\" ], \
+                settings: { domain: maison.lan, pages: true, calendars: true } } }\n";
+    let (mut home, _) = parse(text, "home.yaml", &BTreeMap::new(), &|_| Err(String::new())).unwrap();
+    let (_calendars, port) = web.app(&[]);
+    home.services.get_mut("mail").unwrap().web[0].inner_port = port;
+    web.configure(&home);
+    let get = |arguments: &[&str]| eventually(|| web.get(&[&["--fail"][..], arguments].concat()));
+
+    assert_eq!(get(&["https://mta-sts.maison.lan/.well-known/mta-sts.txt"]), "mode: testing\r\n");
+    let autoconfig =
+        get(&["-L", "http://autoconfig.maison.lan/mail/config-v1.1.xml?emailaddress=a@maison.lan"]);
+    assert!(autoconfig.contains("<serverURL>https://mail.maison.lan/dav/<"), "{autoconfig}");
+    let autodiscover = get(&["-d", "<a/>", "https://autodiscover.maison.lan/Autodiscover/Autodiscover.xml"]);
+    assert!(autodiscover.contains("<Server>mail.maison.lan<"), "{autodiscover}");
+    let profile = get(&["https://mail.maison.lan/mail.mobileconfig?address=marie%40maison.lan"]);
+    assert!(
+        profile.starts_with("<?xml") && profile.contains("CalDAVUsername</key><string>marie@maison.lan<")
+    );
+    let page = get(&["https://mail.maison.lan/?address=%22%3E%3Cb%3E@maison.lan"]);
+    assert!(page.contains("Mail at maison.lan") && !page.contains("<b>") && !page.contains("{{"), "{page}");
+    assert_eq!(get(&["-L", "https://mail.maison.lan/.well-known/caldav"]), web.page_of("mail.maison.lan"));
+    assert!(web.get(&["--fail", "https://mail.maison.lan/home.key"]).unwrap_err().contains("404"));
+
+    let daemon = UnixListener::bind(web.stage.folder("config").join(FORM_SOCKET)).unwrap();
+    let forged = ["-H", "X-Real-Ip: 192.0.2.1", "-d", "new=a", "https://mail.maison.lan/password"];
+    let _browser = Program::start(&mut web.curl(&forged));
+    daemon.set_nonblocking(true).unwrap();
+    let (stream, _) = eventually(|| daemon.accept().map_err(|e| e.to_string()));
+    let head: Vec<String> =
+        BufReader::new(stream).lines().map(Result::unwrap).take_while(|line| !line.is_empty()).collect();
+    assert_eq!(head[0], "POST /password HTTP/1.1");
+    assert!(head.contains(&format!("X-Real-Ip: {}", web.gateway())), "{head:?}");
 }

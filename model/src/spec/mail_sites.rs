@@ -7,7 +7,7 @@ use super::{HomeSpec, MailSpec, RecipeSpec, WebSite};
 use crate::name::ServiceName;
 use std::collections::BTreeSet;
 
-/// Where the mail container serves calendars and contacts, with TLS.
+/// Where the mail container serves calendars and contacts.
 const CALENDAR_PORT: u16 = 5232;
 
 /// Files and a secret are named after a site.
@@ -60,6 +60,16 @@ impl HomeSpec {
     }
 }
 
+impl MailSpec {
+    /// The account that a login means: itself, or the part before the `@` of an address in one of the domains.
+    pub fn account_in<'a>(&self, login: &'a str) -> Option<&'a str> {
+        match login.split_once('@') {
+            Some((account, domain)) => self.all_domains().any(|own| own == domain).then_some(account),
+            None => Some(login),
+        }
+    }
+}
+
 fn has_content(settings: &MailSpec) -> bool {
     settings.features.pages || settings.features.calendars
 }
@@ -105,7 +115,7 @@ pub(super) fn add(
                 .help(format!("leave it out: the calendars are at https://{}/dav/", settings.hostname));
         }
         let name = settings.hostname.clone();
-        service.web.push(WebSite { name, part: None, port: CALENDAR_PORT, tls: true, inner_port: 0 });
+        service.web.push(WebSite { name, part: None, port: CALENDAR_PORT, tls: false, inner_port: 0 });
     }
     Some(first)
 }

@@ -81,6 +81,8 @@ pub use schema::schema;
 pub use suggest::{nearest, unknown_name, unknown_name_hint};
 pub use units::{exact_size_text, size_bytes};
 pub use web_types::{LAN_DOMAINS, WEB_DATA, WEB_HTTP, WEB_HTTPS, WebSpec};
+pub use units::exact_size_text;
+pub use web_types::{LAN_DOMAINS, WEB_DATA, WEB_HTTP, WEB_HTTPS, WebSpec, is_lan_name};
 pub use yaml_tree::TEXT_MAX_BYTES;
 
 pub use crate::backup::BackupSpec;

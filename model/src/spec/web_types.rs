@@ -41,6 +41,6 @@ impl WebSpec {
     }
 }
 
-pub(super) fn is_lan_name(name: &str) -> bool {
+pub fn is_lan_name(name: &str) -> bool {
     LAN_DOMAINS.iter().any(|domain| name.strip_suffix(domain).is_some_and(|rest| rest.ends_with('.')))
 }

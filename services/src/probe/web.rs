@@ -14,6 +14,9 @@ use x509_parser::prelude::{FromDer, X509Certificate};
 /// Most characters of an authority's answer that are quoted.
 const REASON_MAX: usize = 300;
 
+pub const NO_CERTIFICATE: &str = "has no certificate";
+pub const NOT_IN_DNS: &str = "the authority does not find the name in the DNS";
+
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct SiteCertificate {
     pub issuer: String,
@@ -24,7 +27,7 @@ pub struct SiteCertificate {
 /// What is wrong with a site's certificate, as the rest of a sentence that begins with its name.
 pub fn fault(certificate: Option<&SiteCertificate>, now_ms: UnixMs) -> Option<String> {
     let Some(SiteCertificate { begins_ms, ends_ms, .. }) = certificate else {
-        return Some("has no certificate".into());
+        return Some(NO_CERTIFICATE.into());
     };
     match ends_ms.checked_sub(now_ms) {
         None => Some("has a certificate that has expired".into()),
@@ -99,7 +102,7 @@ pub fn last_failure(log: &[String], name: &str) -> Option<String> {
     })?;
     // The types of RFC 8555, 6.7.
     let meanings = [
-        ("error:dns", "the authority does not find the name in the DNS"),
+        ("error:dns", NOT_IN_DNS),
         (
             "error:connection",
             "the authority can't connect: forward ports 80 and 443 of the router to the home",

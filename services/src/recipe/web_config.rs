@@ -1,16 +1,19 @@
 //! The files of the web server. `front.json` configures the Caddy that serves clients; it names no site, so it stays
 //! the same when sites change. Each site is an empty file `NAME@INNER_PORT`, which that Caddy looks up for every
 //! request; `NAME@lan@INNER_PORT` answers only private addresses, and those that begin as a file `lan-PREFIX` says.
-//! `keeper.json` configures the Caddy that obtains certificates.
+//! A name of mail has `@mail` before its inner port, and no port unless it has calendars.
+//! `keeper.json` configures the Caddy that obtains certificates. The entrypoint adds the names in `once-found` to it when
+//! they are in the DNS.
 
-use super::config_files;
 use super::web_authority::{WebAuthority, WebRoot};
+use super::{config_files, mail_pages};
 use crate::network::{LanPrefix, lan_prefixes};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
-use thermidor_model::spec::{HomeSpec, LAN_DOMAINS, WEB_HTTPS, WebSpec};
+use thermidor_model::ServiceName;
+use thermidor_model::spec::{HomeSpec, LAN_DOMAINS, MailSiteRole, WEB_HTTPS, WebSpec};
 
 /// Where the container sees the files.
 const CURRENT: &str = "/etc/thermidor/current";
@@ -18,10 +21,18 @@ const CURRENT: &str = "/etc/thermidor/current";
 /// A wildcard stands for one label. Names with more dots than this are listed one by one.
 const DOTS_MAX: usize = 4;
 
+/// The MTA-STS policy of each mail service.
+pub type MailPolicies = BTreeMap<ServiceName, String>;
+
 /// Writes the files into the folder that the container sees as `/etc/thermidor`. Returns whether anything changed.
 /// Until the home has an authority, the names that it signs have no certificate.
-pub fn write(folder: &Path, home: &HomeSpec, authority: Option<&WebAuthority>) -> io::Result<bool> {
-    let mut files = render(home, authority)?;
+pub fn write(
+    folder: &Path,
+    home: &HomeSpec,
+    authority: Option<&WebAuthority>,
+    policies: &MailPolicies,
+) -> io::Result<bool> {
+    let mut files = render(home, authority, policies)?;
     files.extend(lan_prefixes()?.into_iter().flat_map(prefix_files).map(|name| (name, String::new())));
     config_files::write(folder, &files)
 }
@@ -35,28 +46,45 @@ fn prefix_files(prefix: LanPrefix) -> Vec<String> {
     (2..=prefix.len()).filter(|groups| prefix[*groups..].iter().all(|group| *group == 0)).map(name).collect()
 }
 
-fn render(home: &HomeSpec, authority: Option<&WebAuthority>) -> io::Result<BTreeMap<String, String>> {
+fn render(
+    home: &HomeSpec,
+    authority: Option<&WebAuthority>,
+    policies: &MailPolicies,
+) -> io::Result<BTreeMap<String, String>> {
     let (_, server, settings) =
         home.web_server().ok_or_else(|| io::Error::other("no web server is declared"))?;
     let mut files = BTreeMap::new();
     let mut names = Vec::new();
-    for (_, site) in home.sites() {
-        let name = site.name.as_str();
+    let (all, mail_sites) = (home.web_names(), home.mail_sites());
+    let mut once_found = String::new();
+    for (service, name) in &all {
+        let name = name.as_str();
         if !name.bytes().all(|b| b.is_ascii_lowercase() || b.is_ascii_digit() || b".-".contains(&b)) {
             return Err(io::Error::other(format!("`{name}` is not a host name")));
         }
         let lan = if settings.is_for_lan_only(name) { "@lan" } else { "" };
-        let tls = if site.tls { "@tls" } else { "" };
-        files.insert(format!("{name}{lan}@{}{tls}", site.inner_port), String::new());
-        if authority.is_some() || !settings.is_signed_at_home(name) {
+        let of_mail = mail_sites.iter().find(|site| site.name == name && site.service == *service);
+        let mail = if of_mail.is_some() { "@mail" } else { "" };
+        let port = home.sites().find(|(_, site)| site.name == name).map_or_else(String::new, |(_, site)| {
+            format!("@{}{}", site.inner_port, if site.tls { "@tls" } else { "" })
+        });
+        files.insert(format!("{name}{lan}{mail}{port}"), String::new());
+        let policy = policies.get(*service).map_or("", String::as_str);
+        files.extend(of_mail.into_iter().flat_map(|site| mail_pages::files(home, site, policy)));
+        let is_public = !settings.is_signed_at_home(name);
+        if is_public && of_mail.is_some_and(|site| site.role != MailSiteRole::Host) {
+            once_found.extend([name, "\n"]);
+        } else if is_public || authority.is_some() {
             names.push(name);
         }
     }
+    files.insert("once-found".into(), once_found);
     let mut front: Value = serde_json::from_str(include_str!("../../web/front.json"))?;
     let https =
         server.ports.iter().find(|port| port.target == WEB_HTTPS).map_or(WEB_HTTPS, |port| port.published);
     let lan_only: Value = serde_json::from_str(include_str!("../../web/lan_only.json"))?;
-    prepend(&mut front, "https", vec![lan_only, announce_http3(), forward(false), forward(true)]);
+    let mail: Value = serde_json::from_str(include_str!("../../web/mail/routes.json"))?;
+    prepend(&mut front, "https", vec![lan_only, announce_http3(), mail, forward(false), forward(true)]);
     prepend(&mut front, "https", find_site(https));
     prepend(&mut front, "http", find_site(https));
     let mut keeper = json!({
@@ -194,12 +222,11 @@ fn home_subjects(settings: &WebSpec, names: &[&str]) -> Vec<String> {
 
 /// The page from which devices install the root.
 fn page(root: &WebRoot) -> String {
-    let escaped = |text: &str| text.replace('&', "&amp;").replace('<', "&lt;");
     let names: Vec<&str> = root.permitted.iter().map(String::as_str).collect();
     include_str!("../../web/page.html")
         .replace("@FINGERPRINT@", &root.fingerprint)
-        .replace("@NAMES@", &escaped(&names.join(", ")))
-        .replace("@NAME@", &escaped(&root.name))
+        .replace("@NAMES@", &mail_pages::escaped_html(&names.join(", ")))
+        .replace("@NAME@", &mail_pages::escaped_html(&root.name))
 }
 
 #[cfg(test)]
@@ -215,7 +242,7 @@ mod tests {
         );
         let no_file = |name: &str| Err(format!("no {name}"));
         let (home, _) = thermidor_model::spec::parse(&text, "home.yaml", &BTreeMap::new(), &no_file).unwrap();
-        render(&home, authority).unwrap()
+        render(&home, authority, &MailPolicies::new()).unwrap()
     }
 
     fn keeper_tls(files: &BTreeMap<String, String>) -> Value {
@@ -262,6 +289,26 @@ mod tests {
         assert_eq!(closed, ["a.lan", "nas"]);
         let front = &files["front.json"];
         assert!(front.find("@lan@").unwrap() < front.find("reverse_proxy").unwrap(), "{front}");
+    }
+
+    #[test]
+    fn only_the_host_name_of_mail_goes_to_the_authority_before_it_is_in_the_dns() {
+        let text = "home: maison\nradiators: { salon: { heats: room, power: 100 } }\nvolumes: { mail: { size: 1g } }\n\
+                    services: { mail: { recipe: mail, volumes: [ \"mail:/srv/mail\" ], \
+                    settings: { domain: example.org, pages: true } } }\n";
+        let (home, _) =
+            thermidor_model::spec::parse(text, "home.yaml", &BTreeMap::new(), &|_| Err(String::new()))
+                .unwrap();
+        let files = render(&home, None, &MailPolicies::new()).unwrap();
+        assert_eq!(keeper_tls(&files)["certificates"]["automate"], json!(["mail.example.org"]));
+        assert_eq!(
+            files["once-found"],
+            "autoconfig.example.org\nautodiscover.example.org\nmta-sts.example.org\n"
+        );
+        assert!(
+            files.contains_key("mail.example.org@mail")
+                && !files["apple_mail.example.org"].contains("CalDAV")
+        );
     }
 
     #[test]

@@ -69,17 +69,18 @@ fn report(paths: &Paths) -> Result<WebReport, CommandError> {
     let Some(address) = report.address.zip(report.https_port).map(SocketAddr::from) else {
         return Ok(report);
     };
-    let asked = home.sites().map(|(_, site)| certificate(address, &site.name, HANDSHAKE_MAX));
+    let names = home.web_names();
+    let asked = names.iter().map(|(_, name)| certificate(address, name, HANDSHAKE_MAX));
     let shown = runtime()?.block_on(futures::future::join_all(asked));
-    for ((service, site), shown) in home.sites().zip(shown) {
+    for ((service, name), shown) in names.iter().zip(shown) {
         let trouble = match &shown {
             Ok(shown) => fault(shown.as_ref(), unix_ms()),
             Err(e) => Some(format!("does not answer ({e})")),
         };
         report.sites.push(SiteReport {
-            name: site.name.clone(),
-            service: service.clone(),
-            signed_at_home: settings.is_signed_at_home(&site.name),
+            name: name.clone(),
+            service: (*service).clone(),
+            signed_at_home: settings.is_signed_at_home(name),
             certificate: shown.ok().flatten(),
             trouble,
         });
@@ -137,7 +138,7 @@ fn text(report: &WebReport) -> Result<String, CommandError> {
 }
 
 /// For light text on a dark ground.
-fn qr_code(text: &str) -> Result<String, CommandError> {
+pub(super) fn qr_code(text: &str) -> Result<String, CommandError> {
     let code = QrCode::new(text).map_err(refused)?;
     Ok(code.render::<Dense1x2>().dark_color(Dense1x2::Light).light_color(Dense1x2::Dark).build())
 }

@@ -6,6 +6,7 @@ use crate::daemon::home_keys;
 use anyhow::Context as _;
 use std::path::Path;
 use std::time::Duration;
+use thermidor_model::mail::sts;
 use thermidor_model::state::Weight;
 use thermidor_model::{Command, Outcome, State};
 use thermidor_raft::Node;
@@ -18,7 +19,9 @@ const RECORD_MAX: Duration = Duration::from_secs(5);
 
 pub(in crate::daemon) fn write(node: &Node, state: &State, folder: &Path) -> anyhow::Result<()> {
     let home = state.spec().context("no home.yaml was applied")?;
-    let written = web_config::write(folder, home, authority(node, state)?.as_ref());
+    let policies: web_config::MailPolicies =
+        state.mail_services().map(|(name, _)| (name.clone(), sts::policy(state, name))).collect();
+    let written = web_config::write(folder, home, authority(node, state)?.as_ref(), &policies);
     if written.with_context(|| format!("can't write {}", folder.display()))? {
         info!("the sites of the web server have changed");
     }

@@ -5,7 +5,7 @@ use futures::StreamExt;
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 use thermidor_host::slowness;
-use thermidor_model::spec::WebSpec;
+use thermidor_model::spec::{MailSiteRole, WebSpec};
 use thermidor_model::{ServiceName, State};
 use thermidor_services::docker::Engine;
 use thermidor_services::probe::{Leg, Probed, web};
@@ -25,16 +25,27 @@ pub(super) async fn probe(
 ) -> Probed {
     let began = Instant::now();
     let names: Vec<String> =
-        state.spec().into_iter().flat_map(|home| home.sites()).map(|(_, site)| site.name.clone()).collect();
-    let mut faults = Vec::new();
+        state.spec().into_iter().flat_map(|home| home.web_names()).map(|(_, name)| name).collect();
+    let of_mail = state.spec().map(|home| home.mail_sites()).unwrap_or_default();
+    let role = |name: &str| of_mail.iter().find(|site| site.name == name).map(|site| site.role);
+    let mut faults: Vec<(String, String)> = Vec::new();
     for name in names {
         match web::certificate(address, &name, slowness::stretched_less(HANDSHAKE_MAX)).await {
+            // Mail works without these names, and they may never get their records.
+            Ok(None) if role(&name).is_some_and(|role| role != MailSiteRole::Host) => {}
             Ok(shown) => faults.extend(web::fault(shown.as_ref(), unix_ms()).map(|fault| (name, fault))),
             Err(e) => return Probed { healthy: Some(false), legs: vec![], trouble: format!("{name}: {e}") },
         }
     }
     let legs = vec![Leg { name: "certificates", took: began.elapsed() }];
     let log = if faults.is_empty() { Vec::new() } else { log(engine, server).await };
+    // Mail is set up before its name is in the DNS.
+    faults.retain(|(name, fault)| {
+        let is_unknown = || web::last_failure(&log, name).is_some_and(|why| why.starts_with(web::NOT_IN_DNS));
+        let may_wait =
+            role(name).is_some_and(|role| role != MailSiteRole::Host || fault == web::NO_CERTIFICATE);
+        !(may_wait && is_unknown())
+    });
     let told = |(name, fault): &(String, String)| {
         let advice = match settings.is_signed_at_home(name) {
             true => format!("see `thermidor logs {server}`"),
