@@ -1,0 +1,99 @@
+//! Takes the forms of mail's page from the web server, at a socket in that server's folder. Anybody in the internet can
+//! send them, so their size, their time and their number are bounded.
+
+mod forms;
+mod pauses;
+mod request;
+
+use super::daemon_parts::MailParts;
+use forms::AnswerPage;
+use parking_lot::Mutex;
+use pauses::LoginPauses;
+use request::PostedForm;
+use std::os::unix::fs::PermissionsExt;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+use std::{fs, io};
+use thermidor_backup::restore::OpenFolder;
+use thermidor_host::durable_file;
+use thermidor_model::{NodeId, ServiceName, State};
+use thermidor_services::recipe::mail_pages::FORM_SOCKET;
+use tokio::io::AsyncWriteExt;
+use tokio::net::{UnixListener, UnixStream};
+use tokio::sync::Semaphore;
+use tokio::time::{sleep, timeout};
+use tracing::{debug, warn};
+
+const FORMS_MAX: usize = 8;
+
+/// For a request, and for its answer. The web server has the whole form before it connects.
+const TRANSFER_MAX: Duration = Duration::from_secs(5);
+
+const AGAIN: Duration = Duration::from_secs(10);
+
+pub(super) async fn run(parts: &MailParts) {
+    let (mut applied, me) = (parts.node.state(), parts.node.id());
+    let pauses = Arc::new(Mutex::new(LoginPauses::default()));
+    loop {
+        let waiting = applied.wait_for(|state| server_here(state, me).is_some());
+        let found = waiting.await.map(|state| server_here(&state, me).cloned());
+        let Ok(Some(server)) = found else { return };
+        let folder = parts.paths.service(server.as_str()).join("config");
+        let has_left =
+            async { applied.wait_for(|state| server_here(state, me) != Some(&server)).await.is_ok() };
+        let serving = async {
+            if let Err(e) = serve(parts, &folder, &pauses).await {
+                warn!("can't take the forms of mail's page in {}: {e}", folder.display());
+            }
+            sleep(AGAIN).await;
+        };
+        tokio::select! {
+            lives = has_left => if !lives { return },
+            () = serving => {}
+        }
+    }
+}
+
+/// The web server, if it is active on this radiator and has a page of mail.
+fn server_here(state: &State, me: NodeId) -> Option<&ServiceName> {
+    let (server, ..) = state.spec()?.web_server()?;
+    let has_pages = state.mail_services().any(|(_, settings)| settings.features.pages);
+    (has_pages && state.services.get(server)?.active == Some(me)).then_some(server)
+}
+
+fn listen(folder: &Path) -> io::Result<UnixListener> {
+    fs::create_dir_all(folder)?;
+    // The whole path may be longer than a socket's can be.
+    let held = OpenFolder::open(folder)?;
+    let path = held.entry(FORM_SOCKET);
+    durable_file::remove_if_there(&path)?;
+    let listener = UnixListener::bind(&path)?;
+    fs::set_permissions(&path, fs::Permissions::from_mode(0o600))?;
+    Ok(listener)
+}
+
+async fn serve(parts: &MailParts, folder: &Path, pauses: &Arc<Mutex<LoginPauses>>) -> io::Result<()> {
+    let listener = listen(folder)?;
+    let places = Arc::new(Semaphore::new(FORMS_MAX));
+    loop {
+        let place = places.clone().acquire_owned().await.map_err(io::Error::other)?;
+        let (stream, _) = listener.accept().await?;
+        let (parts, pauses) = (parts.clone(), pauses.clone());
+        tokio::spawn(async move {
+            if let Err(e) = take_form(&parts, &pauses, stream).await {
+                debug!("a form of mail's page got no answer: {e}");
+            }
+            drop(place);
+        });
+    }
+}
+
+async fn take_form(parts: &MailParts, pauses: &Mutex<LoginPauses>, mut stream: UnixStream) -> io::Result<()> {
+    let page = match timeout(TRANSFER_MAX, PostedForm::read(&mut stream)).await? {
+        Some(form) => forms::answer(parts, pauses, &form).await,
+        None => AnswerPage::bad_request(),
+    };
+    let answer = page.to_http();
+    timeout(TRANSFER_MAX, stream.write_all(answer.as_bytes())).await?
+}

@@ -1,0 +1,78 @@
+//! Growing pauses for addresses from which wrong passwords come.
+
+use std::collections::BTreeMap;
+use std::net::{IpAddr, Ipv6Addr};
+use std::time::{Duration, Instant};
+
+/// How many wrong passwords bring the first pause. Each further one doubles it.
+const TRIES_FREE: u32 = 3;
+const PAUSE_FIRST: Duration = Duration::from_secs(5);
+const PAUSE_MAX: Duration = Duration::from_secs(15 * 60);
+const FORGOTTEN_AFTER: Duration = Duration::from_secs(24 * 3600);
+const ADDRESSES_MAX: usize = 4096;
+
+/// By address, how many tries were wrong, and when the last one began.
+#[derive(Default)]
+pub(super) struct LoginPauses(BTreeMap<IpAddr, (u32, Instant)>);
+
+/// One line has a whole /64 of IPv6.
+fn line_of(client: IpAddr) -> IpAddr {
+    match client.to_canonical() {
+        IpAddr::V6(ip) => Ipv6Addr::from(u128::from(ip) & (u128::MAX << 64)).into(),
+        ip => ip,
+    }
+}
+
+impl LoginPauses {
+    /// Counts a try as wrong before it is checked, so that many at once gain nothing; or says how long to wait.
+    pub fn begin(&mut self, client: IpAddr, now: Instant) -> Result<(), Duration> {
+        let line = line_of(client);
+        let known = self.0.get(&line).filter(|(_, at)| now.duration_since(*at) < FORGOTTEN_AFTER);
+        let (wrong, at) = known.copied().unwrap_or((0, now));
+        if let Some(doublings) = wrong.checked_sub(TRIES_FREE) {
+            let until = at + (PAUSE_FIRST * (1_u32 << doublings.min(16))).min(PAUSE_MAX);
+            if until > now {
+                return Err(until - now);
+            }
+        }
+        self.0.insert(line, (wrong + 1, now));
+        if self.0.len() > ADDRESSES_MAX
+            && let Some(oldest) = self.0.iter().min_by_key(|(_, (_, at))| *at).map(|(line, _)| *line)
+        {
+            self.0.remove(&oldest);
+        }
+        Ok(())
+    }
+
+    /// Takes back only that try: somebody who has an account must not clear his guesses at another with it.
+    pub fn was_not_wrong(&mut self, client: IpAddr) {
+        if let Some((wrong, _)) = self.0.get_mut(&line_of(client)) {
+            *wrong = wrong.saturating_sub(1);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn pauses_grow_for_one_line_and_a_right_password_does_not_end_them() {
+        let (mut pauses, start) = (LoginPauses::default(), Instant::now());
+        let ip = |text: &str| text.parse::<IpAddr>().unwrap();
+        for client in ["2001:db8::1", "2001:db8::2", "2001:db8::3"] {
+            assert_eq!(pauses.begin(ip(client), start), Ok(()));
+        }
+        let client = ip("2001:db8::4");
+        assert_eq!(pauses.begin(client, start), Err(PAUSE_FIRST));
+        assert_eq!(pauses.begin(ip("2001:db8:0:1::1"), start), Ok(()));
+        let later = start + PAUSE_FIRST;
+        assert_eq!(pauses.begin(client, later), Ok(()));
+        assert_eq!(pauses.begin(client, later), Err(PAUSE_FIRST * 2));
+        pauses.was_not_wrong(client);
+        assert_eq!(pauses.begin(client, later), Err(PAUSE_FIRST));
+        for _ in 0..TRIES_FREE {
+            assert_eq!(pauses.begin(client, later + FORGOTTEN_AFTER), Ok(()));
+        }
+    }
+}
