@@ -1,7 +1,10 @@
 //! `web:`, and the web server that it brings.
 
 use std::collections::BTreeMap;
+use thermidor_model::mail::acme::{AcmeChange, acme_secret};
+use thermidor_model::mail::sts;
 use thermidor_model::spec::{HomeSpec, Notice, SpecErrors, WebSite, difference, parse};
+use thermidor_model::state::Sealed;
 use thermidor_model::testing::{declare, done, joined};
 
 fn read(services: &[&str]) -> Result<(HomeSpec, Vec<Notice>), SpecErrors> {
@@ -175,4 +178,64 @@ fn the_part_and_port_of_an_app_are_found() {
         let errors = with_app(keys).unwrap_err().to_string();
         assert!(errors.contains(words), "{errors}");
     }
+}
+
+fn mail(settings: &str) -> String {
+    format!(
+        "mail: {{ recipe: mail, settings: {{ {settings} }}, volumes: [ \"mail:/srv/mail\" ] }}\nvolumes: {{ mail: {{ size: 1g }} }}"
+    )
+}
+
+#[test]
+fn mail_brings_the_web_server_for_what_it_needs() {
+    let names = |settings: &str| -> Vec<String> {
+        let home = spec(&[&mail(&format!("domain: example.org, {settings}"))]);
+        assert_eq!(home.web_server().is_some(), !home.web_names().is_empty());
+        assert_eq!(home.sites().count(), usize::from(settings.contains("calendars")));
+        home.web_names().into_iter().map(|(_, name)| name).collect()
+    };
+    assert!(names("pages: false").is_empty());
+    assert_eq!(names("certificate: acme"), ["mail.example.org"]);
+    assert_eq!(names("calendars: true"), ["mail.example.org"]);
+    let with_pages = names("pages: true, domains: [ example.net ]");
+    assert_eq!(with_pages.len(), 7);
+    assert_eq!(
+        with_pages[4..],
+        ["autoconfig.example.net", "autodiscover.example.net", "mta-sts.example.net"]
+    );
+
+    let webmail = notes("mail.example.org");
+    assert_eq!(spec(&[&webmail, &mail("domain: example.org, certificate: acme")]).web_names().len(), 1);
+    assert_refused(
+        &[&webmail, &mail("domain: example.org, pages: true")],
+        "mail needs the name mail.example.org",
+    );
+    assert_refused(
+        &[&mail("domain: maison.lan, certificate: acme")],
+        "no ACME authority signs mail.maison.lan",
+    );
+}
+
+#[test]
+fn the_policy_is_enforced_and_the_warning_ends_once_mail_has_its_certificate() {
+    let (mut state, service) = (joined(1), thermidor_model::testing::mail());
+    let command = declare(&state, spec(&[&mail("domain: example.org, certificate: acme, pages: true")]));
+    done(&mut state, command);
+    let testing = "version: STSv1\r\nmode: testing\r\nmx: mail.example.org\r\nmax_age: 86400\r\n";
+    assert_eq!(sts::policy(&state, &service), testing);
+    let id = sts::policy_id(&state, &service);
+    for chain in ["first", "second", "third"] {
+        let change = AcmeChange { hostname: "mail.example.org".into(), chain_pem: chain.into() };
+        state.mail.entry(service.clone()).or_default().acme.change(&change);
+    }
+    assert_eq!(state.acme_chains(state.mail_settings(&service).unwrap()), "\nthird\nsecond");
+    assert!(
+        state.own_certificate_warnings()[0].contains("until the web server has one for mail.example.org")
+    );
+
+    state.secrets.insert(acme_secret("mail.example.org"), Sealed { nonce: [0; 12], bytes: vec![1], key: 0 });
+    assert_eq!(state.acme_chain(&service), Some("third"));
+    assert!(state.own_certificate_warnings().is_empty());
+    assert_eq!(sts::policy(&state, &service), testing.replace("testing", "enforce"));
+    assert_ne!(sts::policy_id(&state, &service), id);
 }

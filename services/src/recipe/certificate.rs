@@ -5,6 +5,7 @@ use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use rustls::server::ParsedCertificate;
 use rustls::sign::CertifiedKey;
+use serde::{Deserialize, Serialize};
 use thermidor_model::name::UnixMs;
 use x509_parser::prelude::{FromDer, X509Certificate};
 
@@ -36,6 +37,24 @@ impl CertificateError {
     /// Whether the error is in the key, not in the certificate.
     pub fn is_of_key(&self) -> bool {
         matches!(self, Self::NoKey(_) | Self::OtherKey)
+    }
+}
+
+/// A certificate as one secret, so that its two parts change together.
+#[derive(PartialEq, Eq, Serialize, Deserialize)]
+pub struct ChainAndKey {
+    pub chain_pem: String,
+    pub key_pem: String,
+}
+
+impl ChainAndKey {
+    pub fn to_secret(&self) -> String {
+        serde_json::json!(self).to_string()
+    }
+
+    /// `None` if the secret holds something else.
+    pub fn from_secret(text: &str) -> Option<Self> {
+        serde_json::from_str::<Self>(text).ok().filter(|read| fits(&read.chain_pem, &read.key_pem).is_ok())
     }
 }
 
@@ -119,6 +138,13 @@ pub fn ends_ms(chain_pem: &str) -> Result<UnixMs, CertificateError> {
     let chain = chain_of(chain_pem)?;
     let ends_s = parsed(&chain[0])?.validity().not_after.timestamp();
     Ok(u64::try_from(ends_s).unwrap_or(0) * 1000)
+}
+
+/// For how long the first certificate of a chain is valid, ms.
+pub fn life_ms(chain_pem: &str) -> Result<u64, CertificateError> {
+    let chain = chain_of(chain_pem)?;
+    let begins_s = parsed(&chain[0])?.validity().not_before.timestamp();
+    Ok(ends_ms(chain_pem)?.saturating_sub(u64::try_from(begins_s).unwrap_or(0) * 1000))
 }
 
 #[cfg(test)]

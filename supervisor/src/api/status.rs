@@ -234,6 +234,7 @@ impl HomeStatus {
         warnings.extend(keys_missing(state));
         let secrets = state.secrets.keys().map(String::as_str).collect();
         warnings.extend(state.spec().into_iter().flat_map(|spec| spec.missing_secrets(&secrets)));
+        warnings.extend(state.own_certificate_warnings());
         warnings.extend(super::recovery::kit_claims(state));
         if let Some(words) = outlived_words(state) {
             warnings.insert(0, words);

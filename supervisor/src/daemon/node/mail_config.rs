@@ -6,7 +6,8 @@ use anyhow::Context as _;
 use std::collections::BTreeMap;
 use thermidor_host::durable_file;
 use thermidor_model::ServiceName;
-use thermidor_model::spec::{MailSpec, PROBE_ACCOUNT};
+use thermidor_model::mail::acme::acme_secret;
+use thermidor_model::spec::{MailSpec, PROBE_ACCOUNT, SecretName};
 use thermidor_model::state::State;
 use thermidor_raft::Node;
 use thermidor_services::recipe::{certificate, mail};
@@ -52,7 +53,10 @@ impl ContainerSpecs {
         let probe_password = probe_password(&self.node, name)?;
         let probe_hash = Some(self.hash(&format!("{name}/{PROBE_ACCOUNT}"), &probe_password)?);
         let (certificate_pem, key_pem) = match &settings.certificate {
-            None => self.certificate(name, &settings.hostname)?,
+            None => match self.acme_certificate(state, settings) {
+                Some(obtained) => (obtained.chain_pem, obtained.key_pem),
+                None => self.certificate(name, &settings.hostname)?,
+            },
             Some(given) => {
                 let key = self.secret(state, &given.key);
                 let key = key.with_context(|| format!("run `thermidor secret set {}`", given.key.0))?;
@@ -90,6 +94,12 @@ impl ContainerSpecs {
         Ok(hash)
     }
 
+    /// The certificate that the web server has obtained, once it is in the home's state.
+    fn acme_certificate(&self, state: &State, settings: &MailSpec) -> Option<certificate::ChainAndKey> {
+        let name = settings.features.acme.then(|| SecretName(acme_secret(&settings.hostname)))?;
+        certificate::ChainAndKey::from_secret(&self.secret(state, &name)?)
+    }
+
     /// A service's certificate on this radiator, issued once for each host name and authority.
     fn certificate(&self, name: &ServiceName, host: &str) -> anyhow::Result<(String, String)> {
         let identity = self.node.identity();
@@ -112,12 +122,10 @@ impl ContainerSpecs {
     }
 }
 
-/// The authority that signs the mail server's certificate, PEM.
+/// The authorities that may have signed the certificate which the mail server shows, PEM.
 pub(in crate::daemon) fn mail_authority(state: &State, settings: &MailSpec) -> String {
-    match &settings.certificate {
-        Some(given) => given.chain_pem.clone(),
-        None => state.authority_pem.clone(),
-    }
+    let declared = settings.certificate.as_ref().map_or(&state.authority_pem, |given| &given.chain_pem);
+    format!("{declared}{}", state.acme_chains(settings))
 }
 
 /// The probe's password: derived from the home key, so that every radiator knows it and none stores it.

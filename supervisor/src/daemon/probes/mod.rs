@@ -82,7 +82,7 @@ pub async fn run(probes: Probes) {
             tokio::spawn(async move {
                 let probed = match tokio::time::timeout(
                     slowness::stretched_less(PROBE_MAX),
-                    probes.probe(&state, &service),
+                    probes.probe_with_present_trust(&state, &service),
                 )
                 .await
                 {
@@ -161,26 +161,35 @@ fn ending_key(service: &ServiceName) -> String {
     format!("certificate/{service}")
 }
 
-/// The warning about a service's given certificate, if it expires soon and there was no warning lately.
+/// The warning about a service's given or obtained certificate, if it expires soon and there was no warning lately.
 fn ending(state: &State, service: &ServiceName, now_ms: u64) -> Option<String> {
     let Some(RecipeSpec::Mail(mail)) = &state.spec()?.services.get(service)?.recipe else { return None };
-    let left_ms =
-        i128::from(certificate::ends_ms(&mail.certificate.as_ref()?.chain_pem).ok()?) - i128::from(now_ms);
+    let (chain, ending_ms, advice) = match &mail.certificate {
+        Some(given) => (
+            given.chain_pem.as_str(),
+            ENDING_MS,
+            "put the renewed files in place and run `thermidor apply` again",
+        ),
+        None => {
+            let chain = state.acme_chain(service)?;
+            // Caddy begins to renew when a third is left.
+            let overdue_ms = ENDING_MS.min(certificate::life_ms(chain).ok()? / 6);
+            (chain, overdue_ms, "the web server has not renewed it, and `thermidor status` says why")
+        }
+    };
+    let left_ms = i128::from(certificate::ends_ms(chain).ok()?) - i128::from(now_ms);
     let key = ending_key(service);
     let lately = |e: &&thermidor_model::state::Event| {
         e.key == key && now_ms.checked_sub(e.at_ms).is_some_and(|passed| passed < DAY_MS)
     };
-    if left_ms > i128::from(ENDING_MS) || state.events.iter().rev().any(|e| lately(&e)) {
+    if left_ms > i128::from(ending_ms) || state.events.iter().rev().any(|e| lately(&e)) {
         return None;
     }
     let when = match left_ms {
         ..0 => "has expired".into(),
         left => format!("expires in {} days", left / i128::from(DAY_MS)),
     };
-    Some(format!(
-        "the certificate of {service} {when}: put the renewed files in place and run `thermidor apply` \
-         again"
-    ))
+    Some(format!("the certificate of {service} {when}: {advice}"))
 }
 
 /// Probes the services that are active on this radiator. Cheap to clone.
@@ -236,6 +245,17 @@ impl Probes {
         }
     }
 
+    /// Mail may take a new certificate while it is probed: then it is probed again.
+    async fn probe_with_present_trust(&self, state: &State, service: &ServiceName) -> Probed {
+        let probed = self.probe(state, service).await;
+        let now = self.node.state().borrow().clone();
+        let trusted = |state: &State| state.mail_settings(service).map(|mail| mail_authority(state, mail));
+        if probed.healthy == Some(false) && trusted(state) != trusted(&now) {
+            return self.probe(&now, service).await;
+        }
+        probed
+    }
+
     async fn probe(&self, state: &State, service: &ServiceName) -> Probed {
         let Some(spec) = state.spec().and_then(|s| s.services.get(service)) else {
             return Probed { healthy: None, legs: vec![], trouble: "it is not declared".into() };
@@ -285,7 +305,7 @@ impl Probes {
         })
     }
 
-    /// Warns people once a day about a given certificate that is about to expire.
+    /// Warns people once a day about a certificate that is about to expire.
     async fn tell_ending(&self, service: &ServiceName) {
         let state = self.node.state().borrow().clone();
         let Some(text) = ending(&state, service, unix_ms()) else { return };
@@ -425,6 +445,30 @@ mod tests {
         assert_eq!(ending(&state, &service(), at_ms + DAY_MS / 2), None, "told today");
         assert!(ending(&state, &service(), at_ms + 2 * DAY_MS).unwrap().contains("7 days"));
         assert!(ending(&state, &service(), ends_ms + 1).unwrap().contains("has expired"));
+    }
+
+    #[test]
+    fn an_obtained_certificate_is_trusted_and_reported_once_its_renewal_is_overdue() {
+        use thermidor_model::mail::acme::acme_secret;
+        let mut own = rcgen::CertificateParams::new(vec!["mail.example.org".into()]).unwrap();
+        own.not_before = rcgen::date_time_ymd(2027, 1, 1);
+        own.not_after = rcgen::date_time_ymd(2027, 1, 31);
+        let chain_pem = own.self_signed(&rcgen::KeyPair::generate().unwrap()).unwrap().pem();
+        let mut spec = thermidor_model::testing::mail_on(thermidor_model::testing::box_volume());
+        let Some(RecipeSpec::Mail(settings)) = &mut spec.recipe else { panic!("no mail") };
+        settings.features.acme = true;
+        let settings = settings.clone();
+        let mut state = serving_home(3, 1);
+        state.declared.as_mut().unwrap().spec.services.insert(service(), spec);
+        let record = &mut state.mail.entry(service()).or_default().acme;
+        (record.hostname, record.chain_pem) = (settings.hostname.clone(), chain_pem.clone());
+        let sealed = thermidor_model::state::Sealed { nonce: [0; 12], bytes: vec![1], key: 0 };
+        state.secrets.insert(acme_secret(&settings.hostname), sealed);
+        let trusted = mail_authority(&state, &settings);
+        assert!(trusted.starts_with(&state.authority_pem) && trusted.contains(&chain_pem));
+        let ends_ms = certificate::ends_ms(&chain_pem).unwrap();
+        assert_eq!(ending(&state, &service(), ends_ms - 9 * DAY_MS), None);
+        assert!(ending(&state, &service(), ends_ms - 4 * DAY_MS).unwrap().contains("has not renewed it"));
     }
 
     #[test]
