@@ -38,8 +38,6 @@ smtp_balance_inet_protocols = no
 delay_warning_time = 4h
 END
   [ -e "$fresh/relays" ] || return 0
-  # A relay's outage, or a password that has expired, may outlast a holiday.
-  echo "maximal_queue_lifetime = 30d" >> "$fresh/main.cf" || return 1
   chmod 0644 "$fresh/relay-transport" || return 1
   add_to transport_maps "texthash:$current/relay-transport"
   reloads Postfix relay-transport
