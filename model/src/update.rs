@@ -2,7 +2,7 @@
 //! service is active does each stage; after a failover the next one continues there.
 
 use crate::name::{NodeId, ServiceName, UnixMs};
-use crate::spec::PartName;
+use crate::spec::{PartName, is_default};
 use crate::state::State;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -65,6 +65,9 @@ pub struct Update {
     pub since_ms: UnixMs,
     /// `None` before the switch, and if there is no way back.
     pub snapshot: Option<UpdateSnapshot>,
+    /// Only the image goes back, and no snapshot is taken: mail that was accepted must stay in its mailboxes.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub keeps_data: bool,
     /// What has gone wrong; empty if nothing has.
     pub why: String,
 }
@@ -92,7 +95,7 @@ pub enum UpdateEnd {
     Good,
     /// It ended before the switch.
     Unchanged,
-    /// The old version runs on the snapshot's data.
+    /// The old version runs on the snapshot's data, or with [`Update::keeps_data`] on the present data.
     WentBack,
     /// The new version stays although it has not proved healthy.
     StaysNew,
@@ -162,6 +165,9 @@ impl Update {
             UpdateStage::Trying => {
                 let otherwise = match self.snapshot {
                     Some(_) => "If it fails, it goes back and sets aside what is written until then",
+                    None if self.keeps_data => {
+                        "If it fails, it goes back to the old image and keeps all its mail"
+                    }
                     None => "There is no way back",
                 };
                 format!(
@@ -175,6 +181,11 @@ impl Update {
             UpdateStage::Cleaning(end) | UpdateStage::Over(end) => match end {
                 UpdateEnd::Good => format!("{service} was updated"),
                 UpdateEnd::Unchanged => format!("{service} was not updated, and is as before: {why}"),
+                UpdateEnd::WentBack if self.keeps_data => format!(
+                    "{service} went back to the image from before its update, with all its mail: {why}. `thermidor \
+                     update {service}` tries again"
+                ),
+                UpdateEnd::StaysNew if self.keeps_data => format!("{service} stays on the new image: {why}"),
                 UpdateEnd::WentBack => format!(
                     "{service} went back to the version and the data from before its update: {why}. What was \
                      written while the new version ran is set aside: `thermidor status` says where"
@@ -244,7 +255,9 @@ impl State {
 
     /// Whether an update has begun to exchange a service's files since an earlier state.
     pub(crate) fn has_gone_back_since(&self, earlier: &State, service: &ServiceName) -> bool {
-        let back = |state: &State| Some(state.updates.get(service).filter(|u| u.has_gone_back())?.number);
+        let back = |state: &State| {
+            Some(state.updates.get(service).filter(|u| u.has_gone_back() && !u.keeps_data)?.number)
+        };
         back(self).is_some_and(|now| Some(now) != back(earlier))
     }
 

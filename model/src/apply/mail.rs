@@ -28,6 +28,7 @@ impl State {
                 Ok(Vec::new())
             }
             MailChange::Relays(change) => records.relays.change(view, change),
+            MailChange::AutoUpdate(change) => records.auto_update.change(view, change),
         }?;
         self.mail.insert(service.clone(), records);
         if let MailChange::Imports(change) = change {

@@ -1,5 +1,5 @@
 //! The stages of an update. The versions change only while the service is held, together with the stage that says which
-//! data they get.
+//! data they get. Only mail, which keeps its data, goes back while it runs.
 
 use super::{Applied, invalid, stale};
 use crate::command::Outcome;
@@ -72,6 +72,7 @@ impl State {
             stage: UpdateStage::Fetching,
             since_ms: at,
             snapshot: None,
+            keeps_data: self.mail_settings(service).is_some(),
             why: String::new(),
         };
         let versions = wish.changes.values().map(|change| match change.old.as_deref() {
@@ -159,6 +160,11 @@ fn after(mut update: Update, at: UnixMs, epoch: u64, result: &StageResult) -> Up
     let window_ms = (update.wish.timeout_s + update.wish.wait_s) * 1000 + GOING_BACK_GRACE_MS;
     update.stage = match (update.stage, result) {
         (UpdateStage::Cleaning(end) | UpdateStage::Over(end), _) => UpdateStage::Over(end),
+        // Nothing is lost by that, however late.
+        (UpdateStage::Trying, StageResult::Failed(why) | StageResult::Unjudged(why)) if update.keeps_data => {
+            update.why.clone_from(why);
+            UpdateStage::Cleaning(UpdateEnd::WentBack)
+        }
         (UpdateStage::Trying, StageResult::Failed(why)) => {
             update.why.clone_from(why);
             if update.snapshot.is_none() {

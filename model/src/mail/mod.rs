@@ -3,6 +3,7 @@
 pub mod acme;
 mod certificates;
 pub mod addresses;
+pub mod auto_update;
 pub mod checks;
 pub mod dkim;
 pub mod dns_providers;
@@ -34,6 +35,7 @@ pub struct MailRecords {
     #[serde(skip_serializing_if = "is_default")]
     pub acme: acme::AcmeRecord,
     pub relays: relays::RelaysRecord,
+    pub auto_update: auto_update::AutoUpdateRecord,
 }
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -45,6 +47,7 @@ pub enum MailChange {
     Holding(holding::HoldingChange),
     Acme(acme::AcmeChange),
     Relays(relays::RelaysChange),
+    AutoUpdate(auto_update::AutoUpdateChange),
 }
 
 /// What a change of one record may look at. It is refused with a [`crate::Refusal`], or returns its events.

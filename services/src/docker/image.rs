@@ -105,8 +105,14 @@ impl Engine {
                 }
             }
             ImageSource::Build { dockerfile, args, version, variant, context, .. } => {
-                tracing::info!(image = %name, "building the image");
                 let is_anew = version.as_deref().is_some_and(|version| version != FIRST_BUILD);
+                let wanted = WantedImage { name: name.clone(), platform: variant.platform.clone() };
+                if let Some(supply) = self.registries.supply.get().filter(|_| is_anew)
+                    && supply.fetch_rebuilt(&wanted).await
+                {
+                    return Ok(());
+                }
+                tracing::info!(image = %name, "building the image");
                 self.build_image(&BuildOrder { name: &name, dockerfile, args, variant, is_anew, context })
                     .await?;
             }

@@ -15,12 +15,25 @@ pub struct ImageVariant {
     pub platform: Option<String>,
 }
 
-/// An image of a registry that is not on this machine.
+/// An image that is not on this machine.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct WantedImage {
     /// `NAME:TAG`, or `NAME@DIGEST`.
     pub name: String,
     pub platform: Option<String>,
+}
+
+impl WantedImage {
+    /// Whether its name stands for one version for good: it has a digest, or the mark of an image that was built again.
+    pub fn names_its_version(&self) -> bool {
+        let tag = self.name.strip_prefix("thermidor/").and_then(|name| name.split_once(':'));
+        self.name.contains('@') || tag.is_some_and(|(_, tag)| is_hash_and_mark(tag))
+    }
+}
+
+fn is_hash_and_mark(tag: &str) -> bool {
+    tag.split_once('-')
+        .is_some_and(|(hash, mark)| u64::from_str_radix(hash, 16).is_ok() && mark.parse::<u64>().is_ok())
 }
 
 /// An image as the radiator that hands it on has it.
@@ -43,6 +56,10 @@ pub trait ImageSupply: Send + Sync {
 
     /// Gets an image onto this machine, from another radiator or from its registry.
     fn fetch<'a>(&'a self, image: &'a WantedImage) -> BoxFuture<'a, Result<(), EngineError>>;
+
+    /// Gets an image that another radiator has built again, so that both have the same packages. Returns whether it is
+    /// here now.
+    fn fetch_rebuilt<'a>(&'a self, image: &'a WantedImage) -> BoxFuture<'a, bool>;
 
     /// Whether a service may still return to the images that its containers had before.
     fn may_go_back(&self, service: &ServiceName) -> bool;

@@ -18,6 +18,7 @@ mod error;
 mod filler;
 mod image;
 mod image_build;
+mod image_file;
 mod image_owners;
 mod image_supply;
 mod image_transfer;

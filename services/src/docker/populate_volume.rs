@@ -108,7 +108,7 @@ impl Engine {
     }
 
     /// A tar of the folder as the image contains it; `None`: the image has no such folder.
-    async fn folder_of_image(
+    pub(super) async fn folder_of_image(
         &self,
         container: &str,
         labels: HashMap<String, String>,

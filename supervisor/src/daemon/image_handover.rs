@@ -234,7 +234,7 @@ impl ImageHandover {
             return Ok(holding);
         }
         let is_fresh = self.arrived.lock().get(image).is_some_and(|at| at.elapsed() < FRESH);
-        if !is_fresh && !image.name.contains('@') {
+        if !is_fresh && !image.names_its_version() {
             return Ok(Holding::Nothing);
         }
         let offered = self.engine.offer_image(image).await.map_err(|e| e.to_string())?;
@@ -279,6 +279,10 @@ impl ImageSupply for ImageHandover {
 
     fn fetch<'a>(&'a self, image: &'a WantedImage) -> BoxFuture<'a, Result<(), EngineError>> {
         Box::pin(self.get(image))
+    }
+
+    fn fetch_rebuilt<'a>(&'a self, image: &'a WantedImage) -> BoxFuture<'a, bool> {
+        Box::pin(self.get_from_members(image))
     }
 
     fn may_go_back(&self, service: &ServiceName) -> bool {

@@ -73,7 +73,7 @@ pub(super) fn of_home(new: &HomeSpec, state: &State) -> Vec<String> {
     let renamed = state.renamed(new);
     for (name, settings) in mail_of(new) {
         let former = renamed.iter().filter(|(_, heir)| *heir == name).map(|(was, _)| was);
-        let by_command =
+        let by_command: BTreeMap<&String, &MailAccount> =
             former.chain([name]).filter_map(|name| state.mail_accounts.get(name)).flatten().collect();
         let path = format!("services.{name}.settings");
         refusals.extend(unknown_accounts(&path, settings, &by_command));

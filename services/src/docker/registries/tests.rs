@@ -127,6 +127,10 @@ impl ImageSupply for DeclaredLogin {
         Box::pin(async { Err(refused(404, "no radiator has it")) })
     }
 
+    fn fetch_rebuilt<'a>(&'a self, _: &'a WantedImage) -> BoxFuture<'a, bool> {
+        Box::pin(async { false })
+    }
+
     fn may_go_back(&self, _: &thermidor_model::ServiceName) -> bool {
         false
     }

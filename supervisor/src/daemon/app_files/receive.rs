@@ -199,6 +199,7 @@ mod tests {
             stage: UpdateStage::Trying,
             since_ms: 0,
             snapshot: None,
+            keeps_data: false,
             why: String::new(),
         };
         state.updates.insert(wiki.clone(), update);

@@ -18,9 +18,14 @@ const CALL_MAX: Duration = Duration::from_secs(25);
 
 const QUEUE: &str = "/usr/share/thermidor/features/relay/queue";
 
+/// Where Debian lists the installed packages.
+pub(super) const DPKG_STATUS: &str = "/var/lib/dpkg/status";
+
 /// Values become single arguments, never a part of a shell's line. None may be a secret.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum Tool {
+    /// Prints [`DPKG_STATUS`].
+    ListPackages,
     /// Prints a table of the space that each account uses.
     UsedSpace,
     /// Prints a line of JSON for each waiting message.
@@ -44,6 +49,7 @@ pub(super) enum Tool {
 impl Tool {
     fn command(self) -> Vec<String> {
         let (fixed, values): (&[&str], Vec<String>) = match self {
+            Self::ListPackages => (&["cat", DPKG_STATUS], Vec::new()),
             Self::UsedSpace => (&["doveadm", "-f", "tab", "quota", "get", "-A"], Vec::new()),
             Self::ListQueue => (&[QUEUE, "list"], Vec::new()),
             Self::RetryQueued { ids } => (&[QUEUE, "retry"], ids),

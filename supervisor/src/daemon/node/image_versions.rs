@@ -299,6 +299,7 @@ mod tests {
             stage: UpdateStage::Over(UpdateEnd::WentBack),
             since_ms: 0,
             snapshot: None,
+            keeps_data: false,
             why: String::new(),
         };
         let old = running(1).remove(&mail()).unwrap().found;

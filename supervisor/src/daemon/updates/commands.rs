@@ -91,9 +91,12 @@ impl Updates {
         }
         if !changes.is_empty() {
             errors.extend(state.update_refusal(service));
-            notes.extend(
-                self.without_snapshot(state, service).map(|why| format!("there is no way back: {why}")),
-            );
+            notes.extend(match state.mail_settings(service) {
+                Some(_) => Some("only its image goes back if it fails: its mail stays as it is".to_owned()),
+                None => {
+                    self.without_snapshot(state, service).map(|why| format!("there is no way back: {why}"))
+                }
+            });
             notes.extend(outside_of_the_snapshot(state, service));
         }
         UpdateOffer { service: service.clone(), changes, notes: notes.into_iter().collect(), errors }

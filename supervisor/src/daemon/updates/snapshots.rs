@@ -60,6 +60,9 @@ impl Updates {
         epoch: u64,
     ) -> anyhow::Result<StageResult> {
         let _no_start = self.restores.until_still(state, service).await?;
+        if update.keeps_data {
+            return Ok(StageResult::Done);
+        }
         if let Some(why) = self.without_snapshot(state, service) {
             info!(%service, "its update has no way back: {why}");
             return Ok(StageResult::Done);
@@ -167,6 +170,9 @@ impl Updates {
         service: &ServiceName,
         update: &Update,
     ) -> anyhow::Result<StageResult> {
+        if update.keeps_data {
+            return Ok(StageResult::Done);
+        }
         let mut removals = Vec::new();
         for (name, volume) in state.volumes_of(service).filter(|(_, volume)| !volume.driver.is_folder()) {
             removals.extend(volume.replicas.keys().map(|on| self.remove_on(*on, name, update)));

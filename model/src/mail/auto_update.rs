@@ -1,0 +1,275 @@
+//! Security updates of mail's image: when it was last built again, what waits to be taken, and what has failed.
+
+use super::{MailEvent, MailView};
+use crate::command::Refusal;
+use crate::name::UnixMs;
+use crate::state::Weight;
+use crate::update::{Update, UpdateEnd, VersionChange, WHOLE_SERVICE};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+
+const DAY_MS: u64 = 24 * 3_600_000;
+
+/// The image is built again at most this often.
+pub const REBUILD_EVERY_MS: u64 = 7 * DAY_MS;
+
+/// How many packages an event names.
+const NAMED_MAX: usize = 8;
+
+/// Versions by package.
+pub type Packages = BTreeMap<String, String>;
+
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct AutoUpdateRecord {
+    /// When a radiator last began to build.
+    pub begun_ms: Option<UnixMs>,
+    /// Whether that radiator has yet to say what came of it.
+    pub is_building: bool,
+    pub prepared: Option<PreparedImage>,
+    /// The packages that differed in the last image that was taken back.
+    pub failed: Packages,
+}
+
+/// An image with newer packages that waits for a quiet moment.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PreparedImage {
+    pub change: VersionChange,
+    /// Only those that differ.
+    pub packages: Packages,
+}
+
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub enum AutoUpdateChange {
+    /// Only one radiator gets this through, and then builds.
+    Begin,
+    /// It is prepared unless no package differs, or the same ones have failed.
+    Built(PreparedImage),
+    NotBuilt {
+        why: String,
+    },
+    /// The prepared image has been tried, or is no longer one for what runs.
+    Close,
+}
+
+impl AutoUpdateRecord {
+    pub fn is_due(&self, now_ms: UnixMs) -> bool {
+        // A build that a power cut has ended does not count for the week.
+        let pause_ms = if self.is_building { DAY_MS } else { REBUILD_EVERY_MS };
+        self.prepared.is_none() && self.begun_ms.is_none_or(|begun| now_ms.abs_diff(begun) >= pause_ms)
+    }
+
+    pub fn change(
+        &mut self,
+        view: MailView<'_>,
+        change: &AutoUpdateChange,
+    ) -> Result<Vec<MailEvent>, Refusal> {
+        let service = view.service;
+        let is_in_turn = match change {
+            AutoUpdateChange::Begin => view.settings.features.auto_update && self.is_due(view.at),
+            AutoUpdateChange::Built(_) | AutoUpdateChange::NotBuilt { .. } => self.is_building,
+            AutoUpdateChange::Close => self.prepared.is_some(),
+        };
+        if !is_in_turn {
+            return Err(Refusal::Stale(format!("the security update of {service} has gone on meanwhile")));
+        }
+        self.is_building = *change == AutoUpdateChange::Begin;
+        let missed = |why: &str| {
+            let text = format!(
+                "{service} did not get its security updates: {why}. It runs as before, and the home tries again next \
+                 week; `thermidor update {service}` does so now"
+            );
+            (Weight::Mail, text)
+        };
+        let told = match change {
+            AutoUpdateChange::Begin => {
+                self.begun_ms = Some(view.at);
+                None
+            }
+            AutoUpdateChange::Built(built) => {
+                Some((Weight::Note, format!("{service} {}", self.offer(built))))
+            }
+            AutoUpdateChange::NotBuilt { why } => Some(missed(why)),
+            AutoUpdateChange::Close => self.close(view.state.updates.get(service)).map(missed),
+        };
+        let key = format!("mail/{service}/auto-update");
+        Ok(Vec::from_iter(told.map(|(weight, text)| MailEvent { weight, key, text })))
+    }
+
+    fn offer(&mut self, built: &PreparedImage) -> String {
+        let mut names: Vec<&str> = built.packages.keys().map(String::as_str).take(NAMED_MAX).collect();
+        names.extend((built.packages.len() > NAMED_MAX).then_some("and others"));
+        let names = names.join(", ");
+        if built.packages.is_empty() {
+            "has Debian's newest packages".into()
+        } else if built.packages == self.failed {
+            format!("waits for newer packages than those that have failed: {names}")
+        } else {
+            self.prepared = Some(built.clone());
+            format!("gets newer packages in the next quiet night: {names}")
+        }
+    }
+
+    /// Returns why the prepared image was not even tried. The update itself tells of one that has failed.
+    fn close<'a>(&mut self, last: Option<&'a Update>) -> Option<&'a str> {
+        let prepared = self.prepared.take()?;
+        let update = last.filter(|update| prepared.is_of(update))?;
+        match update.stage.end()? {
+            UpdateEnd::Unchanged => return Some(&update.why),
+            UpdateEnd::WentBack => self.failed = prepared.packages,
+            UpdateEnd::Good | UpdateEnd::StaysNew => self.failed.clear(),
+        }
+        None
+    }
+}
+
+impl PreparedImage {
+    /// Whether an update is the one to this image.
+    pub fn is_of(&self, update: &Update) -> bool {
+        update.wish.changes.get(WHOLE_SERVICE) == Some(&self.change)
+    }
+}
+
+/// The packages that dpkg's file `status` lists as installed.
+pub fn installed_packages(status: &str) -> Packages {
+    let package = |entry: &str| {
+        let field = |name: &str| entry.lines().find_map(|line| line.strip_prefix(name));
+        field("Status: ").filter(|status| status.ends_with(" installed"))?;
+        // Debian adds `+b1` where it has only compiled a package again, for one architecture.
+        let version = field("Version: ")?;
+        let source = version.rsplit_once("+b").filter(|(_, count)| count.parse::<u32>().is_ok());
+        Some((field("Package: ")?.to_string(), source.map_or(version, |(source, _)| source).to_string()))
+    };
+    status.split("\n\n").filter_map(package).collect()
+}
+
+/// The packages of `built` that run in another version. One that only one image has may belong to its architecture.
+pub fn changed_packages(running: &Packages, mut built: Packages) -> Packages {
+    built.retain(|name, version| running.get(name).is_some_and(|runs| runs != version));
+    built
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::command::{Command, Outcome, Proposal};
+    use crate::mail::MailChange;
+    use crate::spec::RecipeSpec;
+    use crate::state::{MAIL_FEATURES_ARE_KNOWN, State};
+    use crate::testing::{box_volume, mail, mail_on, serving_home};
+    use crate::update::{FIRST_BUILD, StageResult, UpdateOrder, UpdateStage, UpdateWish};
+
+    const IMAGE: &str = "thermidor/mail:1";
+
+    fn home() -> State {
+        let mut state = State { feature_level: MAIL_FEATURES_ARE_KNOWN, ..serving_home(3, 1) };
+        let mut recipe = mail_on(box_volume()).recipe;
+        if let Some(RecipeSpec::Mail(settings)) = &mut recipe {
+            settings.features.auto_update = true;
+        }
+        state.declared.as_mut().unwrap().spec.services.get_mut(&mail()).unwrap().recipe = recipe;
+        state
+    }
+
+    fn takes(state: &mut State, day: u64, command: Command) -> bool {
+        state.apply(&Proposal { at_ms: day * DAY_MS, command }) == Outcome::Done
+    }
+
+    fn step(state: &mut State, day: u64, change: AutoUpdateChange) -> bool {
+        takes(state, day, Command::Mail { service: mail(), change: Box::new(MailChange::AutoUpdate(change)) })
+    }
+
+    /// Builds an image in which these packages differ; returns it if it is to be tried.
+    fn build(state: &mut State, day: u64, packages: &[(&str, &str)]) -> Option<PreparedImage> {
+        let old = state.agreed_version(&mail(), WHOLE_SERVICE, IMAGE).map(str::to_owned);
+        let change = VersionChange { image: IMAGE.into(), old, new: day.to_string() };
+        let packages =
+            packages.iter().map(|(name, version)| (name.to_string(), version.to_string())).collect();
+        assert!(step(state, day, AutoUpdateChange::Begin));
+        assert!(step(state, day, AutoUpdateChange::Built(PreparedImage { change, packages })));
+        state.mail[&mail()].auto_update.prepared.clone()
+    }
+
+    /// Runs the update to an image, with these results of its stages, and closes it.
+    fn try_image(state: &mut State, day: u64, prepared: PreparedImage, results: &[StageResult]) {
+        let changes = [(WHOLE_SERVICE.to_owned(), prepared.change)].into();
+        let begin = UpdateOrder::Begin { wish: UpdateWish { changes, wait_s: 60, timeout_s: 600 } };
+        assert!(takes(state, day, Command::Update { service: mail(), order: begin }));
+        for result in results {
+            let Update { number, stage, .. } = state.updates[&mail()];
+            let order = UpdateOrder::Report { number, epoch: 1, stage, result: result.clone() };
+            assert!(takes(state, day, Command::Update { service: mail(), order }));
+        }
+        assert!(step(state, day, AutoUpdateChange::Close));
+    }
+
+    fn last_event(state: &State) -> (Weight, &str) {
+        state.events.back().map(|event| (event.weight, event.text.as_str())).unwrap()
+    }
+
+    #[test]
+    fn one_radiator_builds_once_a_week_and_nothing_restarts_for_the_same_packages() {
+        let mut state = home();
+        assert_eq!(build(&mut state, 10, &[]), None);
+        assert!(!step(&mut state, 16, AutoUpdateChange::Begin));
+        assert!(step(&mut state, 17, AutoUpdateChange::Begin));
+        assert!(!step(&mut state, 17, AutoUpdateChange::Begin), "another radiator builds");
+        assert!(step(&mut state, 18, AutoUpdateChange::Begin), "that one has lost its power");
+        assert!(step(&mut state, 18, AutoUpdateChange::NotBuilt { why: "no route".into() }));
+        let (weight, text) = last_event(&state);
+        assert!(weight == Weight::Mail && text.contains("no route"), "{text}");
+        assert!(!step(&mut state, 19, AutoUpdateChange::Begin));
+    }
+
+    #[test]
+    fn only_the_image_goes_back_and_the_same_packages_are_not_tried_again() {
+        for verdict in [StageResult::Failed("no greeting".into()), StageResult::Unjudged("no engine".into())]
+        {
+            let mut state = home();
+            let prepared = build(&mut state, 10, &[("postfix", "2")]).unwrap();
+            let before = state.clone();
+            let done = StageResult::Done;
+            try_image(&mut state, 11, prepared, &[done.clone(), done.clone(), verdict, done]);
+            assert_eq!(state.updates[&mail()].stage, UpdateStage::Over(UpdateEnd::WentBack));
+            assert_eq!(state.agreed_version(&mail(), WHOLE_SERVICE, IMAGE), Some(FIRST_BUILD));
+            assert!(!state.has_swapped_since(&before, &mail()));
+            let (weight, text) = last_event(&state);
+            assert!(weight == Weight::Mail && text.contains("with all its mail"), "{text}");
+            assert_eq!(build(&mut state, 17, &[("postfix", "2")]), None);
+            assert!(build(&mut state, 24, &[("postfix", "3")]).is_some());
+        }
+    }
+
+    #[test]
+    fn an_image_that_a_radiator_could_not_get_is_told_of_and_tried_next_week() {
+        let mut state = home();
+        let prepared = build(&mut state, 10, &[("postfix", "2")]).unwrap();
+        try_image(
+            &mut state,
+            11,
+            prepared,
+            &[StageResult::Failed("bureau: disk full".into()), StageResult::Done],
+        );
+        let (weight, text) = last_event(&state);
+        assert!(weight == Weight::Mail && text.contains("bureau: disk full"), "{text}");
+        assert!(build(&mut state, 17, &[("postfix", "2")]).is_some());
+    }
+
+    #[test]
+    fn only_another_version_of_the_source_is_a_change() {
+        let entry = |name: &str, status: &str, version: &str| {
+            format!("Package: {name}\nStatus: {status}\nVersion: {version}\nDescription: x\n Version: 9\n\n")
+        };
+        let ok = "install ok installed";
+        let running = [entry("bash", ok, "5.2-2+b7"), entry("postfix", ok, "3.7"), entry("old", ok, "1")];
+        let built = [
+            entry("bash", ok, "5.2-2+b8"),
+            entry("postfix", ok, "3.7+deb12u1"),
+            entry("old", "deinstall ok config-files", "2"),
+            entry("only-on-arm", ok, "1"),
+        ];
+        let changed =
+            changed_packages(&installed_packages(&running.concat()), installed_packages(&built.concat()));
+        assert_eq!(changed, Packages::from([("postfix".into(), "3.7+deb12u1".into())]));
+    }
+}
