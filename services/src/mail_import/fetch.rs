@@ -20,7 +20,7 @@ pub struct ListedFolder {
     pub attributes: Vec<String>,
 }
 
-pub struct FolderStatus {
+pub struct FolderExtent {
     pub uid_validity: u32,
     pub last_uid: u32,
     pub messages: u32,
@@ -92,10 +92,10 @@ impl ImapSession {
         Ok(prefix.map(ImapValue::text).unwrap_or_default())
     }
 
-    pub(super) async fn status(&mut self, folder: &str) -> Result<FolderStatus, ImportError> {
+    pub(super) async fn status(&mut self, folder: &str) -> Result<FolderExtent, ImportError> {
         let answer = self.ask(&format!("STATUS {} (MESSAGES UIDNEXT UIDVALIDITY)", quoted(folder))).await?;
         let status = answer.all("STATUS")?.concat().pop().and_then(|fields| {
-            Some(FolderStatus {
+            Some(FolderExtent {
                 uid_validity: fields.number("UIDVALIDITY")?,
                 last_uid: fields.number("UIDNEXT")?.saturating_sub(1),
                 messages: fields.number("MESSAGES")?,

@@ -255,7 +255,7 @@ async fn source_folders(source: &mut ImapSession) -> Result<Vec<SourceFolder>, I
     Ok(folders)
 }
 
-/// Notes where the round ends in each folder. Views are asked first: what arrives meanwhile is then not in a view alone.
+/// Notes where the round ends in each folder. Views come first, so what arrives meanwhile is not in a view alone.
 async fn plan(
     source: &mut ImapSession,
     folders: &[SourceFolder],

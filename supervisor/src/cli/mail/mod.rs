@@ -37,7 +37,7 @@ enum MailCommand {
     /// Show how to set up an account in a mail program, with a QR code for a phone.
     Profile(profile::ProfileArgs),
     /// Copy an old mailbox into an account.
-    Import(import::ImportArgs),
+    Import(import::MailImportArgs),
     /// Show the DNS records that mail needs, or write them.
     Dns(dns::DnsArgs),
     /// Check the DNS records, port 25, the reverse name and block lists.

@@ -17,7 +17,7 @@ const FILE_ENDS: [&str; 8] = [".mbox", ".mbx", ".eml", ".zip", ".tgz", ".gz", ".
 
 #[derive(Debug, Args)]
 #[command(group(ArgGroup::new("action").required(true).args(["from", "status", "stop"])))]
-pub struct ImportArgs {
+pub struct MailImportArgs {
     /// The account that gets the mail.
     account: String,
     /// The old IMAP server, HOST or HOST:PORT; or an mbox, a Maildir or a folder of exported mail.
@@ -46,8 +46,8 @@ pub struct ImportArgs {
     format: Option<Format>,
 }
 
-pub fn import(paths: &Paths, service: ServiceName, args: ImportArgs) -> Result<(), CommandError> {
-    let ImportArgs { account, from, user, root, no_wait, again, status, stop, format } = args;
+pub fn import(paths: &Paths, service: ServiceName, args: MailImportArgs) -> Result<(), CommandError> {
+    let MailImportArgs { account, from, user, root, no_wait, again, status, stop, format } = args;
     let imports = from_server::ServerImports { paths, service, account };
     let from = match (from, status, stop) {
         (Some(from), ..) => from,

@@ -10,6 +10,7 @@ use thermidor_model::{ServiceName, State};
 use thermidor_raft::Node;
 use thermidor_services::mail_import::{ImapSession, ImportError, MailboxAccess};
 use thermidor_services::probe::client_config;
+use thermidor_services::recipe::mail::IMPORT_LOGIN;
 
 pub const IMAP_PORT: u16 = 993;
 
@@ -26,7 +27,7 @@ pub fn access(
         server_name: settings.hostname.clone(),
         authority_pem: mail_authority(state, settings),
         account: account.to_owned(),
-        user: format!("{account}*thermidor-import"),
+        user: format!("{account}*{IMPORT_LOGIN}"),
         password: import_password(node, service)?,
         probe_password: probe_password(node, service)?,
     })
