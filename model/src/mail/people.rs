@@ -95,7 +95,7 @@ impl PeopleRecord {
         alias: &str,
         to: &BTreeSet<String>,
     ) -> Result<String, String> {
-        let (name, domain) = alias.split_once('@').unwrap_or((alias, &view.settings.domain));
+        let (name, domain) = alias.split_once('@').unwrap_or((alias, view.settings.domain.as_str()));
         if !is_account_name(name) || name == PROBE_ACCOUNT {
             return Err(format!("`{alias}` is not a valid alias: use a-z, 0-9, `.`, `_` and `-`"));
         }

@@ -90,11 +90,8 @@ protocol lmtp {
 protocol doveadm {
   mail_plugins = \$mail_plugins quota
 }
-protocol quota-status {
-  mail_plugins = \$mail_plugins quota
-}
 service quota-status {
-  executable = quota-status -p postfix
+  executable = quota-status -o mail_plugins=quota -p postfix
   inet_listener {
     address = 127.0.0.1
     port = 20340
@@ -103,7 +100,6 @@ service quota-status {
 service quota-warning {
   executable = script $programs/quota-warning $(setting domain)
   user = vmail
-  extra_groups = postdrop
   unix_listener quota-warning {
     user = vmail
   }
