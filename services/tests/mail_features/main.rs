@@ -6,3 +6,4 @@ mod engine;
 mod calendars;
 mod import;
 mod people;
+mod routes;
