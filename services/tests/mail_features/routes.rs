@@ -87,6 +87,7 @@ async fn mail_waits_for_a_relay_and_held_mail_is_sealed_and_delivered_once() {
     // Nobody has signed that relay's certificate, so it does not get the password, which it would accept.
     shell(&stage, &format!("{RELAY}/queue test marie@alpes.example a@big.example token")).await;
     until(&stage, &format!("{RELAY}/queue list | grep -q '{RELAY_FAILS}Server certificate not'")).await;
+    shell(&stage, "postsuper -d ALL").await;
     for (answer, helps) in ANSWERS {
         let status =
             shell(&stage, &format!("postmap -q '{answer}' pcre:{RELAY}/direct-status || true")).await;
