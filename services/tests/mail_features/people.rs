@@ -1,1 +1,154 @@
 //! Addresses, quotas, filters and passwords of the household.
+
+use crate::engine::mail_fixture::{
+    Sender, arrives, config_folder, header, household, inbox, log, messages_on_disk, paper, serve,
+};
+use crate::engine::{PATIENCE, TestEngine, name};
+use std::collections::BTreeSet;
+use std::net::{IpAddr, SocketAddr};
+use std::time::{Duration, Instant};
+use thermidor_services::recipe::mail::{MailConfig, PeopleConfig, hash_password, write_config};
+use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
+use tokio::net::TcpStream;
+
+fn people() -> PeopleConfig {
+    let to = |address: &str, accounts: &[&str]| {
+        (address.to_owned(), accounts.iter().map(|a| (*a).to_owned()).collect::<BTreeSet<_>>())
+    };
+    PeopleConfig {
+        domain: "example.org".into(),
+        other_domains: ["example.net".to_owned()].into(),
+        recipients: [
+            to("@example.net", &["marie"]),
+            to("family@example.org", &["marie", "paul"]),
+            to("office@example.net", &["paul"]),
+        ]
+        .into(),
+        app_passwords: ["phone", "tablet"]
+            .map(|word| ("marie".to_owned(), hash_password(word).unwrap()))
+            .into(),
+        import_hash: Some(hash_password("master").unwrap()),
+        quotas: [("paul".to_owned(), 100_000)].into(),
+        managesieve: true,
+    }
+}
+
+async fn smtp(ip: IpAddr) -> Sender {
+    Sender::connect(SocketAddr::new(ip, 25), None).await.unwrap()
+}
+
+async fn deliver(ip: IpAddr, to: &str, id: &str, lines: usize) {
+    let mut sender = smtp(ip).await;
+    let answer = sender.recipient(to).await;
+    assert!(answer.starts_with("250"), "{to}: {answer}");
+    assert!(sender.send("DATA").await.unwrap().starts_with("354"));
+    let body = format!("{}\r\n", "x".repeat(98)).repeat(lines);
+    let text = format!("From: someone@elsewhere.example\r\nTo: {to}\r\nMessage-ID: {id}\r\n\r\n{body}.");
+    assert!(sender.send(&text).await.unwrap().starts_with("250"));
+}
+
+async fn shell(stage: &TestEngine, line: &str) -> String {
+    let command = ["bash", "-c", line].map(String::from).to_vec();
+    stage.engine.run_tool(&name("mail"), command, PATIENCE).await.unwrap()
+}
+
+async fn until(stage: &TestEngine, what: &str, mut is_so: impl AsyncFnMut() -> bool) {
+    let begun = Instant::now();
+    while !is_so().await {
+        assert!(begun.elapsed() < PATIENCE, "never: {what}\n{}", log(stage).await);
+        tokio::time::sleep(Duration::from_millis(100)).await;
+    }
+}
+
+#[tokio::test]
+async fn addresses_quotas_and_filters_work_together() {
+    let Some(stage) = TestEngine::set("addresses_quotas_and_filters_work_together").await else { return };
+    let paper = paper();
+    let ip = serve(&stage, &MailConfig { files: people().files().unwrap(), ..household(&paper) }).await;
+    let mut marie = inbox(ip, &paper, "marie", "tablet").await.unwrap();
+    let mut paul = inbox(ip, &paper, "paul*thermidor-import", "master").await.unwrap();
+
+    deliver(ip, "anybody@example.net", "<caught@test>", 1).await;
+    arrives(&mut marie, "<caught@test>").await;
+    assert!(smtp(ip).await.recipient("anybody@example.org").await.starts_with("550"));
+    assert!(smtp(ip).await.recipient("marie+é@example.org").await.starts_with("553"));
+    let mut sender =
+        Sender::submit(SocketAddr::new(ip, 465), None, &paper, "AHBhdWwAb3BlbiBpdA==").await.unwrap();
+    for (from, code) in
+        [("office@example.net", "250"), ("family@example.org", "250"), ("x@example.net", "553")]
+    {
+        sender.send(&format!("MAIL FROM:<{from}>")).await.unwrap();
+        let answer = sender.send("RCPT TO:<marie@example.org>").await.unwrap();
+        assert!(answer.starts_with(code), "{from}: {answer}");
+        sender.send("RSET").await.unwrap();
+    }
+
+    // The second message is larger than the whole quota, and was accepted while there was room.
+    for (id, lines, warning) in [("<most@test>", 850, "80% full"), ("<over@test>", 2000, "is full")] {
+        deliver(ip, "office+bills@example.net", id, lines).await;
+        until(&stage, warning, async || {
+            paul.ask("NOOP").await.unwrap();
+            !paul.search("Subject", warning).await.unwrap().is_empty()
+        })
+        .await;
+        arrives(&mut paul, id).await;
+    }
+    for to in ["paul@example.org", "Office+x@example.net"] {
+        let answer = smtp(ip).await.recipient(to).await;
+        assert!(answer.starts_with("452 4.2.2"), "{to}: {answer}");
+    }
+    deliver(ip, "family@example.org", "<both@test>", 1).await;
+    arrives(&mut marie, "<both@test>").await;
+    arrives(&mut paul, "<both@test>").await;
+
+    let mut sieve = BufReader::new(TcpStream::connect((ip, 14190)).await.unwrap());
+    sieve.write_all(&header([192, 0, 2, 7])).await.unwrap();
+    let mut greeting = String::new();
+    tokio::time::timeout(PATIENCE, sieve.read_line(&mut greeting)).await.unwrap().unwrap();
+    assert!(greeting.contains("IMPLEMENTATION"), "{greeting}");
+
+    // Reply and copy go to Paul, so that nothing leaves the container.
+    let script = r#"require ["vacation", "copy"]; vacation "away"; redirect :copy "paul@example.org";"#;
+    shell(&stage, &format!("echo '{script}' | doveadm sieve put -u marie -a away")).await;
+    let text =
+        "From: office@example.net\r\nTo: contact@example.org\r\nMessage-ID: <away@test>\r\n\r\nhello\r\n.";
+    for line in ["MAIL FROM:<office@example.net>", "RCPT TO:<contact@example.org>", "DATA", text] {
+        let answer = sender.send(line).await.unwrap();
+        assert!(answer.starts_with(['2', '3']), "{line}: {answer}");
+    }
+    arrives(&mut marie, "<away@test>").await;
+    until(&stage, "Paul has the reply", async || {
+        paul.ask("NOOP").await.unwrap();
+        !paul.search("In-Reply-To", "<away@test>").await.unwrap().is_empty()
+    })
+    .await;
+    arrives(&mut paul, "<away@test>").await;
+}
+
+#[tokio::test]
+async fn what_is_removed_loses_its_sessions_but_no_accepted_mail() {
+    let Some(stage) = TestEngine::set("what_is_removed_loses_its_sessions").await else { return };
+    let paper = paper();
+    let mut config = MailConfig { files: people().files().unwrap(), ..household(&paper) };
+    let ip = serve(&stage, &config).await;
+    let mut phone = inbox(ip, &paper, "marie", "phone").await.unwrap();
+    shell(&stage, "mv /run/dovecot/lmtp /run/dovecot/away").await;
+    deliver(ip, "office@example.net", "<waiting@test>", 1).await;
+    until(&stage, "it is deferred", async || shell(&stage, "postqueue -j").await.contains("deferred")).await;
+
+    let mut fewer = people();
+    fewer.recipients.clear();
+    fewer.app_passwords.remove(0);
+    config.files = fewer.files().unwrap();
+    config.accounts.remove("paul");
+    write_config(&config_folder(&stage), &config).unwrap();
+    until(&stage, "the session ends", async || phone.ask("NOOP").await.is_err()).await;
+    // Dovecot has read its settings again, since a file of app passwords is gone, and has made the socket anew.
+    until(&stage, "it is in the mailbox that Paul has left", async || {
+        shell(&stage, "postqueue -f").await;
+        messages_on_disk(&stage.folder("volume"), "paul") == 1
+    })
+    .await;
+    inbox(ip, &paper, "marie", "tablet").await.unwrap();
+    assert!(inbox(ip, &paper, "marie", "phone").await.is_err());
+}
