@@ -3,8 +3,11 @@
 # Set the passwords first; they are never in this file:
 #   thermidor secret set mail/marie
 #   thermidor secret set mail/paul
+#   thermidor secret set mail/dns
+#   thermidor secret set mail/relay
 #   thermidor secret set notify
-# On the router, forward the TCP ports 25, 465, 587 and 993 to the address below.
+# On the router, forward the TCP ports 25, 80, 443, 465, 587, 993 and 4190 to the address below.
+# After `thermidor apply`, `thermidor mail setup example.org` writes and checks the DNS records.
 
 home: maison
 
@@ -34,8 +37,24 @@ services:
     settings:
       domain: example.org         # its MX record names mail.example.org
       accounts:
-        marie: { password: secret:mail/marie, aliases: [contact, postmaster] }
+        marie: { password: secret:mail/marie, aliases: [contact, postmaster], quota: 20g }
         paul: { password: secret:mail/paul }
+      aliases: { family: [marie, paul] }
+      quota: 10g                  # for each account without its own
+      certificate: acme           # by Let's Encrypt; this adds the service web
+      dkim: true
+      spam_filter: true
+      sieve: true                 # filters and vacation, on port 4190
+      pages: true                 # mail programs set themselves up
+      calendars: true             # and contacts
+      auto_update: true           # Debian's security updates
+      dns: { provider: cloudflare, token: secret:mail/dns }
+      relay:                      # only for servers that refuse the home's address
+        host: smtp.elsewhere.example:587
+        user: marie
+        password: secret:mail/relay
+        for: refused
+        spf: include:spf.elsewhere.example
     volumes: [ "mail:/srv/mail" ] # mailboxes, queue and keys
 
 volumes:

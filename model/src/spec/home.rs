@@ -10,8 +10,8 @@ use super::{
     AddressSpec, HomeHeating, HomeSpec, NotifySpec, PlacementSpec, RadiatorSpec, SmtpSpec, VolumeSpec,
 };
 use super::{
-    app, backup, compose, cross_checks, energy, filler, heat_checks, interpolate, mqtt, radiator, sensor,
-    service, volumes, web, yaml_tree,
+    app, backup, compose, cross_checks, energy, filler, heat_checks, interpolate, mail, mqtt, radiator,
+    sensor, service, volumes, web, yaml_tree,
 };
 use crate::name::{HomeName, RadiatorName, ServiceName, VolumeName};
 use std::collections::BTreeMap;
@@ -129,6 +129,7 @@ fn read(root: &Node, outside: &SpecInputs<'_>, findings: &mut Findings) -> Optio
         heating,
         registries,
     };
+    mail::check_holding(&spec, root, findings);
     web::complete(&mut spec, root, findings);
     // Ports that were left to the web server clash with none.
     for (name, draft) in &mut services {

@@ -10,6 +10,7 @@ mod golden;
 mod heating;
 mod heating_errors;
 mod home;
+mod mail;
 mod networks;
 mod schema;
 mod upload_limits;

@@ -89,6 +89,16 @@ fn the_schema_has_the_keys_that_are_read() {
         ),
         ("/$defs/EnvFile", service(&format!("env_file: [{{ {z} }}]")), "services.w.env_file"),
         ("/$defs/MailSettings", recipe("mail"), "services.w.settings"),
+        (
+            "/$defs/Account",
+            service(&format!("recipe: mail, settings: {{ accounts: {{ m: {{ {z} }} }} }}")),
+            "services.w.settings.accounts.m",
+        ),
+        (
+            "/$defs/Relay",
+            service(&format!("recipe: mail, settings: {{ relay: {{ {z} }} }}")),
+            "services.w.settings.relay",
+        ),
         ("/$defs/YacySettings", recipe("yacy"), "services.w.settings"),
         ("/$defs/WebSettings", recipe("web"), "services.w.settings"),
         ("/$defs/SiteLong", service(&format!("web: {{ {z} }}")), "services.w.web"),

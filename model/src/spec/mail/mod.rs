@@ -2,11 +2,13 @@
 
 mod certificate;
 mod dns;
+mod holding;
 mod names;
 mod people;
 mod relays;
 
 pub use certificate::CERTIFICATE_KEYS;
+pub(super) use holding::check_holding;
 pub use names::{PROBE_ACCOUNT, is_account_name, mail_domain};
 pub use relays::relay_address;
 
