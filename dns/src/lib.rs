@@ -1,3 +1,25 @@
-//! Reading and writing the DNS, and asking how the internet sees the home.
+//! Reading and writing the DNS, and asking how the internet sees the home. Names are in lower case and have no final
+//! dot. A value is written as in a zone file, but a text is whole and has no quotes.
 
 #![forbid(unsafe_code)]
+
+pub mod block_list;
+mod error;
+#[cfg(test)]
+mod fixtures;
+pub mod greeting;
+mod providers;
+pub mod public_address;
+pub mod registration;
+mod resolver;
+pub mod router;
+mod values;
+mod web_client;
+mod writer;
+#[cfg(test)]
+mod writer_tests;
+
+pub use error::DnsError;
+pub use resolver::Resolver;
+pub use values::Kind;
+pub use writer::Writer;

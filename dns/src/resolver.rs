@@ -1,0 +1,258 @@
+//! Asks a resolver: by UDP, and by TCP if the answer is long. It has no cache and adds no search domain.
+
+use crate::error::within;
+use crate::values::{of_answer, of_name};
+use crate::{DnsError, Kind};
+use hickory_proto::op::{Message, MessageType, Query, ResponseCode};
+use hickory_proto::rr::{Name, RData, RecordType};
+use std::io;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::time::Duration;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::{TcpStream, UdpSocket};
+
+pub(crate) const DNS_PORT: u16 = 53;
+const ANSWER_MAX: Duration = Duration::from_secs(5);
+const REPEAT_AFTER: Duration = Duration::from_secs(1);
+const ALIASES_MAX: usize = 8;
+const SERVERS_MAX: usize = 3;
+
+#[derive(Debug, Clone)]
+pub struct Resolver {
+    /// The next is asked if one fails.
+    servers: Vec<SocketAddr>,
+    /// Whether a person has named it: then no other server is asked for a record.
+    is_chosen: bool,
+}
+
+impl Resolver {
+    /// `chosen` is `HOST` or `HOST:PORT`; `None`: this machine's resolver.
+    pub async fn new(chosen: Option<&str>) -> Result<Self, DnsError> {
+        let Some(chosen) = chosen else { return Self::of_machine() };
+        let server = match literal(chosen) {
+            Some(server) => server,
+            None => Self::of_machine()?.server(chosen).await?,
+        };
+        Ok(Self::at(server))
+    }
+
+    pub(crate) fn at(server: SocketAddr) -> Self {
+        Self { servers: vec![server], is_chosen: true }
+    }
+
+    fn of_machine() -> Result<Self, DnsError> {
+        let path = "/etc/resolv.conf";
+        let servers = listed_servers(&std::fs::read_to_string(path).map_err(|e| DnsError::at(path, &e))?);
+        if servers.is_empty() {
+            return Err(DnsError::new(format!("{path} names no resolver: set `resolver` under `dns:`")));
+        }
+        Ok(Self { servers, is_chosen: false })
+    }
+
+    /// The address of a name server that is given as `HOST` or `HOST:PORT`.
+    pub(crate) async fn server(&self, given: &str) -> Result<SocketAddr, DnsError> {
+        if let Some(server) = literal(given) {
+            return Ok(server);
+        }
+        let (host, port) = match given.rsplit_once(':') {
+            Some((host, port)) => {
+                (host, port.parse().map_err(|_| DnsError::new(format!("`{given}` has no valid port")))?)
+            }
+            None => (given, DNS_PORT),
+        };
+        Ok(SocketAddr::new(self.address(host).await?, port))
+    }
+
+    /// A resolver that first asks a name server of this name's zone. It sees a record as soon as it is written, and as
+    /// the internet does, whatever the home's router answers. If none can be reached, it is this resolver.
+    pub async fn at_source(&self, name: &str) -> Self {
+        let mut direct = self.clone();
+        if !self.is_chosen {
+            direct.servers.splice(0..0, self.source(name, DNS_PORT).await);
+        }
+        direct
+    }
+
+    pub(crate) async fn source(&self, name: &str, port: u16) -> Option<SocketAddr> {
+        let zone = self.zone_of(name).await.ok()?;
+        for host in self.values(&zone, Kind::NS).await.ok()?.iter().take(SERVERS_MAX) {
+            let Ok(address) = self.address(host).await else { continue };
+            let server = SocketAddr::new(address, port);
+            if Self::at(server).ask(&zone, RecordType::SOA).await.is_ok_and(|m| m.metadata.authoritative) {
+                return Some(server);
+            }
+        }
+        None
+    }
+
+    /// The values at a name, or at the name for which it is an alias; none if the name does not exist.
+    pub async fn values(&self, name: &str, kind: Kind) -> Result<Vec<String>, DnsError> {
+        self.follow(name, kind.into()).await
+    }
+
+    pub async fn reverse_names(&self, address: IpAddr) -> Result<Vec<String>, DnsError> {
+        self.follow(&of_name(&Name::from(address)), RecordType::PTR).await
+    }
+
+    /// An IPv4 address of a host, or else one of IPv6.
+    pub async fn address(&self, host: &str) -> Result<IpAddr, DnsError> {
+        for kind in [Kind::A, Kind::AAAA] {
+            if let Some(address) = self.values(host, kind).await?.iter().find_map(|v| v.parse().ok()) {
+                return Ok(address);
+            }
+        }
+        Err(DnsError::new(format!("{host} has no address")))
+    }
+
+    /// The zone that a name is in. It is never a top-level domain.
+    pub async fn zone_of(&self, name: &str) -> Result<String, DnsError> {
+        let mut zone = name;
+        while let Some((_, parent)) = zone.split_once('.') {
+            let answers = self.ask(zone, RecordType::SOA).await?.answers;
+            if answers.iter().any(|r| r.record_type() == RecordType::SOA && of_name(&r.name) == zone) {
+                return Ok(zone.to_owned());
+            }
+            zone = parent;
+        }
+        Err(DnsError::new(format!(
+            "{name} is in no zone: is the domain registered, and has it name servers?"
+        )))
+    }
+
+    async fn follow(&self, name: &str, kind: RecordType) -> Result<Vec<String>, DnsError> {
+        let mut owner = name.to_ascii_lowercase();
+        for _ in 0..ALIASES_MAX {
+            let answers = self.ask(&owner, kind).await?.answers;
+            let here: Vec<&RData> =
+                answers.iter().filter(|r| of_name(&r.name) == owner).map(|r| &r.data).collect();
+            let of =
+                |kind| here.iter().filter(move |data| data.record_type() == kind).map(|data| of_answer(data));
+            match of(RecordType::CNAME).next().filter(|_| kind != RecordType::CNAME) {
+                Some(target) => owner = target,
+                None => {
+                    let mut values: Vec<String> = of(kind).collect();
+                    values.sort();
+                    return Ok(values);
+                }
+            }
+        }
+        Err(DnsError::new(format!("the aliases of {name} do not end")))
+    }
+
+    async fn ask(&self, name: &str, kind: RecordType) -> Result<Message, DnsError> {
+        let whole = Name::from_ascii(format!("{name}.")).map_err(|e| DnsError::at(name, &e))?;
+        let mut question = Message::query();
+        question.metadata.recursion_desired = true;
+        question.add_query(Query::query(whole, kind));
+        let mut failure = DnsError::new("there is no resolver");
+        for &server in &self.servers {
+            let answer = within(ANSWER_MAX, format!("the name server {server}"), exchange(server, &question));
+            failure = match answer.await {
+                Ok(answer) => match why_useless(&answer) {
+                    None => return Ok(answer),
+                    Some(why) => DnsError::new(format!("the name server {server} answers for {name}: {why}")),
+                },
+                Err(e) => e,
+            };
+        }
+        Err(failure)
+    }
+}
+
+/// A failure must never look like a name without records.
+fn why_useless(answer: &Message) -> Option<String> {
+    let head = &answer.metadata;
+    match head.response_code {
+        ResponseCode::NoError
+            if answer.answers.is_empty() && !head.authoritative && !head.recursion_available =>
+        {
+            Some("ask another server".into())
+        }
+        ResponseCode::NoError | ResponseCode::NXDomain => None,
+        code => Some(code.to_string()),
+    }
+}
+
+fn literal(server: &str) -> Option<SocketAddr> {
+    server.parse().ok().or_else(|| Some(SocketAddr::new(server.parse().ok()?, DNS_PORT)))
+}
+
+fn listed_servers(resolv_conf: &str) -> Vec<SocketAddr> {
+    let listed =
+        resolv_conf.lines().filter_map(|line| line.strip_prefix("nameserver")?.split_whitespace().next());
+    listed.filter_map(literal).take(SERVERS_MAX).collect()
+}
+
+/// A socket that hears only this peer.
+pub(crate) async fn udp_to(peer: SocketAddr) -> io::Result<UdpSocket> {
+    let any: IpAddr =
+        if peer.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
+    let socket = UdpSocket::bind((any, 0)).await?;
+    socket.connect(peer).await?;
+    Ok(socket)
+}
+
+async fn exchange(server: SocketAddr, question: &Message) -> io::Result<Message> {
+    let bytes = question.to_vec().map_err(io::Error::other)?;
+    let fitting = |bytes: &[u8]| {
+        let is_reply = |m: &Message| {
+            m.metadata.message_type == MessageType::Response && m.metadata.id == question.metadata.id
+        };
+        Message::from_vec(bytes).ok().filter(|m| is_reply(m) && m.queries == question.queries)
+    };
+    let socket = udp_to(server).await?;
+    let mut buffer = vec![0; 4096];
+    let count = loop {
+        socket.send(&bytes).await?;
+        if let Ok(count) = tokio::time::timeout(REPEAT_AFTER, socket.recv(&mut buffer)).await {
+            break count?;
+        }
+    };
+    // Some routers cut a long answer anywhere, so that it can't be read.
+    if let Some(answer) = fitting(&buffer[..count]).filter(|answer| !answer.metadata.truncation) {
+        return Ok(answer);
+    }
+    let mut stream = TcpStream::connect(server).await?;
+    stream.write_all(&[&(bytes.len() as u16).to_be_bytes()[..], &bytes].concat()).await?;
+    buffer.resize(stream.read_u16().await?.into(), 0);
+    stream.read_exact(&mut buffer).await?;
+    fitting(&buffer).ok_or_else(|| io::Error::other("its answer does not fit the question"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::fixtures::Knot;
+
+    #[test]
+    fn the_machines_resolvers_are_read_from_its_file() {
+        let text =
+            "# nameserver 192.0.2.9\nsearch lan\nnameserver 192.0.2.1 # box\nnameserver\t2001:db8::1\n";
+        let servers: Vec<String> = listed_servers(text).iter().map(ToString::to_string).collect();
+        assert_eq!(servers, ["192.0.2.1:53", "[2001:db8::1]:53"]);
+    }
+
+    #[tokio::test]
+    async fn aliases_and_long_answers_are_followed_and_a_refusal_is_no_empty_answer() {
+        let long = format!("\"{}\" ", "k".repeat(250)).repeat(4);
+        let zone = format!("@ MX 10 Mail\nmail CNAME box.example.net.\nlong TXT {long}\nloop CNAME loop\n");
+        let zones = [
+            ("example.org", &*zone),
+            ("example.net", "box A 192.0.2.7"),
+            ("2.0.192.in-addr.arpa", "7 PTR mail.example.org."),
+        ];
+        let knot = Knot::start(&zones).await;
+        let resolver = Resolver::new(Some(&knot.server.to_string())).await.unwrap();
+        assert_eq!(resolver.values("example.org", Kind::MX).await.unwrap(), ["10 mail.example.org"]);
+        assert_eq!(resolver.values("mail.example.org", Kind::A).await.unwrap(), ["192.0.2.7"]);
+        assert_eq!(resolver.values("mail.example.org", Kind::CNAME).await.unwrap(), ["box.example.net"]);
+        assert_eq!(resolver.values("long.example.org", Kind::TXT).await.unwrap(), ["k".repeat(1000)]);
+        assert!(resolver.values("_none._tcp.example.org", Kind::SRV).await.unwrap().is_empty());
+        assert_eq!(resolver.reverse_names([192, 0, 2, 7].into()).await.unwrap(), ["mail.example.org"]);
+        assert_eq!(resolver.zone_of("a.mail.example.org").await.unwrap(), "example.org");
+        assert_eq!(resolver.source("example.org", knot.server.port()).await, Some(knot.server));
+        let failure = async |name| resolver.values(name, Kind::A).await.unwrap_err().to_string();
+        assert!(failure("example.com").await.contains("Refused"));
+        assert!(failure("loop.example.org").await.contains("do not end"));
+    }
+}

@@ -1,0 +1,69 @@
+//! The values of records as text, from and to the types of the libraries.
+
+use crate::DnsError;
+use dns_update::{CAARecord, DnsRecord, MXRecord, SRVRecord};
+use hickory_proto::rr::{Name, RData};
+
+/// The type of a record.
+pub use dns_update::DnsRecordType as Kind;
+
+/// The root is `.`.
+fn plain(name: &str) -> String {
+    match name.trim_end_matches('.') {
+        "" => ".".into(),
+        name => name.to_ascii_lowercase(),
+    }
+}
+
+pub(crate) fn of_name(name: &Name) -> String {
+    plain(&name.to_ascii())
+}
+
+pub(crate) fn of_answer(data: &RData) -> String {
+    match data {
+        RData::CNAME(name) => of_name(&name.0),
+        RData::NS(name) => of_name(&name.0),
+        RData::PTR(name) => of_name(&name.0),
+        RData::MX(mx) => format!("{} {}", mx.preference, of_name(&mx.exchange)),
+        RData::SRV(srv) => format!("{} {} {} {}", srv.priority, srv.weight, srv.port, of_name(&srv.target)),
+        RData::TXT(txt) => String::from_utf8_lossy(&txt.txt_data.concat()).into_owned(),
+        other => other.to_string(),
+    }
+}
+
+pub(crate) fn of_record(record: &DnsRecord) -> String {
+    match record {
+        DnsRecord::CNAME(name) => plain(name),
+        DnsRecord::MX(mx) => format!("{} {}", mx.priority, plain(&mx.exchange)),
+        DnsRecord::SRV(srv) => format!("{} {} {} {}", srv.priority, srv.weight, srv.port, plain(&srv.target)),
+        other => other.to_string(),
+    }
+}
+
+pub(crate) fn to_record(kind: Kind, value: &str) -> Result<DnsRecord, DnsError> {
+    let words: Vec<&str> = value.split(' ').collect();
+    let parsed = || {
+        Some(match (kind, words.as_slice()) {
+            (Kind::A, _) => DnsRecord::A(value.parse().ok()?),
+            (Kind::AAAA, _) => DnsRecord::AAAA(value.parse().ok()?),
+            (Kind::TXT, _) => DnsRecord::TXT(value.into()),
+            (Kind::CNAME, [_]) => DnsRecord::CNAME(value.into()),
+            (Kind::MX, [priority, host]) => {
+                DnsRecord::MX(MXRecord { priority: priority.parse().ok()?, exchange: (*host).into() })
+            }
+            (Kind::SRV, [priority, weight, port, host]) => DnsRecord::SRV(SRVRecord {
+                priority: priority.parse().ok()?,
+                weight: weight.parse().ok()?,
+                port: port.parse().ok()?,
+                target: (*host).into(),
+            }),
+            (Kind::CAA, ["0", "issue", name]) => DnsRecord::CAA(CAARecord::Issue {
+                issuer_critical: false,
+                name: Some(name.trim_matches('"').into()),
+                options: Vec::new(),
+            }),
+            _ => return None,
+        })
+    };
+    parsed().ok_or_else(|| DnsError::new(format!("`{value}` is not a value of a record {kind}")))
+}
