@@ -6,13 +6,16 @@ pub mod addresses;
 pub mod auto_update;
 pub mod checks;
 pub mod dkim;
+pub mod dns_plan;
 pub mod dns_providers;
 pub mod dns_records;
+pub mod findings;
 pub mod holding;
 pub mod imports;
 pub mod people;
 pub mod sts;
 pub mod relays;
+pub mod spf;
 
 use crate::name::{ServiceName, UnixMs};
 use crate::spec::{MailSpec, RecipeSpec, is_default};

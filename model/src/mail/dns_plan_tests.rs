@@ -1,0 +1,276 @@
+//! The records of a domain that is new, that is with another provider, and that has moved.
+
+use super::*;
+use crate::mail::dns_records::{RecordInputs, wanted};
+use crate::spec::{MailSpec, RelaySpec, RelayUse};
+use RecordKind::{A, Aaaa, Caa, Cname, Mx, Srv, Txt};
+use RecordStanding::{ByHand, Differs, Missing, Right, Unknown, Waits};
+
+const DOMAIN: &str = "example.org";
+const HOST: &str = "mail.example.org";
+
+struct TestZone {
+    settings: MailSpec,
+    inputs: RecordInputs,
+    records: Vec<(String, RecordKind, String)>,
+    included: BTreeMap<String, String>,
+    unreadable: Option<RecordKind>,
+}
+
+impl TestZone {
+    fn with(records: &[(&str, RecordKind, &str)]) -> Self {
+        let mut settings = MailSpec {
+            domain: DOMAIN.into(),
+            hostname: HOST.into(),
+            accounts: BTreeMap::new(),
+            message_max_bytes: 1,
+            certificate: None,
+            probe_every_s: 1,
+            features: Box::default(),
+        };
+        (settings.features.dkim, settings.features.pages, settings.features.acme) = (true, true, true);
+        let inputs = RecordInputs {
+            addresses: vec![[192, 0, 2, 1].into()],
+            dkim: vec![("new".into(), Some("v=DKIM1; p=AB".into())), ("old".into(), None)],
+            backup_hosts: vec!["mail.friend.net".into()],
+            policy_id: "1".into(),
+            has_usual_authorities: true,
+        };
+        let records =
+            records.iter().map(|(name, kind, value)| (name.to_string(), *kind, value.to_string())).collect();
+        Self { settings, inputs, records, included: BTreeMap::new(), unreadable: None }
+    }
+
+    fn at(&self, name: &str, kind: RecordKind) -> Vec<String> {
+        let own = |kind| self.records.iter().filter(move |r| r.0 == name && r.1 == kind).map(|r| r.2.clone());
+        match own(Cname).next().filter(|_| kind != Cname) {
+            Some(target) => self.at(&target, kind),
+            None => own(kind).collect(),
+        }
+    }
+
+    fn plan(&self, turn: bool) -> Vec<PlannedRecord> {
+        let (hostname, wanted) = (self.settings.hostname.clone(), wanted(&self.settings, &self.inputs));
+        let read = |(name, kind): (String, RecordKind)| {
+            let values = if self.unreadable == Some(kind) {
+                Err("no answer".into())
+            } else {
+                Ok(self.at(&name, kind))
+            };
+            ((name, kind), values)
+        };
+        let found = questions(&hostname, &wanted).into_iter().map(read).collect();
+        let own =
+            ["192.0.2.1", "192.0.2.2", "mail.friend.net", "mail.former-friend.net"].map(String::from).into();
+        plan(&wanted, &ZoneSurvey { hostname, own, found, included: self.included.clone() }, turn)
+    }
+
+    fn standing(&self, name: &str, kind: RecordKind, turn: bool) -> RecordStanding {
+        self.plan(turn).iter().find(|p| p.record.name == name && p.record.kind == kind).unwrap().standing
+    }
+
+    fn write(&mut self, turn: bool, is_meant: fn(&PlannedRecord) -> bool) {
+        for planned in self.plan(turn).into_iter().filter(is_meant) {
+            let name = planned.record.name;
+            for RecordEdit { kind, add, remove } in planned.edits {
+                self.records.retain(|r| r.0 != name || r.1 != kind || !remove.contains(&r.2));
+                self.records.extend(add.into_iter().map(|value| (name.clone(), kind, value)));
+            }
+        }
+    }
+
+    fn is_right(&self) -> bool {
+        self.plan(false).iter().all(|planned| planned.standing == Right)
+    }
+
+    fn text(&self) -> String {
+        let line = |(name, kind, value): &(String, RecordKind, String)| {
+            format!("{name} {} {}\n", kind.as_str(), kind.in_zone_file(value))
+        };
+        self.records.iter().map(line).collect::<Vec<_>>().concat()
+    }
+}
+
+#[test]
+fn a_new_domain_gets_all_records_at_once() {
+    let mut zone = TestZone::with(&[]);
+    let spf = Some("include:relay.net".into());
+    let relay = RelaySpec {
+        host: "relay.net".into(),
+        port: 587,
+        login: None,
+        used_for: RelayUse::All,
+        spf,
+        root_pem: None,
+    };
+    zone.settings.features.relays = vec![relay.clone(), relay];
+    zone.write(false, PlannedRecord::is_to_write);
+    let expected = r#"mail.example.org A 192.0.2.1
+example.org MX 10 mail.example.org.
+example.org MX 20 mail.friend.net.
+example.org TXT "v=spf1 a:mail.example.org include:relay.net ~all"
+new._domainkey.example.org TXT "v=DKIM1; p=AB"
+_dmarc.example.org TXT "v=DMARC1; p=quarantine"
+mta-sts.example.org CNAME mail.example.org.
+_mta-sts.example.org TXT "v=STSv1; id=1"
+_smtp._tls.example.org TXT "v=TLSRPTv1; rua=mailto:postmaster@example.org"
+autoconfig.example.org CNAME mail.example.org.
+autodiscover.example.org CNAME mail.example.org.
+_imaps._tcp.example.org SRV 0 1 993 mail.example.org.
+_submissions._tcp.example.org SRV 0 1 465 mail.example.org.
+_submission._tcp.example.org SRV 0 1 587 mail.example.org.
+_autodiscover._tcp.example.org SRV 0 1 443 mail.example.org.
+mail.example.org TXT "v=spf1 a:mail.example.org include:relay.net ~all"
+mail.example.org CAA 0 issue "letsencrypt.org"
+mail.example.org CAA 0 issue "sectigo.com"
+"#;
+    assert_eq!(zone.text(), expected);
+    assert!(zone.is_right());
+}
+
+#[test]
+fn each_domain_has_only_the_records_of_what_is_on() {
+    let mut zone = TestZone::with(&[]);
+    *zone.settings.features = Default::default();
+    zone.settings.features.domains.insert("example.net".into());
+    zone.write(false, PlannedRecord::is_to_write);
+    let names: BTreeSet<&str> = zone.records.iter().filter_map(|r| r.0.strip_suffix("example.net")).collect();
+    assert_eq!(names, ["", "_dmarc.", "_imaps._tcp.", "_submission._tcp.", "_submissions._tcp."].into());
+    assert_eq!(zone.at("_dmarc.example.net", Txt), [DMARC_LENIENT]);
+    assert!(zone.at(HOST, Caa).is_empty());
+}
+
+#[test]
+fn the_old_provider_keeps_everything_until_the_mx_is_turned() {
+    let old = [
+        (DOMAIN, Mx, "1 mx.old.net"),
+        (DOMAIN, Txt, "verification=1"),
+        ("autodiscover.example.org", Cname, "auto.old.net"),
+        ("autoconfig.example.org", A, "198.51.100.1"),
+        ("_imaps._tcp.example.org", Srv, "0 0 993 imap.old.net"),
+    ];
+    let mut zone = TestZone::with(&old);
+    zone.records.push((DOMAIN.into(), Txt, "v=spf1 include:old.net -all".into()));
+    zone.write(false, PlannedRecord::is_to_write);
+    assert!(old.iter().all(|(name, kind, value)| zone.at(name, *kind)[0] == *value));
+    assert_eq!(zone.at(DOMAIN, Mx).len(), 1);
+    assert_eq!(zone.at(DOMAIN, Txt)[1..], ["v=spf1 a:mail.example.org include:old.net -all"]);
+    assert_eq!(zone.at("_dmarc.example.org", Txt), [DMARC_LENIENT]);
+    assert!(!zone.text().contains("mta-sts"));
+    zone.write(true, PlannedRecord::is_to_write);
+    assert!(zone.is_right());
+    assert_eq!(zone.at(DOMAIN, Mx), ["10 mail.example.org", "20 mail.friend.net"]);
+    assert_eq!(zone.at(DOMAIN, Txt)[0], "verification=1");
+    assert!(!zone.text().contains("198.51.100.1"));
+}
+
+#[test]
+fn an_old_provider_without_spf_is_not_made_suspect() {
+    let zone = TestZone::with(&[(DOMAIN, Mx, "1 mx.old.net")]);
+    for name in [DOMAIN, "_dmarc.example.org"] {
+        assert_eq!([false, true].map(|turn| zone.standing(name, Txt, turn)), [Waits, Missing]);
+    }
+}
+
+#[test]
+fn an_old_provider_behind_our_host_name_keeps_the_mail() {
+    for host in [(HOST, A, "198.51.100.1"), (HOST, Cname, "old.net")] {
+        let mut zone =
+            TestZone::with(&[host, (DOMAIN, Mx, "10 mail.example.org"), ("old.net", A, "198.51.100.1")]);
+        zone.write(false, PlannedRecord::is_to_write);
+        assert_eq!(zone.at(HOST, A), ["198.51.100.1"]);
+        assert!(!zone.text().contains("mta-sts") && !zone.text().contains("CAA"));
+        // What the alias was in the way of follows in a second round.
+        zone.write(true, PlannedRecord::is_to_write);
+        zone.write(false, PlannedRecord::is_to_write);
+        assert!(zone.is_right() && zone.at(HOST, Cname).is_empty());
+    }
+}
+
+#[test]
+fn a_web_site_keeps_its_address_and_its_authorities() {
+    let mut zone = TestZone::with(&[(DOMAIN, A, "198.51.100.1"), (DOMAIN, Mx, "1 mx.old.net")]);
+    zone.settings.hostname = DOMAIN.into();
+    assert_eq!([A, Mx].map(|kind| zone.standing(DOMAIN, kind, true)), [ByHand, ByHand]);
+    assert!(zone.plan(true).iter().all(|planned| planned.record.kind != Caa));
+}
+
+#[test]
+fn an_alias_that_the_router_keeps_current_stays() {
+    let mut zone = TestZone::with(&[
+        (HOST, Cname, "box.dyn.net"),
+        ("box.dyn.net", A, "192.0.2.1"),
+        ("box.dyn.net", Aaaa, "2001:db8::1"),
+    ]);
+    zone.write(true, PlannedRecord::is_to_write);
+    assert!(zone.is_right());
+    assert_eq!(zone.records.iter().filter(|r| r.0 == HOST).count(), 1);
+}
+
+#[test]
+fn by_itself_the_home_writes_its_address_its_keys_and_what_it_has_written_before() {
+    let mut zone =
+        TestZone::with(&[(HOST, A, "192.0.2.2"), ("old._domainkey.example.org", Txt, "v=DKIM1; p=X")]);
+    zone.write(false, PlannedRecord::is_automatic);
+    assert_eq!(
+        zone.text(),
+        "mail.example.org A 192.0.2.1\nnew._domainkey.example.org TXT \"v=DKIM1; p=AB\"\n"
+    );
+    zone.records
+        .extend(["5 mail.example.org", "20 mail.former-friend.net"].map(|mx| (DOMAIN.into(), Mx, mx.into())));
+    zone.write(false, PlannedRecord::is_automatic);
+    assert_eq!(zone.at(DOMAIN, Mx), ["5 mail.example.org", "15 mail.friend.net"]);
+}
+
+#[test]
+fn nothing_is_written_that_relies_on_what_is_not_known() {
+    let mut zone = TestZone::with(&[]);
+    zone.unreadable = Some(Mx);
+    for (name, kind) in [(DOMAIN, Mx), (DOMAIN, Txt), ("_mta-sts.example.org", Txt)] {
+        assert_eq!(zone.standing(name, kind, true), Unknown);
+    }
+    zone.unreadable = None;
+    zone.inputs.addresses.clear();
+    assert_eq!(zone.standing(DOMAIN, Mx, true), ByHand);
+}
+
+#[test]
+fn spf_records_are_merged_into_one_that_is_valid() {
+    let merges: [(&[&str], &str); 5] = [
+        (&["v=spf1 mx +A:mail.example.org -all"], "v=spf1 mx +A:mail.example.org -all"),
+        (&["v=spf1 -all a:mail.example.org"], "v=spf1 a:mail.example.org -all"),
+        (&["v=spf1 redirect=old.net"], "v=spf1 a:mail.example.org redirect=old.net"),
+        (
+            &["v=spf1 mx ?all", "V=SPF1 mx ip4:198.51.100.1 -all"],
+            "v=spf1 a:mail.example.org mx ip4:198.51.100.1 ?all",
+        ),
+        (&["v=spf1 mx"], "v=spf1 a:mail.example.org mx"),
+    ];
+    for (there, merged) in merges {
+        let mut zone = TestZone::with(&Vec::from_iter(there.iter().map(|text| (DOMAIN, Txt, *text))));
+        zone.write(false, PlannedRecord::is_to_write);
+        assert_eq!(zone.at(DOMAIN, Txt), [merged]);
+    }
+    let mut zone = TestZone::with(&[(DOMAIN, Txt, "v=spf1 include:old.net ~all")]);
+    for (inner, standing) in
+        [("a ".repeat(8), Differs), ("a ".repeat(9), ByHand), ("include:old.net".into(), ByHand)]
+    {
+        zone.included.insert("old.net".into(), format!("v=spf1 {inner}"));
+        assert_eq!(zone.standing(DOMAIN, Txt, false), standing);
+    }
+}
+
+#[test]
+fn the_mx_has_turned_when_no_other_server_is_tried_as_early() {
+    let is_first =
+        |values: &[&str]| is_first_mx(&Vec::from_iter(values.iter().map(|v| v.to_string())), "home");
+    assert!(is_first(&["20 old", "5 home"]));
+    assert!(!is_first(&["10 home", "10 old"]) && !is_first(&["10 home", "9 old"]) && !is_first(&[]));
+}
+
+#[test]
+fn a_text_is_cut_and_escaped_for_a_zone_file() {
+    assert_eq!(Txt.in_zone_file(&"k".repeat(256)), format!("\"{}\" \"k\"", "k".repeat(255)));
+    assert_eq!(Txt.in_zone_file("a\"\x1b"), r#""a\"\027""#);
+    assert_eq!(Mx.in_zone_file("0 ."), "0 .");
+}

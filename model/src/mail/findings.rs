@@ -1,0 +1,342 @@
+//! Turns what was seen of the line, the domains and the records into findings that say what to do.
+
+use super::dns_plan::{PlannedRecord, RecordStanding};
+use serde::{Deserialize, Serialize};
+use std::net::IpAddr;
+
+const DAY_MS: u64 = 86_400_000;
+/// For how long a domain counts as new, an address as one that changes, and how early an expiry is told.
+const RECENT_MS: u64 = 30 * DAY_MS;
+
+/// The key of the finding without which those about the address can't be made.
+pub const ADDRESS_FINDING: &str = "address";
+
+const USE_RELAY: &str = "send through your provider's mail server with `relay:` in home.yaml";
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum CheckVerdict {
+    Good,
+    Problem,
+    /// It says nothing for or against.
+    Unchecked,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CheckFinding {
+    /// Names the check; the same each night, whatever the address is.
+    pub key: String,
+    pub verdict: CheckVerdict,
+    pub text: String,
+}
+
+fn good(key: &str, text: impl Into<String>) -> CheckFinding {
+    CheckFinding { key: key.into(), verdict: CheckVerdict::Good, text: text.into() }
+}
+
+fn problem(key: &str, text: impl Into<String>) -> CheckFinding {
+    CheckFinding { verdict: CheckVerdict::Problem, ..good(key, text) }
+}
+
+fn unchecked(key: &str, what: &str, why: &str) -> CheckFinding {
+    CheckFinding {
+        verdict: CheckVerdict::Unchecked,
+        ..good(key, format!("{what} could not be checked: {why}"))
+    }
+}
+
+/// Which mail goes through a relay.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Relayed {
+    Nothing,
+    Refused,
+    All,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ListEntry {
+    Clean,
+    HomeLine,
+    Listed,
+}
+
+/// The reverse name of an address, and whether that name leads back to it.
+pub type ReverseName = Result<Option<(String, bool)>, String>;
+
+/// What was seen of the home's line. Each error says why something could not be seen.
+pub struct LineFacts {
+    pub hostname: String,
+    pub relayed: Relayed,
+    /// The large provider's server that greeted on port 25, or why none did.
+    pub outgoing: Result<Result<String, String>, String>,
+    pub ipv4: Result<AddressFacts, String>,
+    pub ipv6: Option<(IpAddr, ReverseName)>,
+}
+
+pub struct AddressFacts {
+    pub address: IpAddr,
+    pub reverse: ReverseName,
+    pub lists: Vec<(String, Result<ListEntry, String>)>,
+    /// The greeting on its port 25; `None`: mail does not run yet.
+    pub incoming: Option<Result<String, String>>,
+    /// The router's outer address, and whether it is a private one; `None`: a person has given the address.
+    pub router: Option<Result<(IpAddr, bool), String>>,
+    pub changed_ago_ms: Option<u64>,
+}
+
+pub fn of_line(line: &LineFacts) -> Vec<CheckFinding> {
+    let mut all = Vec::new();
+    match &line.ipv4 {
+        Ok(facts) => {
+            all.push(good(
+                ADDRESS_FINDING,
+                format!("the home's address in the internet is {}", facts.address),
+            ));
+            all.extend(facts.router.iter().map(|router| carrier_nat(facts.address, router)));
+            all.extend(
+                facts.incoming.iter().map(|greeting| incoming(&line.hostname, facts.address, greeting)),
+            );
+            let mut sending = vec![reverse_name(&line.hostname, facts), fixed_address(facts)];
+            sending.extend(facts.lists.iter().map(|(list, entry)| listed(list, facts.address, entry)));
+            if line.relayed == Relayed::All {
+                sending = vec![good(
+                    "relay",
+                    "all mail leaves through a relay, so the reverse name and block lists do not matter",
+                )];
+            }
+            all.extend(sending);
+        }
+        Err(why) => {
+            let why =
+                format!("{why}. If the home has a fixed IPv4 address, give it with `addresses` under `dns:`");
+            all.push(unchecked(
+                ADDRESS_FINDING,
+                "the home's address, its reverse name and the block lists",
+                &why,
+            ));
+        }
+    }
+    all.push(outgoing(line));
+    all.extend(line.ipv6.iter().map(|(address, reverse)| match reverse {
+        Ok(Some((name, true))) => good("ipv6", format!("{address} has the reverse name {name}")),
+        Ok(_) => good(
+            "ipv6",
+            format!(
+                "{address} has no reverse name that agrees, which does no harm: mail leaves by IPv4 only"
+            ),
+        ),
+        Err(why) => unchecked("ipv6", &format!("the reverse name of {address}"), why),
+    }));
+    all
+}
+
+fn carrier_nat(address: IpAddr, router: &Result<(IpAddr, bool), String>) -> CheckFinding {
+    let (key, what) = ("carrier-nat", "whether the address is shared with other customers");
+    let compare = format!("See whether the router's own page shows {address}");
+    match router {
+        Ok((outer, _)) if *outer == address => good(key, "the router has this address itself"),
+        Ok((outer, true)) => problem(
+            key,
+            format!(
+                "the router's outer address is {outer}, not {address}: there is another router before it. If that is \
+                 yours, forward the ports there too. If it is the provider's (carrier NAT), no mail can arrive: ask the \
+                 provider for a public IPv4 address"
+            ),
+        ),
+        Ok((outer, false)) => problem(
+            key,
+            format!(
+                "the router's outer address is {outer}, but connections leave from {address}, perhaps through a VPN. \
+                 Give the one at which mail arrives with `addresses` under `dns:`"
+            ),
+        ),
+        Err(why) => unchecked(key, what, &format!("{why}. {compare}")),
+    }
+}
+
+fn incoming(hostname: &str, address: IpAddr, greeting: &Result<String, String>) -> CheckFinding {
+    let key = "port-25-in";
+    match greeting {
+        Ok(line) if line.split([' ', '\t']).any(|word| word.trim_start_matches("220-") == hostname) => {
+            good(key, format!("port 25 of {address} leads to this mail server, seen from the home"))
+        }
+        Ok(line) => problem(
+            key,
+            format!(
+                "another server answers on port 25 of {address}: \"{line}\". Let the router forward that port to the home's floating address"
+            ),
+        ),
+        Err(why) => {
+            let why = format!(
+                "{why}. Many routers do not let the home reach its own outer address. Send yourself a message from \
+                 elsewhere; if it does not arrive, let the router forward port 25 to the home's floating address, and ask \
+                 the provider whether it blocks that port"
+            );
+            unchecked(key, "port 25 from the internet", &why)
+        }
+    }
+}
+
+fn outgoing(line: &LineFacts) -> CheckFinding {
+    let key = "port-25-out";
+    match &line.outgoing {
+        Ok(Ok(host)) => good(key, format!("port 25 to the internet is open: {host} answers")),
+        Ok(Err(_)) if line.relayed != Relayed::Nothing => {
+            good(key, "port 25 to the internet is blocked, and the relay takes the mail")
+        }
+        Ok(Err(why)) => problem(
+            key,
+            format!(
+                "port 25 to the internet is blocked ({why}), so no mail can be sent. Some routers and providers have a \
+                 switch for it; otherwise {USE_RELAY}"
+            ),
+        ),
+        Err(why) => unchecked(key, "port 25 to the internet", why),
+    }
+}
+
+fn reverse_name(hostname: &str, facts: &AddressFacts) -> CheckFinding {
+    let (key, address) = ("reverse-name", facts.address);
+    let wrong = match &facts.reverse {
+        Ok(Some((name, true))) if name == hostname => {
+            return good(key, format!("{address} has the reverse name {name}, and they agree"));
+        }
+        Ok(Some((name, false))) if name == hostname => {
+            let text = format!(
+                "{address} has the reverse name {name}, but that does not lead back to it. `thermidor mail dns` shows its record"
+            );
+            return problem(key, text);
+        }
+        Ok(Some((name, true))) => {
+            format!("the reverse name of {address} is {name}, so mail from here often lands in junk")
+        }
+        Ok(Some((name, false))) => format!(
+            "the reverse name of {address} is {name}, which does not lead back to it, so large providers refuse mail from here"
+        ),
+        Ok(None) => format!("{address} has no reverse name, so large providers refuse mail from here"),
+        Err(why) => return unchecked(key, "the reverse name", why),
+    };
+    problem(key, format!("{wrong}. Ask your internet provider to set it to {hostname}, or {USE_RELAY}"))
+}
+
+fn fixed_address(facts: &AddressFacts) -> CheckFinding {
+    let key = "dynamic-address";
+    let is_pooled = |name: &str| {
+        let mut words = name.split(|c: char| !c.is_ascii_alphabetic());
+        words.any(|word| ["dyn", "dynamic", "dynip", "dhcp", "pool", "dialup"].contains(&word))
+    };
+    let sign = if facts.changed_ago_ms.is_some_and(|ago| ago < RECENT_MS) {
+        "it has changed in the last 30 days"
+    } else if facts.lists.iter().any(|(_, entry)| *entry == Ok(ListEntry::HomeLine)) {
+        "Spamhaus knows it as that of a home line"
+    } else if matches!(&facts.reverse, Ok(Some((name, _))) if is_pooled(name)) {
+        "its reverse name says so"
+    } else if facts.reverse.is_err() && facts.lists.iter().all(|(_, entry)| entry.is_err()) {
+        return unchecked(
+            key,
+            "whether the address is dynamic",
+            "neither its reverse name nor a block list could be read",
+        );
+    } else {
+        return good(key, "nothing says that the address is dynamic");
+    };
+    let text = format!(
+        "the address seems to be dynamic: {sign}. Many servers refuse mail from such an address. Ask for a fixed one, or {USE_RELAY}"
+    );
+    problem(key, text)
+}
+
+fn listed(list: &str, address: IpAddr, entry: &Result<ListEntry, String>) -> CheckFinding {
+    let key = &format!("block-list/{list}");
+    match entry {
+        Ok(ListEntry::Clean) => good(key, format!("{address} is not on {list}")),
+        Ok(ListEntry::HomeLine) => {
+            good(key, format!("{address} is on {list} only as a home line, not for spam"))
+        }
+        Ok(ListEntry::Listed) => problem(
+            key,
+            format!(
+                "{address} is on the block list {list}, so many servers refuse mail from here. See whether a device or \
+                 an account of the home sends spam (`thermidor mail queue`), then ask for removal on the list's web site. \
+                 Until then {USE_RELAY}"
+            ),
+        ),
+        Err(why) => list_unchecked(key, list, why),
+    }
+}
+
+fn list_unchecked(key: &str, list: &str, why: &str) -> CheckFinding {
+    let why = format!(
+        "{why}. Lists refuse large public resolvers; name another with `resolver` under `dns:`, or use the list's web site"
+    );
+    unchecked(key, &format!("the block list {list}"), &why)
+}
+
+pub fn of_domain_list(domain: &str, list: &str, entry: &Result<ListEntry, String>) -> CheckFinding {
+    let key = &format!("block-list/{list}/{domain}");
+    match entry {
+        Ok(ListEntry::Clean) => good(key, format!("{domain} is not on {list}")),
+        Ok(_) => problem(
+            key,
+            format!(
+                "{domain} is on the block list {list}, so many servers refuse its mail, also through a relay. Ask for removal on the list's web site"
+            ),
+        ),
+        Err(why) => list_unchecked(key, &format!("{list} for {domain}"), why),
+    }
+}
+
+/// `dates`: when the domain was registered, and when it expires.
+pub fn of_registration(
+    domain: &str,
+    dates: &Result<(Option<u64>, Option<u64>), String>,
+    now_ms: u64,
+) -> Vec<CheckFinding> {
+    let (key, what) = (&format!("age/{domain}"), format!("the age of {domain}"));
+    let age = match dates {
+        Ok((Some(since), _)) if now_ms.saturating_sub(*since) < RECENT_MS => problem(
+            key,
+            format!(
+                "{domain} is less than 30 days old, and mail from new domains often lands in junk. That passes; until then send little, and to people who expect it"
+            ),
+        ),
+        Ok((Some(_), _)) => good(key, format!("{domain} is more than 30 days old")),
+        Ok((None, _)) => unchecked(key, &what, "its registry does not publish it"),
+        Err(why) => unchecked(key, &what, why),
+    };
+    let key = &format!("expiry/{domain}");
+    let expiry = dates.iter().filter_map(|(_, end)| *end).map(|end| match end.saturating_sub(now_ms) {
+        ..RECENT_MS => problem(key, format!("{domain} expires within 30 days, and all of its mail stops then. See at your registrar that it is renewed")),
+        _ => good(key, format!("{domain} does not expire within 30 days")),
+    });
+    [age].into_iter().chain(expiry).collect()
+}
+
+/// `can_write`: whether `dns:` names a provider. What should not be there, and is not, gives no finding.
+pub fn of_records(records: &[PlannedRecord], can_write: bool) -> Vec<CheckFinding> {
+    let one = |planned: &PlannedRecord| {
+        let (record, why) = (&planned.record, planned.why.as_deref().unwrap_or_default());
+        let key = &format!("record/{}/{}", record.name, record.kind.as_str());
+        let what =
+            format!("the {} record of {} ({})", record.kind.as_str(), record.name, record.purpose.describe());
+        let by_hand = "`thermidor mail dns` shows what to enter at your DNS provider";
+        let fix = if can_write { "Run `thermidor mail dns --write`" } else { by_hand };
+        let turn = if can_write { "run `thermidor mail dns --write --turn-mx`" } else { by_hand };
+        Some(match planned.standing {
+            RecordStanding::Right if record.values.is_empty() => return None,
+            RecordStanding::Right => good(key, format!("{what} is right")),
+            RecordStanding::Missing => problem(key, format!("{what} is missing. {fix}")),
+            RecordStanding::Differs => problem(key, format!("{what} is not what it should be. {fix}")),
+            RecordStanding::Waits => {
+                problem(key, format!("{what} waits: {why}. When mail is to come here, {turn}"))
+            }
+            RecordStanding::ByHand => problem(key, format!("{what} needs you: {why}. {by_hand}")),
+            RecordStanding::Unknown => unchecked(key, &what, why),
+        })
+    };
+    records.iter().filter_map(one).collect()
+}
+
+#[cfg(test)]
+#[path = "findings_tests.rs"]
+mod tests;

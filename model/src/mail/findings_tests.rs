@@ -1,0 +1,84 @@
+//! What is found on the lines that homes have.
+
+use super::*;
+
+fn business_line() -> LineFacts {
+    let address = [192, 0, 2, 1].into();
+    LineFacts {
+        hostname: "mail.example.org".into(),
+        relayed: Relayed::Nothing,
+        outgoing: Ok(Ok("mx.example.com".into())),
+        ipv4: Ok(AddressFacts {
+            address,
+            reverse: Ok(Some(("mail.example.org".into(), true))),
+            lists: vec![("zen".into(), Ok(ListEntry::Clean))],
+            incoming: Some(Ok("220 mail.example.org ESMTP".into())),
+            router: Some(Ok((address, false))),
+            changed_ago_ms: Some(RECENT_MS),
+        }),
+        ipv6: Some(("2001:db8::1".parse().unwrap(), Ok(None))),
+    }
+}
+
+/// The keys of what is not good: `!` for a problem, `?` for what could not be checked.
+fn marks(findings: &[CheckFinding]) -> String {
+    let mark = |finding: &CheckFinding| match finding.verdict {
+        CheckVerdict::Good => None,
+        CheckVerdict::Problem => Some(format!("!{}", finding.key)),
+        CheckVerdict::Unchecked => Some(format!("?{}", finding.key)),
+    };
+    findings.iter().filter_map(mark).collect::<Vec<_>>().join(" ")
+}
+
+#[test]
+fn each_trait_of_an_address_has_its_finding() {
+    let with = |change: fn(&mut AddressFacts)| {
+        let mut line = business_line();
+        change(line.ipv4.as_mut().unwrap());
+        marks(&of_line(&line))
+    };
+    assert_eq!(with(|_| ()), "");
+    assert_eq!(with(|a| a.reverse = Ok(None)), "!reverse-name");
+    assert_eq!(with(|a| a.reverse = Ok(Some(("mail.example.org".into(), false)))), "!reverse-name");
+    assert_eq!(with(|a| a.reverse = Ok(Some(("liverpool.example.net".into(), true)))), "!reverse-name");
+    assert_eq!(
+        with(|a| a.reverse = Ok(Some(("1.dyn7.example.net".into(), true)))),
+        "!reverse-name !dynamic-address"
+    );
+    assert_eq!(with(|a| a.reverse = Err("no answer".into())), "?reverse-name");
+    assert_eq!(with(|a| a.lists[0].1 = Ok(ListEntry::HomeLine)), "!dynamic-address");
+    assert_eq!(with(|a| a.lists[0].1 = Ok(ListEntry::Listed)), "!block-list/zen");
+    assert_eq!(with(|a| a.lists[0].1 = Err("refused".into())), "?block-list/zen");
+    assert_eq!(with(|a| a.changed_ago_ms = Some(DAY_MS)), "!dynamic-address");
+    assert_eq!(with(|a| a.incoming = Some(Err("no answer".into()))), "?port-25-in");
+    assert_eq!(with(|a| a.incoming = Some(Ok("220 nas.lan ESMTP".into()))), "!port-25-in");
+    assert_eq!(with(|a| a.router = Some(Ok(([100, 64, 0, 1].into(), true)))), "!carrier-nat");
+    assert_eq!(with(|a| a.router = Some(Err("silent".into()))), "?carrier-nat");
+}
+
+#[test]
+fn a_relay_mends_what_only_concerns_sending() {
+    let mut line = LineFacts { outgoing: Ok(Err("no answer".into())), ..business_line() };
+    line.ipv4.as_mut().unwrap().reverse = Ok(None);
+    for (relayed, found) in [
+        (Relayed::Nothing, "!reverse-name !port-25-out"),
+        (Relayed::Refused, "!reverse-name"),
+        (Relayed::All, ""),
+    ] {
+        line.relayed = relayed;
+        assert_eq!(marks(&of_line(&line)), found);
+    }
+}
+
+#[test]
+fn a_home_off_the_net_has_no_problem_but_nothing_checked() {
+    let line = LineFacts { outgoing: Err("off".into()), ipv4: Err("off".into()), ..business_line() };
+    assert_eq!(marks(&of_line(&line)), "?address ?port-25-out");
+}
+
+#[test]
+fn a_domain_is_new_or_about_to_expire() {
+    let on_day = |day| marks(&of_registration("a.org", &Ok((Some(0), Some(365 * DAY_MS))), day * DAY_MS));
+    assert_eq!([29, 30, 336, 400].map(on_day), ["!age/a.org", "", "!expiry/a.org", "!expiry/a.org"]);
+    assert_eq!(marks(&of_registration("a.org", &Ok((None, None)), 0)), "?age/a.org");
+}
