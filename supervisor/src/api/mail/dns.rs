@@ -1,0 +1,31 @@
+//! Requests of `thermidor mail dns` and `thermidor mail check`, and their answers.
+
+use serde::{Deserialize, Serialize};
+use std::net::IpAddr;
+use thermidor_model::mail::dns_plan::PlannedRecord;
+use thermidor_model::spec::MailSpec;
+
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub enum DnsRequest {
+    /// Answered with a [`DnsReport`].
+    Show,
+    /// The same. `turn_mx`: also what takes mail away from the old provider.
+    Write { turn_mx: bool },
+    /// Answered with findings.
+    Check,
+    /// The findings about the line and the domains of a service that is not declared yet.
+    CheckBefore { settings: Box<MailSpec> },
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct DnsReport {
+    pub provider: Option<String>,
+    /// Each IPv4 address should have this reverse name.
+    pub hostname: String,
+    pub addresses: Vec<IpAddr>,
+    pub items: Vec<PlannedRecord>,
+    /// The records that this request has changed, each as its name and type.
+    pub written: Vec<String>,
+    /// What could not be written.
+    pub failures: Vec<String>,
+}

@@ -1,0 +1,123 @@
+//! Looks at the home's line and its domains. `thermidor_model::mail::findings` judges what is seen.
+
+use super::lookup;
+use crate::clock::unix_ms;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use thermidor_dns::block_list::{self, ADDRESS_LISTS, DOMAIN_LIST, Listing};
+use thermidor_dns::greeting::{self, SMTP_PORT};
+use thermidor_dns::{DnsError, Kind, Resolver, public_address, registration, router};
+use thermidor_model::mail::checks::ChecksRecord;
+use thermidor_model::mail::findings::{
+    self, AddressFacts, CheckFinding, LineFacts, ListEntry, Relayed, ReverseName,
+};
+use thermidor_model::spec::{MailSpec, RelayUse};
+
+/// `record` is `None` before the service is declared.
+pub(super) async fn findings(
+    settings: &MailSpec,
+    resolver: &Resolver,
+    addresses: &Result<Vec<IpAddr>, String>,
+    record: Option<&ChecksRecord>,
+) -> Vec<CheckFinding> {
+    let (ipv4, ipv6, outgoing, of_domains) = tokio::join!(
+        ipv4(settings, resolver, addresses, record),
+        ipv6(settings, resolver),
+        greeting::of_large_provider(resolver, SMTP_PORT),
+        domains(settings, resolver),
+    );
+    let relays = settings.features.relays.iter().map(|relay| match relay.used_for {
+        RelayUse::All => Relayed::All,
+        RelayUse::Refused => Relayed::Refused,
+        RelayUse::Domains(_) => Relayed::Nothing,
+    });
+    let relayed = relays.max().unwrap_or(Relayed::Nothing);
+    let outgoing = worded(outgoing.map(worded));
+    let line = LineFacts { hostname: settings.hostname.clone(), relayed, outgoing, ipv4, ipv6 };
+    [findings::of_line(&line), of_domains].concat()
+}
+
+fn worded<T>(result: Result<T, DnsError>) -> Result<T, String> {
+    result.map_err(|e| e.to_string())
+}
+
+fn entry(listing: Result<Listing, DnsError>) -> Result<ListEntry, String> {
+    Ok(match worded(listing)? {
+        Listing::Clean => ListEntry::Clean,
+        Listing::HomeLine => ListEntry::HomeLine,
+        Listing::Listed => ListEntry::Listed,
+    })
+}
+
+fn first_ipv4(addresses: &[IpAddr]) -> Option<Ipv4Addr> {
+    addresses.iter().find_map(|address| match address {
+        IpAddr::V4(v4) => Some(*v4),
+        IpAddr::V6(_) => None,
+    })
+}
+
+async fn ipv4(
+    settings: &MailSpec,
+    resolver: &Resolver,
+    addresses: &Result<Vec<IpAddr>, String>,
+    record: Option<&ChecksRecord>,
+) -> Result<AddressFacts, String> {
+    let v4 = first_ipv4(&addresses.clone()?).ok_or("`addresses` has none of IPv4")?;
+    let address = IpAddr::V4(v4);
+    let lists = async {
+        let mut lists = Vec::new();
+        for list in ADDRESS_LISTS.map(String::from) {
+            let listing = block_list::of_address(resolver, &list, v4).await;
+            lists.push((list, entry(listing)));
+        }
+        lists
+    };
+    let incoming = async {
+        match record {
+            Some(_) => Some(worded(greeting::of(SocketAddr::new(address, SMTP_PORT)).await)),
+            None => None,
+        }
+    };
+    let router = async {
+        if !lookup::given_addresses(settings).is_empty() {
+            return None;
+        }
+        Some(worded(router::outer_address().await).map(|outer| (outer, public_address::is_private(outer))))
+    };
+    let (reverse, lists, incoming, router) =
+        tokio::join!(reverse_name(settings, resolver, address), lists, incoming, router);
+    let changed_ago_ms =
+        record.and_then(|record| record.address_changed_ms).map(|at| unix_ms().saturating_sub(at));
+    Ok(AddressFacts { address, reverse, lists, incoming, router, changed_ago_ms })
+}
+
+/// `None` if the home has no IPv6.
+async fn ipv6(settings: &MailSpec, resolver: &Resolver) -> Option<(IpAddr, ReverseName)> {
+    let given = lookup::given_addresses(settings);
+    let address = if given.is_empty() {
+        public_address::ipv6(resolver).await.ok()?
+    } else {
+        given.iter().copied().find(IpAddr::is_ipv6)?
+    };
+    Some((address, reverse_name(settings, resolver, address).await))
+}
+
+async fn reverse_name(settings: &MailSpec, resolver: &Resolver, address: IpAddr) -> ReverseName {
+    let names = worded(resolver.reverse_names(address).await)?;
+    let name = if names.contains(&settings.hostname) { Some(&settings.hostname) } else { names.first() };
+    let Some(name) = name else { return Ok(None) };
+    let kind = if address.is_ipv4() { Kind::A } else { Kind::AAAA };
+    let back = worded(resolver.at_source(name).await.values(name, kind).await)?;
+    Ok(Some((name.clone(), back.contains(&address.to_string()))))
+}
+
+async fn domains(settings: &MailSpec, resolver: &Resolver) -> Vec<CheckFinding> {
+    let mut all = Vec::new();
+    for domain in lookup::domains(settings) {
+        let (listing, dates) =
+            tokio::join!(block_list::of_domain(resolver, &domain), registration::of(resolver, &domain));
+        all.push(findings::of_domain_list(&domain, DOMAIN_LIST, &entry(listing)));
+        let dates = worded(dates).map(|dates| (dates.registered_ms, dates.expires_ms));
+        all.extend(findings::of_registration(&domain, &dates, unix_ms()));
+    }
+    all
+}

@@ -1,0 +1,53 @@
+//! What the internet sees of a mail service, asked through the resolver of its settings.
+
+use std::net::IpAddr;
+use thermidor_dns::{Kind, Resolver, public_address};
+use thermidor_model::mail::dns_plan::is_first_mx;
+use thermidor_model::spec::MailSpec;
+
+pub(super) async fn resolver(settings: &MailSpec) -> Result<Resolver, String> {
+    let chosen = settings.features.dns.as_ref().and_then(|dns| dns.resolver.as_deref());
+    Resolver::new(chosen).await.map_err(|e| e.to_string())
+}
+
+pub(super) fn given_addresses(settings: &MailSpec) -> &[IpAddr] {
+    settings.features.dns.as_ref().map(|dns| dns.addresses.as_slice()).unwrap_or_default()
+}
+
+/// The addresses at which mail arrives. No IPv6 address is found out: a radiator's own is not the home's.
+pub(super) async fn addresses(settings: &MailSpec, resolver: &Resolver) -> Result<Vec<IpAddr>, String> {
+    let given = given_addresses(settings);
+    if !given.is_empty() {
+        return Ok(given.to_vec());
+    }
+    public_address::ipv4(resolver).await.map(|address| vec![address]).map_err(|e| e.to_string())
+}
+
+async fn published(resolver: &Resolver, name: &str, kind: Kind) -> Result<Vec<String>, String> {
+    resolver.at_source(name).await.values(name, kind).await.map_err(|e| e.to_string())
+}
+
+/// The texts at a name, each joined from its pieces.
+pub(in crate::daemon::mail) async fn txt(settings: &MailSpec, name: &str) -> Result<Vec<String>, String> {
+    published(&resolver(settings).await?, name, Kind::TXT).await
+}
+
+/// Whether the mail of all domains comes here first.
+pub(in crate::daemon::mail) async fn mx_has_turned(settings: &MailSpec) -> Result<bool, String> {
+    let resolver = resolver(settings).await?;
+    for domain in domains(settings) {
+        if !is_first_mx(&published(&resolver, &domain, Kind::MX).await?, &settings.hostname) {
+            return Ok(false);
+        }
+    }
+    // The old provider's server may have had the same name.
+    let own = addresses(settings, &resolver).await?;
+    let kind = if own.iter().any(IpAddr::is_ipv4) { Kind::A } else { Kind::AAAA };
+    let there = published(&resolver, &settings.hostname, kind).await?;
+    Ok(!there.is_empty() && there.iter().all(|value| own.iter().any(|address| address.to_string() == *value)))
+}
+
+/// As a list, for a task can't keep the iterator while it waits.
+pub(super) fn domains(settings: &MailSpec) -> Vec<String> {
+    settings.all_domains().map(String::from).collect()
+}

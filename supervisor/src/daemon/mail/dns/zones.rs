@@ -1,0 +1,173 @@
+//! Reads the zones of a mail service, at the provider or as the internet sees them, and carries out a plan.
+
+use super::lookup;
+use std::collections::{BTreeMap, BTreeSet};
+use thermidor_dns::{DnsError, Kind, Resolver, Writer};
+use thermidor_model::mail::dns_plan::{FoundRecords, PlannedRecord, ZoneSurvey, mx_parts, questions};
+use thermidor_model::mail::dns_records::{RecordKind, RecordPurpose, WantedRecord, domain_of};
+use thermidor_model::mail::spf;
+use thermidor_model::spec::MailSpec;
+
+/// No zone has this name, so an answer for it comes from a wildcard.
+const UNUSED_LABEL: &str = "_thermidor-unused";
+
+/// How many SPF records of others are read.
+const INCLUDED_MAX: usize = 40;
+
+fn library_kind(kind: RecordKind) -> Kind {
+    match kind {
+        RecordKind::A => Kind::A,
+        RecordKind::Aaaa => Kind::AAAA,
+        RecordKind::Cname => Kind::CNAME,
+        RecordKind::Mx => Kind::MX,
+        RecordKind::Txt => Kind::TXT,
+        RecordKind::Srv => Kind::SRV,
+        RecordKind::Caa => Kind::CAA,
+    }
+}
+
+struct DomainZone {
+    /// The domain, or one above it.
+    origin: String,
+    source: Resolver,
+}
+
+pub(super) struct MailZones<'a> {
+    settings: &'a MailSpec,
+    resolver: &'a Resolver,
+    writer: Option<Writer>,
+    /// By mail domain. One that fails here is not asked again for each record: a provider may lock a wrong login out.
+    zones: BTreeMap<String, Result<DomainZone, String>>,
+}
+
+impl<'a> MailZones<'a> {
+    pub(super) async fn open(settings: &'a MailSpec, resolver: &'a Resolver, writer: Option<Writer>) -> Self {
+        let mut zones = BTreeMap::new();
+        for domain in lookup::domains(settings) {
+            let zone = async {
+                let origin = resolver.zone_of(&domain).await?;
+                if let Some(writer) = &writer {
+                    writer.values(&origin, &domain, Kind::MX).await?;
+                }
+                Ok::<_, DnsError>(DomainZone { source: resolver.at_source(&origin).await, origin })
+            };
+            let zone = zone.await.map_err(|e| e.to_string());
+            zones.insert(domain, zone);
+        }
+        Self { settings, resolver, writer, zones }
+    }
+
+    pub(super) async fn survey(&self, wanted: &[WantedRecord], own: BTreeSet<String>) -> ZoneSurvey {
+        let hostname = self.settings.hostname.clone();
+        let mut asked: BTreeMap<String, Vec<RecordKind>> = BTreeMap::new();
+        for (name, kind) in questions(&hostname, wanted) {
+            asked.entry(name).or_default().push(kind);
+        }
+        let mut wildcards = BTreeSet::new();
+        for domain in lookup::domains(self.settings) {
+            wildcards.extend(
+                self.read(&format!("{UNUSED_LABEL}.{domain}"), Kind::CNAME).await.unwrap_or_default(),
+            );
+        }
+        let mut found = FoundRecords::new();
+        for (name, kinds) in asked {
+            let alias = self.read(&name, Kind::CNAME).await;
+            let target = alias.clone().unwrap_or_default().pop();
+            // Other names may have been given the wildcard's value on purpose.
+            let is_unused =
+                name.contains('_') && target.as_ref().is_some_and(|target| wildcards.contains(target));
+            for kind in kinds {
+                let values = match (kind, &target) {
+                    _ if is_unused => Ok(Vec::new()),
+                    (RecordKind::Cname, _) => alias.clone(),
+                    (_, Some(target)) => self.behind_alias(target, library_kind(kind)).await,
+                    (_, None) => self.read(&name, library_kind(kind)).await,
+                };
+                found.insert((name.clone(), kind), values);
+            }
+        }
+        // A provider does not list what its wildcard answers, and the old mail server may be found that way.
+        let host = (hostname.clone(), RecordKind::A);
+        if self.writer.is_some()
+            && found.get(&host) == Some(&Ok(Vec::new()))
+            && is_named_by_mx(&found, &hostname)
+        {
+            let public = self.resolver.at_source(&hostname).await.values(&hostname, Kind::A).await;
+            found.insert(host, public.map_err(|e| e.to_string()));
+        }
+        let included = self.included(included_names(wanted, &found)).await;
+        ZoneSurvey { hostname, own, found, included }
+    }
+
+    fn zone(&self, name: &str) -> Result<Option<&DomainZone>, String> {
+        let zone = domain_of(self.settings, name).and_then(|domain| self.zones.get(domain));
+        zone.map(|zone| zone.as_ref().map_err(String::clone)).transpose()
+    }
+
+    async fn read(&self, name: &str, kind: Kind) -> Result<Vec<String>, String> {
+        let values = match (self.zone(name)?, &self.writer) {
+            // What a provider calls an alias there stands beside the other records.
+            (Some(zone), _) if kind == Kind::CNAME && name == zone.origin => Ok(Vec::new()),
+            (Some(zone), Some(writer)) => writer.values(&zone.origin, name, kind).await,
+            (Some(zone), None) => zone.source.values(name, kind).await,
+            (None, _) => self.resolver.values(name, kind).await,
+        };
+        values.map_err(|e| e.to_string())
+    }
+
+    /// The host's own address is read where it is written, for a resolver may still have the one before.
+    async fn behind_alias(&self, target: &str, kind: Kind) -> Result<Vec<String>, String> {
+        if target == self.settings.hostname {
+            let values = self.read(target, kind).await?;
+            if !values.is_empty() {
+                return Ok(values);
+            }
+        }
+        self.resolver.values(target, kind).await.map_err(|e| e.to_string())
+    }
+
+    /// A record that can't be read counts as one that brings in no other.
+    async fn included(&self, mut names: Vec<String>) -> BTreeMap<String, String> {
+        let mut included = BTreeMap::new();
+        while let Some(name) = names.pop() {
+            if included.len() < INCLUDED_MAX && !included.contains_key(&name) {
+                let texts = self.resolver.values(&name, Kind::TXT).await.unwrap_or_default();
+                let record = texts.into_iter().find(|text| spf::is_record(text)).unwrap_or_default();
+                names.extend(spf::lookups(&record).1);
+                included.insert(name, record);
+            }
+        }
+        included
+    }
+
+    pub(super) async fn write(&self, planned: &PlannedRecord) -> Result<(), String> {
+        let name = planned.record.name.as_str();
+        let (Some(zone), Some(writer)) = (self.zone(name)?, &self.writer) else {
+            return Err("no provider has this name".into());
+        };
+        for edit in &planned.edits {
+            let place = (zone.origin.as_str(), name, library_kind(edit.kind));
+            writer
+                .change(place, edit.kind.ttl_s(), &edit.add, &edit.remove)
+                .await
+                .map_err(|e| e.to_string())?;
+        }
+        Ok(())
+    }
+}
+
+fn is_named_by_mx(found: &FoundRecords, host: &str) -> bool {
+    let of_mx = found.iter().filter(|((_, kind), _)| *kind == RecordKind::Mx);
+    of_mx.flat_map(|(_, values)| values.iter().flatten()).any(|value| mx_parts(value).1 == host)
+}
+
+/// The names that our SPF records and those that are there bring in.
+fn included_names(wanted: &[WantedRecord], found: &FoundRecords) -> Vec<String> {
+    let mut names = Vec::new();
+    for record in wanted.iter().filter(|record| record.purpose == RecordPurpose::Spf) {
+        let there = found.get(&(record.name.clone(), RecordKind::Txt)).into_iter().flatten().flatten();
+        let records = there.chain(&record.values).filter(|text| spf::is_record(text));
+        names.extend(records.flat_map(|text| spf::lookups(text).1));
+    }
+    names
+}
