@@ -57,7 +57,7 @@ pub fn mail_image() -> ImageSource {
             asset!("features/calendars/dovecot_login.py"),
             asset!("features/calendars/serve.py"),
             asset!("features/holding.sh"),
-            asset!("features/holding/common.sh"),
+            asset!("features/holding/client.sh"),
             asset!("features/holding/hand-over"),
             asset!("features/holding/policy"),
             asset!("features/holding/seal"),
