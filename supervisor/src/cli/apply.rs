@@ -60,7 +60,7 @@ pub fn main(paths: &Paths, args: &ApplyArgs) -> Result<(), CommandError> {
 
 fn apply(paths: &Paths, file: &Path, consent: &Consent) -> Result<(), CommandError> {
     let mut proposal = Proposal::of(paths, file, read(file)?, consent.keep_overrides)?;
-    proposal.show(None);
+    proposal.show(&[]);
     if consent.dry_run || (proposal.difference.is_empty() && proposal.contexts.is_empty()) {
         return proposal.ensure_not_refused();
     }
@@ -144,13 +144,19 @@ impl Proposal {
         Ok(Self { text, spec, contexts, keys, state, keep_overrides, difference, copies: folders.copies })
     }
 
-    /// Prints the changes, and to stderr what is missing and why the home refuses them. `to_come` is a secret that will
+    /// Prints the changes, and to stderr what is missing and why the home refuses them. `to_come` are secrets that will
     /// be set before.
-    pub fn show(&self, to_come: Option<&str>) {
+    pub fn show(&self, to_come: &[&str]) {
         if self.difference.is_empty() || !self.difference.changes.is_empty() {
             println!("{}", self.difference);
         }
-        let known = self.state.secrets.keys().chain(self.keys.keys()).map(String::as_str).chain(to_come);
+        let known = self
+            .state
+            .secrets
+            .keys()
+            .chain(self.keys.keys())
+            .map(String::as_str)
+            .chain(to_come.iter().copied());
         self.spec.missing_secrets(&known.collect()).iter().for_each(|words| eprintln!("warning: {words}"));
         let of_backups =
             self.spec.backup_warnings().into_iter().chain(self.spec.lending_warnings(&self.state));

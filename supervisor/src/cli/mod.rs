@@ -33,6 +33,7 @@ mod month;
 pub(crate) mod output;
 mod problems;
 mod processes;
+mod question;
 mod radiator_control;
 mod recover;
 mod rescue;

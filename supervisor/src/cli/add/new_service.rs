@@ -2,8 +2,8 @@
 
 use crate::api::CommandError;
 use crate::api::status::HomeStatus;
+use crate::cli::question::answer;
 use clap::ValueEnum;
-use std::io::{BufRead, IsTerminal, Write};
 use thermidor_model::ServiceName;
 use thermidor_model::spec::{self, Entry, HomeSpec, PROBE_ACCOUNT, RecipeSpec};
 use thermidor_model::state::State;
@@ -36,11 +36,19 @@ pub struct FirstLogin {
     pub secret: String,
 }
 
+impl FirstLogin {
+    pub fn of_mail(account: &str, domain: &str) -> Self {
+        Self { user: format!("{account}@{domain}"), secret: format!("mail/{account}") }
+    }
+}
+
 /// How a service shows that it answers.
 #[derive(Debug)]
 pub enum Endpoint {
     /// IMAP and SMTP, by a server of this name.
     Mail { hostname: String },
+    /// SMTP alone, for a server whose certificate may be another than the home's own.
+    Submission,
     /// A page over HTTP.
     Page { port: u16 },
 }
@@ -66,6 +74,7 @@ impl Recipe {
 
     pub fn new_service(
         self,
+        name: &str,
         domain: Option<&str>,
         account: Option<&str>,
         old: &HomeSpec,
@@ -74,14 +83,11 @@ impl Recipe {
     ) -> Result<NewService, CommandError> {
         let (lines, login, endpoint, wanted_gib) = match self {
             Self::Mail => {
-                let domain = answer("Domain of the mail addresses", "--domain", domain, domain_of)?;
-                let account = answer("Name of the first account", "--account", account, |given| {
-                    account_of(given, &domain)
-                })?;
-                let login =
-                    FirstLogin { user: format!("{account}@{domain}"), secret: format!("mail/{account}") };
+                let domain = answer("add", "Domain of the mail addresses", "--domain", domain, domain_of)?;
+                let account = first_account("add", account, &domain)?;
+                let login = FirstLogin::of_mail(&account, &domain);
                 (
-                    mail_lines(&domain, &account),
+                    mail_lines(name, &domain, &account),
                     login,
                     Endpoint::Mail { hostname: format!("mail.{domain}") },
                     50,
@@ -98,7 +104,6 @@ impl Recipe {
                 (yacy_lines(), login, Endpoint::Page { port: 8090 }, 50)
             }
         };
-        let name = self.name();
         let mut entries = vec![Entry { section: "services", lines }];
         if !old.volumes.contains_key(name) {
             let size = size(name, state, home, wanted_gib);
@@ -115,15 +120,15 @@ fn remarked(line: &str, comment: &str) -> String {
     format!("{line:<width$}# {comment}", width = COMMENTS_AT.max(line.chars().count() + 1))
 }
 
-fn mail_lines(domain: &str, account: &str) -> Vec<String> {
+fn mail_lines(name: &str, domain: &str, account: &str) -> Vec<String> {
     vec![
-        "mail:".into(),
+        format!("{name}:"),
         remarked("  recipe: mail", "SMTP on 25, 465 and 587, IMAP on 993"),
         "  settings:".into(),
         remarked(&format!("    domain: {domain}"), &format!("its MX record names mail.{domain}")),
         "    accounts:".into(),
         format!("      {account}: {{ password: secret:mail/{account} }}"),
-        remarked("  volumes: [ \"mail:/srv/mail\" ]", "mailboxes, queue and keys"),
+        remarked(&format!("  volumes: [ \"{name}:/srv/mail\" ]"), "mailboxes, queue and keys"),
     ]
 }
 
@@ -148,7 +153,11 @@ fn size(volume: &str, state: &State, home: &HomeStatus, wanted_gib: u64) -> Stri
     format!("{}g", half_gib.clamp(1, wanted_gib))
 }
 
-fn domain_of(given: &str) -> Result<String, String> {
+pub fn first_account(command: &str, given: Option<&str>, domain: &str) -> Result<String, CommandError> {
+    answer(command, "Name of the first account", "--account", given, |given| account_of(given, domain))
+}
+
+pub fn domain_of(given: &str) -> Result<String, String> {
     spec::mail_domain(given).ok_or_else(|| format!("`{given}` is not a domain: write it as in example.org"))
 }
 
@@ -162,40 +171,6 @@ fn account_of(given: &str, domain: &str) -> Result<String, String> {
             "`{given}` is not a valid account name: write the part of the address before the @ with a-z, 0-9, `.`, `-` \
              and `_`"
         )),
-    }
-}
-
-/// What a flag says, or else a person on the terminal, who may try again.
-fn answer(
-    question: &str,
-    flag: &str,
-    given: Option<&str>,
-    understood: impl Fn(&str) -> Result<String, String>,
-) -> Result<String, CommandError> {
-    if let Some(given) = given {
-        return understood(given)
-            .map_err(|why| CommandError::new(format!("{flag}: {why}; nothing was changed")));
-    }
-    let missing = || {
-        CommandError { exit: 2, ..CommandError::new(format!("{flag} is missing; nothing was changed")) }
-            .with_hint("without a terminal, pass it as a flag: `thermidor add --help` lists them")
-    };
-    let stdin = std::io::stdin();
-    if !stdin.is_terminal() {
-        return Err(missing());
-    }
-    loop {
-        eprint!("{question}: ");
-        let _unflushed_prompt = std::io::stderr().flush();
-        let mut line = String::new();
-        let read = stdin.lock().read_line(&mut line).map_err(|e| CommandError::new(e.to_string()))?;
-        if read == 0 {
-            return Err(missing());
-        }
-        match understood(line.trim()) {
-            Ok(answer) => return Ok(answer),
-            Err(why) => eprintln!("{why}"),
-        }
     }
 }
 

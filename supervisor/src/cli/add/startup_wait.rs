@@ -123,6 +123,7 @@ impl StartupWait<'_> {
                     Ok(format!("http://{at}"))
                 }
                 Endpoint::Mail { hostname } => self.mail(ip, hostname).await,
+                Endpoint::Submission => self.submission(ip).await,
             }
         };
         let limit = GREETING_MAX.as_secs();
@@ -132,7 +133,7 @@ impl StartupWait<'_> {
     }
 
     async fn mail(&self, ip: IpAddr, hostname: &str) -> Result<String, String> {
-        let (imap, smtp) = (SocketAddr::new(ip, 993), SocketAddr::new(ip, 587));
+        let imap = SocketAddr::new(ip, 993);
         let name = ServerName::try_from(hostname.to_owned()).map_err(|e| e.to_string())?;
         let mut session = Imap::connect(imap, &name, &client_config(self.authority_pem)?).await?;
         let user = &self.new_service.login.user;
@@ -140,13 +141,18 @@ impl StartupWait<'_> {
         if let Some(password) = self.password.filter(|password| password.is_ascii()) {
             session.ask(&format!("LOGIN {} {}", quoted(user), quoted(password))).await?;
         }
-        greet(smtp).await?;
+        self.submission(ip).await
+    }
+
+    async fn submission(&self, ip: IpAddr) -> Result<String, String> {
+        greet(SocketAddr::new(ip, 587)).await?;
+        let user = &self.new_service.login.user;
         Ok(format!("{user}: IMAP {ip} port 993 (TLS), SMTP {ip} port 587 (STARTTLS)"))
     }
 }
 
 /// Where users reach a service: at the floating address, or else at the radiator that runs it.
-fn address(home: &HomeStatus, service: &ServiceName) -> Option<IpAddr> {
+pub fn address(home: &HomeStatus, service: &ServiceName) -> Option<IpAddr> {
     if let Some(floating) = &home.address {
         return floating.holder.as_ref().and_then(|_| floating.address.split('/').next()?.parse().ok());
     }
