@@ -4,6 +4,7 @@ pub mod apps;
 pub mod friends;
 pub mod mail_clients;
 pub mod packaged;
+pub mod provider;
 pub mod recovery;
 pub mod thief;
 pub mod three_radiators;

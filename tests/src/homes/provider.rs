@@ -1,0 +1,209 @@
+//! A home that is its household's mail provider, behind a router, with the internet of `tests/mail/` on the client's
+//! machine.
+
+use super::apps::{move_app, radiator_of, wait_until_whole};
+use super::three_radiators::RADIATORS;
+use anyhow::{Context, Result, ensure};
+use std::io::Write;
+use std::path::PathBuf;
+use std::process::{Command, Stdio};
+use std::time::Instant;
+use thermidor_lab::command::output;
+use thermidor_lab::home::Home;
+use thermidor_lab::{Lab, Options, home_images, switch};
+
+pub const MAIL: &str = "mail";
+const FILES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/mail");
+/// The key in `knot.conf`.
+const DNS_KEY: &str = "b25seSB0aGUgbGFiIGtub3dzIHRoaXMga2V5LCBvay4=";
+/// How long a command, or a step of the client, may take, s.
+const COMMAND_S: u64 = 240;
+
+pub struct ProviderHome {
+    pub home: Home,
+}
+
+impl ProviderHome {
+    /// Forms a home of three without services. The router forwards to its floating address; that of a friend forwards
+    /// to the machine that is added next.
+    pub fn form(test: &str, disk_mib: Option<u64>) -> Result<Self> {
+        let options = Options { routed: true, disk_mib, ..crate::options(&home_images())? };
+        let lab = Lab::new(&format!("{test}-{}", std::process::id()), &RADIATORS, options)?;
+        let friend = switch::address(lab.radiator(RADIATORS[2])?.port() + 1);
+        let forwarded = [lab.floating(), friend].map(|address| address.to_string());
+        output(lab.client(&format!("{FILES}/internet.sh")).args(forwarded))?;
+        let it = Self { home: Home::new(lab, RADIATORS[0]) };
+        it.home.form()?;
+        let radiators = RADIATORS.map(|name| format!("  {name}: {{ heats: room, power: 250 }}\n")).concat();
+        let address = it.home.lab.floating();
+        it.begin_file(&format!("home: maison\naddress: {address}/24\nradiators:\n{radiators}"), "")?;
+        Ok(it)
+    }
+
+    /// A file beside the home.yaml of the radiator on which commands are run.
+    pub fn file(&self, name: &str) -> Result<PathBuf> {
+        Ok(self.home.lab.radiator(self.home.current_radiator())?.dir().join(name))
+    }
+
+    /// Writes a home.yaml for `mail setup` to go on with. Its web server asks the lab's ACME server.
+    pub fn begin_file(&self, head: &str, more_volumes: &str) -> Result<()> {
+        std::fs::write(
+            self.file("root.crt")?,
+            output(self.home.lab.client("cat").arg("/run/internet/root.crt"))?,
+        )?;
+        let text = format!(
+            "{head}services:\n  web:\n    recipe: web\n    \
+             settings: {{ acme: \"https://acme.example.com/acme/local/directory\", acme_root: root.crt }}\n\
+             volumes:\n  mail: {{ size: 512m }}\n{more_volumes}"
+        );
+        Ok(std::fs::write(self.file("home.yaml")?, text)?)
+    }
+
+    /// Runs `thermidor mail setup` for marie, with records at the lab's name server.
+    pub fn set_up(&self, domain: &str, more: &[&str]) -> Result<String> {
+        self.home.set_secret("mail/marie", &password_of("marie"))?;
+        self.home.set_secret("mail/dns", DNS_KEY)?;
+        let file = self.file("home.yaml")?.display().to_string();
+        let what = ["mail", "setup", domain, "--account", "marie", "--file", &file, "--yes"];
+        let dns = ["--dns", "rfc2136", "--dns-set", "server=ns.example.com", "--dns-set", "key_name=home"];
+        self.run(&[&what[..], &dns[..], more].concat(), "")
+    }
+
+    /// Adds paul, who also gets the mail for `contact`.
+    pub fn add_paul(&self) -> Result<()> {
+        self.run(&["mail", "account", "add", "paul", "--alias", "contact"], &password_of("paul")).map(drop)
+    }
+
+    /// Replaces the only occurrence of a text in home.yaml, and applies the file.
+    pub fn edit(&self, old: &str, new: &str) -> Result<()> {
+        let text = std::fs::read_to_string(self.file("home.yaml")?)?;
+        ensure!(text.matches(old).count() == 1, "{old:?} is not once in:\n{text}");
+        self.home.apply(&text.replace(old, new))
+    }
+
+    /// Adds a line to mail's settings.
+    pub fn add_setting(&self, line: &str) -> Result<()> {
+        self.edit("\n      domain: ", &format!("\n      {line}\n      domain: "))
+    }
+
+    /// Runs a command with a line on its standard input. Prints and returns all that it says.
+    pub fn run(&self, args: &[&str], line: &str) -> Result<String> {
+        let radiator = self.home.lab.radiator(self.home.current_radiator())?;
+        println!("  {}# thermidor {}", radiator.name(), args.join(" "));
+        finish(&mut radiator.thermidor_command(args, COMMAND_S)?, line)
+    }
+
+    /// A program of `tests/mail/` on the client's machine.
+    pub fn client_command(&self, program: &str, args: &[&str], limit_s: u64) -> Command {
+        let mut command = self.home.lab.client("timeout");
+        // Debian's own Python has its packages.
+        command
+            .args([&limit_s.to_string(), "/usr/bin/python3", "-B"])
+            .arg(format!("{FILES}/{program}"))
+            .args(args);
+        command
+    }
+
+    /// Runs one, and prints what it says.
+    pub fn client(&self, program: &str, args: &[&str]) -> Result<()> {
+        finish(&mut self.client_command(program, args, COMMAND_S), "").map(drop)
+    }
+
+    /// A radiator that does not run mail, and on which no commands are run.
+    fn spare(&self) -> Result<&'static str> {
+        let active = radiator_of(&self.home, MAIL)?.name();
+        RADIATORS[1..].iter().copied().find(|name| *name != active).context("there is no other radiator")
+    }
+
+    pub fn move_mail(&self) -> Result<()> {
+        move_app(&self.home, MAIL, self.spare()?)
+    }
+
+    /// Cuts the power of mail's radiator until mail runs elsewhere.
+    pub fn pull_plug(&self) -> Result<()> {
+        if radiator_of(&self.home, MAIL)?.name() == RADIATORS[0] {
+            self.move_mail()?;
+        }
+        wait_until_whole(&self.home, MAIL)?;
+        let active = radiator_of(&self.home, MAIL)?;
+        println!("  {} loses its power", active.name());
+        active.power_off()?;
+        let elsewhere =
+            self.home.wait(120, "a failover", |s| s.runs_on(MAIL).is_some_and(|on| on != active.name()));
+        active.power_on()?;
+        elsewhere.map(drop)
+    }
+
+    /// Prints the ends of the logs, which end with the lab.
+    pub fn print_logs(&self) {
+        let show = |title: &str, command: Option<Command>, script: &str| {
+            let shown =
+                command.map(|mut sh| output(sh.args(["-c", &format!("({script}) 2>&1 | cut -c1-300")])));
+            println!("---- {title}\n{}", shown.and_then(Result::ok).unwrap_or_else(|| "no log".into()));
+        };
+        show("the internet", Some(self.home.lab.client("sh")), "tail -n 30 /run/internet/*.log");
+        for radiator in self.home.lab.radiators() {
+            let script = format!(
+                "tail -n 60 {}/logs/run.log; for c in $(docker ps -q); do docker logs --tail 150 $c; done",
+                radiator.dir().display()
+            );
+            show(radiator.name(), radiator.command("sh").ok(), &script);
+        }
+    }
+}
+
+/// As in `programs.py`.
+fn password_of(account: &str) -> String {
+    format!("lavande-et-thym-{account}")
+}
+
+/// Runs a command with a line on its standard input. Prints and returns all that it says.
+pub fn finish(command: &mut Command, line: &str) -> Result<String> {
+    let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn()?;
+    if let Some(mut input) = child.stdin.take().filter(|_| !line.is_empty()) {
+        writeln!(input, "{line}")?;
+    }
+    let done = child.wait_with_output()?;
+    let text = String::from_utf8_lossy(&[done.stdout, done.stderr].concat()).into_owned();
+    text.lines().for_each(|line| println!("    {line}"));
+    ensure!(done.status.success(), "{}: {}", done.status, text.trim());
+    Ok(text)
+}
+
+/// The steps of a test that goes on after one has failed.
+pub struct TestSteps<'a> {
+    home: &'a ProviderHome,
+    failures: Vec<String>,
+}
+
+impl<'a> TestSteps<'a> {
+    pub fn of(home: &'a ProviderHome) -> Self {
+        Self { home, failures: Vec::new() }
+    }
+
+    /// Returns whether it went well.
+    pub fn take<T>(&mut self, name: &str, step: impl FnOnce() -> Result<T>) -> bool {
+        println!("== {name}");
+        let began = Instant::now();
+        let Err(error) = step() else {
+            println!("== {name}: {:.1} s", began.elapsed().as_secs_f64());
+            return true;
+        };
+        // Later steps move mail, and push the cause out of its log.
+        if self.failures.len() < 3 {
+            self.home.print_logs();
+        }
+        self.failures.push(format!("== {name}: {error:#}"));
+        false
+    }
+
+    pub fn end(self) -> Result<()> {
+        ensure!(
+            self.failures.is_empty(),
+            "{} steps failed:\n{}",
+            self.failures.len(),
+            self.failures.join("\n")
+        );
+        Ok(())
+    }
+}

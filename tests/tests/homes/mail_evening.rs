@@ -1,0 +1,120 @@
+//! A household leaves its provider in one evening. `tests/mail/evening.py` has what other people's programs do.
+
+use anyhow::{Result, ensure};
+use thermidor_tests::homes::apps::{eventually, radiator_of};
+use thermidor_tests::homes::provider::{ProviderHome, TestSteps};
+
+/// `mail setup` has no flag for the root of a relay.
+const RELAY: &str = "relay: { host: \"relay.example.com:587\", user: maison, password: \"secret:mail/relay\", \
+                     for: refused, root: root.crt }";
+
+fn client(home: &ProviderHome, args: &[&str]) -> Result<()> {
+    home.client("evening.py", args)
+}
+
+fn add_relay(home: &ProviderHome) -> Result<()> {
+    home.home.set_secret("mail/relay", "the-relay-password")?;
+    home.add_setting(RELAY)?;
+    // Until the container has read it, a refusal would return the message.
+    let active = radiator_of(&home.home, "mail")?;
+    eventually("the relay in the container", || {
+        Ok(active.run(
+            "docker",
+            &["exec", "thermidor.maison.mail", "test", "-e", "/run/thermidor/current/relays"],
+        )?)
+    })
+    .map(drop)
+}
+
+/// The second import must bring nothing.
+fn import_from_server(home: &ProviderHome) -> Result<()> {
+    client(home, &["fill_old_provider"])?;
+    let root = home.file("root.crt")?.display().to_string();
+    let import = ["mail", "import", "marie", "--from", "old.example.com", "--user", "marie", "--root", &root];
+    for _ in 0..2 {
+        home.run(&import, "the-old-password")?;
+        client(home, &["imported"])?;
+        home.run(&["mail", "import", "marie", "--stop"], "")?;
+    }
+    Ok(())
+}
+
+fn import_mbox(home: &ProviderHome) -> Result<()> {
+    let mbox = home.file("Letters.mbox")?.display().to_string();
+    client(home, &["write_mbox", &mbox])?;
+    for _ in 0..2 {
+        home.run(&["mail", "import", "marie", "--from", &mbox], "")?;
+    }
+    client(home, &["mbox_imported", "Letters"])
+}
+
+fn test_message(home: &ProviderHome) -> Result<()> {
+    let taken = home.run(&["mail", "test", "paul@post.example.com"], "")?;
+    ensure!(taken.contains("250"), "it does not quote the server");
+    let refused = home.home.expect_refusal_on("salon", &["mail", "test", "nobody@post.example.com"])?;
+    ensure!(refused.contains("No such user"), "it does not quote the refusal");
+    Ok(())
+}
+
+/// The message for the full mailbox has waited through a move and a power cut.
+fn queue(home: &ProviderHome) -> Result<()> {
+    let listed = eventually("the waiting message", || {
+        let listed = home.run(&["mail", "queue", "ls", "-o", "json"], "")?;
+        ensure!(listed.contains("paul@full.example.com") && listed.contains("Mailbox full"), "{listed}");
+        Ok(listed)
+    })?;
+    let listed: serde_json::Value = serde_json::from_str(&listed)?;
+    let messages = listed["messages"].as_array().into_iter().flatten();
+    let ids: Vec<&str> = messages
+        .filter(|message| message.to_string().contains("paul@full.example.com"))
+        .filter_map(|message| message["id"].as_str())
+        .collect();
+    ensure!(ids.len() == 1, "{listed}");
+    home.run(&["mail", "queue", "rm", ids[0], "--yes"], "")?;
+    ensure!(!home.run(&["mail", "queue"], "")?.contains("full.example.com"), "it still waits");
+    Ok(())
+}
+
+/// What must be so on every radiator.
+fn all_is_there(home: &ProviderHome, steps: &mut TestSteps<'_>, after: &str) {
+    let subject = format!("after {after}");
+    for args in [&["certificate"][..], &["signs", &subject], &["event_is_there"]] {
+        steps.take(&format!("{} {subject}", args[0]), || client(home, args));
+    }
+}
+
+#[test]
+fn a_household_leaves_its_provider() -> Result<()> {
+    let home = &ProviderHome::form("evening", None)?;
+    let mut steps = TestSteps::of(home);
+    steps.take("mail setup", || home.set_up("example.org", &[]));
+    let runs = || home.home.wait(60, "mail to run", |s| s.runs_on("mail").is_some());
+    if !steps.take("mail runs", runs) {
+        return steps.end();
+    }
+    steps.take("a second account", || home.add_paul());
+    steps.take("a relay", || add_relay(home));
+    // What other servers put off comes first, and is looked for last.
+    for step in ["write_out", "records", "signed", "incoming"] {
+        steps.take(step, || client(home, &[step]));
+    }
+    steps.take("an import from a server", || import_from_server(home));
+    steps.take("an import from an mbox", || import_mbox(home));
+    steps.take("mail test", || test_message(home));
+    // The last two send wrong passwords, after which logins pause.
+    for step in ["certificate", "autoconfig", "calendar", "relayed", "patient", "password_page", "swaks"] {
+        steps.take(step, || client(home, &[step]));
+    }
+    steps.take("mail check", || home.run(&["mail", "check"], ""));
+
+    steps.take("a move", || home.move_mail());
+    all_is_there(home, &mut steps, "a move");
+    steps.take("a pulled plug", || {
+        client(home, &["send", "the last one"])?;
+        home.pull_plug()?;
+        client(home, &["is_there", "the last one"])
+    });
+    all_is_there(home, &mut steps, "a pulled plug");
+    steps.take("mail queue", || queue(home));
+    steps.end()
+}
