@@ -161,6 +161,11 @@ pub(super) fn check_before(
     shown_as_steps(ask(paths, service, DnsRequest::CheckBefore { settings: Box::new(settings) }))
 }
 
+/// Shows all findings about a service as steps. A problem is no error.
+pub(super) fn check_again(paths: &Paths, service: &ServiceName) -> Result<(), CommandError> {
+    shown_as_steps(ask(paths, service, DnsRequest::Check)).map(drop)
+}
+
 fn shown_as_steps(
     findings: Result<Vec<CheckFinding>, CommandError>,
 ) -> Result<Vec<CheckFinding>, CommandError> {
