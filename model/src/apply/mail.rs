@@ -37,6 +37,9 @@ impl State {
             }
             self.forget_import_passwords();
         }
+        if let MailChange::Dkim(change) = change {
+            self.keep_dkim_secrets(Some(change));
+        }
         for event in events {
             self.record_event(at, event.weight, &event.key, event.text);
         }

@@ -62,6 +62,7 @@ impl State {
             self.mail_accounts.remove(service);
             if self.mail.remove(service).is_some() {
                 self.forget_import_passwords();
+                self.keep_dkim_secrets(None);
             }
         }
     }

@@ -31,5 +31,11 @@ pub fn remove(paths: &Paths, name: String, yes: bool) -> Result<(), CommandError
             )));
         }
     }
+    if asks && state.secrets.contains_key(&name) && state.dkim_secrets().contains(&name) {
+        eprintln!("{name} is a DKIM key. The home will make another, which needs new DNS records.");
+        if !confirmed("Delete it?")? {
+            return Err(CommandError::new("nothing was changed"));
+        }
+    }
     client::ask(paths, &Request::SetSecret { name, value: None }).map(drop)
 }

@@ -32,7 +32,9 @@ pub(super) async fn leave_stolen(
         )));
     }
     check_steps(state, thief_has)?;
-    let secrets = state.secrets.keys().cloned().collect();
+    // DKIM keys are replaced by the home itself.
+    let own = state.dkim_secrets();
+    let secrets = state.secrets.keys().filter(|name| !own.contains(name)).cloned().collect();
     if let Some(thief) = thief_has {
         leader.request_removal(thief).await.map_err(CommandError::new)?;
     }

@@ -1,0 +1,337 @@
+//! The DKIM keys of a mail service: which one signs, which records belong into the DNS, and what is due next.
+
+use super::{MailEvent, MailView};
+use crate::command::Refusal;
+use crate::name::UnixMs;
+use crate::state::{Sealed, State, Weight};
+use serde::{Deserialize, Serialize};
+
+const MINUTE_MS: u64 = 60_000;
+const HOUR_MS: u64 = 60 * MINUTE_MS;
+const DAY_MS: u64 = 24 * HOUR_MS;
+
+/// The age at which a key gets a successor.
+const KEY_AGE_MS: u64 = 90 * DAY_MS;
+/// A new record is seen twice, this far apart, before its key signs: a domain has several name servers.
+const SETTLE_MS: u64 = HOUR_MS;
+/// How long a record outlives its key. Mail waits in queues for up to five days.
+const FORMER_MS: u64 = 7 * DAY_MS;
+/// How long a record that the home writes itself may be missing before a person is told.
+const PATIENCE_MS: u64 = DAY_MS;
+const REMIND_MS: u64 = 30 * DAY_MS;
+/// How many retired keys are remembered, so that their records can be deleted.
+const RETIRED_MAX: usize = 8;
+
+/// The names of the secrets with private keys start with this.
+pub const DKIM_SECRETS: &str = "thermidor/dkim/";
+
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct DkimRecord {
+    pub signing: Option<DkimKey>,
+    /// Published, and waiting to be seen.
+    pub next: Option<DkimKey>,
+    /// Still published, each with the time at which it stopped signing.
+    pub former: Vec<(DkimPublic, UnixMs)>,
+    /// Names of keys that are no longer published, oldest first.
+    pub retired: Vec<String>,
+}
+
+/// An RSA key and an Ed25519 key, which come and go together.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DkimPublic {
+    /// Both selectors start with it.
+    pub name: String,
+    /// Base64, as in the record.
+    pub rsa: String,
+    pub ed25519: String,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DkimKey {
+    pub public: DkimPublic,
+    pub made_ms: UnixMs,
+    /// The number of the home key when it was made. The home key is replaced after a theft, and then so is this one.
+    pub home_key: u64,
+    /// When its records were first seen in all domains.
+    pub seen_ms: Option<UnixMs>,
+    /// When a person was last asked to write them.
+    pub told_ms: Option<UnixMs>,
+}
+
+/// The TXT record at `SELECTOR._domainkey` of each domain.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct DkimTxt {
+    pub selector: String,
+    pub text: String,
+}
+
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub enum DkimChange {
+    /// `private` is sealed under the name [`DkimPublic::secret`].
+    Made { public: DkimPublic, private: Sealed },
+    /// All domains have the records of this key.
+    Seen { name: String },
+    /// These domains lack them.
+    Missing { name: String, domains: Vec<String> },
+    /// Ends the publication of former keys whose week is over.
+    Retire,
+}
+
+/// What the radiator that runs the service does next.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum DkimStep {
+    Make,
+    Retire,
+    /// Looks for the records. If they are missing: says so if `tell`, and looks again after `again_ms`.
+    Look { public: DkimPublic, tell: bool, again_ms: u64 },
+    Wait { for_ms: u64 },
+}
+
+/// The selectors of a key's RSA and Ed25519 records.
+pub fn dkim_selectors(name: &str) -> [String; 2] {
+    [format!("{name}-rsa"), format!("{name}-ed")]
+}
+
+impl DkimPublic {
+    pub fn secret(&self) -> String {
+        format!("{DKIM_SECRETS}{}", self.name)
+    }
+
+    pub fn records(&self) -> [DkimTxt; 2] {
+        let [rsa, ed25519] = dkim_selectors(&self.name);
+        [
+            DkimTxt { selector: rsa, text: format!("v=DKIM1; k=rsa; p={}", self.rsa) },
+            DkimTxt { selector: ed25519, text: format!("v=DKIM1; k=ed25519; p={}", self.ed25519) },
+        ]
+    }
+
+    fn is_well_formed(&self) -> bool {
+        let made_of = |text: &str, max: usize, others: &[u8]| {
+            (1..=max).contains(&text.len())
+                && text.bytes().all(|b| b.is_ascii_alphanumeric() || others.contains(&b))
+        };
+        made_of(&self.name, 50, b"-") && made_of(&self.rsa, 800, b"+/=") && made_of(&self.ed25519, 44, b"+/=")
+    }
+
+    fn record_names(&self) -> String {
+        let [rsa, ed25519] = dkim_selectors(&self.name);
+        format!("{rsa}._domainkey and {ed25519}._domainkey")
+    }
+}
+
+impl DkimTxt {
+    /// Whether a verifier would get this key from the TXT records at its name. Providers add spaces and other tags.
+    pub fn is_in(&self, found: &[String]) -> bool {
+        let key_of = |text: &str| {
+            let text: String = text.split_whitespace().collect();
+            let tag = |name: &str| text.split(';').find_map(|tag| tag.strip_prefix(name)).map(str::to_owned);
+            (tag("k=").unwrap_or_else(|| "rsa".to_owned()), tag("p="))
+        };
+        matches!(found, [only] if key_of(only) == key_of(&self.text))
+    }
+}
+
+/// What is left of a span that began at `since`. A clock that was far ahead then makes nothing wait for years.
+fn left_ms(since: UnixMs, span_ms: u64, now: UnixMs) -> u64 {
+    span_ms.saturating_sub(now.abs_diff(since))
+}
+
+fn is_written_by_hand(view: MailView<'_>) -> bool {
+    view.settings.features.dns.as_ref().is_none_or(|dns| dns.provider.is_none())
+}
+
+fn has_private(key: &DkimKey, state: &State) -> bool {
+    state.secrets.contains_key(&key.public.secret())
+}
+
+fn event(view: MailView<'_>, weight: Weight, about: &str, text: &str) -> MailEvent {
+    let service = view.service;
+    MailEvent { weight, key: format!("dkim/{service}/{about}"), text: format!("{service}: {text}") }
+}
+
+impl DkimRecord {
+    /// The records that each domain should have.
+    pub fn published(&self) -> Vec<DkimTxt> {
+        let current = self.keys().map(|key| &key.public);
+        current.chain(self.former.iter().map(|(public, _)| public)).flat_map(DkimPublic::records).collect()
+    }
+
+    /// The selectors whose records should be deleted.
+    pub fn retired_selectors(&self) -> Vec<String> {
+        self.retired.iter().flat_map(|name| dkim_selectors(name)).collect()
+    }
+
+    /// The names of the secrets that it needs.
+    pub fn secrets(&self) -> Vec<String> {
+        self.keys().map(|key| key.public.secret()).collect()
+    }
+
+    fn keys(&self) -> impl Iterator<Item = &DkimKey> {
+        self.signing.iter().chain(&self.next)
+    }
+
+    /// What is due at `view.at`.
+    pub fn step(&self, view: MailView<'_>) -> DkimStep {
+        let now = view.at;
+        let Some(signing) = self.signing.as_ref().filter(|key| has_private(key, view.state)) else {
+            return DkimStep::Make;
+        };
+        let is_exposed = |key: &DkimKey| key.home_key < view.state.keys.sealed_under;
+        let signs_for_ms = left_ms(signing.made_ms, KEY_AGE_MS, now);
+        let needs_successor = match &self.next {
+            Some(next) => is_exposed(next) || !has_private(next, view.state),
+            // A person who has not written the first records yet may be copying them just now.
+            None => is_exposed(signing) || (signs_for_ms == 0 && signing.seen_ms.is_some()),
+        };
+        if needs_successor {
+            return DkimStep::Make;
+        }
+        let retire_in_ms = self.former.iter().map(|(_, since)| left_ms(*since, FORMER_MS, now)).min();
+        if retire_in_ms == Some(0) {
+            return DkimStep::Retire;
+        }
+        let wait = |for_ms: u64| DkimStep::Wait { for_ms: for_ms.min(retire_in_ms.unwrap_or(u64::MAX)) };
+        let newest = self.next.as_ref().unwrap_or(signing);
+        match newest.seen_ms {
+            Some(_) if self.next.is_none() => wait(signs_for_ms),
+            Some(seen) if left_ms(seen, SETTLE_MS, now) > 0 => wait(left_ms(seen, SETTLE_MS, now)),
+            _ => {
+                let tell_in_ms = match newest.told_ms {
+                    Some(told) => left_ms(told, REMIND_MS, now),
+                    None => left_ms(newest.made_ms, PATIENCE_MS, now),
+                };
+                let again_ms = now.abs_diff(newest.made_ms).clamp(MINUTE_MS, HOUR_MS);
+                DkimStep::Look { public: newest.public.clone(), tell: tell_in_ms == 0, again_ms }
+            }
+        }
+    }
+
+    pub fn change(&mut self, view: MailView<'_>, change: &DkimChange) -> Result<Vec<MailEvent>, Refusal> {
+        let looks_for = |name: &str| {
+            self.keys().last().is_some_and(|key| key.public.name == name && has_private(key, view.state))
+        };
+        match change {
+            DkimChange::Made { public, private } => self.add(view, public, private),
+            DkimChange::Seen { name } if looks_for(name) => Ok(self.seen(view)),
+            DkimChange::Missing { name, domains } if looks_for(name) => Ok(self.missing(view, domains)),
+            DkimChange::Seen { name } | DkimChange::Missing { name, .. } => {
+                Err(Refusal::Stale(format!("{name} is not the newest DKIM key")))
+            }
+            DkimChange::Retire => Ok(self.retire(view)),
+        }
+    }
+
+    fn add(
+        &mut self,
+        view: MailView<'_>,
+        public: &DkimPublic,
+        private: &Sealed,
+    ) -> Result<Vec<MailEvent>, Refusal> {
+        if !public.is_well_formed() || view.state.secrets.contains_key(&public.secret()) {
+            return Err(Refusal::Invalid("this is not a new DKIM key".into()));
+        }
+        let home_key = view.state.keys.sealed_under;
+        if private.key != home_key || self.step(view) != DkimStep::Make {
+            return Err(Refusal::Stale("no DKIM key is needed, or the home key has changed".into()));
+        }
+        let by_hand = is_written_by_hand(view);
+        let told_ms = by_hand.then_some(view.at);
+        let key = DkimKey { public: public.clone(), made_ms: view.at, home_key, seen_ms: None, told_ms };
+        if let Some(unused) = self.next.take() {
+            self.remember_retired(unused.public.name);
+        }
+        // A signature without a record counts as none, so a key without a predecessor has nothing to wait for.
+        let meanwhile = if self.signing.as_ref().is_some_and(|key| has_private(key, view.state)) {
+            self.next = Some(key);
+            "The old key signs until they are seen"
+        } else {
+            self.sign_with(key, view.at);
+            "It signs already, but nobody can verify that without them"
+        };
+        let names = public.record_names();
+        let (weight, what) = match by_hand {
+            true => (Weight::Mail, format!("write the TXT records {names}, which `thermidor mail dns` shows")),
+            false => (Weight::Note, format!("the home writes the TXT records {names}")),
+        };
+        let text = format!("there is a new DKIM key: in each domain, {what}. {meanwhile}");
+        Ok(vec![event(view, weight, &public.name, &text)])
+    }
+
+    fn sign_with(&mut self, key: DkimKey, at: UnixMs) {
+        self.former.extend(self.signing.replace(key).map(|old| (old.public, at)));
+    }
+
+    fn seen(&mut self, view: MailView<'_>) -> Vec<MailEvent> {
+        let is_settled =
+            |next: &mut DkimKey| next.seen_ms.is_some_and(|seen| left_ms(seen, SETTLE_MS, view.at) == 0);
+        if let Some(next) = self.next.take_if(is_settled) {
+            let text = format!("the DKIM key {} signs from now on", next.public.name);
+            self.sign_with(next, view.at);
+            return vec![event(view, Weight::Note, "signs", &text)];
+        }
+        let newest = self.next.as_mut().or(self.signing.as_mut());
+        let Some(key) = newest.filter(|key| key.seen_ms.is_none()) else { return Vec::new() };
+        key.seen_ms = Some(view.at);
+        let text = format!("all domains have the records of the DKIM key {}", key.public.name);
+        vec![event(view, Weight::Note, "seen", &text)]
+    }
+
+    fn missing(&mut self, view: MailView<'_>, domains: &[String]) -> Vec<MailEvent> {
+        let meanwhile = match self.next {
+            Some(_) => "The old key goes on signing",
+            None => "Nobody can verify the signatures of this home's mail",
+        };
+        let Some(key) = self.next.as_mut().or(self.signing.as_mut()) else { return Vec::new() };
+        (key.seen_ms, key.told_ms) = (None, Some(view.at));
+        let text = format!(
+            "the TXT records {} are missing or wrong in {}: `thermidor mail dns` shows them. {meanwhile}",
+            key.public.record_names(),
+            domains.join(", ")
+        );
+        vec![event(view, Weight::Mail, &key.public.name, &text)]
+    }
+
+    fn retire(&mut self, view: MailView<'_>) -> Vec<MailEvent> {
+        let (over, kept): (Vec<_>, Vec<_>) =
+            self.former.drain(..).partition(|(_, since)| left_ms(*since, FORMER_MS, view.at) == 0);
+        self.former = kept;
+        let (weight, who) = match is_written_by_hand(view) {
+            true => (Weight::Mail, "delete"),
+            false => (Weight::Note, "the home deletes"),
+        };
+        let mut events = Vec::new();
+        for (public, _) in over {
+            let text = format!("an old DKIM key is out of use: {who} the TXT records {}", public.record_names());
+            events.push(event(view, weight, &public.name, &text));
+            self.remember_retired(public.name);
+        }
+        events
+    }
+
+    fn remember_retired(&mut self, name: String) {
+        self.retired.push(name);
+        if self.retired.len() > RETIRED_MAX {
+            self.retired.remove(0);
+        }
+    }
+}
+
+impl State {
+    /// Stores the private key that a change brings, and deletes those that sign no more.
+    pub(crate) fn keep_dkim_secrets(&mut self, change: Option<&DkimChange>) {
+        if let Some(DkimChange::Made { public, private }) = change {
+            self.secrets.insert(public.secret(), private.clone());
+        }
+        let needed = self.dkim_secrets();
+        self.secrets.retain(|name, _| !name.starts_with(DKIM_SECRETS) || needed.contains(name));
+    }
+
+    pub fn dkim_secrets(&self) -> Vec<String> {
+        self.mail.values().flat_map(|records| records.dkim.secrets()).collect()
+    }
+}
+
+#[cfg(test)]
+#[path = "dkim_tests.rs"]
+mod tests;
