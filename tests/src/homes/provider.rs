@@ -98,7 +98,8 @@ impl ProviderHome {
         let mut command = self.home.lab.client("timeout");
         // Debian's own Python has its packages.
         command
-            .args([&limit_s.to_string(), "/usr/bin/python3", "-B"])
+            .arg(limit_s.to_string())
+            .args(["/usr/bin/python3", "-B"])
             .arg(format!("{FILES}/{program}"))
             .args(args);
         command

@@ -64,7 +64,7 @@ fn queue(home: &ProviderHome) -> Result<()> {
         Ok(listed)
     })?;
     let listed: serde_json::Value = serde_json::from_str(&listed)?;
-    let messages = listed["messages"].as_array().into_iter().flatten();
+    let messages = listed["items"].as_array().into_iter().flatten();
     let ids: Vec<&str> = messages
         .filter(|message| message.to_string().contains("paul@full.example.com"))
         .filter_map(|message| message["id"].as_str())

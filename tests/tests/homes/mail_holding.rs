@@ -63,7 +63,16 @@ fn a_friend_holds_mail_while_the_home_is_off_the_net() -> Result<()> {
     found_friend(&mut it).inspect_err(|_| it.print_logs())?;
     let router = |rules: &str| output(it.home.lab.client("nft").arg(rules));
     let mut steps = TestSteps::of(&it);
-    steps.take("the second MX record", || it.client("evening.py", &["friend_is_ready"]));
+    steps.take("the second MX record", || {
+        eventually("the friend's name", || {
+            ensure!(
+                it.run(&["mail", "dns", "--write"], "")?.contains("mail.example.net"),
+                "no record has it"
+            );
+            Ok(())
+        })
+    });
+    steps.take("the friend is ready", || it.client("evening.py", &["friend_is_ready"]));
     router(LINE_DOWN)?;
     steps.take("a message", || it.client("evening.py", &["send_by_mx", "while away"]));
     steps.take("it is sealed", || is_sealed(&it));

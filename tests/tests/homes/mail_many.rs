@@ -35,7 +35,7 @@ fn wait_for_empty_queue(home: &ProviderHome) -> Result<()> {
     eventually("an empty queue", || {
         let queue: serde_json::Value =
             serde_json::from_str(&home.run(&["mail", "queue", "ls", "-o", "json"], "")?)?;
-        anyhow::ensure!(queue["messages"].as_array().is_some_and(Vec::is_empty), "messages wait");
+        anyhow::ensure!(queue["items"].as_array().is_some_and(Vec::is_empty), "messages wait");
         Ok(())
     })
 }
