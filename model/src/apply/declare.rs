@@ -343,7 +343,9 @@ impl State {
             return invalid("this name is reserved for the recovery kit: use `thermidor kit`");
         }
         if sealed.is_some() && self.dkim_secrets().iter().any(|own| own == name) {
-            return invalid(format!("the home makes its DKIM keys: `thermidor secret rm {name}` replaces this one"));
+            return invalid(format!(
+                "the home makes its DKIM keys: `thermidor secret rm {name}` replaces this one"
+            ));
         }
         match sealed {
             Some(sealed) if sealed.key != self.keys.sealed_under => {

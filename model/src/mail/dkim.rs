@@ -84,8 +84,14 @@ pub enum DkimStep {
     Make,
     Retire,
     /// Looks for the records. If they are missing: says so if `tell`, and looks again after `again_ms`.
-    Look { public: DkimPublic, tell: bool, again_ms: u64 },
-    Wait { for_ms: u64 },
+    Look {
+        public: DkimPublic,
+        tell: bool,
+        again_ms: u64,
+    },
+    Wait {
+        for_ms: u64,
+    },
 }
 
 /// The selectors of a key's RSA and Ed25519 records.
@@ -251,7 +257,9 @@ impl DkimRecord {
         };
         let names = public.record_names();
         let (weight, what) = match by_hand {
-            true => (Weight::Mail, format!("write the TXT records {names}, which `thermidor mail dns` shows")),
+            true => {
+                (Weight::Mail, format!("write the TXT records {names}, which `thermidor mail dns` shows"))
+            }
             false => (Weight::Note, format!("the home writes the TXT records {names}")),
         };
         let text = format!("there is a new DKIM key: in each domain, {what}. {meanwhile}");
@@ -302,7 +310,8 @@ impl DkimRecord {
         };
         let mut events = Vec::new();
         for (public, _) in over {
-            let text = format!("an old DKIM key is out of use: {who} the TXT records {}", public.record_names());
+            let text =
+                format!("an old DKIM key is out of use: {who} the TXT records {}", public.record_names());
             events.push(event(view, weight, &public.name, &text));
             self.remember_retired(public.name);
         }

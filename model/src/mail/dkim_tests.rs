@@ -1,0 +1,214 @@
+use super::*;
+use crate::mail::MailChange;
+use crate::spec::{DnsProviderSpec, MailDnsSpec, RecipeSpec};
+use crate::testing::{box_volume, declare, done, home_spec, joined, mail, mail_on};
+use crate::{Command, Outcome, Proposal};
+
+const START: UnixMs = 1_000 * DAY_MS;
+
+struct SigningHome(State);
+
+impl SigningHome {
+    fn new(with_provider: bool) -> Self {
+        let mut service = mail_on(box_volume());
+        let Some(RecipeSpec::Mail(settings)) = &mut service.recipe else { panic!("not mail") };
+        let provider = DnsProviderSpec { name: "desec".into(), values: [].into(), secrets: [].into() };
+        settings.features.dkim = true;
+        settings.features.dns =
+            Some(MailDnsSpec { provider: with_provider.then_some(provider), ..Default::default() });
+        let (mut state, mut spec) = (joined(1), home_spec(1));
+        spec.services.insert(mail(), service);
+        let declared = declare(&state, spec);
+        done(&mut state, declared);
+        Self(state)
+    }
+
+    /// With the key `a`, whose records are seen.
+    fn signing() -> Self {
+        let mut home = Self::new(true);
+        home.change(0, made("a")).unwrap();
+        home.change(0, seen("a")).unwrap();
+        home
+    }
+
+    fn record(&self) -> DkimRecord {
+        self.0.mail.get(&mail()).map(|records| records.dkim.clone()).unwrap_or_default()
+    }
+
+    fn step(&self, after_ms: u64) -> DkimStep {
+        let (service, state) = (&mail(), &self.0);
+        let settings = state.mail_settings(service).unwrap();
+        self.record().step(MailView { at: START + after_ms, service, settings, state })
+    }
+
+    /// Returns the texts that are mailed.
+    fn apply(&mut self, after_ms: u64, command: Command) -> Result<Vec<String>, Refusal> {
+        let first = self.0.next_event;
+        if let Outcome::Refused(why) = self.0.apply(&Proposal { at_ms: START + after_ms, command }) {
+            return Err(why);
+        }
+        let mailed = self.0.events.iter().filter(|e| e.number >= first && e.weight == Weight::Mail);
+        Ok(mailed.map(|e| e.text.clone()).collect())
+    }
+
+    fn change(&mut self, after_ms: u64, change: DkimChange) -> Result<Vec<String>, Refusal> {
+        self.apply(after_ms, Command::Mail { service: mail(), change: Box::new(MailChange::Dkim(change)) })
+    }
+
+    /// The signing key, and those that are published, have a secret, and are retired.
+    fn summary(&self) -> String {
+        let record = self.record();
+        let published = record.published();
+        let published: String =
+            published.iter().filter_map(|txt| txt.selector.strip_suffix("-rsa")).collect();
+        let secrets: String =
+            self.0.secrets.keys().filter_map(|name| name.strip_prefix(DKIM_SECRETS)).collect();
+        let signing = record.signing.map(|key| key.public.name).unwrap_or_default();
+        format!(
+            "signs {signing}, published {published}, secret {secrets}, retired {}",
+            record.retired.concat()
+        )
+    }
+}
+
+fn public(name: &str) -> DkimPublic {
+    DkimPublic { name: name.into(), rsa: "UlNB".into(), ed25519: "RUQ=".into() }
+}
+
+fn sealed() -> Sealed {
+    Sealed { nonce: [0; 12], bytes: vec![1], key: 0 }
+}
+
+fn made(name: &str) -> DkimChange {
+    DkimChange::Made { public: public(name), private: sealed() }
+}
+
+fn seen(name: &str) -> DkimChange {
+    DkimChange::Seen { name: name.into() }
+}
+
+fn missing(name: &str) -> DkimChange {
+    DkimChange::Missing { name: name.into(), domains: vec!["example.net".into()] }
+}
+
+fn look(name: &str, tell: bool, again_ms: u64) -> DkimStep {
+    DkimStep::Look { public: public(name), tell, again_ms }
+}
+
+fn wait(for_ms: u64) -> DkimStep {
+    DkimStep::Wait { for_ms }
+}
+
+#[test]
+fn a_key_is_replaced_after_a_quarter_once_its_successor_is_seen_and_stays_published_for_a_week() {
+    let (quarter, switch) = (90 * DAY_MS, 92 * DAY_MS + HOUR_MS);
+    let mut home = SigningHome::new(true);
+    for (at, due, change, mails, then) in [
+        (0, DkimStep::Make, Some(made("a")), 0, "signs a, published a, secret a, retired "),
+        (1, look("a", false, MINUTE_MS), Some(seen("a")), 0, "signs a, published a, secret a, retired "),
+        (DAY_MS, wait(89 * DAY_MS), None, 0, "signs a, published a, secret a, retired "),
+        (quarter, DkimStep::Make, Some(made("b")), 0, "signs a, published ab, secret ab, retired "),
+        (
+            91 * DAY_MS,
+            look("b", true, HOUR_MS),
+            Some(missing("b")),
+            1,
+            "signs a, published ab, secret ab, retired ",
+        ),
+        (
+            92 * DAY_MS,
+            look("b", false, HOUR_MS),
+            Some(seen("b")),
+            0,
+            "signs a, published ab, secret ab, retired ",
+        ),
+        (switch - 1, wait(1), Some(seen("b")), 0, "signs a, published ab, secret ab, retired "),
+        (switch, look("b", false, HOUR_MS), Some(seen("b")), 0, "signs b, published ba, secret b, retired "),
+        (
+            switch + DAY_MS,
+            wait(6 * DAY_MS),
+            Some(DkimChange::Retire),
+            0,
+            "signs b, published ba, secret b, retired ",
+        ),
+        (
+            switch + 7 * DAY_MS,
+            DkimStep::Retire,
+            Some(DkimChange::Retire),
+            0,
+            "signs b, published b, secret b, retired a",
+        ),
+        (179 * DAY_MS, wait(DAY_MS), None, 0, "signs b, published b, secret b, retired a"),
+    ] {
+        assert_eq!(home.step(at), due, "at {at}");
+        let mailed = change.map_or(0, |change| home.change(at, change).unwrap().len());
+        assert_eq!((mailed, home.summary().as_str()), (mails, then), "at {at}");
+    }
+    assert_eq!(home.record().retired_selectors(), ["a-rsa", "a-ed"]);
+}
+
+#[test]
+fn without_a_provider_a_person_is_told_at_once_and_monthly_and_the_first_key_stays_until_it_is_seen() {
+    let mut home = SigningHome::new(false);
+    assert_eq!(
+        home.change(0, made("a")).unwrap(),
+        ["mail: there is a new DKIM key: in each domain, write the TXT records a-rsa._domainkey and \
+          a-ed._domainkey, which `thermidor mail dns` shows. It signs already, but nobody can verify that without \
+          them"]
+    );
+    assert_eq!(home.step(29 * DAY_MS), look("a", false, HOUR_MS));
+    assert_eq!(home.step(400 * DAY_MS), look("a", true, HOUR_MS));
+    assert!(home.change(400 * DAY_MS, missing("a")).unwrap()[0].contains("missing or wrong in example.net"));
+    assert_eq!(home.step(401 * DAY_MS), look("a", false, HOUR_MS));
+}
+
+#[test]
+fn a_deleted_key_is_replaced_at_once_and_none_can_be_set_by_hand() {
+    let mut home = SigningHome::signing();
+    let set = |sealed| Command::SetSecret { name: public("a").secret(), sealed };
+    assert!(matches!(home.apply(1, set(Some(sealed()))), Err(Refusal::Invalid(_))));
+    home.apply(1, set(None)).unwrap();
+    assert_eq!(home.step(1), DkimStep::Make);
+    home.change(1, made("b")).unwrap();
+    assert_eq!(home.summary(), "signs b, published ba, secret b, retired ");
+}
+
+#[test]
+fn a_new_home_key_and_a_clock_that_was_years_ahead_both_bring_a_successor() {
+    let mut home = SigningHome::signing();
+    home.0.keys.sealed_under += 1;
+    assert_eq!(home.step(1), DkimStep::Make);
+    assert!(matches!(home.change(1, made("b")), Err(Refusal::Stale(_))), "sealed under the old home key");
+    let mut home = SigningHome::new(true);
+    home.change(900 * DAY_MS, made("a")).unwrap();
+    home.change(900 * DAY_MS, seen("a")).unwrap();
+    assert_eq!(home.step(0), DkimStep::Make);
+}
+
+#[test]
+fn changes_that_come_late_or_are_malformed_change_nothing() {
+    let mut home = SigningHome::signing();
+    let before = home.summary();
+    for (at, change) in [(1, made("b")), (1, seen("z")), (1, missing("z")), (KEY_AGE_MS, made("b\nkey=c"))] {
+        assert!(home.change(at, change).is_err());
+        assert_eq!(home.summary(), before);
+    }
+}
+
+#[test]
+fn a_record_counts_if_a_verifier_would_get_the_key_from_it() {
+    let [rsa, ed25519] = public("a").records();
+    let cases: [(&DkimTxt, &[&str], bool); 7] = [
+        (&rsa, &["v=DKIM1; k=rsa; p=UlNB"], true),
+        (&rsa, &["v=DKIM1;t=s;p=Ul NB;"], true),
+        (&rsa, &["v=DKIM1; k=rsa; p=UlN"], false),
+        (&rsa, &["v=DKIM1; k=rsa; p=UlNB", "v=DKIM1; p="], false),
+        (&rsa, &[], false),
+        (&ed25519, &["v=DKIM1; k=ed25519; p=RUQ="], true),
+        (&ed25519, &["v=DKIM1; p=RUQ="], false),
+    ];
+    for (txt, found, counts) in cases {
+        let found: Vec<String> = found.iter().map(|text| (*text).to_owned()).collect();
+        assert_eq!(txt.is_in(&found), counts, "{found:?}");
+    }
+}
