@@ -30,6 +30,7 @@ RUN ln -sf /run/thermidor/current/main.cf /run/thermidor/current/master.cf /etc/
  && chmod -R a+rX /usr/share/thermidor \
  && chmod 0755 /usr/local/bin/entrypoint \
  && mkdir -p /srv/mail /etc/thermidor
+RUN /usr/share/thermidor/features/filter/prepare
 
 EXPOSE 25 465 587 993 4190 10025 10465 10587 10993 14190
 STOPSIGNAL SIGTERM

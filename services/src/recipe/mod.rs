@@ -9,6 +9,7 @@ pub mod image_context;
 pub mod mail;
 mod mail_calendars;
 mod mail_config;
+pub mod mail_filter;
 mod mail_people;
 pub mod mail_routes;
 pub mod mail_pages;

@@ -1,0 +1,203 @@
+-- What Rspamd does with a message, by where it comes from. The daemon's files are read for each message, so that new
+-- keys and accounts need no restart.
+
+local logger = require 'rspamd_logger'
+local lua_mime = require 'lua_mime'
+local auth_results = require 'lua_auth_results'
+
+local CURRENT = '/run/thermidor/current/'
+local PROBE = 'thermidor-probe'
+local SPAM_HEADERS = { 'X-Spam', 'X-Spam-Flag', 'X-Spam-Level', 'X-Spam-Score', 'X-Spam-Status', 'X-Spamd-Result' }
+
+local function read_pairs(name, pattern, into)
+  for line in io.lines(CURRENT .. name) do
+    local key, value = line:match(pattern)
+    if key then into[key] = value end
+  end
+  return into
+end
+
+local function read_settings()
+  return read_pairs('filter', '^(.-)=(.*)$', read_pairs('settings', '^(.-)=(.*)$', {}))
+end
+
+local function has_word(list, word)
+  for one in (list or ''):gmatch('[^%s,]+') do
+    if one == word then return true end
+  end
+  return false
+end
+
+-- The accounts that may send as an address, found as Postfix finds them for the envelope.
+local function owners(address)
+  local senders = read_pairs('senders', '^(%S+)%s+(.*)$', {})
+  local name, domain = address:lower():match('^(.*)(@[^@]*)$')
+  if not name then return nil end
+  return senders[name .. domain] or senders[name:gsub('%+.*', '') .. domain] or senders[domain]
+end
+
+-- All addresses of all From: lines, as they are written.
+local function authors(task)
+  local found = {}
+  for _, header in ipairs(task:get_header_full('From') or {}) do
+    for _, one in ipairs(require('rspamd_parsers').parse_mail_address(header.value, task:get_mempool()) or {}) do
+      table.insert(found, { address = (one.addr or ''):lower(), domain = (one.domain or ''):lower() })
+    end
+  end
+  return found
+end
+
+-- The domain that signs for an author: his own, or for the host name the one above it.
+local function signing_domain(author, settings)
+  if has_word(settings.domains, author.domain) then return author.domain end
+  if author.domain ~= settings.hostname then return nil end
+  for domain in settings.domains:gmatch('%S+') do
+    if author.domain:sub(-#domain - 1) == '.' .. domain then return domain end
+  end
+  return settings.domain
+end
+
+local function key(settings, domain, selector, file)
+  return { domain = domain, selector = settings.key .. selector, key = CURRENT .. 'dkim-' .. settings.key .. file }
+end
+
+local function sign(task, domain, settings)
+  if not settings.key then return 'soft reject', 'The key for signing is being made: try again in a minute' end
+  for _, one in ipairs({ key(settings, domain, '-rsa', '.rsa'), key(settings, domain, '-ed', '.ed25519') }) do
+    assert(rspamd_plugins.dkim.sign(task, one), 'the key ' .. one.selector .. ' does not sign')
+  end
+end
+
+local function from_account(task, login, settings)
+  local account, domain = login:lower():gsub('@.*', ''), nil
+  -- The probe's mail stays here, and must not wait for the first key.
+  if account == PROBE and not settings.key then return end
+  for _, author in ipairs(authors(task)) do
+    -- Devices that know no domain write scanner@home.
+    if author.domain:find('.', 1, true) then
+      if author.address ~= 'thermidor@' .. settings.hostname and not has_word(owners(author.address), account) then
+        local shown = author.address:gsub('[^%w@.+_=-]', '?'):sub(1, 100)
+        return 'reject', 'From: ' .. shown .. ' is not an address of ' .. account
+      end
+      domain = domain or signing_domain(author, settings)
+    end
+  end
+  if domain then return sign(task, domain, settings) end
+end
+
+-- Whether the server may write this author on a message of its own. A person's Sieve rules can name any.
+local function is_own_author(author, sender)
+  local name = author.address:match('^(.*)@')
+  if not sender then return name == 'mailer-daemon' or name == 'postmaster' end
+  if author.address == sender then return true end
+  local allowed = owners(author.address)
+  for account in (owners(sender) or ''):gmatch('[^%s,]+') do
+    if has_word(allowed, account) then return true end
+  end
+  return false
+end
+
+local function from_server(task, settings)
+  local envelope = ((task:get_from({ 'smtp', 'orig' }) or {})[1] or {}).addr
+  local automatic = task:get_header('Auto-Submitted') or ''
+  local sender = automatic:match('^auto%-notified; owner%-email="(.-)"') or envelope
+  sender = sender and sender ~= '' and sender:lower() or nil
+  local written = authors(task)
+  local domain = #written == 1 and signing_domain(written[1], settings)
+  if domain and is_own_author(written[1], sender) then return sign(task, domain, settings) end
+end
+
+-- 'account', 'server' (written here), 'forwarded' (checked when it came), 'lan' or 'outside'.
+local function origin(task)
+  if task:get_user() then return 'account' end
+  if tostring(task:get_request_header('MTA-Name')) == 'thermidor-itself' then
+    for _, header in ipairs(task:get_header_full('Received') or {}) do
+      if header.decoded:find('^from ') then return 'forwarded' end
+    end
+    return 'server'
+  end
+  local ip = task:get_from_ip()
+  return ip and ip:is_valid() and ip:is_local() and 'lan' or 'outside'
+end
+
+local function remove_forged(task, settings)
+  local remove = {}
+  for _, name in ipairs(settings.spam_filter and SPAM_HEADERS or {}) do remove[name] = 0 end
+  -- Rspamd can't remove just some of a name.
+  for _, header in ipairs(task:get_header_full('Authentication-Results') or {}) do
+    if header.decoded:lower():find(settings.hostname, 1, true) then remove['Authentication-Results'] = 0 end
+  end
+  lua_mime.modify_headers(task, { remove = remove })
+end
+
+-- Returns an action and its words, or nothing if the message is to be checked.
+local function decide(task)
+  local settings, from = read_settings(), origin(task)
+  local action, words
+  if from ~= 'server' and from ~= 'forwarded' then remove_forged(task, settings) end
+  if from == 'outside' and settings.spam_filter then
+    task:cache_set('thermidor_checked', settings)
+    return nil
+  elseif from == 'account' and settings.dkim then
+    action, words = from_account(task, task:get_user(), settings)
+  elseif from == 'server' and settings.dkim then
+    action, words = from_server(task, settings)
+  end
+  return action or 'no action', words
+end
+
+rspamd_config:register_symbol({
+  name = 'THERMIDOR_ORIGIN',
+  type = 'prefilter',
+  priority = 20,
+  callback = function(task)
+    -- Rspamd would let a message pass after an error.
+    local worked, action, words = pcall(decide, task)
+    if not worked then
+      logger.errx(task, 'the message must wait: %s', action)
+      action, words = 'soft reject', 'The filter has failed: try again later'
+    end
+    if action then task:set_pre_result(action, words or '', 'thermidor') end
+  end,
+})
+
+if not rspamd_config:get_all_opt('greylist') then return end
+
+-- For the module `arc`. All mail from outside is sealed, since a Sieve rule may forward it later.
+function thermidor_seal(task)
+  local settings = task:cache_get('thermidor_checked')
+  return settings and settings.key and key(settings, settings.domain, '-rsa', '.rsa')
+end
+
+rspamd_config:register_symbol({
+  name = 'THERMIDOR_RESULTS',
+  type = 'idempotent',
+  callback = function(task)
+    if not task:cache_get('thermidor_checked') then return end
+    local reasons = {}
+    for _, symbol in ipairs(task:get_symbols_all()) do
+      if math.abs(symbol.score) >= 0.1 then
+        table.insert(reasons, string.format('%s=%.1f', symbol.name, symbol.score))
+      end
+    end
+    table.sort(reasons)
+    local status = string.format('%s, score=%.1f', task:get_metric_action() == 'add header' and 'Yes' or 'No',
+      task:get_metric_score()[1])
+    local function header(name, text, stop)
+      return { order = 1, value = require('lua_util').fold_header(task, name, text, stop) }
+    end
+    local results = auth_results.gen_auth_results(task)
+    lua_mime.modify_headers(task, { add = {
+      ['Authentication-Results'] = results and header('Authentication-Results', results, ';'),
+      ['X-Spam-Status'] = header('X-Spam-Status', status .. ' ' .. table.concat(reasons, ' ')),
+    } })
+  end,
+})
+
+-- What is spam for sure goes to Junk at once.
+rspamd_config:add_condition('GREYLIST_SAVE', function(task) return task:get_metric_action() == 'greylist' end)
+
+-- A domain that asks for it has its forged mail in Junk. Spam headers that a message brings count for nothing.
+for name, score in pairs({ DMARC_POLICY_REJECT = 8, DMARC_POLICY_QUARANTINE = 7, SPAM_FLAG = 0 }) do
+  rspamd_config:set_metric_symbol({ name = name, score = score, priority = 10 })
+end
