@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 use std::time::Duration;
 use thermidor_model::ServiceName;
 use thermidor_model::state::MAIL_FEATURES_ARE_KNOWN;
+use thermidor_services::recipe::mail_filter::MAKE_KEYS;
 
 /// The kind of the message to another member.
 pub(in crate::daemon) const KIND: &str = "mail-tool";
@@ -28,6 +29,8 @@ pub(super) enum Tool {
     ListPackages,
     /// Prints a table of the space that each account uses.
     UsedSpace,
+    /// Prints private keys.
+    MakeDkimKeys,
     /// Prints a line of JSON for each waiting message.
     ListQueue,
     /// Without ids, all.
@@ -51,6 +54,7 @@ impl Tool {
         let (fixed, values): (&[&str], Vec<String>) = match self {
             Self::ListPackages => (&["cat", DPKG_STATUS], Vec::new()),
             Self::UsedSpace => (&["doveadm", "-f", "tab", "quota", "get", "-A"], Vec::new()),
+            Self::MakeDkimKeys => (&[MAKE_KEYS], Vec::new()),
             Self::ListQueue => (&[QUEUE, "list"], Vec::new()),
             Self::RetryQueued { ids } => (&[QUEUE, "retry"], ids),
             Self::RemoveQueued { ids } => (&[QUEUE, "remove"], ids),

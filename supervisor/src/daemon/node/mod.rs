@@ -13,6 +13,7 @@ pub(in crate::daemon) mod image_age;
 pub(in crate::daemon) mod image_versions;
 pub(in crate::daemon) mod lease_page;
 pub(in crate::daemon) mod mail_config;
+mod mail_filter;
 mod mail_people;
 mod mail_routes;
 mod missing_ingress;
