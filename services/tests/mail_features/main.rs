@@ -5,5 +5,6 @@ mod engine;
 
 mod calendars;
 mod import;
+mod filter;
 mod people;
 mod routes;

@@ -1,0 +1,215 @@
+"""Uses a mail server that signs and filters, with dkimpy as the judge and Knot as the only name server.
+
+filter.py SERVER OWN_ADDRESS DNS_PORT FOLDER STEP [SELECTOR TEXT]...
+"""
+
+import base64
+import email
+import email.utils
+import imaplib
+import smtplib
+import socket
+import ssl
+import struct
+import subprocess
+import sys
+import time
+from pathlib import Path
+
+import dkim
+import dns.exception
+import dns.resolver
+import nacl.signing
+
+server, own_address, dns_port, folder, step, *published = sys.argv[1:]
+TLS = ssl._create_unverified_context()
+BANK_KEY = nacl.signing.SigningKey.generate()
+BANK, STRANGER, LISTED, REFUSED_LOOKUP = "192.0.2.1", "198.51.100.1", "203.0.113.2", "203.0.113.3"
+TEXT = "Dear Marie,  \r\n\r\nthe café opens at nine on Sunday, and we could all meet there before the walk.\r\n.\r\n"
+
+
+def until(what, condition):
+    deadline = time.monotonic() + 60
+    while not (found := condition()):
+        assert time.monotonic() < deadline, f"never: {what}"
+        time.sleep(0.05)
+    return found
+
+
+def start_knot():
+    def txt(name, text):
+        return f"{name}. TXT " + " ".join(f'"{text[at:at + 200]}"' for at in range(0, len(text), 200))
+
+    bank_public = base64.b64encode(bytes(BANK_KEY.verify_key)).decode()
+    zone = ["$TTL 60", ". SOA ns. hostmaster. 1 60 60 60 60", ". NS ns.", "ns. A 192.0.2.53"]
+    zone += [txt(f"{name}._domainkey.example.org", text) for name, text in zip(published[::2], published[1::2])]
+    zone += [
+        txt("bank.example.com", f"v=spf1 ip4:{BANK} -all"),
+        txt("_dmarc.bank.example.com", "v=DMARC1; p=reject"),
+        txt("s._domainkey.bank.example.com", f"v=DKIM1; k=ed25519; p={bank_public}"),
+        "2.113.0.203.zen.spamhaus.org. A 127.0.0.4",
+        "3.113.0.203.zen.spamhaus.org. A 127.255.255.254",
+        "*.dbl.spamhaus.org. A 127.255.255.254",
+    ]
+    Path(folder, "zone").write_text("\n".join(zone) + "\n")
+    Path(folder, "knot.conf").write_text(
+        f"server:\n  rundir: {folder}\n  listen: {own_address}@{dns_port}\ndatabase:\n  storage: {folder}\n"
+        f"zone:\n  - domain: .\n    file: {folder}/zone\n"
+    )
+    return subprocess.Popen(["/usr/sbin/knotd", "-c", f"{folder}/knot.conf"])
+
+
+def look_up(name, timeout=1):
+    resolver = dns.resolver.Resolver(configure=False)
+    resolver.nameservers, resolver.port = [own_address], int(dns_port)
+    try:
+        return b"".join(resolver.resolve(name.decode(), "TXT", lifetime=timeout)[0].strings)
+    except dns.exception.DNSException:
+        return None
+
+
+def message(subject, author, more=""):
+    return (
+        f"{more}From: {author}\r\nTo: marie@example.org\r\nSubject: {subject}\r\n"
+        f"Date: {email.utils.formatdate()}\r\nMessage-ID: <{subject}@{author.split('@')[-1].strip('>')}>\r\n"
+        "MIME-Version: 1.0\r\nContent-Type: text/plain; charset=utf-8\r\nContent-Transfer-Encoding: 8bit\r\n"
+        f"\r\n{TEXT}{subject}\r\n"
+    ).encode()
+
+
+def send(smtp, sender, to, text, options=()):
+    """Returns the code of the answer to the message."""
+    with smtp:
+        try:
+            smtp.sendmail(sender, to, text, rcpt_options=options)
+        except smtplib.SMTPDataError as refusal:
+            return refusal.smtp_code
+    return 250
+
+
+def submit(text, to="marie@example.org", options=()):
+    smtp = smtplib.SMTP_SSL(server, 465, "phone.example", context=TLS, timeout=60)
+    smtp.login("marie", "sesame")
+    return send(smtp, "marie@example.org", to, text, options)
+
+
+def come_from(client, sender, text, to="marie@example.org"):
+    smtp = smtplib.SMTP(local_hostname="out.example.com")
+    smtp.sock = socket.create_connection((server, 10025), 60)
+    addresses = socket.inet_aton(client) + socket.inet_aton("10.0.0.1") + struct.pack(">HH", 4711, 25)
+    smtp.sock.sendall(b"\r\n\r\n\0\r\nQUIT\n\x21\x11\0\x0c" + addresses)
+    assert smtp.getreply()[0] == 220
+    return send(smtp, sender, to, text)
+
+
+def find(subject, mailbox="INBOX"):
+    def search():
+        marie.select(mailbox)
+        return marie.search(None, "SUBJECT", f'"{subject}"')[1][0].split()
+
+    return until(f"{subject} in {mailbox}", search)[0]
+
+
+def fetch(subject, mailbox="INBOX"):
+    return marie.fetch(find(subject, mailbox), "(BODY.PEEK[])")[1][0][1]
+
+
+def headers(text, name):
+    return [" ".join(value.split()) for value in email.message_from_bytes(text).get_all(name, [])]
+
+
+def assert_signed(text):
+    signatures = headers(text, "DKIM-Signature")
+    assert sorted(one.split("a=")[1].split(";")[0] for one in signatures) == ["ed25519-sha256", "rsa-sha256"], text
+    assert all("d=example.org;" in one for one in signatures), text
+    assert all(dkim.DKIM(text).verify(idx=n, dnsfunc=look_up) for n in (0, 1)), text
+
+
+def signing():
+    for subject, author in [("own", "Marie <Marie@example.org>"), ("alias", "contact+x@example.org")]:
+        sent = message(subject, author)
+        assert submit(sent) == 250
+        assert fetch(subject).endswith(sent)
+        assert_signed(fetch(subject))
+    for author, more in [
+        ("paul@example.org", ""),
+        ("marie@bank.example.com", ""),
+        ("marie@example.org, paul@example.org", ""),
+        ("marie@example.org", "From: paul@example.org\r\n"),
+    ]:
+        assert submit(message("forged", author, more)) == 554, author
+    assert submit(message("scan", "scanner@home")) == 250
+    for client in ["127.0.0.1", "192.168.1.9"]:
+        assert come_from(client, "marie@example.org", message(client, "marie@example.org")) == 250
+    for subject in ["scan", "127.0.0.1", "192.168.1.9"]:
+        assert not headers(fetch(subject), "DKIM-Signature"), subject
+
+
+def the_servers_own():
+    """Paul's rules answer, forward and refuse. Postfix writes its reports as it writes bounces."""
+    for subject in ["holiday", "as-marie", "return"]:
+        to_paul = message(subject, "marie@example.org").replace(b"To: marie", b"To: paul")
+        assert submit(to_paul, "paul@example.org", ["NOTIFY=SUCCESS"]) == 250
+    assert_signed(fetch("away"))
+    assert not headers(fetch("not-paul"), "DKIM-Signature")
+    assert_signed(fetch("Rejected"))
+    assert_signed(fetch("Delivery Report"))
+    assert come_from("192.168.1.9", "x@example.com", message("pass-on", "paul@example.org"), "paul@example.org") == 250
+    assert not headers(fetch("pass-on"), "DKIM-Signature")
+
+
+def checking():
+    forged = "Authentication-Results: mail.example.org; dkim=pass header.d=forged.example\r\nX-Spam: Yes\r\n"
+    sent = message("statement", "info@bank.example.com")
+    key = base64.b64encode(bytes(BANK_KEY))
+    sent = dkim.sign(sent, b"s", b"bank.example.com", key, signature_algorithm=b"ed25519-sha256") + sent
+    assert come_from(BANK, "info@bank.example.com", forged.encode() + sent) == 250
+    got = fetch("statement")
+    [results] = headers(got, "Authentication-Results")
+    assert results.startswith("mail.example.org;") and "forged" not in results, got
+    assert all(f"{check}=pass" in results for check in ["spf", "dkim", "dmarc"]), got
+    assert got.endswith(sent) and not headers(got, "X-Spam"), got
+    assert dkim.ARC(got).verify(dnsfunc=look_up)[0] == dkim.CV_Pass, got
+
+    assert come_from(STRANGER, "info@bank.example.com", message("phish", "info@bank.example.com")) == 250
+    assert "dmarc=fail" in headers(fetch("phish", "Junk"), "Authentication-Results")[0]
+    assert come_from(LISTED, "bot@example.com", message("doubtful", "bot@example.com")) == 451
+    assert come_from(REFUSED_LOOKUP, "ann@example.com", message("unknown", "ann@example.com")) == 250
+    find("unknown")
+
+
+def teaching():
+    """Two lessons for spam and one for good mail."""
+    marie.append("Junk", None, None, message("imported", "ann@example.com"))
+    for subject, source, target in [
+        ("imported", "Junk", "Trash"),
+        ("unknown", "INBOX", "Junk"),
+        ("phish", "Junk", "INBOX"),
+        ("scan", "INBOX", "Junk"),
+    ]:
+        assert marie._simple_command("MOVE", find(subject, source), target)[0] == "OK"
+
+
+def without_names():
+    assert come_from(STRANGER, "bob@example.net", message("no-resolver", "bob@example.net")) == 250
+    find("no-resolver")
+
+
+marie = imaplib.IMAP4_SSL(server, ssl_context=TLS, timeout=60)
+marie.login("marie", "sesame")
+if step == "with-names":
+    knot = start_knot()
+    try:
+        until("Knot answers", lambda: look_up(b"bank.example.com", 0.2))
+        signing()
+        the_servers_own()
+        checking()
+        teaching()
+    finally:
+        knot.terminate()
+        knot.wait()
+elif step == "without-names":
+    without_names()
+else:
+    assert step == "without-key", step
+    assert submit(message("early", "marie@example.org")) == 451
