@@ -6,7 +6,7 @@ install -m 0640 -g dovecot /etc/thermidor/current/{passwd,tls.crt,tls.key} /etc/
 install -d -o vmail -g vmail /srv/mail/boxes
 install -d /srv/mail/queue
 
-rm -f /etc/postfix/main.cf /etc/postfix/master.cf
+rm -f /etc/postfix/main.cf /etc/postfix/master.cf /etc/dovecot/dovecot.conf
 cp /usr/share/postfix/master.cf.dist /etc/postfix/master.cf
 cat >/etc/postfix/main.cf <<'END'
 compatibility_level = 2

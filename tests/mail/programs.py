@@ -121,7 +121,14 @@ def signatures(message):
     """Whether dkimpy accepts each signature of a message, with the keys in the DNS."""
     signed = dkim.DKIM(message)
     count = sum(name.lower() == b"dkim-signature" for name, _ in signed.headers)
-    return [signed.verify(index) for index in range(count)]
+
+    def is_good(index):
+        try:
+            return signed.verify(index)
+        except dkim.ValidationError:
+            return False
+
+    return [is_good(index) for index in range(count)]
 
 
 def certificate():

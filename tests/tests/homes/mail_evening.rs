@@ -112,7 +112,7 @@ fn a_household_leaves_its_provider() -> Result<()> {
     steps.take("a pulled plug", || {
         client(home, &["send", "the last one"])?;
         home.pull_plug()?;
-        client(home, &["is_there", "the last one"])
+        client(home, &["is_not_lost", "the last one"])
     });
     all_is_there(home, &mut steps, "a pulled plug");
     steps.take("mail queue", || queue(home));
