@@ -1,9 +1,9 @@
 //! What the home knows of a mail service besides home.yaml and the accounts' passwords.
 
 pub mod acme;
-mod certificates;
 pub mod addresses;
 pub mod auto_update;
+mod certificates;
 pub mod checks;
 pub mod dkim;
 pub mod dns_plan;
@@ -13,9 +13,9 @@ pub mod findings;
 pub mod holding;
 pub mod imports;
 pub mod people;
-pub mod sts;
 pub mod relays;
 pub mod spf;
+pub mod sts;
 
 use crate::name::{ServiceName, UnixMs};
 use crate::spec::{MailSpec, RecipeSpec, is_default};
@@ -37,7 +37,9 @@ pub struct MailRecords {
     pub holding: holding::HoldingRecord,
     #[serde(skip_serializing_if = "is_default")]
     pub acme: acme::AcmeRecord,
+    #[serde(skip_serializing_if = "is_default")]
     pub relays: relays::RelaysRecord,
+    #[serde(skip_serializing_if = "is_default")]
     pub auto_update: auto_update::AutoUpdateRecord,
 }
 

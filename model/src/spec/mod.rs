@@ -25,8 +25,8 @@ mod heat_checks;
 mod heating;
 mod home;
 mod interpolate;
-mod mail_sites;
 mod mail;
+mod mail_sites;
 mod mail_types;
 mod mqtt;
 mod new_keys;
@@ -72,16 +72,14 @@ pub use heating::{
     RadiatorHeating, RoomSpec, SwitchSpec,
 };
 pub use home::parse;
-pub use mail_sites::{MailSite, MailSiteRole};
 pub use mail::{CERTIFICATE_KEYS, PROBE_ACCOUNT, SIEVE_PORT, is_account_name, mail_domain, relay_address};
+pub use mail_sites::{MailSite, MailSiteRole};
 pub use mail_types::{DnsProviderSpec, MailDnsSpec, MailFeatures, RelayLogin, RelaySpec, RelayUse};
 pub use new_keys::{NewKey, with_keys, written_keys};
 pub use recipe::VAULT_PORT;
 pub use schema::schema;
 pub use suggest::{nearest, unknown_name, unknown_name_hint};
 pub use units::{exact_size_text, size_bytes};
-pub use web_types::{LAN_DOMAINS, WEB_DATA, WEB_HTTP, WEB_HTTPS, WebSpec};
-pub use units::exact_size_text;
 pub use web_types::{LAN_DOMAINS, WEB_DATA, WEB_HTTP, WEB_HTTPS, WebSpec, is_lan_name};
 pub use yaml_tree::TEXT_MAX_BYTES;
 

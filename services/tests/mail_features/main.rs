@@ -4,7 +4,7 @@
 mod engine;
 
 mod calendars;
-mod import;
 mod filter;
+mod import;
 mod people;
 mod routes;
