@@ -1,7 +1,8 @@
 # The home's mail server: Debian's Postfix and Dovecot under one small supervisor.
 FROM debian:bookworm-slim
 
-# Fixed numbers: the volume's files must belong to the same users on every radiator.
+# Fixed numbers: the volume's files must belong to the same users on every radiator. Rspamd's package wants its user
+# to count as the system's.
 RUN groupadd -g 5000 vmail && useradd -u 5000 -g 5000 -d /srv/mail -M -s /usr/sbin/nologin vmail \
  && groupadd -g 5001 postfix && useradd -u 5001 -g 5001 -d /nonexistent -M -s /usr/sbin/nologin postfix \
  && groupadd -g 5002 postdrop \
@@ -10,7 +11,8 @@ RUN groupadd -g 5000 vmail && useradd -u 5000 -g 5000 -d /srv/mail -M -s /usr/sb
  && for user in _rspamd:5005 redis:5006 radicale:5007 held:5008; do \
       groupadd -g "${user#*:}" "${user%:*}" \
       && useradd -u "${user#*:}" -g "${user#*:}" -d /nonexistent -M -s /usr/sbin/nologin "${user%:*}" || exit 1; \
-    done
+    done \
+ && printf 'LAST_SYSTEM_%s=5999\n' UID GID >>/etc/adduser.conf
 
 # A half-built layer is thrown away, so dpkg need not wait for the disk.
 RUN apt-get update \
