@@ -120,6 +120,14 @@ local function origin(task)
   return ip and ip:is_valid() and ip:is_local() and 'lan' or 'outside'
 end
 
+-- Mail that is held for a friend, or handed over by one, is checked by its own home when that opens it.
+local function is_passing(task, settings)
+  for _, to in ipairs(task:get_recipients('smtp') or {}) do
+    if has_word(settings.domains, (to.domain or ''):lower():gsub('%.$', '')) then return false end
+  end
+  return true
+end
+
 local function remove_forged(task, settings)
   local remove = {}
   for _, name in ipairs(settings.spam_filter and SPAM_HEADERS or {}) do remove[name] = 0 end
@@ -135,7 +143,7 @@ local function decide(task)
   local settings, from = read_settings(), origin(task)
   local action, words
   if from ~= 'server' and from ~= 'forwarded' then remove_forged(task, settings) end
-  if from == 'outside' and settings.spam_filter then
+  if from == 'outside' and settings.spam_filter and not is_passing(task, settings) then
     task:cache_set('thermidor_checked', settings)
     return nil
   elseif from == 'account' and settings.dkim then
