@@ -32,7 +32,7 @@ async fn ask(resolver: &Resolver, list: &str, entry: &str, always_listed: &str) 
     let codes = async |entry: &str| {
         let values = resolver.values(&format!("{entry}.{list}"), Kind::A).await?;
         let code = |value: &String| match value.parse::<Ipv4Addr>().ok()?.octets() {
-            [127, 0, _, code @ ..=254] => Some(code),
+            [127, 0, _, code] if code < 255 => Some(code),
             _ => None,
         };
         values.iter().map(code).collect::<Option<Vec<u8>>>().ok_or_else(refused)

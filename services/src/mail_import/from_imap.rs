@@ -7,7 +7,6 @@ use super::ledger::LedgerMark;
 use super::message::{MESSAGE_MAX, OldMessage, TOO_LARGE, imap_date, left_behind};
 use super::own_mailbox::{MailboxAccess, OwnMailbox};
 use super::session::{ImapSession, ImportError};
-use std::collections::BTreeMap;
 use thermidor_model::mail::imports::{FolderPosition, ImportCounts, ImportProgress, NAMED_MAX};
 use tracing::warn;
 

@@ -24,7 +24,7 @@ pub struct MailArgs {
 #[derive(Debug, Subcommand)]
 enum MailCommand {
     /// Set mail up for a domain: check the line, write home.yaml and the DNS records, and start it.
-    Setup(setup::SetupArgs),
+    Setup(Box<setup::SetupArgs>),
     /// List, add, change and delete mail accounts.
     #[command(subcommand)]
     Account(accounts::AccountArgs),
@@ -50,7 +50,7 @@ enum MailCommand {
 
 pub fn main(paths: &Paths, MailArgs { verb, service }: MailArgs) -> Result<(), CommandError> {
     match verb {
-        MailCommand::Setup(args) => setup::setup(paths, service, args),
+        MailCommand::Setup(args) => setup::setup(paths, service, *args),
         MailCommand::Account(args) => accounts::account(paths, service, args),
         MailCommand::Alias(args) => accounts::alias(paths, service, args),
         MailCommand::AppPassword(args) => accounts::app_password(paths, service, args),
