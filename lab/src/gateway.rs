@@ -1,8 +1,7 @@
 //! Makes the client's machine the router and the name server of a lab. It has no way out, so a test puts there whatever
 //! the radiators are to find in the internet.
 
-use crate::CLIENT;
-use crate::switch::address;
+use std::net::Ipv4Addr;
 
 /// The name server of all machines (RFC 5737).
 const NAME_SERVER: &str = "203.0.113.53";
@@ -22,13 +21,12 @@ pub(crate) fn client_script() -> String {
 }
 
 /// The lab's engines do not masquerade their containers, as others do.
-pub(crate) fn radiator_script() -> String {
+pub(crate) fn radiator_script(router: Ipv4Addr) -> String {
     format!(
         "{}\n\
-         ip route add default via {}\n\
+         ip route add default via {router}\n\
          nft 'add table ip lab; add chain ip lab out {{ type nat hook postrouting priority 100; }}; \
          add rule ip lab out oifname eth0 ip saddr 172.16.0.0/12 masquerade'",
-        name_server_script(),
-        address(CLIENT)
+        name_server_script()
     )
 }

@@ -379,7 +379,7 @@ impl Radiator {
         ))?;
         self.parts.switch.plug(plan.port, &machine)?;
         if plan.routed {
-            machine.script(&gateway::radiator_script())?;
+            machine.script(&gateway::radiator_script(address(crate::CLIENT)))?;
         }
         *self.parts.machine.lock() = Some(machine);
         Ok(())

@@ -17,6 +17,8 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 
+pub use crate::refusal::Refusal;
+
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Proposal {
     /// Wall clock of the proposer. It is for people and for waits of minutes; safety never depends on it.
@@ -495,16 +497,6 @@ pub enum Outcome {
     /// The new set version.
     Set(u64),
     Refused(Refusal),
-}
-
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
-pub enum Refusal {
-    /// The state from which it was computed has changed: decide again.
-    #[error("stale: {0}")]
-    Stale(String),
-    /// It can't be done; the text says what to do instead.
-    #[error("{0}")]
-    Invalid(String),
 }
 
 impl Command {

@@ -19,6 +19,9 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+pub use crate::sealed::Sealed;
+pub use crate::weight::Weight;
+
 /// Version of [`State`] on disk; an older program refuses to open a newer one.
 pub const STATE_VERSION: u32 = 1;
 
@@ -451,18 +454,6 @@ pub struct Address {
     pub holder: Option<NodeId>,
 }
 
-/// Bytes encrypted under the home key.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Sealed {
-    pub nonce: [u8; 12],
-    /// The value, encrypted with ChaCha20-Poly1305, with the secret's name as associated data.
-    #[serde(with = "crate::base64_bytes")]
-    pub bytes: Vec<u8>,
-    /// The number of the home key that seals it.
-    #[serde(default)]
-    pub key: u64,
-}
-
 /// A mail account made by the CLI.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MailAccount {
@@ -484,12 +475,6 @@ pub struct Event {
 
 /// The key of the event that home.yaml was applied. The planner searches for it, so it stays.
 pub(crate) const APPLIED_EVENT: &str = "apply";
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub enum Weight {
-    Note,
-    Mail,
-}
 
 fn uses(service: &ServiceSpec, volume: &VolumeName) -> bool {
     service.volumes.iter().any(|mount| mount.volume == *volume)

@@ -280,9 +280,6 @@ impl State {
                 "{service} has yet to get its new volumes or its data: see `thermidor status`"
             ));
         }
-        if self.awaits_data(service) {
-            return Some(format!("{service} has yet to get its data: see `thermidor status`"));
-        }
         let runs = placed.active.is_some() && !self.overrides.stopped.contains(service);
         (!runs).then(|| format!("{service} runs nowhere: `thermidor explain {service}` says why"))
     }

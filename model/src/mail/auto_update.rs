@@ -90,7 +90,7 @@ impl AutoUpdateRecord {
                 Some((Weight::Note, format!("{service} {}", self.offer(built))))
             }
             AutoUpdateChange::NotBuilt { why } => Some(missed(why)),
-            AutoUpdateChange::Close => self.close(view.state.updates.get(service)).map(missed),
+            AutoUpdateChange::Close => self.close(view.state.last_update(service)).map(missed),
         };
         let key = format!("mail/{service}/auto-update");
         Ok(Vec::from_iter(told.map(|(weight, text)| MailEvent { weight, key, text })))

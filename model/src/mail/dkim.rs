@@ -1,9 +1,9 @@
 //! The DKIM keys of a mail service: which one signs, which records belong into the DNS, and what is due next.
 
-use super::{MailEvent, MailView};
+use super::{MailEvent, MailSurroundings, MailView};
 use crate::command::Refusal;
 use crate::name::UnixMs;
-use crate::state::{Sealed, State, Weight};
+use crate::state::{Sealed, Weight};
 use serde::{Deserialize, Serialize};
 
 const MINUTE_MS: u64 = 60_000;
@@ -147,8 +147,8 @@ fn is_written_by_hand(view: MailView<'_>) -> bool {
     view.settings.features.dns.as_ref().is_none_or(|dns| dns.provider.is_none())
 }
 
-fn has_private(key: &DkimKey, state: &State) -> bool {
-    state.secrets.contains_key(&key.public.secret())
+fn has_private(key: &DkimKey, state: &dyn MailSurroundings) -> bool {
+    state.has_secret(&key.public.secret())
 }
 
 fn event(view: MailView<'_>, weight: Weight, about: &str, text: &str) -> MailEvent {
@@ -183,7 +183,7 @@ impl DkimRecord {
         let Some(signing) = self.signing.as_ref().filter(|key| has_private(key, view.state)) else {
             return DkimStep::Make;
         };
-        let is_exposed = |key: &DkimKey| key.home_key < view.state.keys.sealed_under;
+        let is_exposed = |key: &DkimKey| key.home_key < view.state.sealed_under();
         let signs_for_ms = left_ms(signing.made_ms, KEY_AGE_MS, now);
         let needs_successor = match &self.next {
             Some(next) => is_exposed(next) || !has_private(next, view.state),
@@ -234,10 +234,10 @@ impl DkimRecord {
         public: &DkimPublic,
         private: &Sealed,
     ) -> Result<Vec<MailEvent>, Refusal> {
-        if !public.is_well_formed() || view.state.secrets.contains_key(&public.secret()) {
+        if !public.is_well_formed() || view.state.has_secret(&public.secret()) {
             return Err(Refusal::Invalid("this is not a new DKIM key".into()));
         }
-        let home_key = view.state.keys.sealed_under;
+        let home_key = view.state.sealed_under();
         if private.key != home_key || self.step(view) != DkimStep::Make {
             return Err(Refusal::Stale("no DKIM key is needed, or the home key has changed".into()));
         }
@@ -323,21 +323,6 @@ impl DkimRecord {
         if self.retired.len() > RETIRED_MAX {
             self.retired.remove(0);
         }
-    }
-}
-
-impl State {
-    /// Stores the private key that a change brings, and deletes those that sign no more.
-    pub(crate) fn keep_dkim_secrets(&mut self, change: Option<&DkimChange>) {
-        if let Some(DkimChange::Made { public, private }) = change {
-            self.secrets.insert(public.secret(), private.clone());
-        }
-        let needed = self.dkim_secrets();
-        self.secrets.retain(|name, _| !name.starts_with(DKIM_SECRETS) || needed.contains(name));
-    }
-
-    pub fn dkim_secrets(&self) -> Vec<String> {
-        self.mail.values().flat_map(|records| records.dkim.secrets()).collect()
     }
 }
 

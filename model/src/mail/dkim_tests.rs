@@ -1,4 +1,7 @@
+//! Tests of the DKIM keys of a mail service.
+
 use super::*;
+use crate::State;
 use crate::mail::MailChange;
 use crate::spec::{DnsProviderSpec, MailDnsSpec, RecipeSpec};
 use crate::testing::{box_volume, declare, done, home_spec, joined, mail, mail_on};

@@ -12,14 +12,16 @@ pub mod dns_records;
 pub mod findings;
 pub mod holding;
 pub mod imports;
+mod in_state;
 pub mod people;
 pub mod relays;
 pub mod spf;
 pub mod sts;
+mod view;
 
-use crate::name::{ServiceName, UnixMs};
-use crate::spec::{MailSpec, RecipeSpec, is_default};
-use crate::state::{State, Weight};
+pub use view::{MailEvent, MailSurroundings, MailView};
+
+use crate::spec::is_default;
 use serde::{Deserialize, Serialize};
 
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -53,36 +55,4 @@ pub enum MailChange {
     Acme(acme::AcmeChange),
     Relays(relays::RelaysChange),
     AutoUpdate(auto_update::AutoUpdateChange),
-}
-
-/// What a change of one record may look at. It is refused with a [`crate::Refusal`], or returns its events.
-#[derive(Clone, Copy)]
-pub struct MailView<'a> {
-    pub at: UnixMs,
-    pub service: &'a ServiceName,
-    pub settings: &'a MailSpec,
-    /// As it was before the change.
-    pub state: &'a State,
-}
-
-/// An event that a change causes.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct MailEvent {
-    pub weight: Weight,
-    pub key: String,
-    pub text: String,
-}
-
-impl State {
-    pub fn mail_settings(&self, service: &ServiceName) -> Option<&MailSpec> {
-        match &self.spec()?.services.get(service)?.recipe {
-            Some(RecipeSpec::Mail(settings)) => Some(settings),
-            _ => None,
-        }
-    }
-
-    pub fn mail_services(&self) -> impl Iterator<Item = (&ServiceName, &MailSpec)> {
-        let names = self.spec().into_iter().flat_map(|spec| spec.services.keys());
-        names.filter_map(|name| Some((name, self.mail_settings(name)?)))
-    }
 }

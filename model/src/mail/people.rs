@@ -105,14 +105,14 @@ impl PeopleRecord {
                 view.service
             ));
         }
-        if domain == view.settings.domain && view.state.mail_account_names(view.service).contains(name) {
+        if domain == view.settings.domain && view.state.accounts(view.service).contains(name) {
             return Err(format!("{name} is an account: choose another name for the alias"));
         }
         ensure_undeclared(view, alias)?;
         if to.is_empty() {
             return Err(format!("name an account that gets the mail of {alias}"));
         }
-        to.iter().try_for_each(|account| view.state.ensure_mail_account(view.service, account))?;
+        to.iter().try_for_each(|account| view.state.ensure_account(view.service, account))?;
         let all = self.aliases.entry(alias.to_owned()).or_default();
         all.extend(to.iter().cloned());
         Ok(format!("the alias {alias} leads to {}", Vec::from_iter(all.iter().cloned()).join(", ")))
@@ -130,7 +130,7 @@ impl PeopleRecord {
     }
 
     fn set_quota(&mut self, view: MailView<'_>, account: &str, bytes: Option<u64>) -> Result<String, String> {
-        view.state.ensure_mail_account(view.service, account)?;
+        view.state.ensure_account(view.service, account)?;
         if view.settings.accounts.contains_key(account) {
             return Err(declared(account));
         }
@@ -149,7 +149,7 @@ impl PeopleRecord {
         label: &str,
         hash: &str,
     ) -> Result<String, String> {
-        view.state.ensure_mail_account(view.service, account)?;
+        view.state.ensure_account(view.service, account)?;
         let is_plain = label.chars().all(|c| c.is_alphanumeric() || " .-_'".contains(c));
         if !is_plain || label.trim() != label || !(1..=LABEL_MAX).contains(&label.chars().count()) {
             return Err(format!("a label has 1 to {LABEL_MAX} letters, digits and spaces, like `phone`"));
@@ -171,7 +171,7 @@ impl PeopleRecord {
         account: &str,
         label: &str,
     ) -> Result<String, String> {
-        view.state.ensure_mail_account(view.service, account)?;
+        view.state.ensure_account(view.service, account)?;
         if self.app_passwords.get_mut(account).and_then(|own| own.remove(label)).is_none() {
             return Err(format!(
                 "{account} has no such app password: `thermidor mail app-password ls` lists all"
@@ -183,12 +183,7 @@ impl PeopleRecord {
 }
 
 fn ensure_undeclared(view: MailView<'_>, alias: &str) -> Result<(), String> {
-    let aliases = view.state.mail_aliases(view.service);
-    if aliases.iter().any(|known| known.is_declared && known.name == alias) {
-        Err(declared(alias))
-    } else {
-        Ok(())
-    }
+    if view.state.declares_alias(view.service, alias) { Err(declared(alias)) } else { Ok(()) }
 }
 
 fn declared(name: &str) -> String {

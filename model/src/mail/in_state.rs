@@ -1,0 +1,62 @@
+//! Mail's settings, keys and surroundings in the home's state.
+
+use super::MailSurroundings;
+use super::dkim::{DKIM_SECRETS, DkimChange};
+use crate::name::ServiceName;
+use crate::spec::{MailSpec, RecipeSpec};
+use crate::state::State;
+use crate::update::Update;
+use std::collections::BTreeSet;
+
+impl State {
+    pub fn mail_settings(&self, service: &ServiceName) -> Option<&MailSpec> {
+        match &self.spec()?.services.get(service)?.recipe {
+            Some(RecipeSpec::Mail(settings)) => Some(settings),
+            _ => None,
+        }
+    }
+
+    pub fn mail_services(&self) -> impl Iterator<Item = (&ServiceName, &MailSpec)> {
+        let names = self.spec().into_iter().flat_map(|spec| spec.services.keys());
+        names.filter_map(|name| Some((name, self.mail_settings(name)?)))
+    }
+
+    /// Stores the private key that a change brings, and deletes those that sign no more.
+    pub(crate) fn keep_dkim_secrets(&mut self, change: Option<&DkimChange>) {
+        if let Some(DkimChange::Made { public, private }) = change {
+            self.secrets.insert(public.secret(), private.clone());
+        }
+        let needed = self.dkim_secrets();
+        self.secrets.retain(|name, _| !name.starts_with(DKIM_SECRETS) || needed.contains(name));
+    }
+
+    pub fn dkim_secrets(&self) -> Vec<String> {
+        self.mail.values().flat_map(|records| records.dkim.secrets()).collect()
+    }
+}
+
+impl MailSurroundings for State {
+    fn has_secret(&self, name: &str) -> bool {
+        self.secrets.contains_key(name)
+    }
+
+    fn sealed_under(&self) -> u64 {
+        self.keys.sealed_under
+    }
+
+    fn last_update(&self, service: &ServiceName) -> Option<&Update> {
+        self.updates.get(service)
+    }
+
+    fn accounts(&self, service: &ServiceName) -> BTreeSet<String> {
+        self.mail_account_names(service)
+    }
+
+    fn ensure_account(&self, service: &ServiceName, account: &str) -> Result<(), String> {
+        self.ensure_mail_account(service, account)
+    }
+
+    fn declares_alias(&self, service: &ServiceName, alias: &str) -> bool {
+        self.mail_aliases(service).iter().any(|known| known.is_declared && known.name == alias)
+    }
+}
