@@ -3,6 +3,7 @@
 use super::daemon_parts::MailParts;
 use super::dns::lookup;
 use super::in_container::{Tool, run_in};
+use super::turns::propose;
 use crate::clock::{timestamp, unix_ms, within};
 use crate::daemon::home_keys;
 use anyhow::Context as _;
@@ -12,7 +13,7 @@ use std::time::Duration;
 use thermidor_model::mail::dkim::{DkimChange, DkimPublic, DkimStep};
 use thermidor_model::mail::{MailChange, MailView};
 use thermidor_model::spec::MailSpec;
-use thermidor_model::state::State;
+use thermidor_model::state::{State, Weight};
 use thermidor_model::{Command, Outcome, ServiceName};
 use thermidor_services::recipe::mail_filter::SigningKey;
 use tokio::time::Instant;
@@ -22,6 +23,9 @@ use tracing::warn;
 const RECORD_MAX: Duration = Duration::from_secs(5);
 /// The pause after a change or a failure. Mail waits for the first key, which fails until the container runs.
 const STEP_PAUSE: Duration = Duration::from_secs(2);
+/// A person is told of a step that has failed for this long while the container ran. It is then tried less often.
+const FAILURE_TOLD: Duration = Duration::from_secs(300);
+const FAILED_PAUSE: Duration = Duration::from_secs(60);
 /// The wall clock may be set meanwhile.
 const SLEEP_MAX: Duration = Duration::from_secs(24 * 3600);
 
@@ -29,7 +33,26 @@ const SLEEP_MAX: Duration = Duration::from_secs(24 * 3600);
 struct TakenDkimStep {
     kind: Discriminant<DkimStep>,
     again: Instant,
-    failure: Option<String>,
+    failure: Option<DkimFailure>,
+}
+
+struct DkimFailure {
+    why: String,
+    since: Instant,
+    is_told: bool,
+}
+
+impl DkimFailure {
+    /// A container that does not run is shown by `status`, and may be on its way.
+    fn after(before: Option<Self>, why: String, container_runs: bool, now: Instant) -> Self {
+        let is_told = before.as_ref().is_some_and(|before| before.is_told);
+        let since = before.filter(|_| container_runs).map_or(now, |before| before.since);
+        Self { why, since, is_told }
+    }
+
+    fn lasts(&self, now: Instant) -> bool {
+        now.duration_since(self.since) >= FAILURE_TOLD
+    }
 }
 
 pub(super) async fn run(parts: &MailParts) {
@@ -74,17 +97,39 @@ async fn take(
     service: &ServiceName,
     settings: &MailSpec,
     step: DkimStep,
-    failure_before: Option<String>,
+    failure_before: Option<DkimFailure>,
 ) -> TakenDkimStep {
     let kind = discriminant(&step);
-    let (pause, failure) = match carry_out(parts, service, settings, step).await {
-        Ok(pause) => (pause.min(SLEEP_MAX), None),
-        Err(e) => (STEP_PAUSE, Some(format!("{e:#}"))),
+    let why = match carry_out(parts, service, settings, step).await {
+        Ok(pause) => return TakenDkimStep { kind, again: within(pause.min(SLEEP_MAX)), failure: None },
+        Err(e) => format!("{e:#}"),
     };
-    if let Some(why) = failure.as_ref().filter(|_| failure != failure_before) {
+    if failure_before.as_ref().is_none_or(|before| before.why != why) {
         warn!(%service, "its DKIM keys must wait: {why}");
     }
-    TakenDkimStep { kind, again: within(pause), failure }
+    let runs = parts.shared.lock().containers.get(service).is_some_and(|seen| seen.found.running);
+    let now = Instant::now();
+    let mut failure = DkimFailure::after(failure_before, why, runs, now);
+    if failure.lasts(now) && !failure.is_told {
+        let tell = failure_event(&parts.node.state().borrow(), service, &failure.why);
+        failure.is_told = propose(parts, tell)
+            .await
+            .inspect_err(|e| warn!(%service, "can't tell of that yet: {e:#}"))
+            .is_ok();
+    }
+    let pause = if failure.lasts(now) { FAILED_PAUSE } else { STEP_PAUSE };
+    TakenDkimStep { kind, again: within(pause), failure: Some(failure) }
+}
+
+fn failure_event(state: &State, service: &ServiceName, why: &str) -> Command {
+    let key = state.mail.get(service).and_then(|records| records.dkim.signing.as_ref());
+    let meanwhile = if key.is_some_and(|key| state.secrets.contains_key(&key.public.secret())) {
+        "The old key goes on signing"
+    } else {
+        "No account can send without a key; with `dkim: false` they send without a signature"
+    };
+    let text = format!("{service}: can't make or change its DKIM key, and keeps trying: {why}. {meanwhile}");
+    Command::Tell { weight: Weight::Mail, key: format!("dkim/{service}/failure"), text }
 }
 
 /// Returns how long to pause.
@@ -140,4 +185,28 @@ async fn domains_without(settings: &MailSpec, public: &DkimPublic) -> Vec<String
         }
     }
     without
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use thermidor_model::testing::{mail, serving_home};
+
+    #[test]
+    fn a_failure_is_mailed_once_it_has_lasted_while_the_container_ran() {
+        let began = Instant::now();
+        let later = began + FAILURE_TOLD;
+        let lasts = |runs: bool| {
+            let first = DkimFailure::after(None, "one".into(), runs, began);
+            assert!(!first.lasts(began));
+            DkimFailure::after(Some(first), "another".into(), runs, later).lasts(later)
+        };
+        assert_eq!([true, false].map(lasts), [true, false]);
+        let Command::Tell { weight, text, .. } = failure_event(&serving_home(1, 1), &mail(), "no entropy")
+        else {
+            panic!("no event")
+        };
+        assert_eq!(weight, Weight::Mail);
+        assert!(text.contains("no entropy. No account can send"), "{text}");
+    }
 }
