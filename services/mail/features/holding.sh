@@ -57,6 +57,7 @@ holding_from_friends() {
     echo "held-cleanup unix n - n - 0 cleanup"
     echo "    -o message_size_limit=0"
     holding_entrance 20026
+    echo "    -o milter_macro_daemon_name=thermidor-held"
     holding_entrance 20027
     echo "    -o smtpd_milters="
   } >> "$fresh/master.cf"

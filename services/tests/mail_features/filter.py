@@ -102,6 +102,15 @@ def come_from(client, sender, text, to="marie@example.org"):
     return send(smtp, sender, to, text)
 
 
+def hand_over(client, sender, text):
+    """As the container does with what a friend has held. That port is on its loopback, so the test has a way there."""
+    smtp = smtplib.SMTP(server, 30026, "out.example.com", timeout=60)
+    smtp.ehlo()
+    assert smtp.docmd("XCLIENT", f"ADDR={client} NAME=[UNAVAILABLE]")[0] == 220
+    smtp.ehlo()
+    return send(smtp, sender, "marie@example.org", text)
+
+
 def find(subject, mailbox="INBOX"):
     def search():
         marie.select(mailbox)
@@ -174,6 +183,9 @@ def checking():
     assert come_from(STRANGER, "info@bank.example.com", message("phish", "info@bank.example.com")) == 250
     assert "dmarc=fail" in headers(fetch("phish", "Junk"), "Authentication-Results")[0]
     assert come_from(LISTED, "bot@example.com", message("doubtful", "bot@example.com")) == 451
+    for subject, sender in [("doubtful", "bot@example.com"), ("held", "other@example.com")]:
+        assert hand_over(LISTED, sender, message(subject, sender)) == 250, subject
+        assert "RBL_SPAMHAUS_XBL" in headers(fetch(subject), "X-Spam-Status")[0]
     assert come_from(REFUSED_LOOKUP, "ann@example.com", message("unknown", "ann@example.com")) == 250
     find("unknown")
 

@@ -12,6 +12,8 @@ use thermidor_services::recipe::mail::write_config;
 use thermidor_services::recipe::mail_filter::{MAKE_KEYS, SigningKey, files};
 
 const COUNT_LESSONS: &str = "redis-cli -s /run/filter/redis/socket hget RS learns_spam";
+const WAY_TO_HELD_MAIL: &str =
+    "setsid -f socat TCP4-LISTEN:30026,fork TCP4:127.0.0.1:20026 < /dev/null > /dev/null 2>&1";
 
 fn signing_settings() -> MailSpec {
     let Some(RecipeSpec::Mail(mut settings)) = mail_on(box_volume()).recipe else { panic!("not mail") };
@@ -71,6 +73,7 @@ async fn own_mail_is_signed_and_other_mail_is_checked_and_what_was_learned_survi
     settings.features.spam_filter = true;
     settings.features.dns = Some(MailDnsSpec { resolver: Some(names.to_string()), ..Default::default() });
     config.files = files(&settings, Some(&key));
+    config.files.insert("held-mailboxes".into(), "0 alpes\n".into());
     write_config(&config_folder(&stage), &config).unwrap();
     let rules = format!(
         "install -d -o vmail -g vmail /srv/mail/boxes/paul && cat > /srv/mail/boxes/paul/.dovecot.sieve <<'END'\n{}END",
@@ -78,6 +81,7 @@ async fn own_mail_is_signed_and_other_mail_is_checked_and_what_was_learned_survi
     );
     shell(&stage, &rules).await.unwrap();
     until_prints(&stage, "ls /run/filter/rspamd | grep -x controller", "controller").await;
+    shell(&stage, WAY_TO_HELD_MAIL).await.unwrap();
     act(&stage, ip, names, "with-names", Some(&public)).await;
     until_prints(&stage, "ls /srv/mail/filter/lessons", "").await;
     until_prints(&stage, COUNT_LESSONS, "2").await;

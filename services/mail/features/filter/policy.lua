@@ -202,8 +202,14 @@ rspamd_config:register_symbol({
   end,
 })
 
+-- A friend has accepted what it hands over: the sender is gone, and would notice no pause.
+local function may_greylist(task) return tostring(task:get_request_header('MTA-Name')) ~= 'thermidor-held' end
+rspamd_config:add_condition('GREYLIST_CHECK', may_greylist)
+
 -- What is spam for sure goes to Junk at once.
-rspamd_config:add_condition('GREYLIST_SAVE', function(task) return task:get_metric_action() == 'greylist' end)
+rspamd_config:add_condition('GREYLIST_SAVE', function(task)
+  return may_greylist(task) and task:get_metric_action() == 'greylist'
+end)
 
 -- A domain that asks for it has its forged mail in Junk. Spam headers that a message brings count for nothing.
 for name, score in pairs({ DMARC_POLICY_REJECT = 8, DMARC_POLICY_QUARANTINE = 7, SPAM_FLAG = 0 }) do
