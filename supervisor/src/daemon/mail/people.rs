@@ -11,6 +11,7 @@ use serde_json::Value;
 use std::collections::BTreeMap;
 use thermidor_model::mail::MailChange;
 use thermidor_model::mail::people::PeopleChange;
+use thermidor_model::spec::HomeSpec;
 use thermidor_model::state::{MAIL_FEATURES_ARE_KNOWN, MailAccount};
 use thermidor_model::{Command, ServiceName, State};
 use thermidor_services::recipe::mail::{hash_password, is_password_of};
@@ -91,9 +92,8 @@ pub(super) async fn change_own_password(
             Command::SetMailAccount { service: service.clone(), account: account.to_owned(), value }
         }
         (None, Some(own)) => {
-            let all = state.mail_services().flat_map(|(_, settings)| settings.accounts.values());
-            if all.filter(|other| other.password == own.password).count() > 1 {
-                let why = "another account has the same password in home.yaml, so it can't be changed here";
+            if state.spec().is_some_and(|home| has_other_uses(home, &own.password.0)) {
+                let why = "home.yaml uses this password for something else too, so it can't be changed here";
                 return Err(PasswordRefusal::Unfit(why.to_owned()));
             }
             let name = own.password.0.clone();
@@ -103,6 +103,11 @@ pub(super) async fn change_own_password(
         (None, None) => return Err(PasswordRefusal::Wrong),
     };
     propose_command(&parts.node, command).await.map(drop).map_err(failed)
+}
+
+/// An account's owner must not set the password of another account, of a relay or of an app's database.
+fn has_other_uses(home: &HomeSpec, secret: &str) -> bool {
+    home.secrets().get(secret).is_some_and(|places| places.len() > 1)
 }
 
 /// Returns the app password, of which the home keeps only a hash. Another app password is not good for this.
@@ -231,6 +236,28 @@ fn used_bytes(table: &str) -> BTreeMap<String, u64> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use thermidor_model::spec::parse;
+
+    #[test]
+    fn a_secret_that_anything_else_uses_is_not_the_accounts_own() {
+        let is_shared = |other: &str| {
+            let text = format!(
+                "home: maison
+radiators: {{ salon: {{ heats: room, power: 250 }} }}
+services:
+  mail:
+    recipe: mail
+    settings: {{ domain: example.org, accounts: {{ marie: {{ password: \"secret:marie\" }} }} }}
+    volumes: [mail]
+volumes: {{ mail: }}
+notify: {{ to: a@b.c, smtp: {{ host: s, user: u, password: \"secret:{other}\" }} }}
+"
+            );
+            let parsed = parse(&text, "home.yaml", &BTreeMap::new(), &|_| Err("gone".into()));
+            has_other_uses(&parsed.unwrap().0, "marie")
+        };
+        assert_eq!(["notify", "marie"].map(is_shared), [false, true]);
+    }
 
     #[test]
     fn used_space_is_read_from_dovecots_table() {
