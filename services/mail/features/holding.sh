@@ -21,6 +21,7 @@ END
 hold-policy unix - n n - 0 spawn
     -o command_time_limit=3600 user=held argv=$holding_programs/policy
 seal unix - n n - 2 pipe
+    -o soft_bounce=yes
     flags=q null_sender= user=held argv=$holding_programs/seal
     \${nexthop} \${queue_id} \${sender} \${client_address} \${client_helo} \${sasl_username} \${recipient}
 END
@@ -53,6 +54,8 @@ holding_from_friends() {
     "$fresh/master.cf" || return 1
   {
     echo "unseal unix - n n - 1 pipe"
+    # Postfix gives 5.3.0 to a program that fails or takes too long. The friend has deleted its copy by then.
+    echo '    -o { pipe_delivery_status_filter = pcre:{{/^5\.3\.0(.*)/ 4.3.0$$1}} }'
     echo "    user=held argv=$holding_programs/unseal \${nexthop}"
     echo "held-cleanup unix n - n - 0 cleanup"
     echo "    -o message_size_limit=0"

@@ -16,6 +16,15 @@ use thermidor_services::recipe::mail_routes::{ADDRESS_REFUSED, MailRoutes, RELAY
 
 const RELAY: &str = "/usr/share/thermidor/features/relay";
 
+/// The program that feeds `seal` ends in the middle of a message, as Postfix does at a stop. Counts what is kept.
+const CUT_OFF: &str = r#"cd /srv/mail/holding/for/maison
+    { echo half; until test -e /tmp/gone; do sleep 0.1; done; } | {
+      sh -c 'exec 3<&0; /usr/share/thermidor/features/holding/seal maison 1 a@b "" "" "" c@d <&3 2>&1 &
+        until ls -A | grep -q "^[.]"; do sleep 0.1; done'
+      touch /tmp/gone
+    } | cat > /dev/null
+    ls -A | wc -l"#;
+
 /// What other servers say, and whether a relay helps.
 const ANSWERS: [(&str, bool); 7] = [
     (
@@ -117,6 +126,7 @@ async fn mail_waits_for_a_relay_and_held_mail_is_sealed_and_delivered_once() {
         shell(&stage, &format!("cp -p {sealed}/* /tmp/copy; grep -c example /tmp/copy || true")).await,
         "0"
     );
+    assert_eq!(shell(&stage, CUT_OFF).await, "1");
 
     theirs.features.held_by = BTreeSet::from([maison]);
     config.domain = theirs.domain.clone();
