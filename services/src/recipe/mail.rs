@@ -53,6 +53,7 @@ pub fn mail_image() -> ImageSource {
             asset!("dovecot.conf"),
             asset!("entrypoint"),
             asset!("hooks.sh"),
+            asset!("mark-delivered"),
             asset!("features/calendars.sh"),
             asset!("features/calendars/dovecot_login.py"),
             asset!("features/calendars/serve.py"),

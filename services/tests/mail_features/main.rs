@@ -4,6 +4,7 @@
 mod engine;
 
 mod calendars;
+mod delivery;
 mod filter;
 mod import;
 mod people;

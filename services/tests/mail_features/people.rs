@@ -47,12 +47,12 @@ async fn deliver(ip: IpAddr, to: &str, id: &str, lines: usize) {
     assert!(sender.send(&text).await.unwrap().starts_with("250"));
 }
 
-async fn shell(stage: &TestEngine, line: &str) -> String {
+pub async fn shell(stage: &TestEngine, line: &str) -> String {
     let command = ["bash", "-c", line].map(String::from).to_vec();
     stage.engine.run_tool(&name("mail"), command, PATIENCE).await.unwrap()
 }
 
-async fn until(stage: &TestEngine, what: &str, mut is_so: impl AsyncFnMut() -> bool) {
+pub async fn until(stage: &TestEngine, what: &str, mut is_so: impl AsyncFnMut() -> bool) {
     let begun = Instant::now();
     while !is_so().await {
         assert!(begun.elapsed() < PATIENCE, "never: {what}\n{}", log(stage).await);
