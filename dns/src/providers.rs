@@ -9,7 +9,7 @@ use std::time::Duration;
 const LIMIT: Option<Duration> = Some(Duration::from_secs(20));
 
 /// The keys whose values no error may show.
-pub(crate) const SECRET_KEYS: [&str; 5] = ["token", "key", "secret", "password", "consumer_key"];
+pub(crate) const SECRET_KEYS: [&str; 4] = ["token", "key", "secret", "password"];
 
 pub(crate) fn ttl_min_s(provider: &str) -> u32 {
     if matches!(provider, "godaddy" | "porkbun") { 600 } else { 0 }
@@ -45,11 +45,6 @@ pub(crate) async fn client(
         "namecom" => Updater::new_namedotcom(key("user")?, key("token")?, LIMIT),
         "namesilo" => Updater::new_namesilo(key("token")?, LIMIT),
         "netcup" => Updater::new_netcup(key("customer")?, key("key")?, key("password")?, LIMIT),
-        "ovh" => {
-            let endpoint = optional("endpoint").unwrap_or("ovh-eu").parse();
-            let endpoint = endpoint.map_err(|_| DnsError::new("`endpoint` is ovh-eu, ovh-ca or ovh-us"))?;
-            Updater::new_ovh(key("key")?, key("secret")?, key("consumer_key")?, endpoint, LIMIT)
-        }
         "porkbun" => Updater::new_porkbun(key("key")?, key("secret")?, LIMIT),
         "powerdns" => Updater::new_pdns(key("token")?, Some(key("url")?), None::<&str>, LIMIT),
         "rfc2136" => {

@@ -54,15 +54,6 @@ pub const PROVIDERS: &[Provider] = &[
     Provider { name: "namecom", keys: &[USER, TOKEN] },
     Provider { name: "namesilo", keys: &[TOKEN] },
     Provider { name: "netcup", keys: &[plain("customer", "12345"), KEY, PASSWORD] },
-    Provider {
-        name: "ovh",
-        keys: &[
-            KEY,
-            SECRET,
-            secret("consumer_key", "secret:mail/dns-consumer"),
-            optional("endpoint", "ovh-eu"),
-        ],
-    },
     Provider { name: "porkbun", keys: &[KEY, SECRET] },
     Provider { name: "powerdns", keys: &[plain("url", "https://ns.example.org:8081"), TOKEN] },
     Provider {
