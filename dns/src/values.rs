@@ -31,11 +31,31 @@ pub(crate) fn of_answer(data: &RData) -> String {
     }
 }
 
-pub(crate) fn of_record(record: &DnsRecord) -> String {
+/// Some providers list a target as a zone file may have it: `@`, or one label.
+fn in_zone(zone: &str, name: &str) -> String {
+    match name {
+        "@" => plain(zone),
+        _ if name.is_empty() || name.contains('.') => plain(name),
+        _ => plain(&format!("{name}.{zone}")),
+    }
+}
+
+/// Some providers list a text as it was entered, which may be in quoted pieces.
+fn unquoted(text: &str) -> String {
+    match text.strip_prefix('"').and_then(|rest| rest.strip_suffix('"')) {
+        Some(pieces) => pieces.replace("\" \"", "").replace("\"\"", ""),
+        None => text.into(),
+    }
+}
+
+pub(crate) fn of_record(zone: &str, record: &DnsRecord) -> String {
     match record {
-        DnsRecord::CNAME(name) => plain(name),
-        DnsRecord::MX(mx) => format!("{} {}", mx.priority, plain(&mx.exchange)),
-        DnsRecord::SRV(srv) => format!("{} {} {} {}", srv.priority, srv.weight, srv.port, plain(&srv.target)),
+        DnsRecord::CNAME(name) => in_zone(zone, name),
+        DnsRecord::MX(mx) => format!("{} {}", mx.priority, in_zone(zone, &mx.exchange)),
+        DnsRecord::SRV(srv) => {
+            format!("{} {} {} {}", srv.priority, srv.weight, srv.port, in_zone(zone, &srv.target))
+        }
+        DnsRecord::TXT(text) => unquoted(text),
         other => other.to_string(),
     }
 }
@@ -66,4 +86,24 @@ pub(crate) fn to_record(kind: Kind, value: &str) -> Result<DnsRecord, DnsError> 
         })
     };
     parsed().ok_or_else(|| DnsError::new(format!("`{value}` is not a value of a record {kind}")))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn what_a_provider_lists_is_read_as_the_internet_sees_it() {
+        for (kind, listed, seen) in [
+            (Kind::TXT, r#""v=spf1 include:" "old.net -all""#, "v=spf1 include:old.net -all"),
+            (Kind::TXT, r#""v=DMARC1; p=reject""#, "v=DMARC1; p=reject"),
+            (Kind::TXT, r#"say "yes""#, r#"say "yes""#),
+            (Kind::CNAME, "@", "example.org"),
+            (Kind::CNAME, "Old.net", "old.net"),
+            (Kind::MX, "10 mail", "10 mail.example.org"),
+            (Kind::MX, "0 .", "0 ."),
+        ] {
+            assert_eq!(of_record("example.org", &to_record(kind, listed).unwrap()), seen);
+        }
+    }
 }

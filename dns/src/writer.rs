@@ -33,7 +33,8 @@ impl Writer {
 
     /// The values at exactly this name: no alias and no wildcard is followed, unless a name server does the latter.
     pub async fn values(&self, zone: &str, name: &str, kind: Kind) -> Result<Vec<String>, DnsError> {
-        let mut values: Vec<String> = self.records(zone, name, kind).await?.iter().map(of_record).collect();
+        let mut values: Vec<String> =
+            self.records(zone, name, kind).await?.iter().map(|record| of_record(zone, record)).collect();
         values.sort();
         Ok(values)
     }
@@ -47,9 +48,9 @@ impl Writer {
         remove: &[String],
     ) -> Result<(), DnsError> {
         let ttl_s = ttl_s.max(providers::ttl_min_s(&self.provider));
-        let is_doomed = |record: &DnsRecord| remove.contains(&of_record(record));
+        let is_doomed = |record: &DnsRecord| remove.contains(&of_record(zone, record));
         let before = self.records(zone, name, kind).await?;
-        let is_new = |value: &&String| !before.iter().any(|record| of_record(record) == **value);
+        let is_new = |value: &&String| !before.iter().any(|record| of_record(zone, record) == **value);
         let new =
             add.iter().filter(is_new).map(|value| to_record(kind, value)).collect::<Result<Vec<_>, _>>()?;
         let (doomed, mut goal): (Vec<_>, Vec<_>) = before.into_iter().partition(is_doomed);
