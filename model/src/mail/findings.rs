@@ -147,7 +147,7 @@ fn carrier_nat(address: IpAddr, router: &Result<(IpAddr, bool), String>) -> Chec
             key,
             format!(
                 "the router's outer address is {outer}, but connections leave from {address}, perhaps through a VPN. \
-                 Give the one at which mail arrives with `addresses` under `dns:`"
+                 The records get the router's. If mail is to arrive at another, give that with `addresses` under `dns:`"
             ),
         ),
         Err(why) => unchecked(key, what, &format!("{why}. {compare}")),

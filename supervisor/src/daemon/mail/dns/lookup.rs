@@ -1,7 +1,7 @@
 //! What the internet sees of a mail service, asked through the resolver of its settings.
 
 use std::net::IpAddr;
-use thermidor_dns::{Kind, Resolver, public_address};
+use thermidor_dns::{Kind, Resolver, public_address, router};
 use thermidor_model::mail::dns_plan::is_first_mx;
 use thermidor_model::spec::MailSpec;
 
@@ -21,6 +21,21 @@ pub(super) async fn addresses(settings: &MailSpec, resolver: &Resolver) -> Resul
         return Ok(given.to_vec());
     }
     public_address::ipv4(resolver).await.map(|address| vec![address]).map_err(|e| e.to_string())
+}
+
+/// The addresses for the records. Connections may leave by a VPN, so the router is asked about one that is new.
+pub(super) async fn arriving(settings: &MailSpec, seen: Vec<IpAddr>, known: &[IpAddr]) -> Vec<IpAddr> {
+    if seen.is_empty() || seen == known || !given_addresses(settings).is_empty() {
+        return seen;
+    }
+    routers_if_public(router::outer_address().await.ok(), seen)
+}
+
+fn routers_if_public(outer: Option<IpAddr>, seen: Vec<IpAddr>) -> Vec<IpAddr> {
+    match outer {
+        Some(outer) if outer.is_ipv4() && !public_address::is_private(outer) => vec![outer],
+        _ => seen,
+    }
 }
 
 async fn published(resolver: &Resolver, name: &str, kind: Kind) -> Result<Vec<String>, String> {
@@ -50,4 +65,16 @@ pub(in crate::daemon::mail) async fn mx_has_turned(settings: &MailSpec) -> Resul
 /// As a list, for a task can't keep the iterator while it waits.
 pub(super) fn domains(settings: &MailSpec) -> Vec<String> {
     settings.all_domains().map(String::from).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_routers_address_comes_before_a_vpns_unless_another_router_is_in_front() {
+        let [seen, public, private] = [[198, 51, 100, 1], [192, 0, 2, 1], [192, 168, 0, 2]].map(IpAddr::from);
+        let chosen = [Some(public), Some(private), None].map(|outer| routers_if_public(outer, vec![seen]));
+        assert_eq!(chosen, [[public], [seen], [seen]]);
+    }
 }

@@ -72,8 +72,10 @@ impl<'a> ServiceDns<'a> {
         })?;
         let resolver = lookup::resolver(&settings).await.map_err(CommandError::new)?;
         let addresses = lookup::addresses(&settings, &resolver).await;
-        let inputs =
-            RecordInputs { addresses: addresses.clone().unwrap_or_default(), ..inputs_of(&state, service) };
+        let known =
+            state.mail.get(service).map(|records| records.checks.addresses.clone()).unwrap_or_default();
+        let arriving = lookup::arriving(&settings, addresses.clone().unwrap_or_default(), &known).await;
+        let inputs = RecordInputs { addresses: arriving, ..inputs_of(&state, service) };
         Ok(Self { parts, service, settings, inputs, addresses, resolver })
     }
 
@@ -86,12 +88,16 @@ impl<'a> ServiceDns<'a> {
         state.mail.get(self.service).map(|records| records.checks.clone()).unwrap_or_default()
     }
 
+    pub(super) fn address_trouble(&self) -> Option<String> {
+        let why = self.addresses.as_ref().err()?;
+        Some(format!(
+            "the home's address in the internet is not known ({why}): give it with `addresses` under `dns:`"
+        ))
+    }
+
     /// Which records are left out.
     pub(super) fn warnings(&self) -> Vec<String> {
-        let mut warnings = Vec::new();
-        if let Err(why) = &self.addresses {
-            warnings.push(format!("the home's address in the internet is not known ({why}): give it with `addresses` under `dns:`"));
-        }
+        let mut warnings = Vec::from_iter(self.address_trouble());
         if self.settings.features.dkim && self.inputs.dkim.is_empty() {
             warnings.push("the DKIM keys are not made yet: run this again once mail runs".into());
         }

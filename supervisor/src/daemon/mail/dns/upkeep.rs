@@ -84,7 +84,7 @@ async fn tend(
     let goal = Some((dns.settings.clone(), dns.inputs.clone()));
     if dns.provider().is_some() && (is_check_due || memory.written != goal) {
         let trouble = match dns.write(WriteScope::Automatic).await {
-            Ok(outcome) => outcome.failures.into_iter().next(),
+            Ok(outcome) => outcome.failures.into_iter().next().or_else(|| dns.address_trouble()),
             Err(e) => Some(e.text),
         };
         *memory = match &trouble {
