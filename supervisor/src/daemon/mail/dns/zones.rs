@@ -90,13 +90,32 @@ impl<'a> MailZones<'a> {
         let host = (hostname.clone(), RecordKind::A);
         if self.writer.is_some()
             && found.get(&host) == Some(&Ok(Vec::new()))
-            && is_named_by_mx(&found, &hostname)
+            && self.may_be_old_server(mx_hosts(&found)).await.unwrap_or(true)
         {
             let public = self.resolver.at_source(&hostname).await.values(&hostname, Kind::A).await;
             found.insert(host, public.map_err(|e| e.to_string()));
         }
         let included = self.included(included_names(wanted, &found)).await;
         ZoneSurvey { hostname, own, found, included }
+    }
+
+    /// Whether an MX record names the host, or a server to which a wildcard leads the host's name too.
+    async fn may_be_old_server(&self, mx_hosts: Vec<String>) -> Result<bool, DnsError> {
+        let hostname = &self.settings.hostname;
+        if mx_hosts.contains(hostname) {
+            return Ok(true);
+        }
+        let parent = hostname.split_once('.').map_or("", |(_, parent)| parent);
+        let wildcard = self.resolver.values(&format!("{UNUSED_LABEL}.{parent}"), Kind::A).await?;
+        if wildcard.is_empty() {
+            return Ok(false);
+        }
+        for host in mx_hosts {
+            if self.resolver.values(&host, Kind::A).await?.iter().any(|address| wildcard.contains(address)) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     fn zone(&self, name: &str) -> Result<Option<&DomainZone>, String> {
@@ -156,9 +175,9 @@ impl<'a> MailZones<'a> {
     }
 }
 
-fn is_named_by_mx(found: &FoundRecords, host: &str) -> bool {
+fn mx_hosts(found: &FoundRecords) -> Vec<String> {
     let of_mx = found.iter().filter(|((_, kind), _)| *kind == RecordKind::Mx);
-    of_mx.flat_map(|(_, values)| values.iter().flatten()).any(|value| mx_parts(value).1 == host)
+    of_mx.flat_map(|(_, values)| values.iter().flatten()).map(|value| mx_parts(value).1.to_owned()).collect()
 }
 
 /// The names that our SPF records and those that are there bring in.
