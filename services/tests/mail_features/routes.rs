@@ -42,6 +42,20 @@ const ANSWERS: [(&str, bool); 7] = [
     ),
 ];
 
+/// What relays say, and whether the message waits.
+const RELAY_ANSWERS: [(&str, bool); 4] = [
+    ("5.7.1 host x said: 554 5.7.1 Relay access denied (in reply to RCPT TO command)", true),
+    (
+        "5.1.0 host x said: 550 5.1.0 Sender address rejected: User unknown (in reply to RCPT TO command)",
+        true,
+    ),
+    ("5.0.0 host x said: 550 Unrouteable address (in reply to RCPT TO command)", false),
+    (
+        "5.1.1 host x said: 550 5.1.1 User unknown in relay recipient table (in reply to RCPT TO command)",
+        false,
+    ),
+];
+
 fn settings(domain: &str) -> MailSpec {
     MailSpec {
         domain: domain.into(),
@@ -101,6 +115,10 @@ async fn mail_waits_for_a_relay_and_held_mail_is_sealed_and_delivered_once() {
         let status =
             shell(&stage, &format!("postmap -q '{answer}' pcre:{RELAY}/direct-status || true")).await;
         assert_eq!(status.starts_with('4') && status.contains(ADDRESS_REFUSED), helps, "{answer}: {status}");
+    }
+    for (answer, waits) in RELAY_ANSWERS {
+        let status = shell(&stage, &format!("postmap -q '{answer}' pcre:{RELAY}/relay-status")).await;
+        assert_eq!(status.starts_with('4'), waits, "{answer}: {status}");
     }
 
     let (maison, keys) = (HomeName::new("maison").unwrap(), shell(&stage, "age-keygen 2>/dev/null").await);
