@@ -114,7 +114,9 @@ fn invite_the_next(paths: &Paths) {
             Ok(token) => break token,
         }
     };
-    eprintln!("\n`thermidor add mail` gives it a mail server.");
+    eprintln!(
+        "\n`thermidor add mail` gives it a mail server, `thermidor mail setup DOMAIN` one for the internet."
+    );
     eprintln!("To add a second machine, install Thermidor there and run this within an hour:\n");
     println!("thermidor join {token}");
     if let Some(words) = join_code::join_hint(paths) {

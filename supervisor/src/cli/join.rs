@@ -193,7 +193,7 @@ fn print_arrival(paths: &Paths, radiator: &RadiatorName, listen: SocketAddr, wit
 /// What home.yaml lacks for a radiator to run services.
 fn to_declare(state: &State, radiator: &RadiatorName) -> String {
     match state.spec() {
-        None => "`thermidor add mail`, here or on another radiator, gives the home a mail server".into(),
+        None => "`thermidor add mail`, here or on another radiator, gives the home a mail server, `thermidor mail setup DOMAIN` one for the internet".into(),
         Some(spec) if spec.radiators.contains_key(radiator) => "see `thermidor status`".into(),
         Some(_) => format!(
             "add `{radiator}: {{ heats: room, power: 250 }}` to `radiators:` in home.yaml and run `thermidor apply \
@@ -216,6 +216,7 @@ mod tests {
                 .contains("`grenier: { heats: room, power: 250 }`")
         );
         state.declared = None;
-        assert!(to_declare(&state, &cave).contains("thermidor add mail"));
+        let hint = to_declare(&state, &cave);
+        assert!(hint.contains("thermidor add mail") && hint.contains("thermidor mail setup"));
     }
 }

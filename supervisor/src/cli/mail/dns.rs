@@ -62,7 +62,8 @@ pub(super) fn records(paths: &Paths, service: &ServiceName, request: DnsRequest)
     let mut report: DnsReport = ask(paths, service, request)?;
     print_line(&zone_file(&report));
     print_written(&report)?;
-    let question = "Write the records that wait, so that mail comes here and no longer to the old provider?";
+    let question = "Mail for an address without an account here would be returned, and the router must forward port 25.\n\
+        Write the records that wait, so that mail comes here and no longer to the old provider?";
     if may_ask && has_waiting(&report) && confirmed(question)? {
         report = ask(paths, service, DnsRequest::Write { turn_mx: true })?;
         print_written(&report)?;

@@ -106,6 +106,9 @@ impl StartedMail<'_> {
             format!("See what is still missing: {mail} check"),
         ]);
         steps.extend(
+            writes.then(|| format!("If an old provider still gets the mail: {mail} dns --write --turn-mx")),
+        );
+        steps.extend(
             spec.notify
                 .is_none()
                 .then(|| "Add `notify:` to home.yaml, so that you hear of problems.".to_owned()),
