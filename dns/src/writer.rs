@@ -39,6 +39,20 @@ impl Writer {
         Ok(values)
     }
 
+    /// Tries the login. A provider that lists no MX where `public` sees one does not host the zone, or is misread.
+    pub async fn ensure_lists(&self, zone: &str, public: &Resolver) -> Result<(), DnsError> {
+        if self.values(zone, zone, Kind::MX).await?.is_empty()
+            && !public.values(zone, Kind::MX).await?.is_empty()
+        {
+            return Err(DnsError::new(format!(
+                "{} lists no MX record of {zone}, but the internet sees one: name the provider of its name servers, or \
+                 write `dns: manual`. If you have just deleted it, try again later",
+                self.provider
+            )));
+        }
+        Ok(())
+    }
+
     /// Adds before it removes, so that a failure between the two leaves no name without a value.
     pub async fn change(
         &self,

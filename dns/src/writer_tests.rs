@@ -83,3 +83,13 @@ async fn a_providers_answer_is_read_and_its_errors_show_no_secret() {
     let failure = writer.values(ZONE, ZONE, Kind::TXT).await.unwrap_err().to_string();
     assert!(failure.contains("bad token ***") && !failure.contains("sesame"), "{failure}");
 }
+
+#[tokio::test]
+async fn a_provider_that_lists_none_of_the_public_mx_records_is_not_believed() {
+    let knot = Knot::start(&[(ZONE, "@ MX 1 mx.example.com."), ("example.net", "")]).await;
+    let url = format!("http://127.0.0.1:{}", web_server(|_, _| Some(r#"{"rrsets":[]}"#.into())).await);
+    let writer = writer(&knot, "powerdns", &[("url", &url), ("token", "sesame")]).await.unwrap();
+    writer.ensure_lists("example.net", &knot.resolver()).await.unwrap();
+    let failure = writer.ensure_lists(ZONE, &knot.resolver()).await.unwrap_err().to_string();
+    assert!(failure.starts_with("powerdns lists no MX record of example.org"), "{failure}");
+}

@@ -46,10 +46,11 @@ impl<'a> MailZones<'a> {
         for domain in lookup::domains(settings) {
             let zone = async {
                 let origin = resolver.zone_of(&domain).await?;
+                let source = resolver.at_source(&origin).await;
                 if let Some(writer) = &writer {
-                    writer.values(&origin, &domain, Kind::MX).await?;
+                    writer.ensure_lists(&origin, &source).await?;
                 }
-                Ok::<_, DnsError>(DomainZone { source: resolver.at_source(&origin).await, origin })
+                Ok::<_, DnsError>(DomainZone { origin, source })
             };
             let zone = zone.await.map_err(|e| e.to_string());
             zones.insert(domain, zone);
