@@ -74,6 +74,8 @@ pub struct FolderPosition {
     pub until: u32,
     /// How often the source has hung up when asked for the next message.
     pub failures: u32,
+    /// How many messages the source had in it at the last look.
+    pub messages: u32,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -110,6 +112,13 @@ pub enum ImportsChange {
 /// The name of the secret that holds an import's password.
 pub fn import_secret(id: u32) -> String {
     format!("{IMPORT_SECRETS}{id}")
+}
+
+impl ImportProgress {
+    /// Whether a round is under way.
+    pub fn has_work(&self) -> bool {
+        self.folders.values().any(|position| position.done < position.until)
+    }
 }
 
 impl ImportCounts {

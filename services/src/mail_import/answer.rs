@@ -55,6 +55,12 @@ impl ImapResponse {
         text.split_once(&format!("[{name} "))?.1.split_once(']')?.0.trim().parse().ok()
     }
 
+    /// The number in `* 7 EXISTS`.
+    pub fn exists(&self) -> Option<u32> {
+        let text = String::from_utf8_lossy(&self.text).to_ascii_uppercase();
+        text.strip_prefix('*')?.strip_suffix("EXISTS")?.trim().parse().ok()
+    }
+
     /// The values after the `*`; `None`: quotes or brackets don't match.
     pub fn values(self) -> Option<Vec<ImapValue>> {
         let mut literals = self.literals.into_iter();

@@ -1,14 +1,16 @@
 //! The commands that read a mailbox. None of them changes it, not even a flag.
 
-use super::answer::ImapValue;
+use super::answer::{ImapResponse, ImapValue};
 use super::message::MESSAGE_MAX;
 use super::session::{ImapSession, ImportError};
 use crate::probe::imap::quoted;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// How many messages are asked for at once, and how many bytes unless one message has more.
 const GROUP_MAX: usize = 100;
 const GROUP_BYTES_MAX: usize = 4 << 20;
+/// How many UIDs are asked for at once where a search does not give all.
+const UID_PAGE: u32 = 500;
 pub const GMAIL: &str = "X-GM-EXT-1";
 
 #[derive(Debug, Clone)]
@@ -23,6 +25,11 @@ pub struct ListedFolder {
 pub struct FolderExtent {
     pub uid_validity: u32,
     pub last_uid: u32,
+    pub messages: u32,
+}
+
+pub struct OpenedFolder {
+    pub uid_validity: u32,
     pub messages: u32,
 }
 
@@ -47,6 +54,14 @@ pub struct Unread {
 }
 
 impl Unread {
+    /// Those of these UIDs that are above `done`, up to `until`.
+    pub fn between(uids: BTreeSet<u32>, done: u32, until: u32) -> Self {
+        Self {
+            uids: uids.into_iter().filter(|uid| done < *uid && *uid <= until).collect(),
+            ..Self::default()
+        }
+    }
+
     /// After a failure: finds the message of a group that causes it.
     pub fn take_singly(&mut self) {
         self.singles = GROUP_MAX;
@@ -104,11 +119,14 @@ impl ImapSession {
         status.ok_or_else(|| ImportError::Refused("the server does not say what is in it".into()))
     }
 
-    /// Opens a folder for reading, and returns its UIDVALIDITY.
-    pub(super) async fn examine(&mut self, folder: &str) -> Result<u32, ImportError> {
+    /// Opens a folder for reading.
+    pub(super) async fn examine(&mut self, folder: &str) -> Result<OpenedFolder, ImportError> {
         let answer = self.ask(&format!("EXAMINE {}", quoted(folder))).await?;
         let validity = answer.responses.iter().find_map(|response| response.code("UIDVALIDITY"));
-        validity.ok_or_else(|| ImportError::Refused("the server gives it no UIDVALIDITY".into()))
+        match (validity, answer.responses.iter().rev().find_map(ImapResponse::exists)) {
+            (Some(uid_validity), Some(messages)) => Ok(OpenedFolder { uid_validity, messages }),
+            _ => Err(ImportError::Refused("the server gives it no UIDVALIDITY, or no size".into())),
+        }
     }
 
     /// The messages with UIDs above `done`, up to `until`.
@@ -116,12 +134,38 @@ impl ImapSession {
         if done >= until {
             return Ok(Unread::default());
         }
-        let found = self.ask(&format!("UID SEARCH UID {}:{until}", done + 1)).await?.all("SEARCH")?;
-        let uids = found.iter().flatten().filter_map(|uid| uid.text().parse::<u32>().ok());
-        let mut uids: Vec<u32> = uids.filter(|uid| (done + 1..=until).contains(uid)).collect();
-        uids.sort_unstable();
-        uids.dedup();
-        Ok(Unread { uids: uids.into(), ..Unread::default() })
+        Ok(Unread::between(self.search(&format!("{}:{until}", done + 1)).await?, done, until))
+    }
+
+    async fn search(&mut self, uids: &str) -> Result<BTreeSet<u32>, ImportError> {
+        let found = self.ask(&format!("UID SEARCH UID {uids}")).await?.all("SEARCH")?;
+        Ok(found.iter().flatten().filter_map(|uid| uid.text().parse().ok()).collect())
+    }
+
+    /// The UIDs of the open folder, which has so many messages, and how many of them the server does not give. Some
+    /// servers cut the result of a search without saying so.
+    pub(super) async fn all_uids(
+        &mut self,
+        folder: &str,
+        messages: u32,
+    ) -> Result<(BTreeSet<u32>, usize), ImportError> {
+        let mut uids = unless_refused(self.search("1:*").await)?;
+        if uids.len() >= messages as usize {
+            return Ok((uids, 0));
+        }
+        // A message may just have been deleted. From here on the numbers stay, for FETCH reports no deletions.
+        let messages = self.examine(folder).await?.messages;
+        for first in (1..=messages).step_by(UID_PAGE as usize) {
+            let last = messages.min(first.saturating_add(UID_PAGE - 1));
+            let answer = self.ask(&format!("FETCH {first}:{last} (UID)")).await;
+            let page = unless_refused(answer.and_then(|answer| answer.all("FETCH")))?;
+            if page.is_empty() {
+                break;
+            }
+            uids.extend(page.iter().flatten().filter_map(|fields| fields.number("UID")));
+        }
+        let hidden = (messages as usize).saturating_sub(uids.len());
+        Ok((uids, hidden))
     }
 
     /// The next messages that can be fetched together, by rising UID; none at the end of the folder.

@@ -1,10 +1,10 @@
 //! One round over an old IMAP mailbox: it copies, step by step, what was new there when the round began.
 
 use super::answer::printable;
-use super::fetch::{GMAIL, ListedFolder, MessageFacts, Unread, unless_refused};
+use super::fetch::{FolderExtent, GMAIL, ListedFolder, MessageFacts, Unread, unless_refused};
 use super::folder_name::{self, INBOX};
 use super::ledger::LedgerMark;
-use super::message::{MESSAGE_MAX, OldMessage, TOO_LARGE, imap_date, left_behind};
+use super::message::{MESSAGE_MAX, OldMessage, TOO_LARGE, imap_date, is_stand_in, left_behind};
 use super::own_mailbox::{MailboxAccess, OwnMailbox};
 use super::session::{ImapSession, ImportError};
 use thermidor_model::mail::imports::{FolderPosition, ImportCounts, ImportProgress, NAMED_MAX};
@@ -14,6 +14,11 @@ use tracing::warn;
 const FAILURES_MAX: u32 = 5;
 /// Each has its position in the home's state.
 const FOLDERS_MAX: usize = 5000;
+/// Numbers of messages at which a server may cut a folder without any sign: a setting at Gmail, always at Yahoo and AOL.
+const GMAIL_CUTS: [u32; 4] = [1000, 2000, 5000, 10_000];
+const OTHER_CUTS: [u32; 2] = [10_000, 100_000];
+/// How the naming of a folder that is left behind begins.
+const THE_FOLDER: &str = "the folder ";
 
 #[derive(Clone)]
 struct SourceFolder {
@@ -41,11 +46,11 @@ impl ImapCopy {
         job: u32,
         progress: &mut ImportProgress,
     ) -> Result<Option<Self>, ImportError> {
-        let mut folders = source_folders(&mut source).await?;
+        let mut folders = source_folders(&mut source, &mut progress.counts).await?;
         progress.folders.retain(|name, _| folders.iter().any(|folder| folder.name == *name));
-        if !has_work(progress) {
+        if !progress.has_work() {
             plan(&mut source, &folders, progress).await?;
-            progress.round += u32::from(has_work(progress));
+            progress.round += u32::from(progress.has_work());
         }
         let is_first = progress.rounds == 0;
         folders.retain(|folder| {
@@ -73,7 +78,7 @@ impl ImapCopy {
             Ok(true) => return Ok(true),
             Ok(false) => {}
             Err(ImportError::Refused(why)) => {
-                leave_folder(&mut progress.counts, &folder, &why);
+                leave_folder(&mut progress.counts, &folder.name, &why);
                 position.until = position.done;
             }
             Err(e) => return Err(e),
@@ -95,7 +100,8 @@ impl ImapCopy {
         counts: &mut ImportCounts,
     ) -> Result<bool, ImportError> {
         if self.unread.is_none() {
-            if self.source.examine(&folder.name).await? != position.uid_validity {
+            let opened = self.source.examine(&folder.name).await?;
+            if opened.uid_validity != position.uid_validity {
                 let status = self.source.status(&folder.name).await?;
                 let (uid_validity, until) = (status.uid_validity, status.last_uid);
                 *position = FolderPosition { uid_validity, until, ..FolderPosition::default() };
@@ -103,7 +109,18 @@ impl ImapCopy {
             if !folder.is_view {
                 self.own.make_folder_once(&folder.target).await?;
             }
-            let mut unread = self.source.unread(position.done, position.until).await?;
+            let mut unread = Unread::default();
+            if position.done < position.until {
+                let (uids, hidden) = self.source.all_uids(&folder.name, opened.messages).await?;
+                if hidden > 0 {
+                    leave_folder(
+                        counts,
+                        &folder.name,
+                        &format!("the old server does not list {hidden} of its messages"),
+                    );
+                }
+                unread = Unread::between(uids, position.done, position.until);
+            }
             if position.failures > 0 {
                 unread.take_singly();
             }
@@ -161,6 +178,13 @@ impl ImapCopy {
             }),
         };
         let bytes = match fetched {
+            Ok(bytes) if is_stand_in(&bytes) => {
+                leave(
+                    counts,
+                    left_behind(&place, &[], "the old server sends a notice of an error in its place"),
+                );
+                return Ok(());
+            }
             Ok(bytes) => bytes,
             Err(ImportError::Refused(why)) => {
                 let header = counting_failures(self.source.header(facts.uid).await, position)?;
@@ -193,10 +217,6 @@ fn place(folder: &SourceFolder, uid: u32) -> String {
     format!("{}, UID {uid}", folder_name::decode(&folder.name))
 }
 
-fn has_work(progress: &ImportProgress) -> bool {
-    progress.folders.values().any(|position| position.done < position.until)
-}
-
 /// The labels that a person has made at Gmail become keywords.
 fn flags(facts: &MessageFacts) -> Vec<String> {
     let labels = facts.gmail_labels.iter().filter(|label| !label.starts_with('\\'));
@@ -220,11 +240,16 @@ fn leave(counts: &mut ImportCounts, what: String) {
     counts.leave_behind(what);
 }
 
-/// A folder is tried in each round, and named once.
-fn leave_folder(counts: &mut ImportCounts, folder: &SourceFolder, why: &str) {
-    let start = format!("the folder {}: ", printable(&folder_name::decode(&folder.name)));
+/// A folder is tried in each round, and named once, if need be in place of a message.
+fn leave_folder(counts: &mut ImportCounts, folder: &str, why: &str) {
+    let start = format!("{THE_FOLDER}{}: ", printable(&folder_name::decode(folder)));
     if counts.named.iter().any(|what| what.starts_with(&start)) {
         return;
+    }
+    if counts.named.len() >= NAMED_MAX
+        && let Some(last) = counts.named.iter().rposition(|what| !what.starts_with(THE_FOLDER))
+    {
+        counts.named.remove(last);
     }
     let what = format!("{start}{why}");
     if counts.named.len() < NAMED_MAX {
@@ -235,9 +260,22 @@ fn leave_folder(counts: &mut ImportCounts, folder: &SourceFolder, why: &str) {
 }
 
 /// The folders against the order of copying: views first, the inbox last.
-async fn source_folders(source: &mut ImapSession) -> Result<Vec<SourceFolder>, ImportError> {
+async fn source_folders(
+    source: &mut ImapSession,
+    counts: &mut ImportCounts,
+) -> Result<Vec<SourceFolder>, ImportError> {
     let prefix = unless_refused(source.folder_prefix().await)?;
-    let listed = source.folders().await?;
+    let mut listed = source.folders().await?;
+    if !listed.iter().any(|folder| folder.name.eq_ignore_ascii_case(INBOX)) {
+        listed.push(ListedFolder { name: INBOX.into(), separator: None, attributes: Vec::new() });
+    }
+    if source.can(GMAIL) && !listed.iter().any(|folder| folder.has("\\all")) {
+        leave_folder(
+            counts,
+            "All Mail",
+            "Gmail hides it, and with it archived mail: tick `Show in IMAP` in its settings of labels",
+        );
+    }
     if listed.len() > FOLDERS_MAX {
         return Err(ImportError::Refused(format!("the old mailbox has more than {FOLDERS_MAX} folders")));
     }
@@ -254,6 +292,36 @@ async fn source_folders(source: &mut ImapSession) -> Result<Vec<SourceFolder>, I
     Ok(folders)
 }
 
+/// What is in a folder now. If there are signs that the server shows only a part of it, it is named as left behind.
+async fn extent(
+    source: &mut ImapSession,
+    folder: &str,
+    progress: &mut ImportProgress,
+) -> Result<FolderExtent, ImportError> {
+    let before = source.status(folder).await?;
+    if before.messages == progress.folders.get(folder).map_or(0, |position| position.messages) {
+        return Ok(before);
+    }
+    // Courier counts new mail at once, but gives it UIDs only when the folder is opened.
+    let opened = source.examine(folder).await?;
+    let status = source.status(folder).await?;
+    let (all, shown) = (before.messages.min(status.messages), opened.messages.min(status.last_uid));
+    let cuts: &[u32] = if source.can(GMAIL) { &GMAIL_CUTS } else { &OTHER_CUTS };
+    if shown < all {
+        leave_folder(
+            &mut progress.counts,
+            folder,
+            &format!("the old server shows only {shown} of its {all} messages"),
+        );
+    } else if progress.rounds == 0 && cuts.contains(&all) {
+        let why = format!(
+            "the old server shows exactly {all} messages, and may hide older ones: compare with its webmail"
+        );
+        leave_folder(&mut progress.counts, folder, &why);
+    }
+    Ok(status)
+}
+
 /// Notes where the round ends in each folder. Views come first, so what arrives meanwhile is not in a view alone.
 async fn plan(
     source: &mut ImapSession,
@@ -262,17 +330,17 @@ async fn plan(
 ) -> Result<(), ImportError> {
     let (mut positions, mut total) = (progress.folders.clone(), 0);
     for folder in folders {
-        match source.status(&folder.name).await {
+        match extent(source, &folder.name, progress).await {
             Ok(status) => {
                 let position = positions.entry(folder.name.clone()).or_default();
                 if position.uid_validity != status.uid_validity {
                     *position =
                         FolderPosition { uid_validity: status.uid_validity, ..FolderPosition::default() };
                 }
-                position.until = status.last_uid;
+                (position.until, position.messages) = (status.last_uid, status.messages);
                 total += u64::from(status.messages);
             }
-            Err(ImportError::Refused(why)) => leave_folder(&mut progress.counts, folder, &why),
+            Err(ImportError::Refused(why)) => leave_folder(&mut progress.counts, &folder.name, &why),
             Err(e) => return Err(e),
         }
     }

@@ -98,6 +98,12 @@ pub fn header_date(message: &[u8]) -> Option<Timestamp> {
     received.or_else(|| parse(&header(message, "Date")?))
 }
 
+/// Whether it is the notice that Exchange sends in place of a message which it can't convert.
+pub fn is_stand_in(message: &[u8]) -> bool {
+    let has = |name: &str, words: &str| header(message, name).is_some_and(|value| value.contains(words));
+    has("From", "Microsoft Exchange") && has("Subject", "Retrieval using the IMAP4 protocol failed")
+}
+
 /// An INTERNALDATE.
 pub fn imap_date(text: &str) -> Option<Timestamp> {
     Timestamp::strptime("%d-%b-%Y %H:%M:%S %z", text.trim()).ok()

@@ -39,8 +39,10 @@ const PASSING: [&str; 10] = [
     "temporar",
     "not connected",
 ];
-/// After these codes the text may have a folder's name, with any of those words.
-const LASTING: [&str; 4] = ["[trycreate]", "[alreadyexists]", "[nonexistent]", "[cannot]"];
+/// After these codes the text may have a folder's name, with any of those words. The last is Yahoo's for a damaged
+/// message, to which it adds that one should try again.
+const LASTING: [&str; 5] =
+    ["[trycreate]", "[alreadyexists]", "[nonexistent]", "[cannot]", "fetch server error"];
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ImportError {

@@ -77,6 +77,7 @@ async fn old_mail_comes_along_once() {
 
     from_a_server(old_ip, ip, &paper).await;
     from_gmail(ip, &paper).await;
+    from_a_server_that_holds_back(ip, &paper).await;
     from_an_mbox_into_a_small_mailbox(&new.folder("export"), ip, &paper).await;
 }
 
@@ -135,7 +136,7 @@ async fn from_a_server(old_ip: IpAddr, ip: IpAddr, paper: &TestCertificate) {
 }
 
 /// Message 1 is in the inbox, 2 has a label, 4 is only archived, and at the text of 3 the server hangs up. The first
-/// session is throttled.
+/// session is throttled, and a search gives two messages at most.
 fn gmail_answer(command: &str, open: &mut Vec<u32>, is_throttled: bool) -> Option<String> {
     let uids = if command.contains("INBOX") {
         vec![1]
@@ -155,10 +156,13 @@ fn gmail_answer(command: &str, open: &mut Vec<u32>, is_throttled: bool) -> Optio
         }
         ["EXAMINE", ..] => {
             *open = uids;
-            "* OK [UIDVALIDITY 1] fine\r\n".into()
+            format!("* {} EXISTS\r\n* OK [UIDVALIDITY 1] fine\r\n", open.len())
+        }
+        ["FETCH", ..] => {
+            Vec::from_iter(open.iter().map(|uid| format!("* {uid} FETCH (UID {uid})\r\n"))).concat()
         }
         ["UID", "SEARCH", ..] => {
-            format!("* SEARCH {}\r\n", Vec::from_iter(open.iter().map(u32::to_string)).join(" "))
+            format!("* SEARCH {}\r\n", Vec::from_iter(open.iter().take(2).map(u32::to_string)).join(" "))
         }
         ["UID", "FETCH", ..] if is_throttled => {
             "* BYE [OVERQUOTA] Account exceeded bandwidth limits\r\n".into()
@@ -181,7 +185,39 @@ fn gmail_answer(command: &str, open: &mut Vec<u32>, is_throttled: bool) -> Optio
     })
 }
 
-async fn gmail(paper: &TestCertificate) -> SocketAddr {
+/// The habits of several providers: no `All Mail`, a folder that is cut, an inbox that is not listed and has no UIDs
+/// until it is opened, a notice in place of message 2, and a lasting error at message 3.
+fn sparing_answer(command: &str, open: &mut Vec<u32>, _: bool) -> Option<String> {
+    let notice = "From: Microsoft Exchange Server\r\n\
+                  Subject: Retrieval using the IMAP4 protocol failed for the following message: 2\r\n\r\n";
+    let body =
+        |uid: u32, text: &str| format!("* {uid} FETCH (UID {uid} BODY[] {{{}}}\r\n{text})\r\n", text.len());
+    let words: Vec<&str> = command.split(' ').collect();
+    Some(match words[..] {
+        ["CAPABILITY"] => "* CAPABILITY IMAP4rev1 X-GM-EXT-1\r\n".into(),
+        ["LIST", ..] => "* LIST () \"/\" Big\r\n".into(),
+        ["STATUS", "\"Big\"", ..] => "* STATUS Big (MESSAGES 10000 UIDNEXT 20000 UIDVALIDITY 1)\r\n".into(),
+        ["STATUS", ..] => format!("* STATUS INBOX (MESSAGES 3 UIDNEXT {} UIDVALIDITY 1)\r\n", open.len() + 1),
+        ["EXAMINE", "\"Big\""] => {
+            open.clear();
+            "* 10000 EXISTS\r\n* OK [UIDVALIDITY 1] fine\r\n".into()
+        }
+        ["EXAMINE", ..] => {
+            *open = vec![1, 2, 3];
+            "* 3 EXISTS\r\n* OK [UIDVALIDITY 1] fine\r\n".into()
+        }
+        ["UID", "SEARCH", ..] if !open.is_empty() => "* SEARCH 1 2 3\r\n".into(),
+        ["UID", "FETCH", "1", _, "BODY.PEEK[])"] => body(1, "Subject: spared\r\n\r\n"),
+        ["UID", "FETCH", "2", _, "BODY.PEEK[])"] => body(2, notice),
+        ["UID", "FETCH", ..] => "NO [UNAVAILABLE] UID FETCH Server error".into(),
+        _ => String::new(),
+    })
+}
+
+/// Gets a command, the UIDs of the open folder, and whether it is the first session. `None` hangs up.
+type Answering = fn(&str, &mut Vec<u32>, bool) -> Option<String>;
+
+async fn provider(paper: &TestCertificate, answering: Answering) -> SocketAddr {
     let chain = vec![CertificateDer::from_pem_slice(paper.certificate_pem.as_bytes()).unwrap()];
     let key = PrivateKeyDer::from_pem_slice(paper.key_pem.as_bytes()).unwrap();
     let config =
@@ -191,7 +227,7 @@ async fn gmail(paper: &TestCertificate) -> SocketAddr {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
     tokio::spawn(async move {
-        let mut is_throttled = true;
+        let mut is_first = true;
         while let Ok((tcp, _)) = listener.accept().await {
             let mut stream = BufStream::new(tls.accept(tcp).await.unwrap());
             let (mut answer, mut open) = ("* OK ready\r\n".to_owned(), Vec::new());
@@ -199,17 +235,21 @@ async fn gmail(paper: &TestCertificate) -> SocketAddr {
                 let mut line = String::new();
                 let _client_is_gone = stream.read_line(&mut line).await;
                 let Some((tag, command)) = line.trim_end().split_once(' ') else { break };
-                let Some(lines) = gmail_answer(command, &mut open, is_throttled) else { break };
-                answer = format!("{lines}{tag} OK done\r\n");
+                let Some(lines) = answering(command, &mut open, is_first) else { break };
+                answer = if lines.starts_with("NO ") {
+                    format!("{tag} {lines}\r\n")
+                } else {
+                    format!("{lines}{tag} OK done\r\n")
+                };
             }
-            is_throttled = false;
+            is_first = false;
         }
     });
     address
 }
 
 async fn from_gmail(ip: IpAddr, paper: &TestCertificate) {
-    let (from, to) = (gmail(paper).await, access(ip, paper, "paul"));
+    let (from, to) = (provider(paper, gmail_answer).await, access(ip, paper, "paul"));
     let mut progress = ImportProgress::default();
     assert!(matches!(round(from, &to, 4, &mut progress).await, Err(ImportError::Later(_))));
     let mut failures = 0;
@@ -226,6 +266,20 @@ async fn from_gmail(ip: IpAddr, paper: &TestCertificate) {
     for folder in ["EXAMINE INBOX", "EXAMINE Bills", "EXAMINE Archive"] {
         assert_eq!(ask(&mut here, &[folder, "SEARCH KEYWORD Bills UNDRAFT"]).await, "* SEARCH 1");
     }
+}
+
+async fn from_a_server_that_holds_back(ip: IpAddr, paper: &TestCertificate) {
+    let (from, mut progress) = (provider(paper, sparing_answer).await, ImportProgress::default());
+    round(from, &access(ip, paper, "marie"), 5, &mut progress).await.unwrap();
+    let counts = progress.counts;
+    assert_eq!(counts.summary(), "1 copied, 0 here before, 4 left behind");
+    let starts = [
+        "the folder All Mail: Gmail hides it",
+        "the folder Big: the old server shows exactly 10000",
+        "INBOX, UID 2: the old server sends a notice",
+        "INBOX, UID 3: ",
+    ];
+    assert!(counts.named.iter().zip(starts).all(|(what, start)| what.starts_with(start)), "{counts:?}");
 }
 
 async fn from_an_mbox_into_a_small_mailbox(folder: &Path, ip: IpAddr, paper: &TestCertificate) {
