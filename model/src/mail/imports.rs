@@ -58,6 +58,8 @@ pub struct ImportProgress {
     /// The messages at the source when the first round began.
     pub total: u64,
     pub counts: ImportCounts,
+    /// Drawn at each step, and noted on the volume too. If it is missing there, so is mail that counts as copied.
+    pub last_step: Option<u64>,
     /// Why it does not go on at present.
     pub paused: Option<String>,
     /// Since when the MX record names this home.

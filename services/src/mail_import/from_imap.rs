@@ -62,6 +62,12 @@ impl ImapCopy {
             return Ok(None);
         }
         let own = OwnMailbox::open(access).await?;
+        if progress.last_step.is_some_and(|step| !own.ledger.has(step_mark(step))) {
+            *progress = ImportProgress { round: progress.round, ..ImportProgress::default() };
+            return Err(ImportError::Broken(
+                "the mailbox here has been put back, so the import begins again".into(),
+            ));
+        }
         Ok(Some(Self { source, own, round: format!("{job}/{}", progress.round), folders, unread: None }))
     }
 
@@ -73,7 +79,10 @@ impl ImapCopy {
         };
         let position = progress.folders.entry(folder.name.clone()).or_default();
         let copied = self.copy_group(&folder, position, &mut progress.counts).await;
+        let step = rand::random::<u64>();
+        self.own.ledger.add(step_mark(step));
         self.own.ledger.save().await?;
+        progress.last_step = Some(step);
         match copied {
             Ok(true) => return Ok(true),
             Ok(false) => {}
@@ -221,6 +230,10 @@ fn place(folder: &SourceFolder, uid: u32) -> String {
 fn flags(facts: &MessageFacts) -> Vec<String> {
     let labels = facts.gmail_labels.iter().filter(|label| !label.starts_with('\\'));
     facts.flags.iter().chain(labels).cloned().collect()
+}
+
+fn step_mark(step: u64) -> LedgerMark {
+    LedgerMark::new("step", &step.to_be_bytes(), "")
 }
 
 fn gmail_mark(facts: &MessageFacts) -> Option<LedgerMark> {

@@ -1,7 +1,8 @@
 //! The marks of all that has been in an account while imports ran. They are kept as messages in a folder of the probe's
 //! mailbox: on the volume and in its backups, in reach of every radiator, and out of people's sight and quota.
 
-use super::fetch::unless_refused;
+use super::fetch::{FolderExtent, unless_refused};
+use super::folder_name::INBOX;
 use super::session::{ImapSession, ImportError};
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 
@@ -72,6 +73,28 @@ impl ImportLedger {
         if session.folders().await?.iter().any(|listed| listed.name == folder) {
             session.ask(&format!("DELETE {folder}")).await?;
         }
+        Ok(())
+    }
+
+    /// Whether a folder has been put back to an earlier state, or the whole mailbox replaced, since it was marked.
+    pub fn is_ahead_of(&self, folder: &str, now: &FolderExtent) -> bool {
+        match self.marked.get(folder) {
+            Some(&(validity, uid)) if validity == now.uid_validity => uid > now.last_uid,
+            Some(_) => folder == INBOX,
+            None => false,
+        }
+    }
+
+    pub async fn clear(&mut self) -> Result<(), ImportError> {
+        for command in
+            ["UNSELECT".to_owned(), format!("DELETE {}", self.folder), format!("CREATE {}", self.folder)]
+        {
+            self.session.ask(&command).await?;
+        }
+        self.marks.clear();
+        self.marked.clear();
+        self.unsaved_marks.clear();
+        self.unsaved_folders.clear();
         Ok(())
     }
 

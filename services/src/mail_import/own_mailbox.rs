@@ -3,7 +3,8 @@
 //! Opening it marks every message in the account that has no marks yet. That finds those that were stored just before a
 //! crash, wherever they were moved since.
 
-use super::fetch::unless_refused;
+use super::fetch::{FolderExtent, unless_refused};
+use super::folder_name::INBOX;
 use super::ledger::{ImportLedger, LedgerMark};
 use super::message::{OldMessage, fingerprint};
 use super::session::{ImapAnswer, ImapSession, ImportError};
@@ -57,15 +58,27 @@ impl OwnMailbox {
         let session = access.session(&access.user, &access.password).await?;
         let probe = access.session(PROBE_ACCOUNT, &access.probe_password).await?;
         let mut own = Self { session, ledger: ImportLedger::read(probe, &access.account).await? };
+        let mut folders = Vec::new();
         for folder in own.session.folders().await? {
-            own.mark_folder(&folder.name).await?;
+            let status = own.session.status(&folder.name).await?;
+            folders.push((folder.name, status));
+        }
+        // What a restore has taken away must not count as deleted by its owner.
+        if folders.iter().any(|(folder, status)| own.ledger.is_ahead_of(folder, status)) {
+            own.ledger.clear().await?;
+        }
+        for (folder, status) in folders {
+            own.mark_folder(&folder, status).await?;
         }
         Ok(own)
     }
 
-    async fn mark_folder(&mut self, folder: &str) -> Result<(), ImportError> {
-        let status = self.session.status(folder).await?;
+    async fn mark_folder(&mut self, folder: &str, status: FolderExtent) -> Result<(), ImportError> {
         let done = self.ledger.marked_until(folder, status.uid_validity);
+        if done == 0 && folder == INBOX {
+            // Its UIDVALIDITY stands for the mailbox.
+            self.ledger.set_marked_until(folder, status.uid_validity, 0);
+        }
         if done >= status.last_uid {
             return Ok(());
         }

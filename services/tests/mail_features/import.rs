@@ -79,6 +79,14 @@ async fn old_mail_comes_along_once() {
     from_gmail(ip, &paper).await;
     from_a_server_that_holds_back(ip, &paper).await;
     from_an_mbox_into_a_small_mailbox(&new.folder("export"), ip, &paper).await;
+
+    // A mailbox that is lost or put back gets its mail again.
+    let (file, boxes) = (new.folder("export").join("again"), new.folder("volume").join("boxes"));
+    std::fs::write(&file, "From a@b Mon Mar  1 10:00:00 2021\nSubject: again\n\n").unwrap();
+    let to = access(ip, &paper, "paul");
+    assert_eq!(from_files(&file, &to).await.unwrap().copied, 1);
+    std::fs::rename(boxes.join("paul"), boxes.join("paul.lost")).unwrap();
+    assert_eq!(from_files(&file, &to).await.unwrap().copied, 1);
 }
 
 async fn from_a_server(old_ip: IpAddr, ip: IpAddr, paper: &TestCertificate) {
@@ -133,6 +141,13 @@ async fn from_a_server(old_ip: IpAddr, ip: IpAddr, paper: &TestCertificate) {
     round(from, &to, 3, &mut ImportProgress::default()).await.unwrap();
     let drafts = ask(&mut here, &["EXAMINE Drafts", "SEARCH BODY one"]).await;
     assert_eq!(drafts, "* SEARCH 1");
+
+    // For the first import that is like a restore of the volume: its last step is not noted there.
+    put(&mut there, "INBOX", "six").await;
+    let restored = round(from, &to, 1, &mut progress).await.unwrap_err();
+    assert!(restored.to_string().contains("begins again"), "{restored}");
+    round(from, &to, 1, &mut progress).await.unwrap();
+    assert_eq!(progress.counts.summary(), "1 copied, 6 here before, 0 left behind");
 }
 
 /// Message 1 is in the inbox, 2 has a label, 4 is only archived, and at the text of 3 the server hangs up. The first
