@@ -224,6 +224,13 @@ impl ImportsRecord {
             ImportsChange::Advance { id, progress } => Ok(self.running_job(*id)?.advance(progress)),
             ImportsChange::End { id, why } => {
                 let job = self.running_job(*id)?;
+                let progress = &job.progress;
+                let is_behind = progress.rounds == 0 || progress.has_work() || progress.paused.is_some();
+                let why = if is_behind {
+                    format!("{why}, before it had caught up: mail may be missing")
+                } else {
+                    why.clone()
+                };
                 job.ended = Some(why.clone());
                 job.progress.folders.clear();
                 job.source.root_pem = None;

@@ -40,6 +40,24 @@ fn the_password_is_kept_for_as_long_as_its_import_runs() {
 }
 
 #[test]
+fn an_end_before_all_is_copied_says_so() {
+    let half = FolderPosition { done: 1, until: 2, ..FolderPosition::default() };
+    let following = ImportProgress { rounds: 1, ..ImportProgress::default() };
+    for (progress, is_behind) in [
+        (ImportProgress::default(), true),
+        (ImportProgress { folders: [("INBOX".to_owned(), half)].into(), ..following.clone() }, true),
+        (ImportProgress { paused: Some("no answer".into()), ..following.clone() }, true),
+        (following, false),
+    ] {
+        let mut state = importing();
+        change(&mut state, ImportsChange::Advance { id: 1, progress });
+        change(&mut state, ImportsChange::End { id: 1, why: "it was stopped".into() });
+        let told = &state.events.back().unwrap().text;
+        assert_eq!(told.contains("mail may be missing"), is_behind, "{told}");
+    }
+}
+
+#[test]
 fn a_pause_is_told_once() {
     let mut state = importing();
     for why in ["the mailbox is full", "no answer"] {

@@ -110,8 +110,13 @@ impl ServerImports<'_> {
     }
 
     pub fn stop(&self) -> Result<(), CommandError> {
+        let is_behind = |view: &ImportView| matches!(view.state, ImportPhase::Copying | ImportPhase::Paused);
+        let was_behind = self.list()?.iter().any(is_behind);
         self.ask::<()>(ImportsRequest::Stop { account: self.account.clone() })?;
         eprintln!("The import into {} has ended, and its password is deleted.", self.account);
+        if was_behind {
+            eprintln!("It had not caught up, so mail may be missing.");
+        }
         Ok(())
     }
 }
