@@ -41,7 +41,10 @@ pub fn with_status(mut message: OldMessage) -> Option<OldMessage> {
     }
     let field = |name: &str| header(&message.bytes, name).unwrap_or_default();
     let bits = |name: &str| u32::from_str_radix(&field(name), 16).unwrap_or(0);
-    let (status, letters) = (bits("X-Mozilla-Status"), field("Status") + field("X-Status").as_str());
+    // A sender may have written a word there, such as `Delivered`.
+    let own = |name: &str| Some(field(name)).filter(|value| value.chars().all(|c| "ROUNAFTD ".contains(c)));
+    let letters: String = ["Status", "X-Status"].into_iter().filter_map(own).collect();
+    let status = bits("X-Mozilla-Status");
     if status & MOZILLA_DELETED != 0 || bits("X-Mozilla-Status2") & MOZILLA_DELETED_AT_SERVER != 0 {
         return None;
     }

@@ -42,8 +42,14 @@ fn separator_date(line: &[u8]) -> Option<Timestamp> {
     Timestamp::strptime("%d %b %Y %H:%M:%S %z", format!("{day} {month} {year} {time}{seconds} {zone}")).ok()
 }
 
-/// Not every program quotes `From ` in a text, so a line must also look like a separator.
-fn is_separator(line: &[u8], follows_empty_line: bool) -> bool {
+/// Whether a text begins with a header field, or ends too soon to tell.
+fn begins_field(text: &[u8]) -> bool {
+    text.iter().find(|byte| **byte == b':' || !byte.is_ascii_graphic()).is_none_or(|byte| *byte == b':')
+}
+
+/// Not every program quotes `From ` in a text, so a line must also look like a separator. Without the usual date it
+/// must be between an empty line and a header field.
+fn is_separator(line: &[u8], is_before_header: bool) -> bool {
     let Some(rest) = line.strip_prefix(b"From ") else { return false };
     let rest = String::from_utf8_lossy(rest);
     let words: Vec<&str> = rest.split_whitespace().collect();
@@ -51,9 +57,9 @@ fn is_separator(line: &[u8], follows_empty_line: bool) -> bool {
         [] | ["-", ..] => true,
         [sender] => sender.contains('@') || sender == "MAILER-DAEMON",
         // With a date in another form.
-        [sender, ..] => sender.contains('@') && words.iter().any(|word| word.matches(':').count() == 2),
+        _ => words.iter().any(|word| word.matches(':').count() == 2),
     };
-    (follows_empty_line && is_undated) || separator_date(line).is_some()
+    (is_before_header && is_undated) || separator_date(line).is_some()
 }
 
 impl<R: BufRead> MboxReader<R> {
@@ -80,7 +86,7 @@ impl<R: BufRead> MboxReader<R> {
         let Some((separator, line)) = self.next.take() else { return Ok(None) };
         let (mut bytes, mut begins_line, mut empty_line) = (Vec::new(), true, 0);
         while self.piece(&mut piece)? {
-            if begins_line && is_separator(&piece, empty_line > 0) {
+            if begins_line && is_separator(&piece, empty_line > 0 && begins_field(self.from.fill_buf()?)) {
                 self.next = Some((piece, self.lines));
                 break;
             }

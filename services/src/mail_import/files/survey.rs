@@ -104,7 +104,8 @@ impl MailFiles {
                 self.file(&inner, &name, path, loose);
                 continue;
             }
-            let is_index = name == "__MACOSX" || name.ends_with(".mozmsgs") || name.starts_with("courier");
+            let is_index =
+                name == "__MACOSX" || name.ends_with(".mozmsgs") || name.starts_with("courierimap");
             if is_index || (is_maildir && ["cur", "new", "tmp"].contains(&name.as_str())) {
                 continue;
             }

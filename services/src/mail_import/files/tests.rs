@@ -53,6 +53,20 @@ fn an_mbox_is_split_alike_with_any_line_ends_and_a_byte_order_mark() {
 }
 
 #[test]
+fn a_line_without_the_usual_date_begins_a_message_only_before_a_header() {
+    let first = "Subject: 1\n\nFrom - Jean\nwith love\n\nFrom a@b\n\nthe end\n";
+    let mbox = format!("From -\n{first}\nFrom marie Mon, 1 Mar 2021 10:00:00 +0100\nSubject: 2\n");
+    assert_eq!(texts(&mbox), [first, "Subject: 2\n"]);
+}
+
+#[test]
+fn no_word_of_a_person_hides_or_deletes_a_message() {
+    let mbox = "From a@b Mon Mar  1 10:00:00 2021\nStatus: RO\nX-Status: Delivered\n\n";
+    let dir = tree(&[("courier.sbd/2021", mbox)]);
+    assert_eq!(placed(dir.path()), ["courier.2021 (\\Seen) \"01-Mar-2021 10:00:00 +0000\""]);
+}
+
+#[test]
 fn the_rest_of_a_long_line_begins_no_message() {
     let text = format!("Subject: 1\n\n{}From a@b Mon Mar  1 10:00:00 2021\n", "x".repeat(64 << 10));
     assert_eq!(texts(&format!("From -\n{text}\n")), [text]);
