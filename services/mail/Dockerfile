@@ -14,8 +14,10 @@ RUN groupadd -g 5000 vmail && useradd -u 5000 -g 5000 -d /srv/mail -M -s /usr/sb
     done \
  && printf 'LAST_SYSTEM_%s=5999\n' UID GID >>/etc/adduser.conf
 
-# A half-built layer is thrown away, so dpkg need not wait for the disk.
+# A half-built layer is thrown away, so dpkg need not wait for the disk. The base image is published less often
+# than its packages, such as the C library, are mended.
 RUN apt-get update \
+ && DEBIAN_FRONTEND=noninteractive apt-get upgrade -y -o Dpkg::Options::=--force-unsafe-io \
  && DEBIAN_FRONTEND=noninteractive apt-get install -y --no-install-recommends -o Dpkg::Options::=--force-unsafe-io \
       postfix postfix-pcre libsasl2-modules ca-certificates openssl socat \
       dovecot-core dovecot-imapd dovecot-lmtpd dovecot-sieve dovecot-managesieved \
