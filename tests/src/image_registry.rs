@@ -9,7 +9,9 @@ use std::io::{self, Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::process::Command;
 use std::sync::Arc;
+use std::time::Duration;
 use thermidor_lab::Radiator;
+use thermidor_lab::command::until;
 
 const ADDRESS: &str = "127.0.0.1:5000";
 /// The image only sleeps. Its label `edition` and its variable `EDITION` tell which one it is.
@@ -48,29 +50,57 @@ impl ImageRegistry {
         Ok(())
     }
 
+    /// Has this radiator's engine ask here for the images of Docker Hub.
+    pub fn serve_as_mirror(&self, radiator: &Radiator) -> Result<()> {
+        self.serve(radiator)?;
+        let script = format!(
+            r#"echo '{{"registry-mirrors": ["http://{ADDRESS}"]}}' >"$THERMIDOR_DATA/../daemon.json" &&
+            kill -HUP "$(cat /run/docker.pid)""#
+        );
+        radiator.run("sh", &["-c", &script])?;
+        until(Duration::from_secs(30), "the engine to know its mirror", || {
+            let mirrors = radiator.run("docker", &["info", "-f", "{{.RegistryConfig.Mirrors}}"])?;
+            Ok(mirrors.contains(ADDRESS).then_some(()))
+        })?;
+        Ok(())
+    }
+
     /// Gives the tag `latest` to a new edition. Earlier ones stay under their digests.
     pub fn publish(&self, edition: &str) -> Result<()> {
         let tar = stdout(Command::new("sh").args(["-c", PACK]))?;
-        let layer = self.store("application/vnd.oci.image.layer.v1.tar", &tar)?;
+        let settings = json!({
+            "Cmd": ["/bin/sleep", "infinity"],
+            "Env": [format!("EDITION={edition}")],
+            "Labels": { "edition": edition },
+        });
+        self.publish_layers("latest", &[tar.as_slice()], &settings)
+    }
+
+    /// Gives a tag, of any repository, to an image of these archives.
+    pub fn publish_layers(&self, tag: &str, archives: &[&[u8]], settings: &Value) -> Result<()> {
+        let mut layers = Vec::new();
+        for archive in archives {
+            layers.push(self.store("application/vnd.oci.image.layer.v1.tar", archive)?);
+        }
+        let digests: Vec<&str> = layers.iter().map(|layer| layer.digest.as_str()).collect();
+        let descriptors: Vec<Value> = layers.iter().map(descriptor).collect();
+        let history = vec![json!({ "created_by": "the lab" }); layers.len()];
         let config = json!({
             "architecture": if cfg!(target_arch = "aarch64") { "arm64" } else { "amd64" },
             "os": "linux",
-            "config": {
-                "Cmd": ["/bin/sleep", "infinity"],
-                "Env": [format!("EDITION={edition}")],
-                "Labels": { "edition": edition },
-            },
-            "rootfs": { "type": "layers", "diff_ids": [layer.digest] },
+            "config": settings,
+            "history": history,
+            "rootfs": { "type": "layers", "diff_ids": digests },
         });
         let config = self.store("application/vnd.oci.image.config.v1+json", config.to_string().as_bytes())?;
         let manifest = json!({
             "schemaVersion": 2,
             "mediaType": MANIFEST,
             "config": descriptor(&config),
-            "layers": [descriptor(&layer)],
+            "layers": descriptors,
         });
         let manifest = self.store(MANIFEST, manifest.to_string().as_bytes())?;
-        self.blobs.lock().insert("latest".into(), manifest);
+        self.blobs.lock().insert(tag.into(), manifest);
         Ok(())
     }
 
@@ -115,7 +145,8 @@ fn descriptor(blob: &Blob) -> Value {
     json!({ "mediaType": blob.media_type, "digest": blob.digest, "size": blob.bytes.len() })
 }
 
-fn stdout(command: &mut Command) -> Result<Vec<u8>> {
+/// What a command that must succeed has printed.
+pub fn stdout(command: &mut Command) -> Result<Vec<u8>> {
     let done = command.output()?;
     ensure!(done.status.success(), "{command:?}: {}", String::from_utf8_lossy(&done.stderr));
     Ok(done.stdout)

@@ -33,6 +33,7 @@ mod mail_evening;
 mod mail_holding;
 mod mail_many;
 mod mail_tls;
+mod mail_update;
 mod networks;
 mod new_address;
 mod newest_away;

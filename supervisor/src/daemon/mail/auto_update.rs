@@ -6,7 +6,7 @@ use super::in_container::{DPKG_STATUS, Tool, run_in};
 use crate::clock::unix_ms;
 use crate::daemon::command_support::propose_command;
 use std::collections::BTreeMap;
-use std::ops::Range;
+use std::ops::{Range, RangeInclusive};
 use std::time::{Duration, Instant};
 use thermidor_model::mail::MailChange;
 use thermidor_model::mail::auto_update::{
@@ -18,16 +18,19 @@ use thermidor_model::{Command, NodeId, ServiceName, State};
 use thermidor_services::docker::ImageSource;
 use tracing::{info, warn};
 
-const LOOK_EVERY: Duration = Duration::from_secs(600);
+/// A radiator looks as often as mail is probed, and at least this often, s.
+const LOOK_EVERY_MAX_S: u64 = 600;
 
-/// How long each radiator leaves a build that is due to the one before it.
-const TURN: Duration = Duration::from_secs(3600);
+/// How long each radiator leaves a build that is due to the one before it, ms.
+const TURN_MS: u64 = 3_600_000;
 
 /// When mail may restart, by the active radiator's clock.
 const QUIET_HOURS: Range<i8> = 3..5;
 
-/// How long the new image must stay healthy, and how long it may take to become so, s. Senders try again meanwhile.
-const WAIT_S: u64 = 600;
+/// The new image must stay healthy for two probes, within these limits, s.
+const WAIT_S: RangeInclusive<u64> = 60..=600;
+
+/// How long it may take to become healthy, s. Senders try again meanwhile.
 const TIMEOUT_S: u64 = 300;
 
 /// How much of a failed build's output is told, characters.
@@ -36,7 +39,7 @@ const WHY_MAX: usize = 1000;
 /// What this radiator remembers of a service between two looks.
 #[derive(Default)]
 struct RebuildWatch {
-    due_since: Option<Instant>,
+    due_since_ms: Option<u64>,
     /// What it has built, until that is taken or of no more use.
     built: Option<ImageSource>,
 }
@@ -45,17 +48,17 @@ pub(super) async fn run(parts: &MailParts) {
     let mut states = parts.node.state();
     let mut watches: BTreeMap<ServiceName, RebuildWatch> = BTreeMap::new();
     loop {
-        let is_off = updated_services(&states.borrow_and_update()).is_empty();
-        if is_off {
+        let probe_every_s = updated_services(&states.borrow_and_update()).into_values().min();
+        let Some(probe_every_s) = probe_every_s else {
             if states.changed().await.is_err() {
                 return std::future::pending().await;
             }
             continue;
-        }
-        tokio::time::sleep(LOOK_EVERY).await;
+        };
+        tokio::time::sleep(Duration::from_secs(probe_every_s.min(LOOK_EVERY_MAX_S))).await;
         let services = updated_services(&states.borrow());
-        watches.retain(|service, _| services.contains(service));
-        for service in services {
+        watches.retain(|service, _| services.contains_key(service));
+        for service in services.into_keys() {
             if let Err(why) = attend(parts, &service, watches.entry(service.clone()).or_default()).await {
                 warn!(%service, "its security update can't continue now: {why}");
             }
@@ -63,9 +66,10 @@ pub(super) async fn run(parts: &MailParts) {
     }
 }
 
-fn updated_services(state: &State) -> Vec<ServiceName> {
+/// With the time between their probes, s.
+fn updated_services(state: &State) -> BTreeMap<ServiceName, u64> {
     let services = state.mail_services().filter(|(_, settings)| settings.features.auto_update);
-    services.map(|(name, _)| name.clone()).collect()
+    services.map(|(name, settings)| (name.clone(), settings.probe_every_s)).collect()
 }
 
 async fn attend(parts: &MailParts, service: &ServiceName, watch: &mut RebuildWatch) -> Result<(), String> {
@@ -73,7 +77,7 @@ async fn attend(parts: &MailParts, service: &ServiceName, watch: &mut RebuildWat
     let record = state.mail.get(service).map(|records| records.auto_update.clone()).unwrap_or_default();
     let plan = parts.specs.plans().get(service).map(|plan| plan.as_ref().ok().map(|plan| plan.image.clone()));
     let Some(image) = plan.flatten() else { return Ok(()) };
-    let due_since = watch.due_since.take();
+    let due_since_ms = watch.due_since_ms.take();
     if let Some(prepared) = &record.prepared {
         return take(parts, &state, service, &image, prepared).await;
     }
@@ -85,7 +89,8 @@ async fn attend(parts: &MailParts, service: &ServiceName, watch: &mut RebuildWat
     {
         return Ok(());
     }
-    if watch.due_since.insert(due_since.unwrap_or_else(Instant::now)).elapsed() < TURN * turn {
+    let since_ms = *watch.due_since_ms.insert(due_since_ms.unwrap_or_else(unix_ms));
+    if unix_ms().abs_diff(since_ms) < TURN_MS * u64::from(turn) {
         return Ok(());
     }
     let running = installed_packages(&run_in(parts, service, Tool::ListPackages).await?);
@@ -173,7 +178,9 @@ async fn take(
         return Ok(());
     }
     let changes = [(WHOLE_SERVICE.to_owned(), prepared.change.clone())].into();
-    let order = UpdateOrder::Begin { wish: UpdateWish { changes, wait_s: WAIT_S, timeout_s: TIMEOUT_S } };
+    let two_probes_s = state.mail_settings(service).map_or(0, |settings| 2 * settings.probe_every_s);
+    let wait_s = two_probes_s.clamp(*WAIT_S.start(), *WAIT_S.end());
+    let order = UpdateOrder::Begin { wish: UpdateWish { changes, wait_s, timeout_s: TIMEOUT_S } };
     propose(parts, Command::Update { service: service.clone(), order }).await
 }
 
