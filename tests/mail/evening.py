@@ -209,11 +209,6 @@ def is_there(subject):
     arrived("marie", subject)
 
 
-def is_not_lost(subject):
-    """`many.py` judges copies after a power cut."""
-    eventually(f"`{subject}` in the inbox", lambda: fetch("marie", subject))
-
-
 def signs(subject):
     eventually("a message to be taken", lambda: send_out(subject, STRANGER) or True)
     sent_to("post", subject)

@@ -100,11 +100,11 @@ fn a_household_leaves_its_provider() -> Result<()> {
     }
     steps.take("an import from a server", || import_from_server(home));
     steps.take("an import from an mbox", || import_mbox(home));
-    steps.take("mail test", || test_message(home));
     // The last two send wrong passwords, after which logins pause.
     for step in ["certificate", "autoconfig", "calendar", "relayed", "patient", "password_page", "swaks"] {
         steps.take(step, || client(home, &[step]));
     }
+    steps.take("mail test", || test_message(home));
     steps.take("mail check", || home.run(&["mail", "check"], ""));
 
     steps.take("a move", || home.move_mail());
@@ -112,7 +112,7 @@ fn a_household_leaves_its_provider() -> Result<()> {
     steps.take("a pulled plug", || {
         client(home, &["send", "the last one"])?;
         home.pull_plug()?;
-        client(home, &["is_not_lost", "the last one"])
+        client(home, &["is_there", "the last one"])
     });
     all_is_there(home, &mut steps, "a pulled plug");
     steps.take("mail queue", || queue(home));
