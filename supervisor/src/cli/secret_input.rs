@@ -31,7 +31,23 @@ pub fn read_secret(prompt: &str) -> Result<String, CommandError> {
     if secret.is_empty() { Err(empty_secret()) } else { Ok(secret) }
 }
 
-/// The same, and the line may be empty.
+/// The same for a password that is being chosen: a terminal asks twice.
+pub fn read_new_password(prompt: &str) -> Result<String, CommandError> {
+    let password = read_secret(prompt)?;
+    if std::io::stdin().is_terminal() {
+        ensure_typed_again(&password)?;
+    }
+    Ok(password)
+}
+
+pub fn ensure_typed_again(password: &str) -> Result<(), CommandError> {
+    if read_hidden("The same password again: ")? == password {
+        return Ok(());
+    }
+    Err(CommandError::new("the two passwords differ; nothing was changed").with_hint("run the command again"))
+}
+
+/// Reads one line, which may be empty, without showing it.
 pub fn read_hidden(prompt: &str) -> Result<String, CommandError> {
     let stdin = std::io::stdin();
     let terminal = stdin.is_terminal();

@@ -309,7 +309,8 @@ fn later_generation(state: &State) -> Result<u64, CommandError> {
 fn mail_accounts(state: &State, service: &ServiceName) -> Result<Value, CommandError> {
     let spec = state.spec().and_then(|s| s.services.get(service));
     let Some(RecipeSpec::Mail(mail)) = spec.and_then(|s| s.recipe.as_ref()) else {
-        return Err(CommandError::new(format!("{service} is not a mail service: name one with --service")));
+        return Err(CommandError::new(format!("{service} is not a mail service"))
+            .with_hint("`thermidor mail setup DOMAIN` makes one; name another with --service"));
     };
     let line = |name: &str, aliases: &BTreeSet<String>, from: &str| AccountLine {
         address: format!("{name}@{}", mail.domain),
@@ -363,10 +364,8 @@ fn mail_account(
         (None, Some(known)) => known.password_hash.clone(),
         (None, None) => return Err(CommandError::new(format!("{account} needs a password"))),
     };
-    let aliases = match (aliases, known) {
-        (Some(aliases), _) => aliases.into_iter().collect(),
-        (None, known) => known.map(|k| k.aliases.clone()).unwrap_or_default(),
-    };
+    let kept = known.into_iter().flat_map(|known| known.aliases.iter().cloned());
+    let aliases = kept.chain(aliases.into_iter().flatten()).collect();
     Ok(Command::SetMailAccount { service, account, value: Some(MailAccount { password_hash, aliases }) })
 }
 
@@ -543,5 +542,17 @@ mod tests {
         let made = change(&state, "paul", Some(vec![])).unwrap();
         done(&mut state, made);
         assert!(change(&state, "paul", None).is_ok());
+    }
+
+    #[test]
+    fn an_account_that_is_added_again_keeps_its_aliases() {
+        let (mut state, service) = (joined(1), ServiceName::new("mail").unwrap());
+        let old = MailAccount { password_hash: "old".into(), aliases: ["office".to_owned()].into() };
+        state.mail_accounts.entry(service.clone()).or_default().insert("lea".into(), old);
+        let added =
+            mail_account(&state, service, "lea".into(), Some("new".into()), Some(vec!["shop".into()]), false);
+        let Command::SetMailAccount { value: Some(new), .. } = added.unwrap() else { panic!("no account") };
+        assert_ne!(new.password_hash, "old");
+        assert_eq!(Vec::from_iter(new.aliases), ["office", "shop"]);
     }
 }

@@ -2,7 +2,7 @@
 
 use super::new_service::FirstLogin;
 use crate::api::CommandError;
-use crate::cli::secret_input::read_hidden;
+use crate::cli::secret_input::{ensure_typed_again, read_hidden};
 use std::io::IsTerminal;
 use thermidor_model::state::State;
 
@@ -27,10 +27,7 @@ impl Password {
         if std::io::stdin().is_terminal() {
             let typed = read_hidden(&format!("Password of {} (Enter for a random one): ", login.user))?;
             if !typed.is_empty() {
-                if read_hidden("The same password again: ")? != typed {
-                    return Err(CommandError::new("the two passwords differ; nothing was changed")
-                        .with_hint("run the command again"));
-                }
+                ensure_typed_again(&typed)?;
                 return Ok(Self::Typed(typed));
             }
         }

@@ -5,12 +5,13 @@ use crate::api::mail::people::{AliasLine, AppPasswordLine, PeopleRequest};
 use crate::api::status::AccountLine;
 use crate::api::{CommandError, Request, client};
 use crate::cli::output::{Format, Output, local_time, print_line, print_list, table};
-use crate::cli::secret_input::read_secret;
+use crate::cli::secret_input::read_new_password;
 use crate::paths::Paths;
 use clap::Subcommand;
 use std::collections::BTreeMap;
-use thermidor_model::ServiceName;
+use thermidor_model::mail::addresses::MailAlias;
 use thermidor_model::spec::size_bytes;
+use thermidor_model::{ServiceName, State};
 
 #[derive(Debug, Subcommand)]
 pub enum AccountArgs {
@@ -83,15 +84,27 @@ pub enum AppPasswordArgs {
 }
 
 pub fn account(paths: &Paths, service: ServiceName, verb: AccountArgs) -> Result<(), CommandError> {
-    let request = match verb {
+    let (request, done) = match verb {
         AccountArgs::Ls(output) => return list_accounts(paths, service, output.format),
         AccountArgs::Add { account, alias } => {
-            let password = Some(read_secret(&format!("password of {account}: "))?);
-            Request::MailAccount { service, account, password, aliases: Some(alias), remove: false }
+            let account = account_named(paths, &service, account)?;
+            let state: State = client::ask_for(paths, &Request::State)?;
+            let done = if state.mail_account_names(&service).contains(&account) {
+                format!(
+                    "the account {account} existed already: its password was changed, and it keeps its aliases"
+                )
+            } else {
+                format!("the account {account} was added")
+            };
+            let done = with_aliases(done, "it also gets the mail of", &alias);
+            let password = Some(read_new_password(&format!("password of {account}: "))?);
+            (Request::MailAccount { service, account, password, aliases: Some(alias), remove: false }, done)
         }
         AccountArgs::Password { account } => {
-            let password = Some(read_secret(&format!("new password of {account}: "))?);
-            Request::MailAccount { service, account, password, aliases: None, remove: false }
+            let account = account_named(paths, &service, account)?;
+            let password = Some(read_new_password(&format!("new password of {account}: "))?);
+            let done = format!("the password of {account} was changed");
+            (Request::MailAccount { service, account, password, aliases: None, remove: false }, done)
         }
         AccountArgs::Quota { account, size } => {
             let bytes = size_bytes(&size);
@@ -99,28 +112,73 @@ pub fn account(paths: &Paths, service: ServiceName, verb: AccountArgs) -> Result
                 return Err(CommandError::new(format!("`{size}` is not a size"))
                     .with_hint("write it like `10g` or `500m`, or `default`"));
             }
-            people(service, PeopleRequest::SetQuota { account, bytes })
+            let account = account_named(paths, &service, account)?;
+            let quota =
+                bytes.map_or_else(|| "that of home.yaml, if it has one".to_owned(), crate::format::bytes);
+            let done = format!("the quota of {account} is now {quota}");
+            (people(service, PeopleRequest::SetQuota { account, bytes }), done)
         }
         AccountArgs::Rm { account } => {
-            Request::MailAccount { service, account, password: None, aliases: None, remove: true }
+            let account = account_named(paths, &service, account)?;
+            let state: State = client::ask_for(paths, &Request::State)?;
+            let gone = aliases_only_of(state.mail_aliases(&service), &account);
+            let done = format!("the account {account} was deleted, and its mail stays on the volume");
+            let done = with_aliases(done, "these aliases went with it:", &gone);
+            (Request::MailAccount { service, account, password: None, aliases: None, remove: true }, done)
         }
     };
-    client::ask(paths, &request).map(drop)
+    client::ask(paths, &request).map(|_| eprintln!("{done}"))
+}
+
+fn with_aliases(done: String, words: &str, aliases: &[String]) -> String {
+    if aliases.is_empty() { done } else { format!("{done}; {words} {}", aliases.join(", ")) }
+}
+
+/// The aliases made by command that lead to nobody else.
+fn aliases_only_of(aliases: Vec<MailAlias>, account: &str) -> Vec<String> {
+    let is_own = |alias: &MailAlias| !alias.is_declared && alias.accounts.iter().all(|to| to == account);
+    aliases.into_iter().filter(is_own).map(|alias| alias.name).collect()
+}
+
+/// Takes an address in one of the service's domains for the name of its account.
+pub(super) fn account_named(
+    paths: &Paths,
+    service: &ServiceName,
+    given: String,
+) -> Result<String, CommandError> {
+    if !given.contains('@') {
+        return Ok(given);
+    }
+    let state: State = client::ask_for(paths, &Request::State)?;
+    // The daemon says what is wrong with a service that is not one for mail.
+    let Some(settings) = state.mail_settings(service) else { return Ok(given) };
+    let address = given.to_ascii_lowercase();
+    settings.account_in(&address).map(str::to_owned).ok_or_else(|| {
+CommandError::new(format!("{given} is not in a domain of {service}, so it names no account")).with_hint(
+"`thermidor mail account ls` lists the accounts. To forward mail, give an account a Sieve filter with \
+             `redirect :copy`")
+})
 }
 
 pub fn alias(paths: &Paths, service: ServiceName, verb: AliasArgs) -> Result<(), CommandError> {
-    let ask = match verb {
+    let (ask, done) = match verb {
         AliasArgs::Ls(output) => {
             let lines: Vec<AliasLine> = client::ask_for(paths, &people(service, PeopleRequest::Aliases))?;
             let row = |line: AliasLine| [line.alias, line.accounts.join(" "), line.from];
             return list(lines, output.format, ["ALIAS", "ACCOUNTS", "SET IN"], row);
         }
         AliasArgs::Add { alias, accounts } => {
-            PeopleRequest::AddAlias { alias, accounts: accounts.into_iter().collect() }
+            let named = accounts.into_iter().map(|account| account_named(paths, &service, account));
+            let accounts = named.collect::<Result<Vec<String>, CommandError>>()?;
+            let done = format!("mail for {alias} now reaches {}", accounts.join(", "));
+            (PeopleRequest::AddAlias { alias, accounts: accounts.into_iter().collect() }, done)
         }
-        AliasArgs::Rm { alias } => PeopleRequest::RemoveAlias { alias },
+        AliasArgs::Rm { alias } => {
+            let done = format!("the alias {alias} was deleted");
+            (PeopleRequest::RemoveAlias { alias }, done)
+        }
     };
-    client::ask(paths, &people(service, ask)).map(drop)
+    client::ask(paths, &people(service, ask)).map(|_| eprintln!("{done}"))
 }
 
 pub fn app_password(paths: &Paths, service: ServiceName, verb: AppPasswordArgs) -> Result<(), CommandError> {
@@ -132,6 +190,7 @@ pub fn app_password(paths: &Paths, service: ServiceName, verb: AppPasswordArgs) 
             list(lines, output.format, ["ACCOUNT", "LABEL", "MADE"], row)
         }
         AppPasswordArgs::Add { account, label } => {
+            let account = account_named(paths, &service, account)?;
             let ask = PeopleRequest::AddAppPassword { account, label };
             let password: String = client::ask_for(paths, &people(service, ask))?;
             eprintln!("Type this in place of the account's password. It is not shown again.");
@@ -139,6 +198,7 @@ pub fn app_password(paths: &Paths, service: ServiceName, verb: AppPasswordArgs) 
             Ok(())
         }
         AppPasswordArgs::Rm { account, label } => {
+            let account = account_named(paths, &service, account)?;
             client::ask(paths, &people(service, PeopleRequest::RemoveAppPassword { account, label }))
                 .map(drop)
         }
@@ -182,4 +242,24 @@ fn list<T: serde::Serialize, const N: usize>(
 
 fn people(service: ServiceName, ask: PeopleRequest) -> Request {
     Request::Mail { service, ask: MailRequest::People(ask) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_an_alias_that_has_nobody_else_goes_with_an_account() {
+        let alias = |name: &str, to: &str, is_declared| MailAlias {
+            name: name.into(),
+            accounts: to.split(' ').map(String::from).collect(),
+            is_declared,
+        };
+        let all = vec![
+            alias("office", "lea", false),
+            alias("family", "lea paul", false),
+            alias("info", "lea", true),
+        ];
+        assert_eq!(aliases_only_of(all, "lea"), ["office"]);
+    }
 }

@@ -3,6 +3,7 @@
 mod from_files;
 mod from_server;
 
+use super::accounts::account_named;
 use crate::api::CommandError;
 use crate::cli::output::Format;
 use crate::paths::Paths;
@@ -48,6 +49,7 @@ pub struct MailImportArgs {
 
 pub fn import(paths: &Paths, service: ServiceName, args: MailImportArgs) -> Result<(), CommandError> {
     let MailImportArgs { account, from, user, root, no_wait, again, status, stop, format } = args;
+    let account = account_named(paths, &service, account)?;
     let imports = from_server::ServerImports { paths, service, account };
     let from = match (from, status, stop) {
         (Some(from), ..) => from,
