@@ -10,6 +10,7 @@ use crate::daemon::command_support::to_json;
 use crate::daemon::node::service_logs::{self, LINES_MAX, LogRequest};
 use serde::Deserialize;
 use serde_json::Value;
+use std::collections::{BTreeMap, BTreeSet};
 use thermidor_model::ServiceName;
 use thermidor_model::spec::mail_domain;
 use thermidor_services::recipe::mail_routes::ADDRESS_REFUSED;
@@ -52,15 +53,24 @@ pub(super) async fn answer(
             to_json(&run_in(parts, &service, Tool::RemoveQueued { ids }).await.map_err(CommandError::new)?)
         }
         QueueRequest::SendTest { to, from } => {
+            let (to, recipients) = (plain_address(&to)?, state.mail_recipients(&service));
+            let is_own = settings.all_domains().any(|own| to.ends_with(&format!("@{own}")));
+            if is_own && !has_recipient(&recipients, &to) {
+                return Err(CommandError::new(format!("nobody gets the mail of {to}, so nothing was sent"))
+                    .with_hint(
+                        "`thermidor mail account ls` and `thermidor mail alias ls` list the addresses",
+                    ));
+            }
             let from = match from {
                 Some(from) => plain_address(&from)?,
                 None => {
-                    let account = state.mail_account_names(&service).pop_first();
-                    format!("{}@{}", account.as_deref().unwrap_or("postmaster"), settings.domain)
+                    let postmasters = recipients.get(&format!("postmaster@{}", settings.domain));
+                    let account = postmasters.and_then(BTreeSet::first);
+                    format!("{}@{}", account.map_or("postmaster", String::as_str), settings.domain)
                 }
             };
             let token = format!("test-{:032x}", rand::random::<u128>());
-            let tool = Tool::SendTest { from: from.clone(), to: plain_address(&to)?, token: token.clone() };
+            let tool = Tool::SendTest { from: from.clone(), to, token: token.clone() };
             run_in(parts, &service, tool).await.map_err(CommandError::new)?;
             to_json(&SentTest { token, from })
         }
@@ -127,6 +137,14 @@ fn plain_address(given: &str) -> Result<String, CommandError> {
         CommandError::new(format!("{given:?} is not a mail address"))
             .with_hint("write it like marie@example.org")
     })
+}
+
+/// Postfix asks this only of mail that comes by SMTP. For a test message Dovecot would make a mailbox.
+fn has_recipient(recipients: &BTreeMap<String, BTreeSet<String>>, address: &str) -> bool {
+    let address = address.to_ascii_lowercase();
+    let Some((user, domain)) = address.split_once('@') else { return false };
+    let name = user.split_once('+').map_or(user, |(name, _)| name);
+    [name, ""].iter().any(|name| recipients.contains_key(&format!("{name}@{domain}")))
 }
 
 /// The tries to deliver the message whose Message-ID begins with the token.
@@ -201,5 +219,14 @@ mod tests {
         for bad in ["marie", "-oi@example.org", "a\nBcc: b@example.org", "a@b@example.org", "@example.org"] {
             assert!(plain_address(bad).is_err(), "{bad}");
         }
+    }
+
+    #[test]
+    fn a_test_message_for_an_own_domain_needs_somebody_who_gets_it() {
+        let recipients =
+            BTreeMap::from(["marie@example.org", "@example.net"].map(|to| (to.to_owned(), BTreeSet::new())));
+        let asked =
+            ["Marie+bills@example.org", "mraie@example.net", "mraie@example.org", "+marie@example.org"];
+        assert_eq!(asked.map(|to| has_recipient(&recipients, to)), [true, true, false, false]);
     }
 }
