@@ -127,9 +127,14 @@ fn mail_lines(name: &str, domain: &str, account: &str) -> Vec<String> {
         "  settings:".into(),
         remarked(&format!("    domain: {domain}"), &format!("its MX record names mail.{domain}")),
         "    accounts:".into(),
-        format!("      {account}: {{ password: secret:mail/{account} }}"),
+        account_line(account, ""),
         remarked(&format!("  volumes: [ \"{name}:/srv/mail\" ]"), "mailboxes, queue and keys"),
     ]
+}
+
+/// `more`: further keys, each after a comma.
+pub fn account_line(account: &str, more: &str) -> String {
+    format!("      {account}: {{ password: secret:mail/{account}{more} }}")
 }
 
 fn yacy_lines() -> Vec<String> {
@@ -158,7 +163,9 @@ pub fn first_account(command: &str, given: Option<&str>, domain: &str) -> Result
 }
 
 pub fn domain_of(given: &str) -> Result<String, String> {
-    spec::mail_domain(given).ok_or_else(|| format!("`{given}` is not a domain: write it as in example.org"))
+    let form =
+        if given.is_ascii() { "as in example.org" } else { "in its `xn--` form, which your registrar shows" };
+    spec::mail_domain(given).ok_or_else(|| format!("`{given}` is not a domain: write it {form}"))
 }
 
 fn account_of(given: &str, domain: &str) -> Result<String, String> {
@@ -197,5 +204,11 @@ mod tests {
         assert_eq!(size("mail", &state, &home, 50), "14g");
         let kept = spec::exact_size_text(state.volumes["box"].size_bytes);
         assert_eq!(size("box", &state, &home, 50), kept);
+    }
+
+    #[test]
+    fn an_international_domain_is_asked_for_in_ascii() {
+        assert!(domain_of("bücher.example").unwrap_err().contains("`xn--`"));
+        assert!(domain_of("xn--bcher-kva.example").is_ok());
     }
 }

@@ -9,6 +9,7 @@ use clap::Args;
 use std::collections::BTreeMap;
 use std::io::IsTerminal;
 use std::net::IpAddr;
+use thermidor_dns::public_address::is_private;
 use thermidor_model::State;
 use thermidor_model::mail::dns_providers::{self, PROVIDERS, Provider};
 use thermidor_model::spec::{NewKey, nearest, relay_address};
@@ -103,6 +104,10 @@ fn provider_names() -> String {
 
 impl DnsFlags {
     pub fn answered(&self) -> Result<AnsweredKey, CommandError> {
+        if let Some(address) = self.address.iter().find(|address| is_private(**address)) {
+            return Err(usage(format!("--address {address} is not an address of the internet")).with_hint(
+"give the public address that the router's own page shows, or leave `--address` out: the home finds it"));
+        }
         let is_asked = self.dns.is_none() && std::io::stdin().is_terminal();
         if is_asked {
             eprintln!("The home can write the DNS records at {}.", provider_names());
@@ -268,5 +273,15 @@ mod tests {
         };
         let line = r#"{ host: "smtp.example.net:587", user: "marie", password: "secret:mail/relay", for: "refused" }"#;
         assert_eq!(flags.answered(false).unwrap().unwrap().key.value, line);
+    }
+
+    #[test]
+    fn only_an_address_of_the_internet_is_taken() {
+        let is_taken = |address: &str| {
+            let address = vec![address.parse().unwrap()];
+            DnsFlags { dns: Some(MANUAL.into()), address, ..DnsFlags::default() }.answered().is_ok()
+        };
+        assert_eq!(["192.168.1.20", "127.0.0.1", "169.254.1.1", "fe80::1"].map(is_taken), [false; 4]);
+        assert_eq!(["203.0.113.7", "2001:db8::1"].map(is_taken), [true; 2]);
     }
 }

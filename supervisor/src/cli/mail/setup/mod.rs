@@ -12,7 +12,7 @@ use super::dns;
 use crate::api::status::HomeStatus;
 use crate::api::{CommandError, Request, client};
 use crate::cli::add::home_file::{HomeFile, extended};
-use crate::cli::add::new_service::{FirstLogin, Recipe, domain_of, first_account};
+use crate::cli::add::new_service::{FirstLogin, Recipe, account_line, domain_of, first_account};
 use crate::cli::add::password::Password;
 use crate::cli::add::preflight;
 use crate::cli::apply::{self, Consent, Proposal};
@@ -130,6 +130,21 @@ fn account_names<'a>(settings: &'a MailSpec, service: &ServiceName, state: &'a S
     settings.accounts.keys().chain(by_command).collect()
 }
 
+/// The key that gives a new account `postmaster` and `abuse`, as far as they are nobody's. Without it their mail would
+/// move to each new account that is first by name.
+fn duty_aliases(account: &str, mail: Option<&MailSpec>, service: &ServiceName, state: &State) -> String {
+    let mut taken = vec![account];
+    for (name, made) in state.mail_accounts.get(service).into_iter().flatten() {
+        taken.push(name);
+        taken.extend(made.aliases.iter().map(String::as_str));
+    }
+    let by_command = state.mail.get(service).into_iter().flat_map(|records| records.people.aliases.keys());
+    let declared = mail.into_iter().flat_map(|mail| mail.features.aliases.keys());
+    taken.extend(by_command.chain(declared).filter_map(|alias| alias.split('@').next()));
+    let free: Vec<&str> = ["postmaster", "abuse"].into_iter().filter(|duty| !taken.contains(duty)).collect();
+    if free.is_empty() { String::new() } else { format!(", aliases: [ {} ]", free.join(", ")) }
+}
+
 /// Whether a relay is the way out of a finding. It is none for a domain on a block list.
 fn hinders_sending(finding: &CheckFinding) -> bool {
     let is_about_the_line = match finding.key.strip_prefix("block-list/") {
@@ -181,8 +196,12 @@ impl<'a> MailDraft<'a> {
             .with_hint(format!("add `--service {other}`")));
         }
         let account = first_account(COMMAND, args.account.as_deref(), domain)?;
-        let new =
+        let mut new =
             Recipe::Mail.new_service(service.as_str(), Some(domain), Some(&account), &old, state, home)?;
+        let (plain, duties) = (account_line(&account, ""), duty_aliases(&account, None, service, state));
+        for line in new.entries.iter_mut().flat_map(|entry| &mut entry.lines).filter(|line| **line == plain) {
+            *line = account_line(&account, &duties);
+        }
         let (text, _) = extended(file, text, &old, &new)?;
         Ok(Self {
             settings: SettingsText::of(file, service, text),
@@ -215,7 +234,8 @@ impl<'a> MailDraft<'a> {
             let account = first_account(COMMAND, args.account.as_deref(), domain)?;
             if takes_first {
                 let login = self.first.insert(FirstLogin::of_mail(&account, domain));
-                let value = format!("{{ {account}: {{ password: \"secret:{}\" }} }}", login.secret);
+                let duties = duty_aliases(&account, Some(mail), service, state);
+                let value = format!("{{ {account}: {{ password: \"secret:{}\"{duties} }} }}", login.secret);
                 keys.push(NewKey { key: "accounts", value, comment: "" });
             } else if !known.contains(&&account) {
                 return Err(CommandError::new(format!(
@@ -356,5 +376,16 @@ mod tests {
         );
         assert!(!hinders("reverse-name", CheckVerdict::Unchecked));
         assert!(!hinders("block-list/a.example/example.org", CheckVerdict::Problem));
+    }
+
+    #[test]
+    fn the_first_account_gets_the_mail_of_postmaster_and_abuse() {
+        let aliases = |account: &str| {
+            let (_, mail, _) =
+                drafted(HOME, "post", &format!("example.org --account {account} --dns manual")).unwrap();
+            Vec::from_iter(mail.accounts[account].aliases.clone())
+        };
+        assert_eq!(aliases("marie"), ["abuse", "postmaster"]);
+        assert_eq!(aliases("postmaster"), ["abuse"]);
     }
 }
