@@ -9,11 +9,12 @@ use crate::cli::output::{Format, Output, confirmed, print, print_line, print_lis
 use crate::paths::Paths;
 use clap::Args;
 use serde::de::DeserializeOwned;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use thermidor_model::ServiceName;
 use thermidor_model::mail::dns_plan::{PlannedRecord, RecordStanding};
 use thermidor_model::mail::dns_records::RecordKind;
-use thermidor_model::mail::findings::{CheckFinding, CheckVerdict};
+use thermidor_model::mail::findings::{ADDRESS_FINDING, CheckFinding, CheckVerdict};
 use thermidor_model::spec::MailSpec;
 
 const PARAGRAPH_WIDTH: usize = 100;
@@ -100,7 +101,7 @@ fn zone_line(name: &str, kind: RecordKind, value: &str) -> String {
 }
 
 /// What must not be entered yet is a comment, so that the whole can be pasted.
-fn zone_entry(planned: &PlannedRecord) -> String {
+fn zone_entry(planned: &PlannedRecord, is_reason_new: bool) -> String {
     let (record, why) = (&planned.record, planned.why.as_deref().unwrap_or_default());
     let (standing, mark) = match planned.standing {
         RecordStanding::Right => ("is there".into(), ""),
@@ -108,6 +109,9 @@ fn zone_entry(planned: &PlannedRecord) -> String {
         RecordStanding::Differs => ("differs".into(), ""),
         RecordStanding::Waits => (format!("waits: {why}"), "; then: "),
         RecordStanding::ByHand => (format!("needs you: {why}"), "; then: "),
+        RecordStanding::Unknown if !is_reason_new => {
+            ("could not be read either".into(), "; if there is none: ")
+        }
         RecordStanding::Unknown => (format!("could not be read: {why}"), "; if there is none: "),
     };
     let mut lines = vec![format!("; {} ({standing})", record.purpose.describe())];
@@ -127,7 +131,9 @@ fn zone_entry(planned: &PlannedRecord) -> String {
 fn zone_file(report: &DnsReport) -> String {
     let shown =
         report.items.iter().filter(|planned| !planned.record.values.is_empty() || !planned.edits.is_empty());
-    let mut entries: Vec<String> = shown.map(zone_entry).collect();
+    let mut reasons = BTreeSet::new();
+    let mut entries: Vec<String> =
+        shown.map(|planned| zone_entry(planned, reasons.insert(planned.why.as_deref()))).collect();
     for address in &report.addresses {
         let IpAddr::V4(address) = address else { continue };
         let [a, b, c, d] = address.octets();
@@ -142,15 +148,23 @@ fn zone_file(report: &DnsReport) -> String {
 pub fn check(paths: &Paths, service: ServiceName, args: CheckArgs) -> Result<(), CommandError> {
     let findings: Vec<CheckFinding> = ask(paths, &service, DnsRequest::Check)?;
     let problems = findings.iter().filter(|finding| finding.verdict == CheckVerdict::Problem).count();
+    let is_blind = findings.iter().all(says_nothing);
     match args.output.format {
-        Format::Table => findings.iter().for_each(|finding| print_line(&paragraph(finding))),
+        Format::Table => paragraphs(&findings).iter().for_each(|text| print_line(text)),
         format => print_list(findings, format)?,
     }
     match problems {
+        0 if is_blind => Err(CommandError::new("nothing could be checked")
+            .with_hint("see that the home reaches the internet, and that its resolver answers")),
         0 => Ok(()),
         1 => Err(CommandError::new("1 check has found a problem")),
         _ => Err(CommandError::new(format!("{problems} checks have found a problem"))),
     }
+}
+
+/// The ticks for the address and for a relay may only repeat the settings.
+fn says_nothing(finding: &CheckFinding) -> bool {
+    finding.verdict == CheckVerdict::Unchecked || [ADDRESS_FINDING, "relay"].contains(&finding.key.as_str())
 }
 
 /// Checks the line and the domains for settings that are not applied yet, and shows the findings as steps.
@@ -170,7 +184,29 @@ pub(super) fn check_again(paths: &Paths, service: &ServiceName) -> Result<(), Co
 fn shown_as_steps(
     findings: Result<Vec<CheckFinding>, CommandError>,
 ) -> Result<Vec<CheckFinding>, CommandError> {
-    findings.inspect(|all| all.iter().for_each(|finding| eprintln!("{}", paragraph(finding))))
+    findings.inspect(|all| paragraphs(all).iter().for_each(|text| eprintln!("{text}")))
+}
+
+/// Of the checks that failed for one reason, such as a dead resolver, the first is shown and the others are counted.
+fn paragraphs(findings: &[CheckFinding]) -> Vec<String> {
+    let mut groups: Vec<(&CheckFinding, usize)> = Vec::new();
+    let mut group_of: BTreeMap<&str, usize> = BTreeMap::new();
+    for finding in findings {
+        // That of the address has advice of its own.
+        let may_repeat = finding.verdict == CheckVerdict::Unchecked && finding.key != ADDRESS_FINDING;
+        let why = finding.text.split_once(" could not be checked: ").filter(|_| may_repeat);
+        let reason = why.and_then(|(_, why)| why.split(". ").next());
+        let group = reason.map_or(groups.len(), |reason| *group_of.entry(reason).or_insert(groups.len()));
+        match groups.get_mut(group) {
+            Some((_, more)) => *more += 1,
+            None => groups.push((finding, 0)),
+        }
+    }
+    let shown = groups.into_iter().map(|(first, more)| match more {
+        0 => paragraph(first),
+        _ => format!("{}\n  ({more} more could not be checked for the same reason)", paragraph(first)),
+    });
+    shown.collect()
 }
 
 /// A line with a tick, or a paragraph.
@@ -232,5 +268,19 @@ mail.example.org. 300 IN A 192.0.2.1
         assert_eq!(shown(CheckVerdict::Good), format!("✓ {a} {b} c"));
         assert_eq!(shown(CheckVerdict::Problem), format!("! {a}\n  {b} c"));
         assert_eq!(shown(CheckVerdict::Unchecked), format!("? {a}\n  {b} c"));
+    }
+
+    #[test]
+    fn a_dead_resolver_is_named_once_and_nothing_counts_as_checked() {
+        use thermidor_model::mail::findings::{of_domain_list, of_registration};
+        let why = "the name server is silent";
+        let mut all = of_registration("example.org", &Err(why.into()), 0);
+        all.extend(
+            ["a.example", "b.example"].map(|list| of_domain_list("example.org", list, &Err(why.into()))),
+        );
+        let shown = paragraphs(&all).concat();
+        assert!(shown.matches(why).count() == 1 && shown.contains("(2 more"), "{shown}");
+        assert!(all.iter().all(says_nothing));
+        assert!(!of_registration("example.org", &Ok((Some(0), None)), 0).iter().any(says_nothing));
     }
 }
