@@ -48,7 +48,7 @@ enum QueueVerb {
 pub struct TestArgs {
     /// Address to send the message to.
     address: String,
-    /// Its sender; by default the first account.
+    /// Its sender; by default the account that gets postmaster's mail.
     #[arg(long, value_name = "ADDRESS")]
     from: Option<String>,
 }
