@@ -23,6 +23,8 @@ pub fn everything_passes(home: &Home) -> Result<()> {
     let status = home.wait(APP_PATIENCE_S, "the web server", |s| s.runs_on("web").is_some())?;
     if status.runs_on("web") == Some("ballon") {
         eventually("a move of the web server", || home.run_here(&["move", "web", "salon"]))?;
+        // A move ends an upload.
+        home.wait(APP_PATIENCE_S, "it to have moved", |s| s.runs_on("web") == Some("salon"))?;
     }
     let root = eventually("the home's root", || {
         let report: serde_json::Value = serde_json::from_str(&home.run_here(&["web", "-o", "json"])?)?;
