@@ -24,6 +24,8 @@ pub enum EngineError {
         running: u64,
         wanted: u64,
     },
+    #[error("{service} is not started: its lease has ended meanwhile")]
+    LeaseEnded { service: String },
     #[error("can't start {service}: no volume is mounted at {path}")]
     NotMounted { service: String, path: String },
     #[error(

@@ -62,6 +62,16 @@ impl Engine {
     /// Starts the prepared container in an epoch. Succeeds if it already runs in that epoch, and fails if it runs in
     /// another. Its volumes must be mounted; empty ones are filled from the image first.
     pub async fn start(&self, service: &ServiceName, epoch: u64) -> Result<ContainerStatus, EngineError> {
+        self.start_leased(service, epoch, || true).await
+    }
+
+    /// The same under a lease, which is checked last: filling a volume may take minutes.
+    pub async fn start_leased(
+        &self,
+        service: &ServiceName,
+        epoch: u64,
+        has_lease: impl FnOnce() -> bool,
+    ) -> Result<ContainerStatus, EngineError> {
         let inspected = self.inspect(service).await?.ok_or_else(|| not_prepared(service))?;
         let found = self.container_status(service.clone(), &inspected);
         if found.running {
@@ -87,6 +97,7 @@ impl Engine {
         }
         let (epochs, owner, id) = (self.epochs.clone(), service.clone(), found.id.clone());
         blocking(move || epochs.write(&owner, &id, epoch)).await?;
+        demand_lease(service, has_lease())?;
         self.start_inspected(&inspected, service.as_str()).await?;
         self.find(service).await?.ok_or_else(|| not_prepared(service))
     }
@@ -307,6 +318,10 @@ pub(super) fn demand_mounted(service: &ServiceName, mountpoint: Option<&Path>) -
         .map_err(|e| EngineError::Files { what: "can't read the table of mounts".into(), source: e })?;
     let path = mountpoint.display().to_string();
     mounted.map(drop).ok_or_else(|| EngineError::NotMounted { service: service.to_string(), path })
+}
+
+pub(super) fn demand_lease(service: &ServiceName, is_held: bool) -> Result<(), EngineError> {
+    if is_held { Ok(()) } else { Err(EngineError::LeaseEnded { service: service.to_string() }) }
 }
 
 pub(super) fn not_prepared(service: &impl std::fmt::Display) -> EngineError {

@@ -226,12 +226,15 @@ async fn files_nested_folders_and_the_images_own_volumes_are_in_the_apps_volume(
     rustix::mount::mount("none", &volume, "tmpfs", rustix::mount::MountFlags::empty(), none).unwrap();
     fs::create_dir(volume.join("configs")).unwrap();
     fs::write(volume.join("configs/app"), "setting\n").unwrap();
-    for epoch in 1..=2 {
+    let kept = volume.join("unnamed/db/kept");
+    let until_filled = || !kept.join("file").exists();
+    let late = stage.engine.start_leased_part(&plan, "db", 1, until_filled).await.unwrap_err();
+    assert!(matches!(late, EngineError::LeaseEnded { .. }), "{late}");
+    for epoch in 2..=3 {
         stage.engine.start_part(&plan, "db", epoch).await.unwrap();
         let ended = stage.until(&plan.service, "ended", |found| !found.running).await;
         assert!(ended.exit_code == Some(0) && ended.unkept.is_empty(), "{ended:?}");
     }
-    let kept = volume.join("unnamed/db/kept");
     assert_eq!(fs::read_to_string(kept.join("file")).unwrap(), "from-image\nsetting\nsetting\n");
     assert_eq!(fs::metadata(kept).unwrap().uid(), 1234);
     assert!(volume.join("volumes/sub/file").exists());

@@ -370,7 +370,10 @@ async fn an_image_is_built_from_its_context_and_a_failed_build_shows_its_last_ou
     let plan =
         ContainerSpec { image, mounts: vec![mount], user: Some("1234".into()), ..script("notes", text) };
     assert_eq!(stage.engine.prepare(&plan).await, Readiness::Ready);
-    for epoch in 1..=2 {
+    let until_filled = || !data.join("sub/file").exists();
+    let late = stage.engine.start_leased(&name("notes"), 1, until_filled).await.unwrap_err();
+    assert!(matches!(late, EngineError::LeaseEnded { .. }), "{late}");
+    for epoch in 2..=3 {
         let started = stage.engine.start(&name("notes"), epoch).await.unwrap();
         let unkept: Vec<&str> = started.unkept.iter().map(|own| own.path.as_str()).collect();
         assert_eq!(unkept, ["/kept"], "the image declares it, and nothing is mounted there");

@@ -4,7 +4,7 @@ use super::epochs::AppEpochs;
 use super::folders::{is_empty_folder, make_mountable, subpath};
 use super::label::FoundPart;
 use super::plan::AppPlan;
-use crate::docker::lifecycle::{demand_mounted, not_prepared, planned_mounts};
+use crate::docker::lifecycle::{demand_lease, demand_mounted, not_prepared, planned_mounts};
 use crate::docker::{BindMount, ContainerStatus, Engine, EngineError};
 use crate::fence::reset_app_group;
 use crate::threads::blocking;
@@ -25,8 +25,20 @@ impl Engine {
         part: &str,
         epoch: u64,
     ) -> Result<ContainerStatus, EngineError> {
+        self.start_leased_part(plan, part, epoch, || true).await
+    }
+
+    /// The same under a lease, which is checked last: filling the app's folders may take minutes.
+    pub async fn start_leased_part(
+        &self,
+        plan: &AppPlan,
+        part: &str,
+        epoch: u64,
+        has_lease: impl FnOnce() -> bool,
+    ) -> Result<ContainerStatus, EngineError> {
         let shown = format!("{}/{part}", plan.service);
         if let Some(found) = self.ready_to_start(plan, part, epoch).await? {
+            demand_lease(&plan.service, has_lease())?;
             self.start_inspected(&found.inspected, &shown).await?;
             if let Some(planned) = plan.parts.get(part) {
                 let hooks = &planned.spec.post_start;

@@ -9,7 +9,6 @@ use anyhow::{Context as _, bail};
 use futures::future::join_all;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
-use thermidor_host::clock::boottime_ns;
 use thermidor_model::app_start::{AppDecision, AppRun};
 use thermidor_model::spec::{AppSpec, PartName};
 use thermidor_model::state::Phase;
@@ -68,7 +67,9 @@ pub async fn start(containers: &Containers, service: &ServiceName, epoch: u64) -
             Ok(()) => info!(%service, epoch, ms = began.elapsed().as_millis() as u64, "started {part}"),
             Err(e) => {
                 // After a failed hook the part has started, and `restart` decides whether it does again.
-                if !e.is_temporary() && !matches!(e, EngineError::Hook { .. }) {
+                if !e.is_temporary()
+                    && !matches!(e, EngineError::Hook { .. } | EngineError::LeaseEnded { .. })
+                {
                     let refused = |run: &mut AppRun| run.note_refusal(part, &e.to_string(), uptime_ms());
                     containers.shared.lock().apps.note(service, refused);
                 }
@@ -96,19 +97,16 @@ async fn start_part(
             tokio::time::sleep(WANTED_EVERY).await;
         }
     };
+    let has_lease = || containers.has_lease(service, epoch);
     tokio::select! {
-        started = containers.engine.start_part(plan, part, epoch) => started.map(drop),
+        started = containers.engine.start_leased_part(plan, part, epoch, has_lease) => started.map(drop),
         () = is_in_the_way => Ok(()),
     }
 }
 
-fn has_lease(containers: &Containers, service: &ServiceName, epoch: u64) -> bool {
-    containers.page.held(service.as_str(), boottime_ns()).is_some_and(|held| held.epoch == epoch)
-}
-
 fn is_wanted(containers: &Containers, service: &ServiceName, epoch: u64) -> bool {
     let state = containers.node.state().borrow().clone();
-    has_lease(containers, service, epoch)
+    containers.has_lease(service, epoch)
         && state.services.get(service).is_some_and(|placed| placed.phase == Phase::Run)
         && state.blocked_by_restore(service).or(state.blocked_by_update(service)).is_none()
         && !containers.shared.lock().stopped_for_backup.contains(service)
@@ -125,7 +123,7 @@ async fn register_group(containers: &Containers, service: &ServiceName, epoch: u
         }
         None => containers.register_container(service, epoch).await,
     };
-    if registered.is_err() && !has_lease(containers, service, epoch) {
+    if registered.is_err() && !containers.has_lease(service, epoch) {
         // The lease ended during the start: nothing else may stop these parts now.
         kill(containers, service).await?;
     }

@@ -15,6 +15,7 @@ use anyhow::{Context as _, bail};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
+use thermidor_host::clock::boottime_ns;
 use thermidor_host::slowness;
 use thermidor_model::host_needs::is_lack;
 use thermidor_model::spec::RecipeSpec;
@@ -378,6 +379,10 @@ impl Containers {
     pub async fn register_container(&self, service: &ServiceName, epoch: u64) -> anyhow::Result<()> {
         let id = self.shared.lock().containers.get(service).map(|s| s.found.id.clone());
         self.guard.register_container(service, epoch, id.context("the service has no container here")?).await
+    }
+
+    pub fn has_lease(&self, service: &ServiceName, epoch: u64) -> bool {
+        self.page.held(service.as_str(), boottime_ns()).is_some_and(|held| held.epoch == epoch)
     }
 
     /// Registers the running container's control group with the guard: what to kill when the lease of this epoch ends.

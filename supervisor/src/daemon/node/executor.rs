@@ -9,7 +9,6 @@ use anyhow::{Context as _, bail};
 use futures::future::join_all;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
-use thermidor_host::clock::boottime_ns;
 use thermidor_host::slowness;
 use thermidor_model::reconcile::Step;
 use thermidor_model::{Command, Outcome, Refusal, ServiceName, VolumeName};
@@ -161,7 +160,8 @@ async fn start(
         .await
         .context("registering the container with the guard")?;
     containers.shared.lock().note_start(service);
-    let started = containers.engine.start(service, epoch).await;
+    let started =
+        containers.engine.start_leased(service, epoch, || containers.has_lease(service, epoch)).await;
     containers.shared.lock().note_start_returned(service);
     match &started {
         Ok(started) => containers.note_started(started).await,
@@ -191,8 +191,7 @@ async fn ended_by_itself(containers: &Containers, service: &ServiceName, epoch: 
         if !containers.shared.lock().containers.get(service).is_some_and(|c| c.found.running) {
             return true;
         }
-        let held = containers.page.held(service.as_str(), boottime_ns());
-        if held.is_none_or(|h| h.epoch != epoch) || Instant::now() >= until {
+        if !containers.has_lease(service, epoch) || Instant::now() >= until {
             return false;
         }
         tokio::time::sleep(ENGINE_TELLS_EVERY).await;
