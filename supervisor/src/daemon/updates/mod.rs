@@ -5,6 +5,7 @@ mod commands;
 mod daemon_parts;
 mod images;
 mod snapshots;
+mod time_limits;
 mod verdict;
 
 pub use daemon_parts::Updates;
@@ -70,9 +71,12 @@ impl Updates {
     /// Does a stage, and records its result.
     async fn work_on(&self, state: &State, service: &ServiceName, update: &Update, epoch: u64) {
         let (number, stage) = (update.number, update.stage);
+        let grace_s =
+            state.spec().and_then(|spec| spec.services.get(service)).map_or(0, |spec| spec.stop_grace_s);
         let mut attempts = 0;
         let result = loop {
-            let why = match self.do_stage(state, service, update, epoch).await {
+            let work = self.do_stage(state, service, update, epoch);
+            let why = match time_limits::limited(time_limits::of(stage, grace_s), work).await {
                 Ok(result) => break result,
                 Err(e) => format!("{e:#}"),
             };
