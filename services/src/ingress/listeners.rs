@@ -2,6 +2,7 @@
 
 use super::address_drain::syn_filter;
 use super::connection_limits::{ClientLimits, ClientOrigin};
+use super::outsiders::is_outsider_at_dns;
 use super::rare_event::rare_event;
 use super::{PortHolder, Shared, connection, tcp, tunnel, udp};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
@@ -265,6 +266,10 @@ async fn accept_clients(shared: Shared, listener: Arc<TcpListener>, port: Listen
         let (stream, from) = accept(&listener, at).await;
         if is_inner && shared.routes().web_server != Some(from.ip()) {
             tracing::debug!(%from, address = %at, "closed a connection to a port that is the web server's alone");
+            continue;
+        }
+        if is_outsider_at_dns(&shared.routes(), at.port(), from.ip()) {
+            tracing::debug!(%from, address = %at, "closed a connection from outside to the LAN's name server");
             continue;
         }
         spawn_client(shared.clone(), &limits, stream, from);

@@ -1,8 +1,10 @@
 //! Keeps the names of the LAN closed when the web server sees its gateway in place of a client. A client from outside
-//! then comes from a port that no other connection has, and `web/lan_only.json` refuses those ports.
+//! then comes from a port that no other connection has, and `web/lan_only.json` refuses those ports. An app's
+//! name server is closed to the same clients.
 
+use super::routes::Routes;
 use super::tcp;
-use crate::network::lan_prefixes;
+use crate::network::{DNS_PORT, lan_prefixes};
 use socket2::{Domain, Socket, Type};
 use std::io::{self, ErrorKind};
 use std::net::{IpAddr, SocketAddr};
@@ -28,6 +30,12 @@ pub fn is_outsider(client: IpAddr) -> bool {
             !lan_prefixes().is_ok_and(|own| own.iter().any(|prefix| ip.segments().starts_with(prefix)))
         }
     }
+}
+
+/// Whether a client from outside asks at an app's port 53. An open resolver is used to flood others, and over IPv6 no
+/// forward in the router is needed to reach it.
+pub fn is_outsider_at_dns(routes: &Routes, published: u16, client: IpAddr) -> bool {
+    published == DNS_PORT && routes.has_name_server() && is_outsider(client)
 }
 
 /// Connects from one of the outsiders' ports. Fails if all are in use.

@@ -2,6 +2,7 @@
 //! connection goes.
 
 use super::part_route::{PartAddress, PartRoute};
+use crate::network::DNS_PORT;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -134,6 +135,11 @@ impl Routes {
     /// Whether anything is published.
     pub fn has_ports(&self) -> bool {
         self.services.iter().any(|route| !route.ports.is_empty() || !route.parts.is_empty())
+    }
+
+    /// Whether an app publishes port 53.
+    pub fn has_name_server(&self) -> bool {
+        self.parts().any(|(_, part)| part.tcp.contains(&DNS_PORT) || part.udp.contains_key(&DNS_PORT))
     }
 
     pub fn parts(&self) -> impl Iterator<Item = (&Route, &PartRoute)> {

@@ -225,14 +225,15 @@ fn an_app_sees_its_clients_and_serves_them_also_without_the_rules() {
 }
 
 #[test]
-fn port_53_is_opened_beside_the_radiators_own_name_servers() {
+fn port_53_is_opened_beside_the_radiators_own_name_servers_and_for_the_lan_only() {
     on_a_radiator("port-53", async |part, neighbour| {
         let _resolved = (
             TcpListener::bind("127.0.0.53:53").await.unwrap(),
             UdpSocket::bind("127.0.0.53:53").await.unwrap(),
         );
         part.serve(at("0.0.0.0:53")).await;
-        let mut home = home_of(&part, &[53], [&["0.0.0.0"], &[], &[]]).await;
+        part.serve(at("0.0.0.0:80")).await;
+        let mut home = home_of(&part, &[53, 80], [&["0.0.0.0"], &[], &[]]).await;
         let (own, floating) = (at("10.99.0.2:53"), at("10.99.0.50:53"));
         home.table.dns_addresses = dns_addresses(own.ip()).await.unwrap();
         home.table.dns_addresses.insert(floating.ip());
@@ -249,6 +250,19 @@ fn port_53_is_opened_beside_the_radiators_own_name_servers() {
         }
         let podmans = SocketAddr::new(GATEWAY.parse().unwrap(), 53);
         assert!(TcpListener::bind(podmans).await.is_ok() && UdpSocket::bind(podmans).await.is_ok());
+
+        let outsider =
+            Machine::plug("wan0", &["addr add 203.0.113.9/24 dev own0", "route add default via 203.0.113.2"])
+                .await;
+        ip("addr add 203.0.113.2/24 dev wan0");
+        let (other, asks_dns) = (at("10.99.0.2:80"), outsider.udp(at("0.0.0.0:0")).await);
+        assert_eq!(outsider.seen_over_tcp(other).await, "203.0.113.9");
+        asks_dns.send_to(b"who", own).await.unwrap();
+        assert_eq!(outsider.seen_over_tcp(own).await, "");
+        // An answer would have come before this one.
+        assert_eq!(outsider.seen_over_udp(other).await.0, "203.0.113.9");
+        let unanswered = asks_dns.into_std().unwrap().recv(&mut [0; 64]).unwrap_err();
+        assert_eq!(unanswered.kind(), std::io::ErrorKind::WouldBlock);
     });
 }
 

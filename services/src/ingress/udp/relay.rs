@@ -6,6 +6,7 @@ use super::member_links::MemberLinks;
 use super::packet_info::{self, ClientDatagram};
 use super::published_sockets::PublishedSockets;
 use crate::ingress::client_sources::ClientSources;
+use crate::ingress::outsiders::is_outsider_at_dns;
 use crate::ingress::routes::{Route, Routes};
 use crate::ingress::session_registry::{Leases, SessionRegistry};
 use crate::peer_tls::PeerTls;
@@ -88,6 +89,9 @@ impl UdpRelay {
     fn take_from_client(&self, received: ClientDatagram, published: u16) {
         let ClientDatagram { payload, client, asked, is_broadcast } = received;
         let routes = self.table.borrow().clone();
+        if is_outsider_at_dns(&routes, published, client.ip()) {
+            return tracing::debug!(%client, "dropped a datagram from outside to the LAN's name server");
+        }
         let Some((route, part)) = routes.by_udp_port(published) else { return };
         let ends = FlowEnds { client, server: SocketAddr::new(asked, published) };
         match (self.serves(route), part) {

@@ -107,9 +107,7 @@ impl PartRoutes {
 
     /// Names the addresses for port 53 if an app publishes it.
     pub async fn add_dns_addresses(&mut self, table: &mut Routes, state: &State, node: NodeId) {
-        let is_published =
-            table.parts().any(|(_, part)| part.tcp.contains(&DNS_PORT) || part.udp.contains_key(&DNS_PORT));
-        let Some(member) = state.members.get(&node).filter(|_| is_published) else { return };
+        let Some(member) = state.members.get(&node).filter(|_| table.has_name_server()) else { return };
         match dns_addresses(member.address.ip()).await {
             Ok(addresses) => self.dns_addresses = addresses,
             Err(e) => warn!("can't list this machine's addresses for port {DNS_PORT}: {e}"),
