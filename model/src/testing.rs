@@ -3,9 +3,8 @@
 use crate::name::{HomeName, NodeId, RadiatorName, ReplicaId, ServiceName, VolumeName};
 use crate::restore::MAIL_DATA;
 use crate::spec::{
-    AppSpec, Arrival, Content, HeatClass, Heats, HomeSpec, MailSpec, MountSource, MountSpec, OnDegraded,
-    Origin, PartMount, PartSpec, PlaceSpec, PlacementSpec, RadiatorSpec, RecipeSpec, ServiceSpec,
-    VolumeDriver, VolumeSpec,
+    AppSpec, Arrival, Content, Heats, HomeSpec, MailSpec, MountSource, MountSpec, OnDegraded, Origin,
+    PartMount, PartSpec, PlacementSpec, RadiatorSpec, RecipeSpec, ServiceSpec, VolumeDriver, VolumeSpec,
 };
 use crate::state::{FEATURE_LEVEL, Role};
 use crate::timing::Timing;
@@ -26,31 +25,7 @@ pub fn box_volume() -> VolumeName {
 
 /// A service with an image, but without volumes or ports.
 pub fn plain_service() -> ServiceSpec {
-    ServiceSpec {
-        recipe: None,
-        image: Some("example/plain:1".into()),
-        build: None,
-        command: None,
-        entrypoint: None,
-        environment: BTreeMap::new(),
-        ports: vec![],
-        volumes: vec![],
-        healthcheck: None,
-        user: None,
-        working_dir: None,
-        init: false,
-        memory_max_bytes: None,
-        cpus_max: None,
-        stop_grace_s: 10,
-        restart: true,
-        heat: HeatClass::Steady,
-        place: PlaceSpec::default(),
-        backup: None,
-        lan: None,
-        own_network: false,
-        app: None,
-        web: Vec::new(),
-    }
+    ServiceSpec { image: Some("example/plain:1".into()), ..ServiceSpec::bare() }
 }
 
 /// A writable mount of a volume.

@@ -6,8 +6,8 @@ use super::web_sites::{self, SiteDraft};
 use super::web_types::is_lan_name;
 use super::yaml_tree::{Node, Value};
 use super::{
-    AppPort, HeatClass, HomeSpec, MountSpec, OnDegraded, PlaceSpec, PortSpec, RecipeSpec, ServiceSpec,
-    VolumeDriver, VolumeSpec, WEB_DATA, WEB_HTTP, WEB_HTTPS, WebSite, WebSpec,
+    AppPort, HomeSpec, MountSpec, OnDegraded, PortSpec, RecipeSpec, ServiceSpec, VolumeDriver, VolumeSpec,
+    WEB_DATA, WEB_HTTP, WEB_HTTPS, WebSite, WebSpec,
 };
 use crate::name::{ServiceName, VolumeName};
 use std::collections::{BTreeMap, BTreeSet};
@@ -131,31 +131,7 @@ fn server(
 
 /// What `{ recipe: web }` gives.
 fn plain_server() -> ServiceSpec {
-    ServiceSpec {
-        recipe: Some(RecipeSpec::Web(WebSpec::default())),
-        image: None,
-        build: None,
-        command: None,
-        entrypoint: None,
-        environment: BTreeMap::new(),
-        ports: Vec::new(),
-        volumes: Vec::new(),
-        healthcheck: None,
-        user: None,
-        working_dir: None,
-        init: false,
-        memory_max_bytes: None,
-        cpus_max: None,
-        stop_grace_s: super::recipe::Defaults::default().stop_grace_s,
-        restart: true,
-        heat: HeatClass::Steady,
-        place: PlaceSpec::default(),
-        backup: None,
-        lan: None,
-        own_network: false,
-        app: None,
-        web: Vec::new(),
-    }
+    ServiceSpec { recipe: Some(RecipeSpec::Web(WebSpec::default())), ..ServiceSpec::bare() }
 }
 
 /// Gives the web server the ports and the volume that it does not declare.

@@ -143,29 +143,16 @@ fn read(
     let ports: Vec<_> = tcp.collect();
     let mount = MountSpec { volume: volume_name.clone(), path: "/".into(), read_only: false, subpath: None };
     let spec = ServiceSpec {
-        recipe: None,
-        image: None,
-        build: None,
-        command: None,
-        entrypoint: None,
-        environment: BTreeMap::new(),
         ports: ports.iter().map(|(port, _)| *port).collect(),
         volumes: vec![mount.clone()],
-        healthcheck: None,
-        user: None,
-        working_dir: None,
-        init: false,
-        memory_max_bytes: None,
-        cpus_max: None,
         stop_grace_s: app.stop_grace_s,
-        restart: true,
         heat: heat.unwrap_or(HeatClass::Steady),
         place,
         backup,
         lan: Some(lan.unwrap_or(true)),
         own_network: true,
         app: Some(Box::new(app.spec)),
-        web: Vec::new(),
+        ..ServiceSpec::bare()
     };
     Some((Draft { spec, ports, mounts: vec![(mount, key.place)], radiators, place: key.place }, volume))
 }
