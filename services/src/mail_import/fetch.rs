@@ -6,9 +6,9 @@ use super::session::{ImapSession, ImportError};
 use crate::probe::imap::quoted;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-/// How many messages are asked for at once, and how many bytes unless one message has more.
-const GROUP_MAX: usize = 100;
-const GROUP_BYTES_MAX: usize = 4 << 20;
+/// How many messages are fetched and stored at once, and how many bytes unless one message has more.
+pub const GROUP_MAX: usize = 100;
+pub const GROUP_BYTES_MAX: usize = 4 << 20;
 /// How many UIDs are asked for at once where a search does not give all.
 const UID_PAGE: u32 = 500;
 pub const GMAIL: &str = "X-GM-EXT-1";

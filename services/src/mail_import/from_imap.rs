@@ -152,9 +152,24 @@ impl ImapCopy {
         }
         let wanted: Vec<&MessageFacts> = group.iter().filter(|facts| !self.is_known(facts)).collect();
         let mut bodies = unless_refused(counting_failures(self.source.bodies(&wanted).await, position))?;
+        bodies.retain(|_, bytes| !is_stand_in(bytes));
+        let (mut uids, mut messages) = (Vec::new(), Vec::new());
+        for facts in wanted {
+            if let Some(bytes) = bodies.remove(&facts.uid) {
+                uids.push(facts.uid);
+                messages.push(old_message(folder, facts, bytes));
+            }
+        }
+        let round = self.round_in(folder);
+        let stored = self.own.store_together(&messages, round.as_deref(), counts).await?;
         for facts in &group {
-            let body = bodies.remove(&facts.uid);
-            self.copy_message(folder, facts, body, position, counts).await?;
+            let index = uids.iter().position(|uid| *uid == facts.uid);
+            if index.is_some_and(|index| stored.contains(&index)) {
+                self.note_gmail(facts);
+            } else {
+                let body = index.map(|index| std::mem::take(&mut messages[index].bytes));
+                self.copy_message(folder, facts, body, position, counts).await?;
+            }
             (position.done, position.failures) = (facts.uid, 0);
         }
         Ok(true)
@@ -163,6 +178,17 @@ impl ImapCopy {
     /// Gmail shows a message under each of its labels, and limits how much is fetched in a day.
     fn is_known(&self, facts: &MessageFacts) -> bool {
         gmail_mark(facts).is_some_and(|mark| self.own.ledger.has(mark))
+    }
+
+    fn note_gmail(&mut self, facts: &MessageFacts) {
+        if let Some(mark) = gmail_mark(facts) {
+            self.own.ledger.add(mark);
+        }
+    }
+
+    /// None where one message is shown in several folders.
+    fn round_in(&self, folder: &SourceFolder) -> Option<String> {
+        (!folder.is_view && !self.source.can(GMAIL)).then(|| self.round.clone())
     }
 
     async fn copy_message(
@@ -202,23 +228,23 @@ impl ImapCopy {
             }
             Err(e) => return Err(e),
         };
-        let message = OldMessage {
-            folder: folder.target.clone(),
-            flags: flags(facts),
-            received: facts.date.as_deref().and_then(imap_date),
-            bytes,
-        };
-        let round = (!folder.is_view && !self.source.can(GMAIL)).then_some(self.round.as_str());
-        match self.own.offer(&message, round, counts).await {
-            Ok(()) => {
-                if let Some(mark) = gmail_mark(facts) {
-                    self.own.ledger.add(mark);
-                }
-            }
+        let (message, round) = (old_message(folder, facts, bytes), self.round_in(folder));
+        let offered = self.own.offer(&message, round.as_deref(), counts).await;
+        match offered {
+            Ok(()) => self.note_gmail(facts),
             Err(ImportError::Refused(why)) => leave(counts, left_behind(&place, &message.bytes, &why)),
             Err(e) => return Err(e),
         }
         Ok(())
+    }
+}
+
+fn old_message(folder: &SourceFolder, facts: &MessageFacts, bytes: Vec<u8>) -> OldMessage {
+    OldMessage {
+        folder: folder.target.clone(),
+        flags: flags(facts),
+        received: facts.date.as_deref().and_then(imap_date),
+        bytes,
     }
 }
 

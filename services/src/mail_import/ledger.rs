@@ -140,7 +140,7 @@ impl ImportLedger {
             let (validity, uid) = self.marked[folder];
             page.push_str(&format!("f {validity} {uid} {folder}\r\n"));
         }
-        let saved = self.session.append(&self.folder, "(\\Seen) ", page.as_bytes()).await;
+        let saved = self.session.append(&self.folder, &[("(\\Seen) ".to_owned(), page.as_bytes())]).await;
         saved.map_err(|e| match e {
             ImportError::Broken(_) => e,
             _ => ImportError::Later(format!("can't note what has been imported: {e}")),

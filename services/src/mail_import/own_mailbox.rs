@@ -11,6 +11,7 @@ use super::session::{ImapAnswer, ImapSession, ImportError};
 use crate::probe::client_config;
 use crate::probe::imap::quoted;
 use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use thermidor_model::mail::imports::ImportCounts;
 use thermidor_model::spec::PROBE_ACCOUNT;
@@ -51,6 +52,11 @@ pub struct OwnMailbox {
 /// That a message has been in the account, and that it has been in this folder.
 fn marks(print: &[u8], folder: &str) -> [LedgerMark; 2] {
     [LedgerMark::new("message", print, ""), LedgerMark::new("place", print, folder)]
+}
+
+/// That this round has come across a message.
+fn round_mark(print: &[u8], round: Option<&str>) -> Option<LedgerMark> {
+    round.map(|round| LedgerMark::new("round", print, round))
 }
 
 impl OwnMailbox {
@@ -128,54 +134,120 @@ impl OwnMailbox {
         counts: &mut ImportCounts,
     ) -> Result<(), ImportError> {
         let print = fingerprint(&message.bytes);
-        let [anywhere, in_folder] = marks(&print, &message.folder);
-        let in_round = round.map(|round| LedgerMark::new("round", &print, round));
-        let is_copy = in_round.is_some_and(|mark| self.ledger.has(mark));
-        if self.ledger.has(in_folder) {
-            counts.known += 1;
-        } else if self.ledger.has(anywhere) && !is_copy {
-            counts.known += 1;
-            return Ok(());
-        } else {
+        if self.is_new(&print, &message.folder, round) {
             self.store(message).await?;
-            counts.copied += 1;
-            counts.copied_bytes += message.bytes.len() as u64;
+            self.note_stored(message, &print, round, counts);
+            return Ok(());
         }
-        for mark in [anywhere, in_folder].into_iter().chain(in_round) {
-            self.ledger.add(mark);
+        counts.known += 1;
+        let [_, in_folder] = marks(&print, &message.folder);
+        if self.ledger.has(in_folder) {
+            self.note(&print, &message.folder, round);
         }
         Ok(())
     }
 
+    /// Stores and counts the new messages of a group with one command for each folder, which saves most fsyncs. Returns
+    /// their indexes. The others are for [`Self::offer`], among them all of a command that was refused.
+    pub(super) async fn store_together(
+        &mut self,
+        messages: &[OldMessage],
+        round: Option<&str>,
+        counts: &mut ImportCounts,
+    ) -> Result<BTreeSet<usize>, ImportError> {
+        let (mut prints, mut stored) = (BTreeSet::new(), BTreeSet::new());
+        let mut folders: BTreeMap<String, Vec<(usize, [u8; 32])>> = BTreeMap::new();
+        for (index, message) in messages.iter().enumerate() {
+            let print = fingerprint(&message.bytes);
+            if !message.bytes.is_empty()
+                && self.is_new(&print, &message.folder, round)
+                && prints.insert(print)
+            {
+                folders.entry(message.folder.clone()).or_default().push((index, print));
+            }
+        }
+        // One alone may be large, and would be sent twice if it is refused.
+        folders.retain(|_, new| new.len() > 1);
+        for (folder, new) in folders {
+            let together: Vec<&OldMessage> = new.iter().map(|(index, _)| &messages[*index]).collect();
+            match self.append(&folder, &together).await {
+                Ok(()) => {
+                    for (index, print) in new {
+                        self.note_stored(&messages[index], &print, round, counts);
+                        stored.insert(index);
+                    }
+                }
+                Err(ImportError::Refused(_)) => {}
+                Err(ImportError::Later(said)) if said.contains("[OVERQUOTA]") || said.contains("[LIMIT]") => {
+                }
+                // They may be stored or not, which the next opening finds out.
+                Err(e) => return Err(e),
+            }
+        }
+        Ok(stored)
+    }
+
+    fn is_new(&self, print: &[u8], folder: &str, round: Option<&str>) -> bool {
+        let [anywhere, in_folder] = marks(print, folder);
+        let is_copy = round_mark(print, round).is_some_and(|mark| self.ledger.has(mark));
+        !self.ledger.has(in_folder) && (is_copy || !self.ledger.has(anywhere))
+    }
+
+    fn note(&mut self, print: &[u8], folder: &str, round: Option<&str>) {
+        for mark in marks(print, folder).into_iter().chain(round_mark(print, round)) {
+            self.ledger.add(mark);
+        }
+    }
+
+    fn note_stored(
+        &mut self,
+        message: &OldMessage,
+        print: &[u8],
+        round: Option<&str>,
+        counts: &mut ImportCounts,
+    ) {
+        self.note(print, &message.folder, round);
+        counts.copied += 1;
+        counts.copied_bytes += message.bytes.len() as u64;
+    }
+
     async fn store(&mut self, message: &OldMessage) -> Result<(), ImportError> {
-        let OldMessage { folder, bytes, .. } = message;
-        if bytes.is_empty() {
+        if message.bytes.is_empty() {
             return Err(ImportError::Refused("it is empty".into()));
         }
-        let arguments = message.arguments();
-        let mut stored = self.session.append(folder, &arguments, bytes).await;
-        if matches!(&stored, Err(ImportError::Refused(said)) if said.contains("[TRYCREATE]")) {
-            self.make_folder(folder).await?;
-            stored = self.session.append(folder, &arguments, bytes).await;
-        }
+        let stored = self.append(&message.folder, &[message]).await;
         match stored {
-            Ok(answer) => {
-                // After a gap there are messages from elsewhere, which the next opening marks.
-                if let Some((validity, uid)) = appended_as(&answer)
-                    && uid.checked_sub(1) == Some(self.ledger.marked_until(folder, validity))
-                {
-                    self.ledger.set_marked_until(folder, validity, uid);
-                }
-                Ok(())
-            }
             Err(ImportError::Later(said)) if said.contains("[OVERQUOTA]") => {
-                Err(if self.is_too_large_for_quota(bytes.len()).await? {
+                Err(if self.is_too_large_for_quota(message.bytes.len()).await? {
                     ImportError::Refused("it is larger than what is left of the quota".into())
                 } else {
                     ImportError::Later(format!("the mailbox is full: raise its quota, or make room ({said})"))
                 })
             }
             Err(ImportError::Later(said)) if said.contains("[LIMIT]") => Err(ImportError::Refused(said)),
+            other => other,
+        }
+    }
+
+    /// Stores all or none, in a folder that is made if need be.
+    async fn append(&mut self, folder: &str, messages: &[&OldMessage]) -> Result<(), ImportError> {
+        let parts: Vec<(String, &[u8])> =
+            messages.iter().map(|message| (message.arguments(), message.bytes.as_slice())).collect();
+        let mut stored = self.session.append(folder, &parts).await;
+        if matches!(&stored, Err(ImportError::Refused(said)) if said.contains("[TRYCREATE]")) {
+            self.make_folder(folder).await?;
+            stored = self.session.append(folder, &parts).await;
+        }
+        match stored {
+            Ok(answer) => {
+                // After a gap there are messages from elsewhere, which the next opening marks.
+                if let Some((validity, first, last)) = appended_as(&answer)
+                    && first.checked_sub(1) == Some(self.ledger.marked_until(folder, validity))
+                {
+                    self.ledger.set_marked_until(folder, validity, last);
+                }
+                Ok(())
+            }
             Err(ImportError::Refused(said)) if said.contains("[SERVERBUG]") => Err(ImportError::Later(said)),
             Err(e) => Err(e),
         }
@@ -195,8 +267,24 @@ impl OwnMailbox {
     }
 }
 
-/// UIDVALIDITY and UID of a message that was stored.
-fn appended_as(answer: &ImapAnswer) -> Option<(u32, u32)> {
-    let (validity, uid) = answer.done.split_once("[APPENDUID ")?.1.split_once(']')?.0.split_once(' ')?;
-    Some((validity.parse().ok()?, uid.parse().ok()?))
+/// UIDVALIDITY, and the first and last UID of the messages that were stored, if there is no other between them.
+fn appended_as(answer: &ImapAnswer) -> Option<(u32, u32, u32)> {
+    let (validity, uids) = answer.done.split_once("[APPENDUID ")?.1.split_once(']')?.0.split_once(' ')?;
+    let (first, last) = uids.split_once(':').unwrap_or((uids, uids));
+    Some((validity.parse().ok()?, first.parse().ok()?, last.parse().ok()?))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_uids_without_a_gap_count_as_marked() {
+        let read = |uids: &str| {
+            appended_as(&ImapAnswer { responses: Vec::new(), done: format!("OK [APPENDUID 7 {uids}] Done") })
+        };
+        assert_eq!(read("3"), Some((7, 3, 3)));
+        assert_eq!(read("101:200"), Some((7, 101, 200)));
+        assert_eq!(read("1:2,4:5"), None);
+    }
 }

@@ -132,10 +132,10 @@ impl ImapSession {
             self.ask(&format!("LOGIN {} {}", quoted(user), quoted(password))).await?;
         } else if self.can("AUTH=PLAIN") {
             let login = STANDARD.encode(format!("\0{user}\0{password}"));
-            self.exchange("AUTHENTICATE PLAIN", Some(login.as_bytes())).await?;
+            self.exchange("AUTHENTICATE PLAIN", &[(login.as_bytes(), "")]).await?;
         } else {
             let command = format!("LOGIN {} {{{}}}", quoted(user), password.len());
-            self.exchange(&command, Some(password.as_bytes())).await?;
+            self.exchange(&command, &[(password.as_bytes(), "")]).await?;
         }
         self.learn_capabilities().await
     }
@@ -150,18 +150,25 @@ impl ImapSession {
     }
 
     pub(super) async fn ask(&mut self, command: &str) -> Result<ImapAnswer, ImportError> {
-        self.exchange(command, None).await
+        self.exchange(command, &[]).await
     }
 
-    /// `arguments` are flags and date, each followed by a space.
+    /// Stores all messages or none (MULTIAPPEND). Each comes with its flags and date, each followed by a space.
+    ///
+    /// Every literal waits for the server's consent. With LITERAL+, Dovecot would read the text of a message as commands
+    /// once it has answered BAD to that message's flags.
     pub(super) async fn append(
         &mut self,
         folder: &str,
-        arguments: &str,
-        message: &[u8],
+        messages: &[(String, &[u8])],
     ) -> Result<ImapAnswer, ImportError> {
-        let command = format!("APPEND {} {arguments}{{{}}}", quoted(folder), message.len());
-        self.exchange(&command, Some(message)).await
+        let heads: Vec<String> =
+            messages.iter().map(|(arguments, bytes)| format!(" {arguments}{{{}}}", bytes.len())).collect();
+        let head = |index: usize| heads.get(index).map_or("", String::as_str);
+        let command = format!("APPEND {}{}", quoted(folder), head(0));
+        let rest: Vec<(&[u8], &str)> =
+            messages.iter().enumerate().map(|(index, (_, bytes))| (*bytes, head(index + 1))).collect();
+        self.exchange(&command, &rest).await
     }
 
     async fn learn_capabilities(&mut self) -> Result<(), ImportError> {
@@ -169,11 +176,16 @@ impl ImapSession {
         Ok(())
     }
 
-    /// Sends `rest` when the server asks for it. Errors never contain the command, which may have a password.
-    async fn exchange(&mut self, command: &str, mut rest: Option<&[u8]>) -> Result<ImapAnswer, ImportError> {
+    /// Each time the server asks for more, it gets the next of `rest`: bytes, and what follows them in their line.
+    /// Errors never contain the command, which may have a password.
+    async fn exchange(
+        &mut self,
+        command: &str,
+        mut rest: &[(&[u8], &str)],
+    ) -> Result<ImapAnswer, ImportError> {
         self.tag += 1;
         let tag = format!("t{} ", self.tag);
-        self.send(format!("{tag}{command}").as_bytes()).await.map_err(|e| self.broken(&e))?;
+        self.send(tag.as_bytes(), command).await.map_err(|e| self.broken(&e))?;
         let (mut responses, mut room) = (Vec::new(), ANSWER_MAX);
         while responses.len() < RESPONSES_MAX {
             let response = self.response(room).await.map_err(|e| self.broken(&e))?;
@@ -188,8 +200,9 @@ impl ImapSession {
             } else if response.text.starts_with(b"* BYE") {
                 return Err(self.refusal(&String::from_utf8_lossy(&response.text[2..]), ImportError::Broken));
             } else if response.text.starts_with(b"+") {
-                let Some(rest) = rest.take() else { break };
-                self.send(rest).await.map_err(|e| self.broken(&e))?;
+                let Some((&(bytes, end), later)) = rest.split_first() else { break };
+                rest = later;
+                self.send(bytes, end).await.map_err(|e| self.broken(&e))?;
             } else {
                 responses.push(response);
             }
@@ -210,11 +223,12 @@ impl ImapSession {
         }
     }
 
-    async fn send(&mut self, line: &[u8]) -> io::Result<()> {
-        for piece in line.chunks(PIECE) {
+    async fn send(&mut self, bytes: &[u8], end: &str) -> io::Result<()> {
+        for piece in bytes.chunks(PIECE) {
             limited(SILENT_MAX, self.stream.write_all(piece)).await?;
         }
-        limited(SILENT_MAX, self.stream.write_all(b"\r\n")).await?;
+        let end = format!("{end}\r\n");
+        limited(SILENT_MAX, self.stream.write_all(end.as_bytes())).await?;
         limited(SILENT_MAX, self.stream.flush()).await
     }
 

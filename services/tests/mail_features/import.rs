@@ -7,6 +7,7 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Instant;
 use thermidor_model::mail::imports::{ImportCounts, ImportProgress};
 use thermidor_services::mail_import::files::{copy_files, survey};
 use thermidor_services::mail_import::{ImapCopy, ImapSession, ImportError, MailboxAccess, OwnMailbox};
@@ -79,6 +80,7 @@ async fn old_mail_comes_along_once() {
     from_gmail(ip, &paper).await;
     from_a_server_that_holds_back(ip, &paper).await;
     from_an_mbox_into_a_small_mailbox(&new.folder("export"), ip, &paper).await;
+    in_groups(&new.folder("export"), old_ip, ip, &paper).await;
 
     // A mailbox that is lost or put back gets its mail again.
     let (file, boxes) = (new.folder("export").join("again"), new.folder("volume").join("boxes"));
@@ -320,4 +322,41 @@ async fn from_an_mbox_into_a_small_mailbox(folder: &Path, ip: IpAddr, paper: &Te
     let mut here = inbox(ip, paper, "paul", "open it").await.unwrap();
     ask(&mut here, &["SELECT Temporary", "STORE 2 +FLAGS (\\Deleted)", "CLOSE"]).await;
     assert_eq!(from_files(&file, &to).await.unwrap().summary(), "1 copied, 2 here before, 0 left behind");
+}
+
+/// More messages than a group has, each text twice in a row, from a file and from a server.
+async fn in_groups(folder: &Path, old_ip: IpAddr, ip: IpAddr, paper: &TestCertificate) {
+    const MESSAGES: usize = 120;
+    let (file, to) = (folder.join("Many.mbox"), access(ip, paper, "marie"));
+    let text = |kind: &str, number: usize| format!("Subject: {kind} {}\r\n\r\nhello\r\n", number / 2);
+    let separator = "From a@b Mon Mar  1 10:00:00 2021\r\n";
+    let mut mbox = Vec::from_iter((0..MESSAGES).map(|n| format!("{separator}{}\r\n", text("filed", n))));
+    mbox.insert(10, format!("{separator}\r\n"));
+    std::fs::write(&file, mbox.concat()).unwrap();
+    let mut here = inbox(ip, paper, "marie", "sesame").await.unwrap();
+    // From now on Dovecot counts the folder's transactions.
+    let transactions = "STATUS Many (HIGHESTMODSEQ)";
+    ask(&mut here, &["CREATE Many", transactions]).await;
+    let began = Instant::now();
+    let counts = from_files(&file, &to).await.unwrap();
+    println!("the import of {MESSAGES} messages from a file took {:.2?}", began.elapsed());
+    assert_eq!(counts.summary(), "60 copied, 60 here before, 1 left behind");
+    assert!(counts.named[0].ends_with("it is empty"), "{counts:?}");
+    assert_eq!(from_files(&file, &to).await.unwrap().summary(), "0 copied, 120 here before, 1 left behind");
+
+    let mut there = inbox(old_ip, paper, "marie", "sesame").await.unwrap();
+    let literal = |text: String| format!(" (\\Flagged) {{{}+}}\r\n{text}", text.len());
+    let literals = Vec::from_iter((0..MESSAGES).map(|n| literal(text("served", n)))).concat();
+    ask(&mut there, &["CREATE Many", &format!("APPEND Many{literals}")]).await;
+    let (began, mut progress) = (Instant::now(), ImportProgress::default());
+    round(SocketAddr::new(old_ip, 993), &to, 6, &mut progress).await.unwrap();
+    println!("the import of {} messages from a server took {:.2?}", progress.total, began.elapsed());
+    assert_eq!((progress.counts.copied, progress.counts.dealt_with()), (60, progress.total));
+
+    let status = ask(&mut here, &[transactions]).await;
+    let counted: u32 = status.split_once("MODSEQ ").unwrap().1.split_once(')').unwrap().0.parse().unwrap();
+    assert!(counted < 30, "the messages were stored one by one: {status}");
+    let flagged = ask(&mut here, &["EXAMINE Many", "SEARCH RETURN (ALL) FLAGGED"]).await;
+    assert!(flagged.ends_with(" ALL 61:120"), "{flagged}");
+    assert_eq!(ask(&mut here, &["SEARCH SUBJECT \"served 59\""]).await, "* SEARCH 120");
 }

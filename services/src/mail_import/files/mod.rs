@@ -1,4 +1,4 @@
-//! Old mail in files: mbox, Maildir and .eml, read one message at a time.
+//! Old mail in files: mbox, Maildir and .eml, read a group of messages at a time.
 
 mod labels;
 mod maildir;
@@ -7,6 +7,7 @@ mod survey;
 
 pub use survey::{MailFiles, survey};
 
+use super::fetch::{GROUP_BYTES_MAX, GROUP_MAX};
 use super::message::{MESSAGE_MAX, OldMessage, TOO_LARGE, header_date, left_behind};
 use super::own_mailbox::OwnMailbox;
 use super::session::ImportError;
@@ -16,9 +17,6 @@ use std::io::{self, BufReader, Read};
 use std::path::Path;
 use survey::{MailFile, MailFileKind};
 use thermidor_model::mail::imports::ImportCounts;
-
-/// After how many messages the ledger is saved.
-const SAVE_EVERY: u64 = 100;
 
 /// What became of a message, or of a file.
 pub enum FileReport<'a> {
@@ -36,6 +34,52 @@ enum FileEntry {
     Unreadable(String),
 }
 
+/// Messages that are stored together, and the place of each.
+#[derive(Default)]
+struct FileGroup {
+    places: Vec<String>,
+    messages: Vec<OldMessage>,
+    bytes: usize,
+}
+
+impl FileGroup {
+    /// Returns whether the group is full.
+    fn add(&mut self, place: String, message: OldMessage) -> bool {
+        self.bytes += message.bytes.len();
+        self.places.push(place);
+        self.messages.push(message);
+        self.messages.len() >= GROUP_MAX || self.bytes >= GROUP_BYTES_MAX
+    }
+
+    async fn copy(
+        self,
+        own: &mut OwnMailbox,
+        round: Option<&str>,
+        counts: &mut ImportCounts,
+        report: &mut impl FnMut(FileReport<'_>),
+    ) -> Result<(), ImportError> {
+        let stored = own.store_together(&self.messages, round, counts).await?;
+        for (index, message) in self.messages.iter().enumerate() {
+            if stored.contains(&index) {
+                continue;
+            }
+            match own.offer(message, round, counts).await {
+                Ok(()) => {}
+                Err(ImportError::Refused(why)) => {
+                    leave(left_behind(&self.places[index], &message.bytes, &why), counts, report);
+                }
+                Err(e) => return Err(e),
+            }
+        }
+        Ok(())
+    }
+}
+
+fn leave(what: String, counts: &mut ImportCounts, report: &mut impl FnMut(FileReport<'_>)) {
+    report(FileReport::LeftBehind(&what));
+    counts.leave_behind(what);
+}
+
 /// Copies all messages, and returns how many were deleted ones. After an error it can simply be run again.
 pub async fn copy_files(
     files: &MailFiles,
@@ -48,31 +92,26 @@ pub async fn copy_files(
     for folder in &files.empty_folders {
         own.make_folder_once(folder).await?;
     }
-    for entry in files.files.iter().flat_map(entries) {
-        let left = match entry {
-            FileEntry::Message(place, message) => match own.offer(&message, round, counts).await {
-                Ok(()) => None,
-                Err(ImportError::Refused(why)) => Some(left_behind(&place, &message.bytes, &why)),
-                Err(e) => {
-                    // People make room by deleting what has just come.
-                    own.ledger.save().await?;
-                    return Err(e);
+    let mut unread = files.files.iter().flat_map(entries).peekable();
+    while unread.peek().is_some() {
+        let mut group = FileGroup::default();
+        for entry in unread.by_ref() {
+            match entry {
+                FileEntry::Message(place, message) => {
+                    let is_full = group.add(place, message);
+                    if is_full {
+                        break;
+                    }
                 }
-            },
-            FileEntry::Deleted => {
-                deleted += 1;
-                continue;
+                FileEntry::Deleted => deleted += 1,
+                FileEntry::Unreadable(what) => leave(what, counts, &mut report),
             }
-            FileEntry::Unreadable(what) => Some(what),
-        };
-        if let Some(what) = left {
-            report(FileReport::LeftBehind(&what));
-            counts.leave_behind(what);
         }
+        let copied = group.copy(own, round, counts, &mut report).await;
+        // After an error too: people make room by deleting what has just come.
+        own.ledger.save().await?;
+        copied?;
         report(FileReport::Progress(counts));
-        if counts.dealt_with().is_multiple_of(SAVE_EVERY) {
-            own.ledger.save().await?;
-        }
     }
     own.ledger.save().await?;
     Ok(deleted)
