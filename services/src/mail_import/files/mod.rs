@@ -117,6 +117,16 @@ pub async fn copy_files(
     Ok(deleted)
 }
 
+/// How many messages [`copy_files`] will count, with the files that it can't read. It reads through each mbox.
+pub fn count_messages(files: &MailFiles) -> u64 {
+    let count = |file: &MailFile| match file.kind {
+        MailFileKind::Mbox => entries(file).filter(|entry| !matches!(entry, FileEntry::Deleted)).count(),
+        MailFileKind::Maildir => maildir::list(&file.path).map_or(1, |listed| listed.len()),
+        MailFileKind::Single | MailFileKind::Other(_) => 1,
+    };
+    files.files.iter().map(count).sum::<usize>() as u64
+}
+
 fn entries(file: &MailFile) -> Box<dyn Iterator<Item = FileEntry> + '_> {
     let MailFile { path, folder, kind } = file;
     let unreadable = move |e: io::Error| FileEntry::Unreadable(format!("{}: {e}", path.display()));

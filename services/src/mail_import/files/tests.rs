@@ -14,7 +14,11 @@ fn tree(files: &[(&str, &str)]) -> tempfile::TempDir {
 }
 
 fn read(path: &Path) -> Vec<FileEntry> {
-    survey(path).unwrap().files.iter().flat_map(entries).collect()
+    let files = survey(path).unwrap();
+    let read: Vec<FileEntry> = files.files.iter().flat_map(entries).collect();
+    let counted = read.iter().filter(|entry| !matches!(entry, FileEntry::Deleted)).count();
+    assert_eq!(count_messages(&files), counted as u64);
+    read
 }
 
 /// Folder, flags and date of each message.

@@ -14,7 +14,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 use thermidor_model::ServiceName;
 use thermidor_model::mail::imports::ImportCounts;
-use thermidor_services::mail_import::files::{FileReport, MailFiles, copy_files, survey};
+use thermidor_services::mail_import::files::{FileReport, MailFiles, copy_files, count_messages, survey};
 use thermidor_services::mail_import::{ImportError, MailboxAccess, OwnMailbox};
 
 const SHOW_EVERY: Duration = Duration::from_secs(5);
@@ -36,10 +36,13 @@ pub fn import(
         client::ask_for::<MailboxAccess>(paths, &Request::Mail { service: service.clone(), ask })
     };
     let (runtime, mut access) = (runtime()?, ask(again)?);
+    eprintln!("Counting the messages in {}", from.display());
+    let total = count_messages(&files);
+    eprintln!("0 of {total} messages");
     let (mut copied, mut copied_bytes, mut attempts) = (0, 0, 0);
     let (mut counts, deleted) = loop {
         let mut counts = ImportCounts::default();
-        let error = match runtime.block_on(attempt(&files, &access, &mut counts)) {
+        let error = match runtime.block_on(attempt(&files, total, &access, &mut counts)) {
             Ok(deleted) => break (counts, deleted),
             Err(error) => error,
         };
@@ -86,6 +89,7 @@ fn lock(from: &Path) -> Result<File, CommandError> {
 
 async fn attempt(
     files: &MailFiles,
+    total: u64,
     access: &MailboxAccess,
     counts: &mut ImportCounts,
 ) -> Result<u64, ImportError> {
@@ -94,7 +98,8 @@ async fn attempt(
     let report = |report: FileReport<'_>| match report {
         FileReport::LeftBehind(what) => eprintln!("left behind: {what}"),
         FileReport::Progress(so_far) if shown.elapsed() >= SHOW_EVERY => {
-            eprintln!("{}", so_far.summary());
+            let dealt_with = so_far.dealt_with();
+            eprintln!("{dealt_with} of {} messages: {}", total.max(dealt_with), so_far.summary());
             shown = Instant::now();
         }
         FileReport::Progress(_) => {}
