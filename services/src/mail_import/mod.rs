@@ -12,4 +12,4 @@ mod session;
 
 pub use from_imap::ImapCopy;
 pub use own_mailbox::{MailboxAccess, OwnMailbox};
-pub use session::{ImapSession, ImportError};
+pub use session::{ImapSession, ImportError, TAKES_NO_PASSWORD};

@@ -43,6 +43,8 @@ const PASSING: [&str; 10] = [
 /// message, to which it adds that one should try again.
 const LASTING: [&str; 5] =
     ["[trycreate]", "[alreadyexists]", "[nonexistent]", "[cannot]", "fetch server error"];
+/// How the refusal ends if a server offers only OAuth.
+pub const TAKES_NO_PASSWORD: &str = "offers no login with a password";
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ImportError {
@@ -133,6 +135,8 @@ impl ImapSession {
         } else if self.can("AUTH=PLAIN") {
             let login = STANDARD.encode(format!("\0{user}\0{password}"));
             self.exchange("AUTHENTICATE PLAIN", &[(login.as_bytes(), "")]).await?;
+        } else if self.can("LOGINDISABLED") && (self.can("AUTH=XOAUTH2") || self.can("AUTH=OAUTHBEARER")) {
+            return Err(ImportError::Refused(format!("{} {TAKES_NO_PASSWORD}", self.name)));
         } else {
             let command = format!("LOGIN {} {{{}}}", quoted(user), password.len());
             self.exchange(&command, &[(password.as_bytes(), "")]).await?;

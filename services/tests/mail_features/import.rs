@@ -265,6 +265,17 @@ async fn provider(paper: &TestCertificate, answering: Answering) -> SocketAddr {
     address
 }
 
+#[tokio::test]
+async fn a_server_that_takes_only_oauth_is_sent_no_password() {
+    fn answer(command: &str, _: &mut Vec<u32>, _: bool) -> Option<String> {
+        (command == "CAPABILITY").then(|| "* CAPABILITY IMAP4rev1 AUTH=XOAUTH2 LOGINDISABLED\r\n".into())
+    }
+    let paper = paper();
+    let from = provider(&paper, answer).await;
+    let refusal = round(from, &access(from.ip(), &paper, "marie"), 1, &mut ImportProgress::default()).await;
+    assert_eq!(refusal, Err(ImportError::Refused(format!("{HOST} offers no login with a password"))));
+}
+
 async fn from_gmail(ip: IpAddr, paper: &TestCertificate) {
     let (from, to) = (provider(paper, gmail_answer).await, access(ip, paper, "paul"));
     let mut progress = ImportProgress::default();

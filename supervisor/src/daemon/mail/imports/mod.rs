@@ -1,5 +1,6 @@
 //! Imports of old mailboxes: the commands, and the task that has the active radiator carry them out.
 
+mod advice;
 mod job;
 mod logins;
 mod requests;

@@ -1,5 +1,6 @@
 //! Answers `thermidor mail import`, on any radiator.
 
+use super::advice;
 use super::logins::{self, IMAP_PORT};
 use crate::api::CommandError;
 use crate::api::mail::imports::{ImportView, ImportsRequest};
@@ -14,7 +15,7 @@ use thermidor_model::mail::imports::{ImportJob, ImportSource, ImportsChange, imp
 use thermidor_model::state::MAIL_FEATURES_ARE_KNOWN;
 use thermidor_model::{Command, ServiceName, State};
 use thermidor_raft::Node;
-use thermidor_services::mail_import::{ImportError, MailboxAccess};
+use thermidor_services::mail_import::MailboxAccess;
 use thermidor_services::recipe::mail::PROXY_OFFSET;
 
 /// Less than the command line waits.
@@ -49,7 +50,7 @@ pub async fn answer(
         }
         ImportsRequest::Start { account, source, password, again } => {
             ensure_account(&state, service, &account)?;
-            try_login(&source, &password).await?;
+            try_login(&source, &account, &password).await?;
             if again {
                 forget(node, &state, service, &account).await?;
             }
@@ -103,7 +104,7 @@ fn ensure_account(state: &State, service: &ServiceName, account: &str) -> Result
     ))
 }
 
-async fn try_login(source: &ImportSource, password: &str) -> Result<(), CommandError> {
+async fn try_login(source: &ImportSource, account: &str, password: &str) -> Result<(), CommandError> {
     let Ok(tried) = tokio::time::timeout(LOGIN_MAX, logins::log_in(source, password)).await else {
         return Err(CommandError::new(format!(
             "{} does not answer in {} s",
@@ -118,19 +119,7 @@ async fn try_login(source: &ImportSource, password: &str) -> Result<(), CommandE
         }
         Err(error) => error,
     };
-    let hint = match &error {
-        ImportError::Refused(_) => {
-            "give the name for logging in with `--user`. Gmail, iCloud, Yahoo and others want an app password; where \
-             a provider takes no password at all, import its export"
-        }
-        ImportError::Later(_) => "try again later",
-        ImportError::Broken(why) if why.contains("certificate") => {
-            "use the name that is in its certificate; if a private authority has signed that, add `--root FILE`"
-        }
-        ImportError::Broken(_) => {
-            "check the name of the provider's IMAP server; another port is `--from HOST:PORT`"
-        }
-    };
+    let hint = advice::after_failed_login(&source.host, account, &error);
     Err(CommandError::new(format!("can't log in as {}: {error}", source.user)).with_hint(hint))
 }
 

@@ -1,0 +1,78 @@
+//! What to do when the old provider does not let an import in.
+
+use thermidor_services::mail_import::{ImportError, TAKES_NO_PASSWORD};
+
+const MICROSOFT: [&str; 4] = ["outlook.com", "office365.com", "hotmail.com", "live.com"];
+/// By the domains of their IMAP servers.
+const APP_PASSWORDS: [(&[&str], &str); 4] = [
+    (
+        &["gmail.com", "googlemail.com"],
+        "Gmail takes only an app password: turn on 2-Step Verification, make one at \
+         https://myaccount.google.com/apppasswords, and enter it here. If that page offers none, export Mail at \
+         https://takeout.google.com, unpack it, and give its folder to `--from`",
+    ),
+    (
+        &["me.com", "icloud.com"],
+        "iCloud takes only an app password: make one at https://account.apple.com, under Sign-In and Security, \
+         App-Specific Passwords, and enter it here",
+    ),
+    (
+        &["yahoo.com"],
+        "Yahoo takes only an app password: make one at https://login.yahoo.com/account/security, and enter it here",
+    ),
+    (
+        &["aol.com"],
+        "AOL takes only an app password: make one at https://login.aol.com/account/security, and enter it here",
+    ),
+];
+const OTHERS: &str = "check the password, and that IMAP is turned on in the provider's settings; with two-factor login, \
+                      make an app password there and enter that";
+const USER: &str = "The name for logging in, usually the old address, goes in `--user`";
+
+pub fn after_failed_login(host: &str, account: &str, error: &ImportError) -> String {
+    let is_at = |domains: &[&str]| {
+        domains.iter().any(|domain| host == *domain || host.ends_with(&format!(".{domain}")))
+    };
+    let known = APP_PASSWORDS.iter().find(|(domains, _)| is_at(domains)).map(|(_, advice)| *advice);
+    match (error, known) {
+        (ImportError::Refused(said), _) if is_at(&MICROSOFT) || said.ends_with(TAKES_NO_PASSWORD) => format!(
+            "{host} takes only OAuth, which the import lacks; an app password does not help. Add the old account to \
+             Thunderbird, have it download all folders (File, Offline, Download/Sync Now), and close it. Copy the \
+             account's folder below `ImapMail` in its profile to this machine, and run \
+             `thermidor mail import {account} --from FOLDER`. Have the provider forward what arrives later"
+        ),
+        (ImportError::Refused(_), _) => format!("{}. {USER}", known.unwrap_or(OTHERS)),
+        (ImportError::Later(_), Some(advice)) => format!("try again later. {advice}"),
+        (ImportError::Later(_), None) => "try again later".into(),
+        (ImportError::Broken(why), _) if why.contains("certificate") => {
+            "use the name that is in its certificate; if a private authority has signed that, add `--root FILE`".into()
+        }
+        (ImportError::Broken(_), _) => {
+            "check the name of the provider's IMAP server; another port is `--from HOST:PORT`".into()
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_refusal_says_what_this_provider_takes() {
+        let (refused, oauth) = ("NO LOGIN failed.", format!("it {TAKES_NO_PASSWORD}"));
+        for (host, said, words) in [
+            ("imap.gmail.com", refused, "myaccount.google.com/apppasswords"),
+            ("imap.mail.me.com", refused, "App-Specific Passwords"),
+            ("export.imap.mail.yahoo.com", refused, "login.yahoo.com"),
+            ("outlook.office365.com", refused, "`thermidor mail import marie --from FOLDER`"),
+            ("imap.example.net", oauth.as_str(), "only OAuth"),
+            ("imap.home.com", refused, "check the password"),
+        ] {
+            let advice = after_failed_login(host, "marie", &ImportError::Refused(said.into()));
+            assert!(advice.contains(words), "{host}: {advice}");
+        }
+        let unreached =
+            after_failed_login("imap.gmail.com", "marie", &ImportError::Broken("no answer".into()));
+        assert!(unreached.starts_with("check the name"), "{unreached}");
+    }
+}
