@@ -16,6 +16,8 @@ const KEY_AGE_MS: u64 = 90 * DAY_MS;
 const SETTLE_MS: u64 = HOUR_MS;
 /// How long a record outlives its key. Mail waits in queues for up to five days.
 const FORMER_MS: u64 = 7 * DAY_MS;
+/// The same after a theft: the thief can sign for as long.
+const EXPOSED_MS: u64 = HOUR_MS;
 /// How long a record that the home writes itself may be missing before a person is told.
 const PATIENCE_MS: u64 = DAY_MS;
 const REMIND_MS: u64 = 30 * DAY_MS;
@@ -31,7 +33,7 @@ pub struct DkimRecord {
     pub signing: Option<DkimKey>,
     /// Published, and waiting to be seen.
     pub next: Option<DkimKey>,
-    /// Still published, each with the time at which it stopped signing.
+    /// Still published, each with the time from which its week counts.
     pub former: Vec<(DkimPublic, UnixMs)>,
     /// Names of keys that are no longer published, oldest first.
     pub retired: Vec<String>,
@@ -151,6 +153,10 @@ fn has_private(key: &DkimKey, state: &dyn MailSurroundings) -> bool {
     state.has_secret(&key.public.secret())
 }
 
+fn is_exposed(key: &DkimKey, state: &dyn MailSurroundings) -> bool {
+    key.home_key < state.sealed_under()
+}
+
 fn event(view: MailView<'_>, weight: Weight, about: &str, text: &str) -> MailEvent {
     let service = view.service;
     MailEvent { weight, key: format!("dkim/{service}/{about}"), text: format!("{service}: {text}") }
@@ -183,12 +189,11 @@ impl DkimRecord {
         let Some(signing) = self.signing.as_ref().filter(|key| has_private(key, view.state)) else {
             return DkimStep::Make;
         };
-        let is_exposed = |key: &DkimKey| key.home_key < view.state.sealed_under();
         let signs_for_ms = left_ms(signing.made_ms, KEY_AGE_MS, now);
         let needs_successor = match &self.next {
-            Some(next) => is_exposed(next) || !has_private(next, view.state),
+            Some(next) => is_exposed(next, view.state) || !has_private(next, view.state),
             // A person who has not written the first records yet may be copying them just now.
-            None => is_exposed(signing) || (signs_for_ms == 0 && signing.seen_ms.is_some()),
+            None => is_exposed(signing, view.state) || (signs_for_ms == 0 && signing.seen_ms.is_some()),
         };
         if needs_successor {
             return DkimStep::Make;
@@ -252,7 +257,7 @@ impl DkimRecord {
             self.next = Some(key);
             "The old key signs until they are seen"
         } else {
-            self.sign_with(key, view.at);
+            self.sign_with(key, view);
             "It signs already, but nobody can verify that without them"
         };
         let names = public.record_names();
@@ -266,8 +271,16 @@ impl DkimRecord {
         Ok(vec![event(view, weight, &public.name, &text)])
     }
 
-    fn sign_with(&mut self, key: DkimKey, at: UnixMs) {
-        self.former.extend(self.signing.replace(key).map(|old| (old.public, at)));
+    fn sign_with(&mut self, key: DkimKey, view: MailView<'_>) {
+        let Some(old) = self.signing.replace(key) else { return };
+        let was_stolen = is_exposed(&old, view.state);
+        self.former.push((old.public, view.at));
+        if was_stolen {
+            // Deleted keys may be on the stolen disk too.
+            for (_, since) in &mut self.former {
+                *since = (*since).min(view.at.saturating_sub(FORMER_MS - EXPOSED_MS));
+            }
+        }
     }
 
     fn seen(&mut self, view: MailView<'_>) -> Vec<MailEvent> {
@@ -275,7 +288,7 @@ impl DkimRecord {
             |next: &mut DkimKey| next.seen_ms.is_some_and(|seen| left_ms(seen, SETTLE_MS, view.at) == 0);
         if let Some(next) = self.next.take_if(is_settled) {
             let text = format!("the DKIM key {} signs from now on", next.public.name);
-            self.sign_with(next, view.at);
+            self.sign_with(next, view);
             return vec![event(view, Weight::Note, "signs", &text)];
         }
         let newest = self.next.as_mut().or(self.signing.as_mut());

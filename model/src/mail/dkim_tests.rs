@@ -182,6 +182,12 @@ fn a_new_home_key_and_a_clock_that_was_years_ahead_both_bring_a_successor() {
     home.0.keys.sealed_under += 1;
     assert_eq!(home.step(1), DkimStep::Make);
     assert!(matches!(home.change(1, made("b")), Err(Refusal::Stale(_))), "sealed under the old home key");
+    home.change(1, DkimChange::Made { public: public("b"), private: Sealed { key: 1, ..sealed() } }).unwrap();
+    home.change(1, seen("b")).unwrap();
+    home.change(1 + SETTLE_MS, seen("b")).unwrap();
+    assert_eq!(home.step(1 + SETTLE_MS), wait(HOUR_MS), "the stolen key's records do not stay for a week");
+    home.change(1 + SETTLE_MS + HOUR_MS, DkimChange::Retire).unwrap();
+    assert_eq!(home.summary(), "signs b, published b, secret b, retired a");
     let mut home = SigningHome::new(true);
     home.change(900 * DAY_MS, made("a")).unwrap();
     home.change(900 * DAY_MS, seen("a")).unwrap();

@@ -25,14 +25,17 @@ const DOTS_MAX: usize = 4;
 pub type MailPolicies = BTreeMap<ServiceName, String>;
 
 /// Writes the files into the folder that the container sees as `/etc/thermidor`. Returns whether anything changed.
-/// Until the home has an authority, the names that it signs have no certificate.
+/// Until the home has an authority, the names that it signs have no certificate. With a new number of `thefts`, all
+/// certificates get new keys.
 pub fn write(
     folder: &Path,
     home: &HomeSpec,
     authority: Option<&WebAuthority>,
     policies: &MailPolicies,
+    thefts: u64,
 ) -> io::Result<bool> {
     let mut files = render(home, authority, policies)?;
+    files.insert("thefts".into(), format!("{thefts}\n"));
     files.extend(lan_prefixes()?.into_iter().flat_map(prefix_files).map(|name| (name, String::new())));
     config_files::write(folder, &files)
 }

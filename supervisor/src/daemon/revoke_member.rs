@@ -7,6 +7,8 @@ use crate::clock::within;
 use crate::daemon::leader::Leader;
 use serde_json::Value;
 use std::time::Duration;
+use thermidor_model::mail::acme::ACME_SECRETS;
+use thermidor_model::mail::dkim::DKIM_SECRETS;
 use thermidor_model::state::Role;
 use thermidor_model::{Command, NodeId, Outcome, Proposal, RadiatorName, State};
 use thermidor_raft::Node;
@@ -32,9 +34,8 @@ pub(super) async fn leave_stolen(
         )));
     }
     check_steps(state, thief_has)?;
-    // DKIM keys are replaced by the home itself.
-    let own = state.dkim_secrets();
-    let secrets = state.secrets.keys().filter(|name| !own.contains(name)).cloned().collect();
+    let is_replaced_by_home = |name: &str| name.starts_with(DKIM_SECRETS) || name.starts_with(ACME_SECRETS);
+    let secrets = state.secrets.keys().filter(|name| !is_replaced_by_home(name)).cloned().collect();
     if let Some(thief) = thief_has {
         leader.request_removal(thief).await.map_err(CommandError::new)?;
     }

@@ -21,7 +21,9 @@ pub(in crate::daemon) fn write(node: &Node, state: &State, folder: &Path) -> any
     let home = state.spec().context("no home.yaml was applied")?;
     let policies: web_config::MailPolicies =
         state.mail_services().map(|(name, _)| (name.clone(), sts::policy(state, name))).collect();
-    let written = web_config::write(folder, home, authority(node, state)?.as_ref(), &policies);
+    // Only a theft replaces the home key.
+    let thefts = state.keys.sealed_under;
+    let written = web_config::write(folder, home, authority(node, state)?.as_ref(), &policies, thefts);
     if written.with_context(|| format!("can't write {}", folder.display()))? {
         info!("the sites of the web server have changed");
     }
