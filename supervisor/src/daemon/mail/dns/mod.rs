@@ -32,7 +32,7 @@ pub(super) async fn answer(
         DnsRequest::Show => None,
         DnsRequest::Write { turn_mx } => Some(WriteScope::All { turn_mx }),
     };
-    let dns = ServiceDns::of(parts, &service).await?;
+    let mut dns = ServiceDns::of(parts, &service).await?;
     let outcome = match scope {
         Some(scope) => dns.write(scope).await?,
         None => dns.show().await?,

@@ -3,7 +3,8 @@
 use super::zones::MailZones;
 use super::{line, lookup};
 use crate::api::CommandError;
-use crate::daemon::command_support::propose_command;
+use crate::clock::within;
+use crate::daemon::command_support::{COMMAND_TIMEOUT, propose_command};
 use crate::daemon::mail::daemon_parts::MailParts;
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -14,7 +15,7 @@ use thermidor_model::mail::dns_records::{RecordInputs, RecordKind, RecordPurpose
 use thermidor_model::mail::findings::{self, CheckFinding};
 use thermidor_model::mail::{MailChange, sts};
 use thermidor_model::spec::{DnsProviderSpec, MailSpec};
-use thermidor_model::{Command, ServiceName, State};
+use thermidor_model::{Command, Outcome, ServiceName, State};
 use tracing::info;
 
 /// A command and the task of this radiator must not act on each other's half-done work.
@@ -109,9 +110,39 @@ impl<'a> ServiceDns<'a> {
         if self.settings.features.dns.is_none() {
             return Ok(());
         }
-        let command =
-            Command::Mail { service: self.service.clone(), change: Box::new(MailChange::Checks(change)) };
-        propose_command(&self.parts.node, command).await.map(drop)
+        propose_command(&self.parts.node, self.command(change)).await.map(drop)
+    }
+
+    fn command(&self, change: ChecksChange) -> Command {
+        Command::Mail { service: self.service.clone(), change: Box::new(MailChange::Checks(change)) }
+    }
+
+    /// Takes the inputs from a state that is proved to be the home's present one. A radiator that is cut off from the
+    /// home may still reach the provider, and would write retired keys or former friends again.
+    async fn catch_up(&mut self, scope: WriteScope) -> Result<(), CommandError> {
+        let (parts, number) = (self.parts, rand::random::<u64>());
+        let addresses = self.inputs.addresses.clone();
+        // The state remembers the number, which shows when this radiator has applied all that came before.
+        let own = self.command(ChecksChange::Own { addresses: addresses.clone(), backup_hosts: Vec::new() });
+        let not_written = |why: String| CommandError::no_quorum(format!("no record was written: {why}"));
+        let once = Command::Once { number, command: Box::new(own) };
+        let outcome = parts.node.propose(once, within(COMMAND_TIMEOUT)).await;
+        if let Outcome::Refused(why) = outcome.map_err(|e| not_written(e.to_string()))? {
+            return Err(CommandError::new(why.to_string()));
+        }
+        let mut applied = parts.node.state();
+        let is_applied = applied.wait_for(|state| state.once.iter().any(|(known, _)| *known == number));
+        let waited = tokio::time::timeout(COMMAND_TIMEOUT, is_applied).await;
+        let state = waited.ok().and_then(Result::ok).map(|state| state.clone());
+        let state = state.ok_or_else(|| not_written("this radiator is behind the home".into()))?;
+        let active = state.services.get(self.service).and_then(|service| service.active);
+        let has_moved = scope == WriteScope::Automatic && active != Some(parts.node.id());
+        if has_moved || state.mail_settings(self.service) != Some(&self.settings) {
+            let text = format!("no record was written: {} has just changed", self.service);
+            return Err(CommandError::new(text).with_hint("try again"));
+        }
+        self.inputs = RecordInputs { addresses, ..inputs_of(&state, self.service) };
+        Ok(())
     }
 
     /// Records the addresses and friends' hosts, if they are new.
@@ -144,7 +175,7 @@ impl<'a> ServiceDns<'a> {
         Ok(all)
     }
 
-    pub(super) async fn write(&self, scope: WriteScope) -> Result<ZonesOutcome, CommandError> {
+    pub(super) async fn write(&mut self, scope: WriteScope) -> Result<ZonesOutcome, CommandError> {
         let writer = self.writer().await?.ok_or_else(|| {
             CommandError::new(format!(
                 "{} has no DNS provider at which records could be written",
@@ -155,6 +186,7 @@ impl<'a> ServiceDns<'a> {
             )
         })?;
         let _one_at_a_time = WRITING.lock().await;
+        self.catch_up(scope).await?;
         self.note_own().await?;
         let zones = MailZones::open(&self.settings, &self.resolver, Some(writer)).await;
         let mut records = wanted(&self.settings, &self.inputs);

@@ -77,12 +77,12 @@ async fn tend(
     memory: &mut WriteMemory,
     may_check: bool,
 ) -> Result<(), CommandError> {
-    let dns = ServiceDns::of(parts, service).await?;
+    let mut dns = ServiceDns::of(parts, service).await?;
     dns.note_own().await?;
     let (record, now_ms) = (dns.record(), unix_ms());
     let is_check_due = may_check && record.is_due(now_ms, last_night_ms(now_ms, TimeZone::system()));
-    let goal = Some((dns.settings.clone(), dns.inputs.clone()));
-    if dns.provider().is_some() && (is_check_due || memory.written != goal) {
+    let goal = |dns: &ServiceDns<'_>| Some((dns.settings.clone(), dns.inputs.clone()));
+    if dns.provider().is_some() && (is_check_due || memory.written != goal(&dns)) {
         let trouble = match dns.write(WriteScope::Automatic).await {
             Ok(outcome) => outcome.failures.into_iter().next().or_else(|| dns.address_trouble()),
             Err(e) => Some(e.text),
@@ -92,7 +92,7 @@ async fn tend(
                 warn!(%service, "can't write its DNS records: {why}");
                 WriteMemory { written: None, failures: memory.failures.saturating_add(1) }
             }
-            None => WriteMemory { written: goal, failures: 0 },
+            None => WriteMemory { written: goal(&dns), failures: 0 },
         };
         let is_news = if record.is_unwritten { trouble.is_none() } else { memory.failures >= FAILURES_TOLD };
         if is_news {
