@@ -13,6 +13,7 @@ pub mod public_address;
 pub mod registration;
 mod resolver;
 pub mod router;
+pub mod sts_policy;
 mod values;
 mod web_client;
 mod writer;

@@ -1,6 +1,7 @@
 //! Turns what was seen of the line, the domains and the records into findings that say what to do.
 
 use super::dns_plan::{PlannedRecord, RecordStanding};
+use super::sts;
 use serde::{Deserialize, Serialize};
 use std::net::IpAddr;
 
@@ -10,6 +11,8 @@ const RECENT_MS: u64 = 30 * DAY_MS;
 
 /// The key of the finding without which those about the address can't be made.
 pub const ADDRESS_FINDING: &str = "address";
+
+pub const GIVE_ADDRESS: &str = "give it in mail's settings, as in `dns: { addresses: [ 203.0.113.7 ] }`";
 
 const USE_RELAY: &str = "send through your provider's mail server with `relay:` in home.yaml";
 
@@ -107,8 +110,7 @@ pub fn of_line(line: &LineFacts) -> Vec<CheckFinding> {
             all.extend(sending);
         }
         Err(why) => {
-            let why =
-                format!("{why}. If the home has a fixed IPv4 address, give it with `addresses` under `dns:`");
+            let why = format!("{why}. If the home has a fixed IPv4 address, {GIVE_ADDRESS}");
             all.push(unchecked(
                 ADDRESS_FINDING,
                 "the home's address, its reverse name and the block lists",
@@ -147,7 +149,7 @@ fn carrier_nat(address: IpAddr, router: &Result<(IpAddr, bool), String>) -> Chec
             key,
             format!(
                 "the router's outer address is {outer}, but connections leave from {address}, perhaps through a VPN. \
-                 The records get the router's. If mail is to arrive at another, give that with `addresses` under `dns:`"
+                 The records get the router's. If mail is to arrive at another, {GIVE_ADDRESS}"
             ),
         ),
         Err(why) => unchecked(key, what, &format!("{why}. {compare}")),
@@ -309,7 +311,66 @@ pub fn of_registration(
         ..RECENT_MS => problem(key, format!("{domain} expires within 30 days, and all of its mail stops then. See at your registrar that it is renewed")),
         _ => good(key, format!("{domain} does not expire within 30 days")),
     });
-    [age].into_iter().chain(expiry).collect()
+    // Without a finding, a problem that was told would be forgotten, and be mailed again.
+    let unread = dates.as_ref().err().map(|why| unchecked(key, &format!("the expiry of {domain}"), why));
+    [age].into_iter().chain(expiry).chain(unread).collect()
+}
+
+/// What a domain tells senders by MTA-STS, unless that is the home's own policy.
+pub enum OtherPolicy {
+    Absent,
+    /// A record announces it: its text, or why that can't be read.
+    Announced(Result<String, String>),
+}
+
+pub fn of_other_policy(domain: &str, hostname: &str, found: &Result<OtherPolicy, String>) -> CheckFinding {
+    let (key, what) = (&format!("old-mta-sts/{domain}"), format!("an old MTA-STS policy of {domain}"));
+    let delete = format!("delete the records _mta-sts.{domain} and mta-sts.{domain}");
+    let policy = match found {
+        Ok(OtherPolicy::Absent) => return good(key, format!("{domain} has no old MTA-STS policy")),
+        Ok(OtherPolicy::Announced(Ok(policy))) => policy,
+        Ok(OtherPolicy::Announced(Err(why))) => {
+            let why = format!("a record announces one, but {why}. If it is the old provider's, {delete}");
+            return unchecked(key, &what, &why);
+        }
+        Err(why) => return unchecked(key, &what, why),
+    };
+    let Some(kept_s) = sts::forbids_for_s(policy, hostname) else {
+        return good(key, format!("the MTA-STS policy of {domain} does not forbid {hostname}"));
+    };
+    let text = format!(
+        "the MTA-STS policy of {domain} does not name {hostname}, so large providers deliver nothing here. If it is the \
+         old provider's, {delete}; otherwise add the name to it. Senders may keep it for {} hours more, so wait that long \
+         before you turn the MX",
+        kept_s.div_ceil(3600)
+    );
+    problem(key, text)
+}
+
+/// `found`: the TLSA records for port 25 of the host. Who brings his own certificate may have made them for it.
+pub fn of_tlsa(
+    hostname: &str,
+    has_own_certificate: bool,
+    found: &Result<Vec<String>, String>,
+) -> CheckFinding {
+    let (key, name) = ("old-tlsa", format!("_25._tcp.{hostname}"));
+    let what = format!("the TLSA record of {name}");
+    match found {
+        Ok(values) if values.is_empty() => good(key, format!("{hostname} has no old TLSA record")),
+        Ok(_) if has_own_certificate => unchecked(
+            key,
+            &what,
+            "it is not compared with your certificate. If it is the old provider's, delete it",
+        ),
+        Ok(_) => problem(
+            key,
+            format!(
+                "{name} has a TLSA record, which the home does not keep in step with its certificate. Senders that use \
+                 DANE deliver nothing here unless the two agree: delete it before {hostname} leads to this home"
+            ),
+        ),
+        Err(why) => unchecked(key, &what, why),
+    }
 }
 
 /// `can_write`: whether `dns:` names a provider. What should not be there, and is not, gives no finding.

@@ -74,6 +74,7 @@ fn a_relay_mends_what_only_concerns_sending() {
 fn a_home_off_the_net_has_no_problem_but_nothing_checked() {
     let line = LineFacts { outgoing: Err("off".into()), ipv4: Err("off".into()), ..business_line() };
     assert_eq!(marks(&of_line(&line)), "?address ?port-25-out");
+    assert!(of_line(&line)[0].text.contains("`dns: { addresses: [ "));
 }
 
 #[test]
@@ -81,4 +82,35 @@ fn a_domain_is_new_or_about_to_expire() {
     let on_day = |day| marks(&of_registration("a.org", &Ok((Some(0), Some(365 * DAY_MS))), day * DAY_MS));
     assert_eq!([29, 30, 336, 400].map(on_day), ["!age/a.org", "", "!expiry/a.org", "!expiry/a.org"]);
     assert_eq!(marks(&of_registration("a.org", &Ok((None, None)), 0)), "?age/a.org");
+    assert_eq!(marks(&of_registration("a.org", &Err("off".into()), 0)), "?age/a.org ?expiry/a.org");
+}
+
+#[test]
+fn an_old_policy_is_a_problem_if_senders_enforce_it_and_it_lacks_the_host() {
+    let of = |found| of_other_policy("a.org", "mail.a.org", &Ok(found));
+    let with = |mode: &str, mx: &str| {
+        let policy =
+            format!("version: STSv1\r\nmode: {mode}\r\nmx: old.net\r\nmx:{mx}\r\nmax_age: 604800\r\n");
+        of(OtherPolicy::Announced(Ok(policy)))
+    };
+    for (mode, mx, verdict) in [
+        ("enforce", "*.old.net", CheckVerdict::Problem),
+        ("enforce", "*.org", CheckVerdict::Problem),
+        ("enforce", "*.a.org", CheckVerdict::Good),
+        ("enforce", "Mail.a.org", CheckVerdict::Good),
+        ("testing", "*.old.net", CheckVerdict::Good),
+    ] {
+        assert_eq!(with(mode, mx).verdict, verdict, "{mode} {mx}");
+    }
+    assert!(with("enforce", "b.net").text.contains("168 hours"));
+    let others = [OtherPolicy::Absent, OtherPolicy::Announced(Err("no answer".into()))];
+    assert_eq!(marks(&others.map(of)), "?old-mta-sts/a.org");
+}
+
+#[test]
+fn a_tlsa_record_is_a_problem_unless_it_may_be_for_a_persons_own_certificate() {
+    let there = Ok(vec!["3 1 1 00ff".to_owned()]);
+    let cases = [(false, &Ok(Vec::new())), (false, &there), (true, &there)];
+    let found = cases.map(|(is_own, found)| marks(&[of_tlsa("mail.a.org", is_own, found)]));
+    assert_eq!(found, ["", "!old-tlsa", "?old-tlsa"]);
 }

@@ -21,6 +21,22 @@ pub fn policy_id(state: &State, service: &ServiceName) -> String {
     blake3::hash(policy(state, service).as_bytes()).to_hex()[..20].to_owned()
 }
 
+/// If senders that have this policy do not deliver to the host: for how long they keep it.
+pub(super) fn forbids_for_s(policy: &str, hostname: &str) -> Option<u64> {
+    let policy = policy.to_ascii_lowercase();
+    let values = |wanted: &str| -> Vec<&str> {
+        let fields = policy.lines().filter_map(|line| line.split_once(':'));
+        fields.filter(|(name, _)| name.trim() == wanted).map(|(_, value)| value.trim()).collect()
+    };
+    let parent = hostname.split_once('.').map(|(_, parent)| parent);
+    let is_named = values("mx").into_iter().any(|mx| match mx.strip_prefix("*.") {
+        Some(domain) => Some(domain) == parent,
+        None => mx == hostname,
+    });
+    let kept_s = values("max_age").first()?.parse().ok()?;
+    (values("mode").first() == Some(&"enforce") && !is_named).then_some(kept_s)
+}
+
 /// Who has signed a certificate from files is not known, and another ACME directory may be a private or a staging one.
 fn has_public_certificate(state: &State, service: &ServiceName) -> bool {
     let web = state.spec().and_then(|home| home.web_server());

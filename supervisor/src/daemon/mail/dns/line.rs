@@ -5,10 +5,10 @@ use crate::clock::unix_ms;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use thermidor_dns::block_list::{self, ADDRESS_LISTS, DOMAIN_LIST, Listing};
 use thermidor_dns::greeting::{self, SMTP_PORT};
-use thermidor_dns::{DnsError, Kind, Resolver, public_address, registration, router};
+use thermidor_dns::{DnsError, Kind, Resolver, public_address, registration, router, sts_policy};
 use thermidor_model::mail::checks::ChecksRecord;
 use thermidor_model::mail::findings::{
-    self, AddressFacts, CheckFinding, LineFacts, ListEntry, Relayed, ReverseName,
+    self, AddressFacts, CheckFinding, LineFacts, ListEntry, OtherPolicy, Relayed, ReverseName,
 };
 use thermidor_model::spec::{MailSpec, RelayUse};
 
@@ -19,11 +19,12 @@ pub(super) async fn findings(
     addresses: &Result<Vec<IpAddr>, String>,
     record: Option<&ChecksRecord>,
 ) -> Vec<CheckFinding> {
-    let (ipv4, ipv6, outgoing, of_domains) = tokio::join!(
+    let (ipv4, ipv6, outgoing, of_domains, left_over) = tokio::join!(
         ipv4(settings, resolver, addresses, record),
         ipv6(settings, resolver),
         greeting::of_large_provider(resolver, SMTP_PORT),
         domains(settings, resolver),
+        leftovers(settings, resolver),
     );
     let relays = settings.features.relays.iter().map(|relay| match relay.used_for {
         RelayUse::All => Relayed::All,
@@ -33,7 +34,7 @@ pub(super) async fn findings(
     let relayed = relays.max().unwrap_or(Relayed::Nothing);
     let outgoing = worded(outgoing.map(worded));
     let line = LineFacts { hostname: settings.hostname.clone(), relayed, outgoing, ipv4, ipv6 };
-    [findings::of_line(&line), of_domains].concat()
+    [findings::of_line(&line), of_domains, left_over].concat()
 }
 
 fn worded<T>(result: Result<T, DnsError>) -> Result<T, String> {
@@ -120,4 +121,27 @@ async fn domains(settings: &MailSpec, resolver: &Resolver) -> Vec<CheckFinding> 
         all.extend(findings::of_registration(&domain, &dates, unix_ms()));
     }
     all
+}
+
+/// The records of a former provider that keep senders from the home.
+async fn leftovers(settings: &MailSpec, resolver: &Resolver) -> Vec<CheckFinding> {
+    let host = &settings.hostname;
+    let tlsa = lookup::published(resolver, &format!("_25._tcp.{host}"), Kind::TLSA).await;
+    let mut all = vec![findings::of_tlsa(host, settings.certificate.is_some(), &tlsa)];
+    for domain in lookup::domains(settings) {
+        all.push(findings::of_other_policy(&domain, host, &other_policy(settings, resolver, &domain).await));
+    }
+    all
+}
+
+async fn other_policy(settings: &MailSpec, resolver: &Resolver, domain: &str) -> Result<OtherPolicy, String> {
+    let texts = lookup::published(resolver, &format!("_mta-sts.{domain}"), Kind::TXT).await?;
+    if !texts.iter().any(|text| text.starts_with("v=STSv1")) {
+        return Ok(OtherPolicy::Absent);
+    }
+    let alias = lookup::published(resolver, &format!("mta-sts.{domain}"), Kind::CNAME).await?;
+    if settings.features.pages && alias.contains(&settings.hostname) {
+        return Ok(OtherPolicy::Absent);
+    }
+    Ok(OtherPolicy::Announced(worded(sts_policy::of(resolver, domain).await)))
 }

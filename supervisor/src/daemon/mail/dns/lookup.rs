@@ -38,7 +38,7 @@ fn routers_if_public(outer: Option<IpAddr>, seen: Vec<IpAddr>) -> Vec<IpAddr> {
     }
 }
 
-async fn published(resolver: &Resolver, name: &str, kind: Kind) -> Result<Vec<String>, String> {
+pub(super) async fn published(resolver: &Resolver, name: &str, kind: Kind) -> Result<Vec<String>, String> {
     resolver.at_source(name).await.values(name, kind).await.map_err(|e| e.to_string())
 }
 

@@ -12,7 +12,7 @@ use thermidor_dns::{Resolver, Writer};
 use thermidor_model::mail::checks::{ChecksChange, ChecksRecord};
 use thermidor_model::mail::dns_plan::{PlannedRecord, RecordStanding, plan};
 use thermidor_model::mail::dns_records::{RecordInputs, RecordKind, RecordPurpose, WantedRecord, wanted};
-use thermidor_model::mail::findings::{self, CheckFinding};
+use thermidor_model::mail::findings::{self, CheckFinding, GIVE_ADDRESS};
 use thermidor_model::mail::{MailChange, sts};
 use thermidor_model::spec::{DnsProviderSpec, MailSpec};
 use thermidor_model::{Command, Outcome, ServiceName, State};
@@ -91,9 +91,7 @@ impl<'a> ServiceDns<'a> {
 
     pub(super) fn address_trouble(&self) -> Option<String> {
         let why = self.addresses.as_ref().err()?;
-        Some(format!(
-            "the home's address in the internet is not known ({why}): give it with `addresses` under `dns:`"
-        ))
+        Some(format!("the home's address in the internet is not known ({why}): {GIVE_ADDRESS}"))
     }
 
     /// Which records are left out.
