@@ -6,8 +6,7 @@ use crate::name::UnixMs;
 use crate::state::{Sealed, Weight};
 use serde::{Deserialize, Serialize};
 
-const MINUTE_MS: u64 = 60_000;
-const HOUR_MS: u64 = 60 * MINUTE_MS;
+const HOUR_MS: u64 = 3_600_000;
 const DAY_MS: u64 = 24 * HOUR_MS;
 
 /// The age at which a key gets a successor.
@@ -21,6 +20,8 @@ const EXPOSED_MS: u64 = HOUR_MS;
 /// How long a record that the home writes itself may be missing before a person is told.
 const PATIENCE_MS: u64 = DAY_MS;
 const REMIND_MS: u64 = 30 * DAY_MS;
+/// The first pause between two looks for a record, which is still being written at the first. It doubles.
+const LOOK_FIRST_MS: u64 = 5_000;
 /// How many retired keys are remembered, so that their records can be deleted.
 const RETIRED_MAX: usize = 8;
 
@@ -212,7 +213,7 @@ impl DkimRecord {
                     Some(told) => left_ms(told, REMIND_MS, now),
                     None => left_ms(newest.made_ms, PATIENCE_MS, now),
                 };
-                let again_ms = now.abs_diff(newest.made_ms).clamp(MINUTE_MS, HOUR_MS);
+                let again_ms = now.abs_diff(newest.made_ms).clamp(LOOK_FIRST_MS, HOUR_MS);
                 DkimStep::Look { public: newest.public.clone(), tell: tell_in_ms == 0, again_ms }
             }
         }

@@ -108,7 +108,7 @@ fn a_key_is_replaced_after_a_quarter_once_its_successor_is_seen_and_stays_publis
     let mut home = SigningHome::new(true);
     for (at, due, change, mails, then) in [
         (0, DkimStep::Make, Some(made("a")), 0, "signs a, published a, secret a, retired "),
-        (1, look("a", false, MINUTE_MS), Some(seen("a")), 0, "signs a, published a, secret a, retired "),
+        (1, look("a", false, LOOK_FIRST_MS), Some(seen("a")), 0, "signs a, published a, secret a, retired "),
         (DAY_MS, wait(89 * DAY_MS), None, 0, "signs a, published a, secret a, retired "),
         (quarter, DkimStep::Make, Some(made("b")), 0, "signs a, published ab, secret ab, retired "),
         (

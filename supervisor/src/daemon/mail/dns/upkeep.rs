@@ -49,11 +49,15 @@ pub(in crate::daemon::mail) async fn run(parts: &MailParts) {
     let (mut states, me) = (parts.node.state(), parts.node.id());
     let mut memories: BTreeMap<ServiceName, WriteMemory> = BTreeMap::new();
     let (mut known, mut next) = (DnsDuties::new(), Instant::now());
+    let mut tended_ms = unix_ms();
     loop {
         let present = duties(&states.borrow_and_update(), me);
+        // `next` is late after a sleep of the machine, or once its clock has been set.
+        let is_time = Instant::now() >= next || Duration::from_millis(unix_ms().abs_diff(tended_ms)) >= EVERY;
         // The checks wait for a tick: a service that has just come here may not answer yet.
-        let is_tick = present == known && Instant::now() >= next;
+        let is_tick = present == known && is_time;
         if is_tick || present != known {
+            tended_ms = unix_ms();
             memories.retain(|service, _| present.contains_key(service));
             for service in Vec::from_iter(present.keys().cloned()) {
                 let memory = memories.entry(service.clone()).or_default();
