@@ -29,3 +29,11 @@ int clock_gettime(clockid_t clock, struct timespec *now) {
     if (!failed && clock == CLOCK_REALTIME) now->tv_sec += ahead_s();
     return failed;
 }
+
+/* The C library's own does not call clock_gettime. */
+time_t time(time_t *copy) {
+    struct timespec now;
+    if (clock_gettime(CLOCK_REALTIME, &now)) return -1;
+    if (copy) *copy = now.tv_sec;
+    return now.tv_sec;
+}

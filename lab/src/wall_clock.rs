@@ -1,8 +1,8 @@
 //! A radiator's own wall clock. Linux has only one for all machines of a lab, so a small library is loaded into the
 //! radiator's processes. Programs in Go, such as the container engine, and containers keep this computer's time.
 
-use super::Radiator;
 use super::command::{LabError, at, output};
+use super::{Lab, Radiator};
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -17,6 +17,13 @@ pub(super) fn build(dir: &Path) -> Result<PathBuf, LabError> {
     fs::write(&source, SOURCE).map_err(at("write", &source))?;
     output(Command::new("cc").args(["-shared", "-fPIC", "-O2", "-o"]).arg(&library).arg(&source))?;
     Ok(library)
+}
+
+impl Lab {
+    /// The library, for a program on the client's machine that must agree with the radiators' clocks.
+    pub fn clock_library(&self) -> Option<&Path> {
+        self.clock.as_deref()
+    }
 }
 
 impl Radiator {

@@ -214,6 +214,26 @@ def signs(subject):
     sent_to("post", subject)
 
 
+def signs_with(key):
+    """The container takes a new key within seconds."""
+
+    def attempt():
+        subject = f"signed at {time.monotonic_ns()}"
+        send_out(subject, STRANGER)
+        message = sent_to("post", subject)
+        assert f"s={key}-rsa".encode() in message, message
+        return True
+
+    eventually(f"a signature by {key}", attempt, 30)
+
+
+def shown_certificate():
+    """Prints the serial number and the public key of the trusted certificate on port 993."""
+    with imaplib.IMAP4_SSL(HOST, ssl_context=ssl.create_default_context(cafile=ROOT), timeout=10) as imap:
+        shown = imap.sock.getpeercert(binary_form=True)
+    subprocess.run(["openssl", "x509", "-inform", "DER", "-noout", "-serial", "-pubkey"], input=shown, check=True)
+
+
 def exchangers():
     records = sorted((int(line.split()[0]), line.split()[1]) for line in look_up(DOMAIN, "MX").splitlines())
     return [host.rstrip(".") for _, host in records]

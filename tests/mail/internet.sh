@@ -1,7 +1,10 @@
 #!/bin/bash
 # Makes the lab's client the router of two homes and the internet behind it. What it starts ends with the lab.
 #
-#   internet.sh HOME_ADDRESS FRIEND_ADDRESS    the addresses in the lab to which the routers forward all ports
+#   internet.sh HOME_ADDRESS FRIEND_ADDRESS [CLOCK_LIBRARY]
+#
+# The routers forward all ports to these addresses in the lab. With the lab's library the name server's clock is as far
+# ahead as /run/clock says: it refuses an update that was signed at another time.
 set -euo pipefail
 here=$(dirname "$0")
 home=$1 friend=$2
@@ -43,7 +46,7 @@ install -d -o nobody old
 start() { # name, command...
   "${@:2}" >"$1.log" 2>&1 </dev/null &
 }
-start knot knotd --config "$here/knot.conf"
+start knot env LD_PRELOAD="${3:-}" knotd --config "$here/knot.conf"
 start acme env HOME=/run/internet caddy run --config "$here/acme.json"
 start old dovecot -F -c "$here/old-provider.conf"
 start servers /usr/bin/python3 -B "$here/servers.py"

@@ -27,17 +27,35 @@ impl ProviderHome {
     /// Forms a home of three without services. The router forwards to its floating address; that of a friend forwards
     /// to the machine that is added next.
     pub fn form(test: &str, disk_mib: Option<u64>) -> Result<Self> {
-        let options = Options { routed: true, disk_mib, ..crate::options(&home_images())? };
+        Self::form_on(test, Options { disk_mib, ..crate::options(&home_images())? })
+    }
+
+    /// The same with clocks that [`Self::set_clocks`] can set.
+    pub fn form_with_clocks(test: &str) -> Result<Self> {
+        Self::form_on(test, Options { own_clocks: true, ..crate::options(&home_images())? })
+    }
+
+    fn form_on(test: &str, options: Options) -> Result<Self> {
+        let options = Options { routed: true, ..options };
         let lab = Lab::new(&format!("{test}-{}", std::process::id()), &RADIATORS, options)?;
         let friend = switch::address(lab.radiator(RADIATORS[2])?.port() + 1);
         let forwarded = [lab.floating(), friend].map(|address| address.to_string());
-        output(lab.client(&format!("{FILES}/internet.sh")).args(forwarded))?;
+        output(lab.client(&format!("{FILES}/internet.sh")).args(forwarded).args(lab.clock_library()))?;
         let it = Self { home: Home::new(lab, RADIATORS[0]) };
         it.home.form()?;
         let radiators = RADIATORS.map(|name| format!("  {name}: {{ heats: room, power: 250 }}\n")).concat();
         let address = it.home.lab.floating();
         it.begin_file(&format!("home: maison\naddress: {address}/24\nradiators:\n{radiators}"), "")?;
         Ok(it)
+    }
+
+    /// Sets the clocks of the radiators that have power, and of the name server, so far ahead.
+    pub fn set_clocks(&self, ahead_s: i64) -> Result<()> {
+        output(self.home.lab.client("sh").args(["-c", &format!("echo {ahead_s} > /run/clock")]))?;
+        for radiator in self.home.lab.radiators().iter().filter(|radiator| radiator.has_power()) {
+            radiator.set_clock(ahead_s)?;
+        }
+        Ok(())
     }
 
     /// A file beside the home.yaml of the radiator on which commands are run.

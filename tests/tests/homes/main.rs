@@ -34,6 +34,7 @@ mod mail_holding;
 mod mail_image;
 mod mail_many;
 mod mail_tls;
+mod mail_upkeep;
 mod networks;
 mod new_address;
 mod newest_away;

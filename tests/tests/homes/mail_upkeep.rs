@@ -1,0 +1,199 @@
+//! What a home does for its mail as months pass: it renews the certificate, checks each night and changes the DKIM keys.
+
+use anyhow::{Context, Result, ensure};
+use std::cell::Cell;
+use thermidor_lab::command::output;
+use thermidor_model::State;
+use thermidor_model::mail::MailRecords;
+use thermidor_model::state::Weight;
+use thermidor_supervisor::api::{Request, client};
+use thermidor_tests::homes::apps::{eventually, move_app, radiator_of};
+use thermidor_tests::homes::provider::{MAIL, ProviderHome, TestSteps};
+use thermidor_tests::homes::three_radiators::RADIATORS;
+
+const HOUR_S: i64 = 3_600;
+const DAY_S: i64 = 24 * HOUR_S;
+const DMARC: &str = "_dmarc";
+
+/// Caddy keeps this computer's time, and its ACME server has no setting for a certificate's life.
+const END_CERTIFICATE: &str = "cd /srv/web/caddy/certificates/*/mail.example.org; \
+    openssl x509 -in mail.example.org.crt -key mail.example.org.key -days 0 -out ended; mv ended mail.example.org.crt";
+
+struct AgeingHome {
+    provider: ProviderHome,
+    ahead_s: Cell<i64>,
+}
+
+impl AgeingHome {
+    fn state(&self) -> Result<State> {
+        Ok(client::ask_for(&self.provider.home.lab.radiator(RADIATORS[0])?.paths()?, &Request::State)?)
+    }
+
+    fn records(&self) -> Result<MailRecords> {
+        self.state()?.mail.values().next().cloned().context("mail has no records")
+    }
+
+    fn wait(&self, what: &str, is_so: impl Fn(&MailRecords) -> bool) -> Result<MailRecords> {
+        eventually(what, || {
+            let records = self.records()?;
+            ensure!(is_so(&records), "{:?}\n{:?}", records.dkim, records.checks);
+            Ok(records)
+        })
+    }
+
+    /// The daemons' timers do not follow the wall clock, but a change of the state wakes them.
+    fn pass(&self, span_s: i64) -> Result<()> {
+        self.ahead_s.set(self.ahead_s.get() + span_s);
+        self.provider.set_clocks(self.ahead_s.get())?;
+        self.provider.home.set_secret("test/clock", &self.ahead_s.get().to_string())
+    }
+
+    /// Changes the zone behind the home's back.
+    fn edit_zone(&self, verb: &str, record: &[&str]) -> Result<()> {
+        for (verb, rest) in [("zone-begin", &[][..]), (verb, record), ("zone-commit", &[][..])] {
+            let mut knotc = self.provider.home.lab.client("knotc");
+            output(knotc.args(["-s", "/run/internet/knot.sock", verb, "example.org"]).args(rest))?;
+        }
+        Ok(())
+    }
+
+    fn has_text(&self, label: &str) -> Result<bool> {
+        let mut kdig = self.provider.home.lab.client("kdig");
+        Ok(!output(kdig.args(["+short", &format!("{label}.example.org"), "TXT"]))?.trim().is_empty())
+    }
+
+    /// The serial number and the key of the certificate that mail shows, once it is trusted and not `old`.
+    fn certificate_after(&self, old: &str) -> Result<(String, String)> {
+        eventually("a new certificate on port 993", || {
+            let shown = output(&mut self.provider.client_command("evening.py", &["shown_certificate"], 30))?;
+            let (serial, key) = shown.split_once('\n').with_context(|| shown.clone())?;
+            ensure!(serial != old, "it still shows {serial}");
+            Ok((serial.to_owned(), key.to_owned()))
+        })
+    }
+
+    fn renewal(&self) -> Result<()> {
+        let home = &self.provider.home;
+        let (serial, key) = self.certificate_after("")?;
+        let web = radiator_of(home, "web")?;
+        let elsewhere =
+            RADIATORS.into_iter().find(|name| *name != web.name()).context("no other radiator")?;
+        move_app(home, MAIL, elsewhere)?;
+        web.run("docker", &["exec", "thermidor.maison.web", "sh", "-ec", END_CERTIFICATE])?;
+        home.run_here(&["service", "restart", "web"])?;
+        ensure!(self.certificate_after(&serial)?.1 == key, "it has another key, so it was not renewed");
+        self.provider.client("evening.py", &["certificate"])
+    }
+
+    fn old_tlsa_record(&self) -> Result<()> {
+        self.edit_zone("zone-set", &["_25._tcp.mail", "1", "TLSA", "3", "1", "1", "00ff"])?;
+        let said = self.provider.home.expect_refusal_on(RADIATORS[0], &["mail", "check"])?;
+        ensure!(said.contains("DANE"), "{said}");
+        self.edit_zone("zone-unset", &["_25._tcp.mail", "TLSA"])?;
+        self.provider.run(&["mail", "check"], "").map(drop)
+    }
+
+    fn theft(&self) -> Result<()> {
+        let (home, stolen) = (&self.provider.home, RADIATORS[2]);
+        let (serial, key) = self.certificate_after("")?;
+        home.lab.radiator(stolen)?.power_off()?;
+        let run_elsewhere = [MAIL, "web"];
+        home.wait(60, "mail and web on the others", |status| {
+            run_elsewhere.iter().all(|service| status.runs_on(service).is_some_and(|on| on != stolen))
+        })?;
+        home.run_here(&["leave", stolen, "--stolen"])?;
+        ensure!(self.certificate_after(&serial)?.1 != key, "the certificate has the stolen key");
+        self.change_of_keys(HOUR_S)
+    }
+
+    /// From the successor's records to the deletion of the old ones, which stay for `kept_s`.
+    fn change_of_keys(&self, kept_s: i64) -> Result<()> {
+        let is_seen =
+            |records: &MailRecords| records.dkim.next.as_ref().is_some_and(|key| key.seen_ms.is_some());
+        let keys = self.wait("the records of a new DKIM key", is_seen)?.dkim;
+        let (old, new) =
+            (keys.signing.context("no key signs")?.public, keys.next.context("no new key")?.public);
+        self.provider.client("evening.py", &["signs_with", &old.name])?;
+        self.pass(HOUR_S + 60)?;
+        self.wait("the new key to sign", |now| {
+            now.dkim.signing.as_ref().is_some_and(|key| key.public == new)
+        })?;
+        self.provider.client("evening.py", &["signs_with", &new.name])?;
+        let published = || -> Result<Vec<bool>> {
+            old.records().iter().map(|txt| self.has_text(&format!("{}._domainkey", txt.selector))).collect()
+        };
+        ensure!(published()? == [true, true], "the old records are deleted too early");
+        self.pass(kept_s + 60)?;
+        eventually("the old records to go", || {
+            ensure!(published()? == [false, false], "{:?}", self.records()?.dkim);
+            Ok(())
+        })
+    }
+
+    /// The keys of the events that the next night's checks have mailed.
+    fn night(&self) -> Result<Vec<String>> {
+        let (first, checked_ms) = (self.state()?.next_event, self.records()?.checks.checked_ms);
+        self.pass(DAY_S)?;
+        self.wait("the night's checks", |now| now.checks.checked_ms > checked_ms)?;
+        let events = self.state()?.events;
+        let mailed = events.iter().filter(|event| event.number >= first && event.weight == Weight::Mail);
+        Ok(mailed.filter_map(|event| event.key.strip_prefix("mail-dns/mail/")).map(String::from).collect())
+    }
+
+    fn nights(&self) -> Result<()> {
+        let record = format!("record/{DMARC}.example.org/TXT");
+        self.provider.run(&["mail", "check"], "")?;
+        self.edit_zone("zone-unset", &[DMARC, "TXT"])?;
+        let (first, second) = (self.night()?, self.night()?);
+        ensure!(first == [format!("problem/{record}")] && second.is_empty(), "{first:?}, then {second:?}");
+        self.provider.run(&["mail", "dns", "--write"], "")?;
+        let third = self.night()?;
+        ensure!(third == [format!("good/{record}")], "{third:?}");
+        Ok(())
+    }
+
+    fn quarter(&self) -> Result<()> {
+        ensure!(self.records()?.dkim.next.is_none(), "there is a new key before its time");
+        self.pass(90 * DAY_S)?;
+        self.change_of_keys(7 * DAY_S)
+    }
+
+    /// Of two radiators only one votes.
+    fn radiator_alone(&self) -> Result<()> {
+        let home = &self.provider.home;
+        let status = home.wait(30, "one voter", |status| status.voters() == 1)?;
+        let votes = status.member(RADIATORS[0]).is_some_and(|member| member.votes);
+        let (voter, alone) = if votes { (RADIATORS[0], RADIATORS[1]) } else { (RADIATORS[1], RADIATORS[0]) };
+        self.edit_zone("zone-unset", &[DMARC, "TXT"])?;
+        home.lab.radiator(voter)?.power_off()?;
+        home.expect_refusal_on(alone, &["mail", "dns", "--write"])?;
+        ensure!(!self.has_text(DMARC)?, "it has written a record");
+        Ok(())
+    }
+}
+
+#[test]
+fn certificate_checks_and_keys_are_kept_up() -> Result<()> {
+    let it = AgeingHome { provider: ProviderHome::form_with_clocks("upkeep")?, ahead_s: Cell::new(0) };
+    let provider = &it.provider;
+    let mut steps = TestSteps::of(provider);
+    let without = ["--without", "spam-filter,pages,calendars,auto-update"];
+    // Each needs those before it.
+    let all: [(&str, &dyn Fn() -> Result<()>); 8] = [
+        ("mail setup", &|| provider.set_up("example.org", &without).map(drop)),
+        ("a renewal", &|| it.renewal()),
+        ("an old TLSA record", &|| it.old_tlsa_record()),
+        ("a theft", &|| it.theft()),
+        // By the radiators' clocks, what the ACME server issues from now on has ended.
+        ("the home's own certificate", &|| provider.edit("certificate: acme", "certificate: home")),
+        ("three nights", &|| it.nights()),
+        ("a quarter", &|| it.quarter()),
+        ("a radiator alone", &|| it.radiator_alone()),
+    ];
+    for (name, step) in all {
+        if !steps.take(name, step) {
+            break;
+        }
+    }
+    steps.end()
+}
