@@ -371,6 +371,18 @@ mod tests {
     }
 
     #[test]
+    fn a_compose_file_may_be_in_utf16() {
+        let dir = tempfile::tempdir().unwrap();
+        let compose = "\u{feff}services:\r\n  web:\r\n    image: example/wiki:1\r\n";
+        let saved: Vec<u8> = compose.encode_utf16().flat_map(u16::to_le_bytes).collect();
+        std::fs::write(dir.path().join("compose.yaml"), saved).unwrap();
+        let text = "home: maison\nradiators: { salon: { heats: room, power: 250 } }\napps: { wiki: ./compose.yaml }\n";
+        let (spec, _) = validate(&dir.path().join("home.yaml"), text).unwrap();
+        let app = spec.services.values().next().unwrap().app.as_ref().unwrap();
+        assert_eq!(app.parts["web"].image.as_deref(), Some("example/wiki:1"));
+    }
+
+    #[test]
     fn a_folder_is_pointed_to_apps() {
         let folder = tempfile::tempdir().unwrap();
         assert!(read(folder.path()).unwrap_err().hint.unwrap().contains("apps: { NAME: "));

@@ -60,7 +60,10 @@ fn an_app_follows_its_stick_and_is_replicated_to_the_radiators_without_it() {
 #[test]
 fn only_an_app_that_is_not_tied_to_its_radiator_moves_for_heat() {
     let on_host = PartSpec { network: PartNetwork::Host, ..PartSpec::default() };
+    let mut privileged = PartSpec::default();
+    privileged.options.privileged = true;
     for (part, tie) in [
+        (privileged, Some("is privileged")),
         (with_device(STICK), Some("uses /dev/ttyUSB0")),
         (on_host, Some("is on its radiator's network and is reached at 10.0.0.1")),
         (with_device("/dev/dri"), None),

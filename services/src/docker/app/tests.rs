@@ -156,12 +156,15 @@ fn a_part_gets_what_compose_gives_and_keeps_our_labels_and_logs() {
     web.network = PartNetwork::OfPart("db".into());
     web.options.pid = Some("service:db".into());
     web.options.oom_score_adj = Some(-1000);
+    (web.options.memory_max_bytes, web.options.cpus_max) = (Some(64 << 20), Some(0.5));
     web.options.labels =
         [LABEL_HOME, "thermidor.trial", "own"].map(|name| (name.to_owned(), "x".to_owned())).into();
     let body = request(&engine(dir.path()), &planned(&app), "web");
     let (host, labels) = (body.host_config.unwrap(), body.labels.unwrap());
     assert_eq!((host.cap_drop, host.security_opt, body.hostname), (None, None, None));
     assert_eq!([host.network_mode.as_deref(), host.pid_mode.as_deref()], [Some("container:f00d"); 2]);
+    assert_eq!((host.memory, host.nano_cpus), (Some(64 << 20), Some(500_000_000)));
+    assert_eq!(host.init, Some(false), "the image may have its own");
     assert!(host.log_config.is_some() && host.oom_score_adj == Some(0));
     assert_eq!((labels[LABEL_HOME].as_str(), labels["own"].as_str()), ("maison", "x"));
     assert!(!labels.contains_key("thermidor.trial"));

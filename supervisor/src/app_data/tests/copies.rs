@@ -61,6 +61,9 @@ fn a_copy_that_is_interrupted_anywhere_shows_nothing_and_is_completed_by_the_nex
     filled(&whole);
     let mut line = whole.line(&[DATA]);
     whole.copy().at_rest(&mut line).unwrap();
+    let large = 9 * PIECE as u64;
+    assert!(line.progress.iter().any(|done| (large / 3..large).contains(done)), "progress within a file");
+    assert!(line.progress.iter().any(|done| *done > large));
     let requests = line.asked;
     for (number, arrives) in (0..requests).flat_map(|number| [(number, false), (number, true)]) {
         let ends = TwoEnds::new();

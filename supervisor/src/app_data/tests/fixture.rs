@@ -53,6 +53,7 @@ impl TwoEnds {
             app,
             asked: 0,
             written_bytes: 0,
+            progress: Vec::new(),
             breaks: None,
             before: Box::new(|_| {}),
         }
@@ -64,6 +65,7 @@ pub struct TestLine {
     pub app: AwaitedContents,
     pub asked: usize,
     pub written_bytes: usize,
+    pub progress: Vec<u64>,
     /// The number of the request that gets no answer, and whether it arrives.
     pub breaks: Option<(usize, bool)>,
     pub before: Box<dyn FnMut(&CopyOrder)>,
@@ -85,7 +87,9 @@ impl Destination for TestLine {
         if arrives.is_some() { Err(broken()) } else { Ok(answered) }
     }
 
-    fn show_progress(&mut self, _: u64) {}
+    fn show_progress(&mut self, bytes: u64) {
+        self.progress.push(bytes);
+    }
 
     fn wait(&mut self, why: &CopyInterrupted) -> anyhow::Result<()> {
         Err(anyhow::anyhow!("{why}"))
