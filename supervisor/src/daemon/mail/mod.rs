@@ -12,6 +12,7 @@ pub(super) mod pages;
 mod people;
 mod queue;
 mod relays;
+mod troubles;
 mod turns;
 
 pub(super) use daemon_parts::MailParts;

@@ -2,6 +2,7 @@
 
 use super::daemon_parts::MailParts;
 use super::queue::read_queue;
+use super::troubles::LastTroubles;
 use super::turns::{next_turn, record};
 use crate::api::mail::queue::MailQueue;
 use crate::clock::unix_ms;
@@ -17,6 +18,7 @@ use tracing::{debug, warn};
 const LOOK_EVERY: Duration = Duration::from_secs(10);
 
 pub(super) async fn run(parts: &MailParts) {
+    let mut troubles = LastTroubles::new();
     loop {
         let (state, services) =
             next_turn(parts, LOOK_EVERY, |_, _, settings| !settings.features.relays.is_empty()).await;
@@ -31,11 +33,14 @@ pub(super) async fn run(parts: &MailParts) {
             };
             let known = state.mail.get(&service).map(|records| records.relays.clone()).unwrap_or_default();
             let reroutes = settings.features.relays.iter().any(|relay| relay.used_for == RelayUse::Refused);
-            for change in changes(&known, &queue, reroutes, unix_ms()) {
-                if let Err(e) = record(parts, &service, MailChange::Relays(change)).await {
-                    warn!(%service, "can't record what the queue shows yet: {e:#}");
-                    break;
+            let recorded = async {
+                for change in changes(&known, &queue, reroutes, unix_ms()) {
+                    record(parts, &service, MailChange::Relays(change)).await?;
                 }
+                anyhow::Ok(())
+            };
+            if let Some(why) = troubles.news(service.clone(), recorded.await) {
+                warn!(%service, "can't record what the queue shows yet: {why}");
             }
         }
     }

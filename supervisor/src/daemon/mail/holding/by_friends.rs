@@ -5,6 +5,7 @@ use crate::daemon::friends::vault_connection::connect_to_vault;
 use crate::daemon::home_keys;
 use crate::daemon::mail::daemon_parts::MailParts;
 use crate::daemon::mail::in_container::{Tool, run_in};
+use crate::daemon::mail::troubles::LastTroubles;
 use crate::daemon::mail::turns::{next_turn, propose, record};
 use anyhow::Context as _;
 use std::collections::BTreeSet;
@@ -28,7 +29,7 @@ const PATIENCE: Duration = Duration::from_secs(15);
 const SILENT_TRIES: u32 = 30;
 
 pub(super) async fn run(parts: &MailParts) {
-    let mut pace = OrderPace::default();
+    let (mut pace, mut troubles) = (OrderPace::default(), LastTroubles::new());
     loop {
         let (state, services) = next_turn(parts, TURN, |state, service, settings| {
             !concerned(state, service, settings).is_empty()
@@ -36,10 +37,10 @@ pub(super) async fn run(parts: &MailParts) {
         .await;
         for (service, settings) in &services {
             for friend in concerned(&state, service, settings) {
-                if let Err(e) =
-                    tend(parts, &state, &mut pace, (service.clone(), friend.clone()), settings).await
-                {
-                    warn!(%service, %friend, "can't ask this friend to hold mail yet: {e:#}");
+                let whose = (service.clone(), friend.clone());
+                let outcome = tend(parts, &state, &mut pace, whose.clone(), settings).await;
+                if let Some(why) = troubles.news(whose, outcome) {
+                    warn!(%service, %friend, "can't ask this friend to hold mail yet: {why}");
                 }
             }
         }

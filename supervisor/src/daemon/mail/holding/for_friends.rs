@@ -4,7 +4,9 @@ use super::pace::{OrderPace, TURN};
 use crate::daemon::friends::vault_status;
 use crate::daemon::home_keys;
 use crate::daemon::mail::daemon_parts::MailParts;
+use crate::daemon::mail::troubles::LastTroubles;
 use crate::daemon::mail::turns::{next_turn, propose, record};
+use anyhow::Context as _;
 use std::collections::BTreeSet;
 use thermidor_dns::{DnsError, Kind, Resolver};
 use thermidor_model::mail::MailChange;
@@ -16,7 +18,7 @@ use thermidor_model::{Command, ServiceName, State};
 use tracing::{debug, info, warn};
 
 pub(super) async fn run(parts: &MailParts) {
-    let mut pace = OrderPace::default();
+    let (mut pace, mut troubles) = (OrderPace::default(), LastTroubles::new());
     loop {
         let (state, services) =
             next_turn(parts, TURN, |_, _, settings| !settings.features.holds_for.is_empty()).await;
@@ -27,7 +29,9 @@ pub(super) async fn run(parts: &MailParts) {
                 Default::default()
             }
             None => {
-                tell_of_missing_vault(parts, &state).await;
+                if let Some(why) = troubles.news(None, tell_of_missing_vault(parts, &state).await) {
+                    warn!("{why}");
+                }
                 continue;
             }
         };
@@ -40,24 +44,23 @@ pub(super) async fn run(parts: &MailParts) {
                 }
                 let request = friends.remove(friend).and_then(|status| status.hold_request);
                 let whose = (service.clone(), friend.clone());
-                if let Err(e) = tend(parts, &state, &mut pace, whose, settings, request).await {
-                    warn!(%service, %friend, "can't take this friend's request to hold mail: {e:#}");
+                let outcome = tend(parts, &state, &mut pace, whose.clone(), settings, request).await;
+                if let Some(why) = troubles.news(Some(whose), outcome) {
+                    warn!(%service, %friend, "can't take this friend's request to hold mail: {why}");
                 }
             }
         }
     }
 }
 
-async fn tell_of_missing_vault(parts: &MailParts, state: &State) {
+async fn tell_of_missing_vault(parts: &MailParts, state: &State) -> anyhow::Result<()> {
     const KEY: &str = "holds-for/vault";
     if state.events.iter().any(|event| event.key == KEY) {
-        return;
+        return Ok(());
     }
     let text = "`holds_for` has no effect: friends ask through this home's vault. Run `thermidor add vault`";
     let tell = Command::Tell { weight: Weight::Mail, key: KEY.to_owned(), text: text.to_owned() };
-    if let Err(e) = propose(parts, tell).await {
-        warn!("{text} ({e:#})");
-    }
+    propose(parts, tell).await.context(text)
 }
 
 async fn tend(
