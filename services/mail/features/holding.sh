@@ -27,7 +27,7 @@ seal unix - n n - 2 pipe
 END
 }
 
-# A port on loopback at which opened mail comes in, for this home's domains only. No limit refuses it any more.
+# A port on loopback at which opened mail comes in, for this home's addresses only. No limit refuses it any more.
 holding_entrance() { # port
   cat <<END
 127.0.0.1:$1 inet n - n - - smtpd
@@ -35,7 +35,8 @@ holding_entrance() { # port
     -o cleanup_service_name=held-cleanup
     -o message_size_limit=0
     -o smtpd_authorized_xclient_hosts=127.0.0.1
-    -o smtpd_reject_unlisted_recipient=no
+    -o smtpd_soft_error_limit=2000
+    -o smtpd_hard_error_limit=2000
     -o smtpd_relay_restrictions=reject_unauth_destination
     -o smtpd_recipient_restrictions=
     -o smtpd_sender_restrictions=

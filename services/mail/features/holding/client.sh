@@ -37,10 +37,11 @@ smtp_open() { # address
   smtp_expect 2
 }
 
-# Sends standard input as the message.
-smtp_data() {
+# Sends what a command prints as the message. If the command fails the message is not ended, and the caller must
+# leave: the server then drops what it has.
+smtp_data() { # command...
   smtp_say 3 DATA || return 1
   # shellcheck disable=SC1003
-  sed -e '$a\' | sed 's/^\./../; s/$/\r/' >&"$to_server" || { reply='the connection broke'; return 1; }
+  "$@" | sed -e '$a\' | sed 's/^\./../; s/$/\r/' >&"$to_server" || { reply='the message was cut short'; return 1; }
   smtp_say 2 .
 }
