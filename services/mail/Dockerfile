@@ -24,7 +24,8 @@ RUN apt-get update \
       rspamd redis-server radicale age \
  && rm -rf /var/lib/apt/lists/* /var/spool/postfix/* /etc/dovecot/private /etc/ssl/private/*
 
-COPY main.cf master.cf dovecot.conf hooks.sh mark-delivered /usr/share/thermidor/
+COPY main.cf master.cf dovecot.conf hooks.sh mark-delivered expire-outgoing /usr/share/thermidor/
+COPY qmgr-after-dovecot /usr/lib/postfix/sbin/
 COPY features /usr/share/thermidor/features
 COPY entrypoint /usr/local/bin/entrypoint
 

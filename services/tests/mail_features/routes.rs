@@ -158,4 +158,13 @@ async fn mail_waits_for_a_relay_and_held_mail_is_sealed_and_delivered_once() {
     until(&stage, &format!("! test -e {sealed}/1-1")).await;
     until(&stage, "! postqueue -j | grep -q 'held.invalid\\|example.org'").await;
     assert_eq!(messages_on_disk(&stage.folder("volume"), "marie"), 1);
+
+    assert_eq!(
+        crate::people::shell(&stage, include_str!("unseal-cases")).await,
+        "4.3.0 the message was cut short\nstatus 75\n\
+         postmaster@example.org has got held mail for what is no address here any more: gone@example.org\n\
+         3 begun, 3 whole, 2 told\nstatus 75"
+    );
+    let returned = crate::people::shell(&stage, include_str!("expiry-cases")).await;
+    assert_eq!(returned, "2 days ago: []\n1 minute ago: [a]");
 }
