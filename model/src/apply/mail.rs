@@ -2,6 +2,7 @@
 
 use super::{Applied, invalid};
 use crate::command::Outcome;
+use crate::mail::dkim::{DKIM_SECRETS, DkimChange};
 use crate::mail::imports::{IMPORT_SECRETS, ImportsChange, import_secret};
 use crate::mail::{MailChange, MailView};
 use crate::name::{ServiceName, UnixMs};
@@ -31,25 +32,29 @@ impl State {
             MailChange::AutoUpdate(change) => records.auto_update.change(view, change),
         }?;
         self.mail.insert(service.clone(), records);
-        if let MailChange::Imports(change) = change {
-            if let ImportsChange::Start { id, password, .. } = change {
+        match change {
+            MailChange::Imports(ImportsChange::Start { id, password, .. }) => {
                 self.secrets.insert(import_secret(*id), password.clone());
             }
-            self.forget_import_passwords();
+            MailChange::Dkim(DkimChange::Made { public, private }) => {
+                self.secrets.insert(public.secret(), private.clone());
+            }
+            _ => {}
         }
-        if let MailChange::Dkim(change) = change {
-            self.keep_dkim_secrets(Some(change));
-        }
+        self.forget_unused_mail_secrets();
         for event in events {
             self.record_event(at, event.weight, &event.key, event.text);
         }
         Ok(Outcome::Done)
     }
 
-    /// Deletes the passwords of imports that no longer run. They are among the secrets, to be sealed anew with them.
-    pub(super) fn forget_import_passwords(&mut self) {
+    /// Deletes the passwords of imports that no longer run, and the DKIM keys that sign no more. Both are among the
+    /// secrets, to be sealed anew with them.
+    pub(super) fn forget_unused_mail_secrets(&mut self) {
         let running = self.mail.values().flat_map(|records| records.imports.running());
-        let needed: Vec<String> = running.map(|job| import_secret(job.id)).collect();
-        self.secrets.retain(|name, _| !name.starts_with(IMPORT_SECRETS) || needed.contains(name));
+        let needed: Vec<String> =
+            running.map(|job| import_secret(job.id)).chain(self.dkim_secrets()).collect();
+        let is_mails = |name: &str| name.starts_with(IMPORT_SECRETS) || name.starts_with(DKIM_SECRETS);
+        self.secrets.retain(|name, _| !is_mails(name) || needed.contains(name));
     }
 }

@@ -61,8 +61,7 @@ impl State {
         if !is_declared && !self.volumes.values().any(|v| v.service == *service) {
             self.mail_accounts.remove(service);
             if self.mail.remove(service).is_some() {
-                self.forget_import_passwords();
-                self.keep_dkim_secrets(None);
+                self.forget_unused_mail_secrets();
             }
         }
     }

@@ -1,7 +1,6 @@
 //! Mail's settings, keys and surroundings in the home's state.
 
 use super::MailSurroundings;
-use super::dkim::{DKIM_SECRETS, DkimChange};
 use crate::name::ServiceName;
 use crate::spec::{MailSpec, RecipeSpec};
 use crate::state::State;
@@ -19,15 +18,6 @@ impl State {
     pub fn mail_services(&self) -> impl Iterator<Item = (&ServiceName, &MailSpec)> {
         let names = self.spec().into_iter().flat_map(|spec| spec.services.keys());
         names.filter_map(|name| Some((name, self.mail_settings(name)?)))
-    }
-
-    /// Stores the private key that a change brings, and deletes those that sign no more.
-    pub(crate) fn keep_dkim_secrets(&mut self, change: Option<&DkimChange>) {
-        if let Some(DkimChange::Made { public, private }) = change {
-            self.secrets.insert(public.secret(), private.clone());
-        }
-        let needed = self.dkim_secrets();
-        self.secrets.retain(|name, _| !name.starts_with(DKIM_SECRETS) || needed.contains(name));
     }
 
     pub fn dkim_secrets(&self) -> Vec<String> {

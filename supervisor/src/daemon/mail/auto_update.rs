@@ -3,8 +3,8 @@
 
 use super::daemon_parts::MailParts;
 use super::in_container::{DPKG_STATUS, Tool, run_in};
+use super::turns::propose;
 use crate::clock::unix_ms;
-use crate::daemon::command_support::propose_command;
 use std::collections::BTreeMap;
 use std::ops::{Range, RangeInclusive};
 use std::time::{Duration, Instant};
@@ -181,19 +181,11 @@ async fn take(
     let two_probes_s = state.mail_settings(service).map_or(0, |settings| 2 * settings.probe_every_s);
     let wait_s = two_probes_s.clamp(*WAIT_S.start(), *WAIT_S.end());
     let order = UpdateOrder::Begin { wish: UpdateWish { changes, wait_s, timeout_s: TIMEOUT_S } };
-    propose(parts, Command::Update { service: service.clone(), order }).await
+    propose(parts, Command::Update { service: service.clone(), order }).await.map_err(|e| e.to_string())
 }
 
 async fn change(parts: &MailParts, service: &ServiceName, change: AutoUpdateChange) -> Result<(), String> {
-    propose(
-        parts,
-        Command::Mail { service: service.clone(), change: Box::new(MailChange::AutoUpdate(change)) },
-    )
-    .await
-}
-
-async fn propose(parts: &MailParts, command: Command) -> Result<(), String> {
-    propose_command(&parts.node, command).await.map(drop).map_err(|refused| refused.text)
+    parts.change(service, MailChange::AutoUpdate(change)).await.map(drop).map_err(|e| e.text)
 }
 
 #[cfg(test)]

@@ -1,8 +1,14 @@
 //! The parts of the daemon that the work for mail uses.
 
+use crate::api::CommandError;
+use crate::daemon::command_support::{older_member, propose_command};
 use crate::daemon::node::container_specs::ContainerSpecs;
 use crate::daemon::node::observed::SharedObserved;
 use crate::paths::Paths;
+use serde_json::Value;
+use thermidor_model::mail::MailChange;
+use thermidor_model::state::MAIL_FEATURES_ARE_KNOWN;
+use thermidor_model::{Command, ServiceName};
 use thermidor_raft::Node;
 use thermidor_services::docker::Engine;
 
@@ -13,4 +19,19 @@ pub struct MailParts {
     pub engine: Engine,
     pub shared: SharedObserved,
     pub specs: ContainerSpecs,
+}
+
+impl MailParts {
+    /// Changes a service's records in the home's state.
+    pub(super) async fn change(
+        &self,
+        service: &ServiceName,
+        change: MailChange,
+    ) -> Result<Value, CommandError> {
+        if self.node.state().borrow().feature_level < MAIL_FEATURES_ARE_KNOWN {
+            return Err(older_member());
+        }
+        propose_command(&self.node, Command::Mail { service: service.clone(), change: Box::new(change) })
+            .await
+    }
 }

@@ -4,7 +4,7 @@ use super::daemon_parts::MailParts;
 use super::in_container::{Tool, run_in};
 use crate::api::CommandError;
 use crate::api::mail::people::{AliasLine, AppPasswordLine, PeopleRequest};
-use crate::daemon::command_support::{older_member, propose_command, to_json};
+use crate::daemon::command_support::{propose_command, to_json};
 use crate::daemon::home_keys;
 use rand::Rng;
 use serde_json::Value;
@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 use thermidor_model::mail::MailChange;
 use thermidor_model::mail::people::PeopleChange;
 use thermidor_model::spec::HomeSpec;
-use thermidor_model::state::{MAIL_FEATURES_ARE_KNOWN, MailAccount};
+use thermidor_model::state::MailAccount;
 use thermidor_model::{Command, ServiceName, State};
 use thermidor_services::recipe::mail::{hash_password, is_password_of};
 
@@ -65,7 +65,7 @@ pub(super) async fn answer(
             PeopleChange::RemoveAppPassword { account, label }
         }
     };
-    propose(parts, &service, change).await
+    parts.change(&service, MailChange::People(change)).await
 }
 
 /// An app password is not good for this. For an account of home.yaml it sets the secret.
@@ -142,18 +142,6 @@ fn failed(why: impl std::fmt::Display) -> PasswordRefusal {
     PasswordRefusal::Failed(format!("{why:#}"))
 }
 
-async fn propose(
-    parts: &MailParts,
-    service: &ServiceName,
-    change: PeopleChange,
-) -> Result<Value, CommandError> {
-    if parts.node.state().borrow().feature_level < MAIL_FEATURES_ARE_KNOWN {
-        return Err(older_member());
-    }
-    let change = Box::new(MailChange::People(change));
-    propose_command(&parts.node, Command::Mail { service: service.clone(), change }).await
-}
-
 async fn add_app_password(
     parts: &MailParts,
     service: &ServiceName,
@@ -162,7 +150,7 @@ async fn add_app_password(
 ) -> Result<String, CommandError> {
     let password = draw_app_password();
     let hash = hash_password(&password).map_err(|e| CommandError::new(e.to_string()))?;
-    propose(parts, service, PeopleChange::AddAppPassword { account, label, hash }).await?;
+    parts.change(service, MailChange::People(PeopleChange::AddAppPassword { account, label, hash })).await?;
     Ok(password)
 }
 
@@ -194,7 +182,7 @@ async fn remove_alias(
             return Ok(done);
         }
     }
-    propose(parts, service, PeopleChange::RemoveAlias { alias }).await
+    parts.change(service, MailChange::People(PeopleChange::RemoveAlias { alias })).await
 }
 
 fn aliases(state: &State, service: &ServiceName) -> Vec<AliasLine> {

@@ -1,8 +1,10 @@
 //! For work that is done in turns, by the radiator on which a mail service is active.
 
 use super::daemon_parts::MailParts;
+use crate::api::CommandError;
 use crate::clock::tick;
 use crate::daemon::command_support::propose_command;
+use serde_json::Value;
 use std::sync::Arc;
 use std::time::Duration;
 use thermidor_model::mail::MailChange;
@@ -39,7 +41,7 @@ pub(super) async fn next_turn(
 }
 
 pub(super) async fn propose(parts: &MailParts, command: Command) -> anyhow::Result<()> {
-    propose_command(&parts.node, command).await.map(drop).map_err(|e| anyhow::anyhow!(e.text))
+    for_the_log(propose_command(&parts.node, command).await)
 }
 
 pub(super) async fn record(
@@ -47,5 +49,9 @@ pub(super) async fn record(
     service: &ServiceName,
     change: MailChange,
 ) -> anyhow::Result<()> {
-    propose(parts, Command::Mail { service: service.clone(), change: Box::new(change) }).await
+    for_the_log(parts.change(service, change).await)
+}
+
+fn for_the_log(answer: Result<Value, CommandError>) -> anyhow::Result<()> {
+    answer.map(drop).map_err(|e| anyhow::anyhow!(e.text))
 }

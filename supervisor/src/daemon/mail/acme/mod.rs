@@ -4,8 +4,8 @@
 mod stored;
 
 use super::daemon_parts::MailParts;
+use super::turns::{propose, record};
 use crate::clock::{tick, unix_ms};
-use crate::daemon::command_support::propose_command;
 use crate::daemon::home_keys;
 use anyhow::Context as _;
 use std::collections::BTreeMap;
@@ -91,14 +91,10 @@ async fn carry_over(
     let reading = move || stored::read(&volume, &below, directory.as_deref(), &hostname, unix_ms());
     let Some(found) = tokio::task::spawn_blocking(reading).await?? else { return Ok(()) };
 
-    let record = state.mail.get(service).map(|records| &records.acme);
-    if !record.is_some_and(|record| record.hostname == host && record.chain_pem == found.chain_pem) {
+    let known = state.mail.get(service).map(|records| &records.acme);
+    if !known.is_some_and(|known| known.hostname == host && known.chain_pem == found.chain_pem) {
         let change = AcmeChange { hostname: host.to_owned(), chain_pem: found.chain_pem.clone() };
-        propose(
-            parts,
-            Command::Mail { service: service.clone(), change: Box::new(MailChange::Acme(change)) },
-        )
-        .await?;
+        record(parts, service, MailChange::Acme(change)).await?;
     }
     let (name, value) = (acme_secret(host), found.to_secret());
     let present =
@@ -110,8 +106,4 @@ async fn carry_over(
     propose(parts, Command::SetSecret { name, sealed }).await?;
     let text = format!("{service} has a new certificate for {host}");
     propose(parts, Command::Tell { weight: Weight::Note, key: format!("acme/{service}"), text }).await
-}
-
-async fn propose(parts: &MailParts, command: Command) -> anyhow::Result<()> {
-    propose_command(&parts.node, command).await.map(drop).map_err(|e| anyhow::Error::msg(e.text))
 }

@@ -4,7 +4,7 @@ use super::advice;
 use super::logins::{self, IMAP_PORT};
 use crate::api::CommandError;
 use crate::api::mail::imports::{ImportView, ImportsRequest};
-use crate::daemon::command_support::{older_member, propose_command, to_json};
+use crate::daemon::command_support::{older_member, to_json};
 use crate::daemon::home_keys;
 use crate::daemon::mail::daemon_parts::MailParts;
 use crate::daemon::probes::client_address;
@@ -13,7 +13,7 @@ use std::time::Duration;
 use thermidor_model::mail::MailChange;
 use thermidor_model::mail::imports::{ImportJob, ImportSource, ImportsChange, import_secret};
 use thermidor_model::state::MAIL_FEATURES_ARE_KNOWN;
-use thermidor_model::{Command, ServiceName, State};
+use thermidor_model::{ServiceName, State};
 use thermidor_raft::Node;
 use thermidor_services::mail_import::MailboxAccess;
 use thermidor_services::recipe::mail::PROXY_OFFSET;
@@ -57,7 +57,8 @@ pub async fn answer(
             let id: u32 = rand::random();
             let password = home_keys::seal(node, &import_secret(id), password.as_bytes());
             let password = password.map_err(|e| CommandError::new(format!("{e:#}")))?;
-            propose(node, service, ImportsChange::Start { id, account, source, password }).await?;
+            let start = ImportsChange::Start { id, account, source, password };
+            parts.change(service, MailChange::Imports(start)).await?;
             Ok(id.into())
         }
         ImportsRequest::Stop { account } => {
@@ -66,7 +67,8 @@ pub async fn answer(
                 return Err(CommandError::new(format!("no import into {account} is running")));
             }
             for id in ids {
-                propose(node, service, ImportsChange::End { id, why: "it was stopped".into() }).await?;
+                let end = ImportsChange::End { id, why: "it was stopped".into() };
+                parts.change(service, MailChange::Imports(end)).await?;
             }
             Ok(Value::Null)
         }
@@ -156,9 +158,4 @@ async fn forget(
     }
     let access = published_access(node, state, service, account)?;
     access.forget().await.map_err(|e| CommandError::new(format!("can't forget the earlier imports: {e}")))
-}
-
-async fn propose(node: &Node, service: &ServiceName, change: ImportsChange) -> Result<Value, CommandError> {
-    let change = Box::new(MailChange::Imports(change));
-    propose_command(node, Command::Mail { service: service.clone(), change }).await
 }
