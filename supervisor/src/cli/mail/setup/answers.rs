@@ -9,6 +9,7 @@ use clap::Args;
 use std::collections::BTreeMap;
 use std::io::IsTerminal;
 use std::net::IpAddr;
+use std::path::{Path, PathBuf};
 use thermidor_dns::public_address::is_private;
 use thermidor_model::State;
 use thermidor_model::mail::dns_providers::{self, PROVIDERS, Provider};
@@ -49,6 +50,9 @@ pub struct RelayFlags {
     /// What the relay sends: `all`, `refused`, or recipients' domains with commas; all if omitted.
     #[arg(long, value_name = "MAIL", requires = "relay", value_delimiter = ',')]
     relay_for: Vec<String>,
+    /// PEM file with the root of the relay's certificate, if that is not a public one.
+    #[arg(long, value_name = "FILE", requires = "relay")]
+    relay_root: Option<PathBuf>,
     /// Do not ask for a relay.
     #[arg(long, conflicts_with = "relay")]
     no_relay: bool,
@@ -184,7 +188,7 @@ impl RelayFlags {
     }
 
     /// `is_needed`: the checks say that this line can't send.
-    pub fn answered(&self, is_needed: bool) -> Result<Option<AnsweredKey>, CommandError> {
+    pub fn answered(&self, is_needed: bool, home_file: &Path) -> Result<Option<AnsweredKey>, CommandError> {
         let asks = self.relay.is_none() && is_needed && !self.no_relay && std::io::stdin().is_terminal();
         if asks {
             eprintln!(
@@ -216,9 +220,24 @@ impl RelayFlags {
             [one] => Some(format!("for: {}", quoted(one))),
             domains => Some(format!("for: {}", listed(domains))),
         });
+        if let Some(root) = &self.relay_root {
+            pairs.push(format!("root: {}", quoted(&seen_from(home_file, root)?.to_string_lossy())));
+        }
         let value = format!("{{ {} }}", pairs.join(", "));
         Ok(Some(AnsweredKey { key: NewKey { key: "relay", value, comment: "" }, secrets }))
     }
+}
+
+/// The path of a flag begins in the working folder, one in home.yaml beside that file.
+fn seen_from(home_file: &Path, root: &Path) -> Result<PathBuf, CommandError> {
+    let whole = |path: &Path| {
+        std::path::absolute(path).map_err(|e| usage(format!("can't find {}: {e}", path.display())))
+    };
+    let (home_file, root) = (whole(home_file)?, whole(root)?);
+    if !root.is_file() {
+        return Err(usage(format!("--relay-root: there is no file {}", root.display())));
+    }
+    Ok(home_file.parent().and_then(|folder| root.strip_prefix(folder).ok()).unwrap_or(&root).to_path_buf())
 }
 
 /// A secret that another party has given out, so it can't be drawn.
@@ -264,7 +283,7 @@ mod tests {
 
     #[test]
     fn a_relay_is_written_only_if_one_is_named() {
-        assert!(RelayFlags::default().answered(false).unwrap().is_none());
+        assert!(RelayFlags::default().answered(false, Path::new("home.yaml")).unwrap().is_none());
         let flags = RelayFlags {
             relay: Some("smtp.example.net".into()),
             relay_user: Some("marie".into()),
@@ -272,7 +291,24 @@ mod tests {
             ..RelayFlags::default()
         };
         let line = r#"{ host: "smtp.example.net:587", user: "marie", password: "secret:mail/relay", for: "refused" }"#;
-        assert_eq!(flags.answered(false).unwrap().unwrap().key.value, line);
+        assert_eq!(flags.answered(false, Path::new("home.yaml")).unwrap().unwrap().key.value, line);
+    }
+
+    #[test]
+    fn a_relays_root_is_written_as_home_yaml_finds_it() {
+        let folder = tempfile::tempdir().unwrap();
+        let root = folder.path().join("root.crt");
+        let flags = RelayFlags {
+            relay: Some("relay.lan".into()),
+            relay_root: Some(root.clone()),
+            ..RelayFlags::default()
+        };
+        let line =
+            |file: &str| flags.answered(false, &folder.path().join(file)).map(|key| key.unwrap().key.value);
+        assert!(line("home.yaml").unwrap_err().text.contains("there is no file"));
+        std::fs::write(&root, "").unwrap();
+        assert_eq!(line("home.yaml").unwrap(), r#"{ host: "relay.lan:587", root: "root.crt" }"#);
+        assert!(line("below/home.yaml").unwrap().contains(root.to_str().unwrap()));
     }
 
     #[test]

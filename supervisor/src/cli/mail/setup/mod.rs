@@ -77,7 +77,7 @@ pub fn setup(paths: &Paths, service: ServiceName, args: SetupArgs) -> Result<(),
     let findings = dns::check_before(paths, &service, settings_of(&spec, &service)?.clone())?;
     let relay = match draft.settings.has("relay") {
         true => None,
-        false => args.relay.answered(findings.iter().any(hinders_sending))?,
+        false => args.relay.answered(findings.iter().any(hinders_sending), &args.file)?,
     };
     let spec = draft.add_answers(Vec::new(), relay)?;
 
@@ -264,7 +264,7 @@ impl<'a> MailDraft<'a> {
             self.settings.warn_if_kept(key);
         }
         let dns = (!self.settings.has("dns")).then(|| args.dns.answered()).transpose()?;
-        let relay = if self.settings.has("relay") { None } else { args.relay.answered(false)? };
+        let relay = if self.settings.has("relay") { None } else { args.relay.answered(false, &args.file)? };
         self.add_answers(hostname.into_iter().chain(switches).collect(), dns.into_iter().chain(relay))
     }
 
