@@ -369,9 +369,11 @@ async fn changed_mail_accounts_apply_without_a_restart() {
         return;
     };
     let paper = paper();
-    let before = household(&paper);
+    let mut before = household(&paper);
+    before.accounts.insert("anne".into(), account("the same", &[]));
     let ip = serve(&stage, &before).await;
-    let mut session = inbox(ip, &paper, "marie", "sesame").await.unwrap();
+    let mut session = inbox(ip, &paper, "anne", "the same").await.unwrap();
+    let mut stolen = inbox(ip, &paper, "marie", "sesame").await.unwrap();
     let mut gone = inbox(ip, &paper, "paul", "open it").await.unwrap();
     let running = stage.engine.find(&name("mail")).await.unwrap().unwrap();
     let mut after = before.clone();
@@ -388,10 +390,10 @@ async fn changed_mail_accounts_apply_without_a_restart() {
     assert!(refused.contains("refuses LOGIN"), "{refused}");
     assert!(inbox(ip, &paper, "paul", "open it").await.is_err());
     inbox(ip, &paper, "lea", "new").await.unwrap();
-    while gone.ask("NOOP").await.is_ok() {
+    while gone.ask("NOOP").await.is_ok() || stolen.ask("NOOP").await.is_ok() {
         assert!(
             begun.elapsed() < PATIENCE,
-            "who has no account any more stays logged in: {}",
+            "who has lost account or password stays logged in: {}",
             log(&stage).await
         );
         tokio::time::sleep(Duration::from_millis(100)).await;

@@ -1,7 +1,10 @@
 """What other people's programs do in the tests of mail: evening.py STEP [ARGUMENT]."""
 
+import base64
 import mailbox as formats
 import plistlib
+import re
+import socket
 import subprocess
 from xml.etree import ElementTree
 
@@ -134,16 +137,54 @@ def autoconfig():
 
 
 def password_page():
+    """A new password ends the sessions and the app passwords, and the account is told of both forms."""
     assert 'action="/password"' in page(f"https://{HOST}/")
+
+    def post(path, fields):
+        form = f"account=paul@{DOMAIN}&password={password('paul')}&{fields}"
+        return curl(f"https://{HOST}/{path}", "--header", f"Origin: https://{HOST}", "--data", form)
+
+    def is_refused(attempt):
+        try:
+            attempt()
+        except (imaplib.IMAP4.error, OSError):
+            return True
+        return False
+
+    drawn = re.search("<code>(.+?)</code>", post("app-password", "label=phone"))[1]
+    assert b"made the app password `phone`" in arrived("paul", "Your password was used")[1]
+    phone = eventually("the app password", lambda: mailbox("paul", drawn))
     new = "romarin-et-sauge-9"
-    form = f"account=paul@{DOMAIN}&password={password('paul')}&new={new}&again={new}"
-    curl(f"https://{HOST}/password", "--header", f"Origin: https://{HOST}", "--data", form)
-    eventually("the new password", lambda: mailbox("paul", new).logout())
-    try:
-        mailbox("paul")
-    except imaplib.IMAP4.error:
-        return
-    raise AssertionError("the old password still opens the mailbox")
+    post("password", f"new={new}&again={new}")
+    eventually("the end of the phone's session", lambda: is_refused(phone.noop))
+    with eventually("the new password", lambda: mailbox("paul", new)) as imap:
+        eventually("the notice", lambda: imap.select() and ok(imap.search(None, "BODY", '"changed the password"'))[0])
+    for old in drawn, password("paul"):
+        assert is_refused(lambda: mailbox("paul", old)), f"{old} still opens the mailbox"
+
+
+def sieve():
+    """A script that a program has stored by ManageSieve sorts the next message."""
+
+    def ask(connection, line=None):
+        if line:
+            connection.sendall(line.encode() + b"\r\n")
+        with connection.makefile("rb", 0) as lines:
+            answer = next(said for said in lines if said.startswith((b"OK", b"NO", b"BYE")))
+        assert answer.startswith(b"OK"), (line, answer)
+
+    login = base64.b64encode(f"\0{MARIE}\0{password('marie')}".encode()).decode()
+    script = 'require "fileinto"; if header :is "subject" "rehearsal" { fileinto "Choir"; }'
+    with socket.create_connection((ADDRESS, 4190), 30) as plain:
+        ask(plain)
+        ask(plain, "STARTTLS")
+        with TLS.wrap_socket(plain) as secured:
+            ask(secured)
+            ask(secured, f'AUTHENTICATE "PLAIN" "{login}"')
+            ask(secured, f'PUTSCRIPT "own" {{{len(script)}+}}\r\n{script}')
+            ask(secured, 'SETACTIVE "own"')
+    send_in("rehearsal", MARIE)
+    arrived("marie", "rehearsal", "Choir")
 
 
 def calendar():

@@ -15,6 +15,7 @@ mod image_versions;
 mod key_rotation;
 mod kit_rotation;
 mod mail;
+mod mail_passwords;
 mod members;
 mod mode;
 mod placement;
@@ -85,9 +86,10 @@ impl State {
             }
             Command::Off { node, off } => self.turn_off(at, *node, *off),
             Command::On { node } => self.turn_on(at, *node),
-            Command::Declare { revision_was, text, spec, keep_overrides, contexts, not_grown } => {
-                self.declare(at, *revision_was, text, spec, *keep_overrides, contexts, not_grown)
-            }
+            Command::Declare { revision_was, text, spec, keep_overrides, contexts, not_grown } => self
+                .minding_passwords(at, |state| {
+                    state.declare(at, *revision_was, text, spec, *keep_overrides, contexts, not_grown)
+                }),
             Command::ContextPiece { hash, number, bytes } => self.keep_context_piece(hash, *number, bytes),
             Command::Target { radiator, celsius } => self.target(at, radiator, *celsius),
             Command::SetMode { mode } => self.set_mode(at, *mode),
@@ -100,9 +102,11 @@ impl State {
                 self.agree_part_version(service, *epoch, part, image)
             }
             Command::Update { service, order } => self.update(at, service, order),
-            Command::SetSecret { name, sealed } => self.set_secret(name, sealed.as_ref()),
+            Command::SetSecret { name, sealed } => {
+                self.minding_passwords(at, |state| state.set_secret(name, sealed.as_ref()))
+            }
             Command::SetMailAccount { service, account, value } => {
-                self.set_mail_account(service, account, value.as_ref())
+                self.minding_passwords(at, |state| state.set_mail_account(service, account, value.as_ref()))
             }
             Command::Mail { service, change } => self.change_mail(at, service, change),
             Command::Wish { service, to } => self.request_move(service, *to),

@@ -7,6 +7,7 @@ use crate::spec::{PROBE_ACCOUNT, is_account_name, is_default};
 use crate::state::Weight;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
 
 /// App passwords of one account. A wrong password is compared with each of them.
 pub const APP_PASSWORDS_MAX: usize = 20;
@@ -14,6 +15,8 @@ pub const APP_PASSWORDS_MAX: usize = 20;
 const LABEL_MAX: usize = 40;
 /// A smaller quota is a number without its unit.
 const QUOTA_MIN_BYTES: u64 = 1 << 20;
+/// How long an import from files may log in after it has asked. Its sessions last longer.
+const IMPORTER_MS: u64 = 120_000;
 
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
@@ -27,6 +30,9 @@ pub struct PeopleRecord {
     /// By account and label.
     #[serde(skip_serializing_if = "is_default")]
     pub app_passwords: BTreeMap<String, BTreeMap<String, AppPassword>>,
+    /// The radiators on which an import from files is about to log in, and until when it may.
+    #[serde(skip_serializing_if = "is_default")]
+    pub importers: BTreeMap<IpAddr, UnixMs>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -43,8 +49,10 @@ pub enum PeopleChange {
         alias: String,
         accounts: BTreeSet<String>,
     },
+    /// Takes these accounts out of an alias; without any, all.
     RemoveAlias {
         alias: String,
+        accounts: BTreeSet<String>,
     },
     /// With `None` the account has the service's quota again.
     SetQuota {
@@ -60,19 +68,32 @@ pub enum PeopleChange {
         account: String,
         label: String,
     },
+    AdmitImporter {
+        address: IpAddr,
+    },
+    /// Those whose time has run out.
+    DismissImporters,
 }
 
 impl PeopleRecord {
     pub fn change(&mut self, view: MailView<'_>, change: &PeopleChange) -> Result<Vec<MailEvent>, Refusal> {
         let done = match change {
             PeopleChange::AddAlias { alias, accounts } => self.add_alias(view, alias, accounts),
-            PeopleChange::RemoveAlias { alias } => self.remove_alias(view, alias),
+            PeopleChange::RemoveAlias { alias, accounts } => self.remove_alias(view, alias, accounts),
             PeopleChange::SetQuota { account, bytes } => self.set_quota(view, account, *bytes),
             PeopleChange::AddAppPassword { account, label, hash } => {
                 self.add_app_password(view, account, label, hash)
             }
             PeopleChange::RemoveAppPassword { account, label } => {
                 self.remove_app_password(view, account, label)
+            }
+            PeopleChange::AdmitImporter { address } => {
+                self.importers.insert(*address, view.at.saturating_add(IMPORTER_MS));
+                Ok(format!("an import from files may log in from {address}"))
+            }
+            PeopleChange::DismissImporters => {
+                self.importers.retain(|_, until_ms| *until_ms > view.at);
+                return Ok(Vec::new());
             }
         };
         let text = format!("{}: {}", view.service, done.map_err(Refusal::Invalid)?);
@@ -118,14 +139,27 @@ impl PeopleRecord {
         Ok(format!("the alias {alias} leads to {}", Vec::from_iter(all.iter().cloned()).join(", ")))
     }
 
-    fn remove_alias(&mut self, view: MailView<'_>, alias: &str) -> Result<String, String> {
-        if self.aliases.remove(alias).is_none() {
+    fn remove_alias(
+        &mut self,
+        view: MailView<'_>,
+        alias: &str,
+        leaving: &BTreeSet<String>,
+    ) -> Result<String, String> {
+        let Some(all) = self.aliases.get_mut(alias) else {
             ensure_undeclared(view, alias)?;
             return Err(format!(
                 "{} has no alias {alias}: `thermidor mail alias ls` lists all",
                 view.service
             ));
+        };
+        all.retain(|account| !leaving.is_empty() && !leaving.contains(account));
+        if !all.is_empty() {
+            return Ok(format!(
+                "the alias {alias} leads to {}",
+                Vec::from_iter(all.iter().cloned()).join(", ")
+            ));
         }
+        self.aliases.remove(alias);
         Ok(format!("the alias {alias} was deleted"))
     }
 

@@ -3,7 +3,7 @@
 use crate::mail::MailChange;
 use crate::mail::people::{APP_PASSWORDS_MAX, PeopleChange};
 use crate::spec::{MailAccountSpec, MailSpec, RecipeSpec, SecretName};
-use crate::state::MailAccount;
+use crate::state::{MailAccount, Sealed};
 use crate::testing::{box_volume, declare, done, home_spec, joined, mail_on};
 use crate::{Command, Outcome, Proposal, ServiceName, State};
 
@@ -99,7 +99,7 @@ fn bad_changes_are_refused_with_their_reason() {
         (alias("marie", &["paul"]), "is an account"),
         (alias("contact", &["paul"]), "declared in home.yaml"),
         (alias("x", &["pol"]), "has no account pol"),
-        (PeopleChange::RemoveAlias { alias: "x".into() }, "has no alias x"),
+        (PeopleChange::RemoveAlias { alias: "x".into(), accounts: [].into() }, "has no alias x"),
         (quota("marie", 1 << 30), "declared in home.yaml"),
         (quota("paul", 10), "at least 1m"),
         (app_password("marie", "a\nb"), "a label has"),
@@ -130,4 +130,66 @@ fn a_removed_account_leaves_no_password_alias_or_quota() {
     assert_eq!((people.aliases["family"].len(), people.app_passwords.len(), people.quotas.len()), (1, 1, 0));
     declare_mail(&mut state, |settings| settings.accounts.clear());
     assert_eq!(state.mail[&mail()].people, Default::default());
+}
+
+#[test]
+fn an_alias_loses_one_account_and_goes_with_its_last() {
+    let mut state = home(|_| {});
+    change(&mut state, alias("family", &["marie", "paul"])).unwrap();
+    let mut without = |account: &str| {
+        let accounts = [account.to_owned()].into();
+        change(&mut state, PeopleChange::RemoveAlias { alias: "family".into(), accounts }).unwrap();
+        state.mail_recipients(&mail()).remove("family@example.org")
+    };
+    assert_eq!(without("marie"), Some(["paul".to_owned()].into()));
+    assert_eq!(without("paul"), None);
+}
+
+#[test]
+fn a_new_password_deletes_the_app_passwords_of_its_account_only() {
+    let secret = |name: &str, byte: u8| {
+        let sealed = Some(Sealed { nonce: [byte; 12], bytes: vec![byte], key: 0 });
+        Command::SetSecret { name: name.into(), sealed }
+    };
+    let paul = |hash: &str| {
+        let value = Some(MailAccount { password_hash: hash.into(), aliases: ["office".to_owned()].into() });
+        Command::SetMailAccount { service: mail(), account: "paul".into(), value }
+    };
+    let mut before = home(|_| {});
+    done(&mut before, secret("mail/marie", 1));
+    done(&mut before, secret("other", 2));
+    for account in ["marie", "paul"] {
+        change(&mut before, app_password(account, "phone")).unwrap();
+    }
+    let owners =
+        |state: &State| Vec::from_iter(state.mail[&mail()].people.app_passwords.keys().cloned()).join(" ");
+    for (command, left) in [
+        (secret("mail/marie", 3), "paul"),
+        (paul("$6$new"), "marie"),
+        (secret("mail/marie", 1), "marie paul"),
+        (secret("other", 3), "marie paul"),
+        (paul("$6$"), "marie paul"),
+    ] {
+        let mut state = before.clone();
+        done(&mut state, command);
+        assert_eq!(owners(&state), left);
+    }
+    declare_mail(&mut before, |settings| settings.features.sieve = true);
+    assert_eq!(owners(&before), "marie paul");
+    declare_mail(&mut before, |settings| {
+        settings.accounts.get_mut("marie").unwrap().password = SecretName("other".into());
+    });
+    assert_eq!(owners(&before), "paul");
+}
+
+#[test]
+fn an_importer_is_dismissed_only_when_its_time_has_run_out() {
+    let mut state = home(|_| {});
+    change(&mut state, PeopleChange::AdmitImporter { address: [192, 0, 2, 1].into() }).unwrap();
+    let mut left_at = |at_ms| {
+        let change = Box::new(MailChange::People(PeopleChange::DismissImporters));
+        state.apply(&Proposal { at_ms, command: Command::Mail { service: mail(), change } });
+        state.mail[&mail()].people.importers.len()
+    };
+    assert_eq!([left_at(1_119_999), left_at(1_120_000)], [1, 0]);
 }

@@ -5,11 +5,12 @@
 # addresses      ADDRESS MAILBOX,MAILBOX... in all domains; @DOMAIN is a catch-all
 # app-passwords  ACCOUNT:HASH, any number for each account
 # masters        NAME:HASH of those who may log in as ACCOUNT*NAME
+# importers      the addresses from which they may, by IMAP; `host` is the radiator of this container
 # quotas         ACCOUNT BYTES
 # managesieve    empty
 
 people_configure() {
-  people_addresses && people_passwords && people_quotas && people_managesieve || return 1
+  people_addresses && people_passwords && people_masters && people_quotas && people_managesieve || return 1
   chgrp dovecot "$fresh"/passwd* && chmod 0640 "$fresh"/passwd*
 }
 
@@ -45,14 +46,24 @@ passdb {
 }
 END
   done
+}
+
+# Whoever comes through the ingress has the address in its PROXY header. Only the radiator itself has that of the ingress.
+people_masters() {
+  local from
   [ -e "$fresh/masters" ] || return 0
-  mv "$fresh/masters" "$fresh/passwd-masters" && cat >> "$fresh/dovecot.conf" <<END
+  touch "$fresh/importers" && from=$(sed "s/^host\$/$ingress/; /^\$/d" "$fresh/importers" | paste -sd,) || return 1
+  # Without importers the file is empty, but Dovecot's settings are the same: it need not read them again.
+  awk -v from="$from" 'from != "" { print $0 "::::::allow_nets=" from }' "$fresh/masters" > "$fresh/passwd-masters" || return 1
+  cat >> "$fresh/dovecot.conf" <<END
 auth_master_user_separator = *
-passdb {
-  driver = passwd-file
-  args = scheme=SHA512-CRYPT $current/passwd-masters
-  master = yes
-  result_success = continue
+protocol imap {
+  passdb {
+    driver = passwd-file
+    args = scheme=SHA512-CRYPT $current/passwd-masters
+    master = yes
+    result_success = continue
+  }
 }
 END
 }
@@ -121,12 +132,12 @@ service managesieve-login {
 END
 }
 
-# An account loses its sessions when it is gone, and when one of its app passwords is: that device may be stolen.
+# An account loses its sessions when it is gone or loses a password: somebody else may know that one.
 people_follow() {
   local name
   [ -n "$before" ] || return 0
   for name in $({
-    people_lost <(cut -d: -f1 "$before/passwd") <(cut -d: -f1 "$fresh/passwd")
+    people_lost <(cut -d: -f1,2 "$before/passwd") <(cut -d: -f1,2 "$fresh/passwd")
     people_lost "$before/app-passwords" "$fresh/app-passwords"
   } | sort -u); do
     if doveadm kick "$name"; then say "$name has lost a password, and so its sessions"; fi

@@ -13,7 +13,7 @@ pub use super::mail_config::{
     Account, ConfigError, MailConfig, SALT, hash_password, hash_password_with, is_account, is_password_of,
     write_config,
 };
-pub use super::mail_people::{IMPORT_LOGIN, PeopleConfig};
+pub use super::mail_people::{IMPORT_LOGIN, ImportClient, PeopleConfig};
 
 /// Mountpoint in the container of the volume with mailboxes and queue.
 pub const DATA: &str = thermidor_model::restore::MAIL_DATA;
@@ -85,6 +85,7 @@ pub fn mail_image() -> ImageSource {
             asset!("features/filter/run-rspamd"),
             asset!("features/filter/signing.conf"),
             asset!("features/people.sh"),
+            asset!("features/people/password-notice"),
             asset!("features/people/quota-policy"),
             asset!("features/people/quota-warning"),
         ],

@@ -2,9 +2,29 @@
 
 use super::mail_config::{ConfigError, check, checked_hash};
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::net::IpAddr;
 
 /// With this name's password, the IMAP user `ACCOUNT*thermidor-import` opens any account.
 pub const IMPORT_LOGIN: &str = "thermidor-import";
+
+/// From where [`IMPORT_LOGIN`] works.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ImportClient {
+    /// The radiator of the container, past the ingress.
+    Host,
+    /// A radiator that comes through the ingress from this address.
+    Radiator(IpAddr),
+}
+
+impl fmt::Display for ImportClient {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Host => f.write_str("host"),
+            Self::Radiator(address) => write!(f, "{address}"),
+        }
+    }
+}
 
 #[derive(Clone, Default)]
 pub struct PeopleConfig {
@@ -17,6 +37,8 @@ pub struct PeopleConfig {
     pub app_passwords: Vec<(String, String)>,
     /// The hash of the password of [`IMPORT_LOGIN`].
     pub import_hash: Option<String>,
+    /// Without any, that login does not work.
+    pub import_clients: Vec<ImportClient>,
     /// By account, bytes.
     pub quotas: BTreeMap<String, u64>,
     pub managesieve: bool,
@@ -42,6 +64,9 @@ impl PeopleConfig {
         }
         if let Some(hash) = &self.import_hash {
             add("masters", format!("{IMPORT_LOGIN}:{}\n", checked_hash(IMPORT_LOGIN, hash)?));
+        }
+        for client in &self.import_clients {
+            add("importers", format!("{client}\n"));
         }
         for (account, bytes) in &self.quotas {
             add("quotas", format!("{} {bytes}\n", word(account)?));

@@ -73,6 +73,7 @@ async fn old_mail_comes_along_once() {
     let mut config = household(&paper);
     let old_ip = serve(&old, &config).await;
     config.files.insert("masters".into(), format!("thermidor-import:{}\n", hash_password("master").unwrap()));
+    config.files.insert("importers".into(), "host\n".into());
     config.files.insert("quotas".into(), "paul 102400\n".into());
     let ip = serve(&new, &config).await;
 

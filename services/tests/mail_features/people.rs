@@ -1,13 +1,13 @@
 //! Addresses, quotas, filters and passwords of the household.
 
 use crate::engine::mail_fixture::{
-    Sender, arrives, config_folder, header, household, inbox, log, messages_on_disk, paper, serve,
+    Sender, arrives, config_folder, header, household, inbox, inbox_at, log, messages_on_disk, paper, serve,
 };
 use crate::engine::{PATIENCE, TestEngine, name};
 use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
 use std::time::{Duration, Instant};
-use thermidor_services::recipe::mail::{MailConfig, PeopleConfig, hash_password, write_config};
+use thermidor_services::recipe::mail::{ImportClient, MailConfig, PeopleConfig, hash_password, write_config};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpStream;
 
@@ -28,6 +28,7 @@ fn people() -> PeopleConfig {
             .map(|word| ("marie".to_owned(), hash_password(word).unwrap()))
             .into(),
         import_hash: Some(hash_password("master").unwrap()),
+        import_clients: vec![ImportClient::Host, ImportClient::Radiator([192, 0, 2, 2].into())],
         quotas: [("paul".to_owned(), 100_000)].into(),
         managesieve: true,
     }
@@ -67,6 +68,17 @@ async fn addresses_quotas_and_filters_work_together() {
     let ip = serve(&stage, &MailConfig { files: people().files().unwrap(), ..household(&paper) }).await;
     let mut marie = inbox(ip, &paper, "marie", "tablet").await.unwrap();
     let mut paul = inbox(ip, &paper, "paul*thermidor-import", "master").await.unwrap();
+    // The second is a router that hides outside clients behind its own address.
+    for (client, is_admitted) in [([192, 0, 2, 2], true), ([192, 0, 2, 1], false)] {
+        let (ingress, from) = (SocketAddr::new(ip, 10993), header(client));
+        let login = inbox_at(ingress, Some(&from), &paper, "paul*thermidor-import", "master").await;
+        assert_eq!(login.is_ok(), is_admitted, "{client:?}");
+    }
+    let paused = shell(&stage, "doveadm penalty").await;
+    assert!(
+        paused.contains("192.0.2.1 ") && paused.lines().filter(|line| line.contains('.')).count() == 1,
+        "only the client must wait: {paused}"
+    );
 
     deliver(ip, "anybody@example.net", "<caught@test>", 1).await;
     arrives(&mut marie, "<caught@test>").await;
@@ -139,6 +151,7 @@ async fn what_is_removed_loses_its_sessions_but_no_accepted_mail() {
     let mut fewer = people();
     fewer.recipients.clear();
     fewer.app_passwords.remove(0);
+    fewer.import_clients.clear();
     config.files = fewer.files().unwrap();
     config.accounts.remove("paul");
     write_config(&config_folder(&stage), &config).unwrap();
@@ -150,5 +163,9 @@ async fn what_is_removed_loses_its_sessions_but_no_accepted_mail() {
     })
     .await;
     inbox(ip, &paper, "marie", "tablet").await.unwrap();
-    assert!(inbox(ip, &paper, "marie", "phone").await.is_err());
+    let (phone, import) = tokio::join!(
+        inbox(ip, &paper, "marie", "phone"),
+        inbox(ip, &paper, "marie*thermidor-import", "master")
+    );
+    assert!(phone.is_err() && import.is_err());
 }

@@ -5,17 +5,33 @@ use super::secret_input::read_value;
 use crate::api::{CommandError, Request, client};
 use crate::paths::Paths;
 use std::io::IsTerminal;
-use thermidor_model::State;
+use thermidor_model::{ServiceName, State};
 
 pub fn set(paths: &Paths, name: String) -> Result<(), CommandError> {
     let value = Some(read_value(&format!("value of {name}: "))?);
-    client::ask(paths, &Request::SetSecret { name: name.clone(), value })?;
-    // Before the first `apply` nothing can refer to it.
     let state: State = client::ask_for(paths, &Request::State)?;
+    client::ask(paths, &Request::SetSecret { name: name.clone(), value })?;
+    for (service, settings) in state.mail_services() {
+        for (account, _) in settings.accounts.iter().filter(|(_, declared)| declared.password.0 == name) {
+            print_lost_app_passwords(&state, service, account);
+        }
+    }
+    // Before the first `apply` nothing can refer to it.
     if let Some(words) = state.spec().and_then(|spec| spec.unused_secret(&name)) {
         eprintln!("{name} is set, but {words}");
     }
     Ok(())
+}
+
+/// Names the app passwords that a new password takes with it, by the state before that was set.
+pub fn print_lost_app_passwords(before: &State, service: &ServiceName, account: &str) {
+    if let Some(own) = before.mail.get(service).and_then(|records| records.people.app_passwords.get(account))
+    {
+        let labels = Vec::from_iter(own.keys().cloned()).join(", ");
+        eprintln!(
+            "unless the password is the same as before, the app passwords of {account} were deleted: {labels}"
+        );
+    }
 }
 
 pub fn remove(paths: &Paths, name: String, yes: bool) -> Result<(), CommandError> {

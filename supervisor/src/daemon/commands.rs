@@ -215,8 +215,15 @@ fn command(node: &Node, state: &State, request: Request) -> Result<Command, Comm
         }
         Request::SetStopped { service, stopped } => Command::SetStopped { service, stopped },
         Request::SetSecret { name, value } => {
-            let seal = |v: String| {
-                home_keys::seal(node, &name, v.as_bytes()).map_err(|e| CommandError::new(e.to_string()))
+            // The same value stays the same bytes, so that an account whose password it is keeps its app passwords.
+            let seal = |v: String| match state.secrets.get(&name) {
+                Some(known)
+                    if known.key == state.keys.sealed_under
+                        && home_keys::open(node, &name, known).is_ok_and(|known| known == v) =>
+                {
+                    Ok(known.clone())
+                }
+                _ => home_keys::seal(node, &name, v.as_bytes()).map_err(|e| CommandError::new(e.to_string())),
             };
             let sealed = value.map(seal).transpose()?;
             Command::SetSecret { name, sealed }
@@ -359,6 +366,11 @@ fn mail_account(
             .map_err(CommandError::new)?;
     }
     let password_hash = match (password, known) {
+        (Some(password), Some(known))
+            if thermidor_services::recipe::mail::is_password_of(&known.password_hash, &password) =>
+        {
+            known.password_hash.clone()
+        }
         (Some(password), _) => thermidor_services::recipe::mail::hash_password(&password)
             .map_err(|e| CommandError::new(e.to_string()))?,
         (None, Some(known)) => known.password_hash.clone(),
@@ -540,8 +552,8 @@ mod tests {
             "run `thermidor secret set mail/marie`"
         );
         let made = change(&state, "paul", Some(vec![])).unwrap();
-        done(&mut state, made);
-        assert!(change(&state, "paul", None).is_ok());
+        done(&mut state, made.clone());
+        assert_eq!(change(&state, "paul", None).unwrap(), made, "the same password keeps its hash");
     }
 
     #[test]

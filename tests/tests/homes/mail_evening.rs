@@ -4,7 +4,6 @@ use anyhow::{Result, ensure};
 use thermidor_tests::homes::apps::{eventually, radiator_of};
 use thermidor_tests::homes::provider::{ProviderHome, TestSteps};
 
-/// `mail setup` has no flag for the root of a relay.
 const RELAY: &str = "relay: { host: \"relay.example.com:587\", user: maison, password: \"secret:mail/relay\", \
                      for: refused, root: root.crt }";
 
@@ -24,6 +23,18 @@ fn add_relay(home: &ProviderHome) -> Result<()> {
         )?)
     })
     .map(drop)
+}
+
+fn quota_and_alias(home: &ProviderHome) -> Result<()> {
+    home.run(&["mail", "account", "quota", "paul", "1g"], "")?;
+    let accounts = home.run(&["mail", "account", "ls"], "")?;
+    ensure!(accounts.contains("USED") && !accounts.contains("Fatal"), "{accounts}");
+    home.run(&["mail", "alias", "add", "contact", "marie"], "")?;
+    home.run(&["mail", "alias", "rm", "contact", "marie"], "")?;
+    let aliases = home.run(&["mail", "alias", "ls"], "")?;
+    let is_pauls = |line: &str| line.split_whitespace().eq(["contact", "paul", "command", "line"]);
+    ensure!(aliases.lines().any(is_pauls), "{aliases}");
+    Ok(())
 }
 
 /// The second import must bring nothing.
@@ -93,6 +104,7 @@ fn a_household_leaves_its_provider() -> Result<()> {
         return steps.end();
     }
     steps.take("a second account", || home.add_paul());
+    steps.take("a first quota and an alias", || quota_and_alias(home));
     steps.take("a relay", || add_relay(home));
     // What other servers put off comes first, and is looked for last.
     for step in ["write_out", "records", "signed", "incoming"] {
@@ -101,7 +113,9 @@ fn a_household_leaves_its_provider() -> Result<()> {
     steps.take("an import from a server", || import_from_server(home));
     steps.take("an import from an mbox", || import_mbox(home));
     // The last two send wrong passwords, after which logins pause.
-    for step in ["certificate", "autoconfig", "calendar", "relayed", "patient", "password_page", "swaks"] {
+    for step in
+        ["certificate", "autoconfig", "calendar", "sieve", "relayed", "patient", "password_page", "swaks"]
+    {
         steps.take(step, || client(home, &[step]));
     }
     steps.take("mail test", || test_message(home));

@@ -11,8 +11,11 @@ pub enum PeopleRequest {
         alias: String,
         accounts: BTreeSet<String>,
     },
+    /// Takes these accounts out of an alias; without any, all.
     RemoveAlias {
         alias: String,
+        #[serde(default)]
+        accounts: BTreeSet<String>,
     },
     SetQuota {
         account: String,

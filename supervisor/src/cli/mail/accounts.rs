@@ -6,6 +6,7 @@ use crate::api::status::AccountLine;
 use crate::api::{CommandError, Request, client};
 use crate::cli::output::{Format, Output, local_time, print_line, print_list, table};
 use crate::cli::secret_input::read_new_password;
+use crate::cli::secrets::print_lost_app_passwords;
 use crate::paths::Paths;
 use clap::Subcommand;
 use std::collections::BTreeMap;
@@ -25,7 +26,7 @@ pub enum AccountArgs {
         #[arg(long)]
         alias: Vec<String>,
     },
-    /// Change an account's password, which is read from standard input.
+    /// Change an account's password, read from standard input; ends its sessions and app passwords.
     Password {
         /// Part of the address before the @.
         account: String,
@@ -56,10 +57,12 @@ pub enum AliasArgs {
         #[arg(required = true)]
         accounts: Vec<String>,
     },
-    /// Delete an alias.
+    /// Delete an alias, or take accounts out of it.
     Rm {
         /// The alias as `ls` shows it.
         alias: String,
+        /// The accounts that no longer receive its mail; all if omitted.
+        accounts: Vec<String>,
     },
 }
 
@@ -103,7 +106,7 @@ pub fn account(paths: &Paths, service: ServiceName, verb: AccountArgs) -> Result
         AccountArgs::Password { account } => {
             let account = account_named(paths, &service, account)?;
             let password = Some(read_new_password(&format!("new password of {account}: "))?);
-            let done = format!("the password of {account} was changed");
+            let done = format!("the password of {account} was changed; sessions with the old one end");
             (Request::MailAccount { service, account, password, aliases: None, remove: false }, done)
         }
         AccountArgs::Quota { account, size } => {
@@ -127,7 +130,14 @@ pub fn account(paths: &Paths, service: ServiceName, verb: AccountArgs) -> Result
             (Request::MailAccount { service, account, password: None, aliases: None, remove: true }, done)
         }
     };
-    client::ask(paths, &request).map(|_| eprintln!("{done}"))
+    let Request::MailAccount { service, account, password: Some(_), .. } = &request else {
+        return client::ask(paths, &request).map(|_| eprintln!("{done}"));
+    };
+    let before: State = client::ask_for(paths, &Request::State)?;
+    client::ask(paths, &request)?;
+    eprintln!("{done}");
+    print_lost_app_passwords(&before, service, account);
+    Ok(())
 }
 
 fn with_aliases(done: String, words: &str, aliases: &[String]) -> String {
@@ -161,6 +171,9 @@ CommandError::new(format!("{given} is not in a domain of {service}, so it names 
 }
 
 pub fn alias(paths: &Paths, service: ServiceName, verb: AliasArgs) -> Result<(), CommandError> {
+    let named = |accounts: Vec<String>| -> Result<Vec<String>, CommandError> {
+        accounts.into_iter().map(|account| account_named(paths, &service, account)).collect()
+    };
     let (ask, done) = match verb {
         AliasArgs::Ls(output) => {
             let lines: Vec<AliasLine> = client::ask_for(paths, &people(service, PeopleRequest::Aliases))?;
@@ -168,14 +181,17 @@ pub fn alias(paths: &Paths, service: ServiceName, verb: AliasArgs) -> Result<(),
             return list(lines, output.format, ["ALIAS", "ACCOUNTS", "SET IN"], row);
         }
         AliasArgs::Add { alias, accounts } => {
-            let named = accounts.into_iter().map(|account| account_named(paths, &service, account));
-            let accounts = named.collect::<Result<Vec<String>, CommandError>>()?;
+            let accounts = named(accounts)?;
             let done = format!("mail for {alias} now reaches {}", accounts.join(", "));
             (PeopleRequest::AddAlias { alias, accounts: accounts.into_iter().collect() }, done)
         }
-        AliasArgs::Rm { alias } => {
-            let done = format!("the alias {alias} was deleted");
-            (PeopleRequest::RemoveAlias { alias }, done)
+        AliasArgs::Rm { alias, accounts } => {
+            let accounts = named(accounts)?;
+            let done = match accounts.is_empty() {
+                true => format!("the alias {alias} was deleted"),
+                false => format!("{alias} no longer leads to {}", accounts.join(", ")),
+            };
+            (PeopleRequest::RemoveAlias { alias, accounts: accounts.into_iter().collect() }, done)
         }
     };
     client::ask(paths, &people(service, ask)).map(|_| eprintln!("{done}"))
@@ -193,7 +209,9 @@ pub fn app_password(paths: &Paths, service: ServiceName, verb: AppPasswordArgs) 
             let account = account_named(paths, &service, account)?;
             let ask = PeopleRequest::AddAppPassword { account, label };
             let password: String = client::ask_for(paths, &people(service, ask))?;
-            eprintln!("Type this in place of the account's password. It is not shown again.");
+            eprintln!(
+                "Type this in place of the account's password. It is not shown again, and holds until that is changed."
+            );
             print_line(&password);
             Ok(())
         }

@@ -3,6 +3,7 @@
 use super::daemon_parts::MailParts;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
+use std::net::IpAddr;
 use std::time::Duration;
 use thermidor_model::ServiceName;
 use thermidor_model::state::MAIL_FEATURES_ARE_KNOWN;
@@ -19,6 +20,24 @@ const CALL_MAX: Duration = Duration::from_secs(25);
 
 const QUEUE: &str = "/usr/share/thermidor/features/relay/queue";
 
+const PASSWORD_NOTICE: &str = "/usr/share/thermidor/features/people/password-notice";
+
+/// It brings its own settings: Dovecot's have no quotas until the container has taken the first one.
+const USED_SPACE: [&str; 12] = [
+    "doveadm",
+    "-o",
+    "mail_plugins=quota",
+    "-o",
+    "plugin/quota=count:Mailbox",
+    "-o",
+    "plugin/quota_vsizes=yes",
+    "-f",
+    "tab",
+    "quota",
+    "get",
+    "-A",
+];
+
 /// Where Debian lists the installed packages.
 pub(super) const DPKG_STATUS: &str = "/var/lib/dpkg/status";
 
@@ -29,6 +48,13 @@ pub(super) enum Tool {
     ListPackages,
     /// Prints a table of the space that each account uses.
     UsedSpace,
+    /// Prints from where the login for imports works.
+    ListImportClients,
+    SendPasswordNotice {
+        to: String,
+        client: IpAddr,
+        deed: String,
+    },
     /// Prints private keys.
     MakeDkimKeys,
     /// Prints a line of JSON for each waiting message.
@@ -53,7 +79,11 @@ impl Tool {
     fn command(self) -> Vec<String> {
         let (fixed, values): (&[&str], Vec<String>) = match self {
             Self::ListPackages => (&["cat", DPKG_STATUS], Vec::new()),
-            Self::UsedSpace => (&["doveadm", "-f", "tab", "quota", "get", "-A"], Vec::new()),
+            Self::UsedSpace => (&USED_SPACE, Vec::new()),
+            Self::ListImportClients => (&["cat", "/run/thermidor/current/importers"], Vec::new()),
+            Self::SendPasswordNotice { to, client, deed } => {
+                (&[PASSWORD_NOTICE], vec![to, client.to_string(), deed])
+            }
             Self::MakeDkimKeys => (&[MAKE_KEYS], Vec::new()),
             Self::ListQueue => (&[QUEUE, "list"], Vec::new()),
             Self::RetryQueued { ids } => (&[QUEUE, "retry"], ids),

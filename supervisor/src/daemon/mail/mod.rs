@@ -6,6 +6,7 @@ mod daemon_parts;
 mod dkim;
 mod dns;
 mod holding;
+mod import_login;
 mod imports;
 mod in_container;
 pub(super) mod pages;
@@ -31,6 +32,7 @@ pub(super) async fn run(parts: MailParts) {
         () = dkim::run(&parts) => {}
         () = dns::run(&parts) => {}
         () = holding::run(&parts) => {}
+        () = import_login::run(&parts) => {}
         () = imports::run(&parts) => {}
         () = pages::run(&parts) => {}
         () = relays::run(&parts) => {}

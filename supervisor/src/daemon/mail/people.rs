@@ -8,13 +8,15 @@ use crate::daemon::command_support::{propose_command, to_json};
 use crate::daemon::home_keys;
 use rand::Rng;
 use serde_json::Value;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
 use thermidor_model::mail::MailChange;
 use thermidor_model::mail::people::PeopleChange;
 use thermidor_model::spec::HomeSpec;
-use thermidor_model::state::MailAccount;
+use thermidor_model::state::{MailAccount, Weight};
 use thermidor_model::{Command, ServiceName, State};
 use thermidor_services::recipe::mail::{hash_password, is_password_of};
+use tracing::warn;
 
 /// Of a password that a person sets for himself, characters.
 const PASSWORD_MIN: usize = 10;
@@ -58,7 +60,9 @@ pub(super) async fn answer(
         PeopleRequest::AddAppPassword { account, label } => {
             return to_json(&add_app_password(parts, &service, account, label).await?);
         }
-        PeopleRequest::RemoveAlias { alias } => return remove_alias(parts, &state, &service, alias).await,
+        PeopleRequest::RemoveAlias { alias, accounts } => {
+            return remove_alias(parts, &state, &service, alias, accounts).await;
+        }
         PeopleRequest::AddAlias { alias, accounts } => PeopleChange::AddAlias { alias, accounts },
         PeopleRequest::SetQuota { account, bytes } => PeopleChange::SetQuota { account, bytes },
         PeopleRequest::RemoveAppPassword { account, label } => {
@@ -80,6 +84,9 @@ pub(super) async fn change_own_password(
         let why =
             format!("the new password must have {PASSWORD_MIN} to {PASSWORD_MAX} characters, in one line");
         return Err(PasswordRefusal::Unfit(why));
+    }
+    if new == old {
+        return Err(PasswordRefusal::Unfit("the new password must differ from the present one".to_owned()));
     }
     check_password(parts, service, account, old).await?;
     let state = parts.node.state().borrow().clone();
@@ -124,6 +131,25 @@ pub(super) async fn new_own_app_password(
     added.map_err(|e| if e.exit == 1 { PasswordRefusal::Unfit(e.text) } else { failed(e) })
 }
 
+/// Tells of what was done on the page: the account, and also the home, because a thief can delete the account's mail.
+pub(super) async fn tell_of_deed(
+    parts: &MailParts,
+    service: &ServiceName,
+    address: String,
+    client: IpAddr,
+    deed: String,
+) {
+    let text = format!("{service}: on the page, somebody at {client} {deed} for {address}");
+    let tell = Command::Tell { weight: Weight::Mail, key: format!("mail-page/{address}"), text };
+    if let Err(e) = propose_command(&parts.node, tell).await {
+        warn!(%service, "can't record what was done on the page for {address}: {}", e.text);
+    }
+    let notice = Tool::SendPasswordNotice { to: address.clone(), client, deed };
+    if let Err(why) = run_in(parts, service, notice).await {
+        warn!(%service, "can't tell {address} what was done on the page: {why}");
+    }
+}
+
 async fn check_password(
     parts: &MailParts,
     service: &ServiceName,
@@ -160,29 +186,53 @@ fn draw_app_password() -> String {
     [(); 4].map(|()| (0..5).map(letter).collect::<String>()).join("-")
 }
 
-/// Also one that came with `account add --alias`.
 async fn remove_alias(
     parts: &MailParts,
     state: &State,
     service: &ServiceName,
     alias: String,
+    accounts: BTreeSet<String>,
 ) -> Result<Value, CommandError> {
-    let made = state.mail_accounts.get(service);
-    let owner = made.and_then(|all| all.iter().find(|(_, made)| made.aliases.contains(&alias)));
-    if let Some((account, made)) = owner {
+    let commands = without_own_alias(state, service, &alias, &accounts)?;
+    let is_recorded =
+        state.mail.get(service).is_some_and(|records| records.people.aliases.contains_key(&alias));
+    let mut done = None;
+    for command in commands {
+        done = Some(propose_command(&parts.node, command).await?);
+    }
+    match done {
+        Some(done) if !is_recorded => Ok(done),
+        _ => parts.change(service, MailChange::People(PeopleChange::RemoveAlias { alias, accounts })).await,
+    }
+}
+
+/// Takes an alias from those of the accounts that have it by `account add --alias`. Without `leaving`, from all.
+fn without_own_alias(
+    state: &State,
+    service: &ServiceName,
+    alias: &str,
+    leaving: &BTreeSet<String>,
+) -> Result<Vec<Command>, CommandError> {
+    let made =
+        state.mail_aliases(service).into_iter().find(|known| known.name == alias && !known.is_declared);
+    if let Some(stranger) = made.as_ref().and_then(|made| leaving.difference(&made.accounts).next()) {
+        return Err(CommandError::new(format!(
+            "no command has led {alias} to {stranger}; nothing was changed"
+        ))
+        .with_hint("`thermidor mail alias ls` lists the accounts of each alias, and where it is set"));
+    }
+    let mut commands = Vec::new();
+    for (account, made) in state.mail_accounts.get(service).into_iter().flatten() {
         let mut value = made.clone();
-        value.aliases.remove(&alias);
-        let command = Command::SetMailAccount {
-            service: service.clone(),
-            account: account.clone(),
-            value: Some(value),
-        };
-        let done = propose_command(&parts.node, command).await?;
-        if !state.mail.get(service).is_some_and(|records| records.people.aliases.contains_key(&alias)) {
-            return Ok(done);
+        if (leaving.is_empty() || leaving.contains(account)) && value.aliases.remove(alias) {
+            commands.push(Command::SetMailAccount {
+                service: service.clone(),
+                account: account.clone(),
+                value: Some(value),
+            });
         }
     }
-    parts.change(service, MailChange::People(PeopleChange::RemoveAlias { alias })).await
+    Ok(commands)
 }
 
 fn aliases(state: &State, service: &ServiceName) -> Vec<AliasLine> {
@@ -225,6 +275,30 @@ fn used_bytes(table: &str) -> BTreeMap<String, u64> {
 mod tests {
     use super::*;
     use thermidor_model::spec::parse;
+    use thermidor_model::testing::{mail, serving_home};
+
+    #[test]
+    fn only_a_named_account_loses_its_own_alias_and_a_stranger_is_refused() {
+        let mut state = serving_home(1, 1);
+        for account in ["lea", "paul"] {
+            let made = MailAccount { password_hash: "$6$".into(), aliases: ["office".to_owned()].into() };
+            state.mail_accounts.entry(mail()).or_default().insert(account.into(), made);
+        }
+        let losers = |leaving: &[&str]| {
+            let leaving = leaving.iter().map(|account| (*account).to_owned()).collect();
+            let name = |command| match command {
+                Command::SetMailAccount { account, value: Some(left), .. } if left.aliases.is_empty() => {
+                    account
+                }
+                other => panic!("{other:?}"),
+            };
+            let commands = without_own_alias(&state, &mail(), "office", &leaving);
+            commands.map(|all| all.into_iter().map(name).collect::<Vec<String>>()).map_err(|e| e.text)
+        };
+        assert_eq!(losers(&["paul"]).unwrap(), ["paul"]);
+        assert_eq!(losers(&[]).unwrap(), ["lea", "paul"]);
+        assert!(losers(&["paul", "pol"]).unwrap_err().contains("to pol; nothing was changed"));
+    }
 
     #[test]
     fn a_secret_that_anything_else_uses_is_not_the_accounts_own() {

@@ -5,9 +5,10 @@ use super::mail_config::import_password;
 use anyhow::Context as _;
 use std::collections::BTreeMap;
 use thermidor_model::ServiceName;
+use thermidor_model::mail::MailRecords;
 use thermidor_model::spec::MailSpec;
 use thermidor_model::state::State;
-use thermidor_services::recipe::mail::{IMPORT_LOGIN, PeopleConfig};
+use thermidor_services::recipe::mail::{IMPORT_LOGIN, ImportClient, PeopleConfig};
 
 impl ContainerSpecs {
     pub(super) fn people_files(
@@ -30,6 +31,7 @@ impl ContainerSpecs {
             recipients: state.mail_recipients(name),
             app_passwords,
             import_hash: Some(self.hash(&format!("{name}/*{IMPORT_LOGIN}"), &import_password)?),
+            import_clients: state.mail.get(name).map(import_clients).unwrap_or_default(),
             quotas: state.mail_account_names(name).into_iter().filter_map(quota).collect(),
             managesieve: settings.features.sieve,
         };
@@ -53,5 +55,40 @@ impl ContainerSpecs {
         let password =
             password.with_context(|| format!("run `thermidor secret set {}`", declared.password.0))?;
         self.hash(&format!("{name}/{account}"), &password).map(Some)
+    }
+}
+
+fn import_clients(records: &MailRecords) -> Vec<ImportClient> {
+    let host = records.imports.running().next().map(|_| ImportClient::Host);
+    host.into_iter().chain(records.people.importers.keys().copied().map(ImportClient::Radiator)).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use thermidor_model::mail::imports::{ImportJob, ImportProgress, ImportSource};
+
+    #[test]
+    fn the_login_for_imports_has_a_client_only_while_one_needs_it() {
+        let mut records = MailRecords::default();
+        records.imports.jobs.push(ImportJob {
+            id: 1,
+            account: "marie".into(),
+            source: ImportSource {
+                host: "old.example".into(),
+                port: 993,
+                user: "marie".into(),
+                root_pem: None,
+            },
+            started_ms: 0,
+            progress: ImportProgress::default(),
+            ended: None,
+        });
+        assert_eq!(import_clients(&records), [ImportClient::Host]);
+        records.imports.jobs[0].ended = Some("it was stopped".into());
+        assert!(import_clients(&records).is_empty());
+        let address = [192, 0, 2, 1].into();
+        records.people.importers.insert(address, 1);
+        assert_eq!(import_clients(&records), [ImportClient::Radiator(address)]);
     }
 }

@@ -5,6 +5,7 @@ use crate::clock::{unix_ms, within};
 use crate::daemon::home_keys;
 use crate::daemon::mail::daemon_parts::MailParts;
 use crate::daemon::mail::dns;
+use crate::daemon::mail::import_login::until_admitted;
 use anyhow::Context as _;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -13,6 +14,7 @@ use thermidor_model::mail::MailChange;
 use thermidor_model::mail::imports::{ImportJob, ImportProgress, ImportsChange, import_secret};
 use thermidor_model::{Command, Outcome, ServiceName, State};
 use thermidor_services::mail_import::{ImapCopy, ImportError};
+use thermidor_services::recipe::mail::ImportClient;
 use tokio::time::{Instant, sleep, sleep_until};
 use tracing::{info, warn};
 
@@ -117,6 +119,7 @@ impl RunningImport {
     }
 
     async fn round(&mut self, address: SocketAddr) -> anyhow::Result<()> {
+        until_admitted(&self.parts, &self.service, ImportClient::Host).await.map_err(anyhow::Error::msg)?;
         let (password, access) = {
             let (node, state, name) = (&self.parts.node, self.state(), import_secret(self.job.id));
             let sealed = state.secrets.get(&name).context("its password was deleted: start it again")?;

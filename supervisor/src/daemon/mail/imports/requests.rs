@@ -7,6 +7,7 @@ use crate::api::mail::imports::{ImportView, ImportsRequest};
 use crate::daemon::command_support::{older_member, to_json};
 use crate::daemon::home_keys;
 use crate::daemon::mail::daemon_parts::MailParts;
+use crate::daemon::mail::import_login::admit_this_radiator;
 use crate::daemon::probes::client_address;
 use serde_json::Value;
 use std::time::Duration;
@@ -83,7 +84,9 @@ pub async fn answer(
             if again {
                 forget(node, &state, service, &account).await?;
             }
-            to_json(&published_access(node, &state, service, &account)?)
+            let access = published_access(node, &state, service, &account)?;
+            admit_this_radiator(parts, service, access.address).await?;
+            to_json(&access)
         }
     }
 }

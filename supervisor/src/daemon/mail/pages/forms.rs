@@ -3,7 +3,7 @@
 use super::pauses::LoginPauses;
 use super::request::PostedForm;
 use crate::daemon::mail::daemon_parts::MailParts;
-use crate::daemon::mail::people::{PasswordRefusal, change_own_password, new_own_app_password};
+use crate::daemon::mail::people::{PasswordRefusal, change_own_password, new_own_app_password, tell_of_deed};
 use parking_lot::Mutex;
 use std::time::{Duration, Instant};
 use thermidor_services::recipe::mail_pages::{escaped_html, framed};
@@ -78,16 +78,27 @@ pub(super) async fn answer(parts: &MailParts, pauses: &Mutex<LoginPauses>, form:
     if done != Err(PasswordRefusal::Wrong) {
         pauses.lock().was_not_wrong(client);
     }
+    if done.is_ok() {
+        let deed = match is_change {
+            true => "changed the password".to_owned(),
+            false => format!("made the app password `{}`", form.field("label").trim()),
+        };
+        let (parts, service, address) =
+            (parts.clone(), service.clone(), format!("{account}@{}", settings.domain));
+        // The answer must not wait for a mail server that is moving.
+        tokio::spawn(async move { tell_of_deed(&parts, &service, address, client, deed).await });
+    }
     match done {
         Ok(None) => {
             info!(%service, account, %client, "the password was changed on the page");
-            let text =
-                "It holds in a few seconds. Enter it in your mail programs; app passwords stay as they are.";
+            let text = "It holds in a few seconds. Your mail programs are then logged out, and your app passwords are deleted: \
+                        enter the new password on each device, or get new app passwords.";
             AnswerPage::new("200 OK", "Your password is changed", text)
         }
         Ok(password) => {
             info!(%service, account, %client, "an app password was made on the page");
-            let text = "Enter it on the device in place of your password. It is shown only now.";
+            let text = "Enter it on the device in place of your password. It is shown only now, and holds until your \
+                        password is changed. You and whoever runs this server get a message about it.";
             AnswerPage { password, ..AnswerPage::new("200 OK", "Your app password", text) }
         }
         Err(PasswordRefusal::Wrong) => {
