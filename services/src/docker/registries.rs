@@ -30,8 +30,8 @@ const PAUSE_MAX: Duration = Duration::from_secs(3600);
 /// How long the program that keeps the logins may take.
 const HELPER_MAX: Duration = Duration::from_secs(10);
 
-/// What a registry that limits downloads says, in lower case.
-const LIMITED: [&str; 3] = ["toomanyrequests", "too many requests", "rate limit"];
+/// What a registry that limits downloads says, in lower case. The last is Docker's word for an answer that is no JSON.
+const LIMITED: [&str; 4] = ["toomanyrequests", "too many requests", "rate limit", "http 429 "];
 /// What a registry that refuses an image says, in lower case.
 const DENIED: [&str; 5] =
     ["access denied", "unauthorized", "authentication required", "no basic auth credentials", ": denied"];

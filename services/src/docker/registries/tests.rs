@@ -93,6 +93,13 @@ fn pauses_after_download_limits_get_longer() {
     registries.explain("nginx:1", refused(429, ""), now);
     registries.note_login(HUB, Some(&DockerCredentials::default()));
     assert!(registries.check("nginx:1", now).is_ok(), "another login has its own limit");
+
+    registries.explain(
+        "nginx:1",
+        refused(500, "error parsing HTTP 429 response body: invalid character '<'"),
+        now,
+    );
+    assert!(registries.check("nginx:1", now).is_err(), "a proxy has answered with a page");
 }
 
 #[test]
