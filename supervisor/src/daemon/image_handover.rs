@@ -75,14 +75,15 @@ enum NextSource {
     Registry,
 }
 
-/// Of several that lack an image, the one with the lowest number downloads it.
-fn next_source(me: NodeId, answers: Vec<(NodeId, Holding)>) -> NextSource {
+/// Of several that lack an image, the one with the lowest number downloads it. In the first [`ASK_MAX`] (`is_early`) it
+/// waits too: another one may have asked just before the image was wanted here, and be about to download it.
+fn next_source(me: NodeId, answers: Vec<(NodeId, Holding)>, is_early: bool) -> NextSource {
     let mut next = NextSource::Registry;
     for (member, holding) in answers {
         match holding {
             Holding::Here(offered) => return NextSource::Member(member, offered),
             Holding::Downloading => next = NextSource::Wait,
-            Holding::Asking if member < me => next = NextSource::Wait,
+            Holding::Asking if is_early || member < me => next = NextSource::Wait,
             Holding::Asking | Holding::Nothing => {}
         }
     }
@@ -167,8 +168,9 @@ impl ImageHandover {
         let mut others: BTreeSet<NodeId> = radiators.map(|(id, _)| *id).collect();
         let began = Instant::now();
         while began.elapsed() < WAIT_MAX {
+            let is_early = began.elapsed() < ASK_MAX;
             let asked: Vec<_> = others.iter().map(|member| self.holding_of(*member, image)).collect();
-            match next_source(me, join_all(asked).await) {
+            match next_source(me, join_all(asked).await, is_early) {
                 NextSource::Registry => break,
                 NextSource::Wait => tokio::time::sleep(ASK_EVERY).await,
                 NextSource::Member(member, offered) => {
@@ -298,12 +300,16 @@ mod tests {
     #[test]
     fn of_all_that_lack_an_image_one_downloads_it_and_the_others_get_it_from_there() {
         let all_ask =
-            |me| next_source(me, (1..=3).filter(|n| *n != me).map(|n| (n, Holding::Asking)).collect());
+            |me| next_source(me, (1..=3).filter(|n| *n != me).map(|n| (n, Holding::Asking)).collect(), false);
         assert_eq!([1, 2, 3].map(all_ask), [NextSource::Registry, NextSource::Wait, NextSource::Wait]);
-        assert_eq!(next_source(1, vec![(2, Holding::Nothing), (3, Holding::Downloading)]), NextSource::Wait);
-        assert_eq!(next_source(3, vec![(1, Holding::Nothing)]), NextSource::Registry);
+        assert_eq!(
+            next_source(1, vec![(2, Holding::Nothing), (3, Holding::Downloading)], false),
+            NextSource::Wait
+        );
+        assert_eq!(next_source(1, vec![(2, Holding::Asking)], true), NextSource::Wait);
+        assert_eq!(next_source(3, vec![(1, Holding::Nothing)], true), NextSource::Registry);
         let offered = OfferedImage { id: "sha256:1".into(), layers: vec![], digests: vec![] };
         let answers = vec![(2, Holding::Downloading), (3, Holding::Here(offered.clone()))];
-        assert_eq!(next_source(1, answers), NextSource::Member(3, offered));
+        assert_eq!(next_source(1, answers, true), NextSource::Member(3, offered));
     }
 }
