@@ -66,6 +66,17 @@ impl Engine {
         Ok(found.repo_digests.unwrap_or_default().into_iter().chain(handed_on).collect())
     }
 
+    /// The digest under which an image was pulled, here or by the radiator that handed it on. `None`: it was not, or only
+    /// its registry can tell. The image is given by its id.
+    pub async fn pulled_digest(&self, id: &str, source: &ImageSource) -> Result<Option<String>, EngineError> {
+        let ImageSource::Pull { reference, .. } = source else { return Ok(None) };
+        // Podman lists a digest also for what was built or loaded here. So does containerd, where that is the image's id.
+        if self.is_podman().await? {
+            return Ok(None);
+        }
+        Ok(digests_in(&self.names_with_digests(id).await?, reference).into_iter().find(|digest| digest != id))
+    }
+
     /// The digest under which its registry has an image that is on this machine. `None`: it was built or loaded here, or
     /// the registry does not answer. The image is given by its name or its id; `source` names the registry.
     pub async fn registry_digest(
@@ -355,6 +366,21 @@ mod tests {
         assert!(!engine.has_image(&at("sha256:b")).await.unwrap());
         assert_eq!(engine.newer_version(&at("sha256:a")).await.unwrap(), None);
         assert_eq!(engine.newer_version(&at("sha256:b")).await.unwrap().as_deref(), Some("sha256:a"));
+    }
+
+    #[tokio::test]
+    async fn a_digest_that_a_loaded_image_may_have_too_is_no_proof_of_a_pull() {
+        const PODMAN: (u16, &str) =
+            (200, r#"{"ApiVersion":"1.41","Components":[{"Name":"Podman Engine","Version":"4"}]}"#);
+        const PULLED: (u16, &str) = (200, r#"{"RepoDigests":["notes@sha256:a"]}"#);
+        let (dir, notes) = (tempfile::tempdir().unwrap(), ImageSource::pull("notes:1"));
+        let (docker, _) = stand_in(dir.path(), |all| if asks(all, "/version") { API } else { PULLED });
+        assert_eq!(docker.pulled_digest("sha256:1", &notes).await.unwrap().as_deref(), Some("sha256:a"));
+        assert_eq!(docker.pulled_digest("sha256:a", &notes).await.unwrap(), None, "kept in containerd");
+
+        let dir = tempfile::tempdir().unwrap();
+        let (podman, _) = stand_in(dir.path(), |all| if asks(all, "/version") { PODMAN } else { PULLED });
+        assert_eq!(podman.pulled_digest("sha256:1", &notes).await.unwrap(), None);
     }
 
     #[tokio::test]

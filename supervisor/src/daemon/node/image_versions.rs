@@ -12,7 +12,7 @@ use crate::daemon::no_quorum;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 use thermidor_model::spec::PartName;
-use thermidor_model::state::{ImageVersion, Role};
+use thermidor_model::state::{APPS_ARE_KNOWN, ImageVersion, Role};
 use thermidor_model::update::{Update, WHOLE_SERVICE};
 use thermidor_model::{Command, NodeId, Outcome, ServiceName, State};
 use thermidor_services::docker::{ContainerStatus, ImageSource};
@@ -174,9 +174,16 @@ fn unagreed(
 /// Returns whether the home has a version now. It has none of an image that was built or loaded by hand, because the
 /// other radiators could not get that.
 async fn agree(containers: &Containers, image: &UnagreedImage) -> anyhow::Result<bool> {
-    let Some(version) = containers.engine.registry_digest(&image.id, &image.source).await? else {
-        return Ok(false);
-    };
+    // The others can get it from here while the registry is away, and must not start what they have under its tag.
+    let is_handed_on = containers.node.state().borrow().feature_level >= APPS_ARE_KNOWN;
+    let mut version = None;
+    if is_handed_on {
+        version = containers.engine.pulled_digest(&image.id, &image.source).await?;
+    }
+    if version.is_none() {
+        version = containers.engine.registry_digest(&image.id, &image.source).await?;
+    }
+    let Some(version) = version else { return Ok(false) };
     let (service, epoch) = (image.service.clone(), image.epoch);
     let agreed = ImageVersion { image: image.source.name(), version };
     info!(%service, image = %agreed.image, version = %agreed.version, "every radiator gets this version");
