@@ -93,6 +93,7 @@ impl Parts {
             .env("THERMIDOR_DOCKER", format!("unix://{ENGINE_SOCKET}"))
             .env("THERMIDOR_CGROUP_PARENT", self.plan.group.child("containers").below_root())
             .env("DOCKER_HOST", format!("unix://{ENGINE_SOCKET}"))
+            .env("DOCKER_CONFIG", self.plan.dir.join("docker-settings"))
             .env("RUST_BACKTRACE", "1")
             .envs(self.plan.clock.iter().map(|library| ("LD_PRELOAD", library)));
         Ok(command)

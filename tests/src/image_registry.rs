@@ -9,11 +9,13 @@ use std::io::{self, Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::process::Command;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 use thermidor_lab::Radiator;
 use thermidor_lab::command::until;
+use thermidor_model::base64_bytes::SharedBytes;
 
-const ADDRESS: &str = "127.0.0.1:5000";
+pub const ADDRESS: &str = "127.0.0.1:5000";
 /// The image only sleeps. Its label `edition` and its variable `EDITION` tell which one it is.
 pub const IMAGE: &str = "127.0.0.1:5000/probe";
 
@@ -34,6 +36,9 @@ struct Blob {
 pub struct ImageRegistry {
     /// By digest or tag.
     blobs: Arc<Mutex<BTreeMap<String, Blob>>>,
+    /// By `USER:PASSWORD`: whether the account may download. While there is none, everybody may.
+    accounts: Arc<Mutex<BTreeMap<String, bool>>>,
+    over_limit: Arc<AtomicUsize>,
 }
 
 impl ImageRegistry {
@@ -109,6 +114,32 @@ impl ImageRegistry {
         self.blobs.lock().clear();
     }
 
+    /// Adds or changes an account. From now on it wants a login.
+    pub fn set_account(&self, user: &str, password: &str, may_download: bool) {
+        self.accounts.lock().insert(format!("{user}:{password}"), may_download);
+    }
+
+    /// How many requests it has refused as too many.
+    pub fn requests_over_limit(&self) -> usize {
+        self.over_limit.load(Ordering::Relaxed)
+    }
+
+    /// The status, and any header, with which a request is refused.
+    fn refusal(&self, request: &str) -> Option<&'static str> {
+        let encoded = request.lines().find_map(|line| line.strip_prefix("Authorization: Basic "));
+        let login = encoded.and_then(|text| serde_json::from_value::<SharedBytes>(json!(text)).ok());
+        let accounts = self.accounts.lock();
+        match login.and_then(|login| accounts.get(std::str::from_utf8(&login).ok()?).copied()) {
+            Some(true) => None,
+            Some(false) => {
+                self.over_limit.fetch_add(1, Ordering::Relaxed);
+                Some("429 Too Many Requests")
+            }
+            None if accounts.is_empty() => None,
+            None => Some("401 Unauthorized\r\nWWW-Authenticate: Basic realm=\"lab\""),
+        }
+    }
+
     fn store(&self, media_type: &'static str, bytes: &[u8]) -> Result<Blob> {
         let file = tempfile::NamedTempFile::new()?;
         std::fs::write(file.path(), bytes)?;
@@ -126,8 +157,9 @@ impl ImageRegistry {
         let request = String::from_utf8_lossy(&request[..length]);
         let path = request.split(' ').nth(1).unwrap_or_default();
         let found = self.blobs.lock().get(path.rsplit('/').next().unwrap_or_default()).cloned();
-        let Some(Blob { media_type, digest, bytes }) = found else {
-            let status = if path == "/v2/" { "200 OK" } else { "404 Not Found" };
+        let refusal = self.refusal(&request);
+        let Some(Blob { media_type, digest, bytes }) = found.filter(|_| refusal.is_none()) else {
+            let status = refusal.unwrap_or(if path == "/v2/" { "200 OK" } else { "404 Not Found" });
             let head = format!("HTTP/1.1 {status}\r\nContent-Length: 0\r\nConnection: close\r\n\r\n");
             return stream.write_all(head.as_bytes());
         };

@@ -1,12 +1,13 @@
 //! `thermidor update` of an app: a good version stays, a bad one goes back with its data, also through a pulled plug, and a
-//! radiator gets an image from another one while the registry is away.
+//! radiator gets an image from another one while the registry is away. The registry wants a login, and limits downloads.
 
+use jiff::Timestamp;
 use std::process::Stdio;
 use std::time::Duration;
 use thermidor_lab::command::until;
 use thermidor_lab::home::Home;
 use thermidor_lab::home_images;
-use thermidor_tests::image_registry::{IMAGE, ImageRegistry};
+use thermidor_tests::image_registry::{ADDRESS, IMAGE, ImageRegistry};
 
 const RADIATORS: [&str; 3] = ["salon", "bureau", "cave"];
 
@@ -15,6 +16,10 @@ const START: &str = "echo $$EDITION >> /data/editions; case $$EDITION in bad) ;;
     *) exec /bin/sleep infinity;; esac; exit 1";
 
 const UPDATE: [&str; 5] = ["update", "notes", "--yes", "--wait", "2s"];
+const CHECK: [&str; 2] = ["update", "--check"];
+
+/// Of both accounts at the registry.
+const PASSWORD: &str = "warm";
 
 fn docker(home: &Home, radiator: &str, args: &[&str]) -> String {
     home.lab.radiator(radiator).unwrap().run("docker", args).unwrap().trim().to_owned()
@@ -28,10 +33,44 @@ fn container(home: &Home, radiator: &str, edition: &str) -> String {
         let id = docker(home, radiator, &["ps", "-aq", "-f", "label=thermidor.part=web", "-f", &filter]);
         Ok(Some(id).filter(|id| !id.is_empty()))
     });
-    found.unwrap()
+    found.unwrap_or_else(|e| {
+        let there = docker(home, radiator, &["ps", "-a", "--format", "{{.Status}} {{.Labels}}"]);
+        panic!("{e}; it has: {there}\n{:?}", home.status())
+    })
 }
 
-/// Waits until edition 2 runs on the data that only it and edition 1 have written. Returns the active and a standby.
+/// When a radiator's engine has had events of these kinds, Unix ns.
+fn event_times(home: &Home, radiator: &str, since: Timestamp, kinds: &[&str]) -> Vec<u64> {
+    let (since, now) = (since.to_string(), Timestamp::now().to_string());
+    let args = ["events", "--since", &since, "--until", &now, "--format", "{{.TimeNano}} {{.Action}}"];
+    let events = docker(home, radiator, &args);
+    let all = events.lines().filter_map(|line| line.split_once(' '));
+    all.filter(|(_, kind)| kinds.contains(kind)).map(|(time, _)| time.parse().unwrap()).collect()
+}
+
+/// One radiator has pulled the new image, and the others have loaded it, before the old version got its signal to stop.
+fn check_order_of_update(home: &Home, began: Timestamp) {
+    let times = |kinds: &[&str]| RADIATORS.map(|name| event_times(home, name, began, kinds));
+    let (pulls, arrivals, stops) = (times(&["pull"]), times(&["pull", "tag"]), times(&["kill", "die"]));
+    let seen = format!("on {RADIATORS:?}: pulls {pulls:?}, arrivals {arrivals:?}, stops {stops:?}");
+    assert_eq!(pulls.iter().filter(|times| !times.is_empty()).count(), 1, "{seen}");
+    let stopped = stops.iter().flatten().min().expect(&seen);
+    assert!(arrivals.iter().all(|times| times.last().is_some_and(|arrived| arrived < stopped)), "{seen}");
+}
+
+/// The account of `docker login` has used up its limit: the registry is asked once, and then left alone.
+fn check_pause_after_limit(home: &Home, registry: &ImageRegistry) {
+    registry.set_account("root", PASSWORD, false);
+    let asked = || {
+        let told = home.expect_refusal_on("salon", &CHECK).unwrap();
+        assert!(told.contains("allows no more downloads") && told.contains("root is logged in"), "{told}");
+        registry.requests_over_limit()
+    };
+    let first = asked();
+    assert_eq!(asked(), first, "it was asked during the pause");
+}
+
+/// Waits until edition 2 runs on the data that only it and one first edition have written. Returns the active and a standby.
 fn wait_for_edition_2(home: &Home) -> [&'static str; 2] {
     let status = home.wait(60, "notes to run", |s| s.runs_on("notes").is_some()).unwrap();
     let mut all = RADIATORS;
@@ -43,7 +82,7 @@ fn wait_for_edition_2(home: &Home) -> [&'static str; 2] {
         until(Duration::from_secs(30), "the app to start", || Ok(active.run("docker", &read).ok())).unwrap();
     let mut editions: Vec<&str> = data.lines().collect();
     editions.dedup();
-    assert_eq!(editions, ["1", "2"]);
+    assert!(matches!(editions[..], [first, "2"] if first.starts_with("1-")), "{editions:?}");
     [all[0], all[1]]
 }
 
@@ -54,8 +93,15 @@ fn a_good_version_stays_a_bad_one_goes_back_and_images_are_handed_on() {
     for radiator in home.lab.radiators() {
         registry.serve(radiator).unwrap();
     }
-    registry.publish("1").unwrap();
     home.form().unwrap();
+    // Each radiator has another image under the tag, and the registry can't confirm any.
+    registry.set_account("root", PASSWORD, true);
+    for name in RADIATORS {
+        registry.publish(&format!("1-{name}")).unwrap();
+        docker(&home, name, &["login", "-u", "root", "-p", PASSWORD, ADDRESS]);
+        docker(&home, name, &["pull", IMAGE]);
+    }
+    registry.withdraw();
     let folder = home.lab.radiator("salon").unwrap().dir().join("notes");
     std::fs::create_dir(&folder).unwrap();
     let compose = format!(
@@ -65,16 +111,30 @@ fn a_good_version_stays_a_bad_one_goes_back_and_images_are_handed_on() {
     std::fs::write(folder.join("compose.yaml"), compose).unwrap();
     let radiators = RADIATORS.map(|name| format!("  {name}: {{ heats: room, power: 250 }}\n")).concat();
     let app = "  notes: { compose: ./notes/compose.yaml, size: 64m, replicas: 3 }\n";
-    home.apply(&format!("home: maison\nradiators:\n{radiators}apps:\n{app}")).unwrap();
+    let yaml = format!("home: maison\nradiators:\n{radiators}apps:\n{app}");
+    home.apply(&yaml).unwrap();
     let is_in_sync = |s: &thermidor_lab::home::Status| RADIATORS.iter().all(|name| s.in_sync(name));
-    home.wait(90, "notes to run on all replicas", |s| s.runs_on("notes").is_some() && is_in_sync(s)).unwrap();
+    let status =
+        home.wait(90, "notes to run on all replicas", |s| s.runs_on("notes").is_some() && is_in_sync(s));
+    let first = format!("1-{}", status.unwrap().runs_on("notes").unwrap());
+    for name in RADIATORS {
+        container(&home, name, &first);
+    }
 
     registry.publish("2").unwrap();
-    let shows_it =
-        || Ok(home.run_here(&["update", "--check"]).ok().filter(|shown| shown.contains("notes web")));
-    until(Duration::from_secs(30), "the first version to be agreed on", shows_it).unwrap();
+    let shown = home.run_here(&CHECK).unwrap();
+    assert!(shown.contains("notes web"), "{shown}");
+    let began = Timestamp::now();
     home.run_here(&UPDATE).unwrap();
     wait_for_edition_2(&home);
+    check_order_of_update(&home, began);
+
+    // From here on only the login of home.yaml gets images.
+    check_pause_after_limit(&home, &registry);
+    registry.set_account("marie", PASSWORD, true);
+    home.set_secret("registry", PASSWORD).unwrap();
+    let login = format!("  \"{ADDRESS}\": {{ user: marie, password: \"secret:registry\" }}\n");
+    home.apply(&format!("{yaml}registries:\n{login}")).unwrap();
 
     registry.publish("bad").unwrap();
     let told = home.expect_refusal_on("salon", &UPDATE).unwrap();
