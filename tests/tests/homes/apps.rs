@@ -18,8 +18,17 @@ use thermidor_tests::homes::three_radiators::RADIATORS;
 
 const APP: &str = "guestbook: { compose: ./apps/guestbook, size: 512m }";
 /// What the test adds to the example.
-const OVERRIDE: &str =
-    "services:\n  db: { ports: [ \"5432:5432\" ] }\n  php: { volumes: [ ./uploads:/uploads ] }\n";
+const OVERRIDE: &str = r#"services:
+  db: { ports: [ "5432:5432" ] }
+  php: { volumes: [ ./uploads:/uploads ] }
+  web:
+    links: [ "db:ledger" ]
+    volumes_from: [ "php:ro", cache ]
+    deploy: { resources: { limits: { memory: 256m, cpus: "0.5", pids: 1000 } } }
+"#;
+/// Prints a container's limits of memory, processor time and processes, with control groups of either version.
+const LIMITS: &str = "cd /sys/fs/cgroup; if [ -e cgroup.controllers ]; then set -- memory.max cpu.max pids.max; \
+    else set -- memory/memory.limit_in_bytes cpu/cpu.cfs_quota_us pids/pids.max; fi; cut -d' ' -f1 \"$@\"";
 const LASTING_PARTS: [&str; 4] = ["web", "php", "db", "cache"];
 /// PHP's user and group.
 const WWW_DATA: u32 = 33;
@@ -74,6 +83,21 @@ fn check_uploads(home: &Home) -> Result<()> {
     Ok(())
 }
 
+/// What [`OVERRIDE`] gives to `web`, seen from inside.
+fn check_links_volumes_and_limits(home: &Home) -> Result<()> {
+    let in_web = |script: &str| in_part(home, GUESTBOOK, "web", script);
+    let address = |name: &str| in_web(&format!("set -- $(getent ahostsv4 {name}); echo ${{1:?no {name}}}"));
+    assert_eq!(address("ledger")?, address("db")?);
+    assert_eq!(in_web("cat /uploads/note")?, "from the folder\nfrom the app");
+    let refused = in_web("touch /uploads/note 2>&1 || true")?;
+    assert!(refused.contains("Read-only file system"), "{refused:?}");
+    // The VOLUME of Redis's image.
+    let folder = "stat -c %d:%i /data";
+    assert_eq!(in_web(folder)?, in_part(home, GUESTBOOK, "cache", folder)?);
+    assert_eq!(in_web(LIMITS)?, "268435456\n50000\n1000");
+    Ok(())
+}
+
 fn it_starts_in_order_with_its_folder(home: &Home) -> Result<()> {
     write_project_file(home, "guestbook/compose.override.yaml", OVERRIDE)?;
     write_project_file(home, "guestbook/uploads/note", "from the folder\n")?;
@@ -95,6 +119,7 @@ fn it_moves_with_all_its_data(home: &Home) -> Result<()> {
     wait_for_entries(home, GUESTBOOK_PORT, &["first"])?;
     assert_eq!(from.run("docker", &["ps", "--quiet"])?, "");
     check_order_of_starts(radiator_of(home, GUESTBOOK)?)?;
+    check_links_volumes_and_limits(home)?;
     check_uploads(home)
 }
 
