@@ -170,6 +170,20 @@ impl WebServer {
         certificate(SocketAddr::new(self.ip, 443), site, PATIENCE).await.unwrap()
     }
 
+    /// Starts the stopped server. Gives the certificate of the first handshake that it answers, as a client gets it whom
+    /// the ingress has parked.
+    async fn start_again(&mut self, site: &str) -> Option<SiteCertificate> {
+        self.ip = self.stage.engine.start(&name("web"), 2).await.unwrap().address.unwrap();
+        let begun = Instant::now();
+        loop {
+            match certificate(SocketAddr::new(self.ip, 443), site, PATIENCE).await {
+                Ok(shown) => return shown,
+                Err(why) => assert!(begun.elapsed() < PATIENCE, "{why}"),
+            }
+            tokio::time::sleep(Duration::from_millis(2)).await;
+        }
+    }
+
     /// Starts an ACME server that finds `site` at the web server. Gives its directory and its root.
     async fn start_acme(&self, site: &str) -> (String, String) {
         let folder = self.stage.folder("acme");
@@ -209,7 +223,7 @@ impl WebServer {
 
 #[tokio::test]
 async fn names_of_the_lan_pass_everything_and_change_without_a_cut() {
-    let Some(web) = WebServer::start("names_of_the_lan_pass_everything_and_change_without_a_cut").await
+    let Some(mut web) = WebServer::start("names_of_the_lan_pass_everything_and_change_without_a_cut").await
     else {
         return;
     };
@@ -258,6 +272,14 @@ async fn names_of_the_lan_pass_everything_and_change_without_a_cut() {
     assert_eq!(socket.line(), "still there");
     web.get(&["https://notes.lan/release"]).unwrap();
     assert_eq!(stream.line(), "second");
+
+    // The volume lacks this certificate, as it lacks one that a failover has lost.
+    drop((socket, stream));
+    web.stage.engine.stop(&name("web"), PATIENCE).await.unwrap();
+    sites.push(("lost.lan", port));
+    web.configure(&home(&sites, "", ""));
+    assert!(web.start_again("lost.lan").await.is_some(), "it listens before it has the certificate");
+    assert_eq!(web.get(&["https://lost.lan/"]).unwrap(), web.page_of("lost.lan"));
 }
 
 #[tokio::test]
@@ -278,9 +300,8 @@ async fn a_public_name_gets_a_certificate_and_keeps_it() {
 
     web.stage.engine.remove(&name("acme")).await.unwrap();
     web.stage.engine.stop(&name("web"), PATIENCE).await.unwrap();
-    web.ip = web.stage.engine.start(&name("web"), 2).await.unwrap().address.unwrap();
+    assert_eq!(web.start_again(SITE).await, Some(first));
     web.wait_for(SITE);
-    assert_eq!(web.certificate(SITE).await, Some(first));
 }
 
 #[tokio::test]

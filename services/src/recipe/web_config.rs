@@ -3,7 +3,8 @@
 //! request; `NAME@lan@INNER_PORT` answers only private addresses, and those that begin as a file `lan-PREFIX` says.
 //! A name of mail has `@mail` before its inner port, and no port unless it has calendars.
 //! `keeper.json` configures the Caddy that obtains certificates. The entrypoint adds the names in `once-found` to it when
-//! they are in the DNS.
+//! they are in the DNS. `signer.json` is the same for only the names that the home signs; the entrypoint runs it before
+//! `front` listens, until the files in `home-signed` are in the storage.
 
 use super::web_authority::{WebAuthority, WebRoot};
 use super::{config_files, mail_pages};
@@ -90,17 +91,23 @@ fn render(
     prepend(&mut front, "https", vec![lan_only, announce_http3(), mail, forward(false), forward(true)]);
     prepend(&mut front, "https", find_site(https));
     prepend(&mut front, "http", find_site(https));
-    let mut keeper = json!({
-        "admin": front["admin"],
-        "storage": front["storage"],
-        "apps": { "tls": { "certificates": { "automate": names } } },
-    });
+    let obtaining = |names: &[&str]| {
+        json!({
+            "admin": front["admin"],
+            "storage": front["storage"],
+            "apps": { "tls": { "certificates": { "automate": names } } },
+        })
+    };
+    let home_names: Vec<&str> =
+        names.iter().copied().filter(|name| settings.is_signed_at_home(name)).collect();
+    let (keeper, signer) = (obtaining(&names), obtaining(&home_names));
     let acme = acme_issuer(settings, &mut files);
-    for (role, config, on_demand) in [("front", &mut front, true), ("keeper", &mut keeper, false)] {
+    for (role, mut config, on_demand) in
+        [("front", front, true), ("keeper", keeper, false), ("signer", signer, false)]
+    {
         let mut policies = vec![json!({ "issuers": [acme], "on_demand": on_demand })];
         if let Some(authority) = authority {
-            // Caddy stores certificates under their authority's id, so a new key leads to new ones.
-            let id = format!("home-{}", short_hash(&authority.key_pem));
+            let id = issuer_id(authority);
             let issuer = json!({ "module": "internal", "ca": id });
             let subjects = home_subjects(settings, &names);
             policies.insert(0, json!({ "subjects": subjects, "issuers": [issuer], "on_demand": on_demand }));
@@ -115,13 +122,22 @@ fn render(
         config["apps"]["tls"]["automation"]["policies"] = policies.into();
         files.insert(format!("{role}.json"), config.to_string());
     }
+    let mut home_signed = String::new();
     if let Some(authority) = authority {
+        let id = issuer_id(authority);
+        home_signed.extend(home_names.iter().map(|name| format!("{id}/{name}/{name}.json\n")));
         files.insert("home.crt".into(), authority.root.pem.clone());
         files.insert("home.key".into(), authority.key_pem.clone());
     }
+    files.insert("home-signed".into(), home_signed);
     let wait = || "The home is creating its certificate. Try again in a minute.\n".to_owned();
     files.insert("page.html".into(), authority.map_or_else(wait, |authority| page(&authority.root)));
     Ok(files)
+}
+
+/// Caddy stores certificates under this id, so a new key leads to new ones.
+fn issuer_id(authority: &WebAuthority) -> String {
+    format!("home-{}", short_hash(&authority.key_pem))
 }
 
 fn short_hash(text: &str) -> String {
@@ -283,6 +299,17 @@ mod tests {
             assert!(subjects.contains(&json!(subject)), "{subject}");
         }
         assert!(!subjects.contains(&json!("cloud.example.org")));
+    }
+
+    #[test]
+    fn the_start_waits_only_for_names_that_the_home_can_sign() {
+        let sites = "[ a.lan, cloud.example.org ]";
+        assert_eq!(files(sites, "", None)["home-signed"], "");
+        let authority = WebAuthority::create("maison", &BTreeSet::new()).unwrap();
+        let files = files(sites, "", Some(&authority));
+        assert_eq!(files["home-signed"], format!("{}/a.lan/a.lan.json\n", issuer_id(&authority)));
+        let signer: Value = serde_json::from_str(&files["signer.json"]).unwrap();
+        assert_eq!(signer["apps"]["tls"]["certificates"]["automate"], json!(["a.lan"]));
     }
 
     #[test]
