@@ -218,8 +218,8 @@ YAML
   thermidor apply pair.yaml --yes
   soon app_ticks
   docker exec thermidor.maison.pair.clock /bin/busybox wget -qO- http://web/ticks | grep tick
-  docker exec thermidor.maison.pair.clock /bin/busybox mount -t tmpfs none /tmp
-  if docker exec thermidor.maison.pair.web /bin/busybox mount -t tmpfs none /tmp; then false; fi
+  docker exec thermidor.maison.pair.clock /bin/busybox mount -t tmpfs none /dev/shm
+  if docker exec thermidor.maison.pair.web /bin/busybox mount -t tmpfs none /dev/shm; then false; fi
   thermidor volume snapshot pair --name one
   soon app_ticks
 }
