@@ -74,7 +74,11 @@ impl Engine {
         if self.is_podman().await? {
             return Ok(None);
         }
-        Ok(digests_in(&self.names_with_digests(id).await?, reference).into_iter().find(|digest| digest != id))
+        let mut digests = digests_in(&self.names_with_digests(id).await?, reference);
+        digests.retain(|digest| digest != id);
+        // The registry may have deleted some of several, and a radiator of another architecture has no other source.
+        let confirmed = if digests.len() > 1 { self.registry_digest(id, source).await? } else { None };
+        Ok(confirmed.or(digests.into_iter().next()))
     }
 
     /// The digest under which its registry has an image that is on this machine. `None`: it was built or loaded here, or
@@ -381,6 +385,23 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let (podman, _) = stand_in(dir.path(), |all| if asks(all, "/version") { PODMAN } else { PULLED });
         assert_eq!(podman.pulled_digest("sha256:1", &notes).await.unwrap(), None);
+    }
+
+    #[tokio::test]
+    async fn of_several_digests_the_one_that_the_registry_still_has_is_taken() {
+        const PULLED: (u16, &str) =
+            (200, r#"{"RepoDigests":["notes@sha256:a","notes@sha256:b","gone@sha256:c","gone@sha256:d"]}"#);
+        let dir = tempfile::tempdir().unwrap();
+        let (engine, _) = stand_in(dir.path(), |requests| match requests {
+            all if asks(all, "/version") => API,
+            all if asks(all, "/images/sha256:1/") => PULLED,
+            all if asks(all, "fromimage=notes%40sha256%3ab") => (200, "{}\n"),
+            _ => (404, r#"{"message":"manifest unknown"}"#),
+        });
+        for (name, digest) in [("notes:1", "sha256:b"), ("gone:1", "sha256:c")] {
+            let found = engine.pulled_digest("sha256:1", &ImageSource::pull(name)).await.unwrap();
+            assert_eq!(found.as_deref(), Some(digest));
+        }
     }
 
     #[tokio::test]
