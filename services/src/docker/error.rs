@@ -42,7 +42,7 @@ pub enum EngineError {
     /// The version of an image that the home runs is not on this radiator, and can't be downloaded.
     #[error(
         "can't get the version of {image} that the home runs: {why}. If its registry no longer has that version, \
-         `thermidor apply --pull` changes the home to the newest one"
+         `thermidor update` changes the home to the newest one; for a service, `thermidor apply --pull` does too"
     )]
     Version { image: String, why: String },
     /// The app can't run on this radiator as it is.

@@ -345,7 +345,7 @@ mod tests {
         let ready = engine.prepare(&ContainerSpec { image, ..plan() }).await;
         let Readiness::Failed(why) = ready else { panic!("{ready:?}") };
         assert!(why.contains("notes:1") && why.contains("manifest unknown"), "{why}");
-        assert!(why.contains("`thermidor apply --pull`"), "{why}");
+        assert!(why.contains("`thermidor update`") && why.contains("`thermidor apply --pull`"), "{why}");
         let asked = requests.lock().clone();
         assert!(asked.iter().any(|line| line.contains("fromimage=notes%40sha256%3aabc")), "{asked:?}");
     }
