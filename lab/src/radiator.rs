@@ -27,6 +27,8 @@ use thermidor_supervisor::paths::Paths;
 pub const ENGINE: &str = "dockerd";
 /// The engine's socket, as a path on the radiator.
 const ENGINE_SOCKET: &str = "/run/docker.sock";
+/// In its folder: where `docker login` keeps its logins.
+const DOCKER_SETTINGS: &str = "docker-settings";
 /// The folder for the sockets of its processes.
 const RUN: &str = "/run/thermidor";
 /// How long an engine may take to start.
@@ -93,7 +95,7 @@ impl Parts {
             .env("THERMIDOR_DOCKER", format!("unix://{ENGINE_SOCKET}"))
             .env("THERMIDOR_CGROUP_PARENT", self.plan.group.child("containers").below_root())
             .env("DOCKER_HOST", format!("unix://{ENGINE_SOCKET}"))
-            .env("DOCKER_CONFIG", self.plan.dir.join("docker-settings"))
+            .env("DOCKER_CONFIG", self.plan.dir.join(DOCKER_SETTINGS))
             .env("RUST_BACKTRACE", "1")
             .envs(self.plan.clock.iter().map(|library| ("LD_PRELOAD", library)));
         Ok(command)
@@ -221,8 +223,9 @@ impl Radiator {
         let data = self.parts.inside().join("data");
         Ok(format!(
             "nsenter -t {pid} -m -n env PATH={bin}:$PATH THERMIDOR_DATA={} THERMIDOR_RUN={RUN} \
-             DOCKER_HOST=unix://{ENGINE_SOCKET} bash",
-            data.display()
+             DOCKER_HOST=unix://{ENGINE_SOCKET} DOCKER_CONFIG={} bash",
+            data.display(),
+            self.dir().join(DOCKER_SETTINGS).display()
         ))
     }
 
