@@ -382,6 +382,12 @@ async fn changed_mail_accounts_apply_without_a_restart() {
     after.accounts.remove("paul");
     write_config(&config_folder(&stage), &after).unwrap();
     let begun = Instant::now();
+    // A thief logs in again and again, until he is refused.
+    while let Ok(session) = inbox(ip, &paper, "marie", "sesame").await {
+        assert!(begun.elapsed() < PATIENCE, "the old password stays: {}", log(&stage).await);
+        stolen = session;
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
     while inbox(ip, &paper, "marie", "changed").await.is_err() {
         assert!(begun.elapsed() < PATIENCE, "the new password is never taken: {}", log(&stage).await);
         tokio::time::sleep(Duration::from_millis(100)).await;

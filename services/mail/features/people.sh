@@ -134,12 +134,16 @@ END
 
 # An account loses its sessions when it is gone or loses a password: somebody else may know that one.
 people_follow() {
-  local name
+  local name names
   [ -n "$before" ] || return 0
-  for name in $({
+  names=$({
     people_lost <(cut -d: -f1,2 "$before/passwd") <(cut -d: -f1,2 "$fresh/passwd")
     people_lost "$before/app-passwords" "$fresh/app-passwords"
-  } | sort -u); do
+  } | sort -u)
+  [ -n "$names" ] || return 0
+  # Dovecot looks at a file of passwords once a second. Until then a program would log in again with the old one.
+  sleep 1.2
+  for name in $names; do
     if doveadm kick "$name"; then say "$name has lost a password, and so its sessions"; fi
   done
 }
