@@ -31,18 +31,23 @@ pub fn import(
 ) -> Result<(), CommandError> {
     let files = survey(from).map_err(CommandError::new)?;
     let _lock = lock(from)?;
+    let request = |ask| Request::Mail { service: service.clone(), ask: MailRequest::Imports(ask) };
     let ask = |again: bool| {
-        let ask = MailRequest::Imports(ImportsRequest::Access { account: account.clone(), again });
-        client::ask_for::<MailboxAccess>(paths, &Request::Mail { service: service.clone(), ask })
+        let access = ImportsRequest::Access { account: account.clone(), again };
+        client::ask_for::<MailboxAccess>(paths, &request(access))
     };
-    let (runtime, mut access) = (runtime()?, ask(again)?);
+    // A wrong account is refused at once. An access would run out while a large export is counted.
+    client::ask(paths, &request(ImportsRequest::Address { account: account.clone() }))?;
     eprintln!("Counting the messages in {}", from.display());
     let total = count_messages(&files);
+    let runtime = runtime()?;
+    let mut access: Result<MailboxAccess, ImportError> = Ok(ask(again)?);
     eprintln!("0 of {total} messages");
     let (mut copied, mut copied_bytes, mut attempts) = (0, 0, 0);
     let (mut counts, deleted) = loop {
         let mut counts = ImportCounts::default();
-        let error = match runtime.block_on(attempt(&files, total, &access, &mut counts)) {
+        let tried = access.and_then(|access| runtime.block_on(attempt(&files, total, &access, &mut counts)));
+        let error = match tried {
             Ok(deleted) => break (counts, deleted),
             Err(error) => error,
         };
@@ -54,10 +59,8 @@ pub fn import(
         }
         eprintln!("{error}; trying again");
         std::thread::sleep(PAUSE);
-        match ask(false) {
-            Ok(new) => access = new,
-            Err(e) => eprintln!("{}", e.text),
-        }
+        // The last access may have run out, and a refused login would end the import.
+        access = ask(false).map_err(|e| ImportError::Broken(e.text));
     };
     counts.known = counts.known.saturating_sub(copied);
     counts.copied += copied;
