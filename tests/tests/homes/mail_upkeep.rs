@@ -17,7 +17,8 @@ const DMARC: &str = "_dmarc";
 
 /// Caddy keeps this computer's time, and its ACME server has no setting for a certificate's life.
 const END_CERTIFICATE: &str = "cd /srv/web/caddy/certificates/*/mail.example.org; \
-    openssl x509 -in mail.example.org.crt -key mail.example.org.key -days 0 -out ended; mv ended mail.example.org.crt";
+    openssl x509 -in mail.example.org.crt -key mail.example.org.key -days 0 -out ended; sleep 1; \
+    mv ended mail.example.org.crt";
 
 struct AgeingHome {
     provider: ProviderHome,
@@ -98,8 +99,10 @@ impl AgeingHome {
         let (serial, key) = self.certificate_after("")?;
         home.lab.radiator(stolen)?.power_off()?;
         let run_elsewhere = [MAIL, "web"];
+        // A member is silent only in a home that has a leader, which `leave` needs.
         home.wait(60, "mail and web on the others", |status| {
-            run_elsewhere.iter().all(|service| status.runs_on(service).is_some_and(|on| on != stolen))
+            status.member(stolen).is_some_and(|member| member.state == "silent")
+                && run_elsewhere.iter().all(|service| status.runs_on(service).is_some_and(|on| on != stolen))
         })?;
         home.run_here(&["leave", stolen, "--stolen"])?;
         ensure!(self.certificate_after(&serial)?.1 != key, "the certificate has the stolen key");
