@@ -51,14 +51,15 @@ pub fn ensure_typed_again(password: &str) -> Result<(), CommandError> {
 pub fn read_hidden(prompt: &str) -> Result<String, CommandError> {
     let stdin = std::io::stdin();
     let terminal = stdin.is_terminal();
+    // Before the prompt: a password manager types as soon as it sees one.
+    let is_hidden = terminal && hide_typing(true);
     if terminal {
         eprint!("{prompt}");
         let _unflushed_prompt = std::io::stderr().flush();
     }
-    let shown = if terminal { hide_typing(true) } else { false };
     let mut line = String::new();
     let read = stdin.lock().read_line(&mut line);
-    if shown {
+    if is_hidden {
         hide_typing(false);
         eprintln!();
     }
