@@ -162,8 +162,9 @@ async fn mail_waits_for_a_relay_and_held_mail_is_sealed_and_delivered_once() {
     assert_eq!(
         crate::people::shell(&stage, include_str!("unseal-cases")).await,
         "4.3.0 the message was cut short\nstatus 75\n\
+         75 75 75 4.3.0 can't open it with the key for maison\nstatus 75\n\
          postmaster@example.org has got held mail for what is no address here any more: gone@example.org\n\
-         3 begun, 3 whole, 2 told\nstatus 75"
+         3 begun, 3 whole, 2 told\nkept 4-1, 1 told\nstatus 75"
     );
     let returned = crate::people::shell(&stage, include_str!("expiry-cases")).await;
     assert_eq!(returned, "2 days ago: []\n1 minute ago: [a]");
