@@ -6,6 +6,7 @@ import plistlib
 import re
 import socket
 import subprocess
+import tempfile
 from xml.etree import ElementTree
 
 from programs import *
@@ -16,6 +17,13 @@ EVENT = (
     "DTSTART:20240105T090000Z\r\nSUMMARY:Ramonage à 9 h\r\nEND:VEVENT\r\nEND:VCALENDAR\r\n"
 )
 EVENT_URL = f"https://{HOST}/dav/marie/calendar/sweep.ics"
+CARD = (
+    "BEGIN:VCARD\r\nVERSION:3.0\r\nUID:sweep\r\nFN:Léon Ramoneur\r\nN:Ramoneur;Léon;;;\r\n"
+    "EMAIL:leon@post.example.com\r\nEND:VCARD\r\n"
+)
+BOOK = "/dav/marie/contacts/"
+CARDDAV = "urn:ietf:params:xml:ns:carddav"
+LOGIN = ["--user", f"{MARIE}:{password('marie')}"]
 
 
 def records():
@@ -188,14 +196,52 @@ def sieve():
 
 
 def calendar():
-    login = ["--user", f"{MARIE}:{password('marie')}"]
-    assert "/dav/marie/" in page(f"https://{HOST}/.well-known/caldav", *login, "--request", "PROPFIND")
-    curl(EVENT_URL, *login, "--request", "PUT", "--header", "Content-Type: text/calendar", "--data-binary", EVENT)
+    assert "/dav/marie/" in page(f"https://{HOST}/.well-known/caldav", *LOGIN, "--request", "PROPFIND")
+    curl(EVENT_URL, *LOGIN, "--request", "PUT", "--header", "Content-Type: text/calendar", "--data-binary", EVENT)
     event_is_there()
 
 
 def event_is_there():
-    assert "Ramonage à 9 h" in page(EVENT_URL, "--user", f"{MARIE}:{password('marie')}")
+    assert "Ramonage à 9 h" in page(EVENT_URL, *LOGIN)
+
+
+def contacts():
+    """A program finds the address book, and stores a card in it."""
+    found = page(f"https://{HOST}/.well-known/carddav", *LOGIN, "--request", "PROPFIND")
+    assert "/dav/marie/" in found, found
+    listed = curl(f"https://{HOST}/dav/marie/", *LOGIN, "--request", "PROPFIND", "--header", "Depth: 1")
+    kind = f".//{{DAV:}}resourcetype/{{{CARDDAV}}}addressbook"
+    books = [one.findtext("{DAV:}href") for one in ElementTree.fromstring(listed) if one.find(kind) is not None]
+    assert books == [BOOK], listed
+    put = ["--request", "PUT", "--header", "Content-Type: text/vcard", "--data-binary", CARD]
+    curl(f"https://{HOST}{BOOK}sweep.vcf", *LOGIN, *put)
+    card_is_there()
+
+
+def card_is_there():
+    query = f'<addressbook-query xmlns="{CARDDAV}"><prop xmlns="DAV:"><address-data xmlns="{CARDDAV}"/></prop></addressbook-query>'
+    answer = page(f"https://{HOST}{BOOK}", *LOGIN, "--request", "REPORT", "--header", "Depth: 1", "--data-binary", query)
+    cards = ElementTree.fromstring(answer).iter(f"{{{CARDDAV}}}address-data")
+    assert [sorted(card.text.splitlines()) for card in cards] == [sorted(CARD.splitlines())], answer
+
+
+def scanned(shown):
+    """What ZBar reads in a picture of a terminal's blocks, light on a dark ground."""
+    lines = re.findall("^[ ▀▄█]{21,}$", shown, re.MULTILINE)
+    assert lines, f"there is no code in:\n{shown}"
+    scale = 4
+    rows = [bytes(255 * (block in lit) for block in line for _ in range(scale)) for line in lines for lit in ("▀█", "▄█")]
+    with tempfile.NamedTemporaryFile(suffix=".pgm", buffering=0) as picture:
+        picture.write(b"P5 %d %d 255\n" % (len(rows[0]), len(rows) * scale) + b"".join(row * scale for row in rows))
+        return run("zbarimg", "--quiet", "--raw", "--nodbus", picture.name).strip()
+
+
+def qr_code(shown):
+    """The code of `mail profile` leads a phone to the page with the account's address."""
+    url = scanned(shown)
+    assert url == f"https://{HOST}/?address={MARIE}", url
+    opened = page(url)
+    assert f'value="{MARIE}"' in opened, opened
 
 
 def old_letter(subject):
@@ -214,9 +260,19 @@ OLD = [
 ]
 
 
+def old_mailbox():
+    imap = imaplib.IMAP4_SSL("203.0.113.30", ssl_context=TLS, timeout=30)
+    imap.login("marie", "the-old-password")
+    return imap
+
+
+def send_to_old_provider(subject):
+    with old_mailbox() as imap:
+        ok(imap.append("INBOX", None, None, old_letter(subject)))
+
+
 def fill_old_provider():
-    with imaplib.IMAP4_SSL("203.0.113.30", ssl_context=TLS) as imap:
-        imap.login("marie", "the-old-password")
+    with old_mailbox() as imap:
         for subject, flag, folder, _ in OLD:
             imap.create(folder)
             ok(imap.append(folder, f"({flag})", '"04-Mar-2003 10:00:00 +0000"', old_letter(subject)))

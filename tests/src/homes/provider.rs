@@ -16,6 +16,7 @@ pub const MAIL: &str = "mail";
 const FILES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/mail");
 /// The key in `knot.conf`.
 const DNS_KEY: &str = "b25seSB0aGUgbGFiIGtub3dzIHRoaXMga2V5LCBvay4=";
+const PASSWORD_AGAIN: &str = "The same password again: ";
 /// How long a command, or a step of the client, may take, s.
 const COMMAND_S: u64 = 240;
 
@@ -87,9 +88,59 @@ impl ProviderHome {
         self.run(&[&what[..], &dns[..], more].concat(), "")
     }
 
+    /// The same at a terminal, with answers in place of the flags and secrets.
+    pub fn set_up_at_terminal(&self, domain: &str) -> Result<()> {
+        let (file, password) = (self.file("home.yaml")?.display().to_string(), password_of("marie"));
+        let provider = "or `manual` to write them yourself: ";
+        let dialogue = [
+            ("Name of the first account: ", "marie"),
+            (provider, "rfc2163"),
+            (provider, "rfc2136"),
+            ("such as ns.example.org: ", "ns.example.com"),
+            ("such as thermidor: ", "home"),
+            ("(Enter for the usual one): ", ""),
+            ("The key at rfc2136: ", DNS_KEY),
+            ("(Enter for a random one): ", password.as_str()),
+            (PASSWORD_AGAIN, password.as_str()),
+            ("Apply? [y/N] ", "y"),
+        ];
+        let setup = ["mail", "setup", domain, "--file", &file, "--no-relay"];
+        self.run_at_terminal(&setup, &dialogue, &[DNS_KEY, &password])
+    }
+
     /// Adds paul, who also gets the mail for `contact`.
     pub fn add_paul(&self) -> Result<()> {
-        self.run(&["mail", "account", "add", "paul", "--alias", "contact"], &password_of("paul")).map(drop)
+        let password = password_of("paul");
+        let dialogue = ["password of paul: ", PASSWORD_AGAIN].map(|question| (question, password.as_str()));
+        self.run_at_terminal(
+            &["mail", "account", "add", "paul", "--alias", "contact"],
+            &dialogue,
+            &[&password],
+        )
+    }
+
+    /// Runs a command that must ask these questions, in this order, and show none of the `secrets`.
+    fn run_at_terminal(&self, args: &[&str], dialogue: &[(&str, &str)], secrets: &[&str]) -> Result<()> {
+        let radiator = self.home.lab.radiator(self.home.current_radiator())?;
+        println!("  {}# thermidor {}", radiator.name(), args.join(" "));
+        let command = radiator.thermidor_command(args, COMMAND_S)?;
+        let mut terminal = Command::new("/usr/bin/python3");
+        terminal.arg(format!("{FILES}/terminal.py")).arg(command.get_program()).args(command.get_args());
+        terminal.envs(command.get_envs().filter_map(|(name, value)| Some((name, value?))));
+        let lines: Vec<String> =
+            dialogue.iter().map(|(question, answer)| format!("{question}\t{answer}")).collect();
+        let shown = finish(&mut terminal, &lines.join("\n"))?;
+        ensure!(!secrets.iter().any(|secret| shown.contains(*secret)), "the terminal has shown a secret");
+        Ok(())
+    }
+
+    /// Imports marie's mailbox at the old provider, and waits until that has been through all folders.
+    pub fn import_from(&self, host: &str) -> Result<String> {
+        let root = self.file("root.crt")?.display().to_string();
+        self.run(
+            &["mail", "import", "marie", "--from", host, "--user", "marie", "--root", &root],
+            "the-old-password",
+        )
     }
 
     /// Replaces the only occurrence of a text in home.yaml, and applies the file.

@@ -40,10 +40,8 @@ fn quota_and_alias(home: &ProviderHome) -> Result<()> {
 /// The second import must bring nothing.
 fn import_from_server(home: &ProviderHome) -> Result<()> {
     client(home, &["fill_old_provider"])?;
-    let root = home.file("root.crt")?.display().to_string();
-    let import = ["mail", "import", "marie", "--from", "old.example.com", "--user", "marie", "--root", &root];
     for _ in 0..2 {
-        home.run(&import, "the-old-password")?;
+        home.import_from("old.example.com")?;
         client(home, &["imported"])?;
         home.run(&["mail", "import", "marie", "--stop"], "")?;
     }
@@ -89,7 +87,7 @@ fn queue(home: &ProviderHome) -> Result<()> {
 /// What must be so on every radiator.
 fn all_is_there(home: &ProviderHome, steps: &mut TestSteps<'_>, after: &str) {
     let subject = format!("after {after}");
-    for args in [&["certificate"][..], &["signs", &subject], &["event_is_there"]] {
+    for args in [&["certificate"][..], &["signs", &subject], &["event_is_there"], &["card_is_there"]] {
         steps.take(&format!("{} {subject}", args[0]), || client(home, args));
     }
 }
@@ -98,7 +96,7 @@ fn all_is_there(home: &ProviderHome, steps: &mut TestSteps<'_>, after: &str) {
 fn a_household_leaves_its_provider() -> Result<()> {
     let home = &ProviderHome::form("evening", None)?;
     let mut steps = TestSteps::of(home);
-    steps.take("mail setup", || home.set_up("example.org", &[]));
+    steps.take("mail setup", || home.set_up_at_terminal("example.org"));
     let runs = || home.home.wait(60, "mail to run", |s| s.runs_on("mail").is_some());
     if !steps.take("mail runs", runs) {
         return steps.end();
@@ -113,11 +111,20 @@ fn a_household_leaves_its_provider() -> Result<()> {
     steps.take("an import from a server", || import_from_server(home));
     steps.take("an import from an mbox", || import_mbox(home));
     // The last two send wrong passwords, after which logins pause.
-    for step in
-        ["certificate", "autoconfig", "calendar", "sieve", "relayed", "patient", "password_page", "swaks"]
-    {
+    for step in [
+        "certificate",
+        "autoconfig",
+        "calendar",
+        "contacts",
+        "sieve",
+        "relayed",
+        "patient",
+        "password_page",
+        "swaks",
+    ] {
         steps.take(step, || client(home, &[step]));
     }
+    steps.take("the QR code", || client(home, &["qr_code", &home.run(&["mail", "profile", "marie"], "")?]));
     steps.take("mail test", || test_message(home));
     steps.take("mail check", || home.run(&["mail", "check"], ""));
 

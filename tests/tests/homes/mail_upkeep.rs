@@ -5,6 +5,7 @@ use std::cell::Cell;
 use thermidor_lab::command::output;
 use thermidor_model::State;
 use thermidor_model::mail::MailRecords;
+use thermidor_model::mail::imports::{ImportJob, import_secret};
 use thermidor_model::state::Weight;
 use thermidor_supervisor::api::{Request, client};
 use thermidor_tests::homes::apps::{eventually, move_app, radiator_of};
@@ -14,6 +15,9 @@ use thermidor_tests::homes::three_radiators::RADIATORS;
 const HOUR_S: i64 = 3_600;
 const DAY_S: i64 = 24 * HOUR_S;
 const DMARC: &str = "_dmarc";
+/// The exit code.
+const NO_QUORUM: i32 = 3;
+const OLD_PROVIDER: &str = "old.example.com";
 
 /// Caddy keeps this computer's time, and its ACME server has no setting for a certificate's life.
 const END_CERTIFICATE: &str = "cd /srv/web/caddy/certificates/*/mail.example.org; \
@@ -155,6 +159,41 @@ impl AgeingHome {
         Ok(())
     }
 
+    /// The import from the old provider, after a round that has fetched a new message as its `number`th.
+    fn import_after_message(&self, number: u64) -> Result<ImportJob> {
+        let subject = format!("late {number}");
+        self.provider.client("evening.py", &["send_to_old_provider", &subject])?;
+        // Rounds are five minutes apart, but a new import into the account lets the older ones go first.
+        self.provider.import_from("older.example.com")?;
+        self.provider.client("evening.py", &["is_there", &subject])?;
+        let jobs = self.records()?.imports.jobs;
+        let job =
+            jobs.iter().find(|job| job.source.host == OLD_PROVIDER && job.progress.counts.copied == number);
+        job.cloned().with_context(|| format!("the first import has not fetched `{subject}`: {jobs:#?}"))
+    }
+
+    fn import_until_mx_has_turned(&self) -> Result<()> {
+        self.edit_zone("zone-unset", &["example.org.", "MX"])?;
+        self.edit_zone("zone-set", &["example.org.", "1", "MX", "10", &format!("{OLD_PROVIDER}.")])?;
+        let said = self.provider.run(&["mail", "dns", "--write"], "")?;
+        ensure!(said.contains("--turn-mx"), "the MX record does not wait: {said}");
+        self.provider.import_from(OLD_PROVIDER)?;
+        self.pass(5 * DAY_S)?;
+        let job = self.import_after_message(1)?;
+        ensure!(job.progress.mx_turned_ms.is_none() && job.ended.is_none(), "before the turn: {job:#?}");
+
+        self.provider.run(&["mail", "dns", "--write", "--turn-mx"], "")?;
+        let job = self.import_after_message(2)?;
+        ensure!(job.progress.mx_turned_ms.is_some() && job.ended.is_none(), "after the turn: {job:#?}");
+
+        self.pass(4 * DAY_S + 60)?;
+        let job = self.import_after_message(3)?;
+        let why = "the MX record has named this home for 4 days";
+        ensure!(job.ended.as_deref() == Some(why), "four days after the turn: {job:#?}");
+        ensure!(!self.state()?.secrets.contains_key(&import_secret(job.id)), "the old password is kept");
+        self.provider.run(&["mail", "import", "marie", "--stop"], "").map(drop)
+    }
+
     fn quarter(&self) -> Result<()> {
         ensure!(self.records()?.dkim.next.is_none(), "there is a new key before its time");
         self.pass(90 * DAY_S)?;
@@ -169,7 +208,19 @@ impl AgeingHome {
         let (voter, alone) = if votes { (RADIATORS[0], RADIATORS[1]) } else { (RADIATORS[1], RADIATORS[0]) };
         self.edit_zone("zone-unset", &[DMARC, "TXT"])?;
         home.lab.radiator(voter)?.power_off()?;
-        home.expect_refusal_on(alone, &["mail", "dns", "--write"])?;
+        let ended = home.lab.radiator(alone)?.thermidor(&["mail", "dns", "--write"], 60)?;
+        let said = String::from_utf8_lossy(&ended.stderr);
+        // The second, if it does not know yet that the voter is unreachable.
+        let reasons = [
+            format!("the home has no quorum: no answer from {voter},"),
+            "no record was written: ".to_owned(),
+        ];
+        ensure!(
+            ended.status.code() == Some(NO_QUORUM)
+                && reasons.iter().any(|reason| said.contains(reason.as_str())),
+            "it was not refused for want of a quorum: {}: {said}",
+            ended.status
+        );
         ensure!(!self.has_text(DMARC)?, "it has written a record");
         Ok(())
     }
@@ -182,7 +233,7 @@ fn certificate_checks_and_keys_are_kept_up() -> Result<()> {
     let mut steps = TestSteps::of(provider);
     let without = ["--without", "spam-filter,pages,calendars,auto-update"];
     // Each needs those before it.
-    let all: [(&str, &dyn Fn() -> Result<()>); 8] = [
+    let all: [(&str, &dyn Fn() -> Result<()>); 9] = [
         ("mail setup", &|| provider.set_up("example.org", &without).map(drop)),
         ("a renewal", &|| it.renewal()),
         ("an old TLSA record", &|| it.old_tlsa_record()),
@@ -190,6 +241,7 @@ fn certificate_checks_and_keys_are_kept_up() -> Result<()> {
         // By the radiators' clocks, what the ACME server issues from now on has ended.
         ("the home's own certificate", &|| provider.edit("certificate: acme", "certificate: home")),
         ("three nights", &|| it.nights()),
+        ("an import until the MX has turned", &|| it.import_until_mx_has_turned()),
         ("a quarter", &|| it.quarter()),
         ("a radiator alone", &|| it.radiator_alone()),
     ];
