@@ -279,7 +279,7 @@ mail.example.org. 300 IN A 192.0.2.1
             ["a.example", "b.example"].map(|list| of_domain_list("example.org", list, &Err(why.into()))),
         );
         let shown = paragraphs(&all).concat();
-        assert!(shown.matches(why).count() == 1 && shown.contains("(2 more"), "{shown}");
+        assert!(shown.matches(why).count() == 1 && shown.contains("(3 more"), "{shown}");
         assert!(all.iter().all(says_nothing));
         assert!(!of_registration("example.org", &Ok((Some(0), None)), 0).iter().any(says_nothing));
     }

@@ -277,9 +277,26 @@ mod tests {
     use thermidor_model::spec::parse;
     use thermidor_model::testing::{mail, serving_home};
 
+    fn home_that_notifies_with(other: &str) -> HomeSpec {
+        let text = format!(
+            "home: maison
+radiators: {{ salon: {{ heats: room, power: 250 }} }}
+services:
+  mail:
+    recipe: mail
+    settings: {{ domain: example.org, accounts: {{ marie: {{ password: \"secret:marie\" }} }} }}
+    volumes: [mail]
+volumes: {{ mail: }}
+notify: {{ to: a@b.c, smtp: {{ host: s, user: u, password: \"secret:{other}\" }} }}
+"
+        );
+        parse(&text, "home.yaml", &BTreeMap::new(), &|_| Err("gone".into())).unwrap().0
+    }
+
     #[test]
     fn only_a_named_account_loses_its_own_alias_and_a_stranger_is_refused() {
         let mut state = serving_home(1, 1);
+        state.declared.as_mut().unwrap().spec = home_that_notifies_with("notify");
         for account in ["lea", "paul"] {
             let made = MailAccount { password_hash: "$6$".into(), aliases: ["office".to_owned()].into() };
             state.mail_accounts.entry(mail()).or_default().insert(account.into(), made);
@@ -302,22 +319,7 @@ mod tests {
 
     #[test]
     fn a_secret_that_anything_else_uses_is_not_the_accounts_own() {
-        let is_shared = |other: &str| {
-            let text = format!(
-                "home: maison
-radiators: {{ salon: {{ heats: room, power: 250 }} }}
-services:
-  mail:
-    recipe: mail
-    settings: {{ domain: example.org, accounts: {{ marie: {{ password: \"secret:marie\" }} }} }}
-    volumes: [mail]
-volumes: {{ mail: }}
-notify: {{ to: a@b.c, smtp: {{ host: s, user: u, password: \"secret:{other}\" }} }}
-"
-            );
-            let parsed = parse(&text, "home.yaml", &BTreeMap::new(), &|_| Err("gone".into()));
-            has_other_uses(&parsed.unwrap().0, "marie")
-        };
+        let is_shared = |other: &str| has_other_uses(&home_that_notifies_with(other), "marie");
         assert_eq!(["notify", "marie"].map(is_shared), [false, true]);
     }
 
