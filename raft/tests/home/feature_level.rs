@@ -37,7 +37,7 @@ async fn the_feature_level_rises_once_every_member_is_upgraded() {
             std::fs::remove_file(&limit).unwrap();
             eventually("all are upgraded", || nodes.iter().all(|n| state(n).feature_level == NEXT)).await;
             same_states(&nodes).await;
-            assert!(nodes.iter().all(|n| n.older_members().is_empty()));
+            eventually("none is older", || nodes.iter().all(|n| n.older_members().is_empty())).await;
             break;
         }
         // An upgraded member leads, and names the others.
