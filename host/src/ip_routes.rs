@@ -1,7 +1,15 @@
-//! The kernel's main table of IPv4 routes.
+//! The kernel's routes: its main table for IPv4, and the source address that it chooses.
 
 use std::io;
-use std::net::Ipv4Addr;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
+
+/// The address from which this machine connects there. Nothing is sent.
+pub fn source_towards(to: SocketAddr) -> io::Result<IpAddr> {
+    let any: IpAddr = if to.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
+    let socket = UdpSocket::bind((any, 0))?;
+    socket.connect(to)?;
+    Ok(socket.local_addr()?.ip())
+}
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct IpRoute {

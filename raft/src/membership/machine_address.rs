@@ -2,11 +2,10 @@
 
 use std::io;
 use std::net::{IpAddr, UdpSocket};
-use thermidor_host::ip_routes::IpRoute;
+use thermidor_host::ip_routes::{IpRoute, source_towards};
 
-/// Addresses outside of every home (RFC 5737, RFC 3849), and from which to ask. Nothing is sent there: the kernel is asked
-/// which of this machine's addresses it would use.
-const ELSEWHERE: [(&str, &str); 2] = [("0.0.0.0:0", "192.0.2.1:9"), ("[::]:0", "[2001:db8::1]:9")];
+/// Addresses outside of every home (RFC 5737, RFC 3849). Nothing is sent there.
+const ELSEWHERE: [&str; 2] = ["192.0.2.1:9", "[2001:db8::1]:9"];
 
 /// How the names of container engines' bridges begin, and those of the services' own networks.
 const CONTAINER_BRIDGES: [&str; 4] = ["docker", "podman", "cni-", "br-thm"];
@@ -29,11 +28,9 @@ pub(crate) fn missing_address_warning(ip: IpAddr) -> Option<String> {
 /// The address that this machine uses towards other networks; one of IPv6 if it has no other.
 pub fn outbound_ip() -> Option<IpAddr> {
     let routes = IpRoute::all().unwrap_or_default();
-    let own = |(from, to): (&str, &str)| {
-        let socket = UdpSocket::bind(from).ok()?;
-        socket.connect(to).ok()?;
-        Some(socket.local_addr().ok()?.ip())
-            .filter(|ip| !ip.is_unspecified() && !is_for_containers(*ip, &routes))
+    let own = |to: &str| {
+        let source = source_towards(to.parse().ok()?).ok();
+        source.filter(|ip| !ip.is_unspecified() && !is_for_containers(*ip, &routes))
     };
     ELSEWHERE.into_iter().find_map(own)
 }

@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, ErrorKind};
 use std::net::{IpAddr, SocketAddr};
 use std::time::{Duration, Instant};
-use thermidor_host::slowness;
+use thermidor_host::{ip_routes, slowness};
 use tokio::net::{TcpStream, UdpSocket};
 
 /// Limit for the answer of a container's kernel.
@@ -163,10 +163,7 @@ impl ClientSources {
 
 /// The address from which this machine reaches another. Nothing is sent.
 pub fn source_towards(ip: IpAddr) -> io::Result<IpAddr> {
-    let to = SocketAddr::new(ip, PROBE_PORT);
-    let socket = Socket::new(Domain::for_address(to), Type::DGRAM, None)?;
-    socket.connect(&to.into())?;
-    Ok(std::net::UdpSocket::from(socket).local_addr()?.ip())
+    ip_routes::source_towards(SocketAddr::new(ip, PROBE_PORT))
 }
 
 /// A socket that may have a client's address, and whose replies the firewall leads back.

@@ -5,8 +5,9 @@ use super::in_container::{Tool, run_in};
 use super::turns::{next_turn, record};
 use crate::api::CommandError;
 use crate::clock::unix_ms;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
+use std::net::SocketAddr;
 use std::time::Duration;
+use thermidor_host::ip_routes::source_towards;
 use thermidor_model::mail::MailChange;
 use thermidor_model::mail::people::PeopleChange;
 use thermidor_model::{ServiceName, State};
@@ -47,7 +48,8 @@ pub(super) async fn admit_this_radiator(
     server: SocketAddr,
 ) -> Result<(), CommandError> {
     let address = source_towards(server)
-        .map_err(|e| CommandError::new(format!("this radiator has no route to {server}: {e}")))?;
+        .map_err(|e| CommandError::new(format!("this radiator has no route to {server}: {e}")))?
+        .to_canonical();
     parts.change(service, MailChange::People(PeopleChange::AdmitImporter { address })).await?;
     until_admitted(parts, service, ImportClient::Radiator(address)).await.map_err(CommandError::new)
 }
@@ -71,13 +73,4 @@ pub(super) async fn until_admitted(
             _ => sleep(ASK_EVERY).await,
         }
     }
-}
-
-/// The address from which this machine connects there. Nothing is sent.
-fn source_towards(server: SocketAddr) -> std::io::Result<IpAddr> {
-    let any: IpAddr =
-        if server.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
-    let socket = UdpSocket::bind((any, 0))?;
-    socket.connect(server)?;
-    Ok(socket.local_addr()?.ip().to_canonical())
 }
