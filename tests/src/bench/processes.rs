@@ -6,6 +6,7 @@ use std::fs::File;
 use std::net::{SocketAddr, TcpListener};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
+use thermidor_supervisor::priority;
 
 /// A free port.
 pub fn free_port() -> Result<SocketAddr> {
@@ -37,6 +38,12 @@ impl ChildProcess {
         let what = format!("{} (log: {})", program.display(), log.display());
         let child = command.spawn().with_context(|| format!("start {}", program.display()))?;
         Ok(Self { child, what })
+    }
+
+    /// Starts a program that ours is compared with, at the priority that ours gives itself.
+    pub fn start_peer(program: &str, args: &[&str], log: &Path) -> Result<Self> {
+        let nice = priority::OTHERS.to_string();
+        Self::start(Path::new("nice"), [&["-n", &nice, program], args].concat(), &[], log)
     }
 
     pub fn id(&self) -> u32 {

@@ -213,6 +213,6 @@ fn start(
         ("peer-key-file", path(&tls.key)),
     ];
     let args: Vec<String> = options.into_iter().map(|(name, value)| format!("--{name}={value}")).collect();
-    let args = args.iter().map(String::as_str);
-    ChildProcess::start(Path::new("etcd"), args, &[], &dir.join(format!("{name}.log")))
+    let args: Vec<&str> = args.iter().map(String::as_str).collect();
+    ChildProcess::start_peer("etcd", &args, &dir.join(format!("{name}.log")))
 }

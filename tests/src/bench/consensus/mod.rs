@@ -67,8 +67,14 @@ fn measure(ground: &BenchEnvironment) -> Result<Vec<Figure>> {
             // Each run uses its own range of numbers for its values.
             let first = (round as u64) << 48;
             let connections = callers.min(CONNECTIONS_MAX);
-            let ours = runtime.block_on(in_home(&mut home, callers, connections, first))?;
-            let theirs = runtime.block_on(in_etcd(&mut etcd, callers, connections, first))?;
+            let mut run_ours = || runtime.block_on(in_home(&mut home, callers, connections, first));
+            let mut run_theirs = || runtime.block_on(in_etcd(&mut etcd, callers, connections, first));
+            let (ours, theirs) = if round.is_multiple_of(2) {
+                (run_ours()?, run_theirs()?)
+            } else {
+                let theirs = run_theirs()?;
+                (run_ours()?, theirs)
+            };
             ground.log(format!(
                 "round {}, {callers:>4} callers: {:>6.0} puts/s, etcd {:>6.0}; p50 {:>6.2} ms, etcd {:>6.2}",
                 round + 1,
@@ -114,13 +120,13 @@ async fn in_etcd(etcd: &mut Etcd, callers: usize, connections: usize, first: u64
 
 fn figures(all: &[Rounds; 4]) -> Vec<Figure> {
     const ANCHOR: &str = "etcd 3.4";
-    let latencies = |side: &[Measured]| -> Vec<f64> {
-        side.iter().flat_map(|measured| measured.latencies_ms.iter().copied()).collect()
-    };
-    let (ours, theirs) = (latencies(&all[0].ours), latencies(&all[0].theirs));
     let latency = |name, share| {
-        Figure::new(name, "ms", quantile(&ours, share), ours.clone())
-            .with_baseline(ANCHOR, quantile(&theirs, share), theirs.clone())
+        let of_rounds = |side: &[Measured]| -> Vec<f64> {
+            side.iter().map(|measured| quantile(&measured.latencies_ms, share)).collect()
+        };
+        let (ours, theirs) = (of_rounds(&all[0].ours), of_rounds(&all[0].theirs));
+        Figure::new(name, "ms", quantile(&ours, 0.5), ours)
+            .with_baseline(ANCHOR, quantile(&theirs, 0.5), theirs)
             .with_goal(Bound::RatioAtMost(1.0))
     };
     let rate = |side: &[Measured]| side.iter().map(|measured| measured.per_second).collect::<Vec<f64>>();

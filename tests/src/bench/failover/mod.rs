@@ -21,6 +21,7 @@ pub const GROUP: Group = Group {
         "takeover_leader_p50",
         "takeover_leader_max",
         "takeover_volume_p50",
+        "takeover_volume_max",
         "mail_takeover_p50",
         "move_overhead_p50",
         "standby_loss_stall_max",
@@ -82,7 +83,9 @@ fn takeovers(ground: &BenchEnvironment, home: &mut PowerCutHome, runs: usize) ->
         figures.push(middle(p50, &times).with_goal(Bound::AtMost(1.4)).with_requirement(Bound::AtMost(2.0)));
         figures.push(most(max, &times).with_goal(Bound::AtMost(2.0)).with_requirement(Bound::AtMost(3.5)));
     }
-    figures.push(middle("takeover_volume_p50", &seconds(&cuts, 1, &KINDS)));
+    let times = seconds(&cuts, 1, &KINDS);
+    figures.push(middle("takeover_volume_p50", &times).with_goal(Bound::AtMost(1.4)));
+    figures.push(most("takeover_volume_max", &times).with_goal(Bound::AtMost(2.0)));
     Ok(figures)
 }
 

@@ -130,7 +130,7 @@ impl PowerCutHome {
 
     /// Has all services and the address on one radiator of that kind, and returns it. They stay if they are on one: the
     /// address follows a move only after five seconds.
-    fn gather(&self, kind: Victim) -> Result<String> {
+    pub fn gather(&self, kind: Victim) -> Result<String> {
         let (active, present) = self.active()?;
         let status = self.wait_until_healed()?;
         let leader = status.leader.as_deref().context("a leader")?;

@@ -1,10 +1,14 @@
 //! A home that runs mail and has nothing to do: what its standbys and its active radiator use.
 
 use super::usage::{self, Usage};
-use crate::bench::failover::plugs::{MAIL, PowerCutHome};
+use crate::bench::failover::plugs::{MAIL, PowerCutHome, Victim};
 use crate::bench::figures::{Bound, Figure, quantile};
 use crate::bench::{BenchEnvironment, setting};
 use anyhow::{Context, Result, ensure};
+use rustix::fs::{Advice, fadvise};
+use std::fs::File;
+use std::io;
+use std::path::Path;
 use std::time::Duration;
 
 /// Pause after mail has greeted, before the home counts as idle.
@@ -16,7 +20,10 @@ const WINDOWS: u32 = 5;
 pub fn measure(ground: &BenchEnvironment) -> Result<Vec<Figure>> {
     let window = Duration::from_secs(setting("THERMIDOR_BENCH_IDLE_S", IDLE_S)?) / WINDOWS;
     ensure!(!window.is_zero(), "THERMIDOR_BENCH_IDLE_S must be at least 1");
+    drop_from_cache(&ground.thermidor).context("drop the program from the page cache")?;
     let home = PowerCutHome::form("bench-idle", &[MAIL])?;
+    // A standby that leads takes the most.
+    home.gather(Victim::Active)?;
     drop(home.client(&MAIL)?);
     std::thread::sleep(SETTLE);
     let before = home.wait_until_healed()?;
@@ -37,6 +44,14 @@ pub fn measure(ground: &BenchEnvironment) -> Result<Vec<Figure>> {
     let is_same = after.leader == before.leader && after.runs_on(MAIL.name) == before.runs_on(MAIL.name);
     ensure!(is_same, "the home was not at rest: mail has moved, or another radiator leads");
     Ok(figures(&windows, active))
+}
+
+/// Makes the program come from the disk, as after a boot. Of a file that was just written the kernel has large pieces in
+/// memory, and maps them whole.
+fn drop_from_cache(program: &Path) -> io::Result<()> {
+    let file = File::open(program)?;
+    file.sync_all()?;
+    Ok(fadvise(file, 0, None, Advice::DontNeed)?)
 }
 
 /// `windows` has the usage of each radiator in each window; `active` is the index of the one that runs mail.

@@ -16,7 +16,6 @@ use thermidor_services::ingress::{IngressStatus, PortRoute, Route, Routes};
 use thermidor_services::lease_page::{LeasePage, PageLease};
 use thermidor_services::volume_locks::VolumeLock;
 use thermidor_supervisor::paths::{Paths, TUNNEL_PORT};
-use thermidor_supervisor::priority;
 
 /// The group has a network of its own, so every port is free.
 pub const BACKEND_PORT: u16 = 8000;
@@ -124,12 +123,13 @@ pub fn haproxy_name() -> Result<String> {
     Ok(format!("HAProxy {}", version.context("`haproxy -v` names no version")?))
 }
 
-/// Starts HAProxy with a thread for each core, without a log, and at the priority that the ingress gives itself.
+/// Starts HAProxy with a thread for each core, pipes as large as those of the ingress, and no log.
 pub fn start_haproxy(dir: &Path) -> Result<ChildProcess> {
     let configuration = dir.join("haproxy.cfg");
     let text = format!(
         "global
             maxconn 4096
+            tune.pipesize 262144
         listen bench
             mode tcp
             option splice-auto
@@ -140,10 +140,8 @@ pub fn start_haproxy(dir: &Path) -> Result<ChildProcess> {
             server backend 127.0.0.1:{BACKEND_PORT}\n"
     );
     std::fs::write(&configuration, text).context("write HAProxy's configuration")?;
-    let nice = priority::OTHERS.to_string();
     let file = configuration.to_str().context("a path is not text")?;
-    let args = ["-n", nice.as_str(), "haproxy", "-db", "-f", file];
-    let mut process = ChildProcess::start(Path::new("nice"), args, &[], &dir.join("haproxy.log"))?;
+    let mut process = ChildProcess::start_peer("haproxy", &["-db", "-f", file], &dir.join("haproxy.log"))?;
     wait_for("HAProxy to listen", || {
         process.check_running()?;
         Ok(TcpStream::connect((Ipv4Addr::LOCALHOST, HAPROXY_PORT)).ok())

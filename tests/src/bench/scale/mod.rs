@@ -4,7 +4,8 @@ mod home;
 mod resources;
 
 use super::figures::{Bound, Figure, quantile};
-use super::{BenchEnvironment, Group, setting};
+use super::volumes::rounds::rounds;
+use super::{BenchEnvironment, Group};
 use anyhow::{Context, Result, ensure};
 use home::{HomeSize, SizedHome};
 use std::time::Duration;
@@ -82,19 +83,17 @@ const CASES: [Case; 4] = [
 struct Cost {
     name: &'static str,
     unit: &'static str,
-    /// `THERMIDOR_BENCH_ROUNDS` overrides it.
-    rounds: usize,
     /// One round: the small home's value, and the large one's.
     measure: fn(&[SizedHome; 2]) -> Result<[f64; 2]>,
 }
 
 /// Starts come last, because the homes are not at rest for a while afterwards.
 const COSTS: [Cost; 5] = [
-    Cost { name: "idle_cpu", unit: "% of a core", rounds: 5, measure: resources::idle_cpu_percent },
-    Cost { name: "memory", unit: "MiB", rounds: 5, measure: |homes| in_turn(homes, resources::memory_mib) },
-    Cost { name: "status", unit: "s", rounds: 5, measure: |homes| in_turn(homes, SizedHome::time_status) },
-    Cost { name: "apply", unit: "s", rounds: 5, measure: |homes| in_turn(homes, SizedHome::time_apply) },
-    Cost { name: "start", unit: "s", rounds: 3, measure: |homes| in_turn(homes, SizedHome::time_start) },
+    Cost { name: "idle_cpu", unit: "% of a core", measure: resources::idle_cpu_percent },
+    Cost { name: "memory", unit: "MiB", measure: |homes| in_turn(homes, resources::memory_mib) },
+    Cost { name: "status", unit: "s", measure: |homes| in_turn(homes, SizedHome::time_status) },
+    Cost { name: "apply", unit: "s", measure: |homes| in_turn(homes, SizedHome::time_apply) },
+    Cost { name: "start", unit: "s", measure: |homes| in_turn(homes, SizedHome::time_start) },
 ];
 
 fn in_turn([small, large]: &[SizedHome; 2], measure: fn(&SizedHome) -> Result<f64>) -> Result<[f64; 2]> {
@@ -135,12 +134,10 @@ fn measure_case(
     std::thread::sleep(SETTLE);
     for cost in &COSTS {
         let Some(name) = wanted_name(cost) else { continue };
-        let rounds = setting("THERMIDOR_BENCH_ROUNDS", cost.rounds)?;
-        ensure!(rounds > 0, "THERMIDOR_BENCH_ROUNDS must be at least 1");
         let (mut small, mut large) = (Vec::new(), Vec::new());
-        for round in 1..=rounds {
+        for round in rounds()? {
             let [less, more] = (cost.measure)(&homes).context(name)?;
-            ground.log(format!("{name}, round {round} of {rounds}: {less:.3} and {more:.3} {}", cost.unit));
+            ground.log(format!("{name}, round {round}: {less:.3} and {more:.3} {}", cost.unit));
             small.push(less);
             large.push(more);
         }

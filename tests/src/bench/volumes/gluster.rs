@@ -5,9 +5,11 @@
 use super::tool::tool;
 use crate::bench::processes::ChildProcess;
 use anyhow::{Context, Result, ensure};
+use std::io::ErrorKind;
 use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
+use thermidor_supervisor::priority;
 
 const VOLUME: &str = "bench";
 /// glusterd's own folders, except `/run`, which belongs to the lab.
@@ -30,10 +32,9 @@ impl Gluster {
             tool("mount", &["--bind", &own.to_string_lossy(), folder])?;
         }
         std::fs::create_dir_all("/run/gluster")?;
-        let glusterd = ["/usr/sbin/glusterd", "/usr/bin/glusterd"].map(Path::new);
-        let glusterd =
-            glusterd.into_iter().find(|path| path.exists()).context("glusterd is not installed")?;
-        let daemon = ChildProcess::start(glusterd, ["--no-daemon"], &[], &dir.join("glusterd.log"))?;
+        let mut glusterd = ["/usr/sbin/glusterd", "/usr/bin/glusterd"].into_iter();
+        let glusterd = glusterd.find(|path| Path::new(path).exists()).context("glusterd is not installed")?;
+        let daemon = ChildProcess::start_peer(glusterd, &["--no-daemon"], &dir.join("glusterd.log"))?;
         let began = Instant::now();
         while let Err(e) = tool("gluster", &["--mode=script", "volume", "list"]) {
             ensure!(began.elapsed() < PATIENCE, "glusterd does not answer: {e:#}");
@@ -52,7 +53,9 @@ impl Gluster {
         let gluster = Self { dir: dir.to_owned(), _daemon: daemon };
         let point = gluster.mount();
         std::fs::create_dir_all(&point)?;
-        tool("mount", &["-t", "glusterfs", &format!("{address}:/{VOLUME}"), &point.to_string_lossy()])?;
+        let (nice, source) = (priority::OTHERS.to_string(), format!("{address}:/{VOLUME}"));
+        tool("nice", &["-n", &nice, "mount", "-t", "glusterfs", &source, &point.to_string_lossy()])?;
+        gluster.raise_sessions()?;
         // Wait until all bricks are connected; before that, files would have fewer than three copies.
         let began = Instant::now();
         loop {
@@ -67,6 +70,19 @@ impl Gluster {
             std::fs::remove_file(&probe).ok();
             std::thread::sleep(Duration::from_millis(100));
         }
+    }
+
+    /// Bricks and client have sessions of their own, like volume processes, and get the same priority between sessions.
+    fn raise_sessions(&self) -> Result<()> {
+        let pids = tool("pgrep", &["-f", &format!("^[^ ]*/glusterfsd? .*{}", self.dir.display())])?;
+        for pid in pids.lines() {
+            match std::fs::write(format!("/proc/{pid}/autogroup"), priority::OTHERS.to_string()) {
+                // The kernel does not group by session.
+                Err(e) if e.kind() == ErrorKind::NotFound => {}
+                written => written.context("raise the priority of GlusterFS")?,
+            }
+        }
+        Ok(())
     }
 
     pub fn mount(&self) -> PathBuf {
