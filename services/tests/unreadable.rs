@@ -17,8 +17,9 @@ use std::path::Path;
 use std::process::Command as Process;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
-use thermidor_model::Outcome;
+use thermidor_model::replication::{Op, OpKind};
 use thermidor_model::telemetry::ReplicaState;
+use thermidor_model::{Outcome, ReplicaId};
 use thermidor_services::volume::device::{Device, Done, Fault};
 use thermidor_services::volume::fuse_export;
 use thermidor_services::volume::image::Image;
@@ -320,4 +321,51 @@ fn the_last_copy_with_lost_parts_is_used_again_only_if_a_person_accepts_the_loss
     has_all(&mount, 0..5);
     costs_one_place(&home, &mount.join("film"));
     deliver(&mount, 5..8);
+}
+
+/// Gives `check` an image and its path. Its disk will refuse the last write, which has put sevens over the beginning of
+/// the film.
+fn with_a_refused_write(check: impl FnOnce(Image, &Path)) {
+    let (ageing, disk) = (Ageing::new(), tempfile::tempdir().unwrap());
+    ageing.mount(disk.path());
+    let path = disk.path().join("image");
+    let image = Image::create(&path, &home::volume(), ReplicaId(1), 8 * MIB).unwrap();
+    let (op, before) = (Op { kind: OpKind::Write, offset: MIB, len: SECTOR }, &film()[..SECTOR as usize]);
+    image.store(&op, before).unwrap();
+    image.sync().unwrap();
+    let mut sector = [0; SECTOR as usize];
+    let place = (0..256 * MIB / SECTOR).find(|number| {
+        ageing.sectors.file.read_exact_at(&mut sector, number * SECTOR).unwrap();
+        sector == before
+    });
+    image.store(&op, &[7; SECTOR as usize]).unwrap();
+    ageing.sectors.bad.lock().unwrap().insert(place.expect("it is on the disk"));
+    ageing.sectors.stuck.store(true, Ordering::Relaxed);
+    let checked = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| check(image, &path)));
+    run("umount", &[disk.path().as_ref()]);
+    checked.unwrap();
+}
+
+#[test]
+fn a_flush_reports_a_lost_write_that_another_call_has_met_first() {
+    if skip("a_flush_reports_a_lost_write_that_another_call_has_met_first") {
+        return;
+    }
+    with_a_refused_write(|image, _| {
+        assert!(image.grow(9 * MIB).is_err(), "the disk has taken the write");
+        assert!(image.sync().is_err(), "a flush succeeded without the data");
+    });
+}
+
+#[test]
+fn the_next_process_does_not_read_what_the_disk_has_refused() {
+    if skip("the_next_process_does_not_read_what_the_disk_has_refused") {
+        return;
+    }
+    with_a_refused_write(|image, path| {
+        assert!(image.sync().is_err(), "the disk has taken the write");
+        drop(image);
+        let (image, mut byte) = (Image::open(path, &home::volume(), ReplicaId(1)).unwrap(), [0]);
+        assert!(image.read(&mut byte, MIB).is_err(), "it has read {byte:?}, which is not on its disk");
+    });
 }

@@ -225,7 +225,7 @@ pub enum Frame {
     },
     /// Primary to secondary: an operation. Numbers grow, and may have gaps.
     Op { seq: u64, op: Op },
-    /// Primary to secondary: a whole extent as it is on the primary.
+    /// Primary to secondary: a whole extent as it is on the primary at this number, without any later write.
     Copy {
         seq: u64,
         extent: u64,

@@ -2,7 +2,7 @@
 //! person accepts what is lost. The home replaces any other copy.
 
 use super::control::Refused;
-use super::image::{Image, ImageError, direct_read};
+use super::image::{Image, ImageError};
 use super::image_check::{CheckOptions, CheckStage, ImageCheck};
 use super::io_threads::FULL;
 use super::role::{Process, Role, RoleState};
@@ -24,8 +24,6 @@ fn open_failed(path: &Path, volume: &VolumeName, id: ReplicaId) -> Result<Image,
     if let Err(e) = File::open(path).and_then(|file| file.sync_data()) {
         tracing::info!(error = %e, "the disk has refused writes to the image");
     }
-    direct_read::drop_page_cache(&path.with_file_name("seals"))
-        .map_err(|source| ImageError::Io { path: path.into(), source })?;
     Image::open_despite_failure(path, volume, id)
 }
 

@@ -6,6 +6,7 @@
 
 use super::framing::{Outgoing, decode, encode};
 use super::image::Image;
+use super::image::queued_copies::{QueuedCopies, QueuedCopy};
 use bytes::{Bytes, BytesMut};
 use parking_lot::{Condvar, Mutex, MutexGuard};
 use rustix::event::{PollFd, PollFlags, poll};
@@ -98,13 +99,20 @@ impl Drop for SessionHandle {
     }
 }
 
+/// A frame that waits for the writer.
+#[derive(Debug)]
+struct QueuedFrame {
+    outgoing: Outgoing,
+    copy: Option<Arc<QueuedCopy>>,
+}
+
 /// The queue of frames to send.
 #[derive(Debug, Default)]
 struct Line {
     /// Encoded writes that wait for their flush. They come before `frames`, and there are none while the writer has a
     /// frame.
     held: Vec<u8>,
-    frames: VecDeque<Outgoing>,
+    frames: VecDeque<QueuedFrame>,
     /// The writer is busy, so new frames are queued.
     busy: bool,
     closing: bool,
@@ -120,6 +128,7 @@ struct Wire {
     line: Mutex<Line>,
     more: Condvar,
     replica: Option<NodeId>,
+    copies: QueuedCopies,
     /// The extent that the writer waits for, and its bytes once they have arrived.
     fetched: Mutex<Option<(u64, Option<Bytes>)>>,
     came: Condvar,
@@ -152,6 +161,7 @@ pub fn start(
         line,
         more: Condvar::new(),
         replica: handler.replica(),
+        copies: image.queued_copies().clone(),
         fetched: Mutex::default(),
         came: Condvar::new(),
     });
@@ -201,7 +211,11 @@ impl Wire {
             if line.frames.len() >= QUEUE_MAX {
                 return false;
             }
-            line.frames.push_back(outgoing);
+            let copy = match outgoing.frame {
+                Frame::Copy { extent, .. } => Some(self.copies.queue(extent)),
+                _ => None,
+            };
+            line.frames.push_back(QueuedFrame { outgoing, copy });
             self.more.notify_one();
             return true;
         }
@@ -316,13 +330,16 @@ impl Wire {
     }
 
     /// Adds a frame to the buffer; large payloads are sent in pieces.
-    fn write(&self, outgoing: Outgoing, image: &Image, buffer: &mut Vec<u8>) -> io::Result<()> {
-        let Outgoing { mut frame, mut payload } = outgoing;
+    fn write(&self, queued: QueuedFrame, image: &Image, buffer: &mut Vec<u8>) -> io::Result<()> {
+        let QueuedFrame { outgoing: Outgoing { mut frame, mut payload }, copy } = queued;
         if let Frame::Copy { extent, len, hole, .. } | Frame::Extent { extent, len, hole } = &mut frame {
             let mut bytes = match self.replica {
                 Some(replica) => self.extent_for(replica, *extent, image, buffer)?,
                 None => image.extent_to_send(*extent)?,
             };
+            if let Some(copy) = copy {
+                bytes = copy.as_queued(bytes);
+            }
             // While a device grows, the image may be shorter or longer than the state machine expects; new space is
             // zero.
             bytes.resize(*len as usize, 0);

@@ -2,7 +2,6 @@
 
 use super::attachment::{AttachedDevice, Attachment};
 use super::control::{Configuration, Refused};
-use super::image::direct_read;
 use super::image::open::open_image;
 use super::io_threads::{Disk, FULL};
 use super::last_copy::LastCheck;
@@ -278,12 +277,6 @@ impl Process {
         let Some(id) = id else { return Ok(()) };
         tracing::info!("the disk has free space again: reopening the image");
         self.close_with_reason(FULL.into()).await;
-        let (image, checksums) = (self.places.image(), self.places.image().with_file_name("seals"));
-        let forgotten = blocking(move || {
-            direct_read::drop_page_cache(&image).and_then(|()| direct_read::drop_page_cache(&checksums))
-        })
-        .await;
-        forgotten.map_err(|e| Refused::NoImage(format!("can't drop the image from the page cache: {e}")))?;
         self.open(id, false).await
     }
 

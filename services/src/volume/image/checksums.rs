@@ -5,7 +5,7 @@
 //! The checksums are in a sparse file beside the image, 32 bytes per extent: 24 bytes of BLAKE3, and 8 bytes that bind
 //! them to replica, extent and length. Any other content counts as missing.
 
-use super::direct_read::sync_error;
+use super::direct_read::{drop_page_cache, sync_error};
 use parking_lot::{Mutex, MutexGuard};
 use std::fs::{File, OpenOptions};
 use std::io;
@@ -32,6 +32,7 @@ impl Checksums {
     /// not invalidate them.
     pub fn beside(image: &Path, replica: ReplicaId) -> io::Result<Self> {
         let path = image.with_file_name("seals");
+        drop_page_cache(&path)?;
         let file = match OpenOptions::new().read(true).write(true).open(&path) {
             Ok(file) => Some(file),
             Err(e) if e.kind() == io::ErrorKind::NotFound => None,

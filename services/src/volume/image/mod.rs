@@ -8,6 +8,7 @@ pub(in crate::volume) mod direct_read;
 pub mod header;
 mod length;
 pub(in crate::volume) mod open;
+pub mod queued_copies;
 pub mod reuse;
 mod unreadable;
 
@@ -20,6 +21,7 @@ use checksums::Checksums;
 use direct_read::DirectFile;
 use header::{BadHeader, DATA_OFFSET, HEADER_VERSION, Header, SLOT_BYTES};
 use parking_lot::Mutex;
+use queued_copies::QueuedCopies;
 use rustix::fs::{AtFlags, FallocateFlags, Statx, StatxFlags, fallocate, statx};
 use rustix::io::{ReadWriteFlags, pwritev2};
 use std::collections::BTreeSet;
@@ -82,6 +84,9 @@ impl ImageError {
 #[derive(Debug)]
 pub struct Image {
     file: File,
+    /// The same file, for [`Self::sync`] alone. The kernel reports a lost write once to each open file, to whichever call
+    /// waits for the disk first.
+    to_sync: File,
     header: Mutex<Header>,
     /// The size in the header. Kept separately, because reads and writes must not wait while a header is being written.
     size_bytes: AtomicU64,
@@ -93,6 +98,7 @@ pub struct Image {
     platter: DirectFile,
     checksums: Checksums,
     snapshots: Snapshots,
+    queued_copies: QueuedCopies,
     /// When it was opened, CLOCK_BOOTTIME ms; 0 once it is known to have everything that an in-sync replica has.
     opened_ms: AtomicU64,
     /// Why an extent that should have been sent could not be read.
@@ -158,12 +164,13 @@ impl Image {
     /// Opens an image even if it is marked as failed, because no other replica has the data. Its content is as after a
     /// power loss.
     pub fn open_despite_failure(path: &Path, volume: &VolumeName, id: ReplicaId) -> Result<Self, ImageError> {
-        direct_read::drop_page_cache(path).map_err(|source| ImageError::Io { path: path.into(), source })?;
         Self::open_if(path, volume, id, true)
     }
 
     fn open_if(path: &Path, volume: &VolumeName, id: ReplicaId, is_last: bool) -> Result<Self, ImageError> {
         let io = |source| ImageError::Io { path: path.into(), source };
+        // An earlier process may have been told of a lost write, and have been unable to record it.
+        direct_read::drop_page_cache(path).map_err(io)?;
         let file = match OpenOptions::new().read(true).write(true).open(path) {
             Err(e) if e.kind() == io::ErrorKind::NotFound => return Err(ImageError::Missing(path.into())),
             other => other.map_err(io)?,
@@ -221,10 +228,11 @@ impl Image {
         marks: Bitmap,
         map: Bitmap,
     ) -> Result<Self, ImageError> {
-        let checksums = Checksums::beside(path, header.image.replica)
-            .map_err(|source| ImageError::Io { path: path.into(), source })?;
+        let io = |source| ImageError::Io { path: path.into(), source };
+        let checksums = Checksums::beside(path, header.image.replica).map_err(io)?;
         Ok(Self {
             file,
+            to_sync: File::open(path).map_err(io)?,
             size_bytes: AtomicU64::new(header.image.size_bytes),
             written_count: AtomicU64::new(0),
             durable_count: AtomicU64::new(0),
@@ -234,6 +242,7 @@ impl Image {
             platter: DirectFile::open(path),
             checksums,
             snapshots: Snapshots::default(),
+            queued_copies: QueuedCopies::default(),
             opened_ms: AtomicU64::new((boottime_ns() / 1_000_000).max(1)),
             unread: Mutex::default(),
             lost: Mutex::default(),
@@ -242,6 +251,10 @@ impl Image {
 
     pub fn snapshots(&self) -> &Snapshots {
         &self.snapshots
+    }
+
+    pub fn queued_copies(&self) -> &QueuedCopies {
+        &self.queued_copies
     }
 
     /// What a snapshot needs to know of this image. `dir` is the volume's folder.
@@ -410,6 +423,7 @@ impl Image {
     /// Carries out an operation. Its extents must be marked in the activity log.
     pub fn store(&self, op: &Op, payload: &[u8]) -> io::Result<()> {
         self.inside(op.offset, op.len)?;
+        self.queued_copies.keep_before(op, |extent| self.extent(extent));
         let done = self.snapshots.change_image(op, || match op.kind {
             OpKind::Write if payload.len() as u64 == op.len => self.write(payload, op.offset),
             OpKind::Write => Err(io::Error::new(io::ErrorKind::InvalidInput, "payload of a wrong length")),
@@ -518,7 +532,7 @@ impl Image {
     /// then the data is lost.
     pub fn sync(&self) -> io::Result<()> {
         let written_count = self.written_count.load(Ordering::Acquire);
-        self.file.sync_data().map_err(direct_read::sync_error)?;
+        self.to_sync.sync_data().map_err(direct_read::sync_error)?;
         self.is_whole()?;
         self.durable_count.fetch_max(written_count, Ordering::AcqRel);
         Ok(())

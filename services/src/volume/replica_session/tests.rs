@@ -161,3 +161,32 @@ async fn a_dropped_session_ends_on_both_sides_even_if_one_does_not_read() {
     assert!(!session.send(op(64, &large)));
     drop(far);
 }
+
+#[tokio::test]
+async fn a_copy_that_waits_for_the_connection_has_no_later_write() {
+    let dir = tempfile::tempdir().unwrap();
+    let image = image(dir.path());
+    let store = |byte: u8| image.store(&Op { kind: OpKind::Write, offset: 0, len: 3 }, &[byte; 3]).unwrap();
+    let copy = |seq: u64| Outgoing {
+        frame: Frame::Copy { seq, extent: 0, len: 1 << 20, hole: false },
+        payload: Bytes::new(),
+    };
+    let [near, far] = pair().await;
+    let ((near_sender, near_receiver), (far_sender, far_receiver)) = (channel(), channel());
+    let _near_life = start(near, image.clone(), Listener(near_sender)).unwrap();
+    let (near, large) = (opened(&near_receiver), Bytes::from(vec![0; 1 << 20]));
+    // More than the connection takes while nobody reads.
+    assert!((0..32).all(|seq| near.send(op(seq, &large))));
+    store(1);
+    assert!(near.send(copy(32)));
+    store(2);
+    store(3);
+    assert!(near.send(copy(33)));
+    let _far_life = start(far, image.clone(), Listener(far_sender)).unwrap();
+    let _far = opened(&far_receiver);
+    let first_byte = |received| match received {
+        Received::Frame(Frame::Copy { .. }, bytes) => Some(bytes[0]),
+        _ => None,
+    };
+    assert_eq!(far_receiver.iter().filter_map(first_byte).take(2).collect::<Vec<u8>>(), [1, 3]);
+}
