@@ -10,8 +10,9 @@ ARCH =
 
 .PHONY: all check fix demo test faults soak mutants bench package apt-repository clean
 
+# With --examples the libraries get the features that they have in the tests, so neither builds them again for the other.
 all:
-	cargo build --workspace --bins
+	cargo build --workspace --bins --examples
 
 # Changes nothing.
 check:
@@ -25,7 +26,7 @@ fix:
 # A home of three radiators on this machine; ARGS=--keep leaves it running.
 demo:
 	scripts/setup
-	cargo build --workspace --bins
+	$(MAKE) all
 	target/debug/thermidor demo $(ARGS)
 
 # All tests; TIER=unit runs one tier.
