@@ -136,6 +136,13 @@ impl Ageing {
         true
     }
 
+    /// A child that another test is starting may have a file open for a moment.
+    fn unmount(&self, disk: &Path) {
+        let free = r#"umount -l "$0" && while [ -n "$(losetup -j "$1")" ]; do sleep 0.05; done"#;
+        let words = ["20", "sh", "-c", free].map(std::ffi::OsStr::new);
+        run("timeout", &[&words[..], &[disk.as_ref(), self.device().as_ref()]].concat());
+    }
+
     /// Makes the sector under these bytes of a file unreadable, and drops it from all caches.
     fn lose(&self, bytes: &[u8], home: &Home, file: &Path) {
         let places = &home.radiators[&1].places;
@@ -342,7 +349,7 @@ fn with_a_refused_write(check: impl FnOnce(Image, &Path)) {
     ageing.sectors.bad.lock().unwrap().insert(place.expect("it is on the disk"));
     ageing.sectors.stuck.store(true, Ordering::Relaxed);
     let checked = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| check(image, &path)));
-    run("umount", &[disk.path().as_ref()]);
+    ageing.unmount(disk.path());
     checked.unwrap();
 }
 
