@@ -67,6 +67,11 @@ fn version_96321e0_opens_whole() {
     opens_whole("96321e0").unwrap();
 }
 
+#[test]
+fn version_098a714_opens_whole() {
+    opens_whole("098a714").unwrap();
+}
+
 /// The JSON output of a version, by command.
 type Answers = BTreeMap<String, Value>;
 
