@@ -13,13 +13,14 @@ use std::collections::BTreeSet;
 use std::fs::File;
 use std::io::Write;
 use std::os::unix::fs::FileExt;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
 use std::process::Command as Process;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use thermidor_model::replication::{Op, OpKind};
 use thermidor_model::telemetry::ReplicaState;
-use thermidor_model::{Outcome, ReplicaId};
+use thermidor_model::{Outcome, ReplicaId, SnapshotName};
 use thermidor_services::volume::device::{Device, Done, Fault};
 use thermidor_services::volume::fuse_export;
 use thermidor_services::volume::image::Image;
@@ -151,6 +152,16 @@ impl Ageing {
             cached.sync_all().unwrap();
             rustix::fs::fadvise(&cached, 0, None, rustix::fs::Advice::DontNeed).unwrap();
         }
+        self.spoil(bytes);
+    }
+
+    /// The sector under these bytes can't be read or written any longer.
+    fn refuse_writes_over(&self, bytes: &[u8]) {
+        self.sectors.stuck.store(true, Ordering::Relaxed);
+        self.spoil(bytes);
+    }
+
+    fn spoil(&self, bytes: &[u8]) {
         let mut part = vec![0; MIB as usize];
         let place = (0..256 * MIB).step_by(MIB as usize).find_map(|at| {
             self.sectors.file.read_exact_at(&mut part, at).unwrap();
@@ -330,25 +341,17 @@ fn the_last_copy_with_lost_parts_is_used_again_only_if_a_person_accepts_the_loss
     deliver(&mount, 5..8);
 }
 
-/// Gives `check` an image and its path. Its disk will refuse the last write, which has put sevens over the beginning of
-/// the film.
-fn with_a_refused_write(check: impl FnOnce(Image, &Path)) {
+/// The place in an image that the following tests write.
+const PLACE: Op = Op { kind: OpKind::Write, offset: MIB, len: SECTOR };
+
+/// Gives `check` an image that has the beginning of the film at [`PLACE`], its folder, and the disk under it.
+fn with_an_image(check: impl FnOnce(Image, &Path, &Ageing)) {
     let (ageing, disk) = (Ageing::new(), tempfile::tempdir().unwrap());
     ageing.mount(disk.path());
-    let path = disk.path().join("image");
-    let image = Image::create(&path, &home::volume(), ReplicaId(1), 8 * MIB).unwrap();
-    let (op, before) = (Op { kind: OpKind::Write, offset: MIB, len: SECTOR }, &film()[..SECTOR as usize]);
-    image.store(&op, before).unwrap();
+    let image = Image::create(&disk.path().join("image"), &home::volume(), ReplicaId(1), 8 * MIB).unwrap();
+    image.store(&PLACE, &film()[..SECTOR as usize]).unwrap();
     image.sync().unwrap();
-    let mut sector = [0; SECTOR as usize];
-    let place = (0..256 * MIB / SECTOR).find(|number| {
-        ageing.sectors.file.read_exact_at(&mut sector, number * SECTOR).unwrap();
-        sector == before
-    });
-    image.store(&op, &[7; SECTOR as usize]).unwrap();
-    ageing.sectors.bad.lock().unwrap().insert(place.expect("it is on the disk"));
-    ageing.sectors.stuck.store(true, Ordering::Relaxed);
-    let checked = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| check(image, &path)));
+    let checked = catch_unwind(AssertUnwindSafe(|| check(image, disk.path(), &ageing)));
     ageing.unmount(disk.path());
     checked.unwrap();
 }
@@ -358,7 +361,9 @@ fn a_flush_reports_a_lost_write_that_another_call_has_met_first() {
     if skip("a_flush_reports_a_lost_write_that_another_call_has_met_first") {
         return;
     }
-    with_a_refused_write(|image, _| {
+    with_an_image(|image, _, ageing| {
+        image.store(&PLACE, &[7; SECTOR as usize]).unwrap();
+        ageing.refuse_writes_over(&film()[..32]);
         assert!(image.grow(9 * MIB).is_err(), "the disk has taken the write");
         assert!(image.sync().is_err(), "a flush succeeded without the data");
     });
@@ -369,10 +374,39 @@ fn the_next_process_does_not_read_what_the_disk_has_refused() {
     if skip("the_next_process_does_not_read_what_the_disk_has_refused") {
         return;
     }
-    with_a_refused_write(|image, path| {
+    with_an_image(|image, dir, ageing| {
+        image.store(&PLACE, &[7; SECTOR as usize]).unwrap();
+        ageing.refuse_writes_over(&film()[..32]);
         assert!(image.sync().is_err(), "the disk has taken the write");
         drop(image);
-        let (image, mut byte) = (Image::open(path, &home::volume(), ReplicaId(1)).unwrap(), [0]);
-        assert!(image.read(&mut byte, MIB).is_err(), "it has read {byte:?}, which is not on its disk");
+        ageing.sectors.bad.lock().unwrap().clear();
+        let (image, mut read) =
+            (Image::open(&dir.join("image"), &home::volume(), ReplicaId(1)).unwrap(), [0; 32]);
+        image.read(&mut read, PLACE.offset).unwrap();
+        assert_eq!(read, film()[..32]);
+    });
+}
+
+#[test]
+fn a_snapshot_whose_data_the_disk_has_refused_is_given_up() {
+    if skip("a_snapshot_whose_data_the_disk_has_refused_is_given_up") {
+        return;
+    }
+    with_an_image(|image, dir, ageing| {
+        let snapshot =
+            image.snapshots().begin(&SnapshotName::new("backup").unwrap(), &image.origin(dir)).unwrap();
+        // So the sector is known in which the snapshot will keep the film.
+        let kept = File::options().write(true).open(snapshot.dir().join("bytes")).unwrap();
+        kept.write_all_at(&[9; SECTOR as usize], PLACE.offset).unwrap();
+        kept.sync_all().unwrap();
+        image.store(&PLACE, &[7; SECTOR as usize]).unwrap();
+        ageing.refuse_writes_over(&[9; 32]);
+        assert!(kept.sync_data().is_err(), "the disk has taken the write");
+        ageing.sectors.bad.lock().unwrap().clear();
+        rustix::fs::fadvise(&kept, 0, None, rustix::fs::Advice::DontNeed).unwrap();
+        for _ in 0..2 {
+            let refused = snapshot.read(&mut [0; 32], PLACE.offset).unwrap_err().to_string();
+            assert!(refused.contains("the disk has refused its data"), "{refused}");
+        }
     });
 }

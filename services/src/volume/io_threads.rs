@@ -165,7 +165,8 @@ impl Disk {
                     if words.is_empty() {
                         words.clone_from(error);
                     }
-                } else {
+                } else if words.lock().is_empty() {
+                    // After a failure, the write that records it is told of the same error.
                     full.store(true, Ordering::Release);
                 }
                 event

@@ -11,6 +11,7 @@ pub(in crate::volume) mod open;
 pub mod queued_copies;
 pub mod reuse;
 mod unreadable;
+pub(in crate::volume) mod write_back;
 
 pub use unreadable::FailedRead;
 
@@ -27,7 +28,6 @@ use rustix::io::{ReadWriteFlags, pwritev2};
 use std::collections::BTreeSet;
 use std::fs::{File, OpenOptions};
 use std::io::{self, IoSlice};
-use std::os::fd::AsRawFd;
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -423,7 +423,7 @@ impl Image {
     /// Carries out an operation. Its extents must be marked in the activity log.
     pub fn store(&self, op: &Op, payload: &[u8]) -> io::Result<()> {
         self.inside(op.offset, op.len)?;
-        self.queued_copies.keep_before(op, |extent| self.extent(extent));
+        self.queued_copies.keep_before(op, |extent| self.extent_unless_known_bad(extent));
         let done = self.snapshots.change_image(op, || match op.kind {
             OpKind::Write if payload.len() as u64 == op.len => self.write(payload, op.offset),
             OpKind::Write => Err(io::Error::new(io::ErrorKind::InvalidInput, "payload of a wrong length")),
@@ -539,11 +539,9 @@ impl Image {
     }
 
     /// Lets the disk begin with what was written so far. An error of the disk is left for the next [`Self::sync`].
-    #[allow(unsafe_code, reason = "rustix does not have this call")]
     pub fn begin_to_write_out(&self) {
-        // SAFETY: the descriptor is open, and the call touches no memory of this process.
-        if unsafe { libc::sync_file_range(self.file.as_raw_fd(), 0, 0, libc::SYNC_FILE_RANGE_WRITE) } != 0 {
-            tracing::debug!(error = %io::Error::last_os_error(), "can't begin to write the image out");
+        if let Err(e) = write_back::begin(&self.file) {
+            tracing::debug!(error = %e, "can't begin to write the image out");
         }
     }
 

@@ -146,11 +146,14 @@ impl Image {
         ReadableExtent { bytes, missing }
     }
 
+    pub(super) fn extent_unless_known_bad(&self, extent: u64) -> io::Result<Vec<u8>> {
+        let is_bad = self.lost.lock().missing.contains_key(&extent);
+        if is_bad { Err(io::Error::from_raw_os_error(libc::EIO)) } else { self.extent(extent) }
+    }
+
     /// Reads an extent as a whole, or else piece by piece. Returns an error too if part of it is unreadable.
     fn read_whole_or_pieces(&self, extent: u64) -> (ReadableExtent, Option<io::Error>) {
-        let known = self.lost.lock().missing.contains_key(&extent);
-        let read = if known { Err(io::Error::from_raw_os_error(libc::EIO)) } else { self.extent(extent) };
-        match read {
+        match self.extent_unless_known_bad(extent) {
             Ok(bytes) => (ReadableExtent { bytes, missing: BTreeSet::new() }, None),
             Err(e) => {
                 let gathered = self.read_pieces(extent);

@@ -6,6 +6,7 @@
 //! does not survive a power loss, so a bitmap from an earlier boot is not trusted.
 
 use crate::volume::image::header::DATA_OFFSET;
+use crate::volume::image::write_back;
 use parking_lot::Mutex;
 use rustix::fs::{FallocateFlags, SeekFrom, fallocate, seek};
 use std::fs::{File, OpenOptions};
@@ -43,6 +44,8 @@ pub struct CopiedBlocks {
     kept_max_bytes: u64,
     /// A buffer for one piece, allocated in advance, because a write must not wait for memory.
     buffer: Mutex<Vec<u8>>,
+    /// The disk's error, which the kernel tells to one reader only.
+    refusal: Mutex<Option<String>>,
 }
 
 /// Why old data could not be copied.
@@ -101,6 +104,7 @@ impl CopiedBlocks {
             kept_bytes,
             kept_max_bytes,
             buffer: Mutex::new(vec![0; PIECE_BYTES as usize]),
+            refusal: Mutex::default(),
         })
     }
 
@@ -173,6 +177,15 @@ impl CopiedBlocks {
             return Err(CopyError::Short);
         }
         Ok(())
+    }
+
+    /// Why the disk has refused copied data, if it has. What is read is wrong once that has left the page cache.
+    pub fn refusal(&self) -> Option<String> {
+        let mut refusal = self.refusal.lock();
+        if let Err(e) = write_back::take_error(&self.bytes).and_then(|()| write_back::take_error(&self.map)) {
+            *refusal = Some(e.to_string());
+        }
+        refusal.clone()
     }
 
     /// Reads the device as it was when the snapshot was taken.

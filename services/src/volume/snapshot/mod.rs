@@ -131,7 +131,12 @@ impl Snapshot {
         }
         match &self.bytes {
             Bytes::Shared(file) => file.read_exact_at(into, DATA_OFFSET + offset)?,
-            Bytes::Kept { kept, image } => kept.read(image, into, offset)?,
+            Bytes::Kept { kept, image } => {
+                kept.read(image, into, offset)?;
+                if let Some(error) = kept.refusal() {
+                    self.give_up(&format!("the disk has refused its data: {error}"));
+                }
+            }
             Bytes::Nothing => {}
         }
         // Checked after the read: if it was given up meanwhile, the data may be newer.

@@ -1,0 +1,25 @@
+//! Begins the kernel's write-back of a file, and asks how it went, without a flush of the disk.
+
+use std::fs::File;
+use std::io;
+use std::os::fd::AsRawFd;
+
+/// Lets the disk begin with what was written so far. An error of the disk is not reported here.
+pub fn begin(file: &File) -> io::Result<()> {
+    sync_file_range(file, 0, libc::SYNC_FILE_RANGE_WRITE)
+}
+
+/// Fails if the disk has refused a write to any part of the file since this open file was last told so.
+pub fn take_error(file: &File) -> io::Result<()> {
+    sync_file_range(file, 1, libc::SYNC_FILE_RANGE_WAIT_BEFORE)
+}
+
+/// For the first `length` bytes; 0: for all.
+#[allow(unsafe_code, reason = "rustix does not have this call")]
+fn sync_file_range(file: &File, length: i64, flags: libc::c_uint) -> io::Result<()> {
+    // SAFETY: the descriptor is open, and the call touches no memory of this process.
+    match unsafe { libc::sync_file_range(file.as_raw_fd(), 0, length, flags) } {
+        0 => Ok(()),
+        _ => Err(io::Error::last_os_error()),
+    }
+}
