@@ -27,6 +27,7 @@ use anyhow::{Context, Result, bail, ensure};
 use comfy_table::{CellAlignment, ContentArrangement, Table};
 use figures::{Figure, Figures};
 use spread::Spread;
+use std::fs::File;
 use std::path::Path;
 use std::process::Command;
 
@@ -52,14 +53,15 @@ pub const GROUPS: &[Group] = &[
 /// Runs the named groups, or all if there are no names.
 ///
 /// # Errors
-/// If a name is unknown, before any group runs. Otherwise after all groups, with the names of the failed ones.
+/// If a name or the number of rounds is wrong, before any group runs. Otherwise after all groups, with the names of the failed ones.
 pub fn run(names: &[String]) -> Result<()> {
     let groups = chosen(names)?;
+    volumes::rounds::rounds()?;
     let thermidor = crate::program("thermidor")?;
     let target = thermidor.parent().and_then(Path::parent).context("thermidor lies in target/PROFILE")?;
     let book = Figures::of(target);
     let scratch = target.join("bench/scratch");
-    std::fs::create_dir_all(&scratch).with_context(|| format!("make {}", scratch.display()))?;
+    let _alone = clear_scratch(&scratch).with_context(|| format!("prepare {}", scratch.display()))?;
     let ground = BenchEnvironment { scratch, thermidor };
     let mut failed = Vec::new();
     for group in groups {
@@ -71,6 +73,20 @@ pub fn run(names: &[String]) -> Result<()> {
     }
     ensure!(failed.is_empty(), "failed: {}", failed.join(", "));
     Ok(())
+}
+
+/// Deletes what an interrupted run has left. No other run begins until the result is dropped.
+fn clear_scratch(scratch: &Path) -> Result<File> {
+    std::fs::create_dir_all(scratch)?;
+    let lock = File::open(scratch)?;
+    ensure!(lock.try_lock().is_ok(), "another measurement is running: wait until it has ended");
+    for entry in std::fs::read_dir(scratch)? {
+        let path = entry?.path();
+        if path.is_dir() {
+            std::fs::remove_dir_all(path)?;
+        }
+    }
+    Ok(lock)
 }
 
 fn chosen(names: &[String]) -> Result<Vec<&'static Group>> {
@@ -203,6 +219,17 @@ fn number(value: f64) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_folders_of_an_interrupted_run_are_deleted_but_not_those_of_a_running_one() {
+        let scratch = tempfile::tempdir().unwrap();
+        let (first, left) = (clear_scratch(scratch.path()).unwrap(), scratch.path().join("left"));
+        std::fs::create_dir(&left).unwrap();
+        assert!(clear_scratch(scratch.path()).is_err() && left.exists());
+        first.unlock().unwrap();
+        clear_scratch(scratch.path()).unwrap();
+        assert!(!left.exists());
+    }
     use figures::Bound;
     use std::collections::BTreeSet;
 

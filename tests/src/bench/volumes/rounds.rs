@@ -2,7 +2,7 @@
 
 use crate::bench::figures::{Figure, quantile};
 use crate::bench::setting;
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use std::num::NonZeroUsize;
 use std::ops::RangeInclusive;
 
@@ -10,7 +10,9 @@ const ROUNDS: NonZeroUsize = NonZeroUsize::new(5).unwrap();
 
 /// The numbers of the rounds; `THERMIDOR_BENCH_ROUNDS` sets how many.
 pub fn rounds() -> Result<RangeInclusive<usize>> {
-    Ok(1..=setting("THERMIDOR_BENCH_ROUNDS", ROUNDS)?.get())
+    let rounds =
+        setting("THERMIDOR_BENCH_ROUNDS", ROUNDS).context("rounds are a whole number, at least 1")?;
+    Ok(1..=rounds.get())
 }
 
 /// The sides in the order of this round. It is reversed in every second one, so that no side always follows the same.
