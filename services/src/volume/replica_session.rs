@@ -101,7 +101,7 @@ impl Drop for SessionHandle {
 
 /// A frame that waits for the writer.
 #[derive(Debug)]
-struct QueuedFrame {
+struct UnsentFrame {
     outgoing: Outgoing,
     copy: Option<Arc<QueuedCopy>>,
 }
@@ -112,7 +112,7 @@ struct Line {
     /// Encoded writes that wait for their flush. They come before `frames`, and there are none while the writer has a
     /// frame.
     held: Vec<u8>,
-    frames: VecDeque<QueuedFrame>,
+    frames: VecDeque<UnsentFrame>,
     /// The writer is busy, so new frames are queued.
     busy: bool,
     closing: bool,
@@ -215,7 +215,7 @@ impl Wire {
                 Frame::Copy { extent, .. } => Some(self.copies.queue(extent)),
                 _ => None,
             };
-            line.frames.push_back(QueuedFrame { outgoing, copy });
+            line.frames.push_back(UnsentFrame { outgoing, copy });
             self.more.notify_one();
             return true;
         }
@@ -330,8 +330,8 @@ impl Wire {
     }
 
     /// Adds a frame to the buffer; large payloads are sent in pieces.
-    fn write(&self, queued: QueuedFrame, image: &Image, buffer: &mut Vec<u8>) -> io::Result<()> {
-        let QueuedFrame { outgoing: Outgoing { mut frame, mut payload }, copy } = queued;
+    fn write(&self, queued: UnsentFrame, image: &Image, buffer: &mut Vec<u8>) -> io::Result<()> {
+        let UnsentFrame { outgoing: Outgoing { mut frame, mut payload }, copy } = queued;
         if let Frame::Copy { extent, len, hole, .. } | Frame::Extent { extent, len, hole } = &mut frame {
             let mut bytes = match self.replica {
                 Some(replica) => self.extent_for(replica, *extent, image, buffer)?,
