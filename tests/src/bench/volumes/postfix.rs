@@ -51,6 +51,8 @@ cp /run/edited/main.cf /run/thermidor/current/
   grep '^[a-z]' /usr/share/thermidor/master.cf | grep -v ' inet '
   echo 'virtual unix - n n - - virtual'
 } >/etc/postfix/master.cf
+# The recipe's queue manager waits for Dovecot.
+install -D /dev/null /run/dovecot/master.pid
 # Postfix waits until a file is a second old.
 touch -d '10 seconds ago' /etc/postfix/main.cf /etc/postfix/master.cf
 install -d -m 0755 /srv/mail/queue /srv/mail/queue/pid
@@ -133,6 +135,8 @@ pub fn accepted_per_second(dir: &Path) -> Result<f64> {
     drop(container);
     let (accepted, there) = (delivered.acknowledged.len(), messages(&dir)?);
     ensure!(there >= accepted, "{accepted} messages were accepted, {there} are there");
+    // Without deliveries Postfix slows each sender down to a message a second, on any disk.
+    ensure!(std::fs::read_dir(dir.join("boxes"))?.next().is_some(), "nothing was delivered");
     std::fs::remove_dir_all(&dir).with_context(|| format!("remove {}", dir.display()))?;
     Ok(accepted as f64 / (delivered.took_ms as f64 / 1000.0))
 }
