@@ -6,10 +6,10 @@ use std::io::{BufRead, BufReader};
 use std::process::{Child, Output, Stdio};
 use std::sync::mpsc;
 use std::time::Duration;
-use thermidor_lab::Radiator;
 use thermidor_lab::client::load::DeliveryReport;
 use thermidor_lab::command::until;
 use thermidor_lab::home::Status;
+use thermidor_lab::{ClientProcess, Radiator};
 use thermidor_tests::homes::three_radiators::{RADIATORS, RecordHome, SERVICE};
 
 fn ask(radiator: &Radiator, line: &str) -> Output {
@@ -169,6 +169,20 @@ fn refusals_have_their_code_and_name_the_next_command(home: &RecordHome) {
     }
 }
 
+/// A writer whose first lines have arrived.
+fn writing(home: &RecordHome, prefix: &str) -> ClientProcess {
+    let writer = home.writer(&home.service_address(), prefix).unwrap();
+    home.wait_for_lines(&home.service_address(), prefix, 20).unwrap();
+    writer
+}
+
+/// Checks that the writer's lines still arrive, and that none was refused.
+fn goes_on_writing(home: &RecordHome, writer: ClientProcess, prefix: &str) {
+    home.wait_for_lines(&home.service_address(), prefix, 20).unwrap();
+    let delivered: DeliveryReport = writer.stop().unwrap();
+    assert!(delivered.refused.is_empty() && delivered.acknowledged.len() > 10, "{delivered:?}");
+}
+
 fn snapshots_are_taken_and_looked_at_from_anywhere(home: &RecordHome, active: &str) {
     let here = home.radiator(active).unwrap();
     let standby = RADIATORS.iter().find(|r| **r != active).unwrap();
@@ -178,13 +192,9 @@ fn snapshots_are_taken_and_looked_at_from_anywhere(home: &RecordHome, active: &s
         out(&said).trim().to_string()
     };
     // The snapshots contain everything that was acknowledged before, while more is written.
-    let before: DeliveryReport = {
-        let writer = home.writer(&home.service_address(), "before").unwrap();
-        home.wait_for_lines(&home.service_address(), "before", 20).unwrap();
-        writer.stop().unwrap()
-    };
+    let before: DeliveryReport = writing(home, "before").stop().unwrap();
     assert!(before.acknowledged.len() > 10, "{before:?}");
-    let writer = home.writer(&home.service_address(), "later").unwrap();
+    let writer = writing(home, "later");
     // They also contain a file that nobody has fsynced.
     let mount = here.paths().unwrap().volume(SERVICE).join("mnt");
     let draft = |name: &str| std::fs::write(mount.join(name), name).unwrap();
@@ -213,8 +223,7 @@ fn snapshots_are_taken_and_looked_at_from_anywhere(home: &RecordHome, active: &s
         done(&format!("volume unmount-snapshot record {name}"));
         done(&format!("volume rm-snapshot record {name}"));
     }
-    let later: DeliveryReport = writer.stop().unwrap();
-    assert!(later.refused.is_empty() && later.acknowledged.len() > 10, "{later:?}");
+    goes_on_writing(home, writer, "later");
     let trimmed = told("volume trim record");
     assert!(trimmed.contains("Freed") && trimmed.contains(active), "{trimmed}");
     for (line, words) in [
@@ -230,19 +239,16 @@ fn snapshots_are_taken_and_looked_at_from_anywhere(home: &RecordHome, active: &s
     assert_eq!(code_and_stderr(here, "volume snapshot record --name ../x").0, Some(2));
 }
 
-/// Whether this machine allows root to resize a mounted ext4 (CAP_SYS_RESOURCE). Without that only the images grow.
+/// Whether this machine allows root to resize a mounted ext4 (CAP_SYS_RESOURCE). Without that only the images grow,
+/// and `status` says why. `tests/machine/home.sh` has a root that may.
 fn may_resize() -> bool {
     let status = std::fs::read_to_string("/proc/self/status").unwrap();
     let bits = status.lines().find_map(|line| line.strip_prefix("CapEff:")).unwrap();
-    let may = u64::from_str_radix(bits.trim(), 16).unwrap() & 1 << 24 != 0;
-    if !may {
-        println!("SKIPPED here: the file system's own growth, for root lacks CAP_SYS_RESOURCE");
-    }
-    may
+    u64::from_str_radix(bits.trim(), 16).unwrap() & 1 << 24 != 0
 }
 
 fn a_volume_grows_under_its_service_when_more_is_declared(home: &RecordHome, active: &str) {
-    let writer = home.writer(&home.service_address(), "growing").unwrap();
+    let writer = writing(home, "growing");
     home.resize("512m").unwrap();
     let number = |name: &str, tool: &str, arguments: &[&str]| {
         let said = home.radiator(name).unwrap().run(tool, arguments)?;
@@ -260,10 +266,15 @@ fn a_volume_grows_under_its_service_when_more_is_declared(home: &RecordHome, act
         Ok(grown.then_some(()))
     })
     .unwrap();
+    if !may_resize() {
+        let says_why = |s: &Status| {
+            s.member(active).is_some_and(|m| m.troubles.iter().any(|t| t.contains("needs CAP_SYS_RESOURCE")))
+        };
+        home.home.wait(30, "the reason why the file system has not grown", says_why).unwrap();
+    }
     let refused = format!("{:#}", home.resize("256m").unwrap_err());
     assert!(refused.contains("can't shrink to 256 MiB: create one with another name"), "{refused}");
-    let later: DeliveryReport = writer.stop().unwrap();
-    assert!(later.refused.is_empty() && later.acknowledged.len() > 10, "{later:?}");
+    goes_on_writing(home, writer, "growing");
     home.wait_until_healed().unwrap();
 }
 
