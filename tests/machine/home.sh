@@ -116,6 +116,22 @@ YAML
   ps -o unit= -p "$(volume_process)" | grep '^thermidor-volume-notes-.*\.scope'
 }
 
+# Also where the root that runs the other tests may not grow a mounted file system.
+grow_the_volume() {
+  local container
+  container=$(container)
+  ! write_80_mib || return 1
+  sed -i 's/notes: { size: 64m }/notes: { size: 128m }/' home.yaml
+  thermidor apply home.yaml --yes
+  soon write_80_mib
+  is_whole
+  [ "$(container)" = "$container" ]
+}
+write_80_mib() {
+  docker exec "$(container)" sh -c \
+    'busybox dd if=/dev/zero of=/data/big bs=1M count=80 conv=fsync; status=$?; busybox rm /data/big; exit $status'
+}
+
 # A namespace with a public and a private address stands for the internet and the LAN. It has no route to the container,
 # so only what the engine masquerades is answered.
 reaches_what_it_may() {
@@ -431,6 +447,7 @@ case "$(cat state 2>/dev/null)" in
     test_that a_service_with_a_volume_runs serve
     # The rest would fail too, and take long.
     [ ! -e failed ] || { result; exit 1; }
+    test_that its_volume_grows_in_use grow_the_volume
     test_that a_service_reaches_the_internet_and_not_the_lan reaches_what_it_may
     test_that services_go_on_while_the_daemon_is_killed kill_the_daemon
     test_that filler_follows_its_limit_and_ends_with_the_daemon make_heat
