@@ -31,6 +31,17 @@ async fn a_file_that_vanishes_is_no_failure_and_a_restores_folders_are_left_out_
     if skip("a_file_that_vanishes_is_no_failure_and_a_restores_folders_are_left_out_only_at_the_root") {
         return;
     }
+    // Now and then restic is faster than the script.
+    for _ in 0..10 {
+        if !back_up_while_a_file_vanishes().await.contains("busy/z") {
+            return;
+        }
+    }
+    panic!("the file never vanished before restic had read it");
+}
+
+/// Returns the snapshot's paths.
+async fn back_up_while_a_file_vanishes() -> String {
     let mut bob = Bob::new().await;
     wrap(&mut bob, VANISHING).await;
     let volume = bob.mail.join("volumes/mail");
@@ -50,9 +61,7 @@ async fn a_file_that_vanishes_is_no_failure_and_a_restores_folders_are_left_out_
         String::from_utf8(list.env("RESTIC_PASSWORD", key.expose()).output().await.unwrap().stdout).unwrap();
     let left: Vec<_> = listed.lines().filter(|path| path.ends_with(".thermidor-before")).collect();
     assert_eq!(left, ["/volumes/mail/marie/.thermidor-before"], "{listed}");
-    if listed.contains("busy/z") {
-        println!("SKIPPED a file that vanishes: restic was faster");
-    }
+    listed
 }
 
 #[tokio::test(flavor = "multi_thread")]
