@@ -9,6 +9,7 @@
 use anyhow::{Context, Result};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use thermidor_tests::mail_load::last_acknowledged::check_last_acknowledged;
+use thermidor_tests::mail_load::stale_status::check_replicas_after_an_address_change;
 use thermidor_tests::mail_load::{Plan, run};
 
 /// The seed of the short form, unless `SEED` is set.
@@ -71,4 +72,9 @@ fn nothing_acknowledged_is_lost_whatever_fails_under_load() {
 fn the_last_thing_acknowledged_before_a_plug_is_pulled_is_there() {
     let found = check_last_acknowledged("last-words").unwrap();
     assert!(found.is_empty(), "{found:?}");
+}
+
+#[test]
+fn replicas_are_equal_as_soon_as_the_home_is_healed_after_an_address_change() {
+    check_replicas_after_an_address_change("stale-status").unwrap();
 }

@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 use thermidor_lab::Lab;
 use thermidor_lab::command::output;
 use thermidor_lab::home::{Home, Status};
-use thermidor_lab::home_images;
+use thermidor_lab::{Radiator, home_images};
 
 pub const RADIATORS: [&str; 3] = ["salon", "bureau", "ballon"];
 pub const SERVICE: &str = "mail";
@@ -104,12 +104,23 @@ impl MailHome {
 
     /// Waits until any radiator returns a status that meets a condition.
     pub(super) fn wait(&self, what: &str, wanted: impl Fn(&Status) -> bool) -> Result<Status> {
+        self.wait_for_so_many(1, what, wanted)
+    }
+
+    /// Waits until so many radiators, asked one after another, return such a status.
+    fn wait_for_so_many(&self, count: usize, what: &str, wanted: impl Fn(&Status) -> bool) -> Result<Status> {
         let began = Instant::now();
         let mut last = None;
         loop {
+            let mut agreeing = 0;
             for name in RADIATORS {
                 match self.home.status_on(name)? {
-                    Some(status) if wanted(&status) => return Ok(status),
+                    Some(status) if wanted(&status) => {
+                        agreeing += 1;
+                        if agreeing == count {
+                            return Ok(status);
+                        }
+                    }
                     status => last = status.or(last),
                 }
             }
@@ -118,13 +129,20 @@ impl MailHome {
         }
     }
 
-    /// Waits until mail runs and every radiator is on, in sync and without a problem.
+    /// Waits until mail runs and every radiator is on, at its own address, in sync and without a problem. All of them
+    /// must say so: one that the leader can't reach has an old state.
     pub fn wait_until_healed(&self) -> Result<Status> {
-        self.wait("a healed home", |s| {
+        let is_there = |s: &Status, radiator: &Radiator| {
+            let at = format!("{}:", radiator.address());
+            s.member(radiator.name()).is_some_and(|m| {
+                m.state == "on" && m.votes && m.address.as_ref().is_some_and(|known| known.starts_with(&at))
+            })
+        };
+        self.wait_for_so_many(RADIATORS.len(), "a healed home", |s| {
             s.runs_on(SERVICE).is_some()
                 && s.leader.is_some()
                 && RADIATORS.iter().all(|r| s.in_sync(r))
-                && RADIATORS.iter().all(|r| s.member(r).is_some_and(|m| m.state == "on" && m.votes))
+                && self.lab().radiators().iter().all(|r| is_there(s, r))
                 && s.radiators.iter().all(|m| m.troubles.is_empty())
         })
     }

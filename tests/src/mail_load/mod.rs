@@ -10,6 +10,7 @@ pub mod imap;
 pub mod last_acknowledged;
 pub mod model;
 mod shared_state;
+pub mod stale_status;
 
 use crate::program;
 use anyhow::{Context, Result, ensure};
