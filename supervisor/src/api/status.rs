@@ -257,6 +257,8 @@ impl HomeStatus {
                 None => format!("{below}: if another radiator fails, data may be lost"),
             }
         }));
+        warnings
+            .extend(state.volumes.iter().filter_map(|(name, volume)| behind::warning(state, name, volume)));
         warnings.extend(leader.into_iter().flat_map(|l| l.small_disks.iter().cloned()));
         let services: Vec<_> =
             state.services.iter().map(|(n, s)| service_line(state, leader, n, s)).collect();
@@ -527,6 +529,7 @@ fn keys_missing(state: &State) -> Option<String> {
 }
 
 mod apps;
+mod behind;
 mod different_images;
 mod no_majority;
 mod old_image;
