@@ -249,13 +249,8 @@ async fn a_member_that_was_away_gets_new_keys_even_from_a_new_leader() {
     // Bureau is off; chambre is stolen.
     let bureau = machines.remove(1);
     bureau.node.shutdown().await;
-    let all = [&salon, &machines[1].node, &cave.node];
-    let lead = leader(&all).await.clone();
-    if lead.id() == 3 {
-        lead.transfer_leader(1, deadline()).await.unwrap();
-    }
-    let lead = leader(&[&salon, &cave.node]).await.clone();
-    lead.leave(3, [1, 2, 4].into(), deadline()).await.unwrap();
+    make_leader(&salon, &[&salon, &machines[1].node, &cave.node]).await;
+    salon.leave(3, [1, 2, 4].into(), deadline()).await.unwrap();
     machines.remove(1).node.shutdown().await;
     salon.change_keys(deadline()).await.unwrap();
     changed(&[&salon, &cave.node], 1).await;
@@ -264,8 +259,7 @@ async fn a_member_that_was_away_gets_new_keys_even_from_a_new_leader() {
     let grenier = add(&salon, "grenier", false, None).await;
     let lead = leader(&[&salon, &cave.node]).await.clone();
     lead.set_voters([1, 4, 5].into(), deadline()).await.unwrap();
-    lead.transfer_leader(5, deadline()).await.unwrap();
-    eventually("grenier leads", || grenier.node.leadership().borrow().is_me).await;
+    make_leader(&grenier.node, &[&salon, &cave.node, &grenier.node]).await;
 
     let back = start_at(bureau.dir.path().join("data"), bureau.node.address(), None).await;
     changed(&[&back], 1).await;

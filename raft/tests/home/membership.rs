@@ -124,11 +124,7 @@ async fn a_witness_votes_and_holds_no_keys() {
 async fn a_home_shrinks_to_one_member_and_grows_again_without_interruption() {
     let mut machines = three(None).await;
     let first = machines[0].node.clone();
-    if !first.leadership().borrow().is_me {
-        let nodes: Vec<&Node> = machines.iter().map(|m| &m.node).collect();
-        leader(&nodes).await.transfer_leader(1, deadline()).await.unwrap();
-        eventually("salon leads", || first.leadership().borrow().is_me).await;
-    }
+    make_leader(&first, &machines.iter().map(|m| &m.node).collect::<Vec<_>>()).await;
     let stop = Arc::new(AtomicBool::new(false));
     let served = Arc::new(AtomicU64::new(0));
     let writer = {
