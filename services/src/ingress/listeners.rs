@@ -6,15 +6,17 @@ use super::outsiders::is_outsider_at_dns;
 use super::rare_event::rare_event;
 use super::{PortHolder, Shared, connection, tcp, tunnel, udp};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
-use socket2::{SockRef, Type};
+use socket2::{SockRef, Socket, Type};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
-use std::net::{IpAddr, SocketAddr};
+use std::net::{IpAddr, SocketAddr, TcpStream};
 use std::os::fd::{AsFd, OwnedFd};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
-use tokio::net::{TcpListener, TcpStream, UdpSocket};
+use tokio::io::Interest;
+use tokio::io::unix::AsyncFd;
+use tokio::net::UdpSocket;
 use tokio::sync::Semaphore;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
@@ -52,6 +54,9 @@ impl ListenPort {
         matches!(self, Self::Udp(_))
     }
 }
+
+/// Unlike tokio's, it leaves its connections free to go to another runtime.
+type TcpListener = AsyncFd<Socket>;
 
 #[derive(Clone)]
 enum PortSocket {
@@ -146,7 +151,7 @@ impl Listeners {
     fn inherit_or_open(&mut self, port: ListenPort) -> io::Result<PortSocket> {
         Ok(match (self.inherited.remove(&(port.address(), port.is_udp())), port.is_udp()) {
             (Some(socket), true) => PortSocket::Udp(Arc::new(UdpSocket::from_std(socket.into())?)),
-            (Some(socket), false) => PortSocket::Tcp(Arc::new(TcpListener::from_std(socket.into())?)),
+            (Some(socket), false) => PortSocket::Tcp(Arc::new(watched(socket.into())?)),
             (None, true) => PortSocket::Udp(Arc::new(udp::listen(port.address())?)),
             (None, false) => PortSocket::Tcp(Arc::new(listen(port)?)),
         })
@@ -188,10 +193,9 @@ impl Listeners {
     }
 
     /// Serves a client that has waited at the previous ingress.
-    pub fn adopt(&self, shared: &Shared, client: std::net::TcpStream) {
-        let adopted = client.peer_addr().and_then(|from| Ok((TcpStream::from_std(client)?, from)));
-        match adopted {
-            Ok((stream, from)) => spawn_client(Arc::new(shared.clone()), &self.clients, stream, from),
+    pub fn adopt(&self, shared: &Shared, client: TcpStream) {
+        match client.peer_addr() {
+            Ok(from) => spawn_client(&Arc::new(shared.clone()), &self.clients, client, from),
             Err(e) => tracing::debug!(error = %e, "a client of the previous ingress has gone"),
         }
     }
@@ -272,12 +276,12 @@ async fn accept_clients(shared: Shared, listener: Arc<TcpListener>, port: Listen
             tracing::debug!(%from, address = %at, "closed a connection from outside to the LAN's name server");
             continue;
         }
-        spawn_client(shared.clone(), &limits, stream, from);
+        spawn_client(&shared, &limits, stream, from);
     }
 }
 
 /// Counts a client at once, and serves it in a task of its own.
-fn spawn_client(shared: Arc<Shared>, limits: &ClientLimits, stream: TcpStream, from: SocketAddr) {
+fn spawn_client(shared: &Arc<Shared>, limits: &ClientLimits, stream: TcpStream, from: SocketAddr) {
     let Ok(server) = stream.local_addr() else { return };
     // It can't wait: those behind it in the backlog would wait too.
     let Some(place) = limits.admit(ClientOrigin::new(server.port(), from.ip())) else {
@@ -285,15 +289,15 @@ fn spawn_client(shared: Arc<Shared>, limits: &ClientLimits, stream: TcpStream, f
     };
     shared.idle.store(false, Ordering::Relaxed);
     let waiting = shared.waiting.enter(server.ip());
-    // Boxed, because the runtime moves a task's future many times.
-    tokio::spawn(Box::pin(async move {
+    let (threads, shared) = (&shared.threads, shared.clone());
+    threads.spawn(stream, move |stream| async move {
         tokio::select! {
             biased;
             () = rare_event(shared.ending.cancelled()) => {}
             () = connection::serve(&shared, stream, from, server, waiting) => {}
         }
         drop(place);
-    }));
+    });
 }
 
 /// Without a free permit, further connections wait in the kernel's backlog.
@@ -301,8 +305,8 @@ async fn accept_tunnels(shared: Shared, listener: Arc<TcpListener>, at: SocketAd
     while let Ok(permit) = permits.clone().acquire_owned().await {
         let (stream, from) = accept(&listener, at).await;
         shared.idle.store(false, Ordering::Relaxed);
-        let shared = shared.clone();
-        tokio::spawn(async move {
+        let (threads, shared) = (&shared.threads, shared.clone());
+        threads.spawn(stream, move |stream| async move {
             shared.ending.run_until_cancelled(tunnel::accept(&shared, stream, from)).await;
             drop(permit);
         });
@@ -310,8 +314,12 @@ async fn accept_tunnels(shared: Shared, listener: Arc<TcpListener>, at: SocketAd
 }
 
 async fn accept(listener: &TcpListener, address: SocketAddr) -> (TcpStream, SocketAddr) {
+    let next = |listener: &Socket| {
+        let (socket, from) = listener.accept4(libc::SOCK_NONBLOCK | libc::SOCK_CLOEXEC)?;
+        Ok((socket.into(), from.as_socket().ok_or(io::ErrorKind::InvalidData)?))
+    };
     loop {
-        match listener.accept().await {
+        match listener.async_io(Interest::READABLE, next).await {
             Ok(accepted) => return accepted,
             Err(e) => {
                 tracing::warn!(%address, error = %e, "can't accept a connection");
@@ -349,7 +357,7 @@ fn refusal(port: ListenPort, error: &io::Error) -> String {
 
 fn listen(port: ListenPort) -> io::Result<TcpListener> {
     let address = port.address();
-    let socket = socket2::Socket::new(socket2::Domain::for_address(address), Type::STREAM, None)?;
+    let socket = Socket::new(socket2::Domain::for_address(address), Type::STREAM, None)?;
     if address.is_ipv6() {
         // A published port has a listener of its own for IPv4.
         socket.set_only_v6(matches!(port, ListenPort::Published(_)))?;
@@ -369,18 +377,27 @@ fn listen(port: ListenPort) -> io::Result<TcpListener> {
     socket.set_nonblocking(true)?;
     socket.bind(&address.into())?;
     socket.listen(BACKLOG)?;
-    TcpListener::from_std(socket.into())
+    watched(socket)
+}
+
+#[allow(
+    deprecated,
+    reason = "its replacement is an unsafe function; this socket is owned, so it stays open while it is watched"
+)]
+fn watched(socket: Socket) -> io::Result<TcpListener> {
+    AsyncFd::with_interest(socket, Interest::READABLE)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::net::{Ipv4Addr, Ipv6Addr, TcpStream};
+    use std::net::{Ipv4Addr, Ipv6Addr};
 
     #[tokio::test]
     async fn other_radiators_reach_the_tunnel_over_ipv4_and_ipv6() {
         let all = SocketAddr::from((Ipv6Addr::UNSPECIFIED, 0));
-        let port = |listener: &TcpListener| listener.local_addr().unwrap().port();
+        let port =
+            |listener: &TcpListener| listener.get_ref().local_addr().unwrap().as_socket().unwrap().port();
         let tunnel = listen(ListenPort::Tunnel(all)).unwrap();
         TcpStream::connect((Ipv4Addr::LOCALHOST, port(&tunnel))).unwrap();
         TcpStream::connect((Ipv6Addr::LOCALHOST, port(&tunnel))).unwrap();

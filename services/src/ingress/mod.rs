@@ -18,6 +18,7 @@ mod rare_event;
 mod retry_gate;
 mod routes;
 mod session_registry;
+mod session_threads;
 mod splice_pipes;
 mod tcp;
 mod tunnel;
@@ -41,6 +42,7 @@ use routes::RoutesFile;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use serde::{Deserialize, Serialize};
 use session_registry::{Leases, SessionRegistry};
+use session_threads::SessionThreads;
 use splice_pipes::{PIPES_MAX, SplicePipes};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -162,6 +164,7 @@ struct Shared {
     leases: Leases,
     cuts: SessionRegistry,
     table: watch::Receiver<Arc<Routes>>,
+    threads: Arc<SessionThreads>,
     gates: Arc<Gates>,
     pipes: Arc<SplicePipes>,
     sources: Arc<ClientSources>,
@@ -184,7 +187,8 @@ impl Shared {
     }
 }
 
-/// Runs the ingress until `ending` is cancelled. It needs no daemon: it follows the last valid table.
+/// Runs the ingress until `ending` is cancelled. It needs no daemon: it follows the last valid table. The runtime needs
+/// only one thread, for the ingress starts others for its sessions.
 pub async fn run(options: IngressOptions, ending: CancellationToken) {
     run_until_handover(options, ending, Handover::default()).await;
 }
@@ -220,6 +224,7 @@ pub async fn run_until_handover(
         table,
         sources,
         udp,
+        threads: Arc::new(SessionThreads::for_each_core(&sessions)),
         gates: Arc::default(),
         pipes: Arc::new(SplicePipes::new(PIPES_MAX)),
         waiting: WaitingClients::default(),

@@ -312,7 +312,7 @@ fn run_ingress(paths: &Paths, inherit: bool) -> Result<(), CommandError> {
     let mut options = IngressOptions::new(&paths.run, &paths.lease_page(), link(&identity)?, tunnel);
     options.listen = usable_addresses(&options.listen, listening_ip(Ipv4Addr::UNSPECIFIED.into()));
     let idle = options.idle.clone();
-    runtime(2)?.block_on(async {
+    runtime(1)?.block_on(async {
         let requested = handover.requested.clone();
         when_replaced(paths, "ingress", move || idle.load(Ordering::Relaxed), move || requested.cancel())
             .map_err(refused)?;
