@@ -89,7 +89,7 @@ impl WebServer {
         let stage = TestEngine::set(test).await?;
         let authority = WebAuthority::create("maison", &BTreeSet::from(["nas".to_owned()])).unwrap();
         let empty = home(&[], "", "");
-        web_config::write(&stage.folder("config"), &empty, Some(&authority), &BTreeMap::new(), 0).unwrap();
+        web_config::write(&stage.folder("config"), &empty, Some(&authority), &Default::default(), 0).unwrap();
         let spec = &empty.services["web"];
         let place = VolumePlace { folder: stage.folder("volume"), mountpoint: None };
         let inputs = ResolveInputs {
@@ -110,9 +110,9 @@ impl WebServer {
 
     fn configure(&self, home: &HomeSpec) {
         let policies = BTreeMap::from([(name("mail"), "mode: testing\r\n".to_owned())]);
+        let facts = web_config::MailFacts { policies, ..Default::default() };
         assert!(
-            web_config::write(&self.stage.folder("config"), home, Some(&self.authority), &policies, 0)
-                .unwrap()
+            web_config::write(&self.stage.folder("config"), home, Some(&self.authority), &facts, 0).unwrap()
         );
     }
 

@@ -5,6 +5,7 @@ use super::{MailEvent, MailView};
 use crate::command::Refusal;
 use crate::name::UnixMs;
 use crate::state::Weight;
+use crate::{ServiceName, State};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -43,6 +44,14 @@ pub enum ChecksChange {
     Written {
         trouble: Option<String>,
     },
+}
+
+/// Whether the home writes this service's DNS records and has never checked them: the first check follows the first
+/// attempt to write.
+pub fn awaits_first_records(state: &State, service: &ServiceName) -> bool {
+    let dns = state.mail_settings(service).and_then(|settings| settings.features.dns.as_ref());
+    dns.is_some_and(|dns| dns.provider.is_some())
+        && state.mail.get(service).is_none_or(|records| records.checks.checked_ms.is_none())
 }
 
 /// An event whose key and text do not name the service yet.

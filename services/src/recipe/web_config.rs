@@ -10,7 +10,7 @@ use super::web_authority::{WebAuthority, WebRoot};
 use super::{config_files, mail_pages};
 use crate::network::{LanPrefix, lan_prefixes};
 use serde_json::{Value, json};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::Path;
 use thermidor_model::ServiceName;
@@ -22,8 +22,15 @@ const CURRENT: &str = "/etc/thermidor/current";
 /// A wildcard stands for one label. Names with more dots than this are listed one by one.
 const DOTS_MAX: usize = 4;
 
-/// The MTA-STS policy of each mail service.
-pub type MailPolicies = BTreeMap<ServiceName, String>;
+/// What the home's state says about its mail services.
+#[derive(Debug, Default)]
+pub struct MailFacts {
+    /// The MTA-STS policy of each.
+    pub policies: BTreeMap<ServiceName, String>,
+    /// Those whose first DNS records the home is about to write. An authority that is asked before fails, remembers for
+    /// a while that the name does not exist, and allows few failures.
+    pub awaiting_records: BTreeSet<ServiceName>,
+}
 
 /// Writes the files into the folder that the container sees as `/etc/thermidor`. Returns whether anything changed.
 /// Until the home has an authority, the names that it signs have no certificate. With a new number of `thefts`, all
@@ -32,10 +39,10 @@ pub fn write(
     folder: &Path,
     home: &HomeSpec,
     authority: Option<&WebAuthority>,
-    policies: &MailPolicies,
+    facts: &MailFacts,
     thefts: u64,
 ) -> io::Result<bool> {
-    let mut files = render(home, authority, policies)?;
+    let mut files = render(home, authority, facts)?;
     files.insert("thefts".into(), format!("{thefts}\n"));
     files.extend(lan_prefixes()?.into_iter().flat_map(prefix_files).map(|name| (name, String::new())));
     config_files::write(folder, &files)
@@ -53,7 +60,7 @@ fn prefix_files(prefix: LanPrefix) -> Vec<String> {
 fn render(
     home: &HomeSpec,
     authority: Option<&WebAuthority>,
-    policies: &MailPolicies,
+    facts: &MailFacts,
 ) -> io::Result<BTreeMap<String, String>> {
     let (_, server, settings) =
         home.web_server().ok_or_else(|| io::Error::other("no web server is declared"))?;
@@ -73,11 +80,13 @@ fn render(
             format!("@{}{}", site.inner_port, if site.tls { "@tls" } else { "" })
         });
         files.insert(format!("{name}{lan}{mail}{port}"), String::new());
-        let policy = policies.get(*service).map_or("", String::as_str);
+        let policy = facts.policies.get(*service).map_or("", String::as_str);
         files.extend(of_mail.into_iter().flat_map(|site| mail_pages::files(home, site, policy)));
         let is_public = !settings.is_signed_at_home(name);
         if is_public && of_mail.is_some_and(|site| site.role != MailSiteRole::Host) {
             once_found.extend([name, "\n"]);
+        } else if is_public && of_mail.is_some() && facts.awaiting_records.contains(*service) {
+            continue;
         } else if is_public || authority.is_some() {
             names.push(name);
         }
@@ -251,7 +260,6 @@ fn page(root: &WebRoot) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::collections::BTreeSet;
 
     fn files(sites: &str, settings: &str, authority: Option<&WebAuthority>) -> BTreeMap<String, String> {
         let text = format!(
@@ -261,7 +269,7 @@ mod tests {
         );
         let no_file = |name: &str| Err(format!("no {name}"));
         let (home, _) = thermidor_model::spec::parse(&text, "home.yaml", &BTreeMap::new(), &no_file).unwrap();
-        render(&home, authority, &MailPolicies::new()).unwrap()
+        render(&home, authority, &MailFacts::default()).unwrap()
     }
 
     fn keeper_tls(files: &BTreeMap<String, String>) -> Value {
@@ -329,7 +337,7 @@ mod tests {
         let (home, _) =
             thermidor_model::spec::parse(text, "home.yaml", &BTreeMap::new(), &|_| Err(String::new()))
                 .unwrap();
-        let files = render(&home, None, &MailPolicies::new()).unwrap();
+        let files = render(&home, None, &MailFacts::default()).unwrap();
         assert_eq!(keeper_tls(&files)["certificates"]["automate"], json!(["mail.example.org"]));
         assert_eq!(
             files["once-found"],
@@ -339,6 +347,14 @@ mod tests {
             files.contains_key("mail.example.org@mail")
                 && !files["apple_mail.example.org"].contains("CalDAV")
         );
+        let facts = MailFacts { awaiting_records: ["mail".parse().unwrap()].into(), ..MailFacts::default() };
+        let early = render(&home, None, &facts).unwrap();
+        assert_eq!(
+            keeper_tls(&early)["certificates"]["automate"],
+            json!([]),
+            "unless the home is writing it"
+        );
+        assert!(early["once-found"] == files["once-found"] && early.contains_key("mail.example.org@mail"));
     }
 
     #[test]

@@ -6,7 +6,7 @@ use crate::daemon::home_keys;
 use anyhow::Context as _;
 use std::path::Path;
 use std::time::Duration;
-use thermidor_model::mail::sts;
+use thermidor_model::mail::{checks, sts};
 use thermidor_model::state::Weight;
 use thermidor_model::{Command, Outcome, State};
 use thermidor_raft::Node;
@@ -19,11 +19,14 @@ const RECORD_MAX: Duration = Duration::from_secs(5);
 
 pub(in crate::daemon) fn write(node: &Node, state: &State, folder: &Path) -> anyhow::Result<()> {
     let home = state.spec().context("no home.yaml was applied")?;
-    let policies: web_config::MailPolicies =
-        state.mail_services().map(|(name, _)| (name.clone(), sts::policy(state, name))).collect();
+    let names = || state.mail_services().map(|(name, _)| name.clone());
+    let facts = web_config::MailFacts {
+        policies: names().map(|name| (name.clone(), sts::policy(state, &name))).collect(),
+        awaiting_records: names().filter(|name| checks::awaits_first_records(state, name)).collect(),
+    };
     // Only a theft replaces the home key.
     let thefts = state.keys.sealed_under;
-    let written = web_config::write(folder, home, authority(node, state)?.as_ref(), &policies, thefts);
+    let written = web_config::write(folder, home, authority(node, state)?.as_ref(), &facts, thefts);
     if written.with_context(|| format!("can't write {}", folder.display()))? {
         info!("the sites of the web server have changed");
     }

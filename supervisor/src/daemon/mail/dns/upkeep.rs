@@ -7,7 +7,7 @@ use crate::daemon::mail::daemon_parts::MailParts;
 use jiff::tz::TimeZone;
 use std::collections::BTreeMap;
 use std::time::Duration;
-use thermidor_model::mail::checks::ChecksChange;
+use thermidor_model::mail::checks::{ChecksChange, awaits_first_records};
 use thermidor_model::mail::dns_records::RecordInputs;
 use thermidor_model::name::UnixMs;
 use thermidor_model::spec::MailSpec;
@@ -17,6 +17,9 @@ use tracing::warn;
 
 /// How often the address is asked for, and a failed write is tried again.
 const EVERY: Duration = Duration::from_secs(300);
+
+/// The same before the first check of records that the home writes. The certificate of the host name waits for it.
+const FIRST: Duration = Duration::from_secs(60);
 
 /// A person is told after this many failed writes in a row.
 const FAILURES_TOLD: u32 = 3;
@@ -65,7 +68,8 @@ pub(in crate::daemon::mail) async fn run(parts: &MailParts) {
                     warn!(%service, "can't look after its DNS records: {e}");
                 }
             }
-            (known, next) = (present, within(EVERY));
+            let is_first = present.keys().any(|service| awaits_first_records(&states.borrow(), service));
+            (known, next) = (present, within(if is_first { FIRST } else { EVERY }));
         }
         tokio::select! {
             Ok(()) = states.changed() => {}
