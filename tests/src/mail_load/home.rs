@@ -121,10 +121,10 @@ impl MailHome {
                             return Ok(status);
                         }
                     }
-                    status => last = status.or(last),
+                    status => last = status.map(|status| (name, status)).or(last),
                 }
             }
-            ensure!(began.elapsed() < HEAL, "{what} never came; the last status was {last:?}");
+            ensure!(began.elapsed() < HEAL, "{what} never came; the last to disagree was {last:?}");
             std::thread::sleep(Duration::from_millis(200));
         }
     }
