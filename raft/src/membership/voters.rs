@@ -16,6 +16,8 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 /// A learner may become a voter when its log is at most this many entries behind the leader's.
 const LAG_MAX: u64 = 64;
+/// How long the next leader may take for those.
+const LAST_ENTRIES_MAX: Duration = Duration::from_millis(300);
 /// A new voter must have answered within this time, ms: two absent new voters would stop a home with one voter.
 const SILENT_MAX_MS: u64 = 1000;
 
@@ -88,7 +90,7 @@ impl Node {
         // Only new voters must be reachable: taking the vote from one member must not wait for another that is away.
         let present = self.leadership().borrow().voters.clone();
         for node in voters.difference(&present) {
-            self.wait_caught_up(*node, deadline).await?;
+            self.wait_caught_up(*node, LAG_MAX, deadline).await?;
         }
         self.change(ChangeMembers::ReplaceAllVoters(voters.clone()), deadline).await?;
         tracing::info!(?voters, "the voters have changed");
@@ -150,7 +152,8 @@ impl Node {
         }
     }
 
-    async fn wait_caught_up(&self, node: NodeId, deadline: Instant) -> Result<(), MembershipError> {
+    /// Waits until a member answers and lacks at most `lag` entries.
+    async fn wait_caught_up(&self, node: NodeId, lag: u64, deadline: Instant) -> Result<(), MembershipError> {
         if node == self.id() {
             return Ok(());
         }
@@ -162,7 +165,7 @@ impl Node {
                     let seen = metrics.borrow_watched();
                     let matched = seen.replication.as_ref().and_then(|all| all.get(&node).copied().flatten());
                     let last = seen.last_log_index.unwrap_or(0);
-                    matched.is_some_and(|id| id.index() + LAG_MAX >= last)
+                    matched.is_some_and(|id| id.index() + lag >= last)
                 };
                 if there || metrics.changed().await.is_err() {
                     return there;
@@ -187,9 +190,11 @@ impl Node {
         }
         let one_change = timeout_at(deadline, self.membership_lock().lock()).await;
         let _one_change = one_change.map_err(|_| MembershipError::Late)?;
-        self.wait_caught_up(to, deadline).await?;
+        self.wait_caught_up(to, LAG_MAX, deadline).await?;
         let alone = timeout_at(deadline, self.proposal_lock().write()).await;
         let _alone = alone.map_err(|_| MembershipError::Late)?;
+        // Nobody votes for an heir that lacks an entry. Proposals wait meanwhile, so one that is slow is given up.
+        self.wait_caught_up(to, 0, deadline.min(Instant::now() + stretched(LAST_ENTRIES_MAX))).await?;
         self.ensure_leader()?;
         let asked = self.raft().trigger().transfer_leader(to).await;
         asked.map_err(|e| MembershipError::Raft(e.to_string()))?;

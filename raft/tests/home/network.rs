@@ -1,6 +1,6 @@
 //! Requests between members, proofs of leadership, the client, and invalid input from the network.
 
-use crate::harness::slow_link::three_slow;
+use crate::harness::slow_link::{three_behind, three_slow};
 use crate::harness::*;
 use bytes::Bytes;
 use futures::FutureExt;
@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 use std::time::Duration;
 use thermidor_model::testing::{declare, home_spec};
 use thermidor_model::{Command, Outcome};
-use thermidor_raft::{CallError, HomeClient, Node, ProposeError};
+use thermidor_raft::{CallError, HomeClient, MembershipError, Node, ProposeError};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
@@ -361,6 +361,22 @@ async fn a_small_entry_follows_a_large_one(bytes_a_s: u32) {
     assert_eq!(lead.propose_once(event("after"), deadline()).await, Ok(Outcome::Done));
     assert_eq!(applying.await.unwrap(), Ok(Outcome::Done));
     same_states(&nodes).await;
+    shut_all(members.into_iter().map(|member| member.machine).collect()).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 8)]
+async fn leadership_is_not_offered_to_a_voter_that_lacks_the_last_entries() {
+    let members = three_behind([u32::MAX, u32::MAX, 1_000_000]).await;
+    let (lead, heir) = (members[0].node(), members[2].node());
+    let (term, until) = (lead.leadership().borrow().term, deadline());
+    for _ in 0..8 {
+        done(lead, with_context(lead, 64 << 10)).await;
+    }
+    // A refusal changes nothing, whereas an offer that fails leaves the home without a leader.
+    while let Err(e) = lead.transfer_leader(heir.id(), until).await {
+        assert!(e == MembershipError::Behind(heir.id()) && Instant::now() < until, "{e}");
+    }
+    assert_eq!(lead.leadership().borrow().term, term + 1);
     shut_all(members.into_iter().map(|member| member.machine).collect()).await;
 }
 

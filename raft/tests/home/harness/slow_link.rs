@@ -120,10 +120,15 @@ impl SlowMember {
 
 /// A home of three radiators that all vote, each behind a line of its own.
 pub async fn three_slow(bytes_a_s: u32) -> Vec<SlowMember> {
+    three_behind([bytes_a_s; 3]).await
+}
+
+/// The same with lines of different speeds. The first one leads.
+pub async fn three_behind(bytes_a_s: [u32; 3]) -> Vec<SlowMember> {
     init_logging();
-    let first = SlowMember::new(None, "salon", bytes_a_s).await;
-    let second = SlowMember::new(Some(first.node()), "bureau", bytes_a_s).await;
-    let third = SlowMember::new(Some(first.node()), "chambre", bytes_a_s).await;
+    let first = SlowMember::new(None, "salon", bytes_a_s[0]).await;
+    let second = SlowMember::new(Some(first.node()), "bureau", bytes_a_s[1]).await;
+    let third = SlowMember::new(Some(first.node()), "chambre", bytes_a_s[2]).await;
     super::make_three_vote([first.node(), second.node(), third.node()]).await;
     vec![first, second, third]
 }
