@@ -8,7 +8,7 @@ KILLS ?= 200
 # Not from the environment, where kernel builds have another one.
 ARCH =
 
-.PHONY: all check fix demo test faults soak mutants bench package apt-repository clean
+.PHONY: all check fix demo test faults soak mutants bench layout package apt-repository clean
 
 # With --examples the libraries get the features that they have in the tests, so neither builds them again for the other.
 all:
@@ -52,8 +52,15 @@ mutants:
 bench:
 	scripts/setup etcd:etcd-server etcdctl:etcd-client /usr/bin/time:time glusterd:glusterfs-server fio:fio haproxy:haproxy
 	scripts/setup --only pg_createcluster:postgresql socat:socat
-	cargo build --release --workspace --bins
+	scripts/release
 	target/release/thermidor-bench $(BENCH)
+
+# Records which functions a radiator calls, for scripts/release. Run it when `idle_rss` has grown.
+layout:
+	scripts/setup patchelf:patchelf
+	scripts/release
+	packaging/layout/record.py
+	touch supervisor/src/main.rs
 
 # A Debian package, in target/package/, for this architecture or ARCH=arm64; PROFILE=dev builds faster.
 package:
