@@ -60,7 +60,6 @@ layout:
 	scripts/setup patchelf:patchelf
 	scripts/release
 	packaging/layout/record.py
-	touch supervisor/src/main.rs
 
 # A Debian package, in target/package/, for this architecture or ARCH=arm64; PROFILE=dev builds faster.
 package:
