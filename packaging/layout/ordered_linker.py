@@ -1,7 +1,7 @@
 #!/usr/bin/python3 -B
 """Links like `cc`, and puts those functions of `thermidor` side by side that a radiator calls, and their constants.
 
-The kernel reads and maps a program in pieces of 64 KiB and more, so a few functions all over it make all of it resident.
+The kernel maps a program in pieces of 64 KiB and more, so a few functions all over it make all of it resident.
 Functions that the list does not know come next to the called ones: a list that has aged costs little.
 """
 

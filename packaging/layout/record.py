@@ -1,5 +1,5 @@
 #!/usr/bin/python3 -B
-"""Writes `functions.txt`: runs the idle home of `make bench` with a breakpoint at each function of the release build."""
+"""Writes `functions.txt`: runs the idle home of `make bench` with a breakpoint at each function."""
 
 import os
 import platform
