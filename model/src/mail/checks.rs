@@ -1,5 +1,6 @@
 //! What the checks last found and which addresses the home has had, so that only changes are told.
 
+use super::acme::acme_secret;
 use super::findings::{ADDRESS_FINDING, CheckFinding, CheckVerdict};
 use super::{MailEvent, MailView};
 use crate::command::Refusal;
@@ -46,11 +47,12 @@ pub enum ChecksChange {
     },
 }
 
-/// Whether the home writes this service's DNS records and has never checked them: the first check follows the first
-/// attempt to write.
-pub fn awaits_first_records(state: &State, service: &ServiceName) -> bool {
-    let dns = state.mail_settings(service).and_then(|settings| settings.features.dns.as_ref());
-    dns.is_some_and(|dns| dns.provider.is_some())
+/// Whether the first certificate of a service's host name waits for the DNS records that the home writes. It waits
+/// for the first check, which follows the first attempt to write. A renewal never waits.
+pub fn certificate_awaits_records(state: &State, service: &ServiceName) -> bool {
+    let Some(settings) = state.mail_settings(service) else { return false };
+    settings.features.dns.as_ref().is_some_and(|dns| dns.provider.is_some())
+        && !state.secrets.contains_key(&acme_secret(&settings.hostname))
         && state.mail.get(service).is_none_or(|records| records.checks.checked_ms.is_none())
 }
 
@@ -145,7 +147,35 @@ impl ChecksRecord {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::sealed::Sealed;
+    use crate::spec::{DnsProviderSpec, MailDnsSpec, RecipeSpec};
+    use crate::testing::{box_volume, mail, mail_on, serving_home};
     use CheckVerdict::{Good, Problem, Unchecked};
+    use std::collections::BTreeMap;
+
+    fn home_with_dns(provider: Option<DnsProviderSpec>) -> State {
+        let (mut state, mut service) = (serving_home(3, 1), mail_on(box_volume()));
+        let Some(RecipeSpec::Mail(settings)) = &mut service.recipe else { panic!("no mail") };
+        settings.features.dns = Some(MailDnsSpec { provider, ..MailDnsSpec::default() });
+        state.declared.as_mut().unwrap().spec.services.insert(mail(), service);
+        state
+    }
+
+    #[test]
+    fn only_a_first_certificate_waits_and_only_for_records_that_the_home_has_never_checked() {
+        let provider =
+            DnsProviderSpec { name: "desec".into(), values: BTreeMap::new(), secrets: BTreeMap::new() };
+        let new = home_with_dns(Some(provider));
+        let (mut checked, mut certified) = (new.clone(), new.clone());
+        checked.mail.entry(mail()).or_default().checks.checked_ms = Some(1);
+        let sealed = Sealed { nonce: [0; 12], bytes: vec![1], key: 0 };
+        certified.secrets.insert(acme_secret("mail.example.org"), sealed);
+        let homes = [new, checked, certified, home_with_dns(None)];
+        assert_eq!(
+            homes.map(|state| certificate_awaits_records(&state, &mail())),
+            [true, false, false, false]
+        );
+    }
 
     /// The keys of the events that are mailed.
     fn mailed(record: &mut ChecksRecord, change: ChecksChange) -> String {

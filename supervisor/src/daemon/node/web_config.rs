@@ -6,7 +6,6 @@ use crate::daemon::home_keys;
 use anyhow::Context as _;
 use std::path::Path;
 use std::time::Duration;
-use thermidor_model::mail::acme::acme_secret;
 use thermidor_model::mail::{checks, sts};
 use thermidor_model::state::Weight;
 use thermidor_model::{Command, Outcome, State};
@@ -20,10 +19,7 @@ const RECORD_MAX: Duration = Duration::from_secs(5);
 
 pub(in crate::daemon) fn write(node: &Node, state: &State, folder: &Path) -> anyhow::Result<()> {
     let home = state.spec().context("no home.yaml was applied")?;
-    // A renewal never waits.
-    let uncertified =
-        state.mail_services().filter(|(_, mail)| !state.secrets.contains_key(&acme_secret(&mail.hostname)));
-    let awaiting = uncertified.filter(|(name, _)| checks::awaits_first_records(state, name));
+    let awaiting = state.mail_services().filter(|(name, _)| checks::certificate_awaits_records(state, name));
     let facts = web_config::MailFacts {
         policies: state.mail_services().map(|(name, _)| (name.clone(), sts::policy(state, name))).collect(),
         awaiting_records: awaiting.map(|(name, _)| name.clone()).collect(),

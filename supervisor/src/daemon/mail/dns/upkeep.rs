@@ -7,7 +7,7 @@ use crate::daemon::mail::daemon_parts::MailParts;
 use jiff::tz::TimeZone;
 use std::collections::BTreeMap;
 use std::time::Duration;
-use thermidor_model::mail::checks::{ChecksChange, awaits_first_records};
+use thermidor_model::mail::checks::{ChecksChange, certificate_awaits_records};
 use thermidor_model::mail::dns_records::RecordInputs;
 use thermidor_model::name::UnixMs;
 use thermidor_model::spec::MailSpec;
@@ -18,7 +18,7 @@ use tracing::warn;
 /// How often the address is asked for, and a failed write is tried again.
 const EVERY: Duration = Duration::from_secs(300);
 
-/// The same before the first check of records that the home writes. The certificate of the host name waits for it.
+/// Time until the first check, if the certificate of the host name waits for it.
 const FIRST: Duration = Duration::from_secs(60);
 
 /// A person is told after this many failed writes in a row.
@@ -68,7 +68,8 @@ pub(in crate::daemon::mail) async fn run(parts: &MailParts) {
                     warn!(%service, "can't look after its DNS records: {e}");
                 }
             }
-            let is_first = present.keys().any(|service| awaits_first_records(&states.borrow(), service));
+            let is_first =
+                present.keys().any(|service| certificate_awaits_records(&states.borrow(), service));
             (known, next) = (present, within(if is_first { FIRST } else { EVERY }));
         }
         tokio::select! {
