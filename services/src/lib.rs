@@ -17,6 +17,7 @@ pub mod lease_page;
 pub mod mail_import;
 pub mod mountinfo;
 pub mod network;
+mod owned_descriptor;
 pub mod peer_tls;
 pub mod probe;
 pub mod recipe;

@@ -1,5 +1,6 @@
 //! Events for which the ingress waits instead of polling: changes of files, and an alarm.
 
+use crate::owned_descriptor::watch_readable;
 use rustix::fs::inotify::{CreateFlags, WatchFlags, add_watch, init};
 use rustix::time::{
     Itimerspec, TimerfdClockId, TimerfdFlags, TimerfdTimerFlags, Timespec, timerfd_create, timerfd_settime,
@@ -8,7 +9,6 @@ use std::io;
 use std::os::fd::OwnedFd;
 use std::path::Path;
 use std::time::Duration;
-use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
 
 /// Size of the event buffer, bytes. The events themselves do not matter.
@@ -50,12 +50,8 @@ impl KernelEvents {
         Self::new(watch)
     }
 
-    #[allow(
-        deprecated,
-        reason = "its replacement is an unsafe function; this descriptor is owned, so it stays open while it is watched"
-    )]
     fn new(events: OwnedFd) -> io::Result<Self> {
-        Ok(Self(AsyncFd::with_interest(events, Interest::READABLE)?))
+        watch_readable(events).map(Self)
     }
 
     /// Returns once something has happened since the last call.

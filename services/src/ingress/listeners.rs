@@ -5,6 +5,7 @@ use super::connection_limits::{ClientLimits, ClientOrigin};
 use super::outsiders::is_outsider_at_dns;
 use super::rare_event::rare_event;
 use super::{PortHolder, Shared, connection, tcp, tunnel, udp};
+use crate::owned_descriptor::watch_readable;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use socket2::{SockRef, Socket, Type};
 use std::collections::{BTreeMap, BTreeSet};
@@ -151,7 +152,7 @@ impl Listeners {
     fn inherit_or_open(&mut self, port: ListenPort) -> io::Result<PortSocket> {
         Ok(match (self.inherited.remove(&(port.address(), port.is_udp())), port.is_udp()) {
             (Some(socket), true) => PortSocket::Udp(Arc::new(UdpSocket::from_std(socket.into())?)),
-            (Some(socket), false) => PortSocket::Tcp(Arc::new(watched(socket.into())?)),
+            (Some(socket), false) => PortSocket::Tcp(Arc::new(watch_readable(Socket::from(socket))?)),
             (None, true) => PortSocket::Udp(Arc::new(udp::listen(port.address())?)),
             (None, false) => PortSocket::Tcp(Arc::new(listen(port)?)),
         })
@@ -377,15 +378,7 @@ fn listen(port: ListenPort) -> io::Result<TcpListener> {
     socket.set_nonblocking(true)?;
     socket.bind(&address.into())?;
     socket.listen(BACKLOG)?;
-    watched(socket)
-}
-
-#[allow(
-    deprecated,
-    reason = "its replacement is an unsafe function; this socket is owned, so it stays open while it is watched"
-)]
-fn watched(socket: Socket) -> io::Result<TcpListener> {
-    AsyncFd::with_interest(socket, Interest::READABLE)
+    watch_readable(socket)
 }
 
 #[cfg(test)]

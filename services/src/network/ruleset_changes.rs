@@ -1,5 +1,6 @@
 //! The kernel's notifications that somebody has changed the machine's nftables.
 
+use crate::owned_descriptor::watch_readable;
 use rustix::io::Errno;
 use rustix::net::netlink::{NETFILTER, SocketAddrNetlink};
 use rustix::net::{AddressFamily, SocketFlags, SocketType, bind, socket_with};
@@ -18,9 +19,7 @@ impl RulesetChanges {
         let flags = SocketFlags::CLOEXEC | SocketFlags::NONBLOCK;
         let socket = socket_with(AddressFamily::NETLINK, SocketType::RAW, flags, Some(NETFILTER))?;
         bind(&socket, &SocketAddrNetlink::new(0, NFTABLES_GROUP))?;
-        // The function is deprecated because of types that do not own their descriptor.
-        #[allow(deprecated)]
-        AsyncFd::new(socket).map(Self)
+        watch_readable(socket).map(Self)
     }
 
     /// Returns once any table has changed since the last call.
