@@ -16,7 +16,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 /// A learner may become a voter when its log is at most this many entries behind the leader's.
 const LAG_MAX: u64 = 64;
-/// How long the next leader may take for those.
+/// How long proposals wait while the next leader fetches the last entries of the log.
 const LAST_ENTRIES_MAX: Duration = Duration::from_millis(300);
 /// A new voter must have answered within this time, ms: two absent new voters would stop a home with one voter.
 const SILENT_MAX_MS: u64 = 1000;
