@@ -132,9 +132,10 @@ fn loop_bytes(home: &Home, node: NodeId) -> u64 {
 
 /// Whether this process may grow a mounted ext4 (CAP_SYS_RESOURCE).
 fn may_resize() -> bool {
-    let status = std::fs::read_to_string("/proc/self/status").unwrap();
-    let bits = status.lines().find_map(|line| line.strip_prefix("CapEff:")).unwrap();
-    u64::from_str_radix(bits.trim(), 16).unwrap() & 1 << 24 != 0
+    rustix::thread::capabilities(None)
+        .unwrap()
+        .effective
+        .contains(rustix::thread::CapabilitySet::SYS_RESOURCE)
 }
 
 /// Whether the loop device on the primary has this size and the file system fills it, apart from what ext4 itself

@@ -242,9 +242,10 @@ fn snapshots_are_taken_and_looked_at_from_anywhere(home: &RecordHome, active: &s
 /// Whether this machine allows root to resize a mounted ext4 (CAP_SYS_RESOURCE). Without that only the images grow,
 /// and `status` says why. `tests/machine/home.sh` has a root that may.
 fn may_resize() -> bool {
-    let status = std::fs::read_to_string("/proc/self/status").unwrap();
-    let bits = status.lines().find_map(|line| line.strip_prefix("CapEff:")).unwrap();
-    u64::from_str_radix(bits.trim(), 16).unwrap() & 1 << 24 != 0
+    rustix::thread::capabilities(None)
+        .unwrap()
+        .effective
+        .contains(rustix::thread::CapabilitySet::SYS_RESOURCE)
 }
 
 fn a_volume_grows_under_its_service_when_more_is_declared(home: &RecordHome, active: &str) {
