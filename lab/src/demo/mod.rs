@@ -29,12 +29,7 @@ pub fn run(options: Options, keep: bool) -> Result<()> {
     let lab = Lab::new(LAB, &steps::RADIATORS, options)?;
     let mut demo = Demo::new(Home::new(lab, steps::RADIATORS[0]));
     let told = demo.play();
-    if INTERRUPTED.load(Ordering::Acquire) {
-        // Another thread is removing the lab and then ends the process.
-        loop {
-            std::thread::park();
-        }
-    }
+    halt_if_interrupted();
     if let Err(error) = &told {
         demo.ledger.claim("the demo ran to its end", false, format!("{error:#}"));
     }
@@ -51,6 +46,13 @@ pub fn run(options: Options, keep: bool) -> Result<()> {
         play_on(&demo);
     }
     finish(&demo.ledger)
+}
+
+/// After Ctrl-C another thread removes the lab and then ends the process. What fails meanwhile is no news.
+fn halt_if_interrupted() {
+    while INTERRUPTED.load(Ordering::Acquire) {
+        std::thread::park();
+    }
 }
 
 fn finish(ledger: &Claims) -> Result<()> {
