@@ -25,6 +25,7 @@ for_arm64() {
   rm -rf $folder
   OUTPUT=$folder scripts/package arm64
   [ "$(dpkg-deb --field $folder/*.deb Architecture)" = arm64 ]
+  [ "${PROFILE:-release}" != release ] || dpkg-deb --field $folder/*.deb Depends | grep -F 'libc6 (>= 2.36)'
   dpkg-deb --extract $folder/*.deb $folder/root
   scripts/arm64 qemu-aarch64-static $folder/root/usr/bin/thermidor schema | grep '"radiators"'
 }

@@ -63,7 +63,8 @@ def packed_relocations() -> list[str]:
     """Saves a megabyte that every start reads. A linker that can't do it only warns."""
     name, version = platform.libc_ver()
     is_understood = name == "glibc" and tuple(map(int, version.split("."))) >= (2, 36)
-    return ["-Wl,-z,pack-relative-relocs"] if is_understood else []
+    dependency = Path(__file__).with_name("needs_libc_2_36.c")
+    return ["-Wl,-z,pack-relative-relocs", "-fPIC", str(dependency)] if is_understood else []
 
 
 def main(arguments: list[str]) -> int:
@@ -75,7 +76,7 @@ def main(arguments: list[str]) -> int:
     with tempfile.NamedTemporaryFile("w", suffix=".ld") as file:
         file.write(script([argument for argument in arguments if argument.endswith(".o")]))
         file.flush()
-        return subprocess.call([linker, *arguments, "-T", file.name, *packed_relocations()])
+        return subprocess.call([linker, *packed_relocations(), *arguments, "-T", file.name])
 
 
 if __name__ == "__main__":
