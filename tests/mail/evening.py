@@ -1,15 +1,40 @@
 """What other people's programs do in the tests of mail: evening.py STEP [ARGUMENT]."""
 
 import base64
+import imaplib
 import mailbox as formats
 import plistlib
 import re
+import smtplib
 import socket
+import ssl
 import subprocess
 import tempfile
+import time
 from xml.etree import ElementTree
 
-from programs import *
+from programs import (
+    ADDRESS,
+    DOMAIN,
+    HOST,
+    ROOT,
+    STRANGER,
+    TLS,
+    arrived,
+    as_server,
+    eventually,
+    letter,
+    look_up,
+    mailbox,
+    main,
+    ok,
+    password,
+    received_by,
+    run,
+    send_in,
+    send_out,
+    signatures,
+)
 
 MARIE = f"marie@{DOMAIN}"
 EVENT = (
