@@ -8,11 +8,8 @@ use tracing::{info, warn};
 
 /// Returns once another voter leads, or that has taken as long as an election. Does nothing unless this member leads.
 pub async fn step_down(node: &Node) {
-    let (now, state) = (node.leadership().borrow().clone(), node.state().borrow().clone());
-    let answering = node.silent_ms().into_iter().filter(|(_, ms)| *ms < state.timing.election_max_ms);
-    let heir = answering.filter(|(id, _)| now.voters.contains(id)).min_by_key(|(_, ms)| *ms);
-    let Some((heir, _)) = heir.filter(|_| now.is_me) else { return };
-    let deadline = within(Duration::from_millis(2 * state.timing.election_max_ms));
+    let Some(heir) = node.best_heir() else { return };
+    let deadline = within(Duration::from_millis(2 * node.state().borrow().timing.election_max_ms));
     match node.transfer_leader(heir, deadline).await {
         Ok(()) => info!("passed the leadership on before stopping"),
         Err(e) => warn!("can't pass the leadership on, so the others will elect a leader: {e}"),
