@@ -1,5 +1,5 @@
 #!/usr/bin/python3 -B
-"""Writes `functions.txt`: runs the idle home of `make bench` with a breakpoint at each function."""
+"""Writes `functions.txt`: runs homes of `make bench` with a breakpoint at each function."""
 
 import os
 import platform
@@ -63,6 +63,11 @@ def callers(command: str) -> Counter[int]:
     return Counter(address for file in files for (address,) in set(struct.iter_unpack("Q", file.read_bytes())))
 
 
+def bench(group: str, **settings: str) -> None:
+    environment = {f"THERMIDOR_BENCH_{name.upper()}": value for name, value in settings.items()}
+    subprocess.run([WORK / "thermidor-bench", group], env=os.environ | environment, cwd=WORK, check=True)
+
+
 def main() -> None:
     if platform.machine() != "x86_64":
         sys.exit("the list is recorded on x86-64; it serves all processors")
@@ -72,13 +77,16 @@ def main() -> None:
     copy_with_breakpoints(BUILT / "thermidor", list(symbols))
     for name in "thermidor-bench", "thermidor-lab":
         shutil.copy(BUILT / name, WORK)
-    idle = {"THERMIDOR_BENCH_FOOTPRINT": "idle_rss", "THERMIDOR_BENCH_IDLE_S": "70"}
-    subprocess.run([WORK / "thermidor-bench", "footprint"], env=os.environ | idle, cwd=WORK, check=True)
+    bench("footprint", footprint="idle_rss", idle_s="70")
+    calls = {command: callers(command) for _, command, _ in GROUPS}
+    # What a guard calls to fence must lie among the pages that it has locked.
+    bench("events", events="cable_pulled,lid_closed")
+    calls["guard"] = callers("guard")
     every = [symbol for names in symbols.values() for symbol in names]
     checksum = dict(zip(every, functions.checksums(every)))
     groups, left = {}, set(checksum.values())
     for group, command, least in GROUPS:
-        called = (address for address, count in callers(command).items() if count >= least)
+        called = (address for address, count in calls[command].items() if count >= least)
         groups[group] = left & {checksum[symbol] for address in called for symbol in symbols[address]}
         left -= groups[group]
     groups[functions.UNCALLED] = left
