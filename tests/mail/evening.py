@@ -13,6 +13,7 @@ import tempfile
 import time
 from xml.etree import ElementTree
 
+import programs
 from programs import (
     ADDRESS,
     DOMAIN,
@@ -384,4 +385,4 @@ def send_by_mx(subject):
     raise AssertionError("the home answers")
 
 
-main(globals())
+main(vars(programs) | globals())
