@@ -2,6 +2,10 @@
 
 #![forbid(unsafe_code)]
 
+// First, because only later modules see its macros.
+#[macro_use]
+mod standard_streams;
+
 mod advice;
 pub mod api;
 mod app_data;

@@ -1,7 +1,7 @@
 //! How the programs `thermidor` and `thermidor-lab` begin and end.
 
-use crate::advice;
 use crate::api::CommandError;
+use crate::{advice, standard_streams};
 use std::io::IsTerminal;
 use std::process::ExitCode;
 use tracing_subscriber::EnvFilter;
@@ -24,7 +24,9 @@ pub fn begin() {
 
 /// The exit code; an error is printed.
 pub fn end(result: Result<ExitCode, CommandError>) -> ExitCode {
-    match result {
+    let unwritten =
+        standard_streams::output_error().map(|e| CommandError::new(format!("can't write the output: {e}")));
+    match result.and_then(|code| unwritten.map_or(Ok(code), Err)) {
         Ok(code) => code,
         Err(refused) => {
             eprintln!("{}", error_text(&refused));

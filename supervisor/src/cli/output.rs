@@ -17,7 +17,7 @@ pub fn print_json<T: Serialize>(value: &T) -> Result<(), CommandError> {
 
 /// Prints text as it is. A closed pipe is not an error.
 pub fn print_bytes(text: &[u8]) {
-    let _gone_reader = std::io::stdout().write_all(text);
+    crate::standard_streams::write_output(text);
 }
 
 /// Prints JSON or YAML; the caller draws its table itself.
@@ -49,7 +49,7 @@ pub(crate) fn age(ms: u64) -> String {
 
 /// Prints a line. A closed pipe (`| head`) is not an error.
 pub fn print_line(text: &str) {
-    let _gone_reader = writeln!(std::io::stdout(), "{text}");
+    println!("{text}");
 }
 
 pub fn table<const N: usize>(header: [&str; N], rows: impl IntoIterator<Item = [String; N]>) -> String {
