@@ -23,7 +23,7 @@ fix:
 	cargo fmt
 	cargo clippy --workspace --all-targets --fix --allow-dirty --allow-staged
 
-# A home of three radiators on this machine; ARGS=--keep leaves it running.
+# A home of three radiators on this machine; ARGS=--keep leaves the recovered one and two friends running.
 demo:
 	scripts/setup
 	$(MAKE) all

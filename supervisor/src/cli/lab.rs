@@ -16,7 +16,7 @@ pub const PROGRAM: &str = "thermidor-lab";
 pub enum LabCommand {
     /// Run a demo home of three radiators on this machine.
     Demo {
-        /// Leave the demo home running at the end.
+        /// Leave running what remains at the end: the recovered radiator and two friends.
         #[arg(long)]
         keep: bool,
     },
