@@ -1,7 +1,6 @@
 //! Whom a leader that has to stop offers the leadership.
 
 use crate::node::Node;
-use openraft::async_runtime::watch::WatchReceiver;
 use std::cmp::Reverse;
 use thermidor_model::NodeId;
 
@@ -23,12 +22,9 @@ impl Node {
     /// `None` unless this member leads and another voter answers.
     pub fn best_heir(&self) -> Option<NodeId> {
         let now = Some(self.leadership().borrow().clone()).filter(|now| now.is_me)?;
-        let matched = self.raft().metrics().borrow_watched().replication.clone()?;
         let voters = self.silent_ms().into_iter().filter(|(id, _)| now.voters.contains(id));
-        let candidates = voters.map(|(id, silent_ms)| {
-            let log_index = matched.get(&id).copied().flatten().map(|entry| entry.index());
-            HeirCandidate { id, log_index, silent_ms }
-        });
+        let candidates =
+            voters.map(|(id, silent_ms)| HeirCandidate { id, log_index: self.matched_index(id), silent_ms });
         let silent_max_ms = self.state().borrow().timing.election_max_ms;
         best(candidates, silent_max_ms)
     }

@@ -306,12 +306,8 @@ pub(crate) async fn remove_interrupted_join(node: &Node, body: &[u8]) -> Result<
     if state.volumes.values().any(|volume| volume.replicas.contains_key(&id)) {
         return refused("that member has data");
     }
-    let answered = {
-        let metrics = node.raft().metrics();
-        let metrics = metrics.borrow_watched();
-        let matched = metrics.replication.as_ref().and_then(|all| all.get(&id).copied().flatten());
-        matched.is_some() || metrics.membership_config.voter_ids().any(|voter| voter == id)
-    };
+    let votes = node.raft().metrics().borrow_watched().membership_config.voter_ids().any(|voter| voter == id);
+    let answered = votes || node.matched_index(id).is_some();
     let contacted = node.0.contacted.lock().contains(&id);
     if answered || contacted || node.silent_ms().contains_key(&id) {
         return refused("that member is running");

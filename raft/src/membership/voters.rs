@@ -161,12 +161,8 @@ impl Node {
         let caught_up = async {
             loop {
                 let is_reachable = self.silent_ms().get(&node).is_some_and(|silent| *silent <= SILENT_MAX_MS);
-                let there = is_reachable && {
-                    let seen = metrics.borrow_watched();
-                    let matched = seen.replication.as_ref().and_then(|all| all.get(&node).copied().flatten());
-                    let last = seen.last_log_index.unwrap_or(0);
-                    matched.is_some_and(|id| id.index() + lag >= last)
-                };
+                let last = metrics.borrow_watched().last_log_index.unwrap_or(0);
+                let there = is_reachable && self.matched_index(node).is_some_and(|index| index + lag >= last);
                 if there || metrics.changed().await.is_err() {
                     return there;
                 }

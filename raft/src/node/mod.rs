@@ -253,6 +253,13 @@ impl Node {
         self.read_index().await.map(drop)
     }
 
+    /// On the leader: the last entry of the log that a member is known to have.
+    pub(crate) fn matched_index(&self, member: NodeId) -> Option<u64> {
+        let metrics = self.raft().metrics();
+        let matched = metrics.borrow_watched().replication.as_ref()?.get(&member).copied().flatten();
+        matched.map(|entry| entry.index())
+    }
+
     /// On the leader: milliseconds since each other member last acknowledged it. A member that has not done so since
     /// this leadership began is missing.
     pub fn silent_ms(&self) -> BTreeMap<NodeId, u64> {
