@@ -3,8 +3,9 @@
 use crate::name::{HomeName, NodeId, RadiatorName, ReplicaId, ServiceName, VolumeName};
 use crate::restore::MAIL_DATA;
 use crate::spec::{
-    AppSpec, Arrival, Content, Heats, HomeSpec, MailSpec, MountSource, MountSpec, OnDegraded, Origin,
-    PartMount, PartSpec, PlacementSpec, RadiatorSpec, RecipeSpec, ServiceSpec, VolumeDriver, VolumeSpec,
+    AppSpec, Arrival, Content, Heats, HomeSpec, MailDnsSpec, MailSpec, MountSource, MountSpec, OnDegraded,
+    Origin, PartMount, PartSpec, PlacementSpec, RadiatorSpec, RecipeSpec, ServiceSpec, VolumeDriver,
+    VolumeSpec,
 };
 use crate::state::{FEATURE_LEVEL, Role};
 use crate::timing::Timing;
@@ -55,6 +56,16 @@ pub fn mail_on(volume: VolumeName) -> ServiceSpec {
         volumes: vec![mount(volume, MAIL_DATA)],
         ..plain_service()
     }
+}
+
+/// A home of three in which member 1 runs [`mail_on`] with these settings for DNS.
+pub fn home_with_mail_dns(dns: Option<MailDnsSpec>) -> State {
+    let (mut state, mut service) = (serving_home(3, 1), mail_on(box_volume()));
+    if let Some(RecipeSpec::Mail(settings)) = &mut service.recipe {
+        settings.features.dns = dns;
+    }
+    state.declared.as_mut().expect("a declaration").spec.services.insert(mail(), service);
+    state
 }
 
 /// A replicated volume.

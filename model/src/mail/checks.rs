@@ -148,17 +148,13 @@ impl ChecksRecord {
 mod tests {
     use super::*;
     use crate::sealed::Sealed;
-    use crate::spec::{DnsProviderSpec, MailDnsSpec, RecipeSpec};
-    use crate::testing::{box_volume, mail, mail_on, serving_home};
+    use crate::spec::{DnsProviderSpec, MailDnsSpec};
+    use crate::testing::{home_with_mail_dns, mail};
     use CheckVerdict::{Good, Problem, Unchecked};
     use std::collections::BTreeMap;
 
     fn home_with_dns(provider: Option<DnsProviderSpec>) -> State {
-        let (mut state, mut service) = (serving_home(3, 1), mail_on(box_volume()));
-        let Some(RecipeSpec::Mail(settings)) = &mut service.recipe else { panic!("no mail") };
-        settings.features.dns = Some(MailDnsSpec { provider, ..MailDnsSpec::default() });
-        state.declared.as_mut().unwrap().spec.services.insert(mail(), service);
-        state
+        home_with_mail_dns(Some(MailDnsSpec { provider, ..MailDnsSpec::default() }))
     }
 
     #[test]

@@ -128,8 +128,7 @@ fn last_night_ms(now_ms: UnixMs, zone: TimeZone) -> UnixMs {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use thermidor_model::spec::RecipeSpec;
-    use thermidor_model::testing::{box_volume, mail, mail_on, serving_home};
+    use thermidor_model::testing::home_with_mail_dns;
 
     #[test]
     fn the_night_begins_at_three_by_the_local_clock() {
@@ -141,10 +140,7 @@ mod tests {
     #[test]
     fn only_the_radiator_that_runs_mail_has_work_and_only_with_dns() {
         let counts = |has_dns: bool| {
-            let (mut state, mut service) = (serving_home(3, 1), mail_on(box_volume()));
-            let Some(RecipeSpec::Mail(settings)) = &mut service.recipe else { panic!("no mail") };
-            settings.features.dns = has_dns.then(Default::default);
-            state.declared.as_mut().unwrap().spec.services.insert(mail(), service);
+            let state = home_with_mail_dns(has_dns.then(Default::default));
             [1, 2].map(|node| duties(&state, node).len())
         };
         assert_eq!([false, true].map(counts), [[0, 0], [1, 0]]);
