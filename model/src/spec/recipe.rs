@@ -10,6 +10,7 @@ use super::yaml_tree::{Key, Node, Value};
 use super::{PortSpec, RecipeSpec, VaultSpec, VaultTermsSpec, WEB_DATA, WebSpec, YacySpec};
 use crate::friends::ADDRESSES_MAX;
 use crate::name::HomeName;
+use crate::restore::MAIL_DATA;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// What a recipe fills in where home.yaml sets nothing.
@@ -51,7 +52,7 @@ fn defaults(recipe: &str, spec: Option<&RecipeSpec>) -> Defaults {
     match recipe {
         "mail" => Defaults {
             ports: mail::default_ports(spec),
-            volume_path: Some("/srv/mail"),
+            volume_path: Some(MAIL_DATA),
             brings_volume: false,
             stop_grace_s: 10,
         },

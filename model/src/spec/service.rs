@@ -102,15 +102,8 @@ pub(super) fn read(
         Some(node) => volumes::read_mounts(node, &path, defaults.volume_path, findings),
         None => Vec::new(),
     };
-    if let (Some(at), true) = (defaults.volume_path, mounts.is_empty() && !defaults.brings_volume)
-        && findings.problems.len() == before
-    {
-        findings.error(key.place, format!("`{path}` keeps its data in {at}, which needs a volume")).help(
-            format!(
-                "write `volumes: [ \"{}:{at}\" ]` and declare it under the top-level `volumes:`",
-                key.text
-            ),
-        );
+    if findings.problems.len() == before {
+        volumes::check_recipe_data(key, &path, &defaults, &mounts, findings);
     }
     let healthcheck = fields.take("healthcheck").and_then(|n| health(n, &path, findings));
     let user =

@@ -2,6 +2,7 @@
 
 use super::diagnostics::{Findings, Place};
 use super::fields::{Fields, boolean, items, name, size, text, unknown, whole};
+use super::recipe::Defaults;
 use super::service::choice;
 use super::yaml_tree::{Key, Node, Value};
 use super::{MountSpec, OnDegraded, VolumeDriver, VolumeSpec, compose};
@@ -40,6 +41,37 @@ pub(super) fn read_mounts(
         mounts.push((mount, item.place));
     }
     mounts
+}
+
+/// A recipe starts only with a writable volume for its data. One in the wrong place is a warning, not an error: released
+/// versions accept such a file, and its other services run.
+pub(super) fn check_recipe_data(
+    service: &Key,
+    path: &str,
+    recipe: &Defaults,
+    mounts: &[(MountSpec, Place)],
+    findings: &mut Findings,
+) {
+    let Some(at) = recipe.volume_path else { return };
+    let needs = format!("`{path}` keeps its data in {at}");
+    let there = mounts.iter().find(|(mount, _)| mount.path.trim_end_matches('/') == at);
+    match (there, mounts.first()) {
+        (Some((mount, place)), _) if mount.read_only => findings.notice(
+            *place,
+            format!("{needs}, which is read-only, so it will not start; remove `:ro` or `read_only`"),
+        ),
+        (None, Some((mount, place))) => findings.notice(
+            *place,
+            format!("{needs}, where no volume is, so it will not start; write `\"{}:{at}\"`", mount.volume),
+        ),
+        (None, None) if !recipe.brings_volume => {
+            findings.error(service.place, format!("{needs}, which needs a volume")).help(format!(
+                "write `volumes: [ \"{}:{at}\" ]` and declare it under the top-level `volumes:`",
+                service.text
+            ));
+        }
+        _ => {}
+    }
 }
 
 fn short(

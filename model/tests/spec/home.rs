@@ -269,6 +269,33 @@ fn a_folder_of_a_volume_can_be_mounted() {
 }
 
 #[test]
+fn a_recipe_that_cannot_write_its_data_gets_a_warning() {
+    let recipes = [
+        ("mail", "{ domain: a.b }", "/srv/mail"),
+        ("vault", "{ lend: 1g }", "/srv/vault"),
+        ("web", "{}", "/srv/web"),
+        ("yacy", "{}", "/opt/yacy_search_server/DATA"),
+    ];
+    for (recipe, settings, at) in recipes {
+        let warning = |mount: &str| {
+            let text = format!(
+                "services:\n  it:\n    volumes: [ '{mount}' ]\n    recipe: {recipe}\n    settings: {settings}\n\
+                 volumes: {{ data: }}\nhome: maison\nradiators: {{ salon: {{ heats: room, power: 250 }} }}\n"
+            );
+            let (_, notices) = read(&text).unwrap_or_else(|e| panic!("{}", e.render(false)));
+            let found = notices.into_iter().find(|notice| notice.message.contains("will not start"))?;
+            assert_eq!((found.place.line, found.place.column), (3, 16));
+            Some(found.message)
+        };
+        assert!(warning("data:/srv/mial").unwrap().contains(&format!("write `\"data:{at}\"`")), "{recipe}");
+        assert!(warning(&format!("data:{at}:ro")).unwrap().contains("remove `:ro`"), "{recipe}");
+        for right in ["data".to_string(), format!("data:{at}"), format!("data:{at}/")] {
+            assert_eq!(warning(&right), None, "{recipe}: {right}");
+        }
+    }
+}
+
+#[test]
 fn a_vault_has_default_terms_and_exceptions_per_friend() {
     let text = r#"
 home: maison
