@@ -28,6 +28,7 @@ macro_rules! print {
 
 #[cfg(not(test))]
 macro_rules! println {
+    () => { print!("\n") };
     ($($words:tt)*) => { print!("{}\n", format_args!($($words)*)) };
 }
 

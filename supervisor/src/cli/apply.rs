@@ -5,10 +5,11 @@ mod apps;
 use super::{certificates, text_file};
 use crate::api::status::{HomeStatus, RadiatorLine};
 use crate::api::{CommandError, Reply, Request, client};
-use crate::cli::output::{confirmed, print_bytes};
+use crate::cli::output::confirmed;
 use crate::context_files::ContextFiles;
 use crate::format::bytes;
 use crate::paths::Paths;
+use crate::standard_streams::write_output;
 use apps::{AppFolders, PendingCopies};
 use clap::Args;
 use std::collections::BTreeMap;
@@ -100,7 +101,7 @@ pub fn print_declared(paths: &Paths) -> Result<(), CommandError> {
             "`thermidor add mail` writes and applies the first one, `thermidor apply home.yaml` one of yours",
         )
     })?;
-    print_bytes(declared.text.as_bytes());
+    write_output(declared.text.as_bytes());
     Ok(())
 }
 

@@ -3,8 +3,9 @@
 use crate::api::recovery::unconfirmed_kit_text;
 use crate::api::status::{HomeStatus, KitLine, KitPrint, KitReplaced};
 use crate::api::{CommandError, Request, client};
-use crate::cli::output::{Format, Output, confirmed, print_bytes, print_line};
+use crate::cli::output::{Format, Output, confirmed, print_line};
 use crate::paths::Paths;
+use crate::standard_streams::write_output;
 use clap::{Subcommand, ValueEnum};
 
 #[derive(Debug, Subcommand)]
@@ -43,7 +44,7 @@ pub fn main(paths: &Paths, verb: &KitCommand) -> Result<(), CommandError> {
         KitCommand::Print { form } => {
             let kit: KitPrint = client::ask_for(paths, &Request::PrintKit)?;
             match form {
-                KitFormat::Page => print_bytes(kit.page.as_bytes()),
+                KitFormat::Page => write_output(kit.page.as_bytes()),
                 KitFormat::Words => print_line(&kit.words.join(" ")),
             }
             eprintln!(

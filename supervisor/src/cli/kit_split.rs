@@ -2,8 +2,9 @@
 
 use crate::api::recovery::{KitShares, SharePage};
 use crate::api::{CommandError, Request, client};
-use crate::cli::output::{print_bytes, print_line};
+use crate::cli::output::print_line;
 use crate::paths::Paths;
+use crate::standard_streams::write_output;
 use clap::Args;
 use std::path::{Path, PathBuf};
 use thermidor_host::durable_file;
@@ -30,7 +31,7 @@ pub fn main(paths: &Paths, args: &SplitArgs) -> Result<(), CommandError> {
     let pages = &shares.pages;
     match &args.to {
         None => {
-            print_bytes(pages.iter().map(|p| p.page.as_str()).collect::<Vec<_>>().join("\n\n").as_bytes())
+            write_output(pages.iter().map(|p| p.page.as_str()).collect::<Vec<_>>().join("\n\n").as_bytes())
         }
         Some(dir) => {
             for page in pages {

@@ -527,7 +527,7 @@ fn run(paths: &Paths, verb: CliCommand) -> Result<(), CommandError> {
         CliCommand::Completions { shell } => {
             let mut text = Vec::new();
             clap_complete::generate(shell, &mut Cli::command(), "thermidor", &mut text);
-            crate::cli::output::print_bytes(&text);
+            crate::standard_streams::write_output(&text);
             Ok(())
         }
         CliCommand::Man { verb } => manual(&verb),
@@ -547,7 +547,7 @@ fn manual(verb: &[String]) -> Result<(), CommandError> {
     }
     let mut text = Vec::new();
     clap_mangen::Man::new(command.clone()).render(&mut text).map_err(|e| CommandError::new(e.to_string()))?;
-    crate::cli::output::print_bytes(&text);
+    crate::standard_streams::write_output(&text);
     Ok(())
 }
 

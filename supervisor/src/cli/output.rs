@@ -15,11 +15,6 @@ pub fn print_json<T: Serialize>(value: &T) -> Result<(), CommandError> {
     Ok(())
 }
 
-/// Prints text as it is. A closed pipe is not an error.
-pub fn print_bytes(text: &[u8]) {
-    crate::standard_streams::write_output(text);
-}
-
 /// Prints JSON or YAML; the caller draws its table itself.
 pub fn print<T: Serialize>(value: &T, format: Format) -> Result<(), CommandError> {
     match format {
