@@ -2,6 +2,9 @@
 
 #![forbid(unsafe_code)]
 
+mod program;
+
+use program::thermidor;
 use std::io::{BufRead, BufReader, Write};
 use std::path::Path;
 use std::process::{Child, Command, Output, Stdio};
@@ -15,13 +18,6 @@ impl Drop for Daemon {
         self.0.kill().ok();
         self.0.wait().ok();
     }
-}
-
-fn thermidor(dir: &Path, arguments: &[&str]) -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_thermidor"));
-    command.env("THERMIDOR_DATA", dir.join("data")).env("THERMIDOR_RUN", dir.join("run")).args(arguments);
-    command.env("THERMIDOR_DOCKER", dir.join("no-engine.sock"));
-    command
 }
 
 fn said(output: Output) -> String {

@@ -2,17 +2,12 @@
 
 #![forbid(unsafe_code)]
 
+mod program;
+
+use program::thermidor;
 use std::fs::File;
 use std::io::PipeWriter;
-use std::path::Path;
-use std::process::{Command, Stdio};
-
-fn thermidor(dir: &Path, arguments: &[&str]) -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_thermidor"));
-    command.env("THERMIDOR_DATA", dir.join("data")).env("THERMIDOR_RUN", dir.join("run"));
-    command.env("THERMIDOR_DOCKER", dir.join("no-engine.sock")).current_dir(dir).args(arguments);
-    command
-}
+use std::process::Stdio;
 
 fn unread_pipe() -> PipeWriter {
     std::io::pipe().unwrap().1
