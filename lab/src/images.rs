@@ -371,8 +371,13 @@ mod tests {
         remove_unused(cache.path()).unwrap();
         assert!(used.exists() && !old.exists());
         drop(seed);
-        remove_unused(cache.path()).unwrap();
-        assert!(!used.exists());
+        // A child of another test shares the lock between its fork and its exec.
+        let is_removed = (0..1000).any(|_| {
+            std::thread::sleep(std::time::Duration::from_millis(10));
+            remove_unused(cache.path()).unwrap();
+            !used.exists()
+        });
+        assert!(is_removed);
     }
 
     #[test]

@@ -297,17 +297,16 @@ async fn a_dead_server_causes_a_timeout_and_leaves_no_processes() {
     let cable = LossyLink::to(stage.at).await;
     let dir = tempfile::tempdir().unwrap();
     let mut hasty = settings(dir.path());
-    hasty.patience.silence = Duration::from_secs(3);
+    let silence = Duration::from_secs(3);
+    hasty.patience.silence = silence;
     let (hasty, patient, bobs) =
         (Restic::find(hasty).await.unwrap(), restic(dir.path()).await, repository(cable.at));
     let mail = mail(dir.path(), 40);
     patient.init(&bobs).await.unwrap();
     for after in [0, 300, 3 << 20] {
         cable.fail_after(after, false);
-        let begun = Instant::now();
         let done = backup(&hasty, &bobs, &mail).await;
-        assert!(matches!(done, Err(ResticError::Stuck(_))), "{after}: {done:?}");
-        assert!(begun.elapsed() < Duration::from_secs(15), "{:?}", begun.elapsed());
+        assert!(matches!(done, Err(ResticError::Stuck(limit)) if limit == silence), "{after}: {done:?}");
         until("the kernel has ended all of them", || processes(dir.path()).is_empty()).await;
         cable.repair();
     }

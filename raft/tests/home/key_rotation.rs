@@ -242,8 +242,8 @@ async fn a_member_that_was_away_gets_new_keys_even_from_a_new_leader() {
     let mut machines = three(None).await;
     let cave = add(&machines[0].node, "cave", false, None).await;
     set_secret(&machines[0].node).await;
-    let nodes: Vec<&Node> = machines.iter().map(|m| &m.node).collect();
-    leader(&nodes).await.set_voters([1, 2, 3, 4].into(), deadline()).await.unwrap();
+    let nodes: Vec<&Node> = machines.iter().chain([&cave]).map(|m| &m.node).collect();
+    change_members(&nodes, |leads| leads.set_voters([1, 2, 3, 4].into(), deadline())).await;
     let salon = machines[0].node.clone();
     eventually("bureau knows cave", || state(&machines[1].node).keys.members.len() == 4).await;
     // Bureau is off; chambre is stolen.
@@ -257,9 +257,9 @@ async fn a_member_that_was_away_gets_new_keys_even_from_a_new_leader() {
     assert!(!state(&salon).keys.holders.contains(&2));
     // A new radiator replaces the stolen one and becomes the leader.
     let grenier = add(&salon, "grenier", false, None).await;
-    let lead = leader(&[&salon, &cave.node]).await.clone();
-    lead.set_voters([1, 4, 5].into(), deadline()).await.unwrap();
-    make_leader(&grenier.node, &[&salon, &cave.node, &grenier.node]).await;
+    let voters = [&salon, &cave.node, &grenier.node];
+    change_members(&voters, |leads| leads.set_voters([1, 4, 5].into(), deadline())).await;
+    make_leader(&grenier.node, &voters).await;
 
     let back = start_at(bureau.dir.path().join("data"), bureau.node.address(), None).await;
     changed(&[&back], 1).await;
