@@ -20,7 +20,7 @@ pub const FRIENDS: [(&str, &str); 2] = [("alpes", "chalet"), ("plaine", "ferme")
 pub const NOTES: &str = "notes";
 /// The default terms of a friend.
 pub const DEFAULT_TERMS: &str = "lend: 64m";
-/// How long automatic actions may take. A friend that was away is contacted again after [`RETRY`].
+/// How long automatic actions may take. A friend that was away is contacted again after `RETRY`.
 pub const PATIENCE: Duration = Duration::from_secs(300);
 /// How long maison waits before it repeats a backup after a temporary failure.
 const RETRY: &str = "5s";
