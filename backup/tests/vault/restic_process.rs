@@ -305,8 +305,10 @@ async fn a_dead_server_causes_a_timeout_and_leaves_no_processes() {
     patient.init(&bobs).await.unwrap();
     for after in [0, 300, 3 << 20] {
         cable.fail_after(after, false);
+        let begun = Instant::now();
         let done = backup(&hasty, &bobs, &mail).await;
         assert!(matches!(done, Err(ResticError::Stuck(limit)) if limit == silence), "{after}: {done:?}");
+        assert!(begun.elapsed() < Duration::from_secs(15), "{:?}", begun.elapsed());
         until("the kernel has ended all of them", || processes(dir.path()).is_empty()).await;
         cable.repair();
     }
