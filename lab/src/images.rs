@@ -372,12 +372,11 @@ mod tests {
         assert!(used.exists() && !old.exists());
         drop(seed);
         // A child of another test shares the lock between its fork and its exec.
-        let is_removed = (0..1000).any(|_| {
-            std::thread::sleep(std::time::Duration::from_millis(10));
-            remove_unused(cache.path()).unwrap();
-            !used.exists()
+        let removed = until(Duration::from_secs(10), "the seed to be removed", || {
+            remove_unused(cache.path())?;
+            Ok((!used.exists()).then_some(()))
         });
-        assert!(is_removed);
+        removed.unwrap();
     }
 
     #[test]

@@ -61,9 +61,8 @@ pub fn mail_on(volume: VolumeName) -> ServiceSpec {
 /// A home of three in which member 1 runs [`mail_on`] with these settings for DNS.
 pub fn home_with_mail_dns(dns: Option<MailDnsSpec>) -> State {
     let (mut state, mut service) = (serving_home(3, 1), mail_on(box_volume()));
-    if let Some(RecipeSpec::Mail(settings)) = &mut service.recipe {
-        settings.features.dns = dns;
-    }
+    let Some(RecipeSpec::Mail(settings)) = &mut service.recipe else { panic!("no mail") };
+    settings.features.dns = dns;
     state.declared.as_mut().expect("a declaration").spec.services.insert(mail(), service);
     state
 }

@@ -54,7 +54,7 @@ pub(super) fn check_recipe_data(
 ) {
     let Some(at) = recipe.volume_path else { return };
     let needs = format!("`{path}` keeps its data in {at}");
-    let there = mounts.iter().find(|(mount, _)| mount.path.trim_end_matches('/') == at);
+    let there = mounts.iter().find(|(mount, _)| mount.path == at);
     match (there, mounts.first()) {
         (Some((mount, place)), _) if mount.read_only => findings.notice(
             *place,
