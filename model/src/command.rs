@@ -7,7 +7,7 @@ use crate::energy_ledger::Ledger;
 use crate::friends::{FriendIdentity, KitClaim, KitRecord, KitSplit, PairingInvitation, PublicKey};
 use crate::mail::MailChange;
 use crate::name::{HomeName, NodeId, RadiatorName, ReplicaId, ServiceName, UnixMs, VolumeName};
-use crate::replication::Position;
+use crate::replica::Position;
 use crate::restore::RestoreOrder;
 use crate::spec::{HomeSpec, PartName};
 use crate::state::{ImageVersion, MailAccount, Off, Role, Sealed, State, Weight};

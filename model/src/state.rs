@@ -8,7 +8,7 @@ use crate::energy_ledger::RadiatorLedger;
 use crate::friends::{Friend, KitChange, KitRecord, PairingInvitation};
 use crate::mail::MailRecords;
 use crate::name::{HomeName, NodeId, RadiatorName, ReplicaId, ServiceName, UnixMs, VolumeName};
-use crate::replication::Position;
+use crate::replica::Position;
 use crate::restore::Restore;
 use crate::spec::{Arrival, HomeSpec, OnDegraded, PartName, ServiceSpec, VolumeDriver};
 use crate::superseded::NewerGeneration;
@@ -29,7 +29,7 @@ pub const EVENTS_MAX: usize = 500;
 
 /// The highest feature level that this program understands: which commands it knows, and what they do to the state.
 /// `docs/compatibility.md` says when to raise it.
-pub const FEATURE_LEVEL: u32 = 9;
+pub const FEATURE_LEVEL: u32 = 10;
 
 /// From this feature level on, every member knows the keys, modes and records of making heat.
 pub const HEATING_IS_KNOWN: u32 = 8;
@@ -39,6 +39,9 @@ pub const APPS_ARE_KNOWN: u32 = 9;
 
 /// From this feature level on, every member knows [`crate::spec::MailFeatures`] and [`MailRecords`].
 pub const MAIL_FEATURES_ARE_KNOWN: u32 = 9;
+
+/// From this feature level on, every member knows the records that guard apps' data and secrets, mail and heaters.
+pub const SAFEGUARDS_ARE_KNOWN: u32 = 10;
 
 /// How many results of [`Command::Once`](crate::Command::Once) are remembered. A command sent again after more others
 /// than that is applied again; in practice a sender gives up within seconds.

@@ -3,7 +3,7 @@
 use crate::app_start::PartReport;
 use crate::name::{NodeId, ServiceName, UnixMs, VolumeName};
 use crate::placement::KnownSince;
-use crate::replication::ResyncMode;
+use crate::replica::ResyncMode;
 use crate::spec::{PartName, ServiceSpec};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -174,7 +174,7 @@ pub struct ReplicaReport {
     pub not_grown_bytes: u64,
     /// On the primary: progress and findings of the search for bit rot.
     #[serde(default, rename = "examination")]
-    pub scrub: Option<crate::replication::scrub::ScrubRecord>,
+    pub scrub: Option<crate::scrub::ScrubRecord>,
     /// On the primary: resyncs of other replicas.
     #[serde(default, rename = "catch_ups")]
     pub resyncs: BTreeMap<NodeId, ResyncProgress>,

@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 use thermidor_model::NodeId;
-use thermidor_model::replication::scrub::ScrubRecord;
+use thermidor_model::scrub::ScrubRecord;
 
 const MIB: u64 = 1 << 20;
 const SIZE: u64 = 64 * MIB;

@@ -15,14 +15,14 @@ use std::path::{Path, PathBuf};
 /// what several of them need is in host and tls. model and dns depend on none of ours.
 const ARROWS: [(&str, &[&str]); 14] = [
     ("model", &[]),
-    ("model/tests", &["model"]),
+    ("model/replication", &["model"]),
     ("host", &[]),
     ("tls", &[]),
     ("dns", &[]),
     ("dns/native_tls", &[]),
     ("raft", &["model", "host", "tls"]),
     ("raft/histogram", &[]),
-    ("services", &["model", "host", "tls"]),
+    ("services", &["model", "replication", "host", "tls"]),
     ("backup", &["model", "host", "tls"]),
     ("supervisor", &["model", "host", "dns", "raft", "services", "backup"]),
     ("lab", &["model", "host", "services", "supervisor"]),

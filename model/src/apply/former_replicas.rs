@@ -44,7 +44,7 @@ mod tests {
     use super::*;
     use crate::command::Command;
     use crate::disaster_recovery::Recoverer;
-    use crate::replication::Position;
+    use crate::replica::Position;
     use crate::testing::{box_volume, declare, done, home_spec, mail, serving_home};
 
     const CAVE: NodeId = 3;

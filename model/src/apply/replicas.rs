@@ -3,7 +3,7 @@
 use super::{Applied, invalid, stale};
 use crate::command::{Outcome, Refusal};
 use crate::name::{NodeId, ReplicaId, ServiceName, UnixMs, VolumeName};
-use crate::replication::Position;
+use crate::replica::Position;
 use crate::state::{PassedOver, RemovedImage, Role, State, Volume, Weight};
 
 /// From this feature level on, the state lists the images that stay when their replicas are removed.

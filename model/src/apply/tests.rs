@@ -3,7 +3,7 @@
 use super::*;
 use crate::command::ActivationReason;
 use crate::name::{NodeId, RadiatorName, ReplicaId};
-use crate::replication::Position;
+use crate::replica::Position;
 use crate::spec::{HomeSpec, VolumeDriver, VolumeSpec};
 use crate::state::{Off, Phase, Role, Sealed};
 use crate::testing::{box_volume, declare, home_spec, joined, mail, service_on, volume_spec};

@@ -7,7 +7,7 @@ use super::service::choice;
 use super::yaml_tree::{Key, Node, Value};
 use super::{MountSpec, OnDegraded, VolumeDriver, VolumeSpec, compose};
 use crate::name::VolumeName;
-use crate::replication::SIZE_MAX_BYTES;
+use crate::replica::SIZE_MAX_BYTES;
 use std::path::{Component, Path};
 
 /// Default size of a volume, bytes.

@@ -2,7 +2,7 @@
 
 use thermidor_model::command::Command;
 use thermidor_model::placement::{Action, Now, plan};
-use thermidor_model::replication::Position;
+use thermidor_model::replica::Position;
 use thermidor_model::telemetry::{Observed, Readiness, ReplicaReport, ReplicaState, Report};
 use thermidor_model::testing::{box_volume, done, mail, serving_home};
 use thermidor_model::{NodeId, State};

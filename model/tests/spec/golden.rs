@@ -12,7 +12,7 @@ use thermidor_model::spec::parse;
 const HOME: &str = "\nhome: maison\nradiators:\n  salon: { heats: room, power: 250 }\n  bureau: { heats: room, power: 120 }\n  ballon: { heats: water, tank: 200, power: 400 }\n";
 
 fn folder() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("golden")
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/golden")
 }
 
 fn outcome(text: &str, file_name: &str) -> String {

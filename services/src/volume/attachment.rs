@@ -18,7 +18,7 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 use thermidor_host::slowness;
 use thermidor_model::VolumeName;
-use thermidor_model::replication::PrimaryEvent;
+use thermidor_replication::PrimaryEvent;
 
 /// A volume process that is silent for this long is stuck, and its FUSE connection is aborted.
 pub const STALL_MAX: Duration = Duration::from_secs(10);

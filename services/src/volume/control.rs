@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::Duration;
 use thermidor_host::slowness;
-use thermidor_model::replication::scrub::ScrubRecord;
+use thermidor_model::scrub::ScrubRecord;
 use thermidor_model::state::Volume;
 use thermidor_model::telemetry::{ReplicaReport, ReplicaState, ResyncProgress};
 use thermidor_model::{NodeId, SnapshotName, VolumeName};

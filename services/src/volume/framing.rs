@@ -2,7 +2,7 @@
 
 use bytes::{Buf, Bytes, BytesMut};
 use std::io;
-use thermidor_model::replication::{EXTENT_BYTES, Frame};
+use thermidor_replication::{EXTENT_BYTES, Frame};
 
 /// Longest frame without its payload, bytes.
 const FRAME_MAX_BYTES: usize = 1 << 20;
@@ -64,8 +64,8 @@ pub fn decode(received: &mut BytesMut) -> io::Result<Option<(Frame, Bytes)>> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use thermidor_model::replication::{Extents, ImageHeader, ImageHistory, Op, OpKind, Position};
     use thermidor_model::{ReplicaId, VolumeName};
+    use thermidor_replication::{Extents, ImageHeader, ImageHistory, Op, OpKind, Position};
 
     fn op(len: u64) -> Frame {
         Frame::Op { seq: 9, op: Op { kind: OpKind::Write, offset: 4096, len } }

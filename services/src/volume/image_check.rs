@@ -6,8 +6,8 @@ use std::collections::BTreeSet;
 use std::io;
 use std::time::{Duration, Instant};
 use thermidor_model::NodeId;
-use thermidor_model::replication::EXTENT_BYTES;
-use thermidor_model::replication::scrub::{ChecksumState, offset_text};
+use thermidor_model::scrub::{ChecksumState, offset_text};
+use thermidor_replication::EXTENT_BYTES;
 
 /// How long the disk is read before the progress is updated.
 const SLICE: Duration = Duration::from_millis(200);
@@ -146,8 +146,8 @@ mod tests {
     use std::fs::File;
     use std::os::unix::fs::FileExt;
     use thermidor_model::ReplicaId;
-    use thermidor_model::replication::{Op, OpKind};
     use thermidor_model::testing::box_volume;
+    use thermidor_replication::{Op, OpKind};
 
     fn read(image: &Image) -> ImageCheck {
         let mut found = ImageCheck::of_image(image, image.durable_count());

@@ -11,8 +11,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::thread::JoinHandle;
-use thermidor_model::replication::scrub::ScrubRecord;
-use thermidor_model::replication::{LocalEffect, LocalEvent};
+use thermidor_model::scrub::ScrubRecord;
+use thermidor_replication::{LocalEffect, LocalEvent};
 
 /// Longest queue of a thread; the protocol has only a few jobs outstanding.
 const JOBS_MAX: usize = 256;
@@ -286,9 +286,9 @@ impl Drop for Disk {
 mod tests {
     use super::*;
     use std::sync::mpsc::channel;
-    use thermidor_model::replication::scrub::{ChecksumState, ExtentScan};
-    use thermidor_model::replication::{ImageHeader, Op, OpKind};
+    use thermidor_model::scrub::{ChecksumState, ExtentScan};
     use thermidor_model::{ReplicaId, VolumeName};
+    use thermidor_replication::{ImageHeader, Op, OpKind};
 
     #[test]
     fn stores_are_acknowledged_before_the_disk_operations_finish() {

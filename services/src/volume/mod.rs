@@ -2,7 +2,7 @@
 //! process is independent of the daemon, so services keep running when the daemon crashes or is upgraded.
 //!
 //! [`process::run`] is the process, [`control::VolumeControl`] its client in the daemon.
-//! [`thermidor_model::replication`] decides what is replicated, when a flush is answered and which replicas are in
+//! [`thermidor_replication`] decides what is replicated, when a flush is answered and which replicas are in
 //! sync. This module contains the disk, the sessions, the kernel's device and the mounts.
 
 mod attachment;

@@ -19,7 +19,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use thermidor_host::durable_file::remove_if_there;
 use thermidor_host::memory_cgroup;
-use thermidor_model::replication::scrub::Pace;
+use thermidor_model::scrub::Pace;
 use thermidor_model::{NodeId, VolumeName};
 use tokio::io::AsyncReadExt;
 use tokio::net::{UnixListener, UnixStream};

@@ -18,7 +18,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 use thermidor_host::slowness;
 use thermidor_model::NodeId;
-use thermidor_model::replication::{EXTENT_BYTES, Frame, PrimaryEvent, SecondaryEvent};
+use thermidor_replication::{EXTENT_BYTES, Frame, PrimaryEvent, SecondaryEvent};
 use tokio::net::{TcpListener, TcpStream};
 use tokio_rustls::{TlsAcceptor, TlsConnector, TlsStream};
 

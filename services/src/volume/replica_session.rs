@@ -17,7 +17,7 @@ use std::net::{Shutdown, TcpStream};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use thermidor_model::NodeId;
-use thermidor_model::replication::Frame;
+use thermidor_replication::Frame;
 use tokio::sync::oneshot;
 use tokio_rustls::TlsStream;
 

@@ -16,7 +16,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-use thermidor_model::replication::PrimaryEvent;
+use thermidor_replication::PrimaryEvent;
 
 /// Pause before a failed attempt is repeated.
 const AGAIN: Duration = Duration::from_secs(5);

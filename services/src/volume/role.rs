@@ -23,9 +23,9 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 use thermidor_host::slowness;
-use thermidor_model::replication::{CannotServe, Limits};
 use thermidor_model::state::Volume;
 use thermidor_model::{NodeId, ReplicaId, SnapshotName};
+use thermidor_replication::{CannotServe, Limits};
 use tokio::sync::Notify;
 use tokio::task::AbortHandle;
 

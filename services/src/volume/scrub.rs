@@ -10,8 +10,8 @@ use bytes::Bytes;
 use std::time::Duration;
 use thermidor_host::clock::unix_ms;
 use thermidor_model::NodeId;
-use thermidor_model::replication::scrub::ScrubRecord;
-use thermidor_model::replication::{FetchedExtent, PrimaryEvent};
+use thermidor_model::scrub::ScrubRecord;
+use thermidor_replication::{FetchedExtent, PrimaryEvent};
 
 /// How long a requested comparison may take to start.
 const BEGIN_MAX: Duration = Duration::from_secs(3);

@@ -3,7 +3,7 @@
 use std::io;
 use std::path::Path;
 use thermidor_host::durable_file::write_volatile;
-use thermidor_model::replication::scrub::ScrubRecord;
+use thermidor_model::scrub::ScrubRecord;
 
 /// Version of the stored progress, which is a pair of version and record.
 const VERSION: u32 = 1;

@@ -16,7 +16,7 @@ use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 use thermidor_host::clock::boottime_ns;
-use thermidor_model::replication::{
+use thermidor_replication::{
     Frame, Limits, LocalEvent, Secondary, SecondaryEffect, SecondaryEvent, SessionRefusal,
 };
 
@@ -293,7 +293,7 @@ impl SecondaryOwner {
     fn execute(&mut self, effect: SecondaryEffect, events: &mut VecDeque<SecondaryEvent>) {
         match effect {
             SecondaryEffect::Local(local) => {
-                use thermidor_model::replication::LocalEffect::Store;
+                use thermidor_replication::LocalEffect::Store;
                 let payload = match &local {
                     Store { id, .. } => self.payloads.remove(id).map(|(_, bytes)| bytes),
                     _ => None,

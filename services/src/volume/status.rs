@@ -4,8 +4,8 @@ use super::control::{ReplicaView, Status};
 use super::io_threads::FULL;
 use super::role::{Process, Role};
 use std::collections::BTreeMap;
-use thermidor_model::replication::EXTENT_BYTES;
 use thermidor_model::telemetry::{ReplicaState, ResyncProgress};
+use thermidor_replication::EXTENT_BYTES;
 
 /// The message for an in-sync replica whose disk was reset to an older state.
 const OUTDATED: &str =

@@ -20,7 +20,7 @@ use std::time::{Duration, Instant};
 use thermidor_host::clock::boottime_ns;
 use thermidor_host::memory_cgroup;
 use thermidor_model::command::Proposal;
-use thermidor_model::replication::scrub::Pace;
+use thermidor_model::scrub::Pace;
 use thermidor_model::spec::OnDegraded;
 use thermidor_model::state::{Member, Role, Volume};
 use thermidor_model::telemetry::ReplicaState;

@@ -5,8 +5,8 @@ use super::{MIB, all_alike};
 use std::fs::File;
 use std::io::Write;
 use std::path::Path;
-use thermidor_model::replication::{Limits, ResyncMode};
 use thermidor_model::telemetry::ResyncProgress;
+use thermidor_replication::{Limits, ResyncMode};
 
 /// A volume of which only a small part is written in these tests.
 const LARGE: u64 = 256 * MIB;

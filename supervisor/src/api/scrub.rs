@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 use thermidor_model::NodeId;
 use thermidor_model::name::UnixMs;
-use thermidor_model::replication::scrub::{ScrubRecord, offset_text};
+use thermidor_model::scrub::{ScrubRecord, offset_text};
 use thermidor_model::state::{State, Volume};
 pub use thermidor_services::volume::image_check::{CheckStage, ImageCheck};
 
@@ -83,7 +83,7 @@ impl ScrubStatus {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use thermidor_model::replication::scrub::{ChecksumState, ExtentScan, Finding};
+    use thermidor_model::scrub::{ChecksumState, ExtentScan, Finding};
     use thermidor_model::testing::{box_volume, serving_home};
 
     #[test]

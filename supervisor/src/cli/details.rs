@@ -5,7 +5,7 @@ use crate::api::scrub::ScrubStatus;
 use crate::api::status::{RadiatorLine, ServiceLine, VolumeLine};
 use crate::cli::output::{celsius, local_time, probe_text, replica_state, watts};
 use crate::format::bytes;
-use thermidor_model::replication::ResyncMode;
+use thermidor_model::replica::ResyncMode;
 use thermidor_model::telemetry::ResyncProgress;
 
 /// One line for each name and value, aligned.

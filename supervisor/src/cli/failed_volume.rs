@@ -6,7 +6,7 @@ use crate::api::{CommandError, Request, client};
 use crate::paths::Paths;
 use std::io::{IsTerminal, Write};
 use std::time::Duration;
-use thermidor_model::replication::scrub::offset_text;
+use thermidor_model::scrub::offset_text;
 use thermidor_model::{NodeId, VolumeName};
 
 /// How often the progress is read.

@@ -21,7 +21,7 @@ use thermidor_backup::vault_process;
 use thermidor_host::clock::boottime_ns;
 use thermidor_host::{descriptors, memory_cgroup};
 use thermidor_model::VolumeName;
-use thermidor_model::replication::scrub::Pace;
+use thermidor_model::scrub::Pace;
 use thermidor_model::telemetry::LeaseGrant;
 use thermidor_raft::{HomeClient, Identity, listening_ip};
 use thermidor_services::docker::usual_socket;

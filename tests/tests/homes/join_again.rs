@@ -5,7 +5,7 @@ use std::os::unix::fs::MetadataExt;
 use std::time::Duration;
 use thermidor_lab::command::until;
 use thermidor_lab::home::Status;
-use thermidor_model::replication::ResyncMode;
+use thermidor_model::replica::ResyncMode;
 use thermidor_services::volume::control::VolumeControl;
 use thermidor_tests::homes::three_radiators::{RADIATORS, RecordHome, SERVICE};
 

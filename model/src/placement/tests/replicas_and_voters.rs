@@ -4,7 +4,7 @@ use super::fixture::*;
 use crate::command::Command;
 use crate::name::ReplicaId;
 use crate::placement::{Action, replica_id};
-use crate::replication::Position;
+use crate::replica::Position;
 use crate::state::{Off, Role};
 use crate::telemetry::LeaseState;
 use crate::testing;

@@ -12,7 +12,7 @@ use std::io;
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use thermidor_model::ReplicaId;
-use thermidor_model::replication::scrub::ChecksumState;
+use thermidor_model::scrub::ChecksumState;
 
 const CHECKSUM_BYTES: usize = 32;
 const HASH_BYTES: usize = 24;

@@ -2,8 +2,8 @@
 //! so a torn write damages only the newer slot.
 
 use serde::{Deserialize, Serialize};
-use thermidor_model::replication::{ImageHeader, ImageHistory, WIRE_VERSION};
 use thermidor_model::{ReplicaId, VolumeName};
+use thermidor_replication::{ImageHeader, ImageHistory, WIRE_VERSION};
 
 /// The first bytes of a slot.
 const MAGIC: [u8; 8] = *b"THERMVOL";
@@ -161,8 +161,8 @@ impl Header {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use thermidor_model::replication::Position;
     use thermidor_model::{ReplicaId, VolumeName};
+    use thermidor_replication::Position;
 
     fn header(count: u64) -> Header {
         let mut image = ImageHeader::new(VolumeName::new("mail").unwrap(), ReplicaId(7), 1 << 20);

@@ -8,7 +8,7 @@ use std::io;
 use std::sync::OnceLock;
 use std::sync::atomic::Ordering;
 use thermidor_host::disk_space::DiskSpace;
-use thermidor_model::replication::{ImageHeader, Op, OpKind};
+use thermidor_replication::{ImageHeader, Op, OpKind};
 
 /// Free space at which a disk that was full is tried again, bytes.
 const ROOM_MIN_BYTES: u64 = 32 << 20;

@@ -33,9 +33,9 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use thermidor_host::clock::boottime_ns;
 use thermidor_host::durable_file::sync_dir;
-use thermidor_model::replication::scrub::{ChecksumState, ExtentScan};
-use thermidor_model::replication::{self, EXTENT_BYTES, ImageHeader, Op, OpKind, SIZE_MAX_BYTES};
+use thermidor_model::scrub::{ChecksumState, ExtentScan};
 use thermidor_model::{ReplicaId, VolumeName};
+use thermidor_replication::{self as replication, EXTENT_BYTES, ImageHeader, Op, OpKind, SIZE_MAX_BYTES};
 use unreadable::UnreadableParts;
 
 const MARKS_OFFSET: u64 = 64 << 10;

@@ -4,7 +4,7 @@
 use parking_lot::Mutex;
 use std::io;
 use std::sync::{Arc, OnceLock, Weak};
-use thermidor_model::replication::Op;
+use thermidor_replication::Op;
 
 /// The copies of one image that are not read yet. Clones are the same.
 #[derive(Debug, Clone, Default)]

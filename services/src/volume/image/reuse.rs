@@ -12,8 +12,8 @@ use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use thermidor_host::disk_space::DiskSpace;
 use thermidor_host::durable_file::{remove_if_there, sync_dir};
-use thermidor_model::replication::{EXTENT_BYTES, ImageHeader};
 use thermidor_model::{ReplicaId, VolumeName};
+use thermidor_replication::{EXTENT_BYTES, ImageHeader};
 
 /// A copy is flushed after so many extents: the replicas in use on this disk must not wait behind all of it.
 const FLUSH_EVERY: u64 = 32;

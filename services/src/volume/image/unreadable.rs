@@ -6,8 +6,8 @@ use super::{EXTENT_BYTES, Image, SLOT_BYTES};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use thermidor_model::NodeId;
-use thermidor_model::replication::Op;
-use thermidor_model::replication::scrub::ChecksumState;
+use thermidor_model::scrub::ChecksumState;
+use thermidor_replication::Op;
 
 /// How much is read at once from an extent that cannot be read as a whole, bytes: disks lose at least that much.
 const PIECE_BYTES: usize = 4096;

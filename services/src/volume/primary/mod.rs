@@ -21,10 +21,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{SyncSender, sync_channel};
 use std::thread::JoinHandle;
 use thermidor_host::clock::boottime_ns;
-use thermidor_model::replication::scrub::{Pace, ScrubRecord};
-use thermidor_model::replication::{self, CannotServe, DeviceOp, Op, OpKind, PrimaryEvent, Progress};
+use thermidor_model::scrub::{Pace, ScrubRecord};
 use thermidor_model::state::Volume;
 use thermidor_model::{NodeId, VolumeName};
+use thermidor_replication::{self as replication, CannotServe, DeviceOp, Op, OpKind, PrimaryEvent, Progress};
 
 /// Longest queue of messages for the owner; senders wait when it is full.
 const QUEUE_MAX: usize = 1024;

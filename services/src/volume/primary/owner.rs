@@ -18,11 +18,11 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender};
 use std::time::{Duration, Instant};
 use thermidor_host::clock::boottime_ns;
 use thermidor_host::slowness;
-use thermidor_model::replication::scrub::{Pace, ScrubRecord};
-use thermidor_model::replication::{
-    self, DeviceOp, Frame, LocalEffect, PrimaryEffect, PrimaryEvent, Progress, ProposalResult,
-};
+use thermidor_model::scrub::{Pace, ScrubRecord};
 use thermidor_model::{Command, NodeId, Outcome};
+use thermidor_replication::{
+    self as replication, DeviceOp, Frame, LocalEffect, PrimaryEffect, PrimaryEvent, Progress, ProposalResult,
+};
 
 const TICK: Duration = Duration::from_millis(20);
 /// The tick while nothing is written and all replicas are equal.

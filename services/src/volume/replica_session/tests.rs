@@ -4,8 +4,8 @@ use super::*;
 use rustls::pki_types::{PrivateKeyDer, ServerName};
 use rustls::{ClientConfig, RootCertStore, ServerConfig};
 use std::sync::mpsc::{Receiver, Sender, channel};
-use thermidor_model::replication::{Op, OpKind};
 use thermidor_model::{ReplicaId, VolumeName};
+use thermidor_replication::{Op, OpKind};
 use tokio::net::{TcpListener, TcpStream as Stream};
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 

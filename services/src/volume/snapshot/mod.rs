@@ -30,8 +30,8 @@ use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 use thermidor_host::clock::unix_ms;
 use thermidor_host::durable_file::remove_dir_if_there;
-use thermidor_model::replication::Op;
 use thermidor_model::{ReplicaId, SnapshotName};
+use thermidor_replication::Op;
 
 /// Limit of snapshots per replica.
 pub const SNAPSHOTS_MAX: usize = 4;

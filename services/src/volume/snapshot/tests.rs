@@ -5,7 +5,7 @@ use super::*;
 use crate::volume::image::Image;
 use std::sync::atomic::AtomicBool;
 use thermidor_model::VolumeName;
-use thermidor_model::replication::{EXTENT_BYTES, OpKind};
+use thermidor_replication::{EXTENT_BYTES, OpKind};
 
 const SIZE: u64 = 6 * EXTENT_BYTES + 4096;
 

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use serde_json::Value;
 use std::collections::BTreeSet;
 use std::time::Duration;
-use thermidor_model::replication::scrub::ScrubRecord;
+use thermidor_model::scrub::ScrubRecord;
 use thermidor_model::state::{State, Weight};
 use thermidor_model::telemetry::ReplicaState;
 use thermidor_model::{Command, VolumeName};
@@ -111,7 +111,7 @@ pub async fn answer(paths: &Paths, body: Bytes) -> Result<Bytes, String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use thermidor_model::replication::scrub::{Finding, Repair};
+    use thermidor_model::scrub::{Finding, Repair};
     use thermidor_model::testing::{box_volume, serving_home};
 
     #[test]

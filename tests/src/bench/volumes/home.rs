@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 use std::process::Child;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-use thermidor_model::replication::scrub::Pace;
+use thermidor_model::scrub::Pace;
 use thermidor_model::spec::OnDegraded;
 use thermidor_model::state::{Member, Role, Volume};
 use thermidor_model::telemetry::ReplicaState;

@@ -1,0 +1,578 @@
+//! The order of operations on the local image, for both roles: an extent is marked and noted before it is written,
+//! overlapping writes happen in order, and a sync waits for the writes that it covers.
+
+use super::mark_allowance::MarkAllowance;
+use super::messages::{Extents, Image, ImageHeader, ImageHistory, Op, OpKind};
+use super::{Limits, Rules};
+use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, VecDeque};
+use thermidor_model::replica::{EXTENT_BYTES, Position};
+use thermidor_model::scrub::{ExtentScan, ScrubRecord};
+
+/// What the shell has to do with the local image.
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+pub enum LocalEffect {
+    /// Write, discard or zero. Answered by [`LocalEvent::Stored`].
+    Store {
+        /// The number (primary) or handle (secondary) of the bytes.
+        id: u64,
+        op: Op,
+    },
+    /// Durably invalidate the checksums of the extents to mark, then mark and unmark. Answered by [`LocalEvent::Marked`].
+    Mark {
+        /// Extents to mark, durable before the answer.
+        mark: Vec<u64>,
+        /// Extents to unmark, durable at any time.
+        unmark: Vec<u64>,
+        /// Extents to add to the map, durable before the answer.
+        note: Vec<u64>,
+        /// Extents to remove from the map, durable at any time.
+        forget: Vec<u64>,
+    },
+    /// Write the header, then `fdatasync`. Answered by [`LocalEvent::Synced`].
+    Sync {
+        /// Returned in the answer.
+        id: u64,
+        /// Contains the position of the previous sync, and the number of this one.
+        header: ImageHeader,
+    },
+    /// Write the header durably. Answered by [`LocalEvent::HeaderSaved`]. If the header is torn, all checksums are durably
+    /// invalidated first.
+    SaveHeader {
+        header: ImageHeader,
+        /// Extents to add to the map, durable before the header.
+        note: Vec<u64>,
+    },
+    /// Read an extent from the disk, not from the page cache. Answered by [`LocalEvent::Scrubbed`], also after a disk
+    /// error. Until then no `Store` that touches the extent is outstanding.
+    Scrub {
+        /// Returned in the answer.
+        id: u64,
+        extent: u64,
+    },
+    /// Store the hash of an extent that all replicas have in common, until its checksum is invalidated. In order with
+    /// `Mark` and `SaveHeader`, durable at any time, without an answer.
+    StoreChecksum { extent: u64, hash: [u8; 32] },
+    /// Store the progress of the search for bit rot, durable at any time, without an answer.
+    Note(ScrubRecord),
+}
+
+/// Results of [`LocalEffect`]s.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum LocalEvent {
+    Stored {
+        id: u64,
+    },
+    /// The `Mark` is durable.
+    Marked,
+    /// The `Sync` is done.
+    Synced {
+        id: u64,
+    },
+    /// The `SaveHeader` is durable.
+    HeaderSaved,
+    /// The `Scrub` is done.
+    Scrubbed {
+        id: u64,
+        found: ExtentScan,
+    },
+    /// An operation found no free space. Earlier ones are stored or not, as after a crash.
+    Full {
+        error: String,
+    },
+    /// An operation failed.
+    Failed {
+        error: String,
+    },
+}
+
+/// In place of the last write's number, for marks from before the start: unknown until the next flush.
+pub(super) const UNKNOWN: u64 = u64::MAX;
+
+#[derive(Debug, Clone, Hash)]
+struct Queued {
+    id: u64,
+    op: Op,
+    mark: bool,
+    note: bool,
+    /// Only read the extent.
+    scrub: bool,
+}
+
+/// A `Mark` that is not answered yet.
+#[derive(Debug, Clone, Default, Hash)]
+struct Marking {
+    marks: BTreeMap<u64, u64>,
+    notes: BTreeMap<u64, u64>,
+}
+
+#[derive(Debug, Clone, Copy, Hash)]
+struct SyncRequest {
+    seq: u64,
+    after: u64,
+}
+
+/// The local image with everything that is queued or under way for it.
+#[derive(Debug, Clone, Hash)]
+pub(super) struct LocalImage {
+    /// The current header; the one on disk may be older.
+    pub header: ImageHeader,
+    /// Everything up to this number is durable on every in-sync member.
+    pub clean: u64,
+    /// Everything up to this number of the current epoch is durable here.
+    pub durable: u64,
+    /// Everything up to this number is durable on every replica, including unreachable ones.
+    pub everywhere: u64,
+    marked_max: usize,
+    noted_max: usize,
+    allowance: MarkAllowance,
+    /// Whether a mark or map entry may have the number `UNKNOWN`.
+    has_unknown: bool,
+    mark_first: bool,
+    /// Marked extents, by the number of their last write.
+    marked: BTreeMap<u64, u64>,
+    noted: BTreeMap<u64, u64>,
+    to_mark: BTreeMap<u64, u64>,
+    to_note: BTreeMap<u64, u64>,
+    marking: Option<Marking>,
+    /// Extents to add to the map with the next header.
+    adopted: Vec<u64>,
+    /// Entries of the map up to this number were already removed as far as possible.
+    looked: u64,
+    queue: VecDeque<Queued>,
+    outstanding: BTreeMap<u64, Op>,
+    /// Extents being scrubbed, by id.
+    scrubbing: BTreeMap<u64, Op>,
+    checksums: Vec<(u64, [u8; 32])>,
+    syncs: VecDeque<SyncRequest>,
+    syncing: Option<u64>,
+    /// Marks of all clean extents should go.
+    sweep: bool,
+    save: bool,
+    saving: bool,
+    /// The next header makes the device shorter.
+    shrink: bool,
+    /// `past` in the header on disk. Only marks and map entries from before that may go.
+    past: ImageHistory,
+    /// `past` in headers that are being written: with a sync, and by `SaveHeader`.
+    past_to_be: (Option<ImageHistory>, Option<ImageHistory>),
+    prove_position: bool,
+    adopt_after_removals: bool,
+    /// As in [`Image::opened_ms`].
+    pub opened_ms: Option<u64>,
+}
+
+impl LocalImage {
+    pub fn new(image: Image, touched: u64, limits: &Limits, rules: &Rules) -> Self {
+        Self {
+            past: image.header.past,
+            past_to_be: (None, None),
+            prove_position: rules.prove_position,
+            adopt_after_removals: rules.adopt_after_removals,
+            opened_ms: image.opened_ms,
+            header: image.header,
+            clean: 0,
+            durable: 0,
+            everywhere: 0,
+            marked_max: limits.marked_max,
+            noted_max: limits.noted_max,
+            allowance: MarkAllowance::new(limits.marked_more_max),
+            has_unknown: touched == UNKNOWN,
+            mark_first: rules.mark_first,
+            marked: image.marked.into_iter().map(|extent| (extent, touched)).collect(),
+            noted: image.noted.into_iter().map(|extent| (extent, touched)).collect(),
+            to_mark: BTreeMap::new(),
+            to_note: BTreeMap::new(),
+            marking: None,
+            adopted: Vec::new(),
+            looked: 0,
+            queue: VecDeque::new(),
+            outstanding: BTreeMap::new(),
+            scrubbing: BTreeMap::new(),
+            checksums: Vec::new(),
+            syncs: VecDeque::new(),
+            syncing: None,
+            sweep: false,
+            save: false,
+            saving: false,
+            shrink: false,
+        }
+    }
+
+    /// Queues a change. `mark`: its extents must be marked first. They are added to the map in any case, unless the map
+    /// is not valid.
+    pub fn store(&mut self, id: u64, seq: u64, op: Op, mark: bool) {
+        let mark = mark && self.mark_first;
+        let note = mark || self.mark_first && self.header.line != 0;
+        for extent in op.extents() {
+            let marking = self.marking.as_mut();
+            let (marks, notes) = marking.map_or((None, None), |m| (Some(&mut m.marks), Some(&mut m.notes)));
+            if mark && !renumber(&mut self.marked, marks, extent, seq) {
+                self.to_mark.insert(extent, seq);
+            }
+            if note && !renumber(&mut self.noted, notes, extent, seq) {
+                self.to_note.insert(extent, seq);
+            }
+        }
+        self.queue.push_back(Queued { id, op, mark, note, scrub: false });
+    }
+
+    /// The image is equal to the primary's at `seq`: with the next header its map belongs to that line, and contains
+    /// what the primary's map does.
+    pub fn adopt(&mut self, line: u64, noted: &Extents, replicas: Option<Position>, seq: u64) {
+        self.header.line = line;
+        let past = &mut self.header.past;
+        past.replicas = past.replicas.max(replicas.unwrap_or_default());
+        for extent in noted.within(self.header.size_bytes.div_ceil(EXTENT_BYTES)) {
+            if let Entry::Vacant(new) = self.noted.entry(extent) {
+                new.insert(seq);
+                self.adopted.push(extent);
+            }
+        }
+    }
+
+    /// The map, including entries that are being written.
+    pub fn map(&self) -> impl Iterator<Item = u64> + '_ {
+        let under_way = self.marking.iter().flat_map(|m| m.notes.keys()).chain(self.to_note.keys());
+        self.noted.keys().chain(under_way).copied()
+    }
+
+    /// Changes the size of the device. No store begins before that is durable. Marks and map entries beyond a new,
+    /// shorter end are dropped.
+    pub fn resize(&mut self, size_bytes: u64) {
+        self.shrink = size_bytes < self.header.size_bytes;
+        self.header.size_bytes = size_bytes;
+        let extents = size_bytes.div_ceil(EXTENT_BYTES);
+        let known = [&mut self.marked, &mut self.noted, &mut self.to_mark, &mut self.to_note];
+        let under_way = self.marking.iter_mut().flat_map(|m| [&mut m.marks, &mut m.notes]);
+        known.into_iter().chain(under_way).for_each(|of| of.retain(|extent, _| *extent < extents));
+        self.adopted.retain(|extent| *extent < extents);
+        self.save_header();
+    }
+
+    /// Promises a new epoch and starts numbering again: the numbers of marks and map entries no longer apply. Marks that
+    /// were no longer needed go, so that the new primary need not compare their extents.
+    pub fn begin_epoch(&mut self, epoch: u64) {
+        let needless: Vec<u64> = self.needless_marks().collect();
+        self.header.promised = epoch;
+        (self.clean, self.durable, self.everywhere, self.looked) = (0, 0, 0, 0);
+        self.renumber_marks(true, UNKNOWN);
+        self.sweep |= !needless.is_empty();
+        self.marked.extend(needless.into_iter().map(|extent| (extent, 0)));
+    }
+
+    /// Whether marks could go that the next epoch would otherwise compare.
+    pub fn has_needless_marks(&self) -> bool {
+        // Marks from `begin_epoch` have the number 0. They go anyway, unless the image was abandoned.
+        self.clean > 0 && self.needless_marks().next().is_some()
+    }
+
+    fn needless_marks(&self) -> impl Iterator<Item = u64> + '_ {
+        let clean = self.recorded_clean();
+        self.marked.iter().filter(move |(_, touched)| **touched <= clean).map(|(extent, _)| *extent)
+    }
+
+    /// The number up to which marks may go. A queued write may be durable everywhere else, and still needs its mark.
+    fn recorded_clean(&self) -> u64 {
+        self.recorded_part(self.past.members, self.clean.min(self.durable))
+    }
+
+    /// Queues the scrub of an extent, between the changes before and after it.
+    pub fn scrub_extent(&mut self, id: u64, extent: u64) {
+        let op = Op { kind: OpKind::Zero, offset: extent * EXTENT_BYTES, len: EXTENT_BYTES };
+        self.queue.push_back(Queued { id, op, mark: false, note: false, scrub: true });
+    }
+
+    /// Checksums an extent, unless a change of it is under way or may not be durable everywhere.
+    pub fn store_checksum(&mut self, extent: u64, hash: [u8; 32]) {
+        let marking = self.marking.as_ref().is_some_and(|m| m.marks.contains_key(&extent));
+        let marked = marking || self.marked.contains_key(&extent) || self.to_mark.contains_key(&extent);
+        if !marked && !self.has_unstored_change(extent) && !self.header.torn && !self.header.failed {
+            self.checksums.push((extent, hash));
+        }
+    }
+
+    /// Requests a sync of everything queued so far, as position `seq`.
+    pub fn sync(&mut self, seq: u64) {
+        let queued = self.queue.back().map(|q| q.id);
+        let after = queued.or_else(|| self.outstanding.keys().next_back().copied()).unwrap_or(0);
+        self.syncs.push_back(SyncRequest { seq, after });
+    }
+
+    /// Requests that all marks go whose writes are durable on every member: the next epoch then has nothing to compare.
+    pub fn clear_durable_marks(&mut self) {
+        self.sweep = true;
+    }
+
+    /// Requests a durable write of the header. No store begins before that.
+    pub fn save_header(&mut self) {
+        self.save = true;
+    }
+
+    /// Whether the current header is on disk, apart from its position.
+    pub fn header_saved(&self) -> bool {
+        !self.save && !self.saving
+    }
+
+    /// Whether a change of the extent is not stored yet.
+    pub fn has_unstored_change(&self, extent: u64) -> bool {
+        let touches = |op: &Op| op.extents().contains(&extent);
+        self.outstanding.values().any(touches) || self.queue.iter().any(|q| touches(&q.op))
+    }
+
+    /// Whether all changes up to this id are stored.
+    pub fn stored_up_to(&self, id: u64) -> bool {
+        self.outstanding.keys().next().is_none_or(|first| *first > id)
+            && self.queue.front().is_none_or(|first| first.id > id)
+    }
+
+    /// The first change whose `Store` was not returned yet.
+    pub fn first_queued(&self) -> Option<u64> {
+        self.queue.front().map(|q| q.id)
+    }
+
+    pub fn is_idle(&self) -> bool {
+        self.queue.is_empty()
+            && self.outstanding.is_empty()
+            && self.syncing.is_none()
+            && self.syncs.is_empty()
+            && self.marking.is_none()
+            && !self.sweep
+            && self.header_saved()
+    }
+
+    /// Whether so many dirty extents are marked that a flush is needed.
+    pub fn needs_flush(&self) -> bool {
+        self.marked.len() + self.to_mark.len() > 2 * self.marked_max
+            && self.marked.values().all(|touched| *touched > self.clean)
+    }
+
+    /// Drops everything that has not begun; what is outstanding still ends.
+    pub fn drop_queued(&mut self) {
+        self.queue.clear();
+        self.syncs.clear();
+        self.to_mark.clear();
+        self.to_note.clear();
+    }
+
+    /// All marked extents, including those being marked.
+    pub fn marks(&self) -> impl Iterator<Item = u64> + '_ {
+        self.marked.keys().chain(self.marking.iter().flat_map(|m| m.marks.keys())).copied()
+    }
+
+    /// Sets the number of marks and map entries whose last write is unknown, or of all with a lower number (`UNKNOWN`:
+    /// forget all numbers). A higher number stays, because `seq` does not cover that change.
+    pub fn renumber_marks(&mut self, all: bool, seq: u64) {
+        // This is called for each flush, and the map may be long.
+        if !std::mem::replace(&mut self.has_unknown, seq == UNKNOWN) && !all {
+            return;
+        }
+        let under_way =
+            self.marking.iter_mut().flat_map(|m| m.marks.values_mut().chain(m.notes.values_mut()));
+        for touched in self.marked.values_mut().chain(self.noted.values_mut()).chain(under_way) {
+            if *touched == UNKNOWN || all && *touched < seq {
+                *touched = seq;
+            }
+        }
+    }
+
+    /// Takes a result. After a sync it returns the position that is now durable.
+    pub fn answered(&mut self, event: &LocalEvent) -> Option<u64> {
+        match event {
+            LocalEvent::Stored { id } => {
+                self.outstanding.remove(id);
+            }
+            LocalEvent::Marked => {
+                if let Some(marking) = self.marking.take() {
+                    self.marked.extend(marking.marks);
+                    self.noted.extend(marking.notes);
+                }
+            }
+            LocalEvent::Synced { id } if self.syncing == Some(*id) => {
+                self.syncing = None;
+                self.past = self.past_to_be.0.take().unwrap_or(self.past);
+                return Some(*id);
+            }
+            LocalEvent::HeaderSaved => {
+                self.saving = false;
+                self.past = self.past_to_be.1.take().unwrap_or(self.past);
+            }
+            LocalEvent::Scrubbed { id, .. } => {
+                self.scrubbing.remove(id);
+            }
+            LocalEvent::Synced { .. } | LocalEvent::Full { .. } | LocalEvent::Failed { .. } => {}
+        }
+        None
+    }
+
+    /// After an I/O error only the header is saved once more, as failed. Returns whether it was the first error.
+    pub fn failed(&mut self) -> bool {
+        let first = !self.header.failed;
+        self.header.failed = true;
+        self.abandon();
+        self.save = first;
+        first
+    }
+
+    /// Drops everything, including results that have not come yet.
+    pub fn abandon(&mut self) {
+        self.drop_queued();
+        self.outstanding.clear();
+        self.scrubbing.clear();
+        self.checksums.clear();
+        self.syncing = None;
+        self.marking = None;
+        self.adopted.clear();
+        self.clean = 0;
+        self.sweep = false;
+        (self.save, self.saving) = (false, false);
+    }
+
+    /// Records in the header what the others have by now.
+    fn update_history(&mut self) {
+        let epoch = self.header.promised;
+        let had = |seq: u64| Position { epoch, seq: seq.min(self.durable) };
+        let (members, replicas) = (had(self.clean), had(self.everywhere));
+        let past = &mut self.header.past;
+        if members.seq > 0 {
+            past.members = past.members.max(members);
+        }
+        if replicas.seq > 0 {
+            past.replicas = past.replicas.max(replicas);
+        }
+    }
+
+    /// The part of `seq` that the header on disk already records as durable elsewhere.
+    fn recorded_part(&self, past: Position, seq: u64) -> u64 {
+        match past {
+            _ if !self.prove_position => seq,
+            Position { epoch, seq: said } if epoch == self.header.promised => seq.min(said),
+            _ => 0,
+        }
+    }
+
+    /// Returns everything that can begin now.
+    pub fn start_ready(&mut self, out: &mut Vec<LocalEffect>) {
+        self.update_history();
+        // A mark may go only after the header on disk records that its writes are durable everywhere.
+        let recorded = |past: &ImageHistory| (past.members, past.replicas);
+        let unsaved = self.prove_position && recorded(&self.header.past) != recorded(&self.past);
+        self.save |= self.sweep && unsaved && self.header_saved();
+        // Checksums come before new marks, which may have to invalidate them.
+        out.extend(
+            self.checksums.drain(..).map(|(extent, hash)| LocalEffect::StoreChecksum { extent, hash }),
+        );
+        // Operations beyond the new end of a shorter device have to end first.
+        let over = self.outstanding.is_empty() && self.scrubbing.is_empty();
+        // A `Mark` that is under way may remove from the map what was adopted since, so the header waits for it.
+        let forgets = self.adopt_after_removals && self.marking.is_some() && !self.adopted.is_empty();
+        if self.save && !self.saving && !forgets && (over || !self.shrink) {
+            (self.save, self.shrink) = (false, false);
+            self.saving = true;
+            self.past_to_be.1 = Some(self.header.past);
+            let note = std::mem::take(&mut self.adopted);
+            out.push(LocalEffect::SaveHeader { header: self.header.clone(), note });
+        }
+        self.update_marks(out);
+        while self.header_saved() && self.can_start_first() {
+            let Some(Queued { id, op, scrub, .. }) = self.queue.pop_front() else { break };
+            if scrub {
+                self.scrubbing.insert(id, op);
+                out.push(LocalEffect::Scrub { id, extent: op.offset / EXTENT_BYTES });
+                continue;
+            }
+            self.outstanding.insert(id, op);
+            out.push(LocalEffect::Store { id, op });
+        }
+        // The header goes first: the image would be considered old if it had acknowledged more than its header on disk
+        // records.
+        if self.syncing.is_none() && self.header_saved() {
+            let ready = self.syncs.iter().take_while(|w| self.stored_up_to(w.after)).count();
+            let last = self.syncs.drain(..ready).next_back();
+            if let Some(SyncRequest { seq, .. }) = last {
+                self.syncing = Some(seq);
+                if self.header.epoch == self.header.promised {
+                    self.header.past.asked_seq = seq;
+                }
+                self.past_to_be.0 = Some(self.header.past);
+                out.push(LocalEffect::Sync { id: seq, header: self.header.clone() });
+            }
+        }
+    }
+
+    fn update_marks(&mut self, out: &mut Vec<LocalEffect>) {
+        let clean = self.recorded_clean();
+        let everywhere = self.recorded_part(self.past.replicas, self.everywhere.min(self.durable));
+        let noted_max = self.noted_max + self.allowance.extents();
+        let long = self.noted.len() + self.to_note.len() > noted_max && everywhere > self.looked;
+        let nothing_to_do = self.to_mark.is_empty() && self.to_note.is_empty() && !self.sweep && !long;
+        if nothing_to_do || self.marking.is_some() || !self.header_saved() {
+            return;
+        }
+        let marks = std::mem::take(&mut self.to_mark);
+        let notes = std::mem::take(&mut self.to_note);
+        let sweep = std::mem::take(&mut self.sweep);
+        let kept = |max: usize| if sweep { 0 } else { max };
+        marks.keys().for_each(|extent| self.allowance.marked(*extent));
+        let marked_max = self.marked_max + self.allowance.extents();
+        let unmark = take_oldest(&mut self.marked, marks.len(), kept(marked_max), clean);
+        self.allowance.unmarked(&unmark);
+        let mut forget = Vec::new();
+        // This goes through the whole map, which may be long while a replica is away.
+        if sweep || long {
+            self.looked = everywhere;
+            forget = take_oldest(&mut self.noted, notes.len(), kept(noted_max), everywhere);
+        }
+        let keys = |extents: &BTreeMap<u64, u64>| extents.keys().copied().collect::<Vec<_>>();
+        let (mark, note) = (keys(&marks), keys(&notes));
+        if [&mark, &unmark, &note, &forget].iter().any(|extents| !extents.is_empty()) {
+            out.push(LocalEffect::Mark { mark, unmark, note, forget });
+            self.marking = Some(Marking { marks, notes });
+        }
+    }
+
+    fn can_start_first(&self) -> bool {
+        self.queue.front().is_some_and(|q| {
+            let marked = !q.mark || q.op.extents().all(|x| self.marked.contains_key(&x));
+            let noted = !q.note || q.op.extents().all(|x| self.noted.contains_key(&x));
+            let mut begun = self.outstanding.values().chain(self.scrubbing.values().filter(|_| !q.scrub));
+            marked && noted && !begun.any(|op| op.overlaps(&q.op))
+        })
+    }
+
+    /// The image, for the next machine.
+    pub fn into_image(self) -> Image {
+        let (marked, noted) = (self.marks().collect(), self.map().collect());
+        Image { header: self.header, marked, noted, opened_ms: self.opened_ms }
+    }
+}
+
+/// Sets the number of an extent's last write where the extent is known; returns whether it is.
+fn renumber(
+    known: &mut BTreeMap<u64, u64>,
+    under_way: Option<&mut BTreeMap<u64, u64>>,
+    extent: u64,
+    seq: u64,
+) -> bool {
+    let touched = known.get_mut(&extent).or_else(|| under_way.and_then(|more| more.get_mut(&extent)));
+    touched.map(|touched| *touched = seq).is_some()
+}
+
+/// Removes the oldest entries beyond `kept`, leaving space for `coming` new ones, but none later than `clean`.
+fn take_oldest(known: &mut BTreeMap<u64, u64>, coming: usize, kept: usize, clean: u64) -> Vec<u64> {
+    let over = (known.len() + coming).saturating_sub(kept);
+    if over == 0 {
+        return Vec::new();
+    }
+    let mut old: Vec<(u64, u64)> = known
+        .iter()
+        .filter(|(_, touched)| **touched <= clean)
+        .map(|(extent, touched)| (*touched, *extent))
+        .collect();
+    old.sort_unstable();
+    let old: Vec<u64> = old.into_iter().take(over).map(|(_, extent)| extent).collect();
+    for extent in &old {
+        known.remove(extent);
+    }
+    old
+}

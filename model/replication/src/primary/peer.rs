@@ -1,0 +1,153 @@
+//! What the primary knows of one secondary, and the stream to it.
+
+use std::collections::{BTreeSet, VecDeque};
+use thermidor_model::name::ReplicaId;
+use thermidor_model::replica::EXTENT_BYTES;
+use thermidor_model::replica::ResyncMode;
+
+#[derive(Debug, Clone, Hash)]
+pub(super) struct Peer {
+    pub id: ReplicaId,
+    pub session: Option<u64>,
+    /// Set once the replica has proved its identity.
+    pub stream: Option<Stream>,
+    /// The replica has acknowledged everything up to this number of this epoch as durable.
+    pub durable: u64,
+    /// The highest acknowledged number that is stored there, perhaps only in the page cache. Only a broken rule uses
+    /// it.
+    pub received: u64,
+    /// It was in the in-sync set when the epoch began: only marked extents can differ.
+    pub base_in_set: bool,
+    /// It has answered in this epoch, and its image is the right one.
+    pub proved: bool,
+    pub failed: bool,
+    /// It was refused because it has later writes than the image that is served.
+    pub is_later: bool,
+    pub heard_ms: u64,
+    /// When its session began or last delivered a frame.
+    pub alive_ms: u64,
+    /// When extents of it were last compared. Until that is over it can't answer a flush.
+    pub compared_ms: u64,
+    /// Flushes wait for it already, but its addition to the set is not proposed yet.
+    pub joining: bool,
+}
+
+impl Peer {
+    pub fn new(id: ReplicaId, now_ms: u64) -> Self {
+        Self {
+            id,
+            session: None,
+            stream: None,
+            durable: 0,
+            received: 0,
+            base_in_set: false,
+            proved: false,
+            failed: false,
+            is_later: false,
+            heard_ms: now_ms,
+            alive_ms: now_ms,
+            compared_ms: 0,
+            joining: false,
+        }
+    }
+
+    /// The stream, if `session` is the current one and the replica has proved its identity.
+    pub fn stream_of(&mut self, session: u64) -> Option<&mut Stream> {
+        if self.session == Some(session) { self.stream.as_mut() } else { None }
+    }
+}
+
+/// A frame that was sent, and is not stored there yet.
+#[derive(Debug, Clone, Copy, Hash)]
+pub(super) struct Sent {
+    pub seq: u64,
+    pub bytes: u64,
+    pub copy: bool,
+}
+
+#[derive(Debug, Clone, Default, Hash)]
+pub(super) struct Stream {
+    pub sent: VecDeque<Sent>,
+    pub in_flight: u64,
+    pub copying: usize,
+    pub frames_acked: u64,
+    pub dirty: BTreeSet<u64>,
+    /// Extents to compare, and to copy if they differ.
+    pub unknown: BTreeSet<u64>,
+    /// All extents from here on have to be compared.
+    pub compare_from: Option<u64>,
+    /// Extents whose hashes were requested, and the last number at that time.
+    pub asked: Option<(BTreeSet<u64>, u64)>,
+    pub torn: bool,
+    pub grade: Option<ResyncMode>,
+    /// When the session began, ms, and how many extents were to be resynced then.
+    pub began: (u64, u64),
+    pub copied: u64,
+    /// Bytes that may be copied before the device has written more.
+    pub credit: i64,
+    /// When the last copy was sent, ms.
+    pub copied_ms: u64,
+    /// Its map belongs to another line: it has to adopt this primary's at the end of the resync.
+    pub teach: bool,
+    /// The first flush after nothing was left to compare or copy. Once it is durable there, the resync has ended.
+    pub settle: Option<u64>,
+    /// When that flush was sent, ms. 0 for members, and for a replica that joins: it no longer matters.
+    pub settle_ms: u64,
+}
+
+impl Stream {
+    /// Whether the replica may lack this extent, so that its writes need not be sent.
+    pub fn lacks(&self, extent: u64) -> bool {
+        self.dirty.contains(&extent)
+            || self.unknown.contains(&extent)
+            || self.compare_from.is_some_and(|from| extent >= from)
+            || self.asked.as_ref().is_some_and(|(asked, _)| asked.contains(&extent))
+    }
+
+    pub fn is_complete(&self) -> bool {
+        self.dirty.is_empty()
+            && self.unknown.is_empty()
+            && self.compare_from.is_none()
+            && self.asked.is_none()
+    }
+
+    /// Extents left to compare or copy, of `extents` in the volume.
+    pub fn extents_left(&self, extents: u64) -> u64 {
+        let asked = self.asked.as_ref().map_or(0, |(asked, _)| asked.len());
+        (self.dirty.len() + self.unknown.len() + asked + self.copying) as u64
+            + self.compare_from.map_or(0, |from| extents.saturating_sub(from))
+    }
+
+    /// Extents to resync in all, average speed in bytes a second, and seconds left.
+    pub fn resync_progress(&self, extents: u64, now_ms: u64) -> (u64, u64, Option<u64>) {
+        let left = self.extents_left(extents);
+        let total = self.began.1.max(left);
+        if left == 0 {
+            return (total, 0, Some(0));
+        }
+        let took_ms = now_ms.saturating_sub(self.began.0).max(1);
+        let bytes_per_s = (total - left).saturating_mul(EXTENT_BYTES).saturating_mul(1000) / took_ms;
+        let bytes_left = left.saturating_mul(EXTENT_BYTES);
+        (total, bytes_per_s, (bytes_per_s > 0).then(|| bytes_left.div_ceil(bytes_per_s)))
+    }
+
+    /// Records a sent frame.
+    pub fn record_sent(&mut self, seq: u64, bytes: u64, copy: bool) {
+        self.sent.push_back(Sent { seq, bytes, copy });
+        self.in_flight += bytes;
+        self.copying += usize::from(copy);
+    }
+
+    /// Records that `frames` frames are stored there; returns the number of the last one.
+    pub fn record_stored(&mut self, frames: u64) -> Option<u64> {
+        let mut last = None;
+        while self.frames_acked < frames {
+            let Some(sent) = self.sent.pop_front() else { break };
+            self.frames_acked += 1;
+            self.in_flight -= sent.bytes;
+            self.copying -= usize::from(sent.copy);
+            last = Some(sent.seq);
+        }
+        last
+    }
+}

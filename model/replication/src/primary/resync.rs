@@ -1,0 +1,395 @@
+//! Sessions, and resync: from the ring of recent writes, from the extents that may differ, or by comparing all extents.
+//! The device can be written meanwhile.
+
+use super::super::messages::{Extents, Frame, ImageHeader, ImageHistory, Op, SessionRefusal};
+use super::peer::{Peer, Stream};
+use super::{IDLE_MS, Primary, PrimaryEffect, TAIL};
+use std::collections::BTreeSet;
+use thermidor_model::name::NodeId;
+use thermidor_model::replica::ResyncMode;
+use thermidor_model::replica::{EXTENT_BYTES, Position};
+
+/// Most bytes that copies may be ahead of the device's own writes.
+const CREDIT_MAX: i64 = 4 * EXTENT_BYTES as i64;
+
+impl Primary {
+    /// Updates the peers from the configuration. A known one with the same identity stays.
+    pub(super) fn renew_peers(&mut self) {
+        let replicas = self.config.replicas.clone();
+        let gone: Vec<NodeId> = self
+            .peers
+            .iter()
+            .filter(|(node, peer)| replicas.get(node) != Some(&peer.id))
+            .map(|(node, _)| *node)
+            .collect();
+        for node in gone {
+            self.close(node, "it is no longer a replica of the volume");
+            self.peers.remove(&node);
+        }
+        for (node, id) in replicas {
+            if node != self.me {
+                self.peers.entry(node).or_insert_with(|| Peer::new(id, self.now_ms));
+            }
+        }
+    }
+
+    pub(super) fn close(&mut self, node: NodeId, why: &str) {
+        let Some(peer) = self.peers.get_mut(&node) else { return };
+        peer.stream = None;
+        peer.joining = false;
+        if let Some(session) = peer.session.take() {
+            self.out.push(PrimaryEffect::Close { replica: node, session, why: why.into() });
+        }
+    }
+
+    pub(super) fn connected(&mut self, node: NodeId, session: u64) {
+        if !self.peers.contains_key(&node) || self.fenced {
+            self.out.push(PrimaryEffect::Close {
+                replica: node,
+                session,
+                why: "no session is needed".into(),
+            });
+            return;
+        }
+        self.close(node, "a newer session replaced it");
+        if let Some(peer) = self.peers.get_mut(&node) {
+            peer.session = Some(session);
+            peer.alive_ms = self.now_ms;
+        }
+        if self.started {
+            self.send_hello(node);
+        }
+    }
+
+    pub(super) fn closed(&mut self, node: NodeId, session: u64) {
+        if let Some(peer) = self.peers.get_mut(&node)
+            && peer.session == Some(session)
+        {
+            peer.session = None;
+            peer.stream = None;
+            peer.joining = false;
+        }
+    }
+
+    pub(super) fn send_all_hellos(&mut self) {
+        let nodes: Vec<_> = self.peers.keys().copied().collect();
+        for node in nodes {
+            self.send_hello(node);
+        }
+    }
+
+    fn send_hello(&mut self, node: NodeId) {
+        let Some(Peer { session: Some(session), id, .. }) = self.peers.get(&node) else { return };
+        let hello = Frame::Hello {
+            version: super::super::WIRE_VERSION,
+            volume: self.volume.clone(),
+            epoch: self.config.epoch,
+            active: self.me,
+            replica: *id,
+            size_bytes: self.config.size_bytes,
+        };
+        let session = *session;
+        self.send(node, session, hello);
+    }
+
+    pub(super) fn frame(&mut self, node: NodeId, session: u64, frame: Frame) {
+        let Some(peer) = self.peers.get_mut(&node).filter(|peer| peer.session == Some(session)) else {
+            return;
+        };
+        peer.alive_ms = self.now_ms;
+        if peer.stream.is_some() {
+            peer.heard_ms = self.now_ms;
+        }
+        match frame {
+            Frame::Present { mut header, marked, noted, past } => {
+                header.past = past.unwrap_or(ImageHistory::UNKNOWN);
+                self.handle_header(node, session, &header, &marked, &noted);
+            }
+            Frame::Ack { frames, durable } => {
+                peer.durable = peer.durable.max(durable);
+                if let Some(stream) = &mut peer.stream
+                    && let Some(seq) = stream.record_stored(frames)
+                {
+                    peer.received = peer.received.max(seq);
+                }
+            }
+            Frame::Hashes { hashes } => {
+                if peer.stream.as_ref().is_some_and(|s| s.asked.is_some()) {
+                    self.out.push(PrimaryEffect::Compare { replica: node, session, hashes });
+                }
+            }
+            Frame::Scrubbed { seq, found } => self.extent_scrubbed(node, seq, found),
+            // Its bytes come as `Fetched`.
+            Frame::Extent { .. } => {}
+            Frame::Refused(SessionRefusal::OldEpoch(epoch)) if epoch > self.config.epoch => {
+                self.close(node, "it knows a newer epoch");
+                self.fence(format!("epoch {epoch} has begun on another radiator"));
+            }
+            Frame::Refused(why) => {
+                peer.failed |= why == SessionRefusal::Failed;
+                self.close(node, &why.to_string());
+            }
+            Frame::Failed { error } => {
+                peer.failed = true;
+                self.close(node, &format!("its disk failed: {error}"));
+            }
+            _ => self.close(node, "it sent a frame that only a primary sends"),
+        }
+    }
+
+    /// The image here is older than what another member knows that all had: this disk was put back to an older state,
+    /// or lost what it had acknowledged. It stops serving, and is compared with the others before it counts again.
+    fn yield_to_newer_copy(&mut self, node: NodeId) {
+        self.fence(format!(
+            "the image here is older than what it had acknowledged; radiator {node} has the later writes"
+        ));
+        (self.local.header.torn, self.local.header.line) = (true, 0);
+        self.local.save_header();
+    }
+
+    /// Whether a replica's image is older than what it had acknowledged, in this epoch or before.
+    fn is_behind(&self, peer: &Peer, header: &ImageHeader) -> bool {
+        let in_epoch = Position { epoch: self.config.epoch, seq: peer.durable };
+        let acknowledged = [
+            (peer.durable > 0).then_some(in_epoch),
+            peer.base_in_set.then_some(self.base_members),
+            // A blank image has lost everything, unless nothing was known of any image.
+            (peer.base_in_set && self.base.epoch > 0).then_some(Position { epoch: 1, seq: 0 }),
+        ];
+        self.rules.prove_position
+            && acknowledged.into_iter().flatten().any(|at| header.latest_position() < at)
+    }
+
+    /// A replica presented its header: checks its identity, and decides what it lacks.
+    fn handle_header(
+        &mut self,
+        node: NodeId,
+        session: u64,
+        header: &ImageHeader,
+        marked: &[u64],
+        noted: &Extents,
+    ) {
+        let (epoch, extents) = (self.config.epoch, self.extents());
+        let (in_set, doubts) = (self.is_member(node), self.in_doubt() && self.rules.copy_when_sure);
+        let behind = self.peers.get(&node).is_some_and(|peer| self.is_behind(peer, header));
+        let Some(peer) = self.peers.get_mut(&node) else { return };
+        if header.failed {
+            peer.failed = true;
+            return self.close(node, "its disk failed");
+        }
+        if header.replica != peer.id || header.volume != self.volume || peer.stream.is_some() {
+            return self.close(node, "the image there is not this volume's replica");
+        }
+        if header.promised > epoch {
+            return self.fence(format!("epoch {} has begun on another radiator", header.promised));
+        }
+        // If the replica knows this epoch but has not answered in it yet, an earlier process on this radiator served
+        // it, and the disk here has lost that.
+        let known = header.past.members;
+        let served = !peer.proved && header.epoch == epoch;
+        let passed_over = self.config.passed_over.get(&node);
+        // A replica that was passed over learns of later epochs only from the images that are served instead.
+        let later = passed_over.is_some_and(|p| p.is_later || known.epoch < p.epoch && known > p.at);
+        let later = later || served || known.epoch < epoch && known > self.base;
+        // Nobody can continue from a torn image, so it is compared in full.
+        let foreign = later && header.torn && !in_set;
+        if self.rules.yield_to_newer && later && !foreign {
+            if in_set {
+                return self.yield_to_newer_copy(node);
+            }
+            peer.is_later = true;
+            return self.close(node, "it has later writes than this radiator had when it started without it");
+        }
+        if behind && in_set {
+            return self.close(node, "the image there is older than what it had acknowledged");
+        }
+        if !in_set && doubts {
+            return self
+                .close(node, "this radiator waits for the members in sync, which may have later writes");
+        }
+        (peer.proved, peer.failed) = (true, false);
+        if behind {
+            // What it had acknowledged is lost.
+            (peer.durable, peer.received) = (0, 0);
+        }
+        let same_line = header.line == self.local.header.line;
+        let mut stream = Stream { teach: !same_line, grade: Some(ResyncMode::Map), ..Stream::default() };
+        let mut from_ring = None;
+        if foreign {
+            (stream.grade, stream.compare_from) = (Some(ResyncMode::Compare), Some(0));
+        } else if header.epoch == epoch {
+            let known = if self.rules.resume_from_durable { peer.durable } else { peer.received };
+            let held = header.durable_seq.max(known);
+            if held >= self.ring_after && !header.torn {
+                from_ring = Some(held);
+                stream.grade = Some(ResyncMode::Ring);
+            } else {
+                stream.dirty = self.last_change.iter().filter(|(_, s)| **s > held).map(|(x, _)| *x).collect();
+            }
+        } else if peer.base_in_set && !header.torn && !behind {
+            let tail = |seq: &u64| *seq == TAIL;
+            let changed = self.last_change.iter();
+            stream.dirty = changed.clone().filter(|(_, s)| !tail(s)).map(|(x, _)| *x).collect();
+            if self.rules.copy_tail {
+                let mine = changed.filter(|(_, s)| tail(s)).map(|(x, _)| *x);
+                stream.unknown = mine.chain(marked.iter().copied()).collect();
+                stream.unknown.retain(|x| *x < extents && !stream.dirty.contains(x));
+            }
+        } else if in_set {
+            return self.close(node, "the image there is older than a member's");
+        } else if (same_line || !self.rules.same_line)
+            && self.rules.copy_tail
+            && (header.latest_position() >= self.local.header.past.replicas || !self.rules.prove_position)
+        {
+            let changed = self.last_change.iter().filter(|(_, s)| **s != TAIL);
+            stream.dirty = changed.map(|(x, _)| *x).collect();
+            let mine = self.local.map().chain(self.local.marks());
+            let theirs = noted.within(extents).chain(marked.iter().copied());
+            stream.unknown = mine.chain(theirs).filter(|x| !stream.dirty.contains(x)).collect();
+            stream.unknown.retain(|x| *x < extents);
+        } else {
+            stream.grade = Some(ResyncMode::Compare);
+            stream.compare_from = Some(0);
+        }
+        stream.torn = !in_set && !stream.is_complete();
+        let torn = stream.torn;
+        stream.began = (self.now_ms, stream.extents_left(extents));
+        stream.credit = CREDIT_MAX;
+        peer.heard_ms = self.now_ms;
+        peer.stream = Some(stream);
+        self.send(node, session, Frame::Begin { torn });
+        if let Some(held) = from_ring {
+            let missed: Vec<_> = self.ring.iter().filter(|(seq, _)| *seq > held).copied().collect();
+            for (seq, op) in missed {
+                self.send_change(node, seq, op);
+            }
+        }
+    }
+
+    /// Sends a new write to a replica, or leaves it to the resync.
+    pub(super) fn stream_change(&mut self, node: NodeId, seq: u64, op: Op) {
+        let counted = self.is_awaited(node);
+        let window = self.limits.window_bytes;
+        let Some(peer) = self.peers.get_mut(&node) else { return };
+        let (Some(session), Some(stream)) = (peer.session, peer.stream.as_mut()) else { return };
+        if op.extents().all(|extent| stream.lacks(extent)) {
+            return;
+        }
+        if !counted && stream.in_flight > 0 && stream.in_flight + op.payload() > window {
+            stream.dirty.extend(op.extents());
+            if !stream.torn || stream.settle.is_some() {
+                (stream.torn, stream.settle) = (true, None);
+                self.send(node, session, Frame::Begin { torn: true });
+            }
+            return;
+        }
+        self.send_change(node, seq, op);
+    }
+
+    fn send_change(&mut self, node: NodeId, seq: u64, op: Op) {
+        let Some(peer) = self.peers.get_mut(&node) else { return };
+        let (Some(session), Some(stream)) = (peer.session, peer.stream.as_mut()) else { return };
+        stream.record_sent(seq, op.payload(), false);
+        self.send(node, session, Frame::Op { seq, op });
+    }
+
+    pub(super) fn compared(&mut self, node: NodeId, session: u64, differing: &[u64]) {
+        let last_change = &self.last_change;
+        let Some(peer) = self.peers.get_mut(&node) else { return };
+        let Some(stream) = peer.stream_of(session) else { return };
+        let Some((asked, seq)) = stream.asked.take() else { return };
+        let changed = |x: &u64| last_change.get(x).is_some_and(|last| *last > seq);
+        stream.dirty.extend(asked.into_iter().filter(|x| changed(x) || differing.contains(x)));
+        peer.compared_ms = self.now_ms;
+    }
+
+    /// Continues comparing and copying. Replicas that lack nothing more get a flush.
+    pub(super) fn continue_resyncs(&mut self) {
+        self.held = None;
+        let nodes: Vec<_> = self.peers.keys().copied().collect();
+        let mut settle = false;
+        for node in nodes {
+            self.request_hashes(node);
+            self.send_copies(node);
+            let stream = self.peers.get(&node).and_then(|p| p.stream.as_ref());
+            settle |= stream.is_some_and(|s| s.is_complete() && s.settle.is_none());
+        }
+        if settle {
+            self.flush(None, false);
+        }
+    }
+
+    fn request_hashes(&mut self, node: NodeId) {
+        let extents = self.extents();
+        let Some(peer) = self.peers.get_mut(&node) else { return };
+        let (Some(session), Some(stream)) = (peer.session, peer.stream.as_mut()) else { return };
+        if stream.asked.is_some() {
+            return;
+        }
+        let mut ask = BTreeSet::new();
+        let mut next = || {
+            if let Some(extent) = stream.unknown.pop_first() {
+                return Some(extent);
+            }
+            let from = stream.compare_from?;
+            stream.compare_from = (from + 1 < extents).then_some(from + 1);
+            Some(from)
+        };
+        while ask.len() < self.limits.hashes_max
+            && let Some(extent) = next()
+        {
+            if self.local.has_unstored_change(extent) {
+                stream.dirty.insert(extent);
+            } else if !stream.dirty.contains(&extent) {
+                ask.insert(extent);
+            }
+        }
+        if !ask.is_empty() {
+            stream.asked = Some((ask.clone(), self.seq));
+            self.send(node, session, Frame::AskHashes { extents: ask.into_iter().collect() });
+        }
+    }
+
+    /// The device writes `bytes`: resyncs may copy their share in addition.
+    pub(super) fn give_credit(&mut self, bytes: u64) {
+        let share = self.limits.resync_percent.min(99);
+        let credit = (bytes * share / (100 - share)) as i64;
+        for stream in self.peers.values_mut().filter_map(|peer| peer.stream.as_mut()) {
+            stream.credit = (stream.credit + credit).min(CREDIT_MAX);
+        }
+    }
+
+    fn send_copies(&mut self, node: NodeId) {
+        let waited_for = self.is_awaited(node);
+        // One copy goes out at intervals in any case. Otherwise a device that is never idle and hardly written would
+        // block the resync.
+        let idle = self.now_ms >= self.changed_ms + IDLE_MS;
+        loop {
+            let Some(peer) = self.peers.get_mut(&node) else { return };
+            let (Some(session), Some(stream)) = (peer.session, peer.stream.as_mut()) else { return };
+            if stream.dirty.is_empty() || stream.copying >= self.limits.copies_max {
+                return;
+            }
+            let due = self.now_ms >= stream.copied_ms + 2 * IDLE_MS;
+            if !waited_for && stream.credit < 0 && !idle && !due {
+                return;
+            }
+            // An extent that is written all the time would never be free: new writes to it wait until the current ones
+            // have ended.
+            let Some(extent) = stream.dirty.iter().find(|x| !self.local.has_unstored_change(**x)).copied()
+            else {
+                self.held = stream.dirty.first().copied();
+                return;
+            };
+            stream.dirty.remove(&extent);
+            self.seq += 1;
+            let (seq, offset) = (self.seq, extent * EXTENT_BYTES);
+            let len = EXTENT_BYTES.min(self.config.size_bytes - offset);
+            // Copies made while the device was idle are not deducted later.
+            stream.credit = (stream.credit - len as i64).max(-(EXTENT_BYTES as i64));
+            (stream.copied, stream.copied_ms) = (stream.copied + 1, self.now_ms);
+            stream.record_sent(seq, len, true);
+            self.send(node, session, Frame::Copy { seq, extent, len, hole: false });
+        }
+    }
+}

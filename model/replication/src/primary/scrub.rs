@@ -1,0 +1,463 @@
+//! The search for bit rot. Every member scrubs an extent at the same place in the stream. If they differ, the extent
+//! is scrubbed again while writes to it wait, and wrong data is overwritten with a numbered operation like any other.
+
+use super::super::local_image::LocalEffect;
+use super::super::messages::{Frame, Op, OpKind};
+use super::{FetchedExtent, Primary, PrimaryEffect};
+use std::collections::{BTreeMap, BTreeSet};
+use thermidor_model::name::NodeId;
+use thermidor_model::replica::EXTENT_BYTES;
+use thermidor_model::scrub::{ExtentScan, Finding, Pace, Repair, ScrubRecord, Verdict, compare_scans};
+
+/// Failed repairs of an extent before it is reported.
+const TRIES: u32 = 4;
+/// A pass waits at most so long for marks to go, ms.
+const TIDY_MAX_MS: u64 = 1_000;
+/// A scrub of an extent without a result after so long has failed, ms: a disk may retry a bad sector for half a minute.
+const LOOK_MAX_MS: u64 = 60_000;
+
+/// The scrub of one extent by all members.
+#[derive(Debug, Clone, Hash)]
+struct ExtentScrub {
+    seq: u64,
+    since_ms: u64,
+    /// Replicas without an answer yet, and their session; 0 for this radiator.
+    awaited: BTreeMap<NodeId, u64>,
+    found: BTreeMap<NodeId, ExtentScan>,
+}
+
+/// The repair of an extent.
+#[derive(Debug, Clone, Hash)]
+struct PendingRepair {
+    extent: u64,
+    good: [u8; 32],
+    from: NodeId,
+    session: u64,
+    since_ms: u64,
+}
+
+/// An extent to scrub again.
+#[derive(Debug, Clone, Default, Hash)]
+struct Suspect {
+    /// How often the replicas differed.
+    tries: u32,
+    /// Replicas whose data was overwritten meanwhile.
+    wrong: BTreeSet<NodeId>,
+    /// When they last differed.
+    at_ms: u64,
+}
+
+/// Waiting for marks to go before a pass.
+#[derive(Debug, Clone, Copy, Hash)]
+struct MarkCleanup {
+    since_ms: u64,
+    /// The flush that is waited for.
+    flush: Option<u64>,
+    /// Whether that flush informs every replica that all have everything before it.
+    is_announced: bool,
+}
+
+/// The state of the search.
+#[derive(Debug, Clone, Default, Hash)]
+pub(super) struct Scrub {
+    pace: Option<Pace>,
+    pub record: ScrubRecord,
+    /// Wall clock at boot, Unix ms.
+    booted_ms: u64,
+    in_flight: BTreeMap<u64, ExtentScrub>,
+    suspects: BTreeMap<u64, Suspect>,
+    /// The suspect that is being scrubbed: no write to it begins.
+    held: Option<u64>,
+    hold: bool,
+    repairing: Option<PendingRepair>,
+    /// Extents that no replica has completely, and the replicas that lack the unreadable part.
+    pub lost: BTreeMap<u64, BTreeSet<NodeId>>,
+    /// When the last scrub began.
+    looked_ms: u64,
+    /// The device's last write, and when the search noticed it.
+    changed: (u64, u64),
+    mark_cleanup: Option<MarkCleanup>,
+    /// When progress was last recorded, and the next extent at that time.
+    noted: (u64, u64),
+}
+
+impl Scrub {
+    /// Every extent before this one was scrubbed.
+    fn scrubbed_up_to(&self) -> u64 {
+        let under_way = self.in_flight.keys().chain(self.suspects.keys()).copied();
+        under_way.fold(self.record.next, u64::min)
+    }
+
+    /// The extent to which no write may begin.
+    pub fn blocked_extent(&self) -> Option<u64> {
+        self.held.filter(|_| self.hold)
+    }
+}
+
+impl Primary {
+    /// Progress and findings of the search for bit rot.
+    pub fn scrub_record(&self) -> &ScrubRecord {
+        &self.scrub.record
+    }
+
+    pub(super) fn begin_to_scrub(&mut self, record: ScrubRecord, pace: Pace, wall_ms: u64) {
+        self.scrub.pace = Some(pace);
+        self.scrub.lost = record.incomplete_extents();
+        self.scrub.record = record;
+        self.scrub.record.extents = self.extents();
+        self.scrub.booted_ms = wall_ms.saturating_sub(self.now_ms);
+        self.scrub.hold = self.rules.hold_repaired;
+        self.scrub.noted = (self.now_ms, self.scrub.record.next);
+    }
+
+    /// The device has grown, and so has the pass. The extent at the old end may be longer now, so scrubs and
+    /// repairs of it begin again: they could mix two lengths.
+    pub(super) fn extend_scrub(&mut self, at_the_end: u64) {
+        self.scrub.record.extents = self.extents();
+        let repairing = self.scrub.repairing.take_if(|repairing| repairing.extent == at_the_end);
+        if self.scrub.in_flight.remove(&at_the_end).is_some() || repairing.is_some() {
+            self.retry_scrub(at_the_end, false, &BTreeMap::new());
+        }
+    }
+
+    /// A person asks for a pass now. If one that was asked for is running, that is enough.
+    pub(super) fn scrub_now(&mut self) {
+        let record = &self.scrub.record;
+        if self.scrub.pace.is_some() && !(record.running && record.asked) {
+            self.begin_pass(true);
+        }
+    }
+
+    pub(super) fn wall_ms(&self) -> u64 {
+        self.scrub.booted_ms + self.now_ms
+    }
+
+    fn begin_pass(&mut self, asked: bool) {
+        let compared = self.config.replicas.keys().copied().collect();
+        let (extents, began_ms, now_ms) = (self.extents(), self.wall_ms(), self.now_ms);
+        let record = &mut self.scrub.record;
+        record.pass += 1;
+        (record.running, record.asked, record.next, record.extents) = (true, asked, 0, extents);
+        (record.began_ms, record.compared, record.repaired, record.open_more) = (began_ms, compared, 0, 0);
+        record.open.retain(|extent, _| *extent < extents);
+        self.scrub.mark_cleanup = Some(MarkCleanup { since_ms: now_ms, flush: None, is_announced: false });
+        self.note_progress();
+    }
+
+    /// Sends the progress to every replica.
+    pub(super) fn note_progress(&mut self) {
+        self.scrub.noted = (self.now_ms, self.scrub.record.next);
+        let mut record = self.scrub.record.clone();
+        record.next = self.scrub.scrubbed_up_to();
+        self.out.push(PrimaryEffect::Local(LocalEffect::Note(record.clone())));
+        let to = self.peers.iter().filter(|(_, peer)| peer.stream.is_some());
+        let to: Vec<_> = to.filter_map(|(node, peer)| Some((*node, peer.session?))).collect();
+        for (node, session) in to {
+            self.send(node, session, Frame::Progress(record.clone()));
+        }
+    }
+
+    /// The other members, if each of them has everything so far or is about to, and no replica is being resynced.
+    fn scrub_members(&self) -> Option<BTreeMap<NodeId, u64>> {
+        let mut scrub_members = BTreeMap::new();
+        for (node, peer) in &self.peers {
+            let whole = peer.stream.as_ref().is_none_or(|s| s.is_complete());
+            let member = self.is_member(*node);
+            if !whole || peer.joining && !member {
+                return None;
+            }
+            if member {
+                let settle = peer.stream.as_ref()?.settle?;
+                scrub_members.insert(*node, peer.session.filter(|_| peer.durable >= settle)?);
+            }
+        }
+        Some(scrub_members)
+    }
+
+    /// Does everything that can be done now.
+    pub(super) fn continue_scrub(&mut self) {
+        let Some(pace) = self.scrub.pace else { return };
+        if self.scrub.changed.0 != self.changed {
+            self.scrub.changed = (self.changed, self.now_ms);
+        }
+        if self.detaching {
+            return self.pause_scrub();
+        }
+        self.drop_stuck_scrubs();
+        let (record, now_ms) = (&self.scrub.record, self.wall_ms());
+        // A beginning in the future means that a clock was wrong.
+        let due = record.pass == 0
+            || now_ms >= record.began_ms.saturating_add(pace.pass_every_ms)
+            || record.began_ms > now_ms;
+        if !record.running && due {
+            self.begin_pass(false);
+        }
+        if !self.scrub.record.running {
+            return;
+        }
+        if let Some(scrub_members) = self.scrub_members()
+            && self.clear_marks_first()
+        {
+            self.scrub_suspect(&scrub_members);
+            while self.may_scrub(&pace) {
+                let extent = self.scrub.record.next;
+                self.scrub.record.next += 1;
+                self.start_scrub(extent, &scrub_members);
+            }
+        }
+        self.end_pass_or_save_progress(&pace);
+    }
+
+    /// Records where the next primary has to continue.
+    fn pause_scrub(&mut self) {
+        let next = self.scrub.scrubbed_up_to();
+        if self.scrub.pace.take().is_some() && self.scrub.record.running {
+            self.scrub.record.next = next;
+            self.scrub.in_flight.clear();
+            self.scrub.suspects.clear();
+            (self.scrub.held, self.scrub.repairing) = (None, None);
+            self.note_progress();
+        }
+    }
+
+    fn may_scrub(&self, pace: &Pace) -> bool {
+        let (scrub, now) = (&self.scrub, self.now_ms);
+        if scrub.record.next >= scrub.record.extents || scrub.held.is_some() {
+            return false;
+        }
+        if scrub.record.asked {
+            return scrub.in_flight.len() < pace.at_once;
+        }
+        let busy =
+            now < scrub.changed.1 + pace.quiet_ms || !self.waiting.is_empty() || !self.flushes.is_empty();
+        scrub.in_flight.is_empty()
+            && now >= scrub.looked_ms + if busy { pace.patience_ms } else { pace.extent_every_ms }
+    }
+
+    /// Before a pass, marks should go as far as nothing is being written: only data that is durable everywhere can be
+    /// sealed. As before detaching, the second flush informs every replica that all have everything.
+    fn clear_marks_first(&mut self) -> bool {
+        let Some(MarkCleanup { since_ms, flush, is_announced }) = self.scrub.mark_cleanup else {
+            return true;
+        };
+        let durable = self.all_durable;
+        self.scrub.mark_cleanup = match flush {
+            _ if self.now_ms > since_ms + TIDY_MAX_MS => None,
+            Some(seq) if is_announced && durable >= seq => None,
+            Some(seq) if !is_announced && durable == seq && seq == self.seq => {
+                self.flush(None, false);
+                self.local.clear_durable_marks();
+                Some(MarkCleanup { since_ms, flush: Some(self.seq), is_announced: true })
+            }
+            // Something was written meanwhile, or the flush is not durable yet.
+            Some(seq) if is_announced || durable < seq => self.scrub.mark_cleanup,
+            _ => {
+                self.flush(None, false);
+                Some(MarkCleanup { since_ms, flush: Some(self.seq), is_announced: false })
+            }
+        };
+        self.scrub.mark_cleanup.is_none()
+    }
+
+    /// Has every member scrub the extent when its stream reaches this number.
+    fn start_scrub(&mut self, extent: u64, scrub_members: &BTreeMap<NodeId, u64>) {
+        self.seq += 1;
+        let seq = self.seq;
+        let mut awaited = scrub_members.clone();
+        awaited.insert(self.me, 0);
+        self.scrub.record.compared.retain(|node| awaited.contains_key(node));
+        self.scrub.looked_ms = self.now_ms;
+        self.scrub
+            .in_flight
+            .insert(extent, ExtentScrub { seq, since_ms: self.now_ms, awaited, found: BTreeMap::new() });
+        self.local.scrub_extent(seq, extent);
+        for (node, session) in scrub_members {
+            self.send(*node, *session, Frame::Scrub { seq, extent });
+        }
+    }
+
+    fn scrub_suspect(&mut self, scrub_members: &BTreeMap<NodeId, u64>) {
+        if self.scrub.held.is_some() {
+            return;
+        }
+        let free = |extent: &&u64| !self.scrub.in_flight.contains_key(extent);
+        if let Some(extent) = self.scrub.suspects.keys().find(free).copied() {
+            self.scrub.held = Some(extent);
+            self.start_scrub(extent, scrub_members);
+        }
+    }
+
+    /// Drops scrubs and repairs that lost a replica or take too long, and begins them again later.
+    fn drop_stuck_scrubs(&mut self) {
+        let (now, held, me) = (self.now_ms, self.scrub.held, self.me);
+        let peers = &self.peers;
+        let gone = |node: &NodeId, session: u64| {
+            *node != me && peers.get(node).is_none_or(|peer| peer.session != Some(session))
+        };
+        // Writers wait for the held extent, so it gets less time.
+        let most = self.limits.flush_timeout_ms;
+        let late = |extent: u64, since: u64| {
+            now >= since + if held == Some(extent) { most } else { LOOK_MAX_MS.max(most) }
+        };
+        let lost = |(extent, look): &(&u64, &ExtentScrub)| {
+            look.awaited.iter().any(|(node, session)| gone(node, *session)) || late(**extent, look.since_ms)
+        };
+        let lost: Vec<(u64, bool)> =
+            self.scrub.in_flight.iter().filter(lost).map(|(x, look)| (*x, late(*x, look.since_ms))).collect();
+        let repairing =
+            self.scrub.repairing.take_if(|m| gone(&m.from, m.session) || late(m.extent, m.since_ms));
+        for (extent, timed_out) in lost {
+            if let Some(look) = self.scrub.in_flight.remove(&extent) {
+                self.retry_scrub(extent, timed_out, &look.found);
+            }
+        }
+        if let Some(PendingRepair { extent, .. }) = repairing {
+            self.retry_scrub(extent, true, &BTreeMap::new());
+        }
+    }
+
+    /// Scrubs the extent again. `failed`: this counts as a failed try.
+    fn retry_scrub(&mut self, extent: u64, failed: bool, found: &BTreeMap<NodeId, ExtentScan>) {
+        self.scrub.held = self.scrub.held.filter(|held| *held != extent);
+        let suspect = self.scrub.suspects.entry(extent).or_default();
+        suspect.tries += u32::from(failed);
+        if suspect.tries > TRIES {
+            self.record_open_finding(extent, found, false);
+        }
+    }
+
+    fn record_open_finding(&mut self, extent: u64, found: &BTreeMap<NodeId, ExtentScan>, undecided: bool) {
+        let finding = Finding::new(self.wall_ms(), found, undecided);
+        self.scrub.suspects.remove(&extent);
+        self.scrub.held = self.scrub.held.filter(|held| *held != extent);
+        self.scrub.record.note_finding(extent, finding);
+        self.note_progress();
+    }
+
+    pub(super) fn extent_scrubbed(&mut self, node: NodeId, seq: u64, found: ExtentScan) {
+        let mut in_flight = self.scrub.in_flight.iter_mut();
+        let Some((extent, look)) = in_flight.find(|(_, look)| look.seq == seq) else { return };
+        let extent = *extent;
+        if look.awaited.remove(&node).is_some() {
+            look.found.insert(node, found);
+        }
+        if look.awaited.is_empty()
+            && let Some(look) = self.scrub.in_flight.remove(&extent)
+        {
+            self.evaluate(extent, look);
+        }
+    }
+
+    fn evaluate(&mut self, extent: u64, look: ExtentScrub) {
+        let verdict = compare_scans(&self.evidence(extent, &look.found));
+        if let Verdict::Alike(hash) = verdict {
+            return self.seal_matching(extent, look.seq, hash);
+        }
+        self.out.push(PrimaryEffect::Differs { extent, found: look.found.clone() });
+        let held = self.scrub.held == Some(extent);
+        let at_ms = self.wall_ms();
+        let suspect = self.scrub.suspects.entry(extent).or_default();
+        suspect.tries += 1;
+        suspect.at_ms = at_ms;
+        if !held {
+            return;
+        }
+        match verdict {
+            Verdict::Wrong { good, wrong } if suspect.tries <= TRIES => {
+                suspect.wrong.extend(&wrong);
+                let here = !wrong.contains(&self.me);
+                let right = look.found.keys().filter(|node| !wrong.contains(node));
+                let from = if here { Some(self.me) } else { right.copied().next() };
+                self.start_repair(extent, good, from);
+            }
+            Verdict::Wrong { .. } => self.record_open_finding(extent, &look.found, false),
+            _ => self.record_open_finding(extent, &look.found, true),
+        }
+    }
+
+    /// Requests the right data. Writes to the extent wait until it is overwritten.
+    fn start_repair(&mut self, extent: u64, good: [u8; 32], from: Option<NodeId>) {
+        let session = from.and_then(|node| self.peers.get(&node)).and_then(|peer| peer.session);
+        let since_ms = self.now_ms;
+        match (from, session) {
+            (Some(node), _) if node == self.me => {
+                self.scrub.repairing = Some(PendingRepair { extent, good, from: node, session: 0, since_ms });
+                self.out.push(PrimaryEffect::ReadExtent { extent });
+            }
+            (Some(node), Some(session)) => {
+                self.scrub.repairing = Some(PendingRepair { extent, good, from: node, session, since_ms });
+                self.send(node, session, Frame::Fetch { extent });
+            }
+            _ => self.retry_scrub(extent, true, &BTreeMap::new()),
+        }
+    }
+
+    /// Overwrites the extent like any other write, before the writes that wait for it.
+    pub(super) fn fetched(&mut self, fetched: FetchedExtent) {
+        let FetchedExtent { request, from, extent, hash } = fetched;
+        let wanted = |m: &mut PendingRepair| m.extent == extent && m.from == from;
+        let repairing = self.scrub.repairing.take_if(wanted).filter(|_| !self.fenced && !self.detaching);
+        match repairing {
+            Some(repairing) if hash == Some(repairing.good) => {
+                let offset = extent * EXTENT_BYTES;
+                let len = EXTENT_BYTES.min(self.config.size_bytes - offset);
+                self.scrub.held = None;
+                self.change(request, Op { kind: OpKind::Write, offset, len });
+                self.flush(None, false);
+            }
+            other => {
+                self.out.push(PrimaryEffect::Reply { request, ok: false });
+                if other.is_some() {
+                    self.retry_scrub(extent, true, &BTreeMap::new());
+                }
+            }
+        }
+    }
+
+    fn seal_matching(&mut self, extent: u64, seq: u64, hash: [u8; 32]) {
+        self.scrub.held = self.scrub.held.filter(|held| *held != extent);
+        let unchanged = self.last_change.get(&extent).is_none_or(|last| *last <= seq);
+        // While a replica is missing, rotten data could be sealed here, and the replica would return without being
+        // scrubbed.
+        let all = self.config.replicas.keys().all(|node| self.config.in_sync.contains(node));
+        if unchanged
+            && all
+            && let Some(scrub_members) = self.scrub_members()
+        {
+            self.local.store_checksum(extent, hash);
+            for (node, session) in scrub_members {
+                self.send(node, session, Frame::StoreChecksum { extent, hash });
+            }
+        }
+        let closed = self.scrub.record.open.remove(&extent).is_some();
+        self.scrub.lost.remove(&extent);
+        let suspect = self.scrub.suspects.remove(&extent).filter(|suspect| !suspect.wrong.is_empty());
+        if let Some(Suspect { at_ms, wrong, .. }) = &suspect {
+            let wrong = wrong.iter().copied().collect();
+            self.scrub.record.note_repair(Repair { at_ms: *at_ms, extent, wrong });
+            // Its mark has to go before it is scrubbed once more, to be sealed.
+            self.scrub.mark_cleanup =
+                Some(MarkCleanup { since_ms: self.now_ms, flush: None, is_announced: false });
+            self.scrub.suspects.insert(extent, Suspect::default());
+        }
+        if closed || suspect.is_some() {
+            self.note_progress();
+        }
+    }
+
+    fn end_pass_or_save_progress(&mut self, pace: &Pace) {
+        let (scrub, record) = (&self.scrub, &self.scrub.record);
+        let under_way =
+            !scrub.in_flight.is_empty() || !scrub.suspects.is_empty() || scrub.repairing.is_some();
+        if record.next >= record.extents && !under_way {
+            let ended_ms = self.wall_ms();
+            let record = &mut self.scrub.record;
+            (record.running, record.asked, record.ended_ms) = (false, false, ended_ms);
+            self.note_progress();
+        } else if record.next >= scrub.noted.1 + pace.note_extents
+            || record.next > scrub.noted.1 && self.now_ms >= scrub.noted.0 + pace.note_ms
+        {
+            self.note_progress();
+        }
+    }
+}

@@ -1,0 +1,498 @@
+//! The secondary: refuses old or foreign primaries, stores in order, makes durable, acknowledges.
+
+mod scrub;
+
+use super::local_image::{LocalEffect, LocalEvent, LocalImage, UNKNOWN};
+use super::messages::{Extents, Frame, Image, ImageHeader, Op, OpKind, SessionRefusal, WIRE_VERSION};
+use super::{Limits, Rules};
+use std::collections::VecDeque;
+use thermidor_model::replica::{EXTENT_BYTES, Position};
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum SecondaryEvent {
+    /// A frame arrived from a primary. The first one of a session is its `Hello`.
+    Frame {
+        /// Newer sessions have higher numbers.
+        session: u64,
+        /// Grows with every frame of this process; `Store` refers to the frame's bytes by it.
+        handle: u64,
+        frame: Frame,
+    },
+    Closed {
+        session: u64,
+    },
+    Local(LocalEvent),
+    /// Answers [`SecondaryEffect::Hash`].
+    Hashed {
+        session: u64,
+        /// BLAKE3 of each requested extent.
+        hashes: Vec<(u64, [u8; 32])>,
+    },
+    /// The disk had space for an image of this size when it was last checked.
+    Room {
+        /// Size of the device, bytes.
+        size_bytes: u64,
+    },
+}
+
+/// What the shell has to do, in this order.
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+pub enum SecondaryEffect {
+    Local(LocalEffect),
+    /// Send a frame to the primary.
+    Send {
+        session: u64,
+        frame: Frame,
+    },
+    /// Hash these extents of the local image. Answered by [`SecondaryEvent::Hashed`].
+    Hash {
+        session: u64,
+        extents: Vec<u64>,
+    },
+    /// Close a session after everything was sent on it; drop bytes that no `Store` refers to.
+    Close {
+        session: u64,
+        /// The reason, if the session was refused.
+        why: Option<SessionRefusal>,
+    },
+    /// Sent once: the disk failed, and the image is marked as failed if that was still possible.
+    Failed {
+        error: String,
+    },
+}
+
+/// An acknowledgement is sent without a request after so many stored frames ...
+const ACK_FRAMES: u64 = 32;
+/// ... or so many stored bytes.
+const ACK_BYTES: u64 = 1 << 20;
+
+#[derive(Debug, Clone, Hash)]
+struct Session {
+    id: u64,
+    epoch: u64,
+    presented: bool,
+    begun: bool,
+    marking: bool,
+    /// Raised by every `Begin`: a sync requested before the last one does not end a resync.
+    begins: u64,
+    /// Handles of frames that are not stored yet, with their size, in the order received.
+    unstored: VecDeque<(u64, u64)>,
+    stored_early: std::collections::BTreeSet<u64>,
+    frames: u64,
+    unacked: (u64, u64),
+    flushes: VecDeque<(u64, u64)>,
+    /// The primary's line and map, to adopt at the end of the resync.
+    map: Option<(u64, Extents, Option<Position>)>,
+    /// The flush after which everything is durable everywhere: once it is durable here too, no mark is needed.
+    sweep_at: u64,
+    asked: VecDeque<(u64, Vec<u64>)>,
+    /// Scrubs under way: their number, by handle.
+    scrubbing: std::collections::BTreeMap<u64, u64>,
+    /// Extents to send once everything before them is stored.
+    fetches: VecDeque<(u64, u64)>,
+    last_handle: u64,
+}
+
+/// A secondary replica.
+#[derive(Debug, Clone, Hash)]
+pub struct Secondary {
+    local: LocalImage,
+    rules: Rules,
+    session: Option<Session>,
+    /// The header on disk contains a position of the session's epoch.
+    positioned: bool,
+    /// The image can grow to this size, bytes.
+    room_bytes: u64,
+    out: Vec<SecondaryEffect>,
+}
+
+impl Secondary {
+    /// Starts from an image as found on disk, or as left by the other machine.
+    pub fn start(image: Image, limits: Limits) -> Self {
+        Self::with_rules(image, limits, Rules::default())
+    }
+
+    /// For tests that switch off a rule.
+    pub fn with_rules(image: Image, limits: Limits, rules: Rules) -> Self {
+        Self {
+            local: LocalImage::new(image, UNKNOWN, &limits, &rules),
+            rules,
+            session: None,
+            positioned: false,
+            room_bytes: 0,
+            out: Vec::new(),
+        }
+    }
+
+    /// The current header; the position on disk may be older.
+    pub fn header(&self) -> &ImageHeader {
+        &self.local.header
+    }
+
+    /// Whether it receives the stream of a primary.
+    pub fn is_connected(&self) -> bool {
+        self.session.as_ref().is_some_and(|s| s.begun)
+    }
+
+    /// Whether the image is known to be current: a primary has accepted it since it was opened.
+    pub fn is_known_current(&self) -> bool {
+        self.local.opened_ms.is_none()
+    }
+
+    pub fn is_idle(&self) -> bool {
+        self.local.is_idle()
+    }
+
+    /// Ends the session, so that [`Secondary::is_idle`] becomes true, for a change of roles.
+    pub fn retire(&mut self) -> Vec<SecondaryEffect> {
+        if let Some(session) = self.session.take() {
+            self.out.push(SecondaryEffect::Close { session: session.id, why: None });
+        }
+        self.local.drop_queued();
+        if self.local.has_needless_marks() {
+            self.local.clear_durable_marks();
+        }
+        self.advance();
+        std::mem::take(&mut self.out)
+    }
+
+    /// The image, for the next machine. Only when idle.
+    pub fn into_image(self) -> Image {
+        self.local.into_image()
+    }
+
+    /// Handles one event. `_now_ms` is unused, because a secondary never waits for time to pass.
+    pub fn handle(&mut self, _now_ms: u64, event: SecondaryEvent) -> Vec<SecondaryEffect> {
+        match event {
+            SecondaryEvent::Frame { session, handle, frame } => self.frame(session, handle, frame),
+            SecondaryEvent::Closed { session } => {
+                if self.session.as_ref().is_some_and(|s| s.id == session) {
+                    self.session = None;
+                    self.local.drop_queued();
+                }
+            }
+            SecondaryEvent::Local(LocalEvent::Full { error }) if self.rules.full_passes => {
+                self.local.abandon();
+                self.close_failed_session(error);
+            }
+            SecondaryEvent::Local(LocalEvent::Full { error } | LocalEvent::Failed { error }) => {
+                self.fail(error)
+            }
+            SecondaryEvent::Local(event) => self.answered(&event),
+            SecondaryEvent::Hashed { session, hashes } => self.send(session, Frame::Hashes { hashes }),
+            SecondaryEvent::Room { size_bytes } => self.room_bytes = size_bytes,
+        }
+        self.advance();
+        std::mem::take(&mut self.out)
+    }
+
+    fn send(&mut self, session: u64, frame: Frame) {
+        if self.session.as_ref().is_some_and(|s| s.id == session) {
+            self.out.push(SecondaryEffect::Send { session, frame });
+        }
+    }
+
+    fn refuse(&mut self, session: u64, why: SessionRefusal) {
+        self.out.push(SecondaryEffect::Send { session, frame: Frame::Refused(why.clone()) });
+        self.out.push(SecondaryEffect::Close { session, why: Some(why) });
+        if self.session.as_ref().is_some_and(|s| s.id == session) {
+            self.session = None;
+            self.local.drop_queued();
+        }
+    }
+
+    fn fail(&mut self, error: String) {
+        if !self.local.failed() {
+            return;
+        }
+        self.close_failed_session(error.clone());
+        self.out.push(SecondaryEffect::Failed { error });
+    }
+
+    /// Closes the session and reports the error, so that the primary does not wait for this replica.
+    fn close_failed_session(&mut self, error: String) {
+        if let Some(session) = self.session.take() {
+            self.out.push(SecondaryEffect::Send { session: session.id, frame: Frame::Failed { error } });
+            self.out.push(SecondaryEffect::Close { session: session.id, why: Some(SessionRefusal::Failed) });
+        }
+    }
+
+    fn frame(&mut self, session: u64, handle: u64, frame: Frame) {
+        if let Frame::Hello { version, ref volume, epoch, replica, size_bytes, .. } = frame {
+            let header = &self.local.header;
+            let foreign = if version != WIRE_VERSION {
+                Some(format!("version {version} instead of {WIRE_VERSION}"))
+            } else if *volume != header.volume || replica != header.replica {
+                Some(format!(
+                    "this is replica {} of {}, not {replica} of {volume}",
+                    header.replica, header.volume
+                ))
+            } else if size_bytes > header.size_bytes.max(self.room_bytes) {
+                Some(self.too_short(size_bytes))
+            } else if size_bytes < header.size_bytes && epoch == header.promised {
+                // A device can't become shorter within an epoch.
+                Some(format!("the device had {} bytes already, not {size_bytes}", header.size_bytes))
+            } else {
+                None
+            };
+            let why = match foreign {
+                Some(text) => Some(SessionRefusal::Foreign(text)),
+                None if header.failed => Some(SessionRefusal::Failed),
+                None if epoch < header.promised && self.rules.refuse_old_epoch => {
+                    Some(SessionRefusal::OldEpoch(header.promised))
+                }
+                None => None,
+            };
+            return match why {
+                Some(why) => self.refuse(session, why),
+                None => self.hello(session, epoch, size_bytes),
+            };
+        }
+        match &self.session {
+            Some(s) if s.id == session && matches!(frame, Frame::Grow { .. }) => self.grow(session, &frame),
+            Some(s) if s.id == session && s.presented => self.stream(handle, frame),
+            Some(s) if s.id == session => {
+                self.refuse(session, SessionRefusal::Unexpected(kind(&frame).into()))
+            }
+            _ if !self.rules.refuse_old_epoch => self.stream_unasked(handle, &frame),
+            _ => {}
+        }
+    }
+
+    fn too_short(&self, size_bytes: u64) -> String {
+        let has = self.local.header.size_bytes;
+        format!("the image has {has} bytes and can't become as long as the device, {size_bytes}")
+    }
+
+    /// Makes the image as long as the device before any later frame is stored.
+    fn grow(&mut self, session: u64, frame: &Frame) {
+        let Frame::Grow { size_bytes } = *frame else { return };
+        let has = self.local.header.size_bytes;
+        if size_bytes > has.max(self.room_bytes) {
+            return self.refuse(session, SessionRefusal::Foreign(self.too_short(size_bytes)));
+        }
+        if size_bytes > has {
+            self.local.resize(size_bytes);
+        }
+    }
+
+    fn hello(&mut self, id: u64, epoch: u64, size_bytes: u64) {
+        if let Some(old) = self.session.take() {
+            self.out.push(SecondaryEffect::Close { session: old.id, why: None });
+        }
+        self.local.drop_queued();
+        if epoch != self.local.header.promised {
+            self.local.begin_epoch(epoch);
+            self.local.save_header();
+        }
+        // In a new epoch the device may be shorter. No flush of an earlier epoch covered what lies beyond its end.
+        if size_bytes != self.local.header.size_bytes
+            && (size_bytes > self.local.header.size_bytes || self.rules.cut_beyond)
+        {
+            self.local.resize(size_bytes);
+        }
+        self.positioned = false;
+        self.session = Some(Session {
+            id,
+            epoch,
+            presented: false,
+            begun: false,
+            marking: true,
+            begins: 0,
+            unstored: VecDeque::new(),
+            stored_early: std::collections::BTreeSet::new(),
+            frames: 0,
+            unacked: (0, 0),
+            flushes: VecDeque::new(),
+            map: None,
+            sweep_at: 0,
+            asked: VecDeque::new(),
+            scrubbing: std::collections::BTreeMap::new(),
+            fetches: VecDeque::new(),
+            last_handle: 0,
+        });
+    }
+
+    /// What a replica would do that accepts old epochs; only used with that rule off.
+    fn stream_unasked(&mut self, handle: u64, frame: &Frame) {
+        if let (Frame::Op { seq, op }, Some(_)) = (frame, &self.session) {
+            self.local.store(handle, *seq, *op, true);
+        }
+    }
+
+    fn stream(&mut self, handle: u64, frame: Frame) {
+        let Some(session) = &mut self.session else { return };
+        let id = session.id;
+        match frame {
+            Frame::Begin { torn } => {
+                self.local.opened_ms = None;
+                session.begun = true;
+                session.begins += 1;
+                session.marking = !torn;
+                if torn && !self.local.header.torn {
+                    self.local.header.torn = true;
+                    self.local.save_header();
+                }
+                let header = &self.local.header;
+                self.positioned = !torn && header.epoch == session.epoch && !header.torn;
+            }
+            Frame::Ping => self.ack(),
+            _ if !session.begun => self.refuse(id, SessionRefusal::Unexpected(kind(&frame).into())),
+            Frame::Op { seq, op } => self.store(handle, seq, op),
+            Frame::Copy { seq, extent, len, hole } => {
+                let kind = if hole { OpKind::Zero } else { OpKind::Write };
+                self.store(handle, seq, Op { kind, offset: extent * EXTENT_BYTES, len });
+            }
+            Frame::Map { line, noted, replicas } => session.map = Some((line, noted, replicas)),
+            Frame::Flush { seq, all_durable, everywhere } => {
+                session.marking = true;
+                session.flushes.push_back((seq, session.begins));
+                if all_durable + 1 == seq {
+                    session.sweep_at = seq;
+                }
+                self.local.clean = self.local.clean.max(all_durable);
+                self.local.everywhere = self.local.everywhere.max(everywhere);
+                self.local.sync(seq);
+            }
+            Frame::AskHashes { extents } => session.asked.push_back((session.last_handle, extents)),
+            Frame::Scrub { seq, extent } => self.scrub_extent(handle, seq, extent),
+            Frame::StoreChecksum { extent, hash } => self.local.store_checksum(extent, hash),
+            Frame::Fetch { extent } => self.fetch(extent),
+            Frame::Progress(record) => self.out.push(SecondaryEffect::Local(LocalEffect::Note(record))),
+            other => self.refuse(id, SessionRefusal::Unexpected(kind(&other).into())),
+        }
+    }
+
+    fn store(&mut self, handle: u64, seq: u64, op: Op) {
+        let size = self.local.header.size_bytes;
+        let Some(session) = &mut self.session else { return };
+        if op.len == 0 || op.offset.checked_add(op.len).is_none_or(|end| end > size) {
+            let id = session.id;
+            return self.refuse(id, SessionRefusal::Unexpected("operation outside of the volume".into()));
+        }
+        session.last_handle = handle;
+        session.unstored.push_back((handle, op.payload()));
+        self.local.store(handle, seq, op, session.marking);
+    }
+
+    fn answered(&mut self, event: &LocalEvent) {
+        let synced = self.local.answered(event);
+        if let LocalEvent::Scrubbed { id, found } = event {
+            return self.extent_scrubbed(*id, *found);
+        }
+        let Some(session) = &mut self.session else { return };
+        if let LocalEvent::Stored { id } = event {
+            session.stored_early.insert(*id);
+            while let Some((handle, bytes)) = session.unstored.front().copied() {
+                if !session.stored_early.remove(&handle) {
+                    break;
+                }
+                session.unstored.pop_front();
+                session.frames += 1;
+                session.unacked = (session.unacked.0 + 1, session.unacked.1 + bytes);
+            }
+            if session.unacked.0 >= ACK_FRAMES || session.unacked.1 >= ACK_BYTES {
+                self.ack();
+            }
+        } else if let Some(seq) = synced {
+            let mut begins = None;
+            while session.flushes.front().is_some_and(|(flush, _)| *flush <= seq) {
+                begins = session.flushes.pop_front().map(|(_, begins)| begins);
+            }
+            if begins == Some(session.begins) {
+                self.settle(seq);
+            }
+        } else if *event == LocalEvent::HeaderSaved && self.local.header_saved() {
+            let header = &self.local.header;
+            let positioned = session.begun && header.epoch == session.epoch && !header.torn;
+            if positioned && !self.positioned {
+                self.positioned = true;
+                self.ack();
+            }
+        }
+    }
+
+    /// Everything up to `seq` is durable: the image is equal to the primary's at that number.
+    fn settle(&mut self, seq: u64) {
+        let Some(session) = &mut self.session else { return };
+        let epoch = session.epoch;
+        let map = session.map.take();
+        let torn = self.local.header.torn;
+        let swept = session.sweep_at == seq;
+        self.local.renumber_marks(torn, seq);
+        self.local.durable = self.local.durable.max(seq);
+        if swept {
+            self.local.clear_durable_marks();
+        }
+        let taught = map.is_some();
+        if let Some((line, noted, replicas)) = map {
+            let noted = if self.rules.take_map { noted } else { Extents::default() };
+            self.local.adopt(line, &noted, replicas, seq);
+        }
+        let header = &mut self.local.header;
+        if torn || taught || header.epoch != epoch {
+            let (durable, asked) =
+                if header.epoch == epoch { (header.durable_seq, header.past.asked_seq) } else { (0, 0) };
+            (header.epoch, header.durable_seq, header.torn) = (epoch, seq.max(durable), false);
+            header.past.asked_seq = seq.max(asked);
+            self.local.save_header();
+        } else {
+            header.durable_seq = header.durable_seq.max(seq);
+            self.ack();
+        }
+    }
+
+    fn ack(&mut self) {
+        let durable = if self.positioned { self.local.header.durable_seq } else { 0 };
+        let Some(session) = &mut self.session else { return };
+        session.unacked = (0, 0);
+        let (id, frames) = (session.id, session.frames);
+        self.send(id, Frame::Ack { frames, durable });
+    }
+
+    fn advance(&mut self) {
+        let mut out = Vec::new();
+        self.local.start_ready(&mut out);
+        self.out.extend(out.into_iter().map(SecondaryEffect::Local));
+        self.send_fetched();
+        let idle = self.local.is_idle();
+        let Some(session) = &mut self.session else { return };
+        let id = session.id;
+        if !session.presented && idle {
+            session.presented = true;
+            let (marked, noted) = (self.local.marks().collect(), self.local.map().collect());
+            let header = self.local.header.clone();
+            let past = Some(header.past);
+            self.send(id, Frame::Present { header, marked, noted, past });
+        } else if session.asked.front().is_some_and(|(after, _)| self.local.stored_up_to(*after))
+            && let Some((_, extents)) = session.asked.pop_front()
+        {
+            self.out.push(SecondaryEffect::Hash { session: id, extents });
+        }
+    }
+}
+
+fn kind(frame: &Frame) -> &'static str {
+    match frame {
+        Frame::Hello { .. } => "Hello",
+        Frame::Present { .. } => "Present",
+        Frame::Refused(_) => "Refused",
+        Frame::Begin { .. } => "Begin",
+        Frame::Op { .. } => "Op",
+        Frame::Copy { .. } => "Copy",
+        Frame::Flush { .. } => "Flush",
+        Frame::Map { .. } => "Map",
+        Frame::AskHashes { .. } => "AskHashes",
+        Frame::Hashes { .. } => "Hashes",
+        Frame::Ack { .. } => "Ack",
+        Frame::Ping => "Ping",
+        Frame::Failed { .. } => "Failed",
+        Frame::Scrub { .. } => "Scrub",
+        Frame::Scrubbed { .. } => "Scrubbed",
+        Frame::StoreChecksum { .. } => "Seal",
+        Frame::Fetch { .. } => "Fetch",
+        Frame::Extent { .. } => "Extent",
+        Frame::Progress(_) => "Progress",
+        Frame::Grow { .. } => "Grow",
+    }
+}

@@ -1,0 +1,30 @@
+//! What the home's records and reports say of a volume's replicas. The protocol between them is the crate
+//! `thermidor-replication`.
+
+use serde::{Deserialize, Serialize};
+
+/// Unit of marking, comparing and copying: 1 MiB. Small enough to copy the marked extents in a second, large enough
+/// that the marks of a 1 TiB volume fit into 128 KiB.
+pub const EXTENT_BYTES: u64 = 1 << 20;
+
+/// The largest device whose marks and map fit in front of an image's data, bytes (3.75 TiB).
+pub const SIZE_MAX_BYTES: u64 = 3840 << 30;
+
+/// A position in a volume's history: an epoch, and a number in its stream.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub struct Position {
+    pub epoch: u64,
+    /// Everything up to this number.
+    pub seq: u64,
+}
+
+/// How a replica that returns is resynced.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub enum ResyncMode {
+    /// Send the operations that it missed, from the ring of recent writes.
+    Ring,
+    /// Compare or copy the extents that may have been written meanwhile, on the primary or there.
+    Map,
+    /// Compare every extent.
+    Compare,
+}
