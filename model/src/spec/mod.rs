@@ -19,6 +19,7 @@ mod element;
 mod energy;
 mod env_file;
 mod environment;
+mod exposure;
 mod fields;
 mod filler;
 mod heat_checks;

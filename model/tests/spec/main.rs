@@ -6,6 +6,7 @@ mod apps_loading;
 mod apps_mounts;
 mod difference;
 mod errors;
+mod exposure;
 mod golden;
 mod heating;
 mod heating_errors;
