@@ -9,6 +9,7 @@ pub mod descriptors;
 pub mod disk_space;
 pub mod durable_file;
 pub mod ip_routes;
+pub mod limited_file;
 pub mod memory_cgroup;
 pub mod slowness;
 pub mod tcp_sockets;

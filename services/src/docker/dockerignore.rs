@@ -1,7 +1,6 @@
 //! `.dockerignore`: files of a build context that must not get into the image, such as keys.
 
 use glob::{MatchOptions, Pattern};
-use std::fs;
 use std::io;
 use std::path::Path;
 
@@ -25,10 +24,10 @@ struct Rule {
 impl Dockerignore {
     /// Reads the file of a context; without one nothing is excluded.
     pub(super) fn read(folder: &Path) -> io::Result<Self> {
-        match fs::read_to_string(folder.join(".dockerignore")) {
-            Ok(text) => Self::parse(&text),
+        match thermidor_host::limited_file::read(&folder.join(".dockerignore"), 1) {
+            Ok(bytes) => Self::parse(&String::from_utf8_lossy(&bytes)),
             Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(Self::default()),
-            Err(e) => Err(e),
+            Err(e) => Err(io::Error::new(e.kind(), format!(".dockerignore: {e}"))),
         }
     }
 

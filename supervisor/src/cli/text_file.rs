@@ -3,9 +3,12 @@
 use std::io::{self, ErrorKind, Read};
 use std::path::Path;
 
+/// The largest text file, MiB.
+const FILE_MAX_MIB: u64 = 4;
+
 /// Reads a text file.
 pub fn read(path: &Path) -> io::Result<String> {
-    decode(std::fs::read(path)?)
+    decode(thermidor_host::limited_file::read(path, FILE_MAX_MIB)?)
 }
 
 /// Reads text to the end of `from`.
