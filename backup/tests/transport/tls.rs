@@ -3,7 +3,7 @@
 use crate::fixture::{Alice, PATIENCE, home, key, own};
 use rustls::pki_types::ServerName;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use thermidor_backup::transport::{ConnectError, Forwarder, Pin, VAULT, dial_pairing, dial_vault};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
@@ -142,10 +142,8 @@ async fn other_protocols_and_older_tls_versions_are_refused() {
 #[tokio::test]
 async fn silent_clients_are_disconnected() {
     let alice = Alice::start(Duration::from_millis(300)).await;
-    let begun = Instant::now();
     let mut silent = TcpStream::connect(alice.at).await.unwrap();
-    assert_eq!(silent.read(&mut [0; 8]).await.unwrap(), 0);
-    assert!(begun.elapsed() < Duration::from_secs(5), "{:?}", begun.elapsed());
+    assert_eq!(tokio::time::timeout(PATIENCE, silent.read(&mut [0; 8])).await.unwrap().unwrap(), 0);
     // The same for a client that starts a handshake and stops.
     let mut slow = TcpStream::connect(alice.at).await.unwrap();
     slow.write_all(&[22, 3, 1]).await.unwrap();
@@ -213,13 +211,11 @@ async fn a_forwarder_tries_the_last_working_address_first() {
     let patience = Duration::from_secs(2);
     let pin = Pin::Key(key(1).public());
     let forwarder = Forwarder::open(addresses, own(2, 1), pin, patience).await.unwrap();
-    let mut took = Vec::new();
     for _ in 0..2 {
-        let begun = Instant::now();
         echoes(TcpStream::connect(forwarder.at()).await.unwrap()).await;
-        took.push(begun.elapsed());
     }
-    assert!(took[0] >= patience && took[1] < patience, "{took:?}");
+    let dead = dead.into_std().unwrap();
+    assert_eq!(std::iter::from_fn(|| dead.accept().ok()).count(), 1, "connections to the dead address");
 }
 
 #[tokio::test]

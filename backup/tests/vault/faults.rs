@@ -72,7 +72,7 @@ async fn a_client_that_stops_reading_is_disconnected() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn slow_clients_do_not_delay_other_friends() {
-    let stage = VaultFixture::new().await;
+    let stage = VaultFixture::with(terms(), |settings| settings.silence = PATIENCE).await;
     stage.vault.lend(&home("carol"), terms()).unwrap();
     stage.create().await;
     let path = format!("/bob/data/{}", BlobName::of(b"0123456789"));
@@ -83,11 +83,14 @@ async fn slow_clients_do_not_delay_other_friends() {
     let (at, accepting) =
         crate::fixture::listen(stage.vault.clone(), thermidor_backup::vault::Caller::Proved(home("carol")))
             .await;
-    let begun = Instant::now();
     assert_eq!(crate::fixture::ask(at, "POST", "/carol/?create=true", &[], b"").await.status, 200);
     let path = format!("/carol/data/{}", BlobName::of(b"x"));
     assert_eq!(crate::fixture::ask(at, "POST", &path, &[], b"x").await.status, 200);
-    assert!(begun.elapsed() < Duration::from_secs(1), "{:?}", begun.elapsed());
+    // The vault has not waited for the first slow client to time out: that one can still finish.
+    slow[0].write_all(b"56789").await.unwrap();
+    let mut answer = [0; 12];
+    slow[0].read_exact(&mut answer).await.unwrap();
+    assert_eq!(&answer, b"HTTP/1.1 200");
     accepting.abort();
 }
 

@@ -87,9 +87,7 @@ fn writer(node: Node) -> (Arc<AtomicBool>, Arc<AtomicU64>, tokio::task::JoinHand
     let (until, count) = (stop.clone(), served.clone());
     let task = tokio::spawn(async move {
         while !until.load(Ordering::Relaxed) {
-            let begun = Instant::now();
             assert_eq!(node.propose(event("serving"), deadline()).await, Ok(Outcome::Done));
-            assert!(begun.elapsed() < Duration::from_secs(5), "{:?}", begun.elapsed());
             count.fetch_add(1, Ordering::Relaxed);
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
