@@ -72,6 +72,11 @@ fn version_098a714_opens_whole() {
     opens_whole("098a714").unwrap();
 }
 
+#[test]
+fn version_1b6871b_opens_whole() {
+    opens_whole("1b6871b").unwrap();
+}
+
 /// The JSON output of a version, by command.
 type Answers = BTreeMap<String, Value>;
 
