@@ -2,6 +2,7 @@
 //! for the disk runs on threads of its own and is answered with an event.
 
 use super::image::Image;
+use super::image::direct_read::is_full_disk;
 use super::scrub_progress;
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -82,13 +83,10 @@ pub(super) fn failed(error: &io::Error) -> LocalEvent {
     LocalEvent::Failed { error: error_text(error) }
 }
 
-/// The event for a failed write. If the disk is full, the image is as after a crash. Marks and headers may fail for
+/// The event for a failed write or sync. If the disk is full, the image is as after a crash. Marks and headers may fail for
 /// that reason too, on file systems that write everything to a new place.
 fn failed_write(error: &io::Error) -> LocalEvent {
-    match error.kind() {
-        io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => LocalEvent::Full { error: FULL.into() },
-        _ => failed(error),
-    }
+    if is_full_disk(error) { LocalEvent::Full { error: FULL.into() } } else { failed(error) }
 }
 
 fn work(image: &Image, jobs: &Receiver<Job>) {
@@ -351,5 +349,20 @@ mod tests {
         assert_eq!(image.state().header.promised, 5);
         headers.writer()(&image, &mut || promise(6)).unwrap();
         assert_eq!(image.state().header.promised, 6);
+    }
+
+    #[test]
+    fn a_disk_is_full_and_not_failed_whether_a_write_or_a_sync_notices() {
+        use crate::volume::image::direct_read::sync_error;
+        let full = LocalEvent::Full { error: FULL.into() };
+        let no_space = || std::fs::write("/dev/full", "x").unwrap_err();
+        assert_eq!(failed_write(&no_space()), full);
+        assert_eq!(failed_write(&sync_error(no_space())), full);
+        assert_ne!(
+            sync_error(no_space()).kind(),
+            io::ErrorKind::StorageFull,
+            "a snapshot would repeat the change"
+        );
+        assert!(matches!(failed_write(&sync_error(rustix::io::Errno::IO.into())), LocalEvent::Failed { .. }));
     }
 }

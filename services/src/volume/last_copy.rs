@@ -2,6 +2,7 @@
 //! person accepts what is lost. The home replaces any other copy.
 
 use super::control::Refused;
+use super::image::direct_read::finish_writes;
 use super::image::{Image, ImageError};
 use super::image_check::{CheckOptions, CheckStage, ImageCheck};
 use super::io_threads::FULL;
@@ -9,7 +10,6 @@ use super::role::{Process, Role, RoleState};
 use crate::error_chain::chain;
 use crate::threads::blocking;
 use std::collections::BTreeSet;
-use std::fs::File;
 use std::path::Path;
 use std::sync::Arc;
 use thermidor_model::{NodeId, ReplicaId, VolumeName};
@@ -20,10 +20,7 @@ const OPENING: &str = "its image was checked and is being opened again";
 /// Opens a failed image as it is on the disk. The page cache may have writes that the disk refused; none of them was
 /// ever confirmed.
 fn open_failed(path: &Path, volume: &VolumeName, id: ReplicaId) -> Result<Image, ImageError> {
-    // What still waits for the disk gets there first. An error is an old one, or the next write has it too.
-    if let Err(e) = File::open(path).and_then(|file| file.sync_data()) {
-        tracing::info!(error = %e, "the disk has refused writes to the image");
-    }
+    finish_writes(path);
     Image::open_despite_failure(path, volume, id)
 }
 

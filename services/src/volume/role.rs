@@ -2,6 +2,7 @@
 
 use super::attachment::{AttachedDevice, Attachment};
 use super::control::{Configuration, Refused};
+use super::image::direct_read::finish_writes;
 use super::image::open::open_image;
 use super::io_threads::{Disk, FULL};
 use super::last_copy::LastCheck;
@@ -277,6 +278,8 @@ impl Process {
         let Some(id) = id else { return Ok(()) };
         tracing::info!("the disk has free space again: reopening the image");
         self.close_with_reason(FULL.into()).await;
+        let path = self.places.image();
+        blocking(move || finish_writes(&path)).await;
         self.open(id, false).await
     }
 

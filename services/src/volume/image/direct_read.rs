@@ -19,15 +19,29 @@ pub fn drop_page_cache(path: &Path) -> io::Result<()> {
     }
 }
 
-/// Converts the error of a sync. "No space" becomes a failure of the disk, because free space does not repair it: the
-/// kernel may treat the data that it could not write as written.
-pub fn sync_error(error: io::Error) -> io::Error {
-    match error.kind() {
-        io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => {
-            io::Error::other(format!("written data is lost: {error}"))
-        }
-        _ => error,
+/// Waits for a file's writes that are under way, so that [`drop_page_cache`] drops those that the disk refuses too. An
+/// error is an old one, or the next write has it too.
+pub fn finish_writes(path: &Path) {
+    if let Err(e) = File::open(path).and_then(|file| file.sync_data()) {
+        tracing::info!(error = %e, "the disk has refused writes to the image");
     }
+}
+
+/// A sync has found no space. Repeating it proves nothing, because the kernel may treat the data that it could not write
+/// as written. The file has to be opened again without its page cache.
+#[derive(Debug, thiserror::Error)]
+#[error("written data is lost: {0}")]
+struct FullAtSync(io::Error);
+
+/// Converts the error of a sync, so that no caller takes it for a write that may be repeated.
+pub fn sync_error(error: io::Error) -> io::Error {
+    if is_full_disk(&error) { io::Error::other(FullAtSync(error)) } else { error }
+}
+
+/// Whether a write or a sync has failed only for lack of space. On btrfs either may be the first to notice.
+pub fn is_full_disk(error: &io::Error) -> bool {
+    matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
+        || error.get_ref().is_some_and(|inner| inner.is::<FullAtSync>())
 }
 
 /// Reads a file past the page cache.
