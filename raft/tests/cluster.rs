@@ -10,7 +10,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 use thermidor_model::Outcome;
-use thermidor_model::timing::Timing;
 use thermidor_raft::{MembershipError, Node, ProposeError};
 use tokio::time::Instant;
 
@@ -215,8 +214,7 @@ async fn without_a_quorum_commands_fail_with_the_reason() {
 async fn leadership_is_handed_over_without_an_election_and_without_a_failed_write() {
     // The timeouts are longer than the time for the transfer, so no voter can start an election meanwhile, and none
     // has run long enough to grant a vote.
-    let slow = Timing { election_min_ms: 5_000, election_max_ms: 6_000, ..timing() };
-    let machines = three_with(slow, None).await;
+    let machines = three_with(without_elections(), None).await;
     let nodes: Vec<&Node> = machines.iter().map(|m| &m.node).collect();
     let old = leader(&nodes).await;
     let to = nodes.iter().find(|n| n.id() != old.id()).unwrap();

@@ -5,7 +5,7 @@ use crate::node::Node;
 use crate::propose::{LOOK_AGAIN, ProposeError};
 use crate::rpc::connection::RequestError;
 use openraft::async_runtime::watch::WatchReceiver;
-use openraft::errors::{ChangeMembershipError, ClientWriteError, RaftError};
+use openraft::errors::{ChangeMembershipError, ClientWriteError, ForwardReason, RaftError};
 use openraft::{BasicNode, ChangeMembers};
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -130,7 +130,7 @@ impl Node {
         }
     }
 
-    /// Makes one change of Raft's membership, and waits while another is in progress.
+    /// Makes one change of Raft's membership, and waits while another is in progress or no majority answers.
     pub(crate) async fn change(
         &self,
         change: ChangeMembers<NodeId, BasicNode>,
@@ -144,6 +144,12 @@ impl Node {
                 Ok(Err(RaftError::APIError(ClientWriteError::ChangeMembershipError(
                     ChangeMembershipError::InProgress(_),
                 )))) if Instant::now() + LOOK_AGAIN < deadline => sleep(LOOK_AGAIN).await,
+                // This member still leads, but the answers of the voters are late. The change may be half made.
+                Ok(Err(RaftError::APIError(ClientWriteError::ForwardToLeader(to))))
+                    if to.reason == ForwardReason::LeaseExpired =>
+                {
+                    timeout_at(deadline, sleep(LOOK_AGAIN)).await.map_err(|_| MembershipError::Late)?;
+                }
                 Ok(Err(RaftError::APIError(
                     ClientWriteError::ForwardToLeader(to) | ClientWriteError::LogEntryDiscarded(to),
                 ))) => return Err(MembershipError::NotLeader(to.leader_id)),

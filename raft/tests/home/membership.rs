@@ -121,8 +121,21 @@ async fn a_witness_votes_and_holds_no_keys() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_home_shrinks_to_one_member_and_grows_again_without_interruption() {
+async fn a_leader_whose_voters_are_late_waits_for_them_to_change_the_members() {
     let mut machines = three(None).await;
+    let first = leader(&machines.iter().map(|m| &m.node).collect::<Vec<_>>()).await.clone();
+    let own = machines.remove(machines.iter().position(|m| m.node.id() == first.id()).unwrap());
+    shut_all(machines).await;
+    tokio::time::sleep(Duration::from_millis(timing().election_max_ms * 3)).await;
+    let soon = tokio::time::Instant::now() + Duration::from_secs(1);
+    let changed = first.set_voters([first.id()].into(), soon).await;
+    assert!(changed == Err(MembershipError::Late) || !first.leadership().borrow().is_me, "{changed:?}");
+    shut_all(vec![own]).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_home_shrinks_to_one_member_and_grows_again_without_interruption() {
+    let mut machines = three_with(without_elections(), None).await;
     let first = machines[0].node.clone();
     make_leader(&first, &machines.iter().map(|m| &m.node).collect::<Vec<_>>()).await;
     let stop = Arc::new(AtomicBool::new(false));

@@ -44,9 +44,13 @@ pub fn event(text: impl Into<String>) -> Command {
     Command::Tell { weight: Weight::Note, key: "test".into(), text: text.into() }
 }
 
-/// Timing that a busy machine with two cores can keep.
 pub fn timing() -> Timing {
     Timing::default()
+}
+
+/// For a test whose leader must stay the leader: on a busy machine the usual times rightly lead to an election.
+pub fn without_elections() -> Timing {
+    Timing { election_min_ms: 5_000, election_max_ms: 6_000, ..timing() }
 }
 
 /// One machine. Its folder is beside the build's, since /tmp may be in memory.
