@@ -17,6 +17,10 @@ use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
+/// How often an address is tried that closes the connection without an answer, and the pause between two attempts.
+const ATTEMPTS_MAX: u32 = 3;
+const RETRY_PAUSE: Duration = Duration::from_millis(200);
+
 /// Why an address failed.
 #[derive(Debug, thiserror::Error)]
 pub enum ConnectError {
@@ -33,6 +37,9 @@ pub enum ConnectError {
     /// The friend's reason, as text.
     #[error("refuses this home: {0}")]
     Refused(#[from] Refused),
+    /// The vault has just stopped or moved, or another program has the port.
+    #[error("has closed the connection without an answer, as a vault does that is stopping")]
+    Closed,
     #[error("is not a vault of a home")]
     NoVault(#[source] io::Error),
 }
@@ -115,7 +122,7 @@ pub async fn dial_vault(
     };
     let mut failed = Vec::new();
     for address in addresses {
-        match within(patience, vault_at(address, &name, config.clone())).await {
+        match within(patience, || vault_at(address, &name, config.clone())).await {
             Ok(to) => return Ok(to),
             Err(why) => failed.push((address.clone(), why)),
         }
@@ -131,7 +138,7 @@ pub async fn dial_pairing(
     let config = config(addresses, tls::client(None, Pin::Anybody))?;
     let mut failed = Vec::new();
     for address in addresses {
-        match within(patience, shake_hands(address, NAME, config.clone())).await {
+        match within(patience, || shake_hands(address, NAME, config.clone())).await {
             Ok(stream) => return Ok(stream),
             Err(why) => failed.push((address.clone(), why)),
         }
@@ -149,11 +156,22 @@ fn config(
     })
 }
 
-async fn within<T>(
-    patience: Duration,
-    work: impl Future<Output = Result<T, ConnectError>>,
-) -> Result<T, ConnectError> {
-    timeout(patience, work).await.unwrap_or(Err(ConnectError::Silent(patience)))
+/// Connects within a time limit. A connection that is closed without an answer is made again: a friend's ingress holds
+/// the next one until the vault is back.
+async fn within<T, F>(patience: Duration, connect: impl Fn() -> F) -> Result<T, ConnectError>
+where
+    F: Future<Output = Result<T, ConnectError>>,
+{
+    let attempts = async {
+        for _ in 1..ATTEMPTS_MAX {
+            match connect().await {
+                Err(ConnectError::Closed) => tokio::time::sleep(RETRY_PAUSE).await,
+                outcome => return outcome,
+            }
+        }
+        connect().await
+    };
+    timeout(patience, attempts).await.unwrap_or(Err(ConnectError::Silent(patience)))
 }
 
 async fn shake_hands(
@@ -182,6 +200,7 @@ async fn vault_at(address: &str, name: &str, config: Arc<ClientConfig>) -> Resul
 
 /// Explains an error during the handshake or right after it.
 fn why(error: io::Error) -> ConnectError {
+    use io::ErrorKind::{BrokenPipe, ConnectionReset, UnexpectedEof};
     use rustls::{AlertDescription as Alert, Error as Tls};
     match error.get_ref().and_then(|inner| inner.downcast_ref::<Tls>()) {
         Some(Tls::InvalidCertificate(_)) => ConnectError::Stranger,
@@ -192,7 +211,8 @@ fn why(error: io::Error) -> ConnectError {
             | Alert::CertificateRequired
             | Alert::UnknownCA,
         )) => ConnectError::NotKnown,
-        _ => ConnectError::NoVault(in_plain_words(error)),
+        _ if matches!(error.kind(), UnexpectedEof | ConnectionReset | BrokenPipe) => ConnectError::Closed,
+        _ => ConnectError::NoVault(error),
     }
 }
 
@@ -212,7 +232,7 @@ mod tests {
     fn a_connection_that_just_ends_is_reported_without_the_words_of_rustls() {
         let error = io::Error::new(io::ErrorKind::UnexpectedEof, "no close_notify: https://docs.rs/rustls");
         let said = DialError(vec![("alice.example".into(), why(error))]).to_string();
-        assert!(said.ends_with("(the connection ended unexpectedly)"), "{said}");
+        assert!(said.ends_with("without an answer, as a vault does that is stopping"), "{said}");
     }
 
     #[test]

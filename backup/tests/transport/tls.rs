@@ -152,6 +152,20 @@ async fn silent_clients_are_disconnected() {
 }
 
 #[tokio::test]
+async fn a_vault_that_is_killed_during_a_handshake_is_dialled_again() {
+    let alice = Alice::start(PATIENCE).await;
+    let ingress = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let (addresses, vault) = ([ingress.local_addr().unwrap().to_string()], alice.at);
+    tokio::spawn(async move {
+        drop(ingress.accept().await);
+        let (mut client, _) = ingress.accept().await.unwrap();
+        tokio::io::copy_bidirectional(&mut client, &mut TcpStream::connect(vault).await.unwrap()).await
+    });
+    echoes(dial_vault(&addresses, &own(2, 1), Pin::Key(key(1).public()), PATIENCE).await.unwrap().stream)
+        .await;
+}
+
+#[tokio::test]
 async fn addresses_are_tried_in_turn_and_every_error_is_reported() {
     let alice = Alice::start(PATIENCE).await;
     // A server that accepts connections and sends nothing, and an address where nobody listens.

@@ -329,7 +329,11 @@ async fn nothing_is_founded_where_nothing_comes_back() {
     let other = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let mut no_vault = stage.wanted(&[]);
     no_vault.friends = vec![vec![other.local_addr().unwrap().to_string()]];
-    std::thread::spawn(move || drop(other.accept()));
+    std::thread::spawn(move || {
+        let (mut client, _) = other.accept().unwrap();
+        std::io::Write::write_all(&mut client, b"HTTP/1.1 400 Bad Request\r\n\r\n").unwrap();
+        std::io::copy(&mut client, &mut std::io::sink())
+    });
     blame(recover(&paths, no_vault).await, &["is not a vault of a home"]);
     none(&data);
     // The time given is before the first backup.
