@@ -111,14 +111,18 @@ fn holes_are_hashed_as_zeros_without_reading() {
     let path = dir.path().join("image");
     let image = Image::create(&path, &name(), ReplicaId(1), SIZE_MAX_BYTES).unwrap();
     let last = SIZE_MAX_BYTES / EXTENT_BYTES - 1;
-    let began = std::time::Instant::now();
+    let bytes_read = || -> u64 {
+        let counters = std::fs::read_to_string("/proc/thread-self/io").unwrap();
+        counters.lines().find_map(|line| line.strip_prefix("rchar: ")).unwrap().parse().unwrap()
+    };
+    let before = bytes_read();
     let zeros = *blake3::hash(&vec![0; EXTENT_BYTES as usize]).as_bytes();
     // Ten thousand of them.
     for extent in (0..last).step_by(375).chain([last]) {
         assert_eq!(image.hash(extent).unwrap(), zeros);
         assert_eq!(image.scrub_extent(extent).hash, Some(zeros));
     }
-    assert!(began.elapsed().as_secs() < 5, "20 GiB were read: {:?}", began.elapsed());
+    assert!(bytes_read() - before < 10 * EXTENT_BYTES, "holes were read");
     image.store(&write(last * EXTENT_BYTES, 2), b"ab").unwrap();
     assert_ne!(image.hash(last).unwrap(), zeros);
     image.mark(&[last], &[]).unwrap();
