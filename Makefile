@@ -8,7 +8,7 @@ KILLS ?= 200
 # Not from the environment, where kernel builds have another one.
 ARCH =
 
-.PHONY: all check fix demo test faults soak mutants bench layout package apt-repository clean
+.PHONY: all check lints fix demo test faults soak mutants bench layout package apt-repository clean
 
 # With --examples the libraries get the features that they have in the tests, so neither builds them again for the other.
 all:
@@ -17,6 +17,10 @@ all:
 # Changes nothing.
 check:
 	scripts/check
+
+# Only clippy, on all Rust.
+lints:
+	scripts/check lints
 
 # Changes files.
 fix:

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Runs .ci/run with stand-ins for `make` and `rustc`: on a machine that has kept nothing, on one that has, and with tests
-# or a demo that fail.
+# Runs .ci/run with stand-ins for `make` and `rustc`: on a machine that has kept nothing, on one that has, and with tests,
+# a demo or lints that fail.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 dir=$(mktemp -d)
@@ -31,3 +31,4 @@ expect nothing 0 ''
 expect nothing 0 libserde.rlib
 expect test 1 libserde.rlib
 expect demo 1 libserde.rlib
+expect lints 1 libserde.rlib

@@ -37,6 +37,9 @@ pub enum LabError {
         what: String,
         seconds: u64,
     },
+    /// See [`crate::promise`].
+    #[error("BROKEN PROMISE: {0}")]
+    BrokenPromise(String),
     /// No command can run on a machine without power.
     #[error("{0} has no power")]
     NoPower(String),

@@ -19,6 +19,7 @@ pub mod held_mounts;
 pub mod home;
 pub mod images;
 pub mod namespaces;
+pub mod promise;
 pub mod radiator;
 pub mod registry;
 mod stand_ins;
@@ -126,7 +127,45 @@ pub struct Lab {
     _registration: Registration,
 }
 
+impl Drop for Lab {
+    fn drop(&mut self) {
+        let checked = self.ensure_no_panic();
+        if checked.is_ok() && !std::thread::panicking() {
+            return;
+        }
+        match self.keep_logs() {
+            Ok(folder) => eprintln!("the logs of the radiators are in {}", folder.display()),
+            Err(error) => eprintln!("can't keep the logs of the radiators: {error}"),
+        }
+        assert!(std::thread::panicking(), "a process of the product has panicked");
+    }
+}
+
 impl Lab {
+    /// Checks that no process of the product has panicked so far. The lab does this at its end too.
+    pub fn ensure_no_panic(&self) -> Result<(), LabError> {
+        for log in self.radiators.iter().flat_map(|radiator| promise::logs_of(radiator.dir())) {
+            match std::fs::read(&log) {
+                Ok(output) => promise::ensure_no_panic(&log.to_string_lossy(), &output)?,
+                // Its container has just been removed.
+                Err(error) if error.kind() == std::io::ErrorKind::NotFound => {}
+                Err(error) => return Err(command::at("read", &log)(error)),
+            }
+        }
+        Ok(())
+    }
+
+    /// Copies the logs of all units to a folder that outlasts the lab.
+    fn keep_logs(&self) -> Result<PathBuf, LabError> {
+        let kept = self.options.base.join("failed").join(&self.name);
+        std::fs::create_dir_all(&kept).map_err(command::at("make", &kept))?;
+        for radiator in &self.radiators {
+            let (from, to) = (radiator.dir().join("logs"), kept.join(radiator.name()));
+            command::output(Command::new("cp").arg("-rT").arg(from).arg(to))?;
+        }
+        Ok(kept)
+    }
+
     /// Creates a lab with these radiators. They have power, and their engines are starting.
     pub fn new(name: &str, radiators: &[&str], options: Options) -> Result<Self, LabError> {
         let dir = options.base.join("run").join(name);

@@ -212,7 +212,9 @@ impl Radiator {
 
     /// Runs a `thermidor` command on it, for at most `limit_s` seconds, and returns its output and exit code.
     pub fn thermidor(&self, args: &[&str], limit_s: u64) -> Result<Output, LabError> {
-        output_and_status(&mut self.thermidor_command(args, limit_s)?)
+        let said = output_and_status(&mut self.thermidor_command(args, limit_s)?)?;
+        crate::promise::ensure_no_panic(&format!("a command on {}", self.name()), &said.stderr)?;
+        Ok(said)
     }
 
     /// A command line that opens a shell on it, with `thermidor` in the path.

@@ -21,7 +21,7 @@ crawling = threading.Event()
 lock = threading.Lock()
 
 
-def append(line):
+def append(line: str) -> None:
     """One line more in the index, on disk before it returns."""
     os.makedirs(os.path.dirname(INDEX), exist_ok=True)
     with lock, open(INDEX, "a", encoding="utf-8") as index:
@@ -30,7 +30,7 @@ def append(line):
         os.fsync(index.fileno())
 
 
-def lines():
+def lines() -> list[str]:
     """What the index holds."""
     try:
         with open(INDEX, encoding="utf-8") as index:
@@ -39,13 +39,13 @@ def lines():
         return []
 
 
-def settings(path):
+def settings(path: str) -> dict[str, str]:
     """NAME=VALUE lines."""
     with open(path, encoding="utf-8") as lines_of:
         return dict(line.rstrip("\n").split("=", 1) for line in lines_of if "=" in line)
 
 
-def keep_settings():
+def keep_settings() -> None:
     """The defaults, and over them what was kept; as YaCy merges them at each start."""
     kept = settings(DEFAULTS)
     if os.path.exists(SETTINGS):
@@ -55,7 +55,7 @@ def keep_settings():
         out.writelines(f"{name}={value}\n" for name, value in kept.items())
 
 
-def is_administrator(header):
+def is_administrator(header: str | None) -> bool:
     """Whether an Authorization header (Basic) holds the login that the settings have the sum of."""
     login = base64.b64decode((header or "").removeprefix("Basic ")).decode()
     user, _, password = login.partition(":")
@@ -65,7 +65,7 @@ def is_administrator(header):
 
 
 class Handler(BaseHTTPRequestHandler):
-    def answer(self, code, kind, text):
+    def answer(self, code: int, kind: str, text: str) -> None:
         body = text.encode()
         self.send_response(code)
         self.send_header("Content-Type", kind)
@@ -73,7 +73,7 @@ class Handler(BaseHTTPRequestHandler):
         self.end_headers()
         self.wfile.write(body)
 
-    def do_GET(self):
+    def do_GET(self) -> None:
         url = urlparse(self.path)
         query = parse_qs(url.query)
         if url.path == "/Status.html":
@@ -104,11 +104,11 @@ class Handler(BaseHTTPRequestHandler):
         else:
             self.answer(404, "text/plain", "unknown to the stand-in")
 
-    def log_message(self, form, *args):
-        print("standin:", form % args, flush=True)
+    def log_message(self, format: str, *args: object) -> None:
+        print("standin:", format % args, flush=True)
 
 
-def stop(_number, _frame):
+def stop(_number: int, _frame: object) -> None:
     seconds = float(os.environ.get("STANDIN_STOP_S", "0"))
     print(f"standin: stopping, {seconds} s", flush=True)
     time.sleep(seconds)

@@ -1,7 +1,7 @@
 //! Checks a volume's replicas when no process writes to it: all must have the same bytes and a file system without
 //! errors.
 
-use anyhow::{Result, ensure};
+use anyhow::Result;
 use std::fs::File;
 use std::io::{self, Read, Seek, SeekFrom};
 use std::path::PathBuf;
@@ -9,6 +9,7 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 use thermidor_lab::Lab;
 use thermidor_lab::command::{LabError, until};
+use thermidor_lab::promise::{broken, ensure_kept};
 use thermidor_services::volume::image::header::DATA_OFFSET;
 use thermidor_services::volume::loop_device::VolumePaths;
 
@@ -33,7 +34,10 @@ pub fn check_equal(lab: &Lab, radiators: &[&str], volume: &str) -> Result<()> {
         let failed = |source| LabError::File { what: "compare", path: images[0].clone(), source };
         Ok(same_data(&images).map_err(failed)?.then_some(()))
     };
-    Ok(until(Duration::from_secs(ALIKE_S), "all replicas to be alike", alike)?)
+    match until(Duration::from_secs(ALIKE_S), "all replicas to be alike", alike) {
+        Err(LabError::Late { .. }) => Err(broken(format!("the replicas of {volume} stay unequal")).into()),
+        compared => Ok(compared?),
+    }
 }
 
 /// Checks that the file system in each replica's image has no errors. The volume must not be attached anywhere.
@@ -42,7 +46,9 @@ pub fn check_file_systems(lab: &Lab, radiators: &[&str], volume: &str) -> Result
         let device = format!("{}?offset={DATA_OFFSET}", image.display());
         let checked = Command::new("e2fsck").arg("-fn").arg(&device).stdin(Stdio::null()).output()?;
         let said = String::from_utf8_lossy(&checked.stdout);
-        ensure!(checked.status.success(), "e2fsck -fn {device} ({}): {said}", checked.status);
+        ensure_kept(checked.status.success(), || {
+            format!("e2fsck -fn {device} ({}): {said}", checked.status)
+        })?;
     }
     Ok(())
 }

@@ -8,6 +8,7 @@
 
 use anyhow::{Context, Result};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use thermidor_lab::promise::ensure_kept;
 use thermidor_tests::mail_load::last_acknowledged::check_last_acknowledged;
 use thermidor_tests::mail_load::stale_status::check_replicas_after_an_address_change;
 use thermidor_tests::mail_load::{Plan, run};
@@ -61,7 +62,8 @@ fn nothing_acknowledged_is_lost_whatever_fails_under_load() {
                 let summary = run(&plan).unwrap();
                 println!("{summary}");
                 let findings = &summary.findings;
-                assert!(findings.is_empty(), "{} findings: {findings:?}", findings.len());
+                ensure_kept(findings.is_empty(), || format!("{} findings: {findings:?}", findings.len()))
+                    .unwrap();
                 assert!(summary.checked > 0 && summary.acknowledged() > 100, "hardly anything was done");
             });
         }
@@ -71,7 +73,7 @@ fn nothing_acknowledged_is_lost_whatever_fails_under_load() {
 #[test]
 fn the_last_thing_acknowledged_before_a_plug_is_pulled_is_there() {
     let found = check_last_acknowledged("last-words").unwrap();
-    assert!(found.is_empty(), "{found:?}");
+    ensure_kept(found.is_empty(), || format!("{found:?}")).unwrap();
 }
 
 #[test]

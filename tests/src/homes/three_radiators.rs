@@ -11,6 +11,7 @@ use thermidor_lab::client::record;
 use thermidor_lab::command::{LabError, until};
 use thermidor_lab::home::{Home, Member, Status};
 use thermidor_lab::home_images;
+use thermidor_lab::promise::ensure_kept;
 use thermidor_lab::{ClientProcess, Lab, Options, Radiator};
 use thermidor_model::timing::Timing;
 
@@ -67,6 +68,7 @@ impl RecordHome {
             .wait(HEAL_S, "all troubles to end", |s| s.radiators.iter().all(|m| m.troubles.is_empty()))
             .and_then(|_| home.wait_until_healed())
             .expect("the home heals");
+        home.home.lab.ensure_no_panic().expect("no panic");
         *shared = Some(home);
     }
 
@@ -212,14 +214,10 @@ impl RecordHome {
     pub fn audit_at(&self, to: &str, acknowledged: &[String]) -> Result<()> {
         let present = until(LINES_WITHIN, "the list of lines", || self.list(to))?;
         let audit = audit(acknowledged, &present);
-        ensure!(
-            audit.missing.is_empty(),
-            "{} of {} acknowledged lines are lost: {:?}",
-            audit.missing.len(),
-            audit.acknowledged,
-            &audit.missing[..audit.missing.len().min(10)]
-        );
-        Ok(())
+        Ok(ensure_kept(audit.missing.is_empty(), || {
+            let (lost, first) = (audit.missing.len(), &audit.missing[..audit.missing.len().min(10)]);
+            format!("{lost} of {} acknowledged lines are lost: {first:?}", audit.acknowledged)
+        })?)
     }
 
     /// The address of the service.

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use thermidor_lab::client::load::DeliveryReport;
 use thermidor_lab::command::until;
 use thermidor_lab::home::Status;
+use thermidor_lab::promise::ensure_kept;
 use thermidor_model::placement::START_GUARD;
 use thermidor_model::timing::Timing;
 use thermidor_tests::homes::three_radiators::{RADIATORS, RecordHome};
@@ -158,6 +159,12 @@ fn a_frozen_active_writes_and_serves_nothing_after_it_wakes() {
     });
 }
 
+/// Checks that no process of the service is left on a radiator that has lost its lease.
+fn ensure_ended(before: &[u32], now: &[u32]) -> Result<()> {
+    let has_ended = before.iter().all(|pid| !now.contains(pid));
+    Ok(ensure_kept(has_ended, || format!("two actives: {before:?} still run without a lease: {now:?}"))?)
+}
+
 /// Freezes the active's guard until `thaw_when` returns, while lines are written. The service must have ended there and
 /// run in a new epoch, with every acknowledged line, and the holder of the floating address must have it.
 fn freeze_guard(home: &mut RecordHome, thaw_when: impl FnOnce(&RecordHome, &str) -> Result<()>) {
@@ -178,7 +185,7 @@ fn freeze_guard(home: &mut RecordHome, thaw_when: impl FnOnce(&RecordHome, &str)
     let delivered = home.audit_during(freeze).unwrap();
     println!("guard frozen: longest gap {} ms", delivered.longest_gap_ms);
     let now = home.radiator(&active).unwrap().pids_where(is_record);
-    assert!(before.iter().all(|pid| !now.contains(pid)), "{before:?} still run on {active}: {now:?}");
+    ensure_ended(&before, &now).unwrap();
     let status = home.wait_until_healed().unwrap();
     assert!(epoch(&status) > epoch_before, "{status:?}");
     let holder = status.address_holder().expect("a radiator holds the address");
@@ -217,7 +224,7 @@ fn a_service_whose_guard_was_stopped_ends_there_and_goes_elsewhere() {
             radiator.unit("guard", |u| u.down())??;
             home.home.wait(30, "another radiator", |s| s.runs_on("record").is_some_and(|r| r != active))?;
             let now = radiator.pids_where(is_record);
-            anyhow::ensure!(before.iter().all(|pid| !now.contains(pid)), "{before:?} still run: {now:?}");
+            ensure_ended(&before, &now)?;
             let names_it = |s: &Status| {
                 let troubles = s.member(&active).map(|member| &member.troubles);
                 troubles.is_some_and(|troubles| troubles.iter().any(|words| words.contains(START_GUARD)))
