@@ -9,15 +9,17 @@ use std::fs;
 use std::path::PathBuf;
 use std::process::Command;
 use std::time::Duration;
-use thermidor_lab::command::{LabError, output, until};
+use thermidor_lab::command::{LabError, until};
 use thermidor_lab::home::Home;
 use thermidor_lab::images::{BuildSource, Image};
 use thermidor_lab::{Lab, Options, home_images};
 use thermidor_services::docker::ImageSource;
 use thermidor_services::recipe::image_context::{Asset, image};
 use thermidor_tests::homes::mail_clients::{MAIL_SERVICE, MAIL_VOLUME, MailClients, set_password};
+use thermidor_tests::homes::new_image::upgrade_without_mirror;
 use thermidor_tests::homes::packaged::outdated;
 use thermidor_tests::homes::three_radiators::{RADIATORS, RecordHome, SERVICE};
+use thermidor_tests::image_registry::stdout;
 use thermidor_tests::options;
 
 /// The environment variable with the path of the released `thermidor`.
@@ -29,12 +31,19 @@ const COMMIT: &str = "THERMIDOR_RELEASED_COMMIT";
 /// The mail image of the released version. A lab's radiators can't build it themselves, for they have no internet.
 fn released_mail_image() -> Result<Image> {
     let commit = std::env::var(COMMIT).context("run `make test TIER=upgrade`")?;
+    let show = |path: &str| stdout(Command::new("git").arg("show").arg(format!("{commit}:services/{path}")));
     let asset = |path: &'static str| -> Result<Asset> {
-        let text = output(Command::new("git").arg("show").arg(format!("{commit}:services/mail/{path}")))?;
-        Ok(Asset { path, bytes: text.into_bytes().leak(), executable: path == "entrypoint" })
+        let bytes = show(&format!("mail/{path}"))?.leak();
+        Ok(Asset { path, executable: bytes.starts_with(b"#!"), bytes })
     };
-    let files = ["Dockerfile", "main.cf", "master.cf", "dovecot.conf", "entrypoint"].map(asset);
-    let source = image("mail", &files.into_iter().collect::<Result<Vec<_>>>()?);
+    // The recipe lists the files in their order. That of the first release has another form.
+    let recipe: &str = String::from_utf8(show("src/recipe/mail.rs").unwrap_or_default())?.leak();
+    let mut files: Vec<&str> =
+        recipe.split("asset!(\"").skip(1).filter_map(|rest| rest.split('"').next()).collect();
+    if files.is_empty() {
+        files = vec!["Dockerfile", "main.cf", "master.cf", "dovecot.conf", "entrypoint"];
+    }
+    let source = image("mail", &files.into_iter().map(asset).collect::<Result<Vec<_>>>()?);
     let ImageSource::Build { context, .. } = &source else { anyhow::bail!("mail is not built") };
     Ok(Image { tag: source.reference(), context: BuildSource::Packed(context.to_vec()) })
 }
@@ -201,6 +210,13 @@ fn processes_that_are_in_use_take_a_replaced_program_at_night() {
         Ok(until(Duration::from_secs(300), "every process to take the new program", all_new)?)
     };
     home.audit_during(a_day_passes).unwrap();
+}
+
+#[test]
+#[ignore = "needs a released program: make test TIER=upgrade"]
+fn the_released_mail_image_stands_in_until_the_new_one_is_there() -> Result<()> {
+    let old = PathBuf::from(std::env::var_os(RELEASED).context("run `make test TIER=upgrade`")?);
+    upgrade_without_mirror("released-image", &old, &[home_images(), vec![released_mail_image()?]].concat())
 }
 
 macro_rules! orders {

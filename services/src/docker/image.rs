@@ -2,7 +2,7 @@
 //! a name that contains the context's hash.
 
 use super::image_build::BuildOrder;
-use super::image_supply::{ImageSupply, WantedImage};
+use super::image_supply::{Fetching, ImageSupply, WantedImage};
 use super::image_version::tag_for_digest;
 use super::{Engine, EngineError, ImageSource};
 use bollard::models::{BuildInfo, CreateImageInfo, ImageInspect};
@@ -12,6 +12,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use thermidor_model::update::FIRST_BUILD;
+use tokio::sync::{Mutex, MutexGuard};
 
 /// How many of a build's last lines go into its error.
 pub(super) const LAST_LINES: usize = 12;
@@ -82,23 +83,22 @@ impl Engine {
         Ok(seconds.filter(|seconds| *seconds > 0).map(|seconds| seconds.saturating_mul(1000)))
     }
 
-    /// Pulls or builds an image unless it is on this machine. One at a time: a second caller waits.
+    /// Gets an image unless it is on this machine: from another radiator, else by a pull or a build. Images take turns,
+    /// but that of a service that is down does not wait.
     pub async fn ensure_image(&self, image: &ImageSource) -> Result<(), EngineError> {
         if self.has_image(image).await? {
             return Ok(());
         }
-        let _one_at_a_time = self.building.lock().await;
+        let name = image.reference();
+        let _only_caller = self.lock_of_image(&name).lock_owned().await;
+        let _turn = self.turn_of_image(&name).await;
         if self.has_image(image).await? {
             return Ok(());
         }
-        let name = image.reference();
         match image {
             ImageSource::Pull { reference, version, platform } => {
                 let wanted = WantedImage { name: name.clone(), platform: platform.clone() };
-                let fetched = match self.registries.supply.get() {
-                    Some(supply) => supply.fetch(&wanted).await,
-                    None => self.download_image(&wanted).await,
-                };
+                let fetched = self.fetch(&wanted, Box::pin(self.download_image(&wanted))).await;
                 match version {
                     Some(_) => fetched.map_err(|e| e.of_version(reference))?,
                     None => fetched?,
@@ -107,14 +107,8 @@ impl Engine {
             ImageSource::Build { dockerfile, args, version, variant, context, .. } => {
                 let is_anew = version.as_deref().is_some_and(|version| version != FIRST_BUILD);
                 let wanted = WantedImage { name: name.clone(), platform: variant.platform.clone() };
-                if let Some(supply) = self.registries.supply.get().filter(|_| is_anew)
-                    && supply.fetch_rebuilt(&wanted).await
-                {
-                    return Ok(());
-                }
-                tracing::info!(image = %name, "building the image");
-                self.build_image(&BuildOrder { name: &name, dockerfile, args, variant, is_anew, context })
-                    .await?;
+                let order = BuildOrder { name: &name, dockerfile, args, variant, is_anew, context };
+                self.fetch(&wanted, Box::pin(self.build_image(&order))).await?;
             }
         }
         if self.has_image(image).await? {
@@ -124,6 +118,30 @@ impl Engine {
             image: name,
             why: "Docker reported success, but the image is missing".into(),
         })
+    }
+
+    /// The lock that keeps two callers from getting the same image at once.
+    fn lock_of_image(&self, name: &str) -> Arc<Mutex<()>> {
+        let mut locks = self.image_locks.lock();
+        locks.retain(|_, lock| Arc::strong_count(lock) > 1);
+        locks.entry(name.to_owned()).or_default().clone()
+    }
+
+    /// Waits for the images ahead of this one. `None`: it has become urgent, and goes on beside them.
+    async fn turn_of_image(&self, name: &str) -> Option<MutexGuard<'_, ()>> {
+        let Some(supply) = self.registries.supply.get() else { return Some(self.building.lock().await) };
+        tokio::select! {
+            biased;
+            turn = self.building.lock() => Some(turn),
+            () = supply.until_urgent(name) => None,
+        }
+    }
+
+    async fn fetch<'a>(&'a self, image: &'a WantedImage, otherwise: Fetching<'a>) -> Result<(), EngineError> {
+        match self.registries.supply.get() {
+            Some(supply) => supply.fetch(image, otherwise).await,
+            None => otherwise.await,
+        }
     }
 
     /// Gets an image from its registry.

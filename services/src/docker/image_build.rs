@@ -31,6 +31,7 @@ pub(super) struct BuildOrder<'a> {
 
 impl Engine {
     pub(super) async fn build_image(&self, order: &BuildOrder<'_>) -> Result<(), EngineError> {
+        tracing::info!(image = %order.name, "building the image");
         let failed = |why: String| EngineError::Image { image: order.name.to_owned(), why };
         let text = dockerfile::read(order.context, order.dockerfile);
         let text = text.map_err(|e| failed(format!("can't read its build context: {e}")))?;

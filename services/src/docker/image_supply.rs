@@ -24,16 +24,17 @@ pub struct WantedImage {
 }
 
 impl WantedImage {
-    /// Whether its name stands for one version for good: it has a digest, or the mark of an image that was built again.
+    /// Whether every image of this name will do, however old: the name has a digest, or the hash of what it is built from.
     pub fn names_its_version(&self) -> bool {
         let tag = self.name.strip_prefix("thermidor/").and_then(|name| name.split_once(':'));
-        self.name.contains('@') || tag.is_some_and(|(_, tag)| is_hash_and_mark(tag))
+        self.name.contains('@') || tag.is_some_and(|(_, tag)| is_tag_of_build(tag))
     }
 }
 
-fn is_hash_and_mark(tag: &str) -> bool {
-    tag.split_once('-')
-        .is_some_and(|(hash, mark)| u64::from_str_radix(hash, 16).is_ok() && mark.parse::<u64>().is_ok())
+/// `HASH`, or `HASH-MARK` for an image that was built again.
+fn is_tag_of_build(tag: &str) -> bool {
+    let (hash, mark) = tag.split_once('-').unwrap_or((tag, "0"));
+    hash.len() == 16 && u64::from_str_radix(hash, 16).is_ok() && mark.parse::<u64>().is_ok()
 }
 
 /// An image as the radiator that hands it on has it.
@@ -49,18 +50,38 @@ pub struct OfferedImage {
 /// A user and a password.
 pub type RegistryLogin = (String, String);
 
+/// Work that brings an image onto this machine.
+pub type Fetching<'a> = BoxFuture<'a, Result<(), EngineError>>;
+
 /// The daemon's side.
 pub trait ImageSupply: Send + Sync {
     /// The logins of home.yaml, by registry.
     fn logins(&self) -> BTreeMap<String, RegistryLogin>;
 
-    /// Gets an image onto this machine, from another radiator or from its registry.
-    fn fetch<'a>(&'a self, image: &'a WantedImage) -> BoxFuture<'a, Result<(), EngineError>>;
+    /// Gets an image onto this machine from another radiator. If none has it or is getting it, `otherwise` is run, which
+    /// pulls or builds it.
+    fn fetch<'a>(&'a self, image: &'a WantedImage, otherwise: Fetching<'a>) -> Fetching<'a>;
 
-    /// Gets an image that another radiator has built again, so that both have the same packages. Returns whether it is
-    /// here now.
-    fn fetch_rebuilt<'a>(&'a self, image: &'a WantedImage) -> BoxFuture<'a, bool>;
+    /// Returns once a service that is down needs the image of this name.
+    fn until_urgent<'a>(&'a self, image: &'a str) -> BoxFuture<'a, ()>;
 
     /// Whether a service may still return to the images that its containers had before.
     fn may_go_back(&self, service: &ServiceName) -> bool;
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::recipe::mail::mail_image;
+
+    #[test]
+    fn a_built_image_is_named_by_its_content_and_a_tag_by_hand_is_not() {
+        let names_it = |name: String| WantedImage { name, platform: None }.names_its_version();
+        assert!(names_it(mail_image().reference()));
+        assert!(names_it(mail_image().at_version(Some("7".into())).reference()));
+        assert!(names_it("notes@sha256:a".into()));
+        for name in ["thermidor/record:1", "thermidor/record:1-2", "notes:0123456789abcdef"] {
+            assert!(!names_it(name.into()), "{name}");
+        }
+    }
 }

@@ -4,6 +4,7 @@
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
+use thermidor_model::telemetry::Readiness;
 
 /// The error of a step for a member that can't be reached.
 pub const NO_ANSWER: &str = "it does not answer";
@@ -35,7 +36,11 @@ pub struct Software {
     /// `None`: its program does not come from the package.
     pub package: Option<InstalledPackage>,
     /// What still runs a program that was replaced: `the daemon`, `the guard`, `the ingress`, names of services.
+    /// A service is listed only once it could start again at once.
     pub outdated: Vec<String>,
+    /// The services that can't change to this version yet, mostly because their new image is missing, and why.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub unready: BTreeMap<String, Readiness>,
     /// The ids of the processes `daemon`, `guard` and `ingress` that run.
     pub processes: BTreeMap<String, i32>,
     /// The last installation by `thermidor upgrade`.
@@ -79,6 +84,24 @@ pub enum InstallationStage {
         why: String,
         rollback: String,
     },
+}
+
+impl Software {
+    /// The unready services whose first attempt is still under way, and what is being done.
+    pub fn preparing(&self) -> impl Iterator<Item = (&String, &String)> {
+        self.unready.iter().filter_map(|(service, ready)| match ready {
+            Readiness::Preparing(what) => Some((service, what)),
+            _ => None,
+        })
+    }
+
+    /// Those for which an attempt has failed, and why.
+    pub fn failed(&self) -> impl Iterator<Item = (&String, &String)> {
+        self.unready.iter().filter_map(|(service, ready)| match ready {
+            Readiness::Failed(why) => Some((service, why)),
+            _ => None,
+        })
+    }
 }
 
 impl Installation {

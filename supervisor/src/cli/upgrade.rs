@@ -70,9 +70,12 @@ pub fn main(paths: &Paths, args: &UpgradeArgs) -> Result<(), CommandError> {
             None => break,
             Some((member, UpgradeAction::Install { package, .. })) => member.install(package)?,
             Some((member, UpgradeAction::Wait(_))) => member.wait_for_installer()?,
+            Some((member, UpgradeAction::AwaitImages(_))) => member.wait_for_images()?,
             Some((member, _)) => member.restart_outdated()?,
         }
-        (_, steps) = survey(paths, &packages, patience, args.force)?;
+        let (_, next) = survey(paths, &packages, patience, args.force)?;
+        print_newly_left_out(&steps, &next);
+        steps = next;
         refuse_if_blocked(&steps, args.force)?;
     }
     ensure_none_left_out(&steps)?;
@@ -108,6 +111,16 @@ fn survey<'a>(
         steps.push((member, action));
     }
     Ok((home, steps))
+}
+
+/// A build may fail only after the first list was printed.
+fn print_newly_left_out(before: &UpgradeSteps<'_>, now: &UpgradeSteps<'_>) {
+    let is_left_out = |action: &UpgradeAction<'_>| matches!(action, UpgradeAction::Skip(_));
+    for (member, action) in now.iter().filter(|(_, action)| is_left_out(action)) {
+        if !before.iter().any(|(same, action)| same.name == member.name && is_left_out(action)) {
+            println!("{}: {}", member.name, action.describe());
+        }
+    }
 }
 
 fn ensure_none_left_out(steps: &UpgradeSteps<'_>) -> Result<(), CommandError> {
@@ -170,7 +183,10 @@ fn refuse_downgrade(member: &str, action: &UpgradeAction<'_>) -> Result<(), Comm
 fn confirm(args: &UpgradeArgs, home: &HomeStatus) -> Result<(), CommandError> {
     let voters = home.radiators.iter().filter(|member| member.votes);
     let spare = voters.clone().filter(|member| member.state != "silent").count() > voters.count() / 2 + 1;
-    eprintln!("Each service restarts once: open sessions end, and new connections wait meanwhile.");
+    eprintln!(
+        "Each service restarts once, and once more if it gets a new image: open sessions end, and new connections \
+         wait meanwhile."
+    );
     if !spare {
         eprintln!(
             "warning: the home has no vote to spare, so services also pause while a voter's daemon restarts"
@@ -227,7 +243,10 @@ impl UpgradedMember<'_> {
         let (name, mut heard, mut shown) = (self.name.as_str(), Instant::now(), String::new());
         loop {
             let asked = Instant::now();
-            match self.ask::<Software>(UpgradeStep::Inspect).map(|software| software.installation) {
+            let software = self.ask::<Software>(UpgradeStep::Inspect);
+            let awaited = software.iter().flat_map(Software::preparing).next();
+            let awaited = awaited.map(|(service, what)| format!(" ({service}: {what})")).unwrap_or_default();
+            match software.map(|software| software.installation) {
                 Ok(None) => return Err(self.stopped(format!("{name} knows of no installation"))),
                 Ok(Some(installation)) if installation.stage == InstallationStage::Done => {
                     eprintln!("✓ {}", installation.describe(name));
@@ -238,7 +257,7 @@ impl UpgradedMember<'_> {
                 }
                 Ok(Some(installation)) => {
                     heard = Instant::now();
-                    let words = installation.describe(name);
+                    let words = format!("{}{awaited}", installation.describe(name));
                     if words != shown {
                         eprintln!("  {words}");
                         shown = words;
@@ -248,6 +267,29 @@ impl UpgradedMember<'_> {
                     return Err(self.stopped(format!("{name} has not come back from its upgrade: {e}")));
                 }
                 Err(_) => {}
+            }
+            std::thread::sleep(installer::pause_after(asked));
+        }
+    }
+
+    /// Returns once the member has each image, or has failed to get it.
+    fn wait_for_images(&self) -> Result<(), CommandError> {
+        let (name, began) = (self.name.as_str(), Instant::now());
+        loop {
+            let asked = Instant::now();
+            let problem = match self.ask::<Software>(UpgradeStep::Inspect) {
+                Ok(software) => match software.preparing().next() {
+                    Some((service, what)) => format!("{service} stays as it is for now: {what}"),
+                    None => return Ok(()),
+                },
+                Err(e) => e.text,
+            };
+            if began.elapsed() > self.patience {
+                return Err(CommandError::new(format!("{name} is not ready yet; {problem}")).with_hint(
+                    format!(
+                        "{name} goes on by itself: run this command again later, or with a longer `--timeout`"
+                    ),
+                ));
             }
             std::thread::sleep(installer::pause_after(asked));
         }

@@ -1,7 +1,8 @@
-//! One radiator fetches an image and hands it on. Whoever lacks one asks the others of its architecture first, waits while
-//! one of them downloads it, and goes to the registry only if none has it.
+//! One radiator pulls or builds an image and hands it on. Whoever lacks one asks the others of its architecture first, waits
+//! while one of them is getting it, and pulls or builds it only if none has it.
 
 use super::home_keys;
+use super::node::containers::Containers;
 use bytes::Bytes;
 use futures::future::{BoxFuture, join_all};
 use parking_lot::Mutex;
@@ -12,10 +13,10 @@ use std::io;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use thermidor_model::state::{APPS_ARE_KNOWN, Role};
-use thermidor_model::{NodeId, ServiceName};
+use thermidor_model::{NodeId, ServiceName, State};
 use thermidor_raft::Node;
 use thermidor_services::docker::{
-    Engine, EngineError, ImageSupply, OfferedImage, RegistryLogin, WantedImage,
+    Engine, EngineError, Fetching, ImageSupply, OfferedImage, RegistryLogin, WantedImage,
 };
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
@@ -27,7 +28,10 @@ pub const KIND: &str = "image";
 const ASK_MAX: Duration = Duration::from_secs(2);
 const ASK_EVERY: Duration = Duration::from_millis(300);
 
-/// How long another radiator's download is waited for.
+/// How often an image that waits for its turn checks whether a service is down without it.
+const URGENT_EVERY: Duration = Duration::from_secs(1);
+
+/// How long another radiator's download or build is waited for.
 const WAIT_MAX: Duration = Duration::from_secs(600);
 
 /// How long after it has arrived an image is handed on by its tag. An older one may not be what the tag means.
@@ -52,7 +56,7 @@ const LAST: u8 = 1;
 enum HandoverRequest {
     /// The answer is a [`Holding`].
     Has { image: WantedImage, architecture: String },
-    /// Begins an export in place of the last one for this member.
+    /// Begins an export, in place of an earlier one of that image for this member.
     Export { id: String, ticket: u64 },
     /// The answer is [`MORE`] or [`LAST`], and the next bytes of that export.
     Piece { ticket: u64 },
@@ -64,6 +68,7 @@ enum Holding {
     Nothing,
     /// It lacks the image too, and asks the others.
     Asking,
+    /// It pulls or builds the image.
     Downloading,
     Here(OfferedImage),
 }
@@ -91,7 +96,8 @@ fn next_source(me: NodeId, answers: Vec<(NodeId, Holding)>, is_early: bool) -> N
 }
 
 struct ImageExport {
-    ticket: u64,
+    image: String,
+    asked: Instant,
     pieces: mpsc::Receiver<Bytes>,
     task: JoinHandle<Result<(), EngineError>>,
 }
@@ -99,12 +105,13 @@ struct ImageExport {
 pub struct ImageHandover {
     node: Node,
     engine: Engine,
+    containers: Containers,
     /// What this radiator is getting.
     wanted: Mutex<BTreeMap<WantedImage, Holding>>,
     /// When images have arrived here.
     arrived: Mutex<BTreeMap<WantedImage, Instant>>,
-    /// One for each member; it is taken out while a piece is read.
-    exports: Mutex<BTreeMap<NodeId, ImageExport>>,
+    /// By member and ticket. One is taken out while a piece is read.
+    exports: Mutex<BTreeMap<(NodeId, u64), ImageExport>>,
 }
 
 /// Tells the others that an image is wanted here, until it is dropped.
@@ -134,22 +141,23 @@ async fn next_piece(node: &Node, from: NodeId, ticket: u64) -> io::Result<(Bytes
 }
 
 impl ImageHandover {
-    pub fn new(node: Node, engine: Engine) -> Arc<Self> {
+    pub fn new(containers: Containers) -> Arc<Self> {
         Arc::new(Self {
-            node,
-            engine,
+            node: containers.node.clone(),
+            engine: containers.engine.clone(),
+            containers,
             wanted: Mutex::default(),
             arrived: Mutex::default(),
             exports: Mutex::default(),
         })
     }
 
-    async fn get(&self, image: &WantedImage) -> Result<(), EngineError> {
+    async fn get(&self, image: &WantedImage, otherwise: Fetching<'_>) -> Result<(), EngineError> {
         let wanted = WantedHere(self, image);
         wanted.set(Holding::Asking);
         if !self.get_from_members(image).await {
             wanted.set(Holding::Downloading);
-            self.engine.download_image(image).await?;
+            otherwise.await?;
         }
         let mut arrived = self.arrived.lock();
         arrived.retain(|_, at| at.elapsed() < FRESH);
@@ -197,6 +205,42 @@ impl ImageHandover {
         )
     }
 
+    /// Whether a service that has this image is down.
+    async fn is_urgent(&self, image: &str) -> bool {
+        let (services, apps) = (self.containers.specs.plans(), self.containers.specs.app_plans());
+        let of_services = services.values().flatten().map(|plan| (&plan.service, &plan.image));
+        let of_apps = apps.values().flatten();
+        let of_apps = of_apps.flat_map(|app| app.parts.values().map(|p| (&app.service, &p.container.image)));
+        let users = of_services.chain(of_apps).filter(|(_, source)| source.reference() == image);
+        let users: BTreeSet<ServiceName> = users.map(|(service, _)| service.clone()).collect();
+        let state = self.node.state().borrow().clone();
+        for service in &users {
+            if self.is_down(&state, service, image).await {
+                return true;
+            }
+        }
+        false
+    }
+
+    /// A service that has never run is not down. The state names a lost active until a standby is ready, so it is asked.
+    async fn is_down(&self, state: &State, service: &ServiceName, image: &str) -> bool {
+        let placed = state.services.get(service).filter(|placed| placed.epoch > 0);
+        let Some(placed) = placed.filter(|_| !state.overrides.stopped.contains(service)) else {
+            return false;
+        };
+        match placed.active {
+            None => true,
+            Some(active) if active == self.node.id() => {
+                !self.containers.shared.lock().containers.get(service).is_some_and(|seen| seen.found.running)
+            }
+            Some(active) => {
+                let image = WantedImage { name: image.to_owned(), platform: None };
+                let request = HandoverRequest::Has { image, architecture: ARCH.into() };
+                ask(&self.node, active, &request, ASK_MAX).await.is_err()
+            }
+        }
+    }
+
     async fn load(&self, from: NodeId, image: &WantedImage, offered: &OfferedImage) -> anyhow::Result<()> {
         let (node, ticket) = (self.node.clone(), rand::random::<u64>());
         ask(&node, from, &HandoverRequest::Export { id: offered.id.clone(), ticket }, ASK_MAX).await?;
@@ -221,9 +265,14 @@ impl ImageHandover {
             }
             HandoverRequest::Export { id, ticket } => {
                 let ((sender, pieces), engine) = (mpsc::channel(EXPORT_AHEAD), self.engine.clone());
+                let image = id.clone();
                 let task =
                     tokio::spawn(async move { engine.export_image(&id, &sender, EXPORT_PATIENCE).await });
-                self.exports.lock().insert(from, ImageExport { ticket, pieces, task });
+                let mut exports = self.exports.lock();
+                exports.retain(|(to, _), earlier| {
+                    earlier.asked.elapsed() < EXPORT_PATIENCE && (*to != from || earlier.image != image)
+                });
+                exports.insert((from, ticket), ImageExport { image, asked: Instant::now(), pieces, task });
                 Ok(Bytes::new())
             }
             HandoverRequest::Piece { ticket } => self.piece(from, ticket).await,
@@ -243,13 +292,8 @@ impl ImageHandover {
         Ok(offered.map_or(Holding::Nothing, Holding::Here))
     }
 
-    fn take_export(&self, to: NodeId, ticket: u64) -> Option<ImageExport> {
-        let mut exports = self.exports.lock();
-        if exports.get(&to)?.ticket == ticket { exports.remove(&to) } else { None }
-    }
-
     async fn piece(&self, to: NodeId, ticket: u64) -> Result<Bytes, String> {
-        let mut export = self.take_export(to, ticket).ok_or("that export has ended")?;
+        let mut export = self.exports.lock().remove(&(to, ticket)).ok_or("that export has ended")?;
         let (mut piece, until) = (vec![MORE], tokio::time::Instant::now() + PIECE_AFTER);
         while piece.len() < PIECE_BYTES {
             let Ok(next) = tokio::time::timeout_at(until, export.pieces.recv()).await else { break };
@@ -260,8 +304,8 @@ impl ImageHandover {
             };
             piece.extend_from_slice(&bytes);
         }
-        // The member may have begun another one meanwhile.
-        self.exports.lock().entry(to).or_insert(export);
+        export.asked = Instant::now();
+        self.exports.lock().insert((to, ticket), export);
         Ok(piece.into())
     }
 }
@@ -279,12 +323,16 @@ impl ImageSupply for ImageHandover {
         logins
     }
 
-    fn fetch<'a>(&'a self, image: &'a WantedImage) -> BoxFuture<'a, Result<(), EngineError>> {
-        Box::pin(self.get(image))
+    fn fetch<'a>(&'a self, image: &'a WantedImage, otherwise: Fetching<'a>) -> Fetching<'a> {
+        Box::pin(self.get(image, otherwise))
     }
 
-    fn fetch_rebuilt<'a>(&'a self, image: &'a WantedImage) -> BoxFuture<'a, bool> {
-        Box::pin(self.get_from_members(image))
+    fn until_urgent<'a>(&'a self, image: &'a str) -> BoxFuture<'a, ()> {
+        Box::pin(async move {
+            while !self.is_urgent(image).await {
+                tokio::time::sleep(URGENT_EVERY).await;
+            }
+        })
     }
 
     fn may_go_back(&self, service: &ServiceName) -> bool {

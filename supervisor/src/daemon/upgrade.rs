@@ -2,6 +2,7 @@
 //! a replaced program.
 
 use super::command_support::{member, propose_command, to_json};
+use super::node::containers::Containers;
 use super::volumes::Volumes;
 use crate::api::CommandError;
 use crate::api::upgrade::{Installation, InstallationStage, NO_ANSWER, Software, UpgradeStep};
@@ -18,6 +19,7 @@ use bytes::Bytes;
 use rustix::fs::{Access, access};
 use rustix::process::{Pid, Signal, getpid, kill_process};
 use serde_json::Value;
+use std::collections::BTreeMap;
 use std::fs::{File, OpenOptions};
 use std::os::unix::fs::FileExt;
 use std::path::Path;
@@ -26,6 +28,7 @@ use std::time::Duration;
 use thermidor_host::disk_space::DiskSpace;
 use thermidor_host::durable_file::{make_dir, remove_if_there, sync_dir};
 use thermidor_model::state::{FEATURE_LEVEL, Phase, Role, Weight};
+use thermidor_model::telemetry::Readiness;
 use thermidor_model::{Command, NodeId, RadiatorName, ServiceName};
 use thermidor_raft::{CallError, Node};
 use tokio::task::spawn_blocking;
@@ -66,6 +69,7 @@ pub struct Upgrades {
     pub node: Node,
     pub paths: Paths,
     pub volumes: Volumes,
+    pub containers: Containers,
 }
 
 /// Passes a step of the command on to a member; `None` is this one.
@@ -142,26 +146,40 @@ impl Upgrades {
             .into_iter()
             .filter_map(|verb| Some((verb, running_process(&self.paths, verb)?)));
         let processes = beside.chain([("daemon", getpid())]);
+        let (outdated, unready) = self.outdated().await;
         Ok(Software {
             package: spawn_blocking(dpkg::installed).await??.filter(|_| is_packaged),
-            outdated: self.outdated().await.into_iter().map(name).collect(),
+            outdated: outdated.into_iter().map(name).collect(),
+            unready: unready.into_iter().map(|(service, why)| (service.to_string(), why)).collect(),
             processes: processes.map(|(name, pid)| (name.to_owned(), pid.as_raw_nonzero().get())).collect(),
             installation: InstallationRecord::read(&self.paths)?.map(|record| record.installation),
         })
     }
 
-    /// In the order in which they restart: the ingress must be there to hold a service's clients.
-    async fn outdated(&self) -> Vec<OutdatedProcess> {
+    /// What can restart now, in order: the ingress must be there to hold a service's clients. Beside it the services
+    /// whose replacement is not ready here, which are left running.
+    async fn outdated(&self) -> (Vec<OutdatedProcess>, BTreeMap<ServiceName, Readiness>) {
         let daemon = runs_replaced_program("self").then_some(OutdatedProcess::Daemon);
         let beside = |verb| Some(OutdatedProcess::Beside(verb, outdated_process(&self.paths, verb)?));
-        let services = self.volumes.services_with_outdated_process().await;
+        let mut services = self.volumes.services_with_outdated_process().await;
+        let mut changing = services.clone();
+        changing.extend(self.containers.services_with_own_images());
+        let mut unready = BTreeMap::new();
+        for service in changing {
+            let ready = self.containers.replacement_readiness(&service).await;
+            if ready != Readiness::Ready {
+                services.remove(&service);
+                unready.insert(service, ready);
+            }
+        }
         let all = [daemon, beside("guard"), beside("ingress")].into_iter().flatten();
-        all.chain(services.into_iter().map(OutdatedProcess::Service)).collect()
+        (all.chain(services.into_iter().map(OutdatedProcess::Service)).collect(), unready)
     }
 
     /// Asking again while a restart is under way does no harm.
     async fn restart_outdated(&self) -> Result<()> {
-        match self.outdated().await.into_iter().next() {
+        let (outdated, _) = self.outdated().await;
+        match outdated.into_iter().next() {
             None => {}
             Some(OutdatedProcess::Daemon) => drop(tokio::spawn(async {
                 tokio::time::sleep(RESTART_AFTER).await;

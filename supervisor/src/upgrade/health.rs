@@ -18,6 +18,12 @@ pub struct MemberHealth {
     replicas: BTreeSet<String>,
     /// Services that run, anywhere.
     services: BTreeSet<String>,
+    /// Services that could start on this member at once.
+    #[serde(default)]
+    ready: BTreeSet<String>,
+    /// Services that lack their image for the installed version, also if an older container stands in.
+    #[serde(default)]
+    unready: BTreeSet<String>,
 }
 
 impl MemberHealth {
@@ -26,12 +32,15 @@ impl MemberHealth {
         let replicas = home.volumes.iter().filter(|volume| {
             volume.replicas.iter().any(|r| r.radiator == member && r.in_sync && works(&r.state))
         });
+        let ready = home.services.iter().filter(|service| service.ready.iter().any(|name| name == member));
         Self {
             quorum: home.quorum,
             reports: home.radiators.iter().any(|r| r.name == member && r.state != "silent"),
             processes: software.processes.keys().cloned().collect(),
             replicas: replicas.map(|volume| volume.name.clone()).collect(),
             services: home.services.iter().filter(|s| s.state == "runs").map(|s| s.name.clone()).collect(),
+            ready: ready.map(|service| service.name.clone()).collect(),
+            unready: software.unready.keys().cloned().collect(),
         }
     }
 
@@ -44,6 +53,8 @@ impl MemberHealth {
             processes: &self.processes | &other.processes,
             replicas: &self.replicas | &other.replicas,
             services: &self.services & &other.services,
+            ready: &self.ready & &other.ready,
+            unready: &self.unready | &other.unready,
         }
     }
 
@@ -82,6 +93,32 @@ impl MemberHealth {
 
     /// The first thing that worked then and does not work now.
     pub fn regression(&self, software: &Software, home: &HomeStatus, member: &str) -> Option<String> {
+        if let Some(problem) = self.outage(software, home, member) {
+            return Some(problem);
+        }
+        let mut unready = software.failed().chain(software.preparing());
+        if let Some((service, why)) = unready.find(|(service, _)| self.had_image(service)) {
+            return Some(format!("{service} is not ready for this version: {why}"));
+        }
+        let now = Self::of(software, home, member);
+        let is_declared = |name: &&String| home.services.iter().any(|service| service.name == **name);
+        let service = self.ready.difference(&now.ready).find(is_declared)?;
+        Some(format!("it is not ready to run {service}"))
+    }
+
+    /// Whether the member only waits for images, and no attempt to get them has failed.
+    pub fn is_getting_images(&self, software: &Software, home: &HomeStatus, member: &str) -> bool {
+        software.preparing().any(|(service, _)| self.had_image(service))
+            && !software.failed().any(|(service, _)| self.had_image(service))
+            && self.outage(software, home, member).is_none()
+    }
+
+    fn had_image(&self, service: &str) -> bool {
+        self.ready.contains(service) && !self.unready.contains(service)
+    }
+
+    /// The same as [`Self::regression`], without the readiness for services.
+    fn outage(&self, software: &Software, home: &HomeStatus, member: &str) -> Option<String> {
         let now = Self::of(software, home, member);
         if let Some(problem) = self.member_regression(&now) {
             return Some(problem);
@@ -136,13 +173,14 @@ impl BestSoFar {
 mod tests {
     use super::*;
     use thermidor_model::placement::{Now, plan};
-    use thermidor_model::telemetry::Observed;
+    use thermidor_model::telemetry::{Observed, Readiness};
     use thermidor_model::testing::{mail, serving_home};
 
     fn healthy() -> HomeStatus {
         let mut home = HomeStatus::of(&serving_home(3, 1), None);
         home.quorum = true;
         home.services[0].state = "runs".into();
+        home.services[0].ready = vec!["salon".into(), "bureau".into()];
         home.volumes[0].replicas.iter_mut().for_each(|replica| replica.state = "following".into());
         home
     }
@@ -189,6 +227,38 @@ mod tests {
     }
 
     #[test]
+    fn a_member_must_be_ready_for_each_service_as_before() {
+        assert_eq!(after(|home| home.services[0].ready.clear()).unwrap(), "it is not ready to run mail");
+        assert_eq!(after(|home| home.services[0].ready.truncate(1)), None, "that is another member");
+    }
+
+    #[test]
+    fn a_missing_image_counts_although_the_old_container_stands_in_and_only_its_first_build_is_progress() {
+        let with = |ready| Software { unready: [("mail".into(), ready)].into(), ..Software::default() };
+        let building = with(Readiness::Preparing("it is being built".into()));
+        let failed = with(Readiness::Failed("no mirror".into()));
+        let (mut home, before) = (healthy(), MemberHealth::of(&Software::default(), &healthy(), "bureau"));
+        let problem = before.regression(&failed, &home, "bureau");
+        assert_eq!(problem.unwrap(), "mail is not ready for this version: no mirror");
+        assert!(before.regression(&building, &home, "bureau").is_some());
+        assert!(before.is_getting_images(&building, &home, "bureau"));
+        assert!(!before.is_getting_images(&failed, &home, "bureau"));
+
+        let lacked_it_before = MemberHealth::of(&failed, &home, "bureau");
+        assert_eq!(lacked_it_before.regression(&failed, &home, "bureau"), None);
+        home.services[0].state = "down".into();
+        assert!(!before.is_getting_images(&building, &home, "bureau"), "mail must not be down for a build");
+    }
+
+    #[test]
+    fn the_health_that_an_earlier_version_has_recorded_is_read() {
+        let earlier =
+            r#"{"quorum":true,"reports":true,"processes":[],"replicas":["box"],"services":["mail"]}"#;
+        let before: MemberHealth = serde_json::from_str(earlier).unwrap();
+        assert_eq!(before.regression(&Software::default(), &healthy(), "salon"), None);
+    }
+
+    #[test]
     fn other_members_and_what_was_removed_meanwhile_do_not_count() {
         assert_eq!(after(|home| home.volumes[0].replicas[1].in_sync = false), None);
         assert_eq!(after(|home| home.radiators[1].state = "silent".into()), None);
@@ -200,7 +270,11 @@ mod tests {
     fn a_service_that_is_down_on_purpose_does_not_count_whatever_the_leader_says() {
         let mut state = serving_home(3, 1);
         state.overrides.stopped.insert(mail());
-        assert_eq!(after(|home| home.services = HomeStatus::of(&state, None).services), None);
+        let stopped = after(|home| {
+            let ready = home.services[0].ready.clone();
+            home.services[0] = ServiceLine { ready, ..HomeStatus::of(&state, None).services.remove(0) };
+        });
+        assert_eq!(stopped, None);
         let crashed = after(|home| {
             home.services[0].state = "down".into();
             home.services[0].reason = "mail is down: salon: its build was stopped by command".into();

@@ -25,6 +25,9 @@ const SAMPLES: usize = 6;
 /// How long a version must stay healthy, with the same processes, to be kept.
 const STEADY: Duration = Duration::from_secs(10);
 
+/// For how long the first attempt to get a new image counts as progress. The engine gives a build as long.
+const IMAGES_MAX: Duration = Duration::from_secs(3600);
+
 /// How long to wait after a check that began then. On a slow machine checks must leave time for what they wait for.
 pub fn pause_after(began: Instant) -> Duration {
     (4 * began.elapsed()).clamp(CHECK_EVERY, STEADY / 2)
@@ -185,7 +188,8 @@ impl Installer<'_> {
     /// version gets a further process only while all else works; the previous one gets all, since any may be the fault.
     fn wait_until_healthy(&self, before: &MemberHealth) -> Result<()> {
         let patience = Duration::from_secs(self.record.patience_s);
-        let (mut progress, mut best) = (Instant::now(), BestSoFar::default());
+        let began = Instant::now();
+        let (mut progress, mut best) = (began, BestSoFar::default());
         let mut healthy: Option<(BTreeMap<String, i32>, Instant)> = None;
         let is_on_trial = self.record.installation.stage == InstallationStage::Installing;
         loop {
@@ -193,10 +197,11 @@ impl Installer<'_> {
             let problem = match self.observe() {
                 Err(e) => Some(format!("its daemon does not work: {e}")),
                 Ok((software, home)) => {
-                    // Time counts from the last step forward: a resync or a service's stop may take long.
-                    if best
-                        .improve(software.outdated.len(), before.awaited_bytes(&software, &home, self.member))
-                    {
+                    // Time counts from the last step forward: a resync, a build or a service's stop may take long.
+                    let awaited_bytes = before.awaited_bytes(&software, &home, self.member);
+                    let is_getting_images = began.elapsed() < IMAGES_MAX
+                        && before.is_getting_images(&software, &home, self.member);
+                    if best.improve(software.outdated.len(), awaited_bytes) || is_getting_images {
                         progress = Instant::now();
                     }
                     let problem = match before.regression(&software, &home, self.member) {

@@ -12,6 +12,8 @@ pub enum UpgradeAction<'a> {
     },
     /// An earlier command has begun this.
     Wait(Installation),
+    /// The program is installed, and the member is getting the new images of these services.
+    AwaitImages(Vec<String>),
     /// The program is installed, and these still run the previous one.
     Restart(Vec<String>),
     UpToDate,
@@ -68,10 +70,7 @@ pub fn action(software: Software, packages: &[PackageFile], force: bool) -> Upgr
         has_failed || software.package.as_ref().is_none_or(|p| !p.complete || p.version != new.version)
     };
     if !packages.iter().any(is_wanted) {
-        return match software.outdated.is_empty() {
-            true => UpgradeAction::UpToDate,
-            false => UpgradeAction::Restart(software.outdated),
-        };
+        return after_installation(&software);
     }
     let Some(installed) = software.package else {
         return UpgradeAction::Skip(
@@ -88,11 +87,29 @@ pub fn action(software: Software, packages: &[PackageFile], force: bool) -> Upgr
     }
 }
 
+/// What is left to do on a member that has the wanted program.
+fn after_installation<'a>(software: &Software) -> UpgradeAction<'a> {
+    let awaited: Vec<String> = software.preparing().map(|(service, _)| service.clone()).collect();
+    if !awaited.is_empty() {
+        return UpgradeAction::AwaitImages(awaited);
+    }
+    if !software.outdated.is_empty() {
+        return UpgradeAction::Restart(software.outdated.clone());
+    }
+    match software.failed().next() {
+        Some((service, why)) => UpgradeAction::Skip(format!(
+            "{service} stays as it is, because its replacement is not ready: {why}"
+        )),
+        None => UpgradeAction::UpToDate,
+    }
+}
+
 impl UpgradeAction<'_> {
     pub fn describe(&self) -> String {
         match self {
             Self::Install { package, previous } => format!("{previous} -> {}", package.version),
             Self::Wait(running) => format!("is installing {} already", running.version),
+            Self::AwaitImages(services) => format!("wait for the new image of {}", services.join(", ")),
             Self::Restart(outdated) => format!("restart {}", outdated.join(", ")),
             Self::UpToDate => "up to date".into(),
             Self::Skip(why) | Self::Block(why) => format!("left out: {why}"),
@@ -108,6 +125,7 @@ impl UpgradeAction<'_> {
 mod tests {
     use super::*;
     use crate::api::upgrade::InstalledPackage;
+    use thermidor_model::telemetry::Readiness;
     use thermidor_model::testing::serving_home;
 
     fn package(architecture: &str) -> PackageFile {
@@ -189,6 +207,26 @@ mod tests {
         let outdated = Software { outdated: vec!["the guard".into(), "mail".into()], ..Software::default() };
         assert_eq!(action(outdated, &[], false).describe(), "restart the guard, mail");
         assert_eq!(action(software("1", "amd64"), &[], false), UpgradeAction::UpToDate);
+    }
+
+    #[test]
+    fn a_member_that_lacks_a_new_image_is_not_up_to_date() {
+        let words = |ready: Readiness, outdated: &[&str]| {
+            let (unready, outdated) =
+                ([("mail".into(), ready)].into(), outdated.iter().map(|o| o.to_string()));
+            action(Software { unready, outdated: outdated.collect(), ..Software::default() }, &[], false)
+                .describe()
+        };
+        let failed = || Readiness::Failed("no mirror".into());
+        assert_eq!(
+            words(Readiness::Preparing(String::new()), &["the guard"]),
+            "wait for the new image of mail"
+        );
+        assert_eq!(words(failed(), &["the guard"]), "restart the guard");
+        assert_eq!(
+            words(failed(), &[]),
+            "left out: mail stays as it is, because its replacement is not ready: no mirror"
+        );
     }
 
     #[test]

@@ -1,5 +1,7 @@
 //! This radiator's containers: whether each service is ready to start, and what runs.
 
+mod replacement;
+
 use super::container_specs::{AppPlans, ContainerPlans, ContainerSpecs};
 use super::guard_client::GuardConnection;
 use super::lease_page::GuardLeasePage;
@@ -18,9 +20,8 @@ use std::time::{Duration, Instant};
 use thermidor_host::clock::boottime_ns;
 use thermidor_host::slowness;
 use thermidor_model::host_needs::is_lack;
-use thermidor_model::spec::RecipeSpec;
 use thermidor_model::telemetry::Readiness;
-use thermidor_model::{NodeId, ServiceName, State};
+use thermidor_model::{ServiceName, State};
 use thermidor_raft::Node;
 use thermidor_services::docker::{AppPlan, ContainerSpec, ContainerStatus, Engine, EngineError, cgroup_of};
 use thermidor_services::network::Firewall;
@@ -150,7 +151,8 @@ impl Containers {
                 }
                 let image = plan.images();
                 // An older container may start meanwhile.
-                if !self.shared.lock().containers.get(service).is_some_and(|seen| seen.current) {
+                let is_current = self.shared.lock().containers.get(service).is_some_and(|seen| seen.current);
+                if !is_current && !self.has_stand_in(service) {
                     let meanwhile = self.shared.lock().readiness_during_try(service, &image);
                     self.note_readiness(service, meanwhile);
                 }
@@ -161,8 +163,14 @@ impl Containers {
             Some(Err(why)) => readiness_without_plan(why),
             None => Readiness::Failed("it is not declared in home.yaml".into()),
         };
-        self.note_readiness(service, ready.clone());
-        self.refresh().await;
+        if self.has_stand_in(service) {
+            // It may have been replaced by now.
+            self.refresh().await;
+        }
+        if !self.has_stand_in(service) {
+            self.note_readiness(service, ready.clone());
+            self.refresh().await;
+        }
         if let Readiness::Preparing(_) = ready {
             tokio::time::sleep(ENGINE_AGAIN).await;
         }
@@ -177,6 +185,10 @@ impl Containers {
             bail!("{why}");
         }
         Ok(())
+    }
+
+    fn has_stand_in(&self, service: &ServiceName) -> bool {
+        self.shared.lock().stand_ins.contains(service)
     }
 
     fn note_readiness(&self, service: &ServiceName, ready: Readiness) {
@@ -206,17 +218,18 @@ impl Containers {
         let state = self.node.state().borrow().clone();
         let mut awaiting = BTreeSet::new();
         let mut current = BTreeSet::new();
+        let mut stand_ins = BTreeSet::new();
         let mut lacking = BTreeMap::new();
         for found in &listed {
             let Some(Ok(plan)) = Planned::of(&plans, &found.service) else { continue };
             let mut is_current = plan.is_current(&self.engine, found).await;
-            let stands_in = !found.running
-                && found.plan_hash == plan.hash()
-                && may_stand_in(&state, self.node.id(), found);
+            let stands_in = !is_current && self.may_stand_in(&state, plan, found).await;
             if !is_current && (found.running || stands_in) {
-                if plan.has_images(&self.engine).await.is_ok_and(|there| !there) {
+                // What runs is not stopped for an image of which the engine says nothing.
+                if !plan.has_images(&self.engine).await.is_ok_and(|there| there) {
                     awaiting.insert(found.service.clone());
-                    is_current = stands_in;
+                    stand_ins.extend(stands_in.then(|| found.service.clone()));
+                    is_current = stands_in && !found.running;
                 } else {
                     // The image may have arrived between the two questions, and be the one that runs.
                     is_current = plan.is_current(&self.engine, found).await;
@@ -249,11 +262,14 @@ impl Containers {
         for (service, ready) in &seen {
             match Planned::of(&plans, service) {
                 Some(Err(why)) => found.readiness.insert(service.clone(), readiness_without_plan(why)),
-                _ if ready.current => found.readiness.insert(service.clone(), Readiness::Ready),
+                _ if ready.current || stand_ins.contains(service) => {
+                    found.readiness.insert(service.clone(), Readiness::Ready)
+                }
                 _ => None,
             };
         }
         found.readiness.extend(lacking);
+        found.stand_ins = stand_ins;
         let told = |s: &BTreeMap<ServiceName, ObservedContainer>| {
             let told = |(n, s): (&ServiceName, &ObservedContainer)| {
                 let is = (s.current, s.awaits_image);
@@ -404,17 +420,6 @@ impl Containers {
 /// The readiness of a service whose container can't be configured for this reason.
 fn readiness_without_plan(why: &str) -> Readiness {
     if why == ON_ITS_WAY { Readiness::Preparing(why.to_owned()) } else { Readiness::Failed(why.to_owned()) }
-}
-
-/// Whether a container may start although its image is not of the version that the home runs, while that one can't be
-/// had: no newer program has used the data since it ran here, or the image is only Debian with our own files.
-fn may_stand_in(state: &State, node: NodeId, found: &ContainerStatus) -> bool {
-    let Some(service) = state.services.get(&found.service) else { return false };
-    let present = found.epoch == service.epoch;
-    let last_before = service.active == Some(node) && found.epoch + 1 == service.epoch;
-    let recipe = state.spec().and_then(|spec| spec.services.get(&found.service)?.recipe.as_ref());
-    found.epoch > 0 && (present || last_before)
-        || matches!(recipe, Some(RecipeSpec::Mail(_) | RecipeSpec::Vault(_) | RecipeSpec::Web(_)))
 }
 
 /// Whether this is an app as a whole. What is known only from the guard has neither parts nor an image.
