@@ -263,7 +263,7 @@ fn run(state: &State, node: NodeId, actual: &Actual, name: &ServiceName, service
     match runs {
         Some(_) if due == Some(PartsDue::StopAll) => Step::Stop { epoch },
         // Building an image takes minutes and may fail, so the running container stays until then.
-        Some(c) if !c.current && !changes && !found.degraded && actual.awaiting_image.contains(name) => {
+        Some(c) if !c.current && !found.degraded && actual.awaiting_image.contains(name) => {
             // Each start interrupts the download of an image that may be the cure.
             for_parts.filter(|_| due != Some(PartsDue::Retry)).unwrap_or(Step::Prepare)
         }

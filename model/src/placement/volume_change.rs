@@ -28,6 +28,11 @@ pub(super) fn decide(case: &ServiceCase<'_>, active: NodeId) -> Option<ServiceDe
         }
         None => {
             let obstacle = feasible(view, name, case.spec, active).err();
+            if view.report(active).is_some_and(|report| report.awaited_images.contains(name)) {
+                return Some(
+                    case.stay(active, "it keeps its old volumes until its new image is there".into()),
+                );
+            }
             let why = obstacle.map_or_else(|| "they are not ready".into(), |o| o.words);
             case.stay(
                 active,
@@ -49,7 +54,8 @@ fn could_restart_here(case: &ServiceCase<'_>, active: NodeId) -> bool {
         .volumes_of(case.name)
         .all(|(name, volume)| volume.in_sync.contains(&active) && report.replicas.contains_key(name));
     let waits = other_users(view, case.name).next().is_some() && !is_circular(view, case.name);
-    may_stay && is_ready && !waits && view.broken_volume(case.name, active).is_none()
+    let has_image = !report.awaited_images.contains(case.name);
+    may_stay && is_ready && has_image && !waits && view.broken_volume(case.name, active).is_none()
 }
 
 /// Services that still use volumes which now belong to this one.

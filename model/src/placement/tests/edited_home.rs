@@ -95,6 +95,7 @@ impl Edited {
             engine_answers: true,
             devices: replicas.map(|(name, _)| (name.clone(), device(name))).collect(),
             leases: active.map(|(name, s)| (name.clone(), s.epoch)).collect(),
+            awaiting_image: self.home.awaited_images.clone(),
             ..Actual::default()
         }
     }
@@ -104,6 +105,7 @@ impl Edited {
             let here = (node, name.clone());
             match step {
                 Step::Rest(_) => {}
+                Step::Prepare if self.home.awaited_images.contains(&name) => {}
                 Step::Prepare => {
                     let container = Container { running: false, epoch: 0, current: true };
                     let volumes = self.declared(&name).unwrap();
@@ -216,6 +218,21 @@ fn a_service_that_gets_another_volume_restarts_at_once_in_a_home_of_four() {
         assert_eq!((present.active, present.epoch), (Some(active), 2), "stopped once, and not moved");
         assert!(present.moved_ms.is_empty(), "heat had no part in it");
     }
+}
+
+#[test]
+fn a_service_that_gets_another_volume_and_another_image_runs_until_that_image_is_there() {
+    let mut edited = Edited::of(3);
+    edited.becomes(spec(&[("mail", &["maildir"])], 3, 3));
+    let active = edited.home.active().unwrap();
+    edited.home.awaited_images.insert(mail());
+    edited.home.declare(spec(&[("mail", &["maildir", "films"])], 3, 3));
+    (0..100).for_each(|_| edited.tick());
+    assert!(edited.is_served(&mail(), &[volume("maildir")].into()), "{}", edited.why());
+    assert!(edited.why().ends_with("until its new image is there"), "{}", edited.why());
+    assert_eq!(reconcile(&edited.home.state, active, &edited.actual(active))[&mail()], Step::Prepare);
+    edited.home.awaited_images.clear();
+    edited.settles();
 }
 
 #[test]

@@ -83,6 +83,8 @@ pub struct Home {
     pub demand_w: BTreeMap<NodeId, f64>,
     pub heat: BTreeMap<NodeId, HeatReport>,
     pub images: BTreeMap<NodeId, Readiness>,
+    /// Services whose new image no radiator has.
+    pub awaited_images: BTreeSet<ServiceName>,
     /// Radiators on which a service crashes at once, and how often it did.
     pub deadly: BTreeMap<NodeId, u32>,
     pub broken: BTreeSet<NodeId>,
@@ -117,6 +119,7 @@ impl Home {
             demand_w: BTreeMap::new(),
             heat: BTreeMap::new(),
             images: BTreeMap::new(),
+            awaited_images: BTreeSet::new(),
             deadly: BTreeMap::new(),
             broken: BTreeSet::new(),
             ended: BTreeSet::new(),
@@ -233,6 +236,10 @@ impl Home {
         let mut healthy = healthy_report(&self.state, node);
         if let Some(ready) = self.images.get(&node) {
             healthy.images.values_mut().for_each(|image| image.clone_from(ready));
+        }
+        for service in &self.awaited_images {
+            healthy.images.insert(service.clone(), Readiness::Preparing("it is being built".into()));
+            healthy.awaited_images.insert(service.clone());
         }
         let ended_count = self.deadly.get(&node).copied().unwrap_or(0);
         for instance in healthy.instances.values_mut() {
