@@ -6,7 +6,7 @@ use crate::placement::KnownSince;
 use crate::replica::ResyncMode;
 use crate::spec::{PartName, ServiceSpec};
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// A radiator's report to the leader, sent every `report_ms` and after events.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -45,6 +45,9 @@ pub struct Report {
     /// The id of each service's image here, unless that is built, or the home has agreed on its version.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub unagreed_images: BTreeMap<ServiceName, String>,
+    /// Services that keep an older container here, because their new image has not arrived.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub awaited_images: BTreeSet<ServiceName>,
     /// Age of the packages in the image of each recipe that is built here and runs here, by its own clock, days.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub image_age_days: BTreeMap<ServiceName, u64>,

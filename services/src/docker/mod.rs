@@ -31,6 +31,7 @@ mod network;
 mod own_volume;
 mod populate_volume;
 mod registries;
+mod stand_in;
 mod subpath;
 mod test_restore;
 
@@ -41,7 +42,7 @@ pub use container_spec::{BindMount, CAPABILITIES, ContainerSpec, ImageSource, PI
 pub(crate) use create::memory_of_machine;
 pub use engine_socket::{podman_socket, usual_socket};
 pub use error::EngineError;
-pub use image_supply::{ImageSupply, ImageVariant, OfferedImage, RegistryLogin, WantedImage};
+pub use image_supply::{Fetching, ImageSupply, ImageVariant, OfferedImage, RegistryLogin, WantedImage};
 pub use inspect::ignores_sigterm;
 pub use lifecycle::ContainerStatus;
 pub use logs_and_stats::{ContainerEvent, LogLine, Usage};
@@ -151,6 +152,8 @@ pub struct Engine {
     epochs: Epochs,
     client: Arc<parking_lot::Mutex<Option<Docker>>>,
     building: Arc<Mutex<()>>,
+    /// One for each image that is being fetched, by its name.
+    image_locks: Arc<parking_lot::Mutex<HashMap<String, Arc<Mutex<()>>>>>,
     /// Held while a subnet is chosen or networks are removed.
     networking: Arc<Mutex<()>>,
     /// The ids of containers whose network somebody has removed.
@@ -173,6 +176,7 @@ impl Engine {
             epochs,
             client: Arc::default(),
             building: Arc::default(),
+            image_locks: Arc::default(),
             networking: Arc::default(),
             without_network: Arc::default(),
             registries,

@@ -272,6 +272,8 @@ impl HomeStatus {
         let awaiting = |name: &ServiceName| Some(format!("{name} {}", state.awaited_data_text(name)?));
         warnings.extend(state.services.keys().filter_map(awaiting));
         warnings.extend(state.services.keys().filter_map(|name| old_image::warning(state, leader?, name)));
+        let missing = |name| Some(missing_image::warnings(state, leader?, name));
+        warnings.extend(state.services.keys().filter_map(missing).flatten());
         let differ = |v: &VolumeLine| {
             let words = v.check.iter().flat_map(|c| c.differences.clone());
             words.map(|words| format!("{}: {words}", v.name)).collect::<Vec<_>>()
@@ -531,6 +533,7 @@ fn keys_missing(state: &State) -> Option<String> {
 mod apps;
 mod behind;
 mod different_images;
+mod missing_image;
 mod no_majority;
 mod old_image;
 mod radiators;

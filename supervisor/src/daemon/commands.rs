@@ -487,6 +487,7 @@ mod tests {
             disk_free_files: None,
             reusable_bytes: BTreeMap::new(),
             unagreed_images: BTreeMap::new(),
+            awaited_images: Default::default(),
             image_age_days: BTreeMap::new(),
             images: BTreeMap::new(),
             instances: BTreeMap::new(),

@@ -96,7 +96,7 @@ impl Context {
             shared: shared.clone(),
             progress: Default::default(),
         };
-        let images = ImageHandover::new(node.clone(), engine.clone());
+        let images = ImageHandover::new(containers.clone());
         let updates =
             Updates { containers: containers.clone(), restores: restores.clone(), fetches: Arc::default() };
         Ok(Self {
@@ -116,6 +116,7 @@ impl Context {
     }
 
     pub fn upgrades(&self) -> Upgrades {
-        Upgrades { node: self.node.clone(), paths: self.paths.clone(), volumes: self.volumes.clone() }
+        let Self { node, paths, volumes, containers, .. } = self.clone();
+        Upgrades { node, paths, volumes, containers }
     }
 }

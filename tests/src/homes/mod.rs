@@ -3,6 +3,7 @@
 pub mod apps;
 pub mod friends;
 pub mod mail_clients;
+pub mod new_image;
 pub mod packaged;
 pub mod provider;
 pub mod recovery;

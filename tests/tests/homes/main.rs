@@ -37,6 +37,7 @@ mod mail_tls;
 mod mail_upkeep;
 mod networks;
 mod new_address;
+mod new_image;
 mod newest_away;
 mod package_upgrade;
 mod partitions;

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::docker::container_spec::tests::plan;
-use crate::docker::{Engine, EngineConfig, RegistryLogin, WantedImage};
+use crate::docker::{Engine, EngineConfig, Fetching, RegistryLogin, WantedImage};
 use futures::future::BoxFuture;
 use tokio::io::AsyncReadExt;
 use tokio::net::UnixListener;
@@ -130,12 +130,12 @@ impl ImageSupply for DeclaredLogin {
         [("ghcr.io".to_owned(), ("anna".to_owned(), "sealed".to_owned()))].into()
     }
 
-    fn fetch<'a>(&'a self, _: &'a WantedImage) -> BoxFuture<'a, Result<(), EngineError>> {
-        Box::pin(async { Err(refused(404, "no radiator has it")) })
+    fn fetch<'a>(&'a self, _: &'a WantedImage, otherwise: Fetching<'a>) -> Fetching<'a> {
+        otherwise
     }
 
-    fn fetch_rebuilt<'a>(&'a self, _: &'a WantedImage) -> BoxFuture<'a, bool> {
-        Box::pin(async { false })
+    fn until_urgent<'a>(&'a self, _: &'a str) -> BoxFuture<'a, ()> {
+        Box::pin(std::future::pending())
     }
 
     fn may_go_back(&self, _: &thermidor_model::ServiceName) -> bool {

@@ -64,6 +64,8 @@ pub struct Observed {
     pub engine_trouble: Option<String>,
     /// Whether each service could start here.
     pub readiness: BTreeMap<ServiceName, Readiness>,
+    /// Services whose older container may start here until their image has arrived.
+    pub stand_ins: BTreeSet<ServiceName>,
     /// When the packages in the built images of recipes were installed, by the image's id, Unix ms.
     pub packages_installed_ms: BTreeMap<String, u64>,
     pub devices: BTreeMap<VolumeName, Device>,
@@ -267,6 +269,14 @@ impl Observed {
             Some((failed, why)) if failed == image => format!("{what} again (the last try failed: {why})"),
             _ => what.to_owned(),
         })
+    }
+
+    /// The readiness while this image is missing: failed from the first failed try on, also during the next ones.
+    pub fn readiness_without_image(&self, service: &ServiceName, image: &str) -> Readiness {
+        match self.failed_tries.get(service) {
+            Some((failed, why)) if failed == image => Readiness::Failed(why.clone()),
+            _ => self.readiness_during_try(service, image),
+        }
     }
 
     /// Notes that the engine cannot start it. This counts like a container that ends at once: the pauses get longer,

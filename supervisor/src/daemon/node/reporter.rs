@@ -111,6 +111,10 @@ fn draw(node: NodeId, found: &Observed, state: &State, climate: Measurements) ->
         unagreed_images: declared()
             .filter_map(|s| Some((s.clone(), unagreed_image(found, state, s)?)))
             .collect(),
+        awaited_images: declared()
+            .filter(|s| found.containers.get(*s).is_some_and(|seen| seen.awaits_image))
+            .cloned()
+            .collect(),
         image_age_days: image_age::days(found, unix_ms()),
         instances: declared().filter_map(|s| Some((s.clone(), found.instance(s, at)?))).collect(),
         replicas: found.replicas.clone(),
