@@ -1,7 +1,9 @@
 # The home's web server: Debian's Caddy under one small supervisor.
 FROM debian:bookworm-slim
 
+# The base image is published less often than its packages, such as the C library, are mended.
 RUN apt-get update \
+ && DEBIAN_FRONTEND=noninteractive apt-get upgrade -y \
  && DEBIAN_FRONTEND=noninteractive apt-get install -y --no-install-recommends caddy ca-certificates \
  && rm -rf /var/lib/apt/lists/*
 

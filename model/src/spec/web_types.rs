@@ -27,6 +27,9 @@ pub struct WebSpec {
     pub home_names: BTreeSet<String>,
     /// The sites that the home signs and that answer the internet all the same.
     pub open_names: BTreeSet<String>,
+    /// `auto_update: false`. Most homes never declare the web server, so its security updates are on by default.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub auto_update_off: bool,
 }
 
 impl WebSpec {

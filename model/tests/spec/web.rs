@@ -44,6 +44,23 @@ fn the_first_site_brings_what_a_bare_recipe_gives() {
 }
 
 #[test]
+fn security_updates_are_on_unless_home_yaml_turns_them_off() {
+    let with =
+        |value: &str| spec(&[&format!("web: {{ recipe: web, settings: {{ auto_update: {value} }} }}")]);
+    let plain = spec(&["web: { recipe: web }"]);
+    assert_eq!(with("true"), plain);
+    assert!(!serde_json::to_string(&plain).unwrap().contains("auto_update"), "an upgrade changes nothing");
+    let mut state = joined(1);
+    state.feature_level = thermidor_model::state::SAFEGUARDS_ARE_KNOWN;
+    let off = difference(Some(&plain), &with("false"), &state);
+    assert!(off.changes.iter().any(|change| change.what.ends_with("auto_update")), "{off:?}");
+    assert!(!off.refusals.concat().contains("auto_update"), "{off:?}");
+    state.feature_level -= 1;
+    assert!(difference(Some(&plain), &with("false"), &state).refusals.concat().contains("auto_update"));
+    assert_refused(&["web: { recipe: web, settings: { auto_update: weekly } }"], "auto_update");
+}
+
+#[test]
 fn the_certificates_outlast_the_last_site() {
     let mut state = joined(1);
     let mut apply = |new: HomeSpec| {

@@ -1,8 +1,8 @@
-//! `auto_update`: a standby builds mail's image again, all radiators take that one at night, and a broken one is taken
-//! back without losing mail.
+//! `auto_update`: a standby builds the image of mail or of the web server again, all radiators take that one at night, and
+//! a broken one is taken back without losing mail.
 //!
-//! The lab reaches no archive of Debian. So its mirror's base image has mail's packages already, and an `apt-get` that
-//! only gives Postfix another version.
+//! The lab reaches no archive of Debian. So its mirror's base image has the service's packages already, and an `apt-get`
+//! that only gives one of them another version.
 
 use anyhow::{Context, Result, ensure};
 use jiff::{Timestamp, ToSpan, Zoned};
@@ -14,19 +14,20 @@ use thermidor_lab::command::until;
 use thermidor_lab::home::Home;
 use thermidor_lab::images::BASE;
 use thermidor_lab::{Lab, Options, home_images};
-use thermidor_model::mail::auto_update::AutoUpdateRecord;
+use thermidor_model::auto_update::AutoUpdateRecord;
 use thermidor_model::state::Weight;
 use thermidor_model::update::{UpdateEnd, UpdateStage};
 use thermidor_model::{ServiceName, State};
+use thermidor_services::docker::ImageSource;
 use thermidor_services::recipe::mail::mail_image;
+use thermidor_services::recipe::web::web_image;
 use thermidor_supervisor::api::{Request, client};
 use thermidor_tests::homes::mail_clients::{MAIL_SERVICE, MailClients, set_password};
 use thermidor_tests::image_registry::{ImageRegistry, stdout};
 
 const RADIATORS: [&str; 3] = ["salon", "bureau", "cave"];
-const CONTAINER: &str = "thermidor.maison.mail";
 
-/// Longer than the radiators' pause between two looks, which is `probe_every`.
+/// Longer than the radiators' pause between two looks at their clocks.
 const ONE_LOOK: Duration = Duration::from_secs(6);
 
 /// Mail is still accepted and delivered, but nobody can read it.
@@ -34,7 +35,10 @@ const BREAK_IMAP: &str = "ln -sf /bin/false /usr/lib/dovecot/imap";
 
 struct UpdatingHome {
     home: Home,
-    mail: ServiceName,
+    service: ServiceName,
+    image: ImageSource,
+    /// The package that gets other versions.
+    package: &'static str,
     mirror: ImageRegistry,
     /// The files of the image that the lab begins with.
     files: Vec<u8>,
@@ -42,16 +46,17 @@ struct UpdatingHome {
 }
 
 impl UpdatingHome {
-    fn form() -> Result<Self> {
+    /// `declared` is the end of home.yaml.
+    fn form(name: &str, image: ImageSource, package: &'static str, declared: &str) -> Result<Self> {
         let options = Options { own_clocks: true, ..thermidor_tests::options(&home_images())? };
-        let lab = Lab::new(&format!("mail-update-{}", std::process::id()), &RADIATORS, options)?;
+        let lab = Lab::new(&format!("{name}-update-{}", std::process::id()), &RADIATORS, options)?;
         lab.engines_ready()?;
         let mirror = ImageRegistry::default();
         for radiator in lab.radiators() {
             mirror.serve_as_mirror(radiator)?;
         }
         let first = lab.radiator(RADIATORS[0])?;
-        first.run("docker", &["create", "--name", "files", &mail_image().reference()])?;
+        first.run("docker", &["create", "--name", "files", &image.reference()])?;
         let files = stdout(first.command("docker")?.args(["export", "files"]))?;
         first.run("docker", &["rm", "files"])?;
 
@@ -59,14 +64,19 @@ impl UpdatingHome {
         home.form()?;
         set_password(&home)?;
         let radiators = RADIATORS.map(|name| format!("  {name}: {{ heats: room, power: 250 }}\n")).concat();
-        let service =
-            MAIL_SERVICE.replace("settings: { ", "settings: { auto_update: true, probe_every: 5s, ");
+        let address = home.lab.floating();
         home.apply(&format!(
-            "home: maison\naddress: {}/24\nradiators:\n{radiators}services:\n{service}\
-             volumes:\n  mail: {{ size: 256m, replicas: 3 }}\n",
-            home.lab.floating()
+            "home: maison\naddress: {address}/24\nradiators:\n{radiators}services:\n{declared}"
         ))?;
-        Ok(Self { home, mail: ServiceName::new("mail").unwrap(), mirror, files, began: Zoned::now() })
+        Ok(Self {
+            home,
+            service: ServiceName::new(name).unwrap(),
+            image,
+            package,
+            mirror,
+            files,
+            began: Zoned::now(),
+        })
     }
 
     fn state(&self) -> State {
@@ -75,11 +85,11 @@ impl UpdatingHome {
     }
 
     fn record(&self) -> AutoUpdateRecord {
-        self.state().mail.get(&self.mail).map(|records| records.auto_update.clone()).unwrap_or_default()
+        self.state().auto_update_record(&self.service)
     }
 
     fn stage(&self) -> Option<UpdateStage> {
-        self.state().updates.get(&self.mail).map(|update| update.stage)
+        self.state().updates.get(&self.service).map(|update| update.stage)
     }
 
     fn wait(&self, limit_s: u64, what: &str, is_so: impl Fn() -> bool) -> Result<()> {
@@ -109,15 +119,18 @@ impl UpdatingHome {
 
     fn wait_until_all_have(&self, id: &str) -> Result<()> {
         self.wait(300, "that image in all containers", || {
-            self.ids("{{.Image}}", CONTAINER).iter().all(|own| own.as_deref() == Some(id))
+            self.ids("{{.Image}}", &format!("thermidor.maison.{}", self.service))
+                .iter()
+                .all(|own| own.as_deref() == Some(id))
         })
     }
 
-    /// From now on a build gives Postfix this suffix, and runs `more`.
+    /// From now on a build gives the package this suffix, and runs `more`.
     fn publish(&self, suffix: &str, more: &str) -> Result<()> {
+        let package = self.package;
         let apt_get = format!(
             "rm -rf /usr/share/thermidor\n[ \"$1\" = install ] || exit 0\n{more}\n\
-             sed -i '/^Package: postfix$/,/^$/s/^Version: .*/&.{suffix}/' /var/lib/dpkg/status"
+             sed -i '/^Package: {package}$/,/^$/s/^Version: .*/&.{suffix}/' /var/lib/dpkg/status"
         );
         let root = tempfile::tempdir()?;
         let programs = root.path().join("usr/local/sbin");
@@ -135,8 +148,8 @@ impl UpdatingHome {
 
     /// Lets a day pass until the image is built, and returns its id.
     fn build_on(&self, day: i32) -> Result<String> {
-        let status = self.home.wait(180, "mail to run on all replicas", |s| {
-            s.runs_on("mail").is_some() && RADIATORS.iter().all(|name| s.in_sync(name))
+        let status = self.home.wait(180, "the service to run on all replicas", |s| {
+            s.runs_on(self.service.as_str()).is_some() && RADIATORS.iter().all(|name| s.in_sync(name))
         })?;
         let (before, stage) = (self.record().begun_ms, self.stage());
         for minutes in (8 * 60..16 * 60).step_by(20) {
@@ -151,14 +164,17 @@ impl UpdatingHome {
             record.begun_ms != before && !record.is_building
         })?;
         let prepared = self.record().prepared.with_context(|| format!("{:#?}", self.state().events))?;
-        ensure!(Vec::from_iter(prepared.packages.keys()) == ["postfix"], "{prepared:?}");
+        ensure!(Vec::from_iter(prepared.packages.keys()) == [self.package], "{prepared:?}");
         std::thread::sleep(ONE_LOOK);
         ensure!(self.stage() == stage, "an update has begun by day");
 
-        let image = mail_image().at_version(Some(prepared.change.new)).reference();
+        let image = self.image.clone().at_version(Some(prepared.change.new)).reference();
         let ids = RADIATORS.into_iter().zip(self.ids("{{.Id}}", &image));
         let built: Vec<(&str, String)> = ids.filter_map(|(name, id)| Some((name, id?))).collect();
-        ensure!(built.len() == 1 && status.runs_on("mail") != Some(built[0].0), "built by {built:?}");
+        ensure!(
+            built.len() == 1 && status.runs_on(self.service.as_str()) != Some(built[0].0),
+            "built by {built:?}"
+        );
         Ok(built[0].1.clone())
     }
 
@@ -179,7 +195,9 @@ impl UpdatingHome {
 
 #[test]
 fn a_standbys_image_is_taken_by_all_and_a_broken_one_is_taken_back_while_the_mail_stays() -> Result<()> {
-    let updating = UpdatingHome::form()?;
+    let service = MAIL_SERVICE.replace("settings: { ", "settings: { auto_update: true, probe_every: 5s, ");
+    let declared = format!("{service}volumes:\n  mail: {{ size: 256m, replicas: 3 }}\n");
+    let updating = UpdatingHome::form("mail", mail_image(), "postfix", &declared)?;
     updating.publish("good", "")?;
     let good = updating.build_on(9)?;
     updating.try_at_night(9, &good)?;
@@ -202,4 +220,14 @@ fn a_standbys_image_is_taken_by_all_and_a_broken_one_is_taken_back_while_the_mai
         events.iter().any(|event| event.weight == Weight::Mail && event.text.contains("with all its mail"));
     ensure!(is_told, "{events:#?}");
     Ok(())
+}
+
+/// It has no site: containers keep the real time, so a certificate would have expired by the radiators' clocks.
+#[test]
+fn the_web_server_gets_newer_packages_at_night_without_a_setting() -> Result<()> {
+    let updating = UpdatingHome::form("web", web_image(), "caddy", "  web: { recipe: web }\n")?;
+    updating.publish("good", "")?;
+    let good = updating.build_on(9)?;
+    updating.try_at_night(9, &good)?;
+    updating.wait_for_end(UpdateEnd::Good)
 }

@@ -48,4 +48,6 @@ pub(super) struct WebSettings {
     acme: Option<String>,
     /// A PEM file beside this one, with the root that is trusted for the connection to that directory.
     acme_root: Option<String>,
+    /// Whether the home installs Debian's security updates by itself. Default: true.
+    auto_update: Option<bool>,
 }

@@ -1,9 +1,10 @@
-//! Security updates of mail's image: when it was last built again, what waits to be taken, and what has failed.
+//! Security updates of the images of mail and the web server: when one was last built again, what waits to be taken, and
+//! what has failed.
 
-use super::{MailEvent, MailView};
-use crate::command::Refusal;
-use crate::name::UnixMs;
-use crate::state::Weight;
+use crate::command::{Command, Refusal};
+use crate::mail::MailChange;
+use crate::name::{ServiceName, UnixMs};
+use crate::state::{SAFEGUARDS_ARE_KNOWN, State, Weight};
 use crate::update::{Update, UpdateEnd, VersionChange, WHOLE_SERVICE};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -12,6 +13,10 @@ const DAY_MS: u64 = 24 * 3_600_000;
 
 /// The image is built again at most this often.
 pub const REBUILD_EVERY_MS: u64 = 7 * DAY_MS;
+
+/// The least and the most time for which a new image must stay healthy, s.
+const WAIT_MIN_S: u64 = 60;
+const WAIT_MAX_S: u64 = 600;
 
 /// How many packages an event names.
 const NAMED_MAX: usize = 8;
@@ -52,6 +57,55 @@ pub enum AutoUpdateChange {
     Close,
 }
 
+impl State {
+    /// The services that get security updates by themselves, each with the time for which its new image must stay
+    /// healthy, s.
+    pub fn auto_updated_services(&self) -> BTreeMap<ServiceName, u64> {
+        let mail = self.mail_services().filter(|(_, settings)| settings.features.auto_update);
+        let two_probes = |every_s: u64| (2 * every_s).clamp(WAIT_MIN_S, WAIT_MAX_S);
+        let mail = mail.map(|(name, settings)| (name.clone(), two_probes(settings.probe_every_s)));
+        let web = self.spec().and_then(|spec| spec.web_server());
+        let web = web.filter(|(.., web)| !web.auto_update_off && self.feature_level >= SAFEGUARDS_ARE_KNOWN);
+        mail.chain(web.map(|(name, ..)| (name.clone(), WAIT_MIN_S))).collect()
+    }
+
+    pub fn auto_update_record(&self, service: &ServiceName) -> AutoUpdateRecord {
+        match self.is_web_server(service) {
+            true => self.web_auto_update.clone(),
+            false => self.mail.get(service).map(|records| records.auto_update.clone()).unwrap_or_default(),
+        }
+    }
+
+    /// The command that changes [`Self::auto_update_record`].
+    pub fn auto_update_command(&self, service: &ServiceName, change: AutoUpdateChange) -> Command {
+        match self.is_web_server(service) {
+            true => Command::WebAutoUpdate { service: service.clone(), change },
+            false => {
+                Command::Mail { service: service.clone(), change: Box::new(MailChange::AutoUpdate(change)) }
+            }
+        }
+    }
+
+    /// Whether only the image goes back if an update fails. Every build of these reads the data of the others, and
+    /// accepted mail or a new certificate must not be lost.
+    pub fn keeps_data_in_update(&self, service: &ServiceName) -> bool {
+        self.mail_settings(service).is_some()
+            || (self.is_web_server(service) && self.feature_level >= SAFEGUARDS_ARE_KNOWN)
+    }
+
+    pub(crate) fn is_web_server(&self, service: &ServiceName) -> bool {
+        self.spec().and_then(|spec| spec.web_server()).is_some_and(|(name, ..)| name == service)
+    }
+}
+
+impl Update {
+    /// What [`Update::keeps_data`] keeps, for people.
+    pub(crate) fn kept_data(&self) -> &'static str {
+        let is_web = self.wish.changes.values().any(|change| change.image.starts_with("thermidor/web:"));
+        if is_web { "certificates" } else { "mail" }
+    }
+}
+
 impl AutoUpdateRecord {
     pub fn is_due(&self, now_ms: UnixMs) -> bool {
         // A build that a power cut has ended does not count for the week.
@@ -59,14 +113,16 @@ impl AutoUpdateRecord {
         self.prepared.is_none() && self.begun_ms.is_none_or(|begun| now_ms.abs_diff(begun) >= pause_ms)
     }
 
-    pub fn change(
+    /// Returns the event that the change causes. `state` is as it was before.
+    pub(crate) fn change(
         &mut self,
-        view: MailView<'_>,
+        state: &State,
+        at: UnixMs,
+        service: &ServiceName,
         change: &AutoUpdateChange,
-    ) -> Result<Vec<MailEvent>, Refusal> {
-        let service = view.service;
+    ) -> Result<Option<(Weight, String)>, Refusal> {
         let is_in_turn = match change {
-            AutoUpdateChange::Begin => view.settings.features.auto_update && self.is_due(view.at),
+            AutoUpdateChange::Begin => state.auto_updated_services().contains_key(service) && self.is_due(at),
             AutoUpdateChange::Built(_) | AutoUpdateChange::NotBuilt { .. } => self.is_building,
             AutoUpdateChange::Close => self.prepared.is_some(),
         };
@@ -81,19 +137,17 @@ impl AutoUpdateRecord {
             );
             (Weight::Mail, text)
         };
-        let told = match change {
+        Ok(match change {
             AutoUpdateChange::Begin => {
-                self.begun_ms = Some(view.at);
+                self.begun_ms = Some(at);
                 None
             }
             AutoUpdateChange::Built(built) => {
                 Some((Weight::Note, format!("{service} {}", self.offer(built))))
             }
             AutoUpdateChange::NotBuilt { why } => Some(missed(why)),
-            AutoUpdateChange::Close => self.close(view.state.last_update(service)).map(missed),
-        };
-        let key = format!("mail/{service}/auto-update");
-        Ok(Vec::from_iter(told.map(|(weight, text)| MailEvent { weight, key, text })))
+            AutoUpdateChange::Close => self.close(state.updates.get(service)).map(missed),
+        })
     }
 
     fn offer(&mut self, built: &PreparedImage) -> String {
@@ -152,10 +206,9 @@ pub fn changed_packages(running: &Packages, mut built: Packages) -> Packages {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::command::{Command, Outcome, Proposal};
-    use crate::mail::MailChange;
-    use crate::spec::RecipeSpec;
-    use crate::state::{MAIL_FEATURES_ARE_KNOWN, State};
+    use crate::command::{Outcome, Proposal};
+    use crate::spec::{RecipeSpec, WebSpec};
+    use crate::state::MAIL_FEATURES_ARE_KNOWN;
     use crate::testing::{box_volume, mail, mail_on, serving_home};
     use crate::update::{FIRST_BUILD, StageResult, UpdateOrder, UpdateStage, UpdateWish};
 
@@ -176,18 +229,20 @@ mod tests {
     }
 
     fn step(state: &mut State, day: u64, change: AutoUpdateChange) -> bool {
-        takes(state, day, Command::Mail { service: mail(), change: Box::new(MailChange::AutoUpdate(change)) })
+        let command = state.auto_update_command(&mail(), change);
+        takes(state, day, command)
     }
 
     /// Builds an image in which these packages differ; returns it if it is to be tried.
     fn build(state: &mut State, day: u64, packages: &[(&str, &str)]) -> Option<PreparedImage> {
-        let old = state.agreed_version(&mail(), WHOLE_SERVICE, IMAGE).map(str::to_owned);
-        let change = VersionChange { image: IMAGE.into(), old, new: day.to_string() };
+        let image = if state.is_web_server(&mail()) { "thermidor/web:1" } else { IMAGE };
+        let old = state.agreed_version(&mail(), WHOLE_SERVICE, image).map(str::to_owned);
+        let change = VersionChange { image: image.into(), old, new: day.to_string() };
         let packages =
             packages.iter().map(|(name, version)| (name.to_string(), version.to_string())).collect();
         assert!(step(state, day, AutoUpdateChange::Begin));
         assert!(step(state, day, AutoUpdateChange::Built(PreparedImage { change, packages })));
-        state.mail[&mail()].auto_update.prepared.clone()
+        state.auto_update_record(&mail()).prepared
     }
 
     /// Runs the update to an image, with these results of its stages, and closes it.
@@ -253,6 +308,36 @@ mod tests {
         let (weight, text) = last_event(&state);
         assert!(weight == Weight::Mail && text.contains("bureau: disk full"), "{text}");
         assert!(build(&mut state, 17, &[("postfix", "2")]).is_some());
+    }
+
+    /// A home whose only service, whatever its name, is the web server.
+    fn web_home(feature_level: u32, auto_update_off: bool) -> State {
+        let mut state = State { feature_level, ..serving_home(3, 1) };
+        let recipe = Some(RecipeSpec::Web(WebSpec { auto_update_off, ..WebSpec::default() }));
+        state.declared.as_mut().unwrap().spec.services.get_mut(&mail()).unwrap().recipe = recipe;
+        state
+    }
+
+    #[test]
+    fn the_web_server_is_updated_without_a_setting_and_keeps_its_certificates() {
+        let mut state = web_home(SAFEGUARDS_ARE_KNOWN, false);
+        let prepared = build(&mut state, 10, &[("caddy", "2")]).unwrap();
+        let (done, failed) = (StageResult::Done, StageResult::Failed("no handshake".into()));
+        try_image(&mut state, 11, prepared, &[done.clone(), done.clone(), failed, done]);
+        assert_eq!(state.updates[&mail()].stage, UpdateStage::Over(UpdateEnd::WentBack));
+        let (weight, text) = last_event(&state);
+        assert!(weight == Weight::Mail && text.contains("with all its certificates"), "{text}");
+        assert_eq!(build(&mut state, 17, &[("caddy", "2")]), None);
+        assert!(state.mail.is_empty());
+    }
+
+    #[test]
+    fn the_web_server_is_left_alone_if_home_yaml_says_so_or_a_member_is_older() {
+        for mut state in [web_home(SAFEGUARDS_ARE_KNOWN, true), web_home(SAFEGUARDS_ARE_KNOWN - 1, false)] {
+            assert!(state.auto_updated_services().is_empty());
+            assert!(!step(&mut state, 10, AutoUpdateChange::Begin));
+        }
+        assert!(!web_home(SAFEGUARDS_ARE_KNOWN - 1, false).keeps_data_in_update(&mail()));
     }
 
     #[test]

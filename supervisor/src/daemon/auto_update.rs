@@ -1,0 +1,252 @@
+//! `auto_update`: a standby builds the image of mail or of the web server again once a week. If packages have changed, the
+//! active radiator begins an update to that image in a quiet night; `daemon/updates` hands it on, watches the probe, and
+//! goes back.
+
+use super::command_support::propose_command;
+use super::node::containers::Containers;
+use crate::clock::{tick, unix_ms};
+use bytes::Bytes;
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::time::{Duration, Instant};
+use thermidor_model::auto_update::{
+    AutoUpdateChange, Packages, PreparedImage, REBUILD_EVERY_MS, changed_packages, installed_packages,
+};
+use thermidor_model::state::Phase;
+use thermidor_model::update::{UpdateOrder, UpdateWish, VersionChange, WHOLE_SERVICE};
+use thermidor_model::{Command, NodeId, ServiceName, State};
+use thermidor_services::docker::ImageSource;
+use tracing::{info, warn};
+
+/// The name of the request between members. Its body is a service's name, and its answer [`DPKG_STATUS`] of the container.
+pub const KIND: &str = "packages";
+
+/// Where Debian lists the installed packages.
+const DPKG_STATUS: &str = "/var/lib/dpkg/status";
+
+/// Time limit for reading that, here and on another radiator.
+const READ_MAX: Duration = Duration::from_secs(20);
+const CALL_MAX: Duration = Duration::from_secs(25);
+
+/// How often the state and the clock are read.
+const CHECK_EVERY: Duration = Duration::from_secs(5);
+
+/// How often a radiator finds out whether it should build, for which it asks the engine, ms.
+const LOOK_EVERY_MS: u64 = 600_000;
+
+/// How long each radiator leaves a build that is due to the one before it, ms.
+const TURN_MS: u64 = 3_600_000;
+
+/// When a service may restart, by the active radiator's clock.
+const QUIET_HOURS: Range<i8> = 3..5;
+
+/// How long the new image may take to become healthy, s.
+const TIMEOUT_S: u64 = 300;
+
+/// How much of a failed build's output is told, characters.
+const WHY_MAX: usize = 1000;
+
+/// What this radiator remembers of a service between two looks.
+#[derive(Default)]
+struct RebuildWatch {
+    looked_ms: u64,
+    due_since_ms: Option<u64>,
+    /// What it has built, until that is taken or of no more use.
+    built: Option<ImageSource>,
+}
+
+/// Runs for as long as the daemon does.
+pub async fn run(containers: Containers) {
+    let mut states = containers.node.state();
+    let mut watches: BTreeMap<ServiceName, RebuildWatch> = BTreeMap::new();
+    loop {
+        if states.wait_for(|state| !state.auto_updated_services().is_empty()).await.is_err() {
+            return std::future::pending().await;
+        }
+        tick(CHECK_EVERY).await;
+        let services = states.borrow().auto_updated_services();
+        watches.retain(|service, _| services.contains_key(service));
+        for (service, wait_s) in services {
+            let watch = watches.entry(service.clone()).or_default();
+            if let Err(why) = attend(&containers, &service, wait_s, watch).await {
+                warn!(%service, "its security update can't continue now: {why}");
+            }
+        }
+    }
+}
+
+async fn attend(
+    containers: &Containers,
+    service: &ServiceName,
+    wait_s: u64,
+    watch: &mut RebuildWatch,
+) -> Result<(), String> {
+    let state = containers.node.state().borrow().clone();
+    let record = state.auto_update_record(service);
+    if record.prepared.is_none() && unix_ms().abs_diff(watch.looked_ms) < LOOK_EVERY_MS {
+        return Ok(());
+    }
+    let plan =
+        containers.specs.plans().get(service).map(|plan| plan.as_ref().ok().map(|plan| plan.image.clone()));
+    let Some(image) = plan.flatten() else { return Ok(()) };
+    let due_since_ms = watch.due_since_ms.take();
+    if let Some(prepared) = &record.prepared {
+        return take(containers, &state, service, &image, prepared, wait_s).await;
+    }
+    watch.looked_ms = unix_ms();
+    if let Some(built) = watch.built.take().filter(|built| built.reference() != image.reference()) {
+        containers.engine.remove_unused_image(&built.reference()).await.map_err(|e| e.to_string())?;
+    }
+    let Some(turn) = turn_of(&state, service, containers.node.id()) else { return Ok(()) };
+    if !record.is_due(unix_ms())
+        || state.update_refusal(service).is_some()
+        || is_young(containers, &image).await?
+    {
+        return Ok(());
+    }
+    let since_ms = *watch.due_since_ms.insert(due_since_ms.unwrap_or_else(unix_ms));
+    if unix_ms().abs_diff(since_ms) < TURN_MS * u64::from(turn) {
+        return Ok(());
+    }
+    let running = running_packages(containers, &state, service).await?;
+    change(containers, service, AutoUpdateChange::Begin).await?;
+    let mark = (unix_ms() / 1000).to_string();
+    let newest = watch.built.insert(image.clone().at_version(Some(mark.clone())));
+    let outcome = match build(containers, service, newest, &running).await {
+        Ok(packages) => {
+            let old = state.agreed_version(service, WHOLE_SERVICE, &image.name()).map(str::to_owned);
+            AutoUpdateChange::Built(PreparedImage {
+                change: VersionChange { image: image.name(), old, new: mark },
+                packages,
+            })
+        }
+        Err(why) => {
+            let why = format!("{}: {why}", state.name_of(containers.node.id()));
+            AutoUpdateChange::NotBuilt { why: why.chars().take(WHY_MAX).collect() }
+        }
+    };
+    change(containers, service, outcome).await
+}
+
+/// How many turns a radiator waits before it builds, from 1. The active one comes last. `None`: it is no standby.
+fn turn_of(state: &State, service: &ServiceName, me: NodeId) -> Option<u32> {
+    let active = state.services.get(service)?.active?;
+    let standbys = state.members_with_data(service).into_iter().filter(|member| *member != active);
+    standbys.chain([active]).zip(1..).find_map(|(member, turn)| (member == me).then_some(turn))
+}
+
+/// Whether the packages were installed within the week, as after the first start or an update by hand.
+async fn is_young(containers: &Containers, image: &ImageSource) -> Result<bool, String> {
+    if !containers.engine.has_image(image).await.map_err(|e| e.to_string())? {
+        // It is being built now, or this radiator can't run the service.
+        return Ok(true);
+    }
+    let installed_ms =
+        containers.engine.packages_installed_ms(&image.reference()).await.map_err(|e| e.to_string())?;
+    Ok(installed_ms.is_some_and(|at_ms| unix_ms().abs_diff(at_ms) < REBUILD_EVERY_MS))
+}
+
+/// The packages in the container that runs. Radiators may have built their first images on different days.
+async fn running_packages(
+    containers: &Containers,
+    state: &State,
+    service: &ServiceName,
+) -> Result<Packages, String> {
+    let active = state.services.get(service).and_then(|placed| placed.active).ok_or("it runs nowhere")?;
+    let status = containers.node.call(active, KIND, service.to_string().into(), CALL_MAX).await;
+    let status = status.map_err(|e| format!("{} does not list its packages: {e}", state.name_of(active)))?;
+    Ok(installed_packages(&String::from_utf8_lossy(&status)))
+}
+
+/// Answers a radiator that is about to build.
+pub async fn answer(containers: &Containers, body: &[u8]) -> Result<Bytes, String> {
+    let services = containers.node.state().borrow().auto_updated_services();
+    let service = services.keys().find(|name| name.as_str().as_bytes() == body);
+    let service = service.ok_or("that service does not have `auto_update`")?;
+    Ok(containers.engine.run_tool(service, vec!["cat".into(), DPKG_STATUS.into()], READ_MAX).await?.into())
+}
+
+/// Returns the packages that differ from those that run.
+async fn build(
+    containers: &Containers,
+    service: &ServiceName,
+    newest: &ImageSource,
+    running: &Packages,
+) -> Result<Packages, String> {
+    info!(%service, "building its image again for security updates");
+    containers.engine.ensure_image(newest).await.map_err(|e| e.to_string())?;
+    let status =
+        containers.engine.file_of_image(service, newest, DPKG_STATUS).await.map_err(|e| e.to_string())?;
+    let built = installed_packages(&status);
+    if running.is_empty() || built.is_empty() {
+        return Err(format!("{DPKG_STATUS} lists no packages"));
+    }
+    Ok(changed_packages(running, built))
+}
+
+/// On the active radiator: begins the update to a prepared image, and records its end.
+async fn take(
+    containers: &Containers,
+    state: &State,
+    service: &ServiceName,
+    image: &ImageSource,
+    prepared: &PreparedImage,
+    wait_s: u64,
+) -> Result<(), String> {
+    let placed = state.services.get(service);
+    let runs_here = placed
+        .is_some_and(|placed| placed.active == Some(containers.node.id()) && placed.phase == Phase::Run);
+    if !runs_here || state.open_update(service).is_some() {
+        return Ok(());
+    }
+    let VersionChange { image: name, old, .. } = &prepared.change;
+    let is_outdated =
+        *name != image.name() || state.agreed_version(service, WHOLE_SERVICE, name) != old.as_deref();
+    if is_outdated || state.updates.get(service).is_some_and(|update| prepared.is_of(update)) {
+        return change(containers, service, AutoUpdateChange::Close).await;
+    }
+    // A probe that fails already would speak against any image.
+    let is_healthy = containers
+        .shared
+        .lock()
+        .instance(service, Instant::now())
+        .is_some_and(|runs| runs.healthy == Some(true));
+    if !is_healthy
+        || !QUIET_HOURS.contains(&jiff::Zoned::now().hour())
+        || state.update_refusal(service).is_some()
+    {
+        return Ok(());
+    }
+    let changes = [(WHOLE_SERVICE.to_owned(), prepared.change.clone())].into();
+    let order = UpdateOrder::Begin { wish: UpdateWish { changes, wait_s, timeout_s: TIMEOUT_S } };
+    propose(containers, Command::Update { service: service.clone(), order }).await
+}
+
+async fn change(
+    containers: &Containers,
+    service: &ServiceName,
+    change: AutoUpdateChange,
+) -> Result<(), String> {
+    let command = containers.node.state().borrow().auto_update_command(service, change);
+    propose(containers, command).await
+}
+
+async fn propose(containers: &Containers, command: Command) -> Result<(), String> {
+    propose_command(&containers.node, command).await.map(drop).map_err(|e| e.text)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use thermidor_model::testing::{mail, serving_home};
+
+    #[test]
+    fn standbys_build_before_the_active_radiator() {
+        let state = serving_home(3, 2);
+        assert_eq!(
+            [1, 2, 3, 4].map(|member| turn_of(&state, &mail(), member)),
+            [Some(1), Some(3), Some(2), None]
+        );
+        assert_eq!(turn_of(&serving_home(1, 1), &mail(), 1), Some(1));
+    }
+}
