@@ -4,10 +4,13 @@ use super::lifecycle::planned_mounts;
 use super::{ContainerSpec, Engine, EngineError};
 
 impl Engine {
-    /// Whether the service has a container that can start, and that would use the same data and files as the plan.
+    /// Whether the service has a container that can start, with all volumes of the plan and no mount besides the
+    /// planned ones. An older image has no use for a further folder of the daemon.
     pub async fn has_container_with_mounts_of(&self, plan: &ContainerSpec) -> Result<bool, EngineError> {
         let Some(found) = self.inspect(&plan.service).await? else { return Ok(false) };
         let has_network = !self.without_network.lock().contains(&found.id);
-        Ok(has_network && planned_mounts(&found)? == plan.mounts)
+        let mounts = planned_mounts(&found)?;
+        let has_volumes = plan.mounts.iter().all(|bind| bind.mountpoint.is_none() || mounts.contains(bind));
+        Ok(has_network && has_volumes && mounts.iter().all(|bind| plan.mounts.contains(bind)))
     }
 }
