@@ -1,6 +1,7 @@
 //! Commands that can be proposed to the home. Each one names what it was computed from (an epoch, a set version, a
 //! revision), and [`crate::apply`] refuses it if that has changed.
 
+use crate::auto_update::AutoUpdateChange;
 use crate::backup::{BackupRecord, Subject};
 use crate::base64_bytes::SharedBytes;
 use crate::energy_ledger::Ledger;
@@ -470,6 +471,11 @@ pub enum Command {
         /// Its position among the pieces, from 0.
         number: u32,
         bytes: SharedBytes,
+    },
+    /// A step of the web server's security update. From feature level 10 on.
+    WebAutoUpdate {
+        service: ServiceName,
+        change: AutoUpdateChange,
     },
 }
 

@@ -6,6 +6,7 @@
 pub mod app_data;
 pub mod app_start;
 pub mod apply;
+pub mod auto_update;
 pub mod backup;
 pub mod backup_order;
 pub mod base64_bytes;

@@ -1,6 +1,7 @@
 //! The home's replicated state: what Raft agrees on, and nothing else. Reports from radiators stay out of it, so an
 //! idle home writes next to nothing to disk.
 
+use crate::auto_update::AutoUpdateRecord;
 use crate::backup::{BackupRecord, Subject};
 use crate::base64_bytes::SharedBytes;
 use crate::command::{ActivationReason, Outcome};
@@ -96,6 +97,9 @@ pub struct State {
     /// Each service's update that is under way, or its last one.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub updates: BTreeMap<ServiceName, Update>,
+    /// The security updates of the web server. Those of mail are in its records.
+    #[serde(default, skip_serializing_if = "crate::spec::is_default")]
+    pub web_auto_update: AutoUpdateRecord,
     pub volumes: BTreeMap<VolumeName, Volume>,
     /// Images of deleted volumes that their radiators have not deleted yet.
     #[serde(default)]
@@ -186,6 +190,7 @@ impl Default for State {
             retired_versions: BTreeMap::new(),
             part_versions: BTreeMap::new(),
             updates: BTreeMap::new(),
+            web_auto_update: AutoUpdateRecord::default(),
             volumes: BTreeMap::new(),
             removed_images: Vec::new(),
             spare_images: Vec::new(),

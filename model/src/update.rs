@@ -157,6 +157,7 @@ impl Update {
     /// What happens or has happened, for people.
     pub fn description(&self, service: &ServiceName) -> String {
         let Self { why, wish, .. } = self;
+        let kept = self.kept_data();
         match self.stage {
             UpdateStage::Fetching => {
                 format!("{service} is being updated: the radiators get the new images while it runs")
@@ -166,7 +167,7 @@ impl Update {
                 let otherwise = match self.snapshot {
                     Some(_) => "If it fails, it goes back and sets aside what is written until then",
                     None if self.keeps_data => {
-                        "If it fails, it goes back to the old image and keeps all its mail"
+                        &format!("If it fails, it goes back to the old image and keeps all its {kept}")
                     }
                     None => "There is no way back",
                 };
@@ -182,7 +183,7 @@ impl Update {
                 UpdateEnd::Good => format!("{service} was updated"),
                 UpdateEnd::Unchanged => format!("{service} was not updated, and is as before: {why}"),
                 UpdateEnd::WentBack if self.keeps_data => format!(
-                    "{service} went back to the image from before its update, with all its mail: {why}. `thermidor \
+                    "{service} went back to the image from before its update, with all its {kept}: {why}. `thermidor \
                      update {service}` tries again"
                 ),
                 UpdateEnd::StaysNew if self.keeps_data => format!("{service} stays on the new image: {why}"),

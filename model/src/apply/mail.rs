@@ -4,7 +4,7 @@ use super::{Applied, invalid};
 use crate::command::Outcome;
 use crate::mail::dkim::{DKIM_SECRETS, DkimChange};
 use crate::mail::imports::{IMPORT_SECRETS, ImportsChange, import_secret};
-use crate::mail::{MailChange, MailView};
+use crate::mail::{MailChange, MailEvent, MailView};
 use crate::name::{ServiceName, UnixMs};
 use crate::state::{MAIL_FEATURES_ARE_KNOWN, State};
 
@@ -29,7 +29,14 @@ impl State {
                 Ok(Vec::new())
             }
             MailChange::Relays(change) => records.relays.change(view, change),
-            MailChange::AutoUpdate(change) => records.auto_update.change(view, change),
+            MailChange::AutoUpdate(change) => {
+                let event =
+                    |(weight, text)| MailEvent { weight, key: format!("mail/{service}/auto-update"), text };
+                records
+                    .auto_update
+                    .change(self, at, service, change)
+                    .map(|told| Vec::from_iter(told.map(event)))
+            }
         }?;
         self.mail.insert(service.clone(), records);
         match change {

@@ -2,6 +2,7 @@
 //! refused command changes nothing.
 
 mod app_data;
+mod auto_update;
 mod backup_folders;
 mod context_pieces;
 mod declare;
@@ -109,6 +110,7 @@ impl State {
                 self.minding_passwords(at, |state| state.set_mail_account(service, account, value.as_ref()))
             }
             Command::Mail { service, change } => self.change_mail(at, service, change),
+            Command::WebAutoUpdate { service, change } => self.change_web_auto_update(at, service, change),
             Command::Wish { service, to } => self.request_move(service, *to),
             Command::ForgetWish { service, to, why } => {
                 self.drop_move_request(at, service, *to, why.as_deref())

@@ -72,7 +72,7 @@ impl State {
             stage: UpdateStage::Fetching,
             since_ms: at,
             snapshot: None,
-            keeps_data: self.mail_settings(service).is_some(),
+            keeps_data: self.keeps_data_in_update(service),
             why: String::new(),
         };
         let versions = wish.changes.values().map(|change| match change.old.as_deref() {

@@ -4,7 +4,6 @@ use super::MailSurroundings;
 use crate::name::ServiceName;
 use crate::spec::{MailSpec, RecipeSpec};
 use crate::state::State;
-use crate::update::Update;
 use std::collections::BTreeSet;
 
 impl State {
@@ -32,10 +31,6 @@ impl MailSurroundings for State {
 
     fn sealed_under(&self) -> u64 {
         self.keys.sealed_under
-    }
-
-    fn last_update(&self, service: &ServiceName) -> Option<&Update> {
-        self.updates.get(service)
     }
 
     fn accounts(&self, service: &ServiceName) -> BTreeSet<String> {

@@ -2,7 +2,6 @@
 
 pub mod acme;
 pub mod addresses;
-pub mod auto_update;
 mod certificates;
 pub mod checks;
 pub mod dkim;
@@ -21,6 +20,7 @@ mod view;
 
 pub use view::{MailEvent, MailSurroundings, MailView};
 
+use crate::auto_update;
 use crate::spec::is_default;
 use serde::{Deserialize, Serialize};
 

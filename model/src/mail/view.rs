@@ -2,7 +2,6 @@
 
 use crate::name::{ServiceName, UnixMs};
 use crate::spec::MailSpec;
-use crate::update::Update;
 use crate::weight::Weight;
 use std::collections::BTreeSet;
 
@@ -20,7 +19,6 @@ pub trait MailSurroundings: Sync {
     fn has_secret(&self, name: &str) -> bool;
     /// The number of the home key that seals the secrets.
     fn sealed_under(&self) -> u64;
-    fn last_update(&self, service: &ServiceName) -> Option<&Update>;
     fn accounts(&self, service: &ServiceName) -> BTreeSet<String>;
     fn ensure_account(&self, service: &ServiceName, account: &str) -> Result<(), String>;
     fn declares_alias(&self, service: &ServiceName, alias: &str) -> bool;

@@ -3,7 +3,7 @@
 use super::certificate_file::certificate_file;
 use super::diagnostics::Findings;
 use super::environment::password;
-use super::fields::{Fields, items, name as name_of, non_empty_text, size, text};
+use super::fields::{Fields, boolean, items, name as name_of, non_empty_text, size, text};
 use super::mail::{self, mail_domain};
 use super::service::{SpecInputs, choice};
 use super::yaml_tree::{Key, Node, Value};
@@ -158,8 +158,17 @@ fn web(mut fields: Fields<'_>, outside: &SpecInputs<'_>, findings: &mut Findings
         }
         certificate_file(node, &path, "such as the authority's root.crt", outside, findings)
     });
-    fields.finish(&["email", "acme", "acme_root"], findings);
-    WebSpec { email, acme, acme_root_pem, home_names: BTreeSet::new(), open_names: BTreeSet::new() }
+    let auto_update =
+        fields.take("auto_update").and_then(|n| boolean(n, &fields.at("auto_update"), findings));
+    fields.finish(&["email", "acme", "acme_root", "auto_update"], findings);
+    WebSpec {
+        email,
+        acme,
+        acme_root_pem,
+        auto_update_off: auto_update == Some(false),
+        home_names: BTreeSet::new(),
+        open_names: BTreeSet::new(),
+    }
 }
 
 fn vault(mut fields: Fields<'_>, findings: &mut Findings) -> Option<VaultSpec> {

@@ -3,6 +3,7 @@
 mod air_mail;
 mod api_server;
 mod app_files;
+mod auto_update;
 mod backups;
 mod build_contexts;
 mod command_support;
@@ -125,6 +126,7 @@ fn start_radiator(tasks: &mut JoinSet<()>, context: Context, thermostat_stop: &T
     tasks.spawn(node::containers::run(containers.clone()));
     tasks.spawn(node::networks::keep_rules(containers.clone()));
     tasks.spawn(node::networks::remove_unused(containers.clone()));
+    tasks.spawn(auto_update::run(containers.clone()));
     tasks.spawn(node::image_age::run(containers.clone()));
     tasks.spawn(node::image_versions::run(containers.clone()));
     tasks.spawn(node::routes::run(node.clone(), paths.clone(), shared.clone(), guard));
@@ -179,6 +181,10 @@ fn handlers(here: &Arc<OnceLock<Arc<Context>>>) -> BTreeMap<&'static str, Handle
         (
             image_handover::KIND,
             handler(here, |c, from, body| async move { c.images.answer(from, body).await }),
+        ),
+        (
+            auto_update::KIND,
+            handler(here, |c, _, body| async move { auto_update::answer(&c.containers, &body).await }),
         ),
         (updates::KIND, handler(here, |c, _, body| async move { c.updates.answer_member(&body) })),
         (mail::KIND, handler(here, |c, _, body| async move { mail::answer_member(&c.mail(), body).await })),

@@ -34,6 +34,15 @@ const KEYS: [(&str, &str); 12] = [
 
 /// Why apps and web sites can't be used yet, during an upgrade.
 pub fn unknown_apps(new: &HomeSpec, state: &State) -> Option<String> {
+    if let Some((name, ..)) = new.web_server().filter(|(.., web)| web.auto_update_off)
+        && state.home.is_some()
+        && state.feature_level < crate::state::SAFEGUARDS_ARE_KNOWN
+    {
+        return Some(format!(
+            "`services.{name}.settings.auto_update`: a radiator with an older version does not know it: upgrade those \
+             that `thermidor status` names"
+        ));
+    }
     if state.home.is_none() || state.feature_level >= APPS_ARE_KNOWN {
         return None;
     }

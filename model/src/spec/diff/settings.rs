@@ -56,6 +56,9 @@ fn web(path: &str, was: &WebSpec, now: &WebSpec, out: &mut Difference) {
         let (from, to) = (from.unwrap_or_default(), to.unwrap_or_default());
         out.field(format!("{path}.{key}"), from, to, "open connections to all sites end");
     }
+    let [from, to] = [was, now].map(|web| (!web.auto_update_off).to_string());
+    let consequence = if now.auto_update_off { "security updates need `thermidor update`" } else { "" };
+    out.field(format!("{path}.auto_update"), from, to, consequence);
 }
 
 /// A vault applies new settings without a restart.

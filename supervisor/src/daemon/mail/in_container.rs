@@ -39,12 +39,12 @@ const USED_SPACE: [&str; 12] = [
 ];
 
 /// Where Debian lists the installed packages.
-pub(super) const DPKG_STATUS: &str = "/var/lib/dpkg/status";
+const DPKG_STATUS: &str = "/var/lib/dpkg/status";
 
 /// Values become single arguments, never a part of a shell's line. None may be a secret.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum Tool {
-    /// Prints [`DPKG_STATUS`].
+    /// Prints [`DPKG_STATUS`], for a radiator below feature level 10.
     ListPackages,
     /// Prints a table of the space that each account uses.
     UsedSpace,

@@ -1,7 +1,6 @@
 //! What the daemon does for mail services besides running them.
 
 pub(super) mod acme;
-mod auto_update;
 mod daemon_parts;
 mod dkim;
 mod dns;
@@ -28,7 +27,6 @@ use thermidor_model::ServiceName;
 pub(super) async fn run(parts: MailParts) {
     tokio::select! {
         () = acme::run(&parts) => {}
-        () = auto_update::run(&parts) => {}
         () = dkim::run(&parts) => {}
         () = dns::run(&parts) => {}
         () = holding::run(&parts) => {}

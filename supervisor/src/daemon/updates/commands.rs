@@ -93,6 +93,9 @@ impl Updates {
             errors.extend(state.update_refusal(service));
             notes.extend(match state.mail_settings(service) {
                 Some(_) => Some("only its image goes back if it fails: its mail stays as it is".to_owned()),
+                None if state.keeps_data_in_update(service) => {
+                    Some("only its image goes back if it fails: its certificates stay as they are".to_owned())
+                }
                 None => {
                     self.without_snapshot(state, service).map(|why| format!("there is no way back: {why}"))
                 }
