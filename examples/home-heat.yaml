@@ -35,7 +35,7 @@ radiators:
     sensor: { mqtt: zigbee2mqtt/living }
     comfort: { target: 20, schedule: { "22:00-07:00": 17 } }
     air: { window: { mqtt: zigbee2mqtt/living-window } }
-    element: { power: 1000, mqtt: { topic: cmnd/living-heater/POWER } }
+    element: { power: 1000, mqtt: { topic: cmnd/living-heater/POWER }, timer: true }   # PulseTime is set in the plug
     room: { loss_w_per_k: 60, capacity_kj_per_k: 5000, sun: 2, gains: 120 }
   bedroom:
     heats: room
@@ -74,7 +74,7 @@ radiators:
     idle: 10
     socket: 2300
     sensor: { mqtt: { topic: tele/tank/SENSOR, path: DS18B20.Temperature, stale: 15m } }
-    element: { power: 1500, mqtt: cmnd/tank/POWER }
+    element: { power: 1500, mqtt: cmnd/tank/POWER, timer: true }
     comfort: { target: 55, minimum: 45, disinfect: 168h }
     room: { loss_w_per_k: 2, capacity_kj_per_k: 837 }
 

@@ -11,7 +11,7 @@ radiators:
     heats: room
     power: 500
     idle: 10
-    element: { power: 1500, mqtt: { topic: cmnd/salon/POWER, on: "ON", off: "OFF" } }
+    element: { power: 1500, mqtt: { topic: cmnd/salon/POWER, on: "ON", off: "OFF" }, timer: true }
     sensor: { mqtt: zigbee2mqtt/salon }
     comfort: { target: 20, schedule: { "22:00-07:00": 17 } }
     room: { loss_w_per_k: 60, capacity_kj_per_k: 5000, sun: 1.5, gains: 120 }
@@ -46,7 +46,7 @@ radiators:
     tank: 200
     power: 400
     idle: 10
-    element: { power: 2000, mqtt: { topic: cmnd/cave/POWER, on: "ON", off: "OFF" } }
+    element: { power: 2000, mqtt: { topic: cmnd/cave/POWER, on: "ON", off: "OFF" }, timer: true }
     sensor: { mqtt: zigbee2mqtt/cave }
     comfort: { target: 55 }
 

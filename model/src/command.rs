@@ -471,6 +471,11 @@ pub enum Command {
         number: u32,
         bytes: SharedBytes,
     },
+    /// Switches a radiator's heat off, except against frost, or on again. From feature level 10 on.
+    SetHeat {
+        radiator: RadiatorName,
+        on: bool,
+    },
 }
 
 /// Why a service gets a new active.

@@ -303,6 +303,9 @@ pub struct Overrides {
     /// `thermidor mode`
     #[serde(default, skip_serializing_if = "crate::spec::is_default")]
     pub mode: crate::heat::ModeOverride,
+    /// Radiators that heat only against frost, and keep their services.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub heat_off: BTreeSet<RadiatorName>,
 }
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]

@@ -80,6 +80,7 @@ impl State {
         self.settle_declared_contents(spec);
         self.declare_contexts(spec, contexts);
         self.overrides.stopped.retain(|service| spec.services.contains_key(service));
+        self.overrides.heat_off.retain(|radiator| spec.radiators.contains_key(radiator));
         if !keep_overrides {
             self.overrides.targets_c.retain(|name, _| !names_target(spec, name));
         }

@@ -9,6 +9,7 @@ mod energy;
 mod feature_level;
 mod former_replicas;
 mod friends;
+mod heat_off;
 mod home_name;
 mod idempotency;
 mod image_versions;
@@ -93,6 +94,7 @@ impl State {
             Command::ContextPiece { hash, number, bytes } => self.keep_context_piece(hash, *number, bytes),
             Command::Target { radiator, celsius } => self.target(at, radiator, *celsius),
             Command::SetMode { mode } => self.set_mode(at, *mode),
+            Command::SetHeat { radiator, on } => self.set_heat(at, radiator, *on),
             Command::SetStopped { service, stopped } => self.set_stopped(at, service, *stopped),
             Command::AgreeImageVersion { service, epoch, image } => {
                 self.agree_image_version(service, *epoch, image)

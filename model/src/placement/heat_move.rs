@@ -21,6 +21,8 @@ pub(super) const REST_DAYS: u64 = 14;
 pub(super) enum Restraint {
     NoGain,
     SmallGain,
+    /// A person has switched off the heat of this radiator, which is one of the two.
+    HeatOff(NodeId),
     /// Its heat is of use where it is, and the other radiator makes its own.
     HeatedAnyway,
     /// Its heat is small, the other room makes its own, and heat has moved it within [`REST_DAYS`].
@@ -44,6 +46,8 @@ pub(super) fn restraint(
         Some(Restraint::NoGain)
     } else if gain_w < policy.move_gain_w {
         Some(Restraint::SmallGain)
+    } else if let Some(off) = service.active.into_iter().chain([to]).find(|node| has_heat_off(view, *node)) {
+        Some(Restraint::HeatOff(off))
     } else if makes_heat(view, to) && service.active.is_some_and(|here| is_of_use(view, name, here)) {
         Some(Restraint::HeatedAnyway)
     } else if makes_heat(view, to) && is_resting(view, (name, service), to) {
@@ -55,6 +59,12 @@ pub(super) fn restraint(
     } else {
         Some(today()).filter(|today| *today >= policy.moves_per_day as usize).map(Restraint::MovedToday)
     }
+}
+
+/// Airing a room must not move mail. A tank that is too hot still gets rid of its services.
+fn has_heat_off(view: &View<'_>, node: NodeId) -> bool {
+    view.heat(node)
+        .is_some_and(|heat| heat.heat_off && !(view.heats_water(node) && heat.activity == Activity::TooHot))
 }
 
 /// Whether a radiator heats without any service.

@@ -466,6 +466,9 @@ fn move_for_heat(case: &ServiceCase<'_>, active: NodeId, moving: bool) -> Servic
         Some(Restraint::SmallGain) => {
             format!("a move needs {} W (`move_gain_w`)", policy.move_gain_w.round())
         }
+        Some(Restraint::HeatOff(off)) => {
+            format!("the heat of {} is off, which moves nothing", view.name(off))
+        }
         Some(Restraint::HeatedAnyway) => format!("it heats without {name}, whose heat is of use here"),
         Some(Restraint::Resting) => {
             format!("it heats without {name}, which has moved in the last {REST_DAYS} days")

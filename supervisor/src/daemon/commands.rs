@@ -2,7 +2,7 @@
 
 use super::command_support::{find_volume, member, older_member, propose_command, to_json};
 use super::leader::Leader;
-use super::mode::set_mode;
+use super::mode::{set_mode, turn_on};
 use super::readdress::try_address;
 use super::revoke_member::leave_stolen;
 use super::target::set_target;
@@ -85,6 +85,7 @@ async fn execute(context: &Context, request: Request) -> Result<Value, CommandEr
             let (statuses, warnings) = backups::backup_statuses(&state);
             home.backups = statuses;
             home.warnings.extend(warnings);
+            home.warnings.extend(context.shared.lock().heaters.warnings(&state, node.id()));
             home.warnings.extend(node.address_missing());
             home.warnings.extend(node.rolled_back_disk_warning());
             context.restores.add_progress(&state, &mut home.restores).await;
@@ -171,6 +172,7 @@ async fn execute(context: &Context, request: Request) -> Result<Value, CommandEr
         Request::Off { radiator, until_ms, power_off } => {
             leader.request_off(&radiator, Off { until_ms, power_off }).await
         }
+        Request::On { radiator } => turn_on(node, radiator).await,
         Request::Target { radiator, celsius } => set_target(node, radiator, celsius).await,
         Request::SetMode { mode } => set_mode(node, mode).await,
         Request::Trim { volume } => trim(node, &state, &volume).await,
@@ -203,7 +205,6 @@ fn fit_to_older_members(spec: &mut HomeSpec, state: &State) -> Result<(), Comman
 /// The command that a request stands for.
 fn command(node: &Node, state: &State, request: Request) -> Result<Command, CommandError> {
     Ok(match request {
-        Request::On { radiator } => Command::On { node: member(state, &radiator)? },
         Request::SetStopped { .. } if state.feature_level < 2 => {
             return Err(older_member());
         }

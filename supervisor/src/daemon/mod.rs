@@ -10,6 +10,7 @@ mod commands;
 mod context;
 mod energy_report;
 pub(crate) mod friends;
+mod heater_watch;
 mod home_assistant;
 mod home_keys;
 mod image_handover;
@@ -78,7 +79,7 @@ pub async fn run(options: RunOptions) -> anyhow::Result<()> {
     let mut tasks = JoinSet::new();
     tasks.spawn(context.leader.clone().run());
     tasks.spawn(api_server::run(context.clone(), listener));
-    tasks.spawn(notifier::run(node.clone()));
+    tasks.spawn(notifier::run(node.clone(), context.leader.clone()));
     tasks.spawn(crate::systemd::run(node.clone()));
     tasks.spawn(context.upgrades().run());
     let thermostat_stop = ThermostatStop::default();
@@ -144,6 +145,7 @@ fn start_radiator(tasks: &mut JoinSet<()>, context: Context, thermostat_stop: &T
     tasks.spawn(recovery_kit::rotation::run(node.clone(), paths.clone(), backups.queue.clone()));
     tasks.spawn(backups::lateness::run(node.clone()));
     tasks.spawn(backups::run(backups));
+    tasks.spawn(heater_watch::run(node.clone(), shared.clone()));
     let (reports, last_report) = watch::channel(None);
     tasks.spawn(air_mail::run(node.clone(), last_report.clone()));
     tasks.spawn(home_assistant::run(node.clone(), leader.clone(), shared.clone(), last_report));
@@ -175,6 +177,7 @@ fn handlers(here: &Arc<OnceLock<Arc<Context>>>) -> BTreeMap<&'static str, Handle
                 |c, _, body| async move { app_files::answer(&c.node, &c.paths, &c.shared, body).await },
             ),
         ),
+        (heater_watch::KIND, handler(here, |c, _, _| async move { heater_watch::answer(&c.shared) })),
         (energy_report::KIND, handler(here, |c, _, _| async move { energy_report::answer(&c.shared) })),
         (
             image_handover::KIND,

@@ -125,6 +125,18 @@ fn with_filler_a_service_leaves_a_tank_only_when_that_is_too_hot() {
 }
 
 #[test]
+fn switching_the_heat_off_moves_nothing_away_and_draws_nothing() {
+    for (off, name) in [(SALON, "salon"), (BUREAU, "bureau")] {
+        let mut home = with_filler(SALON);
+        expect(&mut home, [-100.0, 200.0, -100.0]);
+        home.heat.insert(off, HeatReport { heat_off: true, ..home.heat[&off].clone() });
+        home.observe();
+        assert_eq!(home.commands(), []);
+        assert!(home.sentence().ends_with(&format!("the heat of {name} is off, which moves nothing")));
+    }
+}
+
+#[test]
 fn a_tank_gets_one_of_the_replicas() {
     let mut home = Home::declared(|spec| spec.volumes.get_mut(&maildir()).unwrap().replicas = 2);
     home.demand_w = [(SALON, 200.0), (BUREAU, 100.0), (CAVE, 0.0)].into();

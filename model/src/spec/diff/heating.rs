@@ -52,6 +52,9 @@ pub fn unknown_to_a_member(new: &HomeSpec, state: &State) -> Option<String> {
     let is_below = |level: u32| state.home.is_some() && state.feature_level < level;
     let (path, what) = match first_new_key(new).filter(|_| is_below(HEATING_IS_KNOWN)) {
         Some(path) => (path, "it"),
+        None if is_below(crate::state::SAFEGUARDS_ARE_KNOWN) && first_case_limit(new).is_some() => {
+            (first_case_limit(new)?, "it")
+        }
         None if !new.registries.is_empty() && is_below(crate::state::APPS_ARE_KNOWN) => {
             ("registries".into(), "it")
         }
@@ -60,6 +63,11 @@ pub fn unknown_to_a_member(new: &HomeSpec, state: &State) -> Option<String> {
     Some(format!(
         "`{path}`: a radiator with an older version does not know {what}: upgrade those that `thermidor status` names"
     ))
+}
+
+fn first_case_limit(spec: &HomeSpec) -> Option<String> {
+    let (name, _) = spec.radiators.iter().find(|(_, radiator)| radiator.heating.case_limit_c.is_some())?;
+    Some(format!("radiators.{name}.case_limit"))
 }
 
 fn first_login(spec: &HomeSpec) -> Option<String> {
@@ -114,6 +122,7 @@ fn radiator_keys(heating: &RadiatorHeating) -> KeyTexts {
         ("socket", amount(heating.socket_w, "W")),
         ("fallback", amount(heating.fallback_w, "W")),
         ("case", words_of(&heating.case, sensor)),
+        ("case_limit", amount(heating.case_limit_c, "°C")),
         ("element", words_of(&heating.element, element)),
         ("comfort.band", amount(heating.band_k, "K")),
         ("comfort.away", amount(heating.away_c, "°C")),

@@ -89,6 +89,10 @@ pub struct Observed {
     pub network_troubles: Vec<String>,
     /// Why Home Assistant's broker can't be reached.
     pub assistant_trouble: Option<String>,
+    /// Whether Home Assistant has switched the heat here off or on, until the home has stored that.
+    pub unstored_heat_off: Option<bool>,
+    /// What is known of the other radiators, whose heaters must not stay on without them.
+    pub heaters: thermidor_model::heat::HeaterWatch,
     /// That no ingress runs.
     pub ingress_trouble: Option<String>,
     /// What is wrong with the guard.
