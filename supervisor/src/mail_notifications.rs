@@ -15,7 +15,7 @@ use thermidor_model::spec::NotifySpec;
 use thermidor_model::state::{State, Weight};
 
 /// Of several events with the same key within this time only one is mailed, ms.
-const SAME_KEY_MS: u64 = 3_600_000;
+pub const SAME_KEY_MS: u64 = 3_600_000;
 
 /// How long an event waits before it is mailed, so that others can go into the same mail, ms.
 const GATHER_MS: u64 = 5_000;
@@ -31,6 +31,13 @@ pub struct Digest {
     pub subject: String,
     /// Empty if every event was a repetition: then nothing is sent.
     pub body: String,
+}
+
+impl Digest {
+    /// The mail about something that the home can't record. Its time makes the Message-ID unique.
+    pub fn unrecorded(home: &str, text: &str, now_ms: UnixMs) -> Self {
+        Self { up_to: now_ms, subject: format!("[{home}] {text}"), body: format!("{text}\n") }
+    }
 }
 
 /// The mail to send now, if any.

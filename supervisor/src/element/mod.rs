@@ -1,5 +1,9 @@
 //! A heater behind a smart plug. It is on only for as long as that is asked for again and again.
 
+mod foreign;
+
+pub use foreign::ForeignPlug;
+
 use crate::clock::within;
 use crate::mqtt::{Broker, Link, Login, PublishError, Will};
 use crate::sensor::{SensorError, bearer_header, external};
@@ -16,7 +20,8 @@ use tokio::time::Instant;
 /// The element is switched off when nobody has asked for `on` for this long.
 const WISH_LASTS: Duration = Duration::from_secs(20);
 
-/// How often the state is sent again: that restarts a plug's own timer, and a plug that has rebooted follows.
+/// How often the state is sent again: that restarts a plug's own timer. A plug that has rebooted follows, and so does one
+/// that another radiator has switched off because it did not hear this one.
 const REPEAT_EVERY: Duration = Duration::from_secs(30);
 
 /// Pause after a failure.

@@ -1,6 +1,6 @@
 //! Plugs that follow, fail and are replaced.
 
-use super::{Element, ElementState, Plug, Switch, drive};
+use super::{Element, ElementState, ForeignPlug, Plug, Switch, drive};
 use crate::clock::within;
 use crate::mqtt::mosquitto::Mosquitto;
 use crate::mqtt::{Broker, Message};
@@ -229,4 +229,17 @@ async fn mosquitto_s_plug_follows_after_an_outage_and_goes_off_by_the_will() {
     let (_plug, mut commands) = subscribed(&server).await;
     element.task.as_ref().unwrap().abort();
     expect(&mut commands, "OFF").await;
+}
+
+#[tokio::test]
+async fn mosquitto_s_foreign_plug_gets_off_also_if_it_connects_late_but_not_after_an_on() {
+    let Some(server) = Mosquitto::on_loopback(None).unwrap() else { return };
+    let (topic, login) = ("cmnd/plug/POWER", server.login());
+    let switch = Switch::Mqtt { login, topic: topic.into(), on: "ON".into(), off: "OFF".into() };
+    let repeating = tokio::spawn(ForeignPlug::switch_off(switch).await.unwrap().repeat_if_unconfirmed());
+    let (plug, mut commands) = subscribed(&server).await;
+    expect(&mut commands, "OFF").await;
+    plug.deliver(topic, "ON", false).await.unwrap();
+    eventually("the repetitions have ended", || repeating.is_finished()).await;
+    repeating.await.unwrap();
 }

@@ -2,6 +2,7 @@
 
 mod controller;
 mod failures;
+mod heater_watch;
 mod limits;
 mod rooms;
 mod slow_sensors;
