@@ -57,7 +57,7 @@ pub struct Inputs<'a> {
     pub mode: ModeOverride,
     /// A target that replaces the declared ones, °C.
     pub override_c: Option<f64>,
-    /// `thermidor off`
+    /// The radiator or its heat is switched off: only frost protection remains.
     pub off: bool,
     /// The computer's power since the last inputs, W.
     pub computer_w: f64,
@@ -153,6 +153,9 @@ pub struct HeatReport {
     /// The element is wanted, but off between two cycles.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub element_rests: bool,
+    /// A person has switched its heat off, and not the radiator.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub heat_off: bool,
     /// All heat since the radiator began to count, kWh.
     pub total_kwh: f64,
     /// The end of a tank's last disinfection.

@@ -37,7 +37,10 @@ pub fn facts(radiator: &RadiatorLine) -> Vec<(&'static str, String)> {
     // Without filler the limit holds nothing back.
     let is_limited =
         radiator.has_filler == Some(true) && radiator.declared_w.is_some_and(|w| heat.limit_w < w);
+    let heat_off =
+        || format!("is switched off, except against frost, until `thermidor on {}`", radiator.name);
     let facts = [
+        ("thermostat", heat.heat_off.then(heat_off)),
         ("activity", activity(heat.activity, radiator.has_filler).map(String::from)),
         ("heat", by_class(heat, radiator.demand_w)),
         ("element", heat.element_rests.then(|| "rests between two cycles".to_owned())),
@@ -163,6 +166,17 @@ mod tests {
         let mut radiator = cold(&[FillerSpec::Load]);
         radiator.heat.as_mut().unwrap().element_rests = true;
         assert_eq!(below_table(&[radiator]), "\n\nbureau: heating; element rests between two cycles");
+    }
+
+    #[test]
+    fn a_thermostat_that_is_off_is_said_to_be() {
+        let mut radiator = cold(&[FillerSpec::Load]);
+        let heat = radiator.heat.as_mut().unwrap();
+        (heat.heat_off, heat.activity) = (true, Activity::Off);
+        assert_eq!(
+            below_table(&[radiator]),
+            "\n\nbureau: thermostat is switched off, except against frost, until `thermidor on bureau`"
+        );
     }
 
     #[test]

@@ -1,11 +1,11 @@
-//! Sets the home's mode, for the command line and for Home Assistant.
+//! Sets the home's mode and switches a radiator on, for the command line and for Home Assistant.
 
-use super::command_support::{ensure_clock_agrees, older_member, propose_command};
+use super::command_support::{ensure_clock_agrees, member, older_member, propose_command};
 use crate::api::CommandError;
 use serde_json::Value;
-use thermidor_model::Command;
 use thermidor_model::heat::ModeOverride;
 use thermidor_model::state::HEATING_IS_KNOWN;
+use thermidor_model::{Command, RadiatorName};
 use thermidor_raft::Node;
 
 pub(super) async fn set_mode(node: &Node, mode: ModeOverride) -> Result<Value, CommandError> {
@@ -18,4 +18,14 @@ pub(super) async fn set_mode(node: &Node, mode: ModeOverride) -> Result<Value, C
         ensure_clock_agrees(node, "--until").await?;
     }
     propose_command(node, Command::SetMode { mode }).await
+}
+
+/// `thermidor on`: the radiator takes services again, and its heat is on.
+pub(super) async fn turn_on(node: &Node, radiator: RadiatorName) -> Result<Value, CommandError> {
+    let state = node.state().borrow().clone();
+    let done = propose_command(node, Command::On { node: member(&state, &radiator)? }).await?;
+    if !state.overrides.heat_off.contains(&radiator) {
+        return Ok(done);
+    }
+    propose_command(node, Command::SetHeat { radiator, on: true }).await
 }

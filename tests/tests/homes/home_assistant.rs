@@ -85,8 +85,9 @@ fn home_assistant_finds_and_steers_a_home_whose_broker_and_radiator_fail() {
     broker.publish(&set_target, "yaml", false).unwrap();
     shows(&broker, &of_climate("temperature_state_topic"), "20.0");
     for (mode, state) in [("off", "off"), ("heat", "on")] {
-        broker.publish(&of_climate("mode_command_topic"), mode, false).unwrap();
+        broker.publish(&topic("bureau/mode/set"), mode, false).unwrap();
         home.wait(30, mode, |s| s.member("bureau").is_some_and(|m| m.state == state)).unwrap();
+        shows(&broker, &topic("bureau/mode"), mode);
         shows(&broker, &of_climate("mode_state_topic"), mode);
     }
     broker.publish(summer["command_topic"].as_str().unwrap(), "ON", false).unwrap();
@@ -114,4 +115,56 @@ fn home_assistant_finds_and_steers_a_home_whose_broker_and_radiator_fail() {
     prints(&home, &["mode"], "holiday until ");
     home.apply(&yaml(&["salon"], false)).unwrap();
     shows(&broker, SUMMER, "");
+}
+
+#[test]
+fn off_on_the_thermostat_stops_the_heater_also_without_a_majority_and_keeps_frost_away() {
+    let home = Arc::new(Home::new(lab("home-assistant-off", &["salon", "bureau"], &[]).unwrap(), "salon"));
+    let (client, host) = (home.clone(), switch::address(CLIENT));
+    let launch = Box::new(move |program: &str| client.lab.client(program));
+    let broker = Mosquitto::start((host, 1883).into(), None, launch).unwrap();
+    home.form().unwrap();
+    let file = home.lab.radiator("bureau").unwrap().dir().join("element");
+    // After an edit the regulator believes any temperature, and may switch the element at once.
+    let declare = |celsius: u32| {
+        home.apply(&format!(
+            "home: maison\nmqtt: {host}\nradiators:\n  salon: {{ heats: room, power: 250 }}\n  bureau:\n    \
+             heats: room\n    power: 250\n    comfort: {{ target: 20 }}\n    \
+             sensor: {{ command: [echo, \"{celsius}\"] }}\n    case: {{ command: [echo, \"61\"] }}\n    case_limit: 60\n    \
+             element: {{ power: 1000, command: {{ on: [ touch, {file:?} ], off: [ rm, \"-f\", {file:?} ] }} }}\n"
+        ))
+        .unwrap();
+    };
+    let element_is =
+        |on: bool| wait_for("the element", || file.exists().to_string(), |is| is == on.to_string());
+    declare(12);
+    element_is(true);
+    prints(&home, &["radiator", "show", "bureau"], "the case has reached 60 °C");
+    let climate = discovered(&broker, CLIMATE);
+    let [command, shown] =
+        ["mode_command_topic", "mode_state_topic"].map(|key| climate[key].as_str().unwrap());
+    shows(&broker, shown, "heat");
+
+    // salon has the only vote.
+    home.lab.cut("salon", "bureau").unwrap();
+    broker.publish(command, "off", false).unwrap();
+    element_is(false);
+    shows(&broker, shown, "off");
+    home.lab.heal().unwrap();
+    prints(&home, &["events"], "the heat of bureau is off");
+    prints(&home, &["status"], "bureau: thermostat is switched off");
+    home.wait(60, "bureau to stay in service", |s| s.member("bureau").is_some_and(|m| m.state == "on"))
+        .unwrap();
+
+    declare(6);
+    element_is(true);
+    shows(&broker, &topic("bureau/activity"), "frost protection");
+    shows(&broker, shown, "off");
+    home.run_here(&["on", "bureau"]).unwrap();
+    shows(&broker, shown, "heat");
+
+    home.run_here(&["off", "bureau"]).unwrap();
+    shows(&broker, shown, "off");
+    broker.publish(command, "heat", false).unwrap();
+    shows(&broker, shown, "heat");
 }

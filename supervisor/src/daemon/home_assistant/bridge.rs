@@ -5,7 +5,7 @@ use super::orders::{Knob, KnobOrder};
 use super::states::{self, ShownFigures};
 use super::topics::{DeviceTopics, OFFLINE, ONLINE, RetainedPayloads};
 use crate::api::CommandError;
-use crate::clock::unix_ms;
+use crate::clock::{unix_ms, within};
 use crate::daemon::command_support::propose_command;
 use crate::daemon::leader::Leader;
 use crate::daemon::mode::set_mode;
@@ -17,9 +17,9 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use thermidor_model::heat::{Mode, ModeOverride};
 use thermidor_model::spec::MqttSpec;
-use thermidor_model::state::{Off, Role, Sealed, Weight};
+use thermidor_model::state::{Off, Role, SAFEGUARDS_ARE_KNOWN, Sealed, Weight};
 use thermidor_model::telemetry::Report;
-use thermidor_model::{Command, NodeId, RadiatorName, State};
+use thermidor_model::{Command, NodeId, Outcome, RadiatorName, State};
 use thermidor_raft::Node;
 use tokio::sync::watch::{self, error::RecvError};
 use tracing::{debug, warn};
@@ -69,6 +69,7 @@ pub fn is_withdrawn(state: &State) -> bool {
 pub struct AssistantBridge {
     node: Node,
     leader: Leader,
+    shared: SharedObserved,
     settings: AssistantSettings,
     broker: Broker,
     home: DeviceTopics,
@@ -86,7 +87,13 @@ pub struct AssistantBridge {
 }
 
 impl AssistantBridge {
-    pub fn connect(node: Node, leader: Leader, settings: AssistantSettings, login: Login) -> Self {
+    pub fn connect(
+        node: Node,
+        leader: Leader,
+        shared: SharedObserved,
+        settings: AssistantSettings,
+        login: Login,
+    ) -> Self {
         // This name stays when the home is renamed, and so do the entities.
         let home = DeviceTopics::of_home(&node.identity().own.home);
         let own = home.of_radiator(&settings.radiator);
@@ -103,6 +110,7 @@ impl AssistantBridge {
             announced: None,
             node,
             leader,
+            shared,
             settings,
             home,
             own,
@@ -110,11 +118,7 @@ impl AssistantBridge {
     }
 
     /// Returns when the settings have changed; with an error when the daemon ends.
-    pub async fn serve(
-        mut self,
-        shared: &SharedObserved,
-        mut reports: watch::Receiver<Option<Report>>,
-    ) -> Result<(), RecvError> {
+    pub async fn serve(mut self, mut reports: watch::Receiver<Option<Report>>) -> Result<(), RecvError> {
         let (mut states, mut link) = (self.node.state(), self.broker.link());
         let mut lists = self.broker.subscribe(&self.inventory.topic());
         let mut births = self.broker.subscribe(BIRTH_TOPIC);
@@ -137,7 +141,7 @@ impl AssistantBridge {
                 }
                 Ok(()) = link.changed() => {
                     let trouble = link.borrow().trouble().map(|why| format!("Home Assistant: {why}"));
-                    shared.lock().assistant_trouble = trouble;
+                    self.shared.lock().assistant_trouble = trouble;
                     self.forget_sent();
                 }
                 Some(birth) = births.recv() => if birth.payload == ONLINE {
@@ -161,6 +165,7 @@ impl AssistantBridge {
                 self.show(reports.borrow().as_ref());
                 self.show_silent().await;
             }
+            self.store_heat().await;
         }
     }
 
@@ -220,6 +225,7 @@ impl AssistantBridge {
         let Message { topic, payload, retained, at, .. } = message;
         let knobs = [
             (self.own.command("target"), Knob::Target),
+            (self.own.command("heat"), Knob::Heat),
             (self.own.command("mode"), Knob::RadiatorMode),
             (self.home.command("mode"), Knob::HomeMode),
             (self.home.command("summer"), Knob::Summer),
@@ -237,7 +243,10 @@ impl AssistantBridge {
             }
         };
         let (id, mut states) = (self.node.id(), self.node.state());
-        if order.is_in_force(&states.borrow(), id, unix_ms()) {
+        // What is unstored may still reach the home, so its opposite counts even if the state has that already.
+        let overrules = matches!(order, KnobOrder::HeatOff | KnobOrder::HeatOn)
+            && self.shared.lock().unstored_heat_off.is_some();
+        if !overrules && order.is_in_force(&states.borrow(), id, unix_ms()) {
             return;
         }
         if let Err(refused) = self.carry_out(order).await {
@@ -256,6 +265,7 @@ impl AssistantBridge {
         let (node, radiator) = (&self.node, self.settings.radiator.clone());
         match order {
             KnobOrder::Target(celsius) => set_target(node, radiator, celsius).await,
+            KnobOrder::HeatOff | KnobOrder::HeatOn => self.switch_heat(order == KnobOrder::HeatOff).await,
             KnobOrder::Off => {
                 self.leader.request_off(&radiator, Off { until_ms: None, power_off: false }).await
             }
@@ -263,6 +273,42 @@ impl AssistantBridge {
             KnobOrder::Mode(mode) => set_mode(node, ModeOverride { mode, until_ms: None }).await,
             KnobOrder::EndSummer => set_mode(node, ModeOverride::default()).await,
         }
+    }
+
+    /// The thermostat obeys at once, also without a majority.
+    async fn switch_heat(&self, off: bool) -> Result<Value, CommandError> {
+        self.shared.lock().unstored_heat_off = Some(off);
+        self.store_heat().await;
+        let id = self.node.id();
+        let is_in_service = KnobOrder::On.is_in_force(&self.node.state().borrow(), id, unix_ms());
+        if off || is_in_service {
+            return Ok(Value::Null);
+        }
+        propose_command(&self.node, Command::On { node: id }).await
+    }
+
+    /// Gives the home what the thermostat obeys already, as soon as the home can take it.
+    async fn store_heat(&self) {
+        let Some(off) = self.shared.lock().unstored_heat_off else { return };
+        let (mut states, radiator) = (self.node.state(), &self.settings.radiator);
+        if states.borrow().feature_level < SAFEGUARDS_ARE_KNOWN || self.speaks_for_home().is_none() {
+            return;
+        }
+        let command = Command::SetHeat { radiator: radiator.clone(), on: !off };
+        match self.node.propose(command, within(APPLIED_MAX)).await {
+            Ok(Outcome::Refused(refusal)) => self.tell(CommandError::new(refusal.to_string())).await,
+            Ok(_) => {
+                let applied = states.wait_for(|state| state.overrides.heat_off.contains(radiator) == off);
+                if tokio::time::timeout(APPLIED_MAX, applied).await.is_err() {
+                    return;
+                }
+            }
+            Err(e) => {
+                debug!("the home has not stored the switch of the heat yet: {e}");
+                return;
+            }
+        }
+        self.shared.lock().unstored_heat_off = None;
     }
 
     /// MQTT has no answer to a command, so a refusal becomes an event; one, however often an automation repeats it.

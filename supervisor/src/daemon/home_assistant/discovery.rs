@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 use thermidor_model::State;
 use thermidor_model::heat::Mode;
 use thermidor_model::spec::Heats;
-use thermidor_model::state::Role;
+use thermidor_model::state::{Role, SAFEGUARDS_ARE_KNOWN};
 
 /// Component, name within its device, and the keys that are its own.
 type Entity = (&'static str, &'static str, Value);
@@ -38,6 +38,8 @@ pub fn discovery(state: &State, prefix: &str, home: &DeviceTopics) -> RetainedPa
             messages.insert(format!("{prefix}/{component}/{}/{id}/config", home.id()), config.to_string());
         }
     };
+    // An older radiator does not listen to the topic `heat`.
+    let switch = if state.feature_level >= SAFEGUARDS_ARE_KNOWN { "heat" } else { "mode" };
     let mut wills = Vec::new();
     for (name, heats, topics) in radiators(state, home) {
         let will = json!({ "topic": topics.state("availability") });
@@ -45,7 +47,7 @@ pub fn discovery(state: &State, prefix: &str, home: &DeviceTopics) -> RetainedPa
             "identifiers": [topics.id()], "name": name, "manufacturer": "Thermidor", "model": "Radiator",
             "via_device": home.id(),
         });
-        add(&topics, device, json!([will]), of_radiator(heats, &topics, home));
+        add(&topics, device, json!([will]), of_radiator(heats, switch, &topics, home));
         wills.push(will);
     }
     if !wills.is_empty() {
@@ -67,7 +69,7 @@ fn of_home(home: &DeviceTopics) -> Vec<Entity> {
     vec![("select", "mode", mode), ("switch", "summer", control("Summer", "summer"))]
 }
 
-fn of_radiator(heats: Heats, topics: &DeviceTopics, home: &DeviceTopics) -> Vec<Entity> {
+fn of_radiator(heats: Heats, switch: &str, topics: &DeviceTopics, home: &DeviceTopics) -> Vec<Entity> {
     let text = |what: &'static str, name: &str| -> Entity {
         ("sensor", what, json!({ "name": name, "state_topic": topics.state(what) }))
     };
@@ -81,8 +83,14 @@ fn of_radiator(heats: Heats, topics: &DeviceTopics, home: &DeviceTopics) -> Vec<
     let schedule = json!({
         "name": "Follow schedule", "command_topic": topics.command("target"), "payload_press": DECLARED_TARGET,
     });
+    // As a setting it is left out when all switches of a room are turned off.
+    let in_service = json!({
+        "name": "In service", "entity_category": "config", "state_topic": topics.state("mode"),
+        "command_topic": topics.command("mode"), "payload_on": mode_when_on(heats), "payload_off": "off",
+    });
     vec![
-        thermostat(heats, topics, home),
+        thermostat(heats, switch, topics, home),
+        ("switch", "in_service", in_service),
         ("button", "schedule", schedule),
         figure("temperature", "Temperature", "°C", "measurement"),
         figure("power", "Power", "W", "measurement"),
@@ -92,7 +100,8 @@ fn of_radiator(heats: Heats, topics: &DeviceTopics, home: &DeviceTopics) -> Vec<
     ]
 }
 
-fn thermostat(heats: Heats, topics: &DeviceTopics, home: &DeviceTopics) -> Entity {
+/// `switch` is the topic of its modes.
+fn thermostat(heats: Heats, switch: &str, topics: &DeviceTopics, home: &DeviceTopics) -> Entity {
     let (component, min_c, max_c) = match heats {
         Heats::Room => ("climate", 5, 30),
         Heats::Water { .. } => ("water_heater", 20, 65),
@@ -102,8 +111,8 @@ fn thermostat(heats: Heats, topics: &DeviceTopics, home: &DeviceTopics) -> Entit
         "current_temperature_topic": topics.state("temperature"),
         "temperature_state_topic": topics.state("target"),
         "temperature_command_topic": topics.command("target"),
-        "mode_state_topic": topics.state("mode"),
-        "mode_command_topic": topics.command("mode"),
+        "mode_state_topic": topics.state(switch),
+        "mode_command_topic": topics.command(switch),
         "modes": ["off", mode_when_on(heats)],
         "min_temp": min_c,
         "max_temp": max_c,
@@ -116,6 +125,11 @@ fn thermostat(heats: Heats, topics: &DeviceTopics, home: &DeviceTopics) -> Entit
         config["preset_modes"] = json!([Mode::Away, Mode::Holiday, Mode::Summer].map(Mode::word));
         config["preset_mode_state_topic"] = json!(home.state("preset"));
         config["preset_mode_command_topic"] = json!(home.command("mode"));
+    } else {
+        // Without these a water heater has no `turn_on` and `turn_off`.
+        config["power_command_topic"] = json!(topics.command(switch));
+        config["payload_on"] = json!(mode_when_on(heats));
+        config["payload_off"] = json!("off");
     }
     (component, "thermostat", config)
 }

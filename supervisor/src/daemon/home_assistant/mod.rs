@@ -35,6 +35,7 @@ pub async fn run(
         let settings = AssistantSettings::of(&states.borrow_and_update(), node.id());
         let Some(settings) = settings else {
             shared.lock().assistant_trouble = None;
+            shared.lock().unstored_heat_off = None;
             if states.changed().await.is_err() {
                 return;
             }
@@ -43,8 +44,9 @@ pub async fn run(
         let login = Login::of(&settings.mqtt, |name| open_named(&node, &states.borrow(), name));
         match login {
             Ok(login) => {
-                let bridge = AssistantBridge::connect(node.clone(), leader.clone(), settings, login);
-                if bridge.serve(&shared, reports.clone()).await.is_err() {
+                let bridge =
+                    AssistantBridge::connect(node.clone(), leader.clone(), shared.clone(), settings, login);
+                if bridge.serve(reports.clone()).await.is_err() {
                     return;
                 }
             }

@@ -9,6 +9,7 @@ use thermidor_model::{NodeId, State};
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Knob {
     Target,
+    Heat,
     RadiatorMode,
     HomeMode,
     Summer,
@@ -18,6 +19,10 @@ pub enum Knob {
 pub enum KnobOrder {
     /// °C; `None`: as declared. The home checks its range.
     Target(Option<f64>),
+    /// Only frost protection remains; services stay.
+    HeatOff,
+    /// It also ends `Off`, during which the thermostat shows `off` too.
+    HeatOn,
     Off,
     On,
     Mode(Mode),
@@ -38,9 +43,11 @@ impl KnobOrder {
                 Ok(c) if c.abs() < 1e6 => Ok(Self::Target(Some((c * 100.0).round() / 100.0))),
                 _ => Err("give °C such as 20.5, or `yaml`"),
             },
+            (Knob::Heat, "off") => Ok(Self::HeatOff),
+            (Knob::Heat, "heat" | "electric") => Ok(Self::HeatOn),
             (Knob::RadiatorMode, "off") => Ok(Self::Off),
             (Knob::RadiatorMode, "heat" | "electric") => Ok(Self::On),
-            (Knob::RadiatorMode, _) => Err("give off, heat or electric"),
+            (Knob::Heat | Knob::RadiatorMode, _) => Err("give off, heat or electric"),
             (Knob::HomeMode, NO_PRESET) => Ok(Self::Mode(Mode::Home)),
             (Knob::HomeMode, text) => {
                 Mode::from_word(text).map(Self::Mode).ok_or("give home, away, holiday or summer")
@@ -56,6 +63,8 @@ impl KnobOrder {
         let Some(member) = state.members.get(&node) else { return false };
         match self {
             Self::Target(celsius) => state.overrides.targets_c.get(&member.name).copied() == celsius,
+            Self::HeatOff => state.overrides.heat_off.contains(&member.name),
+            Self::HeatOn => member.off.is_none() && !state.overrides.heat_off.contains(&member.name),
             Self::Off => member.off.is_some(),
             Self::On => member.off.is_none(),
             Self::Mode(mode) => state.mode_at(now_ms).mode == mode,

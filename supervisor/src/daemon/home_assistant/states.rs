@@ -9,8 +9,18 @@ use thermidor_model::telemetry::Report;
 use thermidor_model::{RadiatorName, State};
 
 /// The last part of each topic that [`of_radiator`] fills.
-pub const OF_RADIATOR: [&str; 9] =
-    ["availability", "temperature", "power", "energy", "target", "mode", "action", "activity", "services"];
+pub const OF_RADIATOR: [&str; 10] = [
+    "availability",
+    "temperature",
+    "power",
+    "energy",
+    "target",
+    "mode",
+    "heat",
+    "action",
+    "activity",
+    "services",
+];
 
 /// What Home Assistant shows as unknown.
 const UNKNOWN: &str = "None";
@@ -58,15 +68,19 @@ pub fn of_radiator(
         None => UNKNOWN.to_string(),
     };
     let is_off = state.members.get(&report.node).is_some_and(|member| member.off.is_some());
-    let activity = report.heat.as_ref().map(|heat| heat.activity).unwrap_or_default();
-    let (action, activity) = words(if is_off { Activity::Off } else { activity });
-    let payloads: [String; 9] = [
+    let heat = report.heat.clone().unwrap_or_default();
+    let (action, activity) = words(if is_off { Activity::Off } else { heat.activity });
+    // An element ends its cycle although no more heat is wanted.
+    let action = if action == "idle" && heat.given.element > 0.0 { "heating" } else { action };
+    let mode = |is_off: bool| if is_off { "off" } else { mode_when_on(heats) };
+    let payloads: [String; 10] = [
         ONLINE.into(),
         number(figures.temperature_c, 1),
         number(figures.power_w, 0),
         number(figures.energy_kwh, 2),
         number(report.target_c, 1),
-        if is_off { "off" } else { mode_when_on(heats) }.into(),
+        mode(is_off).into(),
+        mode(is_off || heat.heat_off).into(),
         action.into(),
         activity.into(),
         services(report),

@@ -8,8 +8,9 @@ use super::states::{self, ShownFigures};
 use super::topics::{DeviceTopics, RetainedPayloads};
 use crate::api::status::LeaderView;
 use serde_json::{Value, json};
-use thermidor_model::heat::{Mode, ModeOverride};
+use thermidor_model::heat::{Activity, Mode, ModeOverride};
 use thermidor_model::spec::{Heats, MqttSpec};
+use thermidor_model::state::{Off, SAFEGUARDS_ARE_KNOWN};
 use thermidor_model::superseded::NewerGeneration;
 use thermidor_model::telemetry::Report;
 use thermidor_model::testing::{done, home_of};
@@ -85,8 +86,8 @@ fn a_room_is_a_climate_and_a_tank_a_water_heater() {
         "current_temperature_topic": "thermidor/maison/salon/temperature",
         "temperature_state_topic": "thermidor/maison/salon/target",
         "temperature_command_topic": "thermidor/maison/salon/target/set",
-        "mode_state_topic": "thermidor/maison/salon/mode",
-        "mode_command_topic": "thermidor/maison/salon/mode/set",
+        "mode_state_topic": "thermidor/maison/salon/heat",
+        "mode_command_topic": "thermidor/maison/salon/heat/set",
         "action_topic": "thermidor/maison/salon/action",
         "preset_mode_state_topic": "thermidor/maison/preset",
         "preset_mode_command_topic": "thermidor/maison/mode/set",
@@ -96,6 +97,9 @@ fn a_room_is_a_climate_and_a_tank_a_water_heater() {
     assert_eq!(config(CLIMATE), serde_json::from_str::<Value>(expected).unwrap());
     let tank = config("ha/water_heater/thermidor_maison/thermidor_maison_bureau_thermostat/config");
     assert_eq!((&tank["modes"], &tank["max_temp"]), (&json!(["off", "electric"]), &json!(65)));
+    assert_eq!(tank["power_command_topic"], "thermidor/maison/bureau/heat/set");
+    let order = |key: &str| KnobOrder::read(Knob::Heat, tank[key].as_str().unwrap().as_bytes(), false);
+    assert_eq!(["payload_off", "payload_on"].map(order), [Ok(KnobOrder::HeatOff), Ok(KnobOrder::HeatOn)]);
     let energy = config("ha/sensor/thermidor_maison/thermidor_maison_salon_energy/config");
     assert_eq!(
         (&energy["device_class"], &energy["state_class"]),
@@ -119,7 +123,7 @@ fn every_topic_that_an_entity_reads_is_published() {
             read += 1;
         }
     }
-    assert_eq!(read, 12);
+    assert_eq!(read, 13);
 }
 
 #[test]
@@ -130,7 +134,7 @@ fn states_change_only_noticeably() {
         states::OF_RADIATOR.map(|what| shown[&format!("thermidor/maison/salon/{what}")].clone()).join("|")
     };
     let first = line(report(Some(19.54), 100.0, 3.0));
-    assert_eq!(first, "online|19.5|200|3.00|20.0|heat|preheating|preheating|mail, wiki");
+    assert_eq!(first, "online|19.5|200|3.00|20.0|heat|heat|preheating|preheating|mail, wiki");
     assert_eq!(line(report(Some(19.56), 107.0, 3.008)), first);
     assert!(line(report(Some(19.7), 120.0, 3.02)).starts_with("online|19.7|220|3.02|"));
     assert!(line(report(None, 120.0, 3.02)).starts_with("online|None|220|"));
@@ -146,7 +150,7 @@ fn a_new_leader_deletes_the_entities_of_a_radiator_that_is_gone_and_nothing_fore
     later.hear(b"\xff");
     let after = later.announce(&home_of(1), Mode::Home, "ha");
     let deleted: Vec<&String> = after.keys().filter(|topic| after[*topic].is_empty()).collect();
-    assert_eq!(deleted.len(), 7 + states::OF_RADIATOR.len(), "{deleted:?}");
+    assert_eq!(deleted.len(), 8 + states::OF_RADIATOR.len(), "{deleted:?}");
     assert!(deleted.iter().all(|topic| topic.contains("bureau")), "{deleted:?}");
     assert!(!after[&later.topic()].contains("bureau"));
     assert_eq!(later.announce(&home_of(1), Mode::Home, "other")[CLIMATE], "");
@@ -162,7 +166,7 @@ fn garbage_and_retained_commands_are_ignored() {
     assert_eq!(read(Knob::RadiatorMode, "off"), Ok(KnobOrder::Off));
     assert_eq!(read(Knob::HomeMode, "none"), Ok(KnobOrder::Mode(Mode::Home)));
     assert_eq!(read(Knob::Summer, "ON"), Ok(KnobOrder::Mode(Mode::Summer)));
-    for knob in [Knob::Target, Knob::RadiatorMode, Knob::HomeMode, Knob::Summer] {
+    for knob in [Knob::Target, Knob::Heat, Knob::RadiatorMode, Knob::HomeMode, Knob::Summer] {
         for garbage in ["", "NaN", "inf", "1e308", "20,5", "{\"target\":20}", "cool"] {
             assert!(read(knob, garbage).is_err(), "{garbage}");
         }
@@ -196,4 +200,31 @@ fn a_radiator_that_died_with_the_broker_is_said_to_be_offline() {
     assert!(silent(2000).is_empty(), "a new leader has not heard everyone yet");
     let will = ("thermidor/maison/bureau/availability".to_string(), "offline".to_string());
     assert_eq!(silent(60_000), RetainedPayloads::from([will]));
+}
+
+#[test]
+fn the_thermostat_keeps_its_old_topic_until_every_radiator_knows_the_new_one() {
+    let state = State { feature_level: SAFEGUARDS_ARE_KNOWN - 1, ..home_of(1) };
+    let climate: Value = serde_json::from_str(&discovery(&state, "ha", &home())[CLIMATE]).unwrap();
+    assert_eq!(climate["mode_command_topic"], "thermidor/maison/salon/mode/set");
+}
+
+#[test]
+fn the_thermostat_shows_what_the_radiator_does() {
+    let line = |state: &State, heat_off, activity| {
+        let mut report = report(Some(6.0), 0.0, 0.0);
+        let heat = report.heat.as_mut().unwrap();
+        (heat.heat_off, heat.activity) = (heat_off, activity);
+        let shown = shown(state, &mut ShownFigures::default(), &report);
+        ["mode", "heat", "action"]
+            .map(|what| shown[&format!("thermidor/maison/salon/{what}")].clone())
+            .join("|")
+    };
+    let mut state = home_of(1);
+    assert_eq!(line(&state, true, Activity::Off), "heat|off|off");
+    assert_eq!(line(&state, true, Activity::FrostProtection), "heat|off|heating");
+    assert_eq!(line(&state, false, Activity::Idle), "heat|heat|heating", "its element is still on");
+    state.members.get_mut(&1).unwrap().off = Some(Off { until_ms: None, power_off: false });
+    assert_eq!(line(&state, false, Activity::Off), "off|off|off");
+    assert!(!KnobOrder::HeatOn.is_in_force(&state, 1, 0));
 }

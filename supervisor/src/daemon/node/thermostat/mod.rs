@@ -98,6 +98,7 @@ impl ThermostatStop {
 
 pub struct Thermostat {
     node: Node,
+    shared: SharedObserved,
     data: PathBuf,
     sensors: Sensors,
     room: Option<HeatedRoom>,
@@ -127,11 +128,12 @@ impl Thermostat {
             sources: HeatSources::new(node.clone(), shared.clone(), Filler::new(engine, paths.clone())),
             memory: MemoryFile::open(&paths.data),
             memory_trouble: None,
-            energy: EnergyRecorder::new(node.clone(), paths.data.clone(), shared),
+            energy: EnergyRecorder::new(node.clone(), paths.data.clone(), shared.clone()),
             teller: TroubleTeller::default(),
             latest: watch::channel(None).0,
             step_now: Arc::default(),
             stop: stop.0.subscribe(),
+            shared,
             node,
         }
     }
@@ -210,6 +212,10 @@ impl Thermostat {
         let makes_heat = has_filler(state, node.id(), &room.spec);
         let open = |name: &SecretName| open_named(node, state, name);
         let readings = self.sensors.read(&home.heating, &room.spec, makes_heat, open).await;
+        // The home's state is read last: what is no longer unstored is in it, though maybe not in that of this step.
+        let unstored = self.shared.lock().unstored_heat_off;
+        room.heat_off =
+            unstored.unwrap_or_else(|| node.state().borrow().overrides.heat_off.contains(&room.name));
         let mut decision = room.decide(state, now(), &readings, self.sources.heat());
         if state.superseded_by().is_some() {
             decision = Decision {
@@ -266,6 +272,7 @@ impl Thermostat {
             limit_w: decision.limit_w,
             given: self.sources.given(),
             element_rests: decision.element_rests,
+            heat_off: room.heat_off,
             total_kwh: self.energy.total_kwh(),
             disinfected_ms: room.regulator.memory().disinfected_ms(),
             loss_w_per_k,

@@ -25,6 +25,8 @@ pub struct HeatedRoom {
     pub simulated: Option<SimulatedRoom>,
     /// This radiator's share, W.
     pub surplus_w: f64,
+    /// Whether a person has switched its heat off.
+    pub heat_off: bool,
     stepped: Instant,
 }
 
@@ -47,6 +49,7 @@ impl HeatedRoom {
             regulator: Regulator::new(spec, memory.unwrap_or(stored)),
             simulated,
             surplus_w: 0.0,
+            heat_off: false,
             stepped: Instant::now(),
         }
     }
@@ -73,7 +76,7 @@ impl HeatedRoom {
             anybody_home: readings.anybody_home,
             mode: state.mode_at(now.unix_ms),
             override_c: state.overrides.targets_c.get(&self.name).copied(),
-            off: member.is_some_and(|member| member.off.is_some()),
+            off: self.heat_off || member.is_some_and(|member| member.off.is_some()),
             computer_w,
             steady_w,
             reachable_w,

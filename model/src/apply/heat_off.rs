@@ -1,0 +1,77 @@
+//! Radiators whose heat a person has switched off. No home.yaml names that, so `apply` leaves it as it is.
+
+use super::{Applied, invalid};
+use crate::command::Outcome;
+use crate::name::{RadiatorName, UnixMs};
+use crate::state::{SAFEGUARDS_ARE_KNOWN, State, Weight};
+
+impl State {
+    pub(super) fn set_heat(&mut self, at: UnixMs, radiator: &RadiatorName, on: bool) -> Applied {
+        if self.feature_level < SAFEGUARDS_ARE_KNOWN {
+            return invalid("a radiator with an older version does not know this yet: upgrade it first");
+        }
+        if !self.spec().is_some_and(|spec| spec.radiators.contains_key(radiator)) {
+            return invalid(format!("{radiator} is not in home.yaml, so it makes no heat"));
+        }
+        let off = &mut self.overrides.heat_off;
+        let has_changed = if on { off.remove(radiator) } else { off.insert(radiator.clone()) };
+        if has_changed {
+            let now = if on { "on again" } else { "off, except against frost" };
+            let text = format!("the heat of {radiator} is {now}");
+            self.record_event(at, Weight::Note, &format!("heat-off/{radiator}"), text);
+        }
+        Ok(Outcome::Done)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::{declare, done, home_of, home_spec, serving_home};
+    use crate::{Command, Proposal};
+
+    fn set(radiator: &str, on: bool) -> Command {
+        Command::SetHeat { radiator: radiator.parse().unwrap(), on }
+    }
+
+    #[test]
+    fn the_only_radiator_can_switch_its_heat_off_and_nothing_else_changes() {
+        let before = serving_home(1, 1);
+        let mut state = before.clone();
+        for on in [false, false, true, true] {
+            done(&mut state, set("salon", on));
+            assert_eq!(state.overrides.heat_off.is_empty(), on);
+            assert_eq!((&state.members, &state.services), (&before.members, &before.services));
+        }
+        let told: Vec<&str> =
+            state.events.iter().skip(before.events.len()).map(|e| e.text.as_str()).collect();
+        assert_eq!(told, ["the heat of salon is off, except against frost", "the heat of salon is on again"]);
+        assert!(!serde_json::to_string(&state.overrides).unwrap().contains("heat_off"));
+    }
+
+    #[test]
+    fn it_stays_off_for_as_long_as_home_yaml_names_the_radiator() {
+        let mut state = home_of(2);
+        done(&mut state, set("bureau", false));
+        let mut without = home_spec(2);
+        without.radiators.remove("bureau");
+        for (spec, left) in [(home_spec(2), 1), (without, 0)] {
+            let applied = declare(&state, spec);
+            done(&mut state, applied);
+            assert_eq!(state.overrides.heat_off.len(), left);
+        }
+    }
+
+    #[test]
+    fn an_unknown_radiator_and_a_home_with_an_older_member_are_refused() {
+        for (feature_level, radiator) in
+            [(SAFEGUARDS_ARE_KNOWN, "attic"), (SAFEGUARDS_ARE_KNOWN - 1, "salon")]
+        {
+            let before = State { feature_level, ..home_of(1) };
+            let mut state = before.clone();
+            let outcome = state.apply(&Proposal { at_ms: 0, command: set(radiator, false) });
+            assert!(matches!(outcome, Outcome::Refused(_)), "{outcome:?}");
+            assert_eq!(state, before);
+        }
+    }
+}
