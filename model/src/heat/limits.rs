@@ -4,7 +4,8 @@ use super::decision::{Activity, Inputs};
 use super::targets::Targets;
 use crate::spec::{Heats, RadiatorSpec};
 
-pub(super) const CASE_STOP_C: f64 = 35.0;
+/// Without a `case_limit`, °C.
+const CASE_STOP_C: f64 = 35.0;
 pub(super) const TANK_STOP_C: f64 = 65.0;
 /// Heating goes on this far below a stop, K.
 const RESUME_K: f64 = 3.0;
@@ -40,7 +41,7 @@ impl Overheating {
     pub fn check(&mut self, spec: &RadiatorSpec, inputs: &Inputs<'_>, tank_may_be_hot: bool) -> Allowance {
         let is_hot = |c: f64, stop_c: f64, was_hot: bool| c >= stop_c || (was_hot && c > stop_c - RESUME_K);
         self.case_rest_s = match inputs.case_c {
-            Some(c) if is_hot(c, CASE_STOP_C, self.case_rest_s > 0.0) => CASE_REST_S,
+            Some(c) if is_hot(c, case_stop_c(spec), self.case_rest_s > 0.0) => CASE_REST_S,
             Some(_) => 0.0,
             None => (self.case_rest_s - inputs.seconds).max(0.0),
         };
@@ -50,7 +51,7 @@ impl Overheating {
             self.tank_is_hot = is_hot(c, TANK_STOP_C, self.tank_is_hot);
         }
         let case_is_hot = self.case_rest_s > 0.0;
-        let stop = if case_is_hot || self.tank_is_hot || tank_may_be_hot {
+        let stop = if (case_is_hot && case_holds_element(spec)) || self.tank_is_hot || tank_may_be_hot {
             Some(Activity::TooHot)
         } else {
             inputs.on_battery.then_some(Activity::OnBattery)
@@ -58,12 +59,22 @@ impl Overheating {
         let chip_rests = self.chip_rest_s > 0.0;
         let case_is_unknown = spec.heating.case.is_some() && inputs.case_c.is_none();
         let computer_w = match declared_limit_w(spec, inputs.minute_of_day) {
-            _ if stop.is_some() || chip_rests => 0.0,
+            _ if stop.is_some() || case_is_hot || chip_rests => 0.0,
             limit_w if case_is_unknown => limit_w.min(LOW_SHARE * spec.power_w),
             limit_w => limit_w,
         };
         Allowance { computer_w, stop, chip_rests, case_is_hot, case_is_unknown }
     }
+}
+
+pub(super) fn case_stop_c(spec: &RadiatorSpec) -> f64 {
+    spec.heating.case_limit_c.unwrap_or(CASE_STOP_C)
+}
+
+/// A room's heater stands apart from the computer. A tank is joined to it, so a hot case may be the only sign of water
+/// that is too hot.
+pub(super) fn case_holds_element(spec: &RadiatorSpec) -> bool {
+    spec.heats != Heats::Room
 }
 
 /// The lowest of `power`, `limit`, `socket` and `quiet` at a minute of the day, W.

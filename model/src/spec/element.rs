@@ -2,13 +2,16 @@
 
 use super::diagnostics::{Findings, Place};
 use super::environment::password;
-use super::fields::{Fields, non_empty_text, number};
+use super::fields::{Fields, boolean, non_empty_text, number};
 use super::mqtt::topic;
 use super::sensor::{http_url, program};
 use super::yaml_tree::{Key, Node, Value};
 use super::{ElementSpec, SwitchSpec};
 
 const POWER_MAX_W: f64 = 20_000.0;
+
+/// What starts the timer of a Shelly, of a plug behind zigbee2mqtt, and of Tasmota.
+const TIMERS: [&str; 5] = ["timer", "toggle_after", "on_time", "pulsetime", "timedpower"];
 
 pub(super) fn read(key: &Key, node: &Node, path: &str, findings: &mut Findings) -> Option<ElementSpec> {
     let mut fields = Fields::of(node, key.place, path, findings)?;
@@ -20,8 +23,9 @@ pub(super) fn read(key: &Key, node: &Node, path: &str, findings: &mut Findings) 
     }
     let mut given: Vec<_> = ["mqtt", "http", "command"].iter().filter_map(|k| fields.take_entry(k)).collect();
     given.sort_by_key(|(key, _)| key.place);
+    let has_own_timer = fields.take("timer").and_then(|n| boolean(n, &fields.at("timer"), findings));
     let before = findings.problems.len();
-    fields.finish(&["power", "mqtt", "http", "command"], findings);
+    fields.finish(&["power", "mqtt", "http", "command", "timer"], findings);
     let switch = match given.as_slice() {
         [(key, node)] => switch(key, node, &format!("{path}.{}", key.text), findings),
         [] if findings.problems.len() > before => None,
@@ -39,7 +43,31 @@ pub(super) fn read(key: &Key, node: &Node, path: &str, findings: &mut Findings) 
             None
         }
     };
+    if has_own_timer != Some(true) && switch.as_ref().is_some_and(|switch| !starts_timer(switch)) {
+        let message = format!(
+            "`{path}` has no timer, so the heater stays on when nothing can reach its plug: put one into `on`, or set \
+             one in the plug and write `timer: true`"
+        );
+        findings.notice(key.place, message);
+    }
     Some(ElementSpec { power_w: power_w?, switch: switch? })
+}
+
+/// Whether `on` names one of [`TIMERS`], followed by a time. A time of 0 is no timer.
+fn starts_timer(switch: &SwitchSpec) -> bool {
+    let on = match switch {
+        SwitchSpec::Mqtt { topic, on, .. } => format!("{topic} {on}"),
+        SwitchSpec::Http { on, body, .. } => format!("{on} {}", body.as_deref().unwrap_or_default()),
+        SwitchSpec::Command { on, .. } => on.join(" "),
+    };
+    let on = on.to_ascii_lowercase().replace("%20", " ").replace("%3b", ";");
+    let words: Vec<&str> =
+        on.split(|c: char| !c.is_ascii_alphanumeric() && c != '_').filter(|word| !word.is_empty()).collect();
+    words.windows(2).any(|pair| {
+        // Tasmota appends the number of the relay.
+        TIMERS.contains(&pair[0].trim_end_matches(|c: char| c.is_ascii_digit()))
+            && pair[1].parse::<u64>().is_ok_and(|time| time > 0)
+    })
 }
 
 fn switch(key: &Key, node: &Node, path: &str, findings: &mut Findings) -> Option<SwitchSpec> {

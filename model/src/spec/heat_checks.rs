@@ -80,7 +80,6 @@ fn plugs(spec: &HomeSpec, root: &Node, findings: &mut Findings) {
     }
 }
 
-/// A command, and a URL of the radiator itself, switch something else on every radiator.
 fn is_same_plug(a: &SwitchSpec, b: &SwitchSpec) -> bool {
     match (a, b) {
         // The relays of one device may share a topic, and differ in the payload.
@@ -88,8 +87,7 @@ fn is_same_plug(a: &SwitchSpec, b: &SwitchSpec) -> bool {
             topic == other && on.eq_ignore_ascii_case(other_on)
         }
         (SwitchSpec::Http { on, body, .. }, SwitchSpec::Http { on: other, body: other_body, .. }) => {
-            let is_local = ["://localhost", "://127.", "://[::1]"].iter().any(|host| on.contains(host));
-            on == other && body == other_body && !is_local
+            on == other && body == other_body && !a.is_local()
         }
         _ => false,
     }

@@ -88,6 +88,9 @@ pub struct RadiatorHeating {
     pub fallback_w: Option<f64>,
     /// `case:`, the air in the computer's case, °C.
     pub case: Option<SensorSpec>,
+    /// `case_limit:`, at which the computer makes no more heat, °C; `None`: 35.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub case_limit_c: Option<f64>,
     /// `element:`
     pub element: Option<ElementSpec>,
     /// `comfort.band`: how far price and sun may take a room from its target, K; `None`: 0.5.
@@ -121,6 +124,22 @@ pub enum SwitchSpec {
     Http { on: String, off: String, body: Option<String>, token: Option<SecretName> },
     /// Two programs with their arguments.
     Command { on: Vec<String>, off: Vec<String> },
+}
+
+impl SwitchSpec {
+    /// A command, and a URL of the radiator itself, switch something else on every radiator.
+    pub fn is_local(&self) -> bool {
+        let is_own = |url: &String| {
+            let server = url.split('/').nth(2).unwrap_or_default();
+            let host = server.rsplit('@').next().unwrap_or_default().to_ascii_lowercase();
+            ["localhost", "127.", "[::1]"].iter().any(|own| host.starts_with(own))
+        };
+        match self {
+            Self::Mqtt { .. } => false,
+            Self::Http { on, off, .. } => is_own(on) || is_own(off),
+            Self::Command { .. } => true,
+        }
+    }
 }
 
 /// Further sensors of a room.

@@ -1,7 +1,7 @@
 //! One entry of `radiators:`.
 
 use super::diagnostics::{Findings, Place};
-use super::fields::{Fields, number, text};
+use super::fields::{Fields, number, temperature, text};
 use super::sensor::SensorUse;
 use super::service::choice;
 use super::yaml_tree::{Key, Node};
@@ -12,8 +12,21 @@ use super::{air, comfort, day_spans, element, sensor};
 const POWER_MAX_W: f64 = 20_000.0;
 
 const KEYS: &[&str] = &[
-    "heats", "tank", "power", "sensor", "comfort", "idle", "limit", "quiet", "socket", "fallback", "case",
-    "element", "air", "room",
+    "heats",
+    "tank",
+    "power",
+    "sensor",
+    "comfort",
+    "idle",
+    "limit",
+    "quiet",
+    "socket",
+    "fallback",
+    "case",
+    "case_limit",
+    "element",
+    "air",
+    "room",
 ];
 
 pub(super) fn read(key: &Key, node: &Node, findings: &mut Findings) -> Option<RadiatorSpec> {
@@ -29,6 +42,7 @@ pub(super) fn read(key: &Key, node: &Node, findings: &mut Findings) -> Option<Ra
     let comfort = fields
         .take("comfort")
         .and_then(|n| comfort::read(n, &fields.at("comfort"), heats, &mut heating, findings));
+    heating.case_limit_c = case_limit(&mut fields, findings);
     heating.case = sensor::take(&mut fields, "case", SensorUse::Temperature, findings);
     if let Some((key, node)) = fields.take_entry("air") {
         heating.air = air::read(key, node, &fields.at("air"), heats, findings).unwrap_or_default();
@@ -68,6 +82,18 @@ fn heats(
             None
         }
     }
+}
+
+/// Call it before `case` is taken.
+fn case_limit(fields: &mut Fields<'_>, findings: &mut Findings) -> Option<f64> {
+    let (key, node) = fields.take_entry("case_limit")?;
+    let at = fields.at("case_limit");
+    if fields.place_of("case").is_none() {
+        findings
+            .error(key.place, format!("`{at}` needs `case:`, the sensor that it is the limit of"))
+            .help("write `case: { hwmon: { chip: nct6775, input: SYSTIN } }`, or leave `case_limit:` out");
+    }
+    temperature(node, &at, 25.0..=100.0, findings)
 }
 
 fn watts(node: &Node, path: &str, least_w: f64, findings: &mut Findings) -> Option<(f64, Place)> {

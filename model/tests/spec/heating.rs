@@ -7,7 +7,7 @@ use thermidor_model::spec::{
     AirMailSpec, Entry, FillerSpec, HomeSpec, MqttSpec, PriceSpec, RoomSpec, SecretName, SensorSpec,
     SwitchSpec, adds_only, difference, extended, parse,
 };
-use thermidor_model::state::{HEATING_IS_KNOWN, State};
+use thermidor_model::state::{HEATING_IS_KNOWN, SAFEGUARDS_ARE_KNOWN, State};
 use thermidor_model::testing::{done, joined};
 
 fn read(text: &str) -> (HomeSpec, Vec<String>) {
@@ -46,7 +46,7 @@ radiators:
     fallback: 25
     sensor: { mqtt: zigbee2mqtt/salon }
     case: { hwmon: { chip: nct6775, input: SYSTIN } }
-    element: { power: 1000, mqtt: { topic: cmnd/plug/POWER, on: on, off: Off } }
+    element: { power: 1000, timer: true, mqtt: { topic: cmnd/plug/POWER, on: on, off: Off } }
     comfort: { target: 20, band: 1, away: 15 }
     air:
       co2: { http: { url: "http://ha/co2", token: secret:co2 } }
@@ -61,7 +61,8 @@ radiators:
     power: 400
     sensor: { file: /run/tank, unit: mC }
     case: { thermal: acpitz }
-    element: { power: 2000, http: { on: "http://ha/on", off: "http://ha/off", body: '{"id": 1}', token: secret:plug } }
+    case_limit: 70
+    element: { power: 2000, timer: true, http: { on: "http://ha/on", off: "http://ha/off", body: '{"id": 1}', token: secret:plug } }
     comfort: { target: 55, minimum: 40, surplus: 62, disinfect: 72h }
 services:
   batch: { image: batch, heat: elastic }
@@ -143,6 +144,7 @@ fn every_key_is_shown_when_it_is_added() {
 + radiators.salon.room: 18 W/K, 2400 kJ/K, sun 0.6 m², gains 40 W
 + radiators.tank: water of 200 l, 400 W  (expected: it has not joined yet, see `thermidor invite`)
 + radiators.tank.case: thermal acpitz
++ radiators.tank.case_limit: 70 °C
 + radiators.tank.element: 2000 W, on http://ha/on, off http://ha/off, body {"id": 1}, token secret:plug
 + radiators.tank.comfort.minimum: 40 °C
 + radiators.tank.comfort.surplus: 62 °C
@@ -271,7 +273,7 @@ fn what_may_disappoint_gets_a_notice() {
         "home: maison
 radiators:
   tank: { heats: water, tank: 200, power: 400, comfort: { target: 75 } }
-  salon: { heats: room, power: 250, element: { power: 500, command: { on: a, off: b } } }
+  salon: { heats: room, power: 250, element: { power: 500, timer: true, command: { on: a, off: b } } }
 services:
   mail: { recipe: mail, settings: { domain: a.org }, volumes: [mail], heat: elastic }
   vault: { recipe: vault, settings: { lend: 1g }, volumes: [vault], heat: elastic }
@@ -354,4 +356,50 @@ fn an_element_in_kilowatts_gets_a_notice() {
     let (_, notices) = read(&ALL.replace("power: 1000", "power: 2.2"));
     let said = "`radiators.salon.element.power` is 2.2 W: for 2.2 kW write 2200";
     assert!(notices.iter().any(|notice| notice.ends_with(said)), "{notices:?}");
+}
+
+#[test]
+fn a_plug_without_a_timer_gets_a_notice() {
+    let cases = [
+        (r#"http: { on: "http://p/relay/0?turn=on", off: "http://p/relay/0?turn=off" }"#, false),
+        (r#"http: { on: "http://p/relay/0?turn=on&timer=0", off: "http://p/off" }"#, false),
+        (r#"http: { on: "http://timer/on", off: "http://timer/off?timer=120" }"#, false),
+        (r#"http: { on: "http://p/relay/0?turn=on&timer=120", off: "http://p/off" }"#, true),
+        (
+            r#"http: { on: "http://p/rpc/Switch.Set?id=0&on=true&toggle_after=120", off: "http://p/off" }"#,
+            true,
+        ),
+        (
+            r#"http: { on: "http://p/cm?cmnd=Backlog%20PulseTime1%20220%3BPower%20On", off: "http://p/off" }"#,
+            true,
+        ),
+        (
+            r#"mqtt: { topic: z/plug/set, on: '{"state": "ON", "on_time": 120}', off: '{"state": "OFF"}' }"#,
+            true,
+        ),
+        ("mqtt: cmnd/plug/POWER", false),
+        ("mqtt: cmnd/plug/POWER, timer: false", false),
+        ("mqtt: cmnd/plug/POWER, timer: true", true),
+        ("command: { on: relay on, off: relay off }", false),
+    ];
+    for (switch, has_timer) in cases {
+        let (_, notices) = read(&format!(
+            "home: maison\nmqtt: b\nradiators: {{ salon: {{ heats: room, power: 250, element: {{ power: 500, {switch} }} }} }}"
+        ));
+        let is_warned =
+            notices.iter().any(|notice| notice.contains("`radiators.salon.element` has no timer"));
+        assert_eq!(is_warned, !has_timer, "{switch}");
+    }
+}
+
+#[test]
+fn a_case_limit_is_stored_only_if_it_is_given_and_refused_during_an_upgrade() {
+    assert!(!serde_json::to_string(&home("case: { file: /t }", "")).unwrap().contains("case_limit"));
+    let spec = home("case: { file: /t }, case_limit: 60", "");
+    assert_eq!(spec.radiators["salon"].heating.case_limit_c, Some(60.0));
+    let refusals = |feature_level| difference(None, &spec, &State { feature_level, ..joined(1) }).refusals;
+    assert!(
+        refusals(SAFEGUARDS_ARE_KNOWN - 1)[0].starts_with("`radiators.salon.case_limit`: a radiator with")
+    );
+    assert_eq!(refusals(SAFEGUARDS_ARE_KNOWN), Vec::<String>::new());
 }

@@ -67,6 +67,12 @@ fn limits() {
 }
 
 #[test]
+fn case_limits() {
+    marked(&room("@case_limit: 60"), &["needs `case:`"]);
+    marked(&room("case: { file: /t }, case_limit: @140"), &["from 25 to 100"]);
+}
+
+#[test]
 fn elements() {
     marked(&room("socket: 2300, @element: { power: 2400, mqtt: t }"), &["more than `socket` allows"]);
     marked(&room("idle: 10, socket: 2300, @element: { power: 2300, mqtt: t }"), &["the idle machine 10 W"]);

@@ -2,7 +2,9 @@
 
 use super::{HeatOrder, Regulator};
 use crate::heat::decision::{Activity, Decision, ElementFault, Inputs};
-use crate::heat::limits::{Allowance, CASE_STOP_C, beside_element_w, computing_w, element_fits, strongest_w};
+use crate::heat::limits::{
+    Allowance, beside_element_w, case_holds_element, case_stop_c, computing_w, element_fits, strongest_w,
+};
 
 impl Regulator {
     pub(super) fn supply(
@@ -13,8 +15,10 @@ impl Regulator {
         decision: &mut Decision,
     ) {
         if allowance.case_is_hot && self.makes_heat && order.heat_w > inputs.steady_w {
+            let what = if case_holds_element(&self.spec) { "heating" } else { "filler" };
             decision.troubles.push(format!(
-                "the air in the case has reached {CASE_STOP_C} °C, so heating has stopped: check fans and vents"
+                "the case has reached {} °C, so {what} has stopped: check fans and vents, or raise `case_limit` if its sensor is on the mainboard",
+                case_stop_c(&self.spec)
             ));
         }
         let alone_w = computing_w(inputs, allowance.computer_w);
@@ -27,7 +31,7 @@ impl Regulator {
             && match order.activity {
                 Activity::FrostProtection => true,
                 Activity::Off | Activity::WindowOpen => false,
-                _ if allowance.case_is_unknown => false,
+                _ if allowance.case_is_unknown && case_holds_element(&self.spec) => false,
                 _ => decision.temperature_c.is_some() || wants_element,
             };
         let share = if element_may { (order.with_element_w - alone_w) / (both_w - alone_w) } else { 0.0 };
@@ -41,8 +45,10 @@ impl Regulator {
             decision.limit_w = decision.limit_w.min(beside_element_w(&self.spec));
         }
         decision.computer_w = order.heat_w.clamp(0.0, decision.limit_w);
+        let element_heats = decision.element_on || (element_may && wants_element);
         decision.activity = match allowance.stop {
             Some(stop) if self.makes_heat => stop,
+            _ if allowance.case_is_hot && self.makes_heat && !element_heats => Activity::TooHot,
             _ if allowance.chip_rests && order.heat_w > 0.0 && !wants_element => Activity::TooHot,
             _ => order.activity,
         };

@@ -50,7 +50,9 @@ proptest! {
             prop_assert!(!before.element_on || now.limit_w == 0.0 || now.limit_w + 1000.0 <= socket_w);
             let tank_stops = is_tank && now.temperature_c.is_some_and(|c| c >= 65.0);
             prop_assert!(!is_tank || now.temperature_c.is_some() || (now.computer_w <= 54.0 && !now.element_on));
-            if told.on_battery || case_c.is_some_and(|c| c >= 35.0) || tank_stops {
+            let case_is_hot = case_c.is_some_and(|c| c >= 35.0);
+            prop_assert!(!case_is_hot || now.limit_w == 0.0);
+            if told.on_battery || (is_tank && case_is_hot) || tank_stops {
                 prop_assert!(now.computer_w == 0.0 && !now.element_on);
             }
             prop_assert!([now.demand_w, now.outlook_w].into_iter().flatten().all(f64::is_finite));
@@ -60,12 +62,42 @@ proptest! {
 }
 
 #[test]
-fn a_hot_case_stops_even_frost_protection_until_it_has_cooled() {
-    let mut rig = Rig::new(with_element(salon(), 1000.0), 5.0);
-    for (case_c, heats) in [(34.9, true), (35.0, false), (33.0, false), (31.9, true)] {
-        rig.minute(|told| told.case_c = Some(case_c));
-        assert_eq!((rig.heat_w() > 0.0, rig.decision.troubles.is_empty()), (heats, heats), "{case_c}");
+fn a_hot_case_stops_the_computer_until_it_has_cooled_and_not_the_heater_of_a_room() {
+    for (limit_c, stop_c) in [(None, 35.0), (Some(70.0), 70.0)] {
+        let mut spec = with_element(salon(), 1000.0);
+        spec.heating.case_limit_c = limit_c;
+        let mut rig = Rig::new(spec, 5.0);
+        for (below_k, computes) in [(0.1, true), (0.0, false), (2.0, false), (3.1, true)] {
+            let now = rig.minute(|told| told.case_c = Some(stop_c - below_k));
+            assert_eq!((now.computer_w > 0.0, now.troubles.is_empty()), (computes, computes), "{below_k}");
+            assert!(now.troubles.iter().all(|words| words.contains(&format!("{stop_c} °C"))));
+            assert_eq!((now.element_on, now.activity), (true, Activity::FrostProtection));
+        }
     }
+}
+
+#[test]
+fn the_heater_holds_a_room_alone_while_the_case_is_hot_or_its_sensor_silent() {
+    for case_c in [Some(38.0), None] {
+        let mut spec = with_element(salon(), 1000.0);
+        spec.heating.case = any_sensor();
+        let mut rig = Rig::new(spec, 19.0);
+        assert_between(rig.hours_with(48, |told| told.case_c = case_c), 18.5, 19.5);
+    }
+}
+
+#[test]
+fn a_tank_stops_at_65_degrees_whatever_its_case_may_reach() {
+    let mut spec = with_element(RadiatorSpec { heats: Heats::Water { tank_l: 200.0 }, ..salon() }, 2000.0);
+    (spec.heating.case, spec.heating.case_limit_c) = (any_sensor(), Some(100.0));
+    let mut rig = Rig::new(spec, 30.0);
+    let mut heats = |water_c| {
+        let now = rig.minute(|told| {
+            (told.temperature_c, told.case_c, told.override_c) = (Some(water_c), Some(80.0), Some(75.0));
+        });
+        (now.limit_w > 0.0, now.element_on, now.activity == Activity::TooHot)
+    };
+    assert_eq!([30.0, 65.0].map(&mut heats), [(true, true, false), (false, false, true)]);
 }
 
 #[test]

@@ -30,6 +30,8 @@ pub(super) struct Radiator {
     fallback: Option<f64>,
     /// Where the temperature of the air in the computer's case is read.
     case: Option<Sensor>,
+    /// The reading of `case` at which the computer makes no more heat, 25 to 100 °C. Default: 35.
+    case_limit: Option<f64>,
     /// A heater that is switched on for what the computer can't give.
     element: Option<Element>,
     /// Further sensors of a room.
@@ -187,6 +189,8 @@ struct Element {
     http: Option<HttpSwitch>,
     /// It is switched by two commands.
     command: Option<CommandSwitch>,
+    /// Whether a timer that is set in the plug switches it off when `on` is no longer repeated. Default: false.
+    timer: Option<bool>,
 }
 
 #[derive(JsonSchema)]
