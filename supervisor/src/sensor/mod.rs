@@ -1,6 +1,7 @@
 //! Sensors: temperatures, air, presence, power and prices. A stale reading does not count: the caller gets the reason in
 //! words.
 
+mod counter_check;
 mod error;
 pub(crate) mod external;
 mod headers;

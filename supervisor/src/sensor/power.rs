@@ -1,6 +1,7 @@
 //! The power that a radiator's computing takes, in watts: from the processor's own energy counters (RAPL), else from
 //! the declared idle and full power and the share of its cores that is busy. All of it becomes heat.
 
+use super::counter_check::CounterCheck;
 use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -15,6 +16,9 @@ const CORES_EVERY: Duration = Duration::from_secs(60);
 
 /// A machine whose cores are busy for less than this share of the time is at rest.
 const REST_SHARE_MAX: f64 = 0.05;
+
+const COUNTERS_DOUBTED: &str = "the processor's energy counters show far less than `power` at this load, so the power \
+                                is computed from the busy cores: check `power` and `idle` with a meter at the socket";
 
 /// Why the power is unknown.
 #[derive(Debug, thiserror::Error)]
@@ -69,16 +73,16 @@ impl Zone {
 
     /// The whole machine, where its firmware counts that.
     fn is_whole(&self) -> bool {
-        self.name == "psys" && read_number(&self.counter).is_ok_and(|uj| uj > 0)
+        self.name == "psys"
     }
 
     /// Without the machine's counter: processor packages, and memory, which they don't contain.
     fn is_disjoint(&self) -> bool {
-        self.name != "psys" && (!self.is_part || self.name == "dram")
+        !self.is_whole() && (!self.is_part || self.name == "dram")
     }
 }
 
-/// The energy counters that count each watt once.
+/// The energy counters of the whole machine and of its parts.
 #[derive(Debug)]
 pub struct Rapl(Vec<Zone>);
 
@@ -87,10 +91,8 @@ impl Rapl {
     pub fn find(sysfs: &Path) -> Option<Self> {
         let entries = std::fs::read_dir(sysfs.join("class/powercap")).ok()?;
         let mut zones: Vec<Zone> = entries.filter_map(|entry| Zone::at(&entry.ok()?.path())).collect();
-        match zones.iter().position(Zone::is_whole) {
-            Some(whole) => zones = vec![zones.swap_remove(whole)],
-            None => zones.retain(Zone::is_disjoint),
-        }
+        let has_counted = |zone: &Zone| read_number(&zone.counter).is_ok_and(|uj| uj > 0);
+        zones.retain(|zone| zone.is_disjoint() || (zone.is_whole() && has_counted(zone)));
         zones.sort_by(|a, b| a.counter.cmp(&b.counter));
         (!zones.is_empty()).then_some(Self(zones))
     }
@@ -99,12 +101,18 @@ impl Rapl {
         self.0.iter().map(|zone| read_number(&zone.counter)).collect()
     }
 
-    /// Energy between two readings, J.
+    /// Energy between two readings, J. Some firmware counts less for the whole machine than its parts take.
     fn joules(&self, before: &[u64], after: &[u64]) -> f64 {
-        let spent = |((zone, b), a): ((&Zone, &u64), &u64)| {
-            if a >= b { a - b } else { (zone.wraps_at_uj.saturating_sub(*b)).saturating_add(*a) }
-        };
-        self.0.iter().zip(before).zip(after).map(spent).map(|uj| uj as f64 / 1e6).sum()
+        let (mut whole_j, mut parts_j) = (0.0_f64, 0.0);
+        for ((zone, b), a) in self.0.iter().zip(before).zip(after) {
+            let uj = if a >= b { a - b } else { (zone.wraps_at_uj.saturating_sub(*b)).saturating_add(*a) };
+            if zone.is_whole() {
+                whole_j = whole_j.max(uj as f64 / 1e6);
+            } else {
+                parts_j += uj as f64 / 1e6;
+            }
+        }
+        whole_j.max(parts_j)
     }
 }
 
@@ -128,6 +136,8 @@ pub struct PowerMeter {
     idle_w: f64,
     /// The least that the energy counters have shown at rest, W: the part of `idle_w` that they see.
     counted_at_rest_w: Option<f64>,
+    check: CounterCheck,
+    is_checked: bool,
     /// Filler's processor time at the last measurement, and now.
     filler_cpu: (Duration, Duration),
     last: Option<EnergySample>,
@@ -169,6 +179,8 @@ impl PowerMeter {
             shared: false,
             idle_w: 0.0,
             counted_at_rest_w: None,
+            check: CounterCheck::default(),
+            is_checked: false,
             filler_cpu: (Duration::ZERO, Duration::ZERO),
             last: None,
             last_cpu: None,
@@ -194,6 +206,12 @@ impl PowerMeter {
     pub fn with_idle(mut self, idle_w: f64) -> Self {
         self.idle_w = idle_w;
         self
+    }
+
+    /// Whether counters that don't follow the load are set aside. That is for radiators that make heat: they steer by
+    /// the result, and their `power` has to be right.
+    pub fn check_counters(&mut self, is_checked: bool) {
+        self.is_checked = is_checked;
     }
 
     /// Takes the processor time that filler other than services has used so far. Call it before each measurement.
@@ -240,6 +258,9 @@ impl PowerMeter {
         };
         match power {
             Ok(Some(power)) => {
+                if self.rapl.is_some() && !self.shared && !power.measured {
+                    measured.trouble = Some(COUNTERS_DOUBTED.to_owned());
+                }
                 measured.is_known = true;
                 measured.power_w = power.watts;
                 measured.busy_cores = power.busy.as_secs_f64() / elapsed.as_secs_f64().max(0.001);
@@ -268,10 +289,14 @@ impl PowerMeter {
             return Ok(None);
         }
         let busy_time = Duration::from_secs_f64(busy as f64 / TICKS_PER_S);
-        Ok(Some(match &self.rapl {
-            Some(rapl) => {
-                let counted_w = rapl.joules(&before.counters, &after.counters) / seconds;
-                if (busy as f64) < REST_SHARE_MAX * all as f64 {
+        let counted_w =
+            self.rapl.as_ref().map(|rapl| rapl.joules(&before.counters, &after.counters) / seconds);
+        let (busy_share, range_w) = (busy as f64 / all as f64, self.range_w(declared_w));
+        let is_doubted =
+            counted_w.is_some_and(|w| self.check.doubts(busy_share, w, range_w)) && self.is_checked;
+        Ok(Some(match counted_w.filter(|_| !is_doubted) {
+            Some(counted_w) => {
+                if busy_share < REST_SHARE_MAX {
                     self.counted_at_rest_w =
                         Some(self.counted_at_rest_w.map_or(counted_w, |w| w.min(counted_w)));
                 }
@@ -280,7 +305,7 @@ impl PowerMeter {
                 Power { watts, busy: busy_time, measured: true }
             }
             None => {
-                let watts = self.idle_w + self.range_w(declared_w) * busy as f64 / all as f64;
+                let watts = self.idle_w + range_w * busy_share;
                 Power { watts, busy: busy_time, measured: false }
             }
         }))
@@ -387,6 +412,60 @@ mod tests {
         assert_eq!(watts(1, 30, 200, 0), Some(42.0), "not yet seen at rest");
         assert_eq!(watts(2, 34, 200, 200), Some(12.0));
         assert_eq!(watts(3, 64, 400, 200), Some(38.0));
+    }
+
+    /// Loads a machine of 10 to 160 W until the meter shows a limit of 50 W. The counters show what these make of the
+    /// watts above idle. Returns the most that it really took once it had settled, and the last trouble.
+    fn limited(package: fn(f64) -> f64, psys: fn(f64) -> f64, least_share: f64) -> (f64, Option<String>) {
+        let (dir, begun) = (tempfile::tempdir().unwrap(), Instant::now());
+        fs::write(dir.path().join("meminfo"), "MemAvailable: 1 kB\n").unwrap();
+        let count = |joules: [f64; 2]| {
+            for (number, (name, joules)) in ["package-0", "psys"].into_iter().zip(joules).enumerate() {
+                let zone = dir.path().join(format!("class/powercap/intel-rapl:{number}"));
+                fs::create_dir_all(&zone).unwrap();
+                fs::write(zone.join("name"), name).unwrap();
+                fs::write(zone.join("max_energy_range_uj"), "262143328850").unwrap();
+                fs::write(zone.join("energy_uj"), format!("{:.0}", joules * 1e6)).unwrap();
+            }
+        };
+        let (mut joules, mut busy, mut share, mut most_w, mut trouble) =
+            ([1.0; 2], 0, least_share, 0.0_f64, None);
+        count(joules);
+        let mut meter = PowerMeter::new(dir.path(), dir.path()).with_idle(10.0);
+        meter.check_counters(true);
+        for second in 0..60 {
+            joules = [joules[0] + package(150.0 * share), joules[1] + psys(150.0 * share)];
+            busy += (1000.0 * share) as u64;
+            count(joules);
+            write_ticks(dir.path(), busy, 1000 * u64::from(second + 1) - busy);
+            let measured = meter.measure_at(begun + second * SECOND, 160.0, &BTreeMap::new());
+            if second >= 30 {
+                most_w = most_w.max(10.0 + 150.0 * share);
+            }
+            if measured.is_known {
+                share = (share + 0.6 * (50.0 - measured.power_w) / 150.0).clamp(least_share, 1.0);
+            }
+            trouble = measured.trouble;
+        }
+        (most_w, trouble)
+    }
+
+    #[test]
+    fn a_wrong_counter_does_not_defeat_a_limit() {
+        type Counter = fn(f64) -> f64;
+        let cases: [(Counter, Counter, f64, bool); 6] = [
+            (|w| 4.0 + w, |w| 8.0 + w, 0.0, false),
+            (|w| 4.0 + w, |_| 2.0, 0.0, false),
+            (|_| 0.0, |_| 2.0, 0.0, true),
+            (|w| 4.0 + w / 10.0, |_| 0.0, 0.0, true),
+            (|_| 30.0, |_| 0.0, 0.0, true),
+            (|_| 30.0, |_| 0.0, 0.1, true),
+        ];
+        for (case, (package, psys, least_share, is_told)) in cases.into_iter().enumerate() {
+            let (most_w, trouble) = limited(package, psys, least_share);
+            assert!((most_w - 50.0).abs() < 1.0, "case {case}: {most_w} W");
+            assert_eq!(trouble.as_deref(), is_told.then_some(COUNTERS_DOUBTED), "case {case}");
+        }
     }
 
     #[test]

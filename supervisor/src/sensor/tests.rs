@@ -129,7 +129,15 @@ fn each_watt_is_counted_once() {
     psys(0);
     assert_eq!(measured(), 12.0, "the machine's counter stands still");
     psys(5);
-    assert_eq!(measured(), 0.0, "the machine's counter has all");
+    assert_eq!(measured(), 12.0, "the machine's counter shows less than its parts");
+    let mut meter = PowerMeter::new(dir.path(), dir.path());
+    let begun = Instant::now();
+    meter.sample(DECLARED_W, begun).unwrap();
+    spends(3);
+    psys(20_000_005);
+    stat(dir.path(), 300, 900);
+    let power = meter.sample(DECLARED_W, begun + Duration::from_secs(1)).unwrap().unwrap();
+    assert_eq!(power.watts, 20.0, "the machine's counter has all");
 }
 
 #[test]

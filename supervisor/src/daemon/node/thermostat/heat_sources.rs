@@ -1,6 +1,7 @@
 //! The computer and the element: their power is measured, and they are made to follow the regulator's decision.
 
 use super::room::{GivenHeat, HeatedRoom};
+use crate::api::status::has_filler;
 use crate::daemon::home_keys::open_named;
 use crate::daemon::node::observed::SharedObserved;
 use crate::element::{Element, ElementState};
@@ -126,7 +127,7 @@ impl HeatSources {
 
     async fn round(&mut self, state: &State, room: Option<&HeatedRoom>, decision: &Decision) {
         let running = self.running(state);
-        self.measure(room, &running);
+        self.measure(state, room, &running);
         let Some(home) = state.spec() else { return };
         let may_be_on = decision.element_on || self.element_may_be_on();
         let wanted = Wanted {
@@ -143,7 +144,7 @@ impl HeatSources {
         self.filling = self.filler.follow(wanted).await;
     }
 
-    fn measure(&mut self, room: Option<&HeatedRoom>, running: &[RunningService]) {
+    fn measure(&mut self, state: &State, room: Option<&HeatedRoom>, running: &[RunningService]) {
         // Simulated rooms share their machine (a demo): each is warmed by its own services and filler only.
         let metered = room.map_or((false, 0.0), |room| (room.simulated.is_some(), room.spec.heating.idle_w));
         if metered != self.metered {
@@ -153,6 +154,7 @@ impl HeatSources {
         let time = |pid| cgroup_of(pid).and_then(|group| group.cpu_ns()).ok().map(Duration::from_nanos);
         let cpu: BTreeMap<ServiceName, Duration> =
             running.iter().filter_map(|service| Some((service.name.clone(), time(service.pid)?))).collect();
+        self.meter.check_counters(room.is_some_and(|room| has_filler(state, self.node.id(), &room.spec)));
         self.meter.count_filler(self.filler.cpu());
         self.measured = self.meter.measure(room.map_or(0.0, |room| room.spec.power_w), &cpu);
     }
