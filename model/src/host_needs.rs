@@ -1,5 +1,6 @@
 //! What ties an app to a radiator: its devices, its paths and its address.
 
+use crate::name::ServiceName;
 use crate::spec::{AppSpec, MountSource};
 use std::collections::BTreeSet;
 
@@ -38,6 +39,13 @@ pub fn is_lack(why: &str) -> bool {
     why.starts_with(LACKS)
 }
 
+/// The way out for a person whose app waits for a folder under `host:` that is as it should be.
+pub fn accept_hint(app: &ServiceName) -> String {
+    format!(
+        "If a folder is meant to be empty or unmounted, run `thermidor service accept-folders {app}` on its radiator"
+    )
+}
+
 /// Why an app does not move for heat: "uses /dev/ttyUSB0".
 pub fn tie(app: &AppSpec) -> Option<String> {
     if app.uses_host_network() {
@@ -45,7 +53,11 @@ pub fn tie(app: &AppSpec) -> Option<String> {
     }
     let plugged = host_paths(app).into_iter().find(|path| PLUGGED.iter().any(|kind| path.starts_with(kind)));
     let is_privileged = app.parts.values().any(|part| part.options.privileged);
-    plugged.map(|path| format!("uses {path}")).or_else(|| is_privileged.then(|| "is privileged".into()))
+    let written = |path| format!("writes to {path}, which `host:` does not declare as shared");
+    plugged
+        .map(|path| format!("uses {path}"))
+        .or_else(|| is_privileged.then(|| "is privileged".into()))
+        .or_else(|| app.written_host_folder().map(written))
 }
 
 /// Whether an app could reach more than its own volume and networks, so that a second copy must not run beside it.

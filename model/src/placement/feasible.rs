@@ -1,8 +1,10 @@
 //! Whether a service could start on a radiator now.
 
 use super::START_GUARD;
+use super::host_folders::awaited_report;
 use super::replicas::why_too_small;
 use super::view::View;
+use crate::host_needs::accept_hint;
 use crate::name::{NodeId, RadiatorName, ServiceName};
 use crate::spec::ServiceSpec;
 use crate::telemetry::Readiness;
@@ -23,8 +25,12 @@ pub(super) enum Remedy {
     Wait,
     /// Its image or its settings.
     Correct,
+    /// A radiator's report about a folder under `host:`.
+    Report,
     /// A device or a path of the radiator.
-    Provide,
+    Provide {
+        has_folders: bool,
+    },
     /// A replica that is unusable.
     Replica,
     Room,
@@ -41,8 +47,15 @@ impl Remedy {
                 "It is tried again; if home.yaml is wrong, correct it and run `thermidor apply home.yaml`"
                     .into()
             }
-            Self::Provide => {
-                format!("Plug the device in, or mount the folder, on a radiator: {service} then starts there")
+            Self::Report => format!(
+                "It starts once all radiators have reported. If one stays away, run `thermidor service accept-folders \
+                 {service}` on the radiator whose folder is the right one"
+            ),
+            Self::Provide { has_folders } => {
+                let hint = if *has_folders { format!(". {}", accept_hint(service)) } else { String::new() };
+                format!(
+                    "Plug the device in, or mount the folder, on a radiator: {service} then starts there{hint}"
+                )
             }
             Self::Replica => "`thermidor volume ls` shows the other replicas".into(),
             Self::Room => "Make room on a disk".into(),
@@ -80,7 +93,11 @@ pub(super) fn feasible(
         return lasting_obstacle("it is being powered off", Remedy::SwitchOn(member.name.clone()));
     }
     if let Some(words) = view.lack(service, node) {
-        return lasting_obstacle(words, Remedy::Provide);
+        let has_folders = view.state.host_folders_of(service).values().any(Option::is_some);
+        return lasting_obstacle(words, Remedy::Provide { has_folders });
+    }
+    if let Some(words) = awaited_report(view, service, spec) {
+        return Err(Obstacle { words, passing: true, remedy: Remedy::Report });
     }
     let mut volumes = view.state.volumes_of(service);
     if let Some((name, volume)) = volumes.find(|(_, v)| v.service != *service && v.active.is_some()) {

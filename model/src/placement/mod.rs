@@ -9,6 +9,7 @@ mod failover;
 mod feasible;
 mod floating_address;
 mod heat_move;
+mod host_folders;
 mod known_since;
 mod members;
 mod rank;
@@ -136,6 +137,7 @@ pub fn plan(state: &State, observed: &Observed, now: Now) -> Plan {
         return plan;
     }
     service::reconcile(&view, &mut plan);
+    host_folders::reconcile(&view, &mut plan.actions);
     replicas::reconcile(&view, &mut plan.actions);
     floating_address::reconcile(&view, &mut plan.actions);
     plan

@@ -71,6 +71,10 @@ fn the_entry_in_home_yaml() {
     for (keys, words) in [
         ("profiles: [ ocr ]", "has no profile `ocr`"),
         ("host: [ /mnt ]", "no part mounts /mnt"),
+        ("host: [ { path: /mnt, shared: true } ]", "no part mounts /mnt"),
+        ("host: [ { shared: true } ]", "needs `path:`"),
+        ("sync_writes: always", "must be true or false"),
+        ("sync_writes: true, replication: none", "write `replicas: 1`"),
         ("ports: { 81: 82 }", "has no port 81"),
         ("ports: { 80: off }", "443: none"),
         ("docker_socket: true", "must be `root-on-every-radiator`"),

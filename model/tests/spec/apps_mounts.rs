@@ -106,6 +106,19 @@ fn the_system_and_what_host_names_stay_on_the_radiator() {
 }
 
 #[test]
+fn a_host_path_may_be_shared_and_without_the_new_keys_an_app_is_stored_as_before() {
+    let paths = ["./in/a", "/mnt/films"];
+    let (app, _) = mounting("host: [ { path: ./in, shared: true }, /mnt ], sync_writes: true", &paths);
+    assert!(app.is_shared("/srv/home/wiki/in/a") && app.sync_writes);
+    assert_eq!(app.written_host_folder(), Some("/mnt/films"));
+
+    let (plain, _) = mounting("host: [ { path: ./in, shared: false }, /mnt ], sync_writes: false", &paths);
+    assert_eq!(plain, mounting("host: [ ./in, /mnt ]", &paths).0);
+    let stored = serde_json::to_string(&plain).unwrap();
+    assert!(!stored.contains("shared_paths") && !stored.contains("sync_writes"), "{stored}");
+}
+
+#[test]
 fn volumes_of_every_kind() {
     let (app, said) = app(
         "services:\n  a:\n    image: x\n    volumes:\n      - d:/d\n      - My_db.1:/db:nocopy\n      \

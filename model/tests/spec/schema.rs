@@ -109,6 +109,7 @@ fn the_schema_has_the_keys_that_are_read() {
             "services.w.settings.friends.alice",
         ),
         ("/$defs/App", format!("home: a\napps: {{ w: {{ {z} }} }}\n"), "apps.w"),
+        ("/$defs/HostPath", format!("home: a\napps: {{ w: {{ host: [{{ {z} }}] }} }}\n"), "apps.w.host"),
         ("/$defs/Volume", format!("home: a\nvolumes: {{ v: {{ {z} }} }}\n"), "volumes.v"),
         ("/$defs/HomeBackup", format!("home: a\nbackup: {{ {z} }}\n"), "backup"),
         ("/$defs/Registry", format!("home: a\nregistries: {{ a.io: {{ {z} }} }}\n"), "registries.a.io"),

@@ -4,7 +4,10 @@
 //!
 //! Operations that hang when the server is gone run in child processes with a time limit.
 
+mod look;
 mod timed_command;
+
+pub use look::look_at;
 
 use crate::mountinfo;
 use serde::{Deserialize, Serialize};
@@ -36,6 +39,10 @@ pub enum FolderError {
     /// Without the marker, the file system is not mounted, or another one is.
     #[error("the marker {marker} is missing: mount the file system on which the volume was created")]
     Unmarked { marker: PathBuf },
+    #[error(
+        "a disk was mounted at {path}: mount it again, or delete {record} if the folder is meant to be without it"
+    )]
+    Unmounted { path: PathBuf, record: PathBuf },
     #[error("{path} belongs to volume {volume} of home {home}: choose another folder")]
     Foreign { path: PathBuf, home: String, volume: String },
     #[error("epoch {epoch} is over: the volume was already attached here in epoch {last}")]
@@ -118,6 +125,25 @@ impl Folder {
         self.dir.join("attached.json")
     }
 
+    /// It exists once a disk was seen mounted on a folder of this radiator's own.
+    fn mount_record(&self) -> PathBuf {
+        self.dir.join("folder-was-mounted")
+    }
+
+    /// The marker beside the folder is also there while a disk that belongs on the folder itself is not mounted.
+    fn check_own_mount(&self) -> Result<(), FolderError> {
+        let (path, record) = (self.path(), self.mount_record());
+        let mount = path.canonicalize().and_then(|real| mountinfo::mount_at(&real));
+        let is_mounted =
+            mount.map_err(|source| FolderError::Record { path: path.clone(), source })?.is_some();
+        match (is_mounted, record.exists()) {
+            (false, true) => Err(FolderError::Unmounted { path, record }),
+            (true, false) => durable_file::write_atomic(&record, b"")
+                .map_err(|source| FolderError::Record { path: record, source }),
+            _ => Ok(()),
+        }
+    }
+
     fn last_epoch(&self) -> Result<u64, FolderError> {
         let path = self.attached();
         let failed = |source| FolderError::Record { path: path.clone(), source };
@@ -167,7 +193,7 @@ impl Folder {
         if (found.home.as_str(), found.volume.as_str()) != (self.home.as_str(), self.volume.as_str()) {
             return Err(FolderError::Foreign { path, home: found.home, volume: found.volume });
         }
-        Ok(())
+        if self.shared.is_some() { Ok(()) } else { self.check_own_mount() }
     }
 
     /// Creates the folder, or takes over an existing one as it is.
@@ -228,8 +254,10 @@ impl Folder {
         let script =
             if self.shared.is_some() { r#"rm -f -- "$1""# } else { r#"rm -f -- "$1" && rm -rf -- "$2""# };
         self.shell.run("removing the folder", script, &[&self.marker(), &self.path()]).await?;
-        let removed = durable_file::remove_if_there(&self.attached());
-        removed.map(drop).map_err(|source| FolderError::Record { path: self.attached(), source })
+        for path in [self.mount_record(), self.attached()] {
+            durable_file::remove_if_there(&path).map_err(|source| FolderError::Record { path, source })?;
+        }
+        Ok(())
     }
 }
 

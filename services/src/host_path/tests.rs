@@ -26,6 +26,25 @@ async fn a_folder_is_created_only_for_a_new_volume() {
 }
 
 #[tokio::test]
+async fn a_folder_that_was_a_mount_is_refused_without_it_until_a_person_deletes_the_record() {
+    let dir = tempfile::tempdir().unwrap();
+    let folder = local(dir.path());
+    folder.check(true).await.unwrap().usable.unwrap();
+    // A link to a mount point counts as one, and needs no privileges.
+    std::fs::remove_dir(folder.path()).unwrap();
+    std::os::unix::fs::symlink("/proc", folder.path()).unwrap();
+    folder.check(false).await.unwrap().usable.unwrap();
+    std::fs::remove_file(folder.path()).unwrap();
+    std::fs::create_dir(folder.path()).unwrap();
+    assert!(folder.check(false).await.unwrap().usable.is_err());
+    let Err(FolderError::Unmounted { record, .. }) = folder.attach(1).await else {
+        panic!("it is not refused")
+    };
+    std::fs::remove_file(record).unwrap();
+    folder.check(false).await.unwrap().usable.unwrap();
+}
+
+#[tokio::test]
 async fn the_folder_of_another_volume_is_refused() {
     let dir = tempfile::tempdir().unwrap();
     local(dir.path()).check(true).await.unwrap().usable.unwrap();

@@ -1,6 +1,7 @@
 //! A small home whose radiators do what the leader decides: they report, resync replicas, start and stop services.
 
 use crate::command::{ActivationReason, Command, Outcome, Proposal};
+use crate::folder_look::FolderLook;
 use crate::heat::HeatReport;
 use crate::name::{HomeName, NodeId, RadiatorName, ServiceName, VolumeName};
 use crate::placement::{Action, Now, Plan, plan};
@@ -83,6 +84,8 @@ pub struct Home {
     pub demand_w: BTreeMap<NodeId, f64>,
     pub heat: BTreeMap<NodeId, HeatReport>,
     pub images: BTreeMap<NodeId, Readiness>,
+    /// What radiators find in the folders that mail has under `host:`.
+    pub host_folders: BTreeMap<NodeId, BTreeMap<String, Option<FolderLook>>>,
     /// Radiators on which a service crashes at once, and how often it did.
     pub deadly: BTreeMap<NodeId, u32>,
     pub broken: BTreeSet<NodeId>,
@@ -117,6 +120,7 @@ impl Home {
             demand_w: BTreeMap::new(),
             heat: BTreeMap::new(),
             images: BTreeMap::new(),
+            host_folders: BTreeMap::new(),
             deadly: BTreeMap::new(),
             broken: BTreeSet::new(),
             ended: BTreeSet::new(),
@@ -251,6 +255,12 @@ impl Home {
         let taken: u64 = healthy.replicas.values().map(|replica| replica.used_bytes).sum();
         Report {
             heat: self.heat.get(&node).cloned(),
+            host_folders: self
+                .host_folders
+                .get(&node)
+                .map(|looks| (mail(), looks.clone()))
+                .into_iter()
+                .collect(),
             demand_w: self.demand_w.get(&node).copied(),
             memory_free_bytes: 1 << 30,
             reusable_bytes: self.reusable_bytes.get(&node).cloned().unwrap_or_default(),

@@ -7,6 +7,7 @@ mod decisions;
 mod edited_home;
 mod engine_away;
 mod fixture;
+mod host_folders;
 mod many_services;
 mod missing_guard;
 mod naive;

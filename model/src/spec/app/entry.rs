@@ -2,9 +2,10 @@
 
 use super::values::{child, is_udp, placed_words, port_range};
 use super::variables::{Variables, secret_marker};
+use crate::spec::VolumeSpec;
 use crate::spec::diagnostics::{Findings, Place};
 use crate::spec::environment::secret_name;
-use crate::spec::fields::{Fields, items, non_empty_text, text};
+use crate::spec::fields::{Fields, boolean, items, non_empty_text, text};
 use crate::spec::yaml_tree::{Key, Node, Value};
 use std::ops::RangeInclusive;
 
@@ -21,6 +22,10 @@ pub(super) struct AppEntry {
     /// `environment:`
     pub variables: Variables,
     pub host: Vec<(String, Place)>,
+    /// Those of `host` with `shared: true`.
+    pub shared: Vec<String>,
+    /// Where `sync_writes: true` is.
+    pub sync_writes: Option<Place>,
     pub may_use_socket: bool,
     pub ports: Vec<PortChange>,
 }
@@ -44,6 +49,7 @@ impl PortChange {
 
 impl AppEntry {
     pub fn take(name: &str, files: Option<&Node>, fields: &mut Fields<'_>, findings: &mut Findings) -> Self {
+        let host = host_paths(fields, findings);
         Self {
             name: name.to_string(),
             place: fields.place,
@@ -51,11 +57,56 @@ impl AppEntry {
             profiles: placed_words(fields, "profiles", findings),
             env_files: placed_words(fields, "env_file", findings),
             variables: variables(fields, findings),
-            host: placed_words(fields, "host", findings),
+            shared: host.iter().filter(|given| given.is_shared).map(|given| given.path.clone()).collect(),
+            host: host.into_iter().map(|given| (given.path, given.place)).collect(),
+            sync_writes: place_if_true(fields, "sync_writes", findings),
             may_use_socket: may_use_socket(fields, findings),
             ports: port_changes(fields, findings),
         }
     }
+
+    /// `sync_writes` is an option of a mount, and a folder has no file system of its own.
+    pub fn refuse_sync_writes_to_a_folder(&self, volume: Option<&VolumeSpec>, findings: &mut Findings) {
+        if let Some(place) =
+            self.sync_writes.filter(|_| volume.is_some_and(|volume| volume.driver.is_folder()))
+        {
+            findings
+                .error(place, format!("`apps.{}` has both `sync_writes` and `replication: none`", self.name))
+                .help("keep one of them; for a volume on a single radiator write `replicas: 1`");
+        }
+    }
+}
+
+/// An entry of the app's `host:`.
+struct HostEntry {
+    path: String,
+    place: Place,
+    is_shared: bool,
+}
+
+/// Each entry is a path, or `{ path: PATH, shared: true }`.
+fn host_paths(fields: &mut Fields<'_>, findings: &mut Findings) -> Vec<HostEntry> {
+    let at = fields.at("host");
+    let given = fields.take("host").map(|node| items(node, &at, findings)).unwrap_or_default();
+    let read = |item: &Node| {
+        if !matches!(item.value, Value::Map(_)) {
+            let path = text(item, &at, findings).filter(|path| !path.is_empty())?;
+            return Some(HostEntry { path: path.to_owned(), place: item.place, is_shared: false });
+        }
+        let mut long = Fields::of(item, item.place, &at, findings)?;
+        let path = long.need("path", "/mnt/nas", findings);
+        let is_shared = place_if_true(&mut long, "shared", findings).is_some();
+        long.finish(&["path", "shared"], findings);
+        let node = path?;
+        let path = non_empty_text(node, &format!("{at}.path"), findings)?;
+        Some(HostEntry { path: path.to_owned(), place: node.place, is_shared })
+    };
+    given.iter().filter_map(read).collect()
+}
+
+fn place_if_true(fields: &mut Fields<'_>, key: &str, findings: &mut Findings) -> Option<Place> {
+    let node = fields.take(key)?;
+    boolean(node, &fields.at(key), findings)?.then_some(node.place)
 }
 
 fn file_list(node: &Node, path: &str, findings: &mut Findings) -> Vec<(String, Place)> {

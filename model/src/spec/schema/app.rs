@@ -26,8 +26,9 @@ pub(super) struct App {
     env_file: Option<TextOr<Vec<String>>>,
     /// Variables for the Compose files, which win over all others. `secret:NAME` uses a sealed secret.
     environment: Option<BTreeMap<String, Scalar>>,
-    /// Paths of the Compose file that stay folders of the radiator. The app runs only where they exist.
-    host: Option<TextOr<Vec<String>>>,
+    /// Paths of the Compose file that stay folders of the radiator. The app runs only where they have their disk and
+    /// their files.
+    host: Option<TextOr<Vec<TextOr<HostPath>>>>,
     /// Allows Docker's socket, which makes the app root on every radiator on which it runs.
     docker_socket: Option<SocketConsent>,
     /// Publishes a port of the Compose file at another one, or not at all: `{ 80: 8081, 443: none }`.
@@ -44,6 +45,9 @@ pub(super) struct App {
     on_degraded: Option<Degraded>,
     /// `none`: its volume is a plain folder on one radiator.
     replication: Option<Replication>,
+    /// Each write waits until the replicas have it, so a power cut loses no file that the app has not fsynced. It slows
+    /// writing down. Default: false.
+    sync_writes: Option<bool>,
     /// `elastic`: the app may be slowed down or sped up for its heat. Default: `steady`.
     heat: Option<HeatShape>,
     /// The radiators on which it may run.
@@ -52,6 +56,17 @@ pub(super) struct App {
     backup: Option<Backup>,
     /// Whether it may reach its radiator and private addresses. Default: true.
     lan: Option<bool>,
+}
+
+/// A path that stays a folder of the radiator.
+#[derive(JsonSchema)]
+#[schemars(deny_unknown_fields)]
+struct HostPath {
+    /// As the Compose file has it.
+    path: String,
+    /// Every radiator has the same files there, as with a NAS, so the app may move for heat although it writes to them.
+    /// Default: false.
+    shared: Option<bool>,
 }
 
 #[derive(JsonSchema)]

@@ -3,11 +3,15 @@
 use super::memory::EngineFacts;
 use super::plan::AppPlan;
 use crate::docker::{Engine, EngineError};
+use crate::host_path::look_at;
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
+use thermidor_model::ServiceName;
+use thermidor_model::folder_look::FolderLook;
 use thermidor_model::host_needs::{host_paths, lack_words};
-use thermidor_model::spec::{AppSpec, DeviceRequestSpec};
+use thermidor_model::spec::{AppSpec, DeviceRequestSpec, MountSource};
 
 /// How long the engine's description of itself is believed.
 const FACTS_KEPT: Duration = Duration::from_secs(60);
@@ -38,31 +42,73 @@ impl Engine {
             let cards = options.device_requests.iter().filter_map(|request| missing_card(request, &facts));
             missing.extend(cards.map(String::from));
         }
-        missing.dedup();
-        match missing.is_empty() {
-            true => Ok(()),
-            false => Err(EngineError::Unfit(lack_words(&missing))),
-        }
+        verdict(plan, missing)
+    }
+
+    /// Fails unless the folders under `host:` that a part mounts are what the home knows. The engine looks a path up again
+    /// at each start, also while the other parts run.
+    pub(super) async fn check_folders_of(&self, plan: &AppPlan, part: &str) -> Result<(), EngineError> {
+        let mounts = || plan.parts.get(part).into_iter().flat_map(|part| &part.spec.mounts);
+        let is_mounted = |folder: &str| {
+            mounts().any(|mount| matches!(&mount.source, MountSource::Host { path, .. } if path == folder))
+        };
+        let lacks = self.lacks_in_folders(plan, is_mounted).await?;
+        verdict(plan, lacks)
+    }
+
+    async fn missing_paths(&self, plan: &AppPlan) -> Result<Vec<String>, EngineError> {
+        let found = self.search(&plan.service, needed_paths(plan), Path::exists).await?;
+        let lacks = self.lacks_in_folders(plan, |path| found.get(path) == Some(&true)).await?;
+        Ok(found.into_iter().filter(|(_, exists)| !exists).map(|(path, _)| path).chain(lacks).collect())
+    }
+
+    /// What the chosen ones of the folders that the home knows lack here.
+    async fn lacks_in_folders(
+        &self,
+        plan: &AppPlan,
+        is_chosen: impl Fn(&str) -> bool,
+    ) -> Result<Vec<String>, EngineError> {
+        let chosen = plan.host_folders.iter().filter(|(path, least)| least.is_some() && is_chosen(path));
+        let paths: Vec<String> = chosen.map(|(path, _)| path.clone()).collect();
+        let looks = self.look_at_folders(&plan.service, paths).await?;
+        let lacks = looks.into_iter().filter_map(|(path, look)| match look {
+            Some(look) => look.lack(plan.host_folders.get(&path)?.as_ref()?, &path),
+            None => Some(format!("readable {path}")),
+        });
+        Ok(lacks.collect())
+    }
+
+    /// What is in folders of an app on this radiator; `None`: the path is missing, or can't be read.
+    pub async fn look_at_folders(
+        &self,
+        app: &ServiceName,
+        paths: Vec<String>,
+    ) -> Result<BTreeMap<String, Option<FolderLook>>, EngineError> {
+        self.search(app, paths, |path| look_at(path).ok()).await
     }
 
     /// A path may be on a file server that does not answer. Then one thread waits for it, and nothing else.
-    async fn missing_paths(&self, plan: &AppPlan) -> Result<Vec<String>, EngineError> {
-        let paths = needed_paths(plan);
+    async fn search<T: Send + 'static>(
+        &self,
+        app: &ServiceName,
+        paths: Vec<String>,
+        find: fn(&Path) -> T,
+    ) -> Result<BTreeMap<String, T>, EngineError> {
         if paths.is_empty() {
-            return Ok(Vec::new());
+            return Ok(BTreeMap::new());
         }
-        let app = self.container(&plan.service);
+        let app = self.container(app);
         let silent = EngineError::Unfit(format!("one of these paths does not answer: {}", paths.join(", ")));
         if self.apps.hung.lock().get(&app).is_some_and(|search| !search.is_finished()) {
             return Err(silent);
         }
         let mut search = tokio::task::spawn_blocking(move || {
-            paths.into_iter().filter(|path| !Path::new(path).exists()).collect::<Vec<String>>()
+            paths.iter().map(|path| (path.clone(), find(Path::new(path)))).collect::<BTreeMap<String, T>>()
         });
         match tokio::time::timeout(self.config.limits.ask, &mut search).await {
-            Ok(missing) => missing.map_err(|_| silent),
+            Ok(found) => found.map_err(|_| silent),
             Err(_) => {
-                self.apps.hung.lock().insert(app, search);
+                self.apps.hung.lock().insert(app, search.abort_handle());
                 Err(silent)
             }
         }
@@ -79,6 +125,18 @@ impl Engine {
         *self.apps.facts.lock() = Some((Instant::now(), facts.clone()));
         Ok(facts)
     }
+}
+
+fn verdict(plan: &AppPlan, mut missing: Vec<String>) -> Result<(), EngineError> {
+    missing.dedup();
+    let why = if missing.is_empty() { unknown_folder(plan) } else { Some(lack_words(&missing)) };
+    why.map_or(Ok(()), |why| Err(EngineError::Unfit(why)))
+}
+
+/// Why an app waits although its paths exist.
+pub(super) fn unknown_folder(plan: &AppPlan) -> Option<String> {
+    let (path, _) = plan.host_folders.iter().find(|(_, least)| least.is_none())?;
+    Some(format!("the radiators are comparing what they have at {path}"))
 }
 
 fn needed_paths(plan: &AppPlan) -> Vec<String> {

@@ -1,6 +1,7 @@
 //! Creates an app's networks and containers before they are needed, so that a failover only has to start them.
 
 use super::folders::{image_volumes, place_holders, remove_holders};
+use super::needs::unknown_folder;
 use super::plan::{AppPlan, short_hash};
 use super::request::NewPart;
 use super::wiring::wire;
@@ -32,6 +33,9 @@ impl Engine {
             && self.is_app_current(&found, plan).await
         {
             return Ok(Readiness::Ready);
+        }
+        if let Some(why) = unknown_folder(plan) {
+            return Ok(Readiness::Preparing(why));
         }
         self.check_needs(plan).await?;
         for part in plan.parts.values() {

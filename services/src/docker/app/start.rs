@@ -8,6 +8,7 @@ use crate::docker::lifecycle::{demand_lease, demand_mounted, not_prepared, plann
 use crate::docker::{BindMount, ContainerStatus, Engine, EngineError};
 use crate::fence::reset_app_group;
 use crate::threads::blocking;
+use crate::volume::file_system::set_sync_writes;
 use std::collections::BTreeMap;
 use std::time::Duration;
 use thermidor_model::ServiceName;
@@ -90,6 +91,13 @@ impl Engine {
             for other in &parts {
                 other.inspected.lift_quota();
             }
+        }
+        self.check_folders_of(plan, name).await?;
+        if let Some(mountpoint) = plan.mountpoint.clone().filter(|_| !self.is_trial) {
+            let (wanted, what) =
+                (plan.sync_writes, format!("can't apply `sync_writes` to the volume of {service}"));
+            let set = blocking(move || set_sync_writes(&mountpoint, wanted)).await;
+            set.map_err(|source| EngineError::Files { what, source })?;
         }
         let (binds, files, epochs) =
             (planned_mounts(&part.inspected)?, plan.files.clone(), self.epochs.clone());

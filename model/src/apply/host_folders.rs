@@ -1,0 +1,121 @@
+//! What the home remembers of the folders that apps have under `host:`.
+
+use super::{Applied, invalid, stale};
+use crate::command::Outcome;
+use crate::folder_look::{FolderLook, KnownFolder};
+use crate::name::{NodeId, ServiceName, UnixMs};
+use crate::state::{SAFEGUARDS_ARE_KNOWN, State, Weight};
+use std::collections::BTreeMap;
+
+impl State {
+    /// Each folder of an app under `host:`, with what is known of it. Empty while a member would not know the record.
+    pub fn host_folders_of(&self, app: &ServiceName) -> BTreeMap<&str, Option<&KnownFolder>> {
+        let declared = self.declared_app(app).filter(|_| self.feature_level >= SAFEGUARDS_ARE_KNOWN);
+        let paths = declared.into_iter().flat_map(|declared| declared.host_folders());
+        paths.map(|path| (path, self.host_folders.get(app).and_then(|known| known.get(path)))).collect()
+    }
+
+    /// The least that a radiator must find in each of them; `None`: that is not known yet, so the app must not start.
+    pub fn least_in_host_folders(
+        &self,
+        app: &ServiceName,
+        node: NodeId,
+    ) -> BTreeMap<String, Option<FolderLook>> {
+        let folders = self.host_folders_of(app).into_iter();
+        folders.map(|(path, known)| (path.to_owned(), known.map(|known| known.least_on(node)))).collect()
+    }
+
+    pub(super) fn note_host_folder(
+        &mut self,
+        at: UnixMs,
+        app: &ServiceName,
+        path: &str,
+        (was, now): (Option<&KnownFolder>, &KnownFolder),
+        accepted_on: Option<NodeId>,
+    ) -> Applied {
+        match self.host_folders_of(app).get(path) {
+            None => return invalid(format!("{app} has no folder {path} under `host:`")),
+            Some(known) if *known != was => {
+                return stale(format!("the home has learnt more about {path} meanwhile: try again"));
+            }
+            Some(_) => {}
+        }
+        self.host_folders.entry(app.clone()).or_default().insert(path.to_owned(), now.clone());
+        if let Some(node) = accepted_on {
+            let text = format!("{path} of {app} was accepted by command as it is on {}", self.name_of(node));
+            self.record_event(at, Weight::Note, &format!("folder/{app}"), text);
+        }
+        Ok(Outcome::Done)
+    }
+
+    /// An app's database names the files in its folders, so they are remembered for as long as its volume is kept.
+    pub(super) fn forget_unused_host_folders(&mut self) {
+        let volumes = &self.volumes;
+        self.host_folders.retain(|app, _| volumes.contains_key(app.as_str()));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::command::{Command, Proposal, Refusal};
+    use crate::spec::{AppSpec, HomeSpec, MountSource, PartMount, PartSpec};
+    use crate::testing::{declare, done, home_spec, home_with_app, joined};
+
+    const USB: &str = "/mnt/usb";
+
+    fn photos() -> ServiceName {
+        "photos".parse().unwrap()
+    }
+
+    fn app() -> AppSpec {
+        let source = MountSource::Host { path: USB.into(), propagation: None };
+        let mounts = vec![PartMount { source, path: "/photos".into(), read_only: false }];
+        let part = PartSpec { mounts, ..PartSpec::default() };
+        AppSpec { parts: [("web".to_owned(), part)].into(), ..AppSpec::default() }
+    }
+
+    fn apply(state: &mut State, spec: HomeSpec) {
+        let command = declare(state, spec);
+        done(state, command);
+    }
+
+    fn note(look: &FolderLook) -> Command {
+        let now = KnownFolder::first(look);
+        Command::NoteHostFolder { app: photos(), path: USB.into(), was: None, now, accepted_on: None }
+    }
+
+    #[test]
+    fn the_first_look_stays_for_as_long_as_the_volume_does() {
+        let (mut state, disk) = (joined(1), FolderLook::new(USB, true));
+        apply(&mut state, home_with_app("photos", app()));
+        done(&mut state, note(&disk));
+        let late = state.apply(&Proposal { at_ms: 0, command: note(&FolderLook::default()) });
+        assert!(matches!(late, Outcome::Refused(Refusal::Stale(_))), "{late:?}");
+
+        apply(&mut state, home_spec(1));
+        apply(&mut state, home_with_app("photos", app()));
+        assert_eq!(state.least_in_host_folders(&photos(), 1)[USB], Some(disk));
+        apply(&mut state, home_spec(1));
+        done(&mut state, Command::RemoveVolume { volume: "photos".parse().unwrap() });
+        assert!(state.host_folders.is_empty());
+    }
+
+    #[test]
+    fn during_an_upgrade_no_folder_is_awaited_and_the_new_keys_are_refused() {
+        let mut state = State { feature_level: SAFEGUARDS_ARE_KNOWN - 1, ..joined(1) };
+        apply(&mut state, home_with_app("photos", app()));
+        assert!(state.least_in_host_folders(&photos(), 1).is_empty());
+        for (key, app) in [
+            ("host", AppSpec { shared_paths: [USB.to_owned()].into(), ..app() }),
+            ("sync_writes", AppSpec { sync_writes: true, ..app() }),
+        ] {
+            let command = declare(&state, home_with_app("photos", app));
+            let refused = format!("{:?}", state.apply(&Proposal { at_ms: 0, command }));
+            assert!(
+                refused.contains(&format!("`apps.photos.{key}")) && refused.contains("older"),
+                "{refused}"
+            );
+        }
+    }
+}
