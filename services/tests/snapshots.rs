@@ -519,9 +519,7 @@ fn files_that_nobody_fsynced_are_in_every_snapshot_once_they_were_written_back()
         let point = home.wait(control(&home, node).mount_snapshot(name(called))).unwrap();
         std::fs::read_to_string(point.join("draft")).is_ok_and(|found| found == text(7))
     };
-    assert!(mounted.has_unwritten_data().unwrap());
     assert!(!in_snapshot(1, "before"));
     mounted.write_back().unwrap();
-    assert!(!mounted.has_unwritten_data().unwrap());
     assert!(in_snapshot(2, "after") && in_snapshot(1, "after"));
 }

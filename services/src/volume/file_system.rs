@@ -2,9 +2,11 @@
 //! volume process must not wait for that itself: if it were killed meanwhile, nothing would answer the writes.
 
 use super::loop_device::VolumePaths;
+use crate::mountinfo;
+use rustix::fs::{StatVfsMountFlags, fstatvfs};
+use rustix::mount::{FsPickFlags, fsconfig_reconfigure, fsconfig_set_flag, fspick};
 use std::fs::File;
 use std::io;
-use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use thermidor_host::disk_space::DiskSpace;
 
@@ -26,20 +28,34 @@ impl FileSystem {
         DiskSpace::of_file(&self.root)
     }
 
-    /// Whether files have new data that is only in memory. Data that overwrites older data does not count, because ext4
-    /// counts only blocks that it has not allocated yet.
-    pub fn has_unwritten_data(&self) -> io::Result<bool> {
-        let device = self.root.metadata()?.dev();
-        let (major, minor) = (rustix::fs::major(device), rustix::fs::minor(device));
-        let link = std::fs::read_link(format!("/sys/dev/block/{major}:{minor}"))?;
-        let counters = Path::new("/sys/fs/ext4").join(link.file_name().unwrap_or_default());
-        Ok(std::fs::read_to_string(counters.join("delayed_allocation_blocks"))?.trim() != "0")
-    }
-
-    /// Writes everything to the device, and returns once every in-sync replica has it on its disk.
+    /// Writes everything to the device, and returns once every in-sync replica has it on its disk. If nothing has changed,
+    /// the device gets only a flush, which the primary answers without its disk or the network.
     pub fn write_back(&self) -> io::Result<()> {
         Ok(rustix::fs::syncfs(&self.root)?)
     }
+}
+
+/// Sets or clears the mount option `sync` of the volume at this mountpoint. With it, a write or a change of a folder returns
+/// only once every in-sync replica has it. Each new mount begins without it.
+pub fn set_sync_writes(mountpoint: &Path, wanted: bool) -> io::Result<()> {
+    let paths = VolumePaths { dir: mountpoint.parent().unwrap_or(mountpoint).into() };
+    // A volume that is a folder has no export, and lies on a file system of the machine, which is left alone.
+    let is_exported = mountinfo::mount_at(&paths.fuse())?.is_some();
+    let mounted = if is_exported { FileSystem::open(&paths)? } else { None };
+    let Some(FileSystem { root }) = mounted else {
+        return if wanted { Err(io::Error::other("it has no file system of its own")) } else { Ok(()) };
+    };
+    let flags = fstatvfs(&root)?.f_flag;
+    if flags.contains(StatVfsMountFlags::SYNCHRONOUS) == wanted {
+        return Ok(());
+    }
+    // ext4 has stopped writing after an error, and would take the change for a request to write again.
+    if flags.contains(StatVfsMountFlags::RDONLY) {
+        return Err(io::ErrorKind::ReadOnlyFilesystem.into());
+    }
+    let options = fspick(&root, "", FsPickFlags::FSPICK_EMPTY_PATH | FsPickFlags::FSPICK_CLOEXEC)?;
+    fsconfig_set_flag(&options, if wanted { "sync" } else { "async" })?;
+    Ok(fsconfig_reconfigure(&options)?)
 }
 
 #[cfg(test)]
@@ -53,5 +69,7 @@ mod tests {
         assert!(FileSystem::open(&paths).unwrap().is_none());
         std::fs::create_dir(paths.mount()).unwrap();
         assert!(FileSystem::open(&paths).unwrap().is_none());
+        assert!(set_sync_writes(&paths.mount(), true).is_err());
+        set_sync_writes(&paths.mount(), false).unwrap();
     }
 }

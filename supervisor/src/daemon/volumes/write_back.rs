@@ -1,4 +1,4 @@
-//! Writes back what programs did not fsync: before each snapshot, wherever that is taken, and every few seconds. The
+//! Writes back what programs did not fsync: before each snapshot, wherever that is taken, and twice a second. The
 //! kernel alone would keep it in the active radiator's memory for half a minute.
 
 use crate::clock::next_tick;
@@ -21,8 +21,10 @@ use tracing::warn;
 /// How long a snapshot waits for the active radiator.
 const WRITE_BACK_MAX: Duration = Duration::from_secs(20);
 
-/// How often new data is looked for; ext4 commits its journal as often.
-const EVERY: Duration = Duration::from_secs(5);
+/// How often each volume is written back. Whatever is a second old is then safe, as long as a write-back takes no longer
+/// than this. Nothing is asked first: ext4 has no counter of overwritten data or of renames, and an idle volume's
+/// write-back writes nothing.
+const EVERY: Duration = Duration::from_millis(500);
 
 /// Has the active radiator write a service's volumes back, so that snapshots taken afterwards on any in-sync replica
 /// contain all that it has written. Returns a warning if that failed, for example because that radiator is away or runs
@@ -44,9 +46,11 @@ pub(in crate::daemon) async fn before_snapshot(
     Some(warning)
 }
 
-/// Writes back a volume that is attached on this radiator.
+/// Writes back a volume that is attached on this radiator. If it is not mounted, nothing of it is in memory.
 pub(in crate::daemon) async fn here(paths: &Paths, volume: &VolumeName) -> io::Result<()> {
-    with_file_system(paths, volume, FileSystem::write_back).await
+    let places = VolumePaths { dir: paths.volume(volume.as_str()) };
+    let write_back = move || FileSystem::open(&places)?.as_ref().map_or(Ok(()), FileSystem::write_back);
+    tokio::task::spawn_blocking(write_back).await?
 }
 
 /// Answers a request of a member.
@@ -59,12 +63,8 @@ pub async fn answer(paths: &Paths, body: Bytes) -> Result<Bytes, String> {
 /// Runs for as long as the daemon lives.
 pub async fn run(node: Node, paths: Paths) {
     let volumes = || served_by(&node.state().borrow(), node.id()).cloned().collect();
-    let if_needed = |mounted: &FileSystem| match mounted.has_unwritten_data()? {
-        true => mounted.write_back(),
-        false => Ok(()),
-    };
     let paths = &paths;
-    repeat(EVERY, volumes, |volume| async move { with_file_system(paths, &volume, if_needed).await }).await;
+    repeat(EVERY, volumes, |volume| async move { here(paths, &volume).await }).await;
 }
 
 /// Writes each volume back again and again. One that takes long, as behind a slow replica, does not delay the others.
@@ -106,16 +106,6 @@ fn attached(state: &State) -> impl Iterator<Item = (&VolumeName, &Volume, NodeId
 pub(in crate::daemon) fn served_by(state: &State, node: NodeId) -> impl Iterator<Item = &VolumeName> {
     let runs = |volume: &Volume| state.services.get(&volume.service).is_some_and(|s| s.phase == Phase::Run);
     attached(state).filter(move |(_, volume, active)| *active == node && runs(volume)).map(|(name, ..)| name)
-}
-
-/// Does nothing if the volume is not mounted: nothing of it is in memory then.
-async fn with_file_system(
-    paths: &Paths,
-    volume: &VolumeName,
-    work: fn(&FileSystem) -> io::Result<()>,
-) -> io::Result<()> {
-    let places = VolumePaths { dir: paths.volume(volume.as_str()) };
-    tokio::task::spawn_blocking(move || FileSystem::open(&places)?.as_ref().map_or(Ok(()), work)).await?
 }
 
 #[cfg(test)]
