@@ -4,6 +4,7 @@
 use crate::backup::{BackupRecord, Subject};
 use crate::base64_bytes::SharedBytes;
 use crate::energy_ledger::Ledger;
+use crate::folder_look::KnownFolder;
 use crate::friends::{FriendIdentity, KitClaim, KitRecord, KitSplit, PairingInvitation, PublicKey};
 use crate::mail::MailChange;
 use crate::name::{HomeName, NodeId, RadiatorName, ReplicaId, ServiceName, UnixMs, VolumeName};
@@ -470,6 +471,16 @@ pub enum Command {
         /// Its position among the pieces, from 0.
         number: u32,
         bytes: SharedBytes,
+    },
+    /// What a folder of an app under `host:` looks like. From [`crate::state::SAFEGUARDS_ARE_KNOWN`] on.
+    NoteHostFolder {
+        app: ServiceName,
+        path: String,
+        /// The record that it was computed from.
+        was: Option<KnownFolder>,
+        now: KnownFolder,
+        /// The radiator on which a person ran `thermidor service accept-folders`.
+        accepted_on: Option<NodeId>,
     },
 }
 

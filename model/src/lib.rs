@@ -14,6 +14,7 @@ pub mod command;
 pub mod disaster_recovery;
 pub mod energy;
 pub mod energy_ledger;
+pub mod folder_look;
 pub mod friends;
 pub mod heat;
 pub mod host_needs;

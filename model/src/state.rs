@@ -5,6 +5,7 @@ use crate::backup::{BackupRecord, Subject};
 use crate::base64_bytes::SharedBytes;
 use crate::command::{ActivationReason, Outcome};
 use crate::energy_ledger::RadiatorLedger;
+use crate::folder_look::KnownFolder;
 use crate::friends::{Friend, KitChange, KitRecord, PairingInvitation};
 use crate::mail::MailRecords;
 use crate::name::{HomeName, NodeId, RadiatorName, ReplicaId, ServiceName, UnixMs, VolumeName};
@@ -97,6 +98,9 @@ pub struct State {
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub updates: BTreeMap<ServiceName, Update>,
     pub volumes: BTreeMap<VolumeName, Volume>,
+    /// What the folders of each app under `host:` look like, by their paths.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub host_folders: BTreeMap<ServiceName, BTreeMap<String, KnownFolder>>,
     /// Images of deleted volumes that their radiators have not deleted yet.
     #[serde(default)]
     pub removed_images: Vec<RemovedImage>,
@@ -187,6 +191,7 @@ impl Default for State {
             part_versions: BTreeMap::new(),
             updates: BTreeMap::new(),
             volumes: BTreeMap::new(),
+            host_folders: BTreeMap::new(),
             removed_images: Vec::new(),
             spare_images: Vec::new(),
             former_replicas: BTreeMap::new(),

@@ -1,6 +1,7 @@
 //! What radiators report to the leader, and the leader's summary for the planner. Only kept in memory.
 
 use crate::app_start::PartReport;
+use crate::folder_look::FolderLook;
 use crate::name::{NodeId, ServiceName, UnixMs, VolumeName};
 use crate::placement::KnownSince;
 use crate::replica::ResyncMode;
@@ -48,6 +49,9 @@ pub struct Report {
     /// Age of the packages in the image of each recipe that is built here and runs here, by its own clock, days.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub image_age_days: BTreeMap<ServiceName, u64>,
+    /// What it finds in those folders of apps that the home does not know yet; `None`: the path is missing.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub host_folders: BTreeMap<ServiceName, BTreeMap<String, Option<FolderLook>>>,
     /// Its containers, by service.
     pub instances: BTreeMap<ServiceName, Instance>,
     /// Its replicas. One whose process does not answer, or that has no image yet, is left out.

@@ -10,6 +10,7 @@ mod feature_level;
 mod former_replicas;
 mod friends;
 mod home_name;
+mod host_folders;
 mod idempotency;
 mod image_versions;
 mod key_rotation;
@@ -50,6 +51,7 @@ impl State {
         if applied.is_ok() {
             self.reassign_volumes();
             self.forget_unused_versions();
+            self.forget_unused_host_folders();
         }
         applied.unwrap_or_else(Outcome::Refused)
     }
@@ -142,6 +144,9 @@ impl State {
             Command::RemoveVolume { volume } => self.remove_volume(at, volume),
             Command::ImageRemoved { volume, node, id } => self.image_removed(at, volume, *node, *id),
             Command::DataArrived { app, epoch, contents } => self.data_arrived(at, app, *epoch, contents),
+            Command::NoteHostFolder { app, path, was, now, accepted_on } => {
+                self.note_host_folder(at, app, path, (was.as_ref(), now), *accepted_on)
+            }
             Command::Restore { service, order } => self.restore(at, service, order),
             Command::Tell { weight, key, text } => {
                 self.record_event(at, *weight, key, text.clone());

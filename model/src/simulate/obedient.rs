@@ -55,6 +55,7 @@ pub(crate) fn healthy_report(state: &State, node: NodeId) -> Report {
         missing_guard: None,
         address_trouble: None,
         blocked_ports: BTreeMap::new(),
+        host_folders: BTreeMap::new(),
         heat: None,
         troubles: vec![],
     }

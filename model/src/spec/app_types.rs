@@ -29,6 +29,12 @@ pub struct AppSpec {
     /// BLAKE3 of the archive of the files that travel with `apply`. It is stored as a build context is.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub files_hash: Option<String>,
+    /// The paths under `host:` with `shared: true`: every radiator has the same files at and below them.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub shared_paths: BTreeSet<String>,
+    /// Whether each write to its volume returns only once the in-sync replicas have it, as if it were fsynced.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub sync_writes: bool,
 }
 
 /// A file or folder in an app's volume.

@@ -43,6 +43,7 @@ fn report(node: NodeId, replica: Option<(ReplicaState, bool)>) -> (NodeId, Repor
         missing_guard: None,
         address_trouble: None,
         blocked_ports: Default::default(),
+        host_folders: Default::default(),
         heat: None,
         troubles: vec![],
     };

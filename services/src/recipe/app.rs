@@ -63,6 +63,8 @@ pub fn resolve(
         folder: place.folder.clone(),
         mountpoint: place.mountpoint.clone(),
         files: files.map(|(at, _)| at.clone()).collect(),
+        host_folders: BTreeMap::new(),
+        sync_writes: app.sync_writes,
     })
 }
 

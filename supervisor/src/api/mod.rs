@@ -127,6 +127,10 @@ pub enum Request {
         service: ServiceName,
         stopped: bool,
     },
+    /// Takes an app's folders under `host:` as they are on this radiator. Answered with a sentence for each change.
+    AcceptFolders {
+        app: ServiceName,
+    },
     SetSecret {
         name: String,
         /// `None` deletes the secret.

@@ -1,4 +1,4 @@
-//! `thermidor move`, `service stop`, `service start` and `service restart`.
+//! `thermidor move`, `service stop`, `service start`, `service restart` and `service accept-folders`.
 
 use super::arguments::refused;
 use crate::api::status::HomeStatus;
@@ -28,6 +28,11 @@ pub enum ServiceVerb {
         /// Name of the service.
         name: ServiceName,
     },
+    /// Let an app use its `host:` folders as they are on this radiator, even if empty or unmounted.
+    AcceptFolders {
+        /// Name of the app.
+        name: ServiceName,
+    },
 }
 
 pub fn move_service(paths: &Paths, service: ServiceName, radiator: RadiatorName) -> Result<(), CommandError> {
@@ -52,6 +57,15 @@ pub fn main(paths: &Paths, verb: ServiceVerb) -> Result<(), CommandError> {
             let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
             runtime.map_err(refused)?.block_on(restart(paths, &name))?;
             eprintln!("{}", starts(&name));
+        }
+        ServiceVerb::AcceptFolders { name } => {
+            let changes: Vec<String> = client::ask_for(paths, &Request::AcceptFolders { app: name.clone() })?;
+            match changes.is_empty() {
+                true => eprintln!(
+                    "Nothing changes: the folders of {name} on this radiator are as the home knows them."
+                ),
+                false => eprintln!("{}", changes.join("\n")),
+            }
         }
     }
     Ok(())

@@ -173,6 +173,7 @@ async fn execute(context: &Context, request: Request) -> Result<Value, CommandEr
         }
         Request::Target { radiator, celsius } => set_target(node, radiator, celsius).await,
         Request::SetMode { mode } => set_mode(node, mode).await,
+        Request::AcceptFolders { app } => super::node::host_folders::accept(&context.containers, app).await,
         Request::Trim { volume } => trim(node, &state, &volume).await,
         Request::Snapshot { volume, on, order } => snapshot(node, &state, &volume, on.as_ref(), order).await,
         Request::Logs { .. } | Request::Events { .. } | Request::RestoreTo { .. } | Request::RenewImages => {
@@ -495,6 +496,7 @@ mod tests {
             missing_guard: None,
             address_trouble: None,
             blocked_ports: BTreeMap::new(),
+            host_folders: BTreeMap::new(),
             heat: None,
             troubles: vec![],
         };

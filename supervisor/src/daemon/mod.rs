@@ -125,6 +125,7 @@ fn start_radiator(tasks: &mut JoinSet<()>, context: Context, thermostat_stop: &T
     tasks.spawn(node::containers::run(containers.clone()));
     tasks.spawn(node::networks::keep_rules(containers.clone()));
     tasks.spawn(node::networks::remove_unused(containers.clone()));
+    tasks.spawn(node::host_folders::run(containers.clone()));
     tasks.spawn(node::image_age::run(containers.clone()));
     tasks.spawn(node::image_versions::run(containers.clone()));
     tasks.spawn(node::routes::run(node.clone(), paths.clone(), shared.clone(), guard));

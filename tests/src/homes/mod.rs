@@ -9,3 +9,4 @@ pub mod recovery;
 pub mod thief;
 pub mod three_radiators;
 pub(crate) mod timeline;
+pub mod uploads;

@@ -5,7 +5,10 @@
 
 mod apps;
 mod apps_backup;
+mod apps_disk;
 mod apps_examples;
+mod apps_uploads;
+mod apps_uploads_long;
 mod build_context;
 mod cancelled_restore;
 mod cli;

@@ -8,6 +8,7 @@ mod command_line;
 mod contents;
 mod entry;
 mod environment;
+mod host_folders;
 mod load;
 mod merge;
 mod mount_lines;
@@ -60,6 +61,7 @@ const KEYS: &[&str] = &[
     "durability",
     "on_degraded",
     "replication",
+    "sync_writes",
     "heat",
     "place",
     "backup",
@@ -124,6 +126,7 @@ fn read(
         }
     }
     let volume = volumes::take_volume(key, &mut fields, SIZE_DEFAULT_BYTES, home.radiators, findings);
+    entry.refuse_sync_writes_to_a_folder(volume.as_ref(), findings);
     let heat = fields.take("heat").and_then(|n| heat_class(n, &path, findings));
     let (place, radiators) = fields.take("place").map(|n| read_place(n, &path, findings)).unwrap_or_default();
     let backup = fields.take_entry("backup").and_then(|(k, n)| backup::read(k, n, &path, findings));

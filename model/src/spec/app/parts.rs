@@ -3,6 +3,7 @@
 use super::entry::AppEntry;
 use super::part::{self, PartDraft};
 use super::part_names::PartNames;
+use super::paths::resolve;
 use super::project::ComposeProject;
 use super::tree::{entries, entries_mut};
 use super::values::{child, close, refuse};
@@ -62,6 +63,12 @@ pub(super) fn read(
         parts: drafts.into_iter().map(|(name, draft)| (name, draft.spec)).collect(),
         networks,
         contents,
+        shared_paths: entry
+            .shared
+            .iter()
+            .map(|path| project.whole(&resolve(&project.own.folder, path)))
+            .collect(),
+        sync_writes: entry.sync_writes.is_some(),
         ..AppSpec::default()
     };
     add_link_names(&mut spec, links);

@@ -8,7 +8,7 @@ use super::super::{
 use super::{Difference, Kind, backup_text, set, value_text};
 use crate::app_data::is_within;
 use crate::name::ServiceName;
-use crate::state::{APPS_ARE_KNOWN, State};
+use crate::state::{APPS_ARE_KNOWN, SAFEGUARDS_ARE_KNOWN, State};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -34,18 +34,26 @@ const KEYS: [(&str, &str); 12] = [
 
 /// Why apps and web sites can't be used yet, during an upgrade.
 pub fn unknown_apps(new: &HomeSpec, state: &State) -> Option<String> {
-    if state.home.is_none() || state.feature_level >= APPS_ARE_KNOWN {
+    if state.home.is_none() || state.feature_level >= SAFEGUARDS_ARE_KNOWN {
         return None;
     }
     let first =
         |has: fn(&ServiceSpec) -> bool| new.services.iter().find(|(_, s)| has(s)).map(|(name, _)| name);
+    let of_safeguards = first(|s| s.app.as_ref().is_some_and(|app| app.sync_writes))
+        .map(|name| format!("apps.{name}.sync_writes"))
+        .or_else(|| {
+            first(|s| s.app.as_ref().is_some_and(|app| !app.shared_paths.is_empty()))
+                .map(|name| format!("apps.{name}.host.shared"))
+        });
     let path = first(|s| s.app.is_some())
         .map(|name| format!("apps.{name}"))
         .or_else(|| first(|s| !s.web.is_empty()).map(|name| format!("services.{name}.web")))
         .or_else(|| {
             first(|s| matches!(s.recipe, Some(RecipeSpec::Web(_))))
                 .map(|name| format!("services.{name}.recipe"))
-        })?;
+        })
+        .filter(|_| state.feature_level < APPS_ARE_KNOWN)
+        .or(of_safeguards)?;
     Some(format!(
         "`{path}`: a radiator with an older version does not know it: upgrade those that `thermidor status` names"
     ))
@@ -124,6 +132,9 @@ fn changed(name: &ServiceName, was: &AppSpec, now: &AppSpec, state: &State, out:
     for (part, spec) in was.parts.iter().filter(|(part, _)| !now.parts.contains_key(*part)) {
         out.remove(what(part), part_text(spec), format!("{APP_RESTARTS}; its data stays in the volume"));
     }
+    let shared = |app: &AppSpec| app.shared_paths.iter().cloned().collect::<Vec<_>>().join(", ");
+    out.field(what("host.shared"), shared(was), shared(now), "");
+    out.field(what("sync_writes"), was.sync_writes.to_string(), now.sync_writes.to_string(), APP_RESTARTS);
     by_name(&what("networks"), &was.networks, &now.networks, out);
     let both = now.contents.iter().filter_map(|(at, content)| Some((at, was.contents.get(at)?, content)));
     for (at, before, content) in both {

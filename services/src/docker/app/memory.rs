@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Instant;
 use thermidor_host::cgroup::app_group;
 use tokio::sync::OwnedMutexGuard;
-use tokio::task::JoinHandle;
+use tokio::task::AbortHandle;
 
 /// What the engine says of itself.
 #[derive(Debug, Default, Deserialize)]
@@ -38,7 +38,7 @@ pub(in crate::docker) struct AppMemory {
     /// With the time of the question.
     pub(super) facts: Mutex<Option<(Instant, Arc<EngineFacts>)>>,
     /// Searches for paths of the radiator that have not ended in time.
-    pub(super) hung: Mutex<HashMap<String, JoinHandle<Vec<String>>>>,
+    pub(super) hung: Mutex<HashMap<String, AbortHandle>>,
     /// By the name of a part's container: the folders that were empty at its last start.
     pub(super) were_empty: Mutex<HashMap<String, Vec<BindMount>>>,
     locks: Mutex<HashMap<String, Arc<tokio::sync::Mutex<()>>>>,

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::path::PathBuf;
 use thermidor_model::ServiceName;
+use thermidor_model::folder_look::FolderLook;
 use thermidor_model::spec::{AppNetwork, MountSource, PartName, PartNetwork, PartSpec, Restart};
 
 /// What a restore test keeps of `cap_add:`: these reach nothing outside of the container.
@@ -39,6 +40,10 @@ pub struct AppPlan {
     pub mountpoint: Option<PathBuf>,
     /// The paths in the volume that are single files.
     pub files: BTreeSet<String>,
+    /// The least that this radiator must find in each folder under `host:`; `None`: the home does not know that yet.
+    pub host_folders: BTreeMap<String, Option<FolderLook>>,
+    /// Whether its volume is mounted with `sync`.
+    pub sync_writes: bool,
 }
 
 #[derive(Clone, PartialEq)]
@@ -97,7 +102,9 @@ impl AppPlan {
             ..part.spec.clone()
         };
         let networks: Vec<_> = part.networks().map(|key| self.network_hash(key)).collect();
-        short_hash(&(part.container.hash(), spec, &part.settings, networks))
+        let hash = short_hash(&(part.container.hash(), spec, &part.settings, networks));
+        // The option is set when a part starts.
+        if self.sync_writes { short_hash(&(hash, "sync_writes")) } else { hash }
     }
 
     /// A hash of what a network is created from.
@@ -116,6 +123,7 @@ impl AppPlan {
     /// The same app with nothing of the radiator, on networks that lead nowhere. Declared subnets and addresses are left
     /// out, because the app itself has them.
     pub fn for_test_restore(mut self) -> Self {
+        (self.host_folders, self.sync_writes) = (BTreeMap::new(), false);
         for part in self.parts.values_mut() {
             let spec = &mut part.spec;
             spec.mounts.retain(|mount| {

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use thermidor_model::app_start::{PartReport, PartState};
-use thermidor_model::host_needs::is_lack;
+use thermidor_model::host_needs::{accept_hint, is_lack};
 use thermidor_model::spec::PartName;
 use thermidor_model::telemetry::{Instance, Readiness};
 use thermidor_model::{ServiceName, State};
@@ -98,9 +98,11 @@ pub(super) fn warnings(name: &str, app: Option<&AppLine>) -> Vec<String> {
 /// The warning about an app whose active no longer has one of its devices or paths.
 pub(super) fn lack_warning(state: &State, leader: &LeaderView, name: &ServiceName) -> Option<String> {
     let active = state.services.get(name)?.active?;
+    let has_folders = !state.host_folders_of(name).is_empty();
+    let hint = if has_folders { format!(". {}", accept_hint(name)) } else { String::new() };
     match leader.reports.get(&active)?.images.get(name)? {
         Readiness::Failed(why) if is_lack(why) => Some(format!(
-            "{name} can't work on {}: {why}. It moves as soon as another radiator with its data has that",
+            "{name} can't work on {}: {why}. It moves as soon as another radiator with its data has that{hint}",
             state.name_of(active)
         )),
         _ => None,

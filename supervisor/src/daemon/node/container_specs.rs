@@ -99,7 +99,8 @@ impl ContainerSpecs {
 
     fn app_plan(&self, state: &State, name: &ServiceName, spec: &ServiceSpec) -> anyhow::Result<AppPlan> {
         let (config, run) = (self.paths.service(name.as_str()).join("config"), run_folder(&self.paths, name));
-        self.app_plan_on(state, name, spec, &self.places(spec)?, [&config, &run])
+        let plan = self.app_plan_on(state, name, spec, &self.places(spec)?, [&config, &run])?;
+        Ok(AppPlan { host_folders: state.least_in_host_folders(name, self.node.id()), ..plan })
     }
 
     /// The configuration of an app's containers on this volume.

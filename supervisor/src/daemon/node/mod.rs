@@ -9,6 +9,7 @@ pub(in crate::daemon) mod disk_space;
 pub(in crate::daemon) mod energy;
 pub(in crate::daemon) mod executor;
 pub(in crate::daemon) mod guard_client;
+pub(in crate::daemon) mod host_folders;
 pub(in crate::daemon) mod image_age;
 pub(in crate::daemon) mod image_versions;
 pub(in crate::daemon) mod lease_page;

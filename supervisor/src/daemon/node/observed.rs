@@ -12,6 +12,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use thermidor_host::disk_space::DiskSpace;
 use thermidor_model::energy_ledger::Ledger;
+use thermidor_model::folder_look::FolderLook;
 use thermidor_model::placement::{ENGINE_AWAY_MAX_MS, ENGINE_RESTART_MAX_MS};
 use thermidor_model::reconcile::{Actual, Container, Device};
 use thermidor_model::telemetry::{Instance, MissingGuard, Readiness, ReplicaReport};
@@ -66,6 +67,8 @@ pub struct Observed {
     pub readiness: BTreeMap<ServiceName, Readiness>,
     /// When the packages in the built images of recipes were installed, by the image's id, Unix ms.
     pub packages_installed_ms: BTreeMap<String, u64>,
+    /// What is in those folders of apps that the home does not know yet.
+    pub host_folders: BTreeMap<ServiceName, BTreeMap<String, Option<FolderLook>>>,
     pub devices: BTreeMap<VolumeName, Device>,
     /// Replicas, for the report.
     pub replicas: BTreeMap<VolumeName, ReplicaReport>,

@@ -112,6 +112,7 @@ fn draw(node: NodeId, found: &Observed, state: &State, climate: Measurements) ->
             .filter_map(|s| Some((s.clone(), unagreed_image(found, state, s)?)))
             .collect(),
         image_age_days: image_age::days(found, unix_ms()),
+        host_folders: found.host_folders.clone(),
         instances: declared().filter_map(|s| Some((s.clone(), found.instance(s, at)?))).collect(),
         replicas: found.replicas.clone(),
         probes: found.probes.iter().filter_map(|(s, h)| Some((s.clone(), h.report(at)?))).collect(),
