@@ -10,3 +10,4 @@ pub mod recovery;
 pub mod thief;
 pub mod three_radiators;
 pub(crate) mod timeline;
+pub mod uploads;
