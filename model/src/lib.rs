@@ -28,6 +28,7 @@ mod refusal;
 pub mod replica;
 pub mod restore;
 pub mod restore_part;
+pub mod rewind;
 pub mod scrub;
 mod sealed;
 pub mod simulate;

@@ -107,6 +107,9 @@ pub struct State {
     /// Replicas of members that left, oldest first, for as long as their images have nothing that the volume lacks.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub former_replicas: BTreeMap<VolumeName, Vec<ReplicaId>>,
+    /// When each volume last went on from a replica that may lack acknowledged writes.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub rewound: BTreeMap<VolumeName, UnixMs>,
     /// Restores from friends that are under way, or whose replaced files are still kept. The restore of a service that
     /// left home.yaml waits with its volumes.
     #[serde(default)]
@@ -190,6 +193,7 @@ impl Default for State {
             removed_images: Vec::new(),
             spare_images: Vec::new(),
             former_replicas: BTreeMap::new(),
+            rewound: BTreeMap::new(),
             restores: BTreeMap::new(),
             restores_begun: 0,
             unrestored: BTreeMap::new(),

@@ -175,6 +175,7 @@ impl State {
         self.generation += 1;
         self.generation_ms = at;
         self.former_replicas.clear();
+        self.note_rescue(at);
         let gone: Vec<NodeId> = self.members.keys().filter(|n| !remain.contains(n)).copied().collect();
         for text in gone.iter().filter_map(|node| self.may_have_later_writes(*node)).collect::<Vec<_>>() {
             self.record_event(at, Weight::Mail, "home", text);

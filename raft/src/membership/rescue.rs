@@ -43,6 +43,8 @@ pub struct RescueReport {
     pub later: Vec<String>,
     /// Log entries of which this radiator did not know whether a majority had them; all were applied.
     pub uncertain: u64,
+    /// Whether the home has a mail service whose replica may be behind.
+    pub has_mail: bool,
 }
 
 /// Why the home was not rescued.
@@ -143,6 +145,7 @@ pub async fn rescue(options: &RescueOptions) -> Result<RescueReport, RescueError
         gone: gone.iter().map(name_of).collect(),
         kept: kept.iter().map(name_of).collect(),
         uncertain,
+        has_mail: before.services.keys().any(|service| stored.state.mail_rewound(service).is_some()),
     })
 }
 

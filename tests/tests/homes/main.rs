@@ -33,6 +33,7 @@ mod mail_evening;
 mod mail_holding;
 mod mail_image;
 mod mail_many;
+mod mail_rewind;
 mod mail_tls;
 mod mail_upkeep;
 mod networks;

@@ -179,6 +179,10 @@ impl ContainerSpecs {
         if has_other_names && matches!(spec.recipe, Some(RecipeSpec::Vault(_))) {
             plan.environment.insert("THERMIDOR_OTHER_NAMES".into(), "1".into());
         }
+        // Mail folders get their new numbers at a start, so mail that runs needs another container.
+        if let Some(rewound) = state.mail_rewound(name) {
+            plan.environment.insert("THERMIDOR_REWOUND".into(), rewound.to_string());
+        }
         let version = state.image_version(name, &plan.image.name()).map(str::to_owned);
         plan.image = plan.image.at_version(version);
         Ok(plan)
