@@ -66,6 +66,7 @@ impl State {
         state.removed_images.clear();
         state.spare_images.clear();
         state.former_replicas.clear();
+        state.rewound.clear();
         // After such a loss nobody needs mails about older events.
         state.notified = state.next_event - 1;
         state.address.epoch += 1;

@@ -2,7 +2,7 @@
 //! the service is active copies and swaps the files; after a failover the next active continues at the same stage.
 
 use crate::backup_order::BACKUPS_ARE_ORDERED;
-use crate::name::{HomeName, ServiceName, UnixMs};
+use crate::name::{HomeName, ServiceName, UnixMs, VolumeName};
 use crate::spec::RecipeSpec;
 use crate::state::{Event, State};
 use serde::{Deserialize, Serialize};
@@ -249,6 +249,15 @@ impl State {
         self.unrestored.get(service).copied().filter(|_| !self.restores_everything(service))
     }
 
+    /// Whether a restore of everything is meant to add to what has arrived since the home was lost. Mail that started
+    /// with empty mailboxes then gets its earlier messages merged with the new ones, so that no new one is lost. Somebody
+    /// who names a snapshot, or a time after that start, wants everything as it was then.
+    pub fn adds_to_new_data(&self, service: &ServiceName, wish: &RestoreOptions) -> bool {
+        let is_before = self.unrestored_since(service).is_some_and(|began| !wish.asks_for_later_than(began));
+        let is_held = self.blocked_by_restore(service).is_some();
+        wish.path.is_none() && wish.snapshot.is_none() && is_before && !is_held
+    }
+
     /// Whether the restore of a service has brought back all data from before the home was lost, or is certain to: all
     /// files were swapped, or all mailboxes merged.
     pub(crate) fn restores_everything(&self, service: &ServiceName) -> bool {
@@ -277,10 +286,18 @@ impl State {
 
     /// The folder with all mailboxes of a mail service, `VOLUME/PATH`: it can be merged message by message.
     pub fn mailboxes(&self, service: &ServiceName) -> Option<String> {
+        self.place_of_mailboxes(service).map(|(volume, folder)| format!("{volume}/{folder}"))
+    }
+
+    /// The same as the volume and the path in it.
+    pub fn place_of_mailboxes(&self, service: &ServiceName) -> Option<(&VolumeName, String)> {
         let spec = self.spec()?.services.get(service)?;
         let is_data = |path: &str| path.trim_end_matches('/') == MAIL_DATA;
         let mount = spec.volumes.iter().find(|mount| is_data(&mount.path))?;
-        matches!(spec.recipe, Some(RecipeSpec::Mail(_))).then(|| format!("{}/{MAIL_BOXES}", mount.volume))
+        let above =
+            mount.subpath.iter().flat_map(|path| path.split('/')).filter(|name| !matches!(*name, "" | "."));
+        let folder = above.chain([MAIL_BOXES]).collect::<Vec<_>>().join("/");
+        matches!(spec.recipe, Some(RecipeSpec::Mail(_))).then_some((&mount.volume, folder))
     }
 
     /// Keeps the restores of services that left home.yaml until they return: files may be half swapped, or still

@@ -7,6 +7,7 @@ mod contents;
 mod damage;
 mod fetch;
 mod free_space;
+mod mail_uids;
 mod maildir;
 mod merge;
 mod metadata;
@@ -23,6 +24,7 @@ pub use claim::FolderClaim;
 pub use contents::{Contents, ListedSize, NeededSpace};
 pub use damage::{Damage, DamagedFiles};
 pub use free_space::{NotEnoughSpace, check_space, free_for_restore, free_for_test_restore};
+pub use mail_uids::{PresentMail, prepare_mailboxes, renew_mailboxes};
 pub use merge::{MergeResult, merge};
 pub use metadata::FileMetadata;
 pub use open_folder::{HeldEntry, OpenFolder};
@@ -30,10 +32,12 @@ pub use pieces::FetchProgress;
 pub use selection::{PresentFiles, Selection};
 pub use set_aside::{carry_set_aside, keep_only_changes};
 pub use staging::{delete_kept_files, discard_restored, new_staging, staging, sync_staging};
-pub use swap::{ExchangeResult, exchange, finish, has_restored, source};
+pub use swap::{ExchangeResult, exchange, finish, has_restored, next_files, source};
 pub use unchanged::link_unchanged;
 pub(crate) use volume_root::RESTORE_ENTRIES;
 pub use volume_root::{BEFORE, STAGING, is_not_service_data, remove};
 
+#[cfg(test)]
+mod mail_devices_tests;
 #[cfg(test)]
 mod tests;

@@ -79,6 +79,21 @@ pub fn exchange(root: &Path, restore: u64, turn: u32, restored: &Path) -> io::Re
     exchange_in_steps(root, restore, turn, restored, &mut || Ok(()))
 }
 
+/// The folder with the files that a turn of [`exchange`] will put in use; `None` if that turn has begun or can't begin.
+/// Until then both they and the present files are complete.
+pub fn next_files(root: &Path, restore: u64, turn: u32, restored: &Path) -> io::Result<Option<PathBuf>> {
+    let last_turn = match read(root)? {
+        Some(journal) if !journal.is_over() => return Ok(None),
+        Some(journal) if journal.is_of(restore, root, restored)? => Some(journal.turn),
+        _ => None,
+    };
+    match last_turn {
+        None if turn == 0 => source(root, restored).map(Some),
+        Some(last) if last < turn && is_folder(&root.join(BEFORE))? => Ok(Some(root.join(BEFORE))),
+        _ => Ok(None),
+    }
+}
+
 /// Completes an interrupted exchange of any restore, so that no service starts with half of the files moved. Returns
 /// whether there was one. Nothing else may use the volume meanwhile.
 pub fn finish(root: &Path, restored: &Path) -> io::Result<bool> {

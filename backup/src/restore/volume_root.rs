@@ -11,8 +11,10 @@ pub const BEFORE: &str = ".thermidor-before";
 /// Records the progress of an exchange.
 pub(super) const JOURNAL: &str = ".thermidor-swap";
 pub(super) const JOURNAL_NEW: &str = ".thermidor-swap.new";
+/// Says for which time that the volume went back its mail folders have started anew.
+pub(super) const REWOUND: &str = ".thermidor-rewound";
 /// What a restore adds to a volume beside its data; excluded from backups.
-pub(crate) const RESTORE_ENTRIES: [&str; 4] = [STAGING, BEFORE, JOURNAL, JOURNAL_NEW];
+pub(crate) const RESTORE_ENTRIES: [&str; 5] = [STAGING, BEFORE, JOURNAL, JOURNAL_NEW, REWOUND];
 
 /// Whether an entry of a volume's root is not the service's data. Backups may leave it out, and a restore does not
 /// touch it.

@@ -183,6 +183,7 @@ impl State {
             return Ok(Outcome::Set(version));
         }
         let active = volume.active.map_or_else(String::new, |active| self.name_of(active).to_string());
+        self.note_rewind(now, name);
         let text = format!(
             "{here} holds later writes of {name} than {active} had when it started without {here}. Both copies are kept. \
              To drop those writes, run `thermidor volume promote {name} {active} --accept-loss`. To use {here}'s copy \
@@ -258,6 +259,7 @@ impl State {
         let left = self.left_behind_clause(name, node);
         let others = volume.images(name).filter(|image| image.node != node).collect();
         self.list_spare_images(others);
+        self.note_rewind(at, name);
         self.former_replicas.remove(name);
         // The other replicas may hold newer writes and no longer belong to this history, so they are removed. When they
         // are created again, each finds a foreign image on its disk and sets that aside.
@@ -282,7 +284,12 @@ impl State {
         if let Some(volume) = self.volumes.get(name) {
             let is_given_up = |image: &RemovedImage| volume.passed_over.contains_key(&image.node);
             let given_up = volume.images(name).filter(is_given_up).collect();
+            // Writes that are known to be missing were noted when they became known.
+            let is_noted = volume.passed_over.values().any(|other| other.is_later);
             self.list_spare_images(given_up);
+            if !is_noted {
+                self.note_rewind(at, name);
+            }
         }
         self.former_replicas.remove(name);
         let only_others = |volume: &mut Volume| {

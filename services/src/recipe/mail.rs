@@ -59,6 +59,7 @@ pub fn mail_image() -> ImageSource {
             asset!("features/calendars.sh"),
             asset!("features/calendars/dovecot_login.py"),
             asset!("features/calendars/serve.py"),
+            asset!("features/keywords/put-back"),
             asset!("features/holding.sh"),
             asset!("features/holding/client.sh"),
             asset!("features/holding/hand-over"),

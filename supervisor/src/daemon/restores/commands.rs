@@ -34,7 +34,10 @@ pub(super) fn resolve_options(
         return Err(older_member());
     }
     if wish.deleted_since_s.is_none() {
-        return Ok(merging(state, service, wish));
+        if state.adds_to_new_data(service, &wish) {
+            wish.path = state.mailboxes(service);
+        }
+        return Ok(wish);
     }
     if state.feature_level < RESTORES_NAME_SOURCE {
         return Err(older_member());
@@ -49,18 +52,6 @@ pub(super) fn resolve_options(
         ));
     }
     Ok(wish)
-}
-
-/// Mail that started with empty mailboxes after the home was lost gets its earlier messages merged with the new ones,
-/// so that no new one is lost. Somebody who names a snapshot, or a time after that start, wants everything as it was
-/// then.
-fn merging(state: &State, service: &ServiceName, mut wish: RestoreOptions) -> RestoreOptions {
-    let is_before = state.unrestored_since(service).is_some_and(|began| !wish.asks_for_later_than(began));
-    let is_held = state.blocked_by_restore(service).is_some();
-    if wish.path.is_none() && wish.snapshot.is_none() && is_before && !is_held {
-        wish.path = state.mailboxes(service);
-    }
-    wish
 }
 
 /// Validates a request: the friend is known, the snapshot's name is well-formed, and the path is in a volume of the

@@ -2,7 +2,7 @@
 //! it starts they are covered on the machine too, since it has no mounts of its own before that.
 
 use super::daemon_parts::Restores;
-use super::stages::{Place, finish_exchanges, places};
+use super::stages::{Place, finish_exchanges, places, renew_rewound_mail};
 use crate::daemon::node::observed::SharedObserved;
 use crate::paths::Paths;
 use anyhow::{Context as _, ensure};
@@ -35,6 +35,7 @@ pub async fn start_covered(
     let all = places(paths, state, service);
     let mut starts = uncovered(shared, service, &all).await?;
     finish_exchanges(paths, state, service).await?;
+    renew_rewound_mail(paths, state, service).await?;
     let before = *starts;
     for place in &all {
         for name in FOLDERS {

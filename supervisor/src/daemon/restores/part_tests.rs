@@ -48,6 +48,7 @@ impl MailHome {
             for path in std::fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()) {
                 match path.is_dir() {
                     true => folders.push(path),
+                    false if path.file_name().unwrap().to_str().unwrap().starts_with("dovecot-uid") => {}
                     false => {
                         all.push(path.strip_prefix(&boxes).unwrap().to_str().unwrap().replace("/Maildir", ""))
                     }

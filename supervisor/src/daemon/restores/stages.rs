@@ -2,13 +2,13 @@
 
 use super::daemon_parts::Restores;
 use super::find_snapshot::ALL_VOLUMES;
-use crate::clock::timestamp;
+use crate::clock::{timestamp, unix_ms};
 use crate::daemon::app_files::tell_restored;
 use crate::paths::Paths;
 use anyhow::Context as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
-use thermidor_backup::restore::{self, OpenFolder};
+use thermidor_backup::restore::{self, OpenFolder, PresentMail};
 use thermidor_model::reconcile::Device;
 use thermidor_model::restore::{Restore, RestoreStage};
 use thermidor_model::{ServiceName, State, VolumeName};
@@ -30,6 +30,12 @@ impl Place {
     /// Folder of its files in a snapshot, and below a staging folder.
     pub fn in_snapshot(&self) -> PathBuf {
         Path::new(ALL_VOLUMES).join(self.volume.as_str())
+    }
+
+    /// The folder with the mailboxes of a mail service, if it is in this volume.
+    fn mailboxes(&self, state: &State, service: &ServiceName) -> Option<PathBuf> {
+        let (volume, folder) = state.place_of_mailboxes(service)?;
+        (*volume == self.volume).then(|| folder.into())
     }
 
     /// Does something that blocks in its root folder.
@@ -93,14 +99,21 @@ impl Restores {
     async fn swap(&self, state: &State, service: &ServiceName, wanted: &Restore) -> anyhow::Result<bool> {
         let (number, turn, mut earlier) = (wanted.number, wanted.turn, false);
         for place in places(&self.paths, state, service) {
-            let (root, restored) = (place.root.clone(), place.in_snapshot());
-            let done =
-                tokio::task::spawn_blocking(move || match restore::has_restored(&root, number, &restored)? {
-                    true => restore::carry_set_aside(&root)
-                        .and_then(|()| restore::exchange(&root, number, turn, &restored)),
-                    false => Ok(restore::ExchangeResult { earlier: false }),
-                });
-            earlier |= done.await?.with_context(|| format!("the volume {}", place.volume))?.earlier;
+            let (restored, boxes) = (place.in_snapshot(), place.mailboxes(state, service));
+            let swap = move |root: &Path| {
+                if !restore::has_restored(root, number, &restored)? {
+                    return Ok(false);
+                }
+                if let Some(boxes) = boxes
+                    && let Some(next) = restore::next_files(root, number, turn, &restored)?
+                {
+                    let (next, present) = (OpenFolder::open(&next)?, OpenFolder::open(root)?);
+                    restore::prepare_mailboxes(&next, &boxes, PresentMail::Replaced(&present), now_s())?;
+                }
+                restore::carry_set_aside(root)?;
+                Ok(restore::exchange(root, number, turn, &restored)?.earlier)
+            };
+            earlier |= place.run(swap).await?;
         }
         Ok(earlier)
     }
@@ -115,8 +128,15 @@ impl Restores {
             drop(no_start);
             // The restore concerns one of several volumes.
             let Some(from) = from else { continue };
-            let merged =
-                place.run(move |root| restore::merge(&from, &OpenFolder::open(root)?, &label)).await?;
+            let boxes = place.mailboxes(state, service);
+            let merge = move |root: &Path| {
+                let present = OpenFolder::open(root)?;
+                if let Some(boxes) = boxes {
+                    restore::prepare_mailboxes(&from, &boxes, PresentMail::MergedInto(&present), now_s())?;
+                }
+                restore::merge(&from, &present, &label)
+            };
+            let merged = place.run(merge).await?;
             tracing::info!(%service, volume = %place.volume, ?merged, "merged the restored files into the volume");
         }
         Ok(())
@@ -154,4 +174,25 @@ pub(super) async fn finish_exchanges(
         }
     }
     Ok(())
+}
+
+/// Gives the folders of a mail service new numbers if its volume has gone back in time since its last start.
+pub(super) async fn renew_rewound_mail(
+    paths: &Paths,
+    state: &State,
+    service: &ServiceName,
+) -> anyhow::Result<()> {
+    let Some((mark, (volume, boxes))) = state.mail_rewound(service).zip(state.place_of_mailboxes(service))
+    else {
+        return Ok(());
+    };
+    let renew = move |root: &Path| restore::renew_mailboxes(root, boxes.as_ref(), mark, now_s());
+    if Place::of(paths, volume).run(renew).await? {
+        tracing::warn!(%service, %volume, "its folders have a new UIDVALIDITY, since later writes may be lost");
+    }
+    Ok(())
+}
+
+fn now_s() -> u64 {
+    unix_ms() / 1000
 }

@@ -1,0 +1,233 @@
+//! Keeps the numbers that mail programs remember right when mailboxes go back in time. Dovecot's lists of UIDs and its
+//! indexes never go back with the messages. A folder continues the present ones, and Dovecot then finds that messages
+//! have come, gone and changed, as on any day. A folder without present ones starts anew, with a new UIDVALIDITY.
+
+use super::maildir::KEYWORDS;
+use super::open_folder::OpenFolder;
+use super::volume_root::{REWOUND, remove};
+use std::ffi::OsString;
+use std::fs::{DirBuilder, File};
+use std::io::{self, Read, Write};
+use std::os::unix::ffi::OsStrExt;
+use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt, fchown};
+use std::path::Path;
+use std::time::SystemTime;
+use thermidor_model::restore_part::MAILDIR;
+use thermidor_model::rewind::{first_uid, next_uid_validity};
+
+const UID_LIST: &str = "dovecot-uidlist";
+const INDEX: &str = "dovecot.index";
+/// What mail programs have been told about a folder. Dovecot fills its caches again.
+const LISTS: [&str; 4] = [UID_LIST, INDEX, "dovecot.index.log", "dovecot.index.log.2"];
+/// An account's last UIDVALIDITY follows this in the name of an empty file. The file of just this name is a hint.
+const COUNTER: &str = "dovecot-uidvalidity";
+/// Dovecot's cache of the state of all folders of an account.
+const OVERVIEW: &str = "dovecot.list.index";
+/// So many keywords of a folder have a letter in the messages' names. Further ones are only in its index.
+const LETTERS: usize = 26;
+/// Keeps the lists of a folder with further keywords, until the mail container has put those back.
+const FORMER_LISTS: &str = "dovecot-former";
+/// More than the small files have that are read here.
+const READ_MAX: u64 = 64 << 10;
+
+/// The mailboxes that mail programs have seen last, as the root of their volume.
+#[derive(Clone, Copy)]
+pub enum PresentMail<'a> {
+    /// The older ones will take their place. The mail server is stopped.
+    Replaced(&'a OpenFolder),
+    /// The older ones will be merged into them. The mail server may run.
+    MergedInto(&'a OpenFolder),
+    Lost,
+}
+
+/// Prepares older mailboxes for use, durably. `boxes` is the folder of the accounts, below `older` and below the present
+/// root. It can be repeated, also after an interruption, for as long as no mail server has used them.
+pub fn prepare_mailboxes(
+    older: &OpenFolder,
+    boxes: &Path,
+    present: PresentMail<'_>,
+    now_s: u64,
+) -> io::Result<()> {
+    let Some(accounts) = older.folder(boxes)? else { return Ok(()) };
+    for account in accounts.names()? {
+        let path = boxes.join(account).join(MAILDIR);
+        let Some(mailbox) = older.folder(&path)? else { continue };
+        let (in_use, is_merged) = match present {
+            PresentMail::Replaced(root) => (root.folder(&path)?, false),
+            PresentMail::MergedInto(root) => (root.folder(&path)?, true),
+            PresentMail::Lost => (None, false),
+        };
+        prepare_account(&mailbox, in_use.as_ref(), is_merged, now_s).map_err(|e| {
+            io::Error::new(e.kind(), format!("can't prepare the UIDs of {}: {e}", path.display()))
+        })?;
+    }
+    Ok(rustix::fs::syncfs(older.as_file())?)
+}
+
+/// Lets all folders of a volume start anew, once for each `mark` of a time that it went back. Returns whether that was
+/// still to do. The mail server must be stopped.
+pub fn renew_mailboxes(root: &Path, boxes: &Path, mark: u64, now_s: u64) -> io::Result<bool> {
+    let (root, mark) = (OpenFolder::open(root)?, format!("{mark}\n"));
+    if read_small(&root, REWOUND)? == mark.as_bytes() {
+        return Ok(false);
+    }
+    prepare_mailboxes(&root, boxes, PresentMail::Lost, now_s)?;
+    remove(&root.entry(REWOUND))?;
+    create(&root, REWOUND, mark.as_bytes())?.sync_all()?;
+    root.as_file().sync_all()?;
+    Ok(true)
+}
+
+fn prepare_account(
+    mailbox: &OpenFolder,
+    in_use: Option<&OpenFolder>,
+    is_merged: bool,
+    now_s: u64,
+) -> io::Result<()> {
+    let counted = counter(mailbox)?.max(in_use.map_or(Ok(0), counter)?);
+    let first = next_uid_validity(counted, changed_s(mailbox)?, now_s, rand::random());
+    let mut renewed = 0;
+    let subfolders = mailbox.names()?.into_iter().filter(|name| name.as_bytes().starts_with(b"."));
+    for name in std::iter::once(OsString::new()).chain(subfolders) {
+        let Some(folder) = mailbox.folder(&name)? else { continue };
+        keep_further_keywords(&folder)?;
+        remove_lists(&folder)?;
+        let Some(messages) = folder.folder("cur")? else { continue };
+        let present = in_use.map(|in_use| in_use.folder(&name)).transpose()?.flatten();
+        let goes_on = match present {
+            Some(present) if is_merged => present.about("cur")?.is_some(),
+            Some(present) => continue_lists(&present, &folder, &messages)?,
+            None => false,
+        };
+        if !goes_on {
+            // Each folder has its own value, since one may be renamed to the name of another.
+            start_anew(&folder, first + renewed)?;
+            renewed += 1;
+        }
+    }
+    remove_all(mailbox, &named(mailbox, OVERVIEW)?)?;
+    let last = if renewed > 0 { first + renewed - 1 } else { counted };
+    match in_use.filter(|_| is_merged) {
+        Some(in_use) => {
+            if renewed > 0 {
+                set_counter(in_use, last)?;
+            }
+            remove_all(mailbox, &named(mailbox, COUNTER)?)
+        }
+        None if last > 0 => set_counter(mailbox, last),
+        None => Ok(()),
+    }
+}
+
+/// Copies the present lists of a folder, and returns whether there are any. Damage to them may be why a person restores,
+/// so a failure only lets the folder start anew.
+fn continue_lists(present: &OpenFolder, folder: &OpenFolder, messages: &OpenFolder) -> io::Result<bool> {
+    if !has_lists(present)? {
+        return Ok(false);
+    }
+    if let Err(e) = copy_lists(present, folder) {
+        tracing::warn!("a mail folder gets a new UIDVALIDITY, because its present UIDs can't be copied: {e}");
+        return remove_lists(folder).map(|()| false);
+    }
+    // Dovecot reads a folder again only if its time differs from the one in the index.
+    messages.as_file().set_modified(SystemTime::now())?;
+    Ok(true)
+}
+
+fn has_lists(folder: &OpenFolder) -> io::Result<bool> {
+    Ok(folder.about(UID_LIST)?.is_some() && !named(folder, INDEX)?.is_empty())
+}
+
+fn copy_lists(from: &OpenFolder, to: &OpenFolder) -> io::Result<()> {
+    for name in LISTS {
+        if from.about(name)?.is_some() {
+            io::copy(&mut from.file(name, false)?, &mut create(to, name, b"")?)?;
+        }
+    }
+    Ok(())
+}
+
+fn remove_lists(folder: &OpenFolder) -> io::Result<()> {
+    remove_all(folder, &named(folder, UID_LIST)?)?;
+    remove_all(folder, &named(folder, INDEX)?)
+}
+
+/// Writes a list without messages. Dovecot numbers them when it opens the folder.
+fn start_anew(folder: &OpenFolder, validity: u32) -> io::Result<()> {
+    let header = format!("3 V{validity} N{} G{:032x}\n", first_uid(validity), rand::random::<u128>());
+    create(folder, UID_LIST, header.as_bytes()).map(drop)
+}
+
+/// Keeps a folder's own lists if it may have keywords that are nowhere else.
+fn keep_further_keywords(folder: &OpenFolder) -> io::Result<()> {
+    let keywords = read_small(folder, KEYWORDS)?.iter().filter(|byte| **byte == b'\n').count();
+    // If they are kept already, this is a repetition, and the lists here are not the folder's own.
+    if keywords < LETTERS || !has_lists(folder)? || folder.about(FORMER_LISTS)?.is_some() {
+        return Ok(());
+    }
+    let half = format!("{FORMER_LISTS}.new");
+    remove(&folder.entry(&half))?;
+    DirBuilder::new().mode(0o700).create(folder.entry(&half))?;
+    let former = folder.existing_folder(&half)?;
+    give_to_owner(folder, former.as_file())?;
+    copy_lists(folder, &former)?;
+    rustix::fs::syncfs(former.as_file())?;
+    std::fs::rename(folder.entry(&half), folder.entry(FORMER_LISTS))?;
+    folder.as_file().sync_all()
+}
+
+/// The last UIDVALIDITY that an account has given to a folder; 0 if it does not say.
+fn counter(mailbox: &OpenFolder) -> io::Result<u32> {
+    let value = |name: &OsString| u32::from_str_radix(name.to_str()?.rsplit_once('.')?.1, 16).ok();
+    Ok(named(mailbox, COUNTER)?.iter().filter_map(value).max().unwrap_or(0))
+}
+
+/// Dovecot may run meanwhile: it looks for the highest value when the one that it expects is gone.
+fn set_counter(mailbox: &OpenFolder, value: u32) -> io::Result<()> {
+    let name = format!("{COUNTER}.{value:08x}");
+    let (same, others): (Vec<_>, Vec<_>) =
+        named(mailbox, COUNTER)?.into_iter().partition(|known| known == name.as_str());
+    if same.is_empty() {
+        create(mailbox, &name, b"")?;
+    }
+    remove_all(mailbox, &others)
+}
+
+/// When an account's inbox last changed, seconds since the Unix epoch.
+fn changed_s(mailbox: &OpenFolder) -> io::Result<u64> {
+    let inbox = [mailbox.about("new")?, mailbox.about("cur")?];
+    Ok(inbox.iter().flatten().filter_map(|about| u64::try_from(about.mtime()).ok()).max().unwrap_or(0))
+}
+
+/// The entries whose names begin with this.
+fn named(folder: &OpenFolder, start: &str) -> io::Result<Vec<OsString>> {
+    let mut names = folder.names()?;
+    names.retain(|name| name.as_bytes().starts_with(start.as_bytes()));
+    Ok(names)
+}
+
+fn remove_all(folder: &OpenFolder, names: &[OsString]) -> io::Result<()> {
+    names.iter().try_for_each(|name| remove(&folder.entry(name)))
+}
+
+/// The beginning of a file; nothing if there is no regular file of this name.
+fn read_small(folder: &OpenFolder, name: &str) -> io::Result<Vec<u8>> {
+    let mut bytes = Vec::new();
+    if folder.about(name)?.is_some_and(|about| about.is_file()) {
+        folder.file(name, false)?.take(READ_MAX).read_to_end(&mut bytes)?;
+    }
+    Ok(bytes)
+}
+
+/// Creates a file that belongs to the owner of its folder.
+fn create(folder: &OpenFolder, name: &str, content: &[u8]) -> io::Result<File> {
+    let mut file = File::options().write(true).create_new(true).mode(0o600).open(folder.entry(name))?;
+    give_to_owner(folder, &file)?;
+    file.write_all(content)?;
+    Ok(file)
+}
+
+fn give_to_owner(folder: &OpenFolder, file: &File) -> io::Result<()> {
+    let owner = folder.as_file().metadata()?;
+    fchown(file, Some(owner.uid()), Some(owner.gid()))
+}
