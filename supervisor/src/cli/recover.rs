@@ -5,6 +5,7 @@ mod shares;
 use crate::api::CommandError;
 use crate::cli::arguments::{listen_address, refused};
 use crate::cli::output::print_line;
+use crate::cli::restore::mail_devices;
 use crate::cli::{processes, text_file};
 use crate::clock::unix_ms;
 use crate::context_files::ContextFiles;
@@ -90,6 +91,7 @@ pub fn main(paths: &Paths, args: &RecoverArgs) -> Result<(), CommandError> {
         accept_older: args.accept_older,
         radiator: args.radiator.clone(),
         listen,
+        is_asked: std::io::stdin().is_terminal(),
     };
     let awaited = processes::daemon_is_waiting(paths);
     processes::save_listen_address(paths, listen)?;
@@ -109,11 +111,13 @@ struct RecoverGoal {
     accept_older: bool,
     radiator: RadiatorName,
     listen: SocketAddr,
+    /// Whether a person can answer questions.
+    is_asked: bool,
 }
 
 /// Finds the home's export at a friend and recreates the home here. Returns the report for the user.
 async fn recover(paths: &Paths, wanted: RecoverGoal) -> Result<String, CommandError> {
-    let RecoverGoal { kit, friends, listed, as_of, accept_older, radiator, listen } = wanted;
+    let RecoverGoal { kit, friends, listed, as_of, accept_older, radiator, listen, is_asked } = wanted;
     let desk = ExportSearch {
         dir: paths.data.join("recover"),
         kit: &kit,
@@ -135,6 +139,9 @@ async fn recover(paths: &Paths, wanted: RecoverGoal) -> Result<String, CommandEr
         eprintln!(
             "warning: this machine's clock is more than a day ahead of the friends', so theirs was used: check it"
         );
+    }
+    if found.state.mail_volumes().next().is_some() {
+        mail_devices::warn(&mail_devices::before_loss("the last backup"), is_asked)?;
     }
     // An export from before an earlier recovery must not found that generation a second time.
     found.state.generation = found.state.generation.max(desk.last_generation.get());

@@ -2,6 +2,7 @@
 
 use crate::api::{CommandError, Request, client, refusal};
 use crate::cli::arguments::{refused, runtime};
+use crate::cli::restore::mail_devices::before_loss;
 use crate::paths::Paths;
 use thermidor_model::VolumeName;
 use thermidor_services::volume::control::{ControlError, VolumeControl};
@@ -38,6 +39,9 @@ pub fn rescue(paths: &Paths, others_are_unplugged: bool) -> Result<(), CommandEr
     }
     for later in &report.later {
         eprintln!("warning: {later}");
+    }
+    if report.has_mail {
+        eprintln!("warning: {}", before_loss("this radiator's replica"));
     }
     if report.uncertain > 0 {
         eprintln!(

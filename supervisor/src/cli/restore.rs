@@ -1,5 +1,6 @@
 //! `restore`: restores a service's data from a friend's backup, into the home or into a folder.
 
+pub(super) mod mail_devices;
 pub(super) mod progress_bar;
 
 use super::show::home;
@@ -54,7 +55,7 @@ pub struct RestoreArgs {
     #[arg(long, conflicts_with_all = ["to", "keep", "undo", "cancel"])]
     accept_damaged: bool,
     /// Keep the files that are in use, and delete for good those that the last restore or --undo has set aside.
-    #[arg(long, group = "asks", conflicts_with_all = ["undo", "cancel", "from", "snapshot", "as_of", "path", "to"])]
+    #[arg(long, conflicts_with_all = ["undo", "cancel", "from", "snapshot", "as_of", "path", "to"])]
     keep: bool,
     /// Undo the last restore: the files that it replaced come back, and the current ones are set aside. A second --undo swaps them again.
     #[arg(long, conflicts_with_all = ["cancel", "from", "snapshot", "as_of", "path", "to"])]
@@ -63,10 +64,10 @@ pub struct RestoreArgs {
     ///
     /// In a recovered home, a service that waits for its data then starts EMPTY. On a terminal you are asked first; a
     /// script is not. The backups stay with your friends, and a later restore brings the data back.
-    #[arg(long, group = "asks", conflicts_with_all = ["from", "snapshot", "as_of", "path", "to"])]
+    #[arg(long, conflicts_with_all = ["from", "snapshot", "as_of", "path", "to"])]
     cancel: bool,
-    /// With --keep or --cancel: do not ask for confirmation.
-    #[arg(long, requires = "asks")]
+    /// Do not ask for confirmation.
+    #[arg(long)]
     yes: bool,
     /// Start the restore and exit; it continues in the home.
     #[arg(long)]
@@ -108,13 +109,17 @@ pub fn main(paths: &Paths, args: RestoreArgs) -> Result<(), CommandError> {
         }
     };
     let before: State = client::ask_for(paths, &Request::State)?;
-    if args.keep && !args.yes && std::io::stdin().is_terminal() {
+    let is_asked = !args.yes && std::io::stdin().is_terminal();
+    if let Some(warning) = mail_devices::before_restore(&before, &service, &ask) {
+        mail_devices::warn(&warning, is_asked)?;
+    }
+    if args.keep && is_asked {
         confirm_keep(&before, &service)?;
     }
     let waits = if args.cancel { waits_for_its_data(paths, &service)? } else { None };
     // Without any backup there is nothing to wait for, and so nothing to warn about.
     let starts_empty = waits.is_some_and(|line| !line.never_kept);
-    if starts_empty && !args.yes && std::io::stdin().is_terminal() {
+    if starts_empty && is_asked {
         eprintln!(
             "{service} waits for its data. Without it, {service} starts EMPTY, and a later restore has to be combined \
              with what arrives from now on. A friend who is offline may be back soon."

@@ -4,6 +4,7 @@ use crate::api::status::{HomeStatus, Trimmed};
 use crate::api::{CommandError, Request, client};
 use crate::cli::arguments::refused;
 use crate::cli::output::confirmed;
+use crate::cli::restore::mail_devices::before_loss;
 use crate::format::bytes;
 use crate::paths::Paths;
 use thermidor_model::spec::unknown_name_hint;
@@ -26,13 +27,17 @@ pub fn promote(
     radiator: RadiatorName,
     accept_loss: bool,
 ) -> Result<(), CommandError> {
+    let before: Result<thermidor_model::State, _> = client::ask_for(paths, &Request::State);
+    if before.as_ref().is_ok_and(|state| state.mail_volumes().any(|of_mail| *of_mail == volume)) {
+        eprintln!("warning: {}", before_loss(&format!("the replica on {radiator}")));
+    }
     if !accept_loss {
         return Err(CommandError::new(format!(
             "{radiator} holds an older replica of {volume}; everything written later would be lost"
         ))
         .with_hint("see who was in sync last with `thermidor events`, then add `--accept-loss`"));
     }
-    let before: thermidor_model::State = client::ask_for(paths, &Request::State)?;
+    let before = before?;
     client::ask(paths, &Request::Promote { volume: volume.clone(), radiator: radiator.clone() })?;
     eprintln!("{volume} continues with the replica of {radiator}.");
     if let Some(left) =

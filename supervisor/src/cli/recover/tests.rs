@@ -120,6 +120,7 @@ impl RecoverFixture {
             accept_older: false,
             radiator: RadiatorName::new("neuf").unwrap(),
             listen: "127.0.0.1:7470".parse().unwrap(),
+            is_asked: false,
         }
     }
 }
