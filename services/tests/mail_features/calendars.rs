@@ -2,6 +2,7 @@
 
 use crate::engine::mail_fixture::{config_folder, household, paper, serve, start};
 use crate::engine::{PATIENCE, TestEngine, name};
+use crate::people::shell;
 use std::net::IpAddr;
 use std::time::{Duration, Instant};
 use thermidor_services::recipe::mail::write_config;
@@ -60,4 +61,50 @@ async fn an_account_has_its_own_calendar_which_outlasts_a_restart() {
     config.files.clear();
     write_config(&config_folder(&stage), &config).unwrap();
     wait_for(ip, "GET", event, "000").await;
+}
+
+/// What has changed since a sync token, and the new token.
+async fn changes(ip: IpAddr, token: &str) -> (String, String) {
+    let report = format!(
+        r#"<sync-collection xmlns="DAV:"><sync-token>{token}</sync-token><prop><getetag/></prop></sync-collection>"#
+    );
+    let answer = ask(ip, MARIE, "REPORT", "/marie/calendar/", &["--data-binary", &report]).await;
+    let token =
+        answer.split_once("<sync-token>").and_then(|(_, rest)| Some(rest.split_once('<')?.0.to_owned()));
+    (answer, token.unwrap_or_default())
+}
+
+/// A token is a hash of the items' histories, so nothing has to be done when they go back in time.
+#[tokio::test]
+async fn after_a_restore_no_sync_token_hides_a_change() {
+    let Some(stage) = TestEngine::set("after_a_restore_no_sync_token_hides_a_change").await else { return };
+    let mut config = household(&paper());
+    config.files.insert("calendars".into(), String::new());
+    let ip = serve(&stage, &config).await;
+    wait_for(ip, "PROPFIND", "/marie/", "207").await;
+    let put = async |name: &str| {
+        let (path, event) =
+            (format!("/marie/calendar/{name}.ics"), EVENT.replace("UID:1", &format!("UID:{name}")));
+        assert_eq!(ask(ip, MARIE, "PUT", &path, &["--data-binary", &event]).await, "201");
+    };
+    let delete =
+        async || assert!(ask(ip, MARIE, "DELETE", "/marie/calendar/deleted.ics", &[]).await.ends_with("200"));
+    put("deleted").await;
+    let (_, of_backup) = changes(ip, "").await;
+    shell(&stage, "cp -a /srv/mail/calendars /srv/mail/backup").await;
+    delete().await;
+    put("old").await;
+    let (_, lost) = changes(ip, &of_backup).await;
+    assert!(!lost.is_empty() && lost != of_backup);
+
+    shell(&stage, "cd /srv/mail; mv calendars before; mv backup calendars").await;
+    let (all, _) = changes(ip, "").await;
+    assert!(all.contains("deleted.ics") && !all.contains("old.ics"), "{all}");
+    // As many changes as were lost: a counter would be at the lost token again.
+    delete().await;
+    put("new").await;
+    let (since_backup, now) = changes(ip, &of_backup).await;
+    assert!(since_backup.contains("new.ics") && now != lost, "{since_backup}");
+    let (refusal, _) = changes(ip, &lost).await;
+    assert!(refusal.contains("valid-sync-token") && refusal.ends_with("403"), "{refusal}");
 }

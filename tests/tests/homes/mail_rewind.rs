@@ -1,0 +1,215 @@
+//! Mail goes back in time, by a restore, an undo, a rescue and a recovery, and a device with mbsync misses no message.
+
+use anyhow::{Context, Result, ensure};
+use std::net::SocketAddr;
+use std::path::PathBuf;
+use std::time::Duration;
+use thermidor_lab::command::until;
+use thermidor_lab::home::Home;
+use thermidor_lab::{Lab, home_images};
+use thermidor_tests::homes::mail_clients::{MAIL_SERVICE, MAIL_VOLUME, PASSWORD, USER, set_password};
+use thermidor_tests::homes::recovery::{MACHINES, pair_homes, wait_for_backup};
+use thermidor_tests::mail_load::imap::Imap;
+use thermidor_tests::options;
+
+const PATIENCE: Duration = Duration::from_secs(300);
+
+#[test]
+fn a_device_misses_no_message_when_mail_goes_back_in_time() {
+    let mut home = form().unwrap();
+    let device = Device(home.lab.radiator("chalet").unwrap().dir().join("device"));
+    let words = back_up(&home, &device).unwrap();
+    restore(&home, &device).unwrap();
+    rescue(&home, &device).unwrap();
+    recover(&mut home, &device, &words).unwrap();
+}
+
+fn form() -> Result<Home> {
+    let lab = Lab::new(&format!("rewind-{}", std::process::id()), &MACHINES, options(&home_images())?)?;
+    lab.engines_ready()?;
+    let mut home = Home::new(lab, "salon");
+    let chalet = home.lab.radiator("chalet")?.address();
+    let alpes = format!(
+        "home: alpes\nradiators: {{ chalet: {{ heats: room, power: 250 }} }}\nservices:\n  vault:\n    recipe: vault\n    \
+         settings: {{ addresses: [\"{chalet}\"], lend: 128m }}\n    volumes: [ \"vault:/srv/vault\" ]\n\
+         volumes: {{ vault: {{ size: 256m }} }}\n"
+    );
+    home.init("maison", "salon", &[])?;
+    set_password(&home)?;
+    home.apply(&format!(
+        "home: maison\nradiators: {{ salon: {{ heats: room, power: 250 }} }}\nservices:\n{MAIL_SERVICE}    \
+         backup: {{ every: 6h, to: [alpes], drill: never, retry: 5s }}\nvolumes:\n{MAIL_VOLUME}"
+    ))?;
+    home.create_and_apply("alpes", "chalet", &alpes, "vault")?;
+    pair_homes(&mut home)?;
+    Ok(home)
+}
+
+/// Runs a command, and returns what it has said to the person.
+fn said_by(home: &Home, args: &[&str]) -> Result<String> {
+    let ran = home.lab.radiator(home.current_radiator())?.thermidor(args, PATIENCE.as_secs())?;
+    let said = String::from_utf8_lossy(&ran.stderr).into_owned();
+    println!("  thermidor {}\n{said}", args.join(" "));
+    ensure!(ran.status.success(), "{said}");
+    Ok(said)
+}
+
+fn server(home: &Home) -> Result<SocketAddr> {
+    Ok((home.lab.radiator(home.current_radiator())?.address(), 993).into())
+}
+
+/// The answers to these commands, once mail lets the account in.
+fn imap(home: &Home, commands: &[&str]) -> Result<String> {
+    let server = server(home)?;
+    let mut session = until(PATIENCE, "a login", || {
+        std::thread::sleep(Duration::from_millis(300));
+        Ok(home.lab.as_client(|| Imap::open(server, USER, PASSWORD))?.ok())
+    })?;
+    let ask = |command: &&str| session.ask(command).map_err(|e| anyhow::anyhow!("{command}: {e:?}"));
+    Ok(commands.iter().map(ask).collect::<Result<Vec<_>>>()?.concat().join("\n"))
+}
+
+fn deliver(home: &Home, subject: &str, flags: &str) -> Result<()> {
+    let text = format!("Message-ID: <{subject}@test>\r\nSubject: {subject}\r\n\r\nHello\r\n");
+    imap(home, &[&format!("APPEND INBOX ({flags}) {{{}+}}\r\n{text}", text.len())]).map(drop)
+}
+
+/// The inbox's UIDVALIDITY and HIGHESTMODSEQ.
+fn numbers(home: &Home) -> Result<(u64, u64)> {
+    let answer = imap(home, &["SELECT INBOX (CONDSTORE)"])?;
+    let number = |name| answer.split_once(name)?.1.split_once(']')?.0.parse().ok();
+    number("[UIDVALIDITY ").zip(number("[HIGHESTMODSEQ ")).with_context(|| answer.clone())
+}
+
+/// The folder of mbsync's copy of the inbox.
+struct Device(PathBuf);
+
+impl Device {
+    fn run(&self, home: &Home, script: &str) -> Result<String> {
+        std::fs::create_dir_all(&self.0)?;
+        let script = format!("cd '{}'; {script}", self.0.display());
+        let ran = home.lab.client("bash").args(["-ec", &script]).output()?;
+        ensure!(ran.status.success(), "{script}: {}", String::from_utf8_lossy(&ran.stderr));
+        Ok(String::from_utf8_lossy(&ran.stdout).trim().to_owned())
+    }
+
+    /// Synchronises in both directions. The device and the server must then have just these messages.
+    fn sync(&self, home: &Home, subjects: &str) -> Result<()> {
+        imap(home, &[])?;
+        let (server, dir) = (server(home)?, self.0.display());
+        let settings = format!(
+            "FSync no\n\nIMAPStore home\nTunnel \"openssl s_client -quiet -no_ign_eof -nocommands -connect {server}\"\n\
+             SSLType None\nAuthMechs LOGIN\nUser {USER}\nPass {PASSWORD}\nTimeout 120\n\n\
+             MaildirStore device\nInbox {dir}/INBOX\n\n\
+             Channel all\nFar :home:\nNear :device:\nCreate Near\nExpunge Both\nSyncState *\n"
+        );
+        self.run(home, &format!("echo '{settings}' > mbsyncrc; mbsync --config mbsyncrc all"))?;
+        let here = self.run(home, "grep -rh ^Subject: INBOX")?;
+        for messages in [here, imap(home, &["EXAMINE INBOX", "UID FETCH 1:* BODY.PEEK[HEADER]"])?] {
+            let mut found: Vec<_> =
+                messages.lines().filter_map(|line| line.strip_prefix("Subject: ")).collect();
+            found.sort_unstable();
+            ensure!(found.join(" ") == subjects, "not {subjects}: {messages}");
+        }
+        Ok(())
+    }
+
+    fn file_of(&self, home: &Home, subject: &str) -> Result<String> {
+        self.run(home, &format!("grep -rlx 'Subject: {subject}' INBOX"))
+    }
+
+    fn delete(&self, home: &Home, subject: &str) -> Result<()> {
+        Ok(std::fs::remove_file(self.0.join(self.file_of(home, subject)?))?)
+    }
+
+    /// Waits for a new UIDVALIDITY. mbsync stops at it, and has all messages once a person has let it start over.
+    fn start_over(&self, home: &Home, validity_was: u64, subjects: &str) -> Result<()> {
+        until(PATIENCE, "a higher UIDVALIDITY, and the keyword that has no letter", || {
+            let is_new = numbers(home).is_ok_and(|(validity, _)| validity > validity_was);
+            let found = imap(home, &["EXAMINE INBOX", "SEARCH KEYWORD k30"]);
+            Ok((is_new && found.is_ok_and(|found| found.contains("* SEARCH "))).then_some(()))
+        })?;
+        let refusal = self.sync(home, subjects).err().context("mbsync has noticed nothing")?;
+        ensure!(refusal.to_string().contains("UIDVALIDITY"), "{refusal}");
+        self.run(home, "rm -r INBOX")?;
+        self.sync(home, subjects)
+    }
+}
+
+/// Returns the words of the recovery kit.
+fn back_up(home: &Home, device: &Device) -> Result<String> {
+    deliver(home, "deleted", "")?;
+    deliver(home, "kept", &(1..=30).map(|n| format!("k{n}")).collect::<Vec<_>>().join(" "))?;
+    device.sync(home, "deleted kept")?;
+    let words = home.run_here(&["kit", "print", "-o", "words"])?;
+    said_by(home, &["backup", "run"])?;
+    wait_for_backup(home, "salon", "mail")?;
+    wait_for_backup(home, "salon", "home-itself")?;
+    Ok(words)
+}
+
+fn restore(home: &Home, device: &Device) -> Result<()> {
+    let kept = device.file_of(home, "kept")?;
+    device.delete(home, "deleted")?;
+    deliver(home, "old", "")?;
+    device.sync(home, "kept old")?;
+    let before = numbers(home)?;
+
+    let said = said_by(home, &["restore", "mail"])?;
+    ensure!(said.contains("will drop the mail") && said.contains("`--path mail/boxes`"), "{said}");
+    deliver(home, "new", "")?;
+    device.delete(home, "old")?;
+    device.sync(home, "deleted kept new")?;
+
+    let said = said_by(home, &["restore", "mail", "--undo"])?;
+    ensure!(said.contains("will drop the mail"), "{said}");
+    device.sync(home, "kept old")?;
+    said_by(home, &["restore", "mail", "--keep"])?;
+
+    let said = said_by(home, &["restore", "mail", "--path", "mail/boxes"])?;
+    ensure!(!said.contains("will drop"), "{said}");
+    device.sync(home, "deleted kept old")?;
+    let now = numbers(home)?;
+    ensure!(now.0 == before.0 && now.1 > before.1, "{before:?}, then {now:?}");
+    ensure!(device.file_of(home, "kept")? == kept, "it was downloaded again");
+    Ok(())
+}
+
+/// Nobody can tell whether the member that is gone had later writes.
+fn rescue(home: &Home, device: &Device) -> Result<()> {
+    let (salon, (validity, _)) = (home.lab.radiator("salon")?, numbers(home)?);
+    home.join("neuf", &[])?;
+    salon.unit("run", |unit| unit.down())??;
+    let said = said_by(home, &["rescue", "--others-are-unplugged"])?;
+    ensure!(said.contains("will download all mail again"), "{said}");
+    salon.unit("run", |unit| unit.up())?;
+    device.start_over(home, validity, "deleted kept old")?;
+
+    let before = numbers(home)?;
+    home.run_here(&["service", "stop", "mail"])?;
+    home.wait(120, "mail to stop", |status| status.runs_on("mail").is_none())?;
+    home.run_here(&["service", "start", "mail"])?;
+    home.wait(120, "mail to run", |status| status.runs_on("mail").is_some())?;
+    ensure!(numbers(home)? == before, "the next start is an ordinary one");
+    Ok(())
+}
+
+fn recover(home: &mut Home, device: &Device, words: &str) -> Result<()> {
+    device.delete(home, "deleted")?;
+    device.sync(home, "kept old")?;
+    let (validity, _) = numbers(home)?;
+    home.lab.radiator("salon")?.power_off()?;
+    home.switch_to("neuf");
+    let neuf = home.lab.radiator("neuf")?;
+    neuf.run("sh", &["-ec", r#"find "${THERMIDOR_DATA:?}" -mindepth 1 -delete"#])?;
+    let paper = neuf.dir().join("paper").display().to_string();
+    std::fs::write(&paper, words)?;
+    let (friend, listen) = (home.lab.radiator("chalet")?.address().to_string(), home.listener("neuf")?);
+    let place = ["--friend", &friend, "--radiator", "salon", "--listen", &listen];
+    let said =
+        said_by(home, &[&["recover", "--kit", &paper, "--others-are-unplugged"], &place[..]].concat())?;
+    ensure!(said.contains("newer than the last backup") && said.contains("To keep it"), "{said}");
+    home.start_units("neuf", true)?;
+    deliver(home, "new", "")?;
+    device.start_over(home, validity, "deleted kept new")
+}
