@@ -3,6 +3,8 @@
 
 #![forbid(unsafe_code)]
 
+#[path = "architecture/deleting_hints.rs"]
+mod deleting_hints;
 #[path = "architecture/import_circles.rs"]
 mod import_circles;
 

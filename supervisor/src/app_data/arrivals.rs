@@ -286,8 +286,9 @@ impl ArchivePacker<'_> {
                 {
                     self.out.warnings.push(format!(
                         "{} has files here, but the app began with an empty folder and may have written to it, so they \
-                         are not copied. To keep what the app has, move them away; to begin again with them, take the \
-                         app out of home.yaml, apply that, delete all its data with `thermidor volume rm`, and put it back",
+                         are not copied. To add them to what the app has, use `docker cp` on the radiator that runs it. \
+                         To give it these files instead, rename the folder, also in the Compose file, and apply that: \
+                         what the app has now stays in its volume",
                         it.name()
                     ));
                 }

@@ -30,7 +30,10 @@ pub fn promote(
         return Err(CommandError::new(format!(
             "{radiator} holds an older replica of {volume}; everything written later would be lost"
         ))
-        .with_hint("see who was in sync last with `thermidor events`, then add `--accept-loss`"));
+        .with_hint(
+            "`thermidor events` shows which radiator was in sync last: switch it on. If it is gone for good, add \
+             `--accept-loss`",
+        ));
     }
     let before: thermidor_model::State = client::ask_for(paths, &Request::State)?;
     client::ask(paths, &Request::Promote { volume: volume.clone(), radiator: radiator.clone() })?;

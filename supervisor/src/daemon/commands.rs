@@ -268,8 +268,8 @@ async fn ensure_data_stays(
                 "{radiator} may be the only radiator that still has the data of {volume}: {others} does not answer"
             ))
             .with_hint(format!(
-                "switch {others} on first. If that disk is lost, move the volume's data elsewhere, or delete it with \
-                 `thermidor volume rm {volume}`"
+                "switch {others} on first. If that disk is lost, let that radiator leave instead, and keep {radiator} \
+                 until `thermidor volume ls` shows another one in sync"
             )))
         }
     }

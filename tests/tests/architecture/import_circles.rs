@@ -14,7 +14,7 @@ const LARGER: [(&str, usize); 3] = [("model", 22), ("services", 10), ("superviso
 type Files = BTreeMap<String, (BTreeMap<String, String>, BTreeSet<String>)>;
 
 /// The text without comments and without what is only compiled for tests.
-fn code(text: &str) -> String {
+pub fn code(text: &str) -> String {
     let mut for_tests = false;
     let lines = text.lines().filter(|line| {
         let is_left_out = for_tests || *line == "#[cfg(test)]";

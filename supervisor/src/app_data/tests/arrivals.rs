@@ -186,6 +186,7 @@ fn data_that_comes_after_an_empty_start_is_not_copied_and_apply_says_so() {
     put(&ends.here, "data/page", "1");
     let warnings = home.apply(&ends, mounting(&["./data"])).unwrap().warnings;
     assert!(matches!(&warnings[..], [only] if only.starts_with("./data has files here")), "{warnings:?}");
+    assert!(warnings[0].contains("rename the folder") && !warnings[0].contains("delete"), "{warnings:?}");
     assert_eq!(home.arrivals(), [Arrival::Empty]);
     assert!(home.origins(&ends).for_apply(home.declared()).unwrap().is_none());
 

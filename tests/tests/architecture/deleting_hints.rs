@@ -1,0 +1,36 @@
+//! Messages that name a command which deletes data. People do what a hint says, so it may name one only where nothing else
+//! helps.
+
+use super::import_circles::code;
+use super::rust;
+use std::collections::BTreeSet;
+
+const DELETING: [&str; 5] = ["volume rm", "rm -r`", "--delete-data", "down --volumes", "system prune"];
+
+/// The files that may name them, and why.
+const ALLOWED: [(&str, &str); 7] = [
+    ("model/src/apply/volume_deletion.rs", "it answers that command"),
+    ("supervisor/src/cli/volume_control.rs", "it answers that command"),
+    ("supervisor/src/cli/friends/remove.rs", "it answers that command, or says that backups are kept"),
+    ("model/src/spec/diff/mounts.rs", "it says that the data is kept until then"),
+    ("model/src/spec/diff/volumes.rs", "it says that the data is kept until then"),
+    ("supervisor/src/daemon/node/own_volumes.rs", "it says first how to get the data back"),
+    ("supervisor/src/daemon/node/set_aside.rs", "it says first how to get the data back"),
+];
+
+#[test]
+fn no_hint_proposes_deleting_data_where_something_else_helps() {
+    let is_shipped =
+        |path: &str| path.contains("/src/") && !path.starts_with("lab/") && !path.contains("tests");
+    let mut naming = BTreeSet::new();
+    for (path, text) in rust() {
+        let path = path.display().to_string();
+        // A string may go on in the next line.
+        let words = code(&text).replace("\\\n", " ").split_whitespace().collect::<Vec<_>>().join(" ");
+        if is_shipped(&path) && DELETING.iter().any(|command| words.contains(command)) {
+            naming.insert(path);
+        }
+    }
+    let allowed: BTreeSet<String> = ALLOWED.iter().map(|(path, _)| (*path).to_owned()).collect();
+    assert_eq!(naming, allowed, "name a way that keeps the data, or add the file with its reason");
+}
