@@ -39,9 +39,11 @@ impl State {
         spec.context_hashes().into_iter().filter(|(_, hash)| self.is_context_file(hash)).collect()
     }
 
-    /// The same for the present declaration.
+    /// The same for the present declaration, and for those to which an update may go back.
     pub fn used_context_files(&self) -> BTreeSet<(ServiceName, String)> {
-        self.spec().map(|spec| self.context_files_of(spec)).unwrap_or_default()
+        let mut used = self.spec().map(|spec| self.context_files_of(spec)).unwrap_or_default();
+        used.extend(self.former_context_hashes().into_iter().filter(|(_, hash)| self.is_context_file(hash)));
+        used
     }
 
     /// Whether these radiators have enough copies of a build context: more than the home can lose members. Witnesses get

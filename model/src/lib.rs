@@ -17,6 +17,7 @@ pub mod energy_ledger;
 pub mod friends;
 pub mod heat;
 pub mod host_needs;
+pub mod image_name;
 pub mod invariants;
 pub mod lease;
 pub mod mail;

@@ -275,6 +275,7 @@ fn run(state: &State, node: NodeId, actual: &Actual, name: &ServiceName, service
         None if found.degraded => Step::Rest("waits until enough replicas are in sync (on_degraded: stop)"),
         None if !actual.engine_answers => Step::Rest("waits for the container engine"),
         None if !is_current => Step::Prepare,
+        None if state.awaits_snapshot(name) => Step::Rest("waits for the snapshot before its update"),
         None if lacks => Step::Rest("waits for its new volumes"),
         None if is_app => for_parts.unwrap_or(Step::Rest("has no part to start now")),
         None if stays_ended(state, actual, name, epoch) => Step::Rest("has ended (restart: no)"),

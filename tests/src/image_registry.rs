@@ -72,13 +72,18 @@ impl ImageRegistry {
 
     /// Gives the tag `latest` to a new edition. Earlier ones stay under their digests.
     pub fn publish(&self, edition: &str) -> Result<()> {
+        self.publish_as("latest", edition)
+    }
+
+    /// The same with another tag.
+    pub fn publish_as(&self, tag: &str, edition: &str) -> Result<()> {
         let tar = stdout(Command::new("sh").args(["-c", PACK]))?;
         let settings = json!({
             "Cmd": ["/bin/sleep", "infinity"],
             "Env": [format!("EDITION={edition}")],
             "Labels": { "edition": edition },
         });
-        self.publish_layers("latest", &[tar.as_slice()], &settings)
+        self.publish_layers(tag, &[tar.as_slice()], &settings)
     }
 
     /// Gives a tag, of any repository, to an image of these archives.

@@ -12,6 +12,7 @@ mod friends;
 mod home_name;
 mod idempotency;
 mod image_versions;
+mod inherited_versions;
 mod key_rotation;
 mod kit_rotation;
 mod mail;
@@ -49,6 +50,7 @@ impl State {
         let applied = self.decide(proposal.at_ms, &proposal.command);
         if applied.is_ok() {
             self.reassign_volumes();
+            self.end_overtaken_updates();
             self.forget_unused_versions();
         }
         applied.unwrap_or_else(Outcome::Refused)

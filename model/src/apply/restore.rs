@@ -47,7 +47,7 @@ impl State {
         if self.volumes_of(service).next().is_none() {
             return invalid(format!("{service} has no volume: there is nothing to restore"));
         }
-        if self.open_update(service).is_some() {
+        if self.is_update_in_the_way(service) {
             return invalid(format!("an update of {service} is under way: see `thermidor status`"));
         }
         let known = self.restores.get(service).cloned();

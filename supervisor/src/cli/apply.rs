@@ -1,6 +1,7 @@
 //! `thermidor apply`: reads home.yaml, shows what would change, asks, then applies it.
 
 mod apps;
+mod changed_images;
 
 use super::{certificates, text_file};
 use crate::api::status::{HomeStatus, RadiatorLine};
@@ -11,6 +12,7 @@ use crate::format::bytes;
 use crate::paths::Paths;
 use crate::standard_streams::write_output;
 use apps::{AppFolders, PendingCopies};
+use changed_images::{ChangedImageArgs, ChangedImages};
 use clap::Args;
 use std::collections::BTreeMap;
 use std::io::IsTerminal;
@@ -36,6 +38,8 @@ pub struct ApplyArgs {
     /// Change every service to the newest version of its image; FILE may be omitted.
     #[arg(long, conflicts_with = "dry_run")]
     pull: bool,
+    #[command(flatten)]
+    images: ChangedImageArgs,
 }
 
 /// What a person agrees to beforehand.
@@ -54,14 +58,20 @@ pub struct Consent {
 
 pub fn main(paths: &Paths, args: &ApplyArgs) -> Result<(), CommandError> {
     if let Some(file) = &args.file {
-        apply(paths, file, &args.consent)?;
+        apply(paths, file, &args.consent, &args.images)?;
     }
     if args.pull { renew_images(paths) } else { Ok(()) }
 }
 
-fn apply(paths: &Paths, file: &Path, consent: &Consent) -> Result<(), CommandError> {
+fn apply(
+    paths: &Paths,
+    file: &Path,
+    consent: &Consent,
+    images: &ChangedImageArgs,
+) -> Result<(), CommandError> {
     let mut proposal = Proposal::of(paths, file, read(file)?, consent.keep_overrides)?;
     proposal.show(&[]);
+    let updates = ChangedImages::shown(&proposal.state, &proposal.spec, images)?;
     if consent.dry_run || (proposal.difference.is_empty() && proposal.contexts.is_empty()) {
         return proposal.ensure_not_refused();
     }
@@ -72,7 +82,7 @@ fn apply(paths: &Paths, file: &Path, consent: &Consent) -> Result<(), CommandErr
     let copies = std::mem::take(&mut proposal.copies);
     proposal.execute(paths)?;
     eprintln!("Applied. `thermidor status` shows how the home follows.");
-    copies.run(paths)
+    updates.follow(paths, || copies.run(paths))
 }
 
 /// Changes the home to the newest images. That takes as long as downloading and building them here.

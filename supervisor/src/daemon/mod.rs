@@ -180,7 +180,7 @@ fn handlers(here: &Arc<OnceLock<Arc<Context>>>) -> BTreeMap<&'static str, Handle
             image_handover::KIND,
             handler(here, |c, from, body| async move { c.images.answer(from, body).await }),
         ),
-        (updates::KIND, handler(here, |c, _, body| async move { c.updates.answer_member(&body) })),
+        (updates::KIND, handler(here, |c, _, body| async move { c.updates.answer_member(&body).await })),
         (mail::KIND, handler(here, |c, _, body| async move { mail::answer_member(&c.mail(), body).await })),
         ("trim", handler(here, |c, _, body| async move { trim::answer(&c.paths, body).await })),
         ("snapshot", handler(here, |c, _, body| async move { snapshots::answer(&c.paths, body).await })),

@@ -20,6 +20,7 @@ mod heat;
 mod home_assistant;
 mod host_path_volumes;
 mod hostile_input;
+mod image_versions;
 mod incomplete_backup;
 mod interrupted_demo;
 mod join_again;

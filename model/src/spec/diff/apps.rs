@@ -13,8 +13,6 @@ use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 
 const APP_RESTARTS: &str = "the app restarts";
-const OTHER_IMAGE: &str =
-    "the app restarts; no snapshot is taken, so only a backup undoes what it does to the data";
 
 /// Compose's keys for the fields that have other names.
 const KEYS: [(&str, &str); 12] = [
@@ -171,7 +169,7 @@ fn fields(part: &PartSpec) -> BTreeMap<String, Value> {
 
 fn part_fields(what: &str, was: &PartSpec, now: &PartSpec, out: &mut Difference) {
     let image = |part: &PartSpec| part.image.clone().unwrap_or_default();
-    out.field(format!("{what}.image"), image(was), image(now), OTHER_IMAGE);
+    out.field(format!("{what}.image"), image(was), image(now), APP_RESTARTS);
     by_name(&format!("{what}.environment"), &was.environment, &now.environment, out);
     set(format!("{what}.ports"), &was.ports, &now.ports, port_text, "", out);
     let (had, has) = (&was.options.devices, &now.options.devices);
@@ -340,8 +338,7 @@ mod tests {
         part.ports.push(AppPort { published: 53, target: 53, udp: true });
         app.files_hash = Some("another".into());
         let lines = [
-            "~ apps.wiki.web.image: example/web:1 -> example/web:2  (the app restarts; no snapshot is taken, so only a backup \
-             undoes what it does to the data)",
+            "~ apps.wiki.web.image: example/web:1 -> example/web:2  (the app restarts)",
             "+ apps.wiki.web.environment.PASSWORD  (the app restarts)",
             "+ apps.wiki.web.ports: 53:53/udp",
             "~ apps.wiki.web.command  (the app restarts)",

@@ -201,6 +201,7 @@ mod tests {
             snapshot: None,
             keeps_data: false,
             why: String::new(),
+            applied: None,
         };
         state.updates.insert(wiki.clone(), update);
         assert!(open_epoch(&state, 1, &shared, &wiki).unwrap_err().starts_with("wiki is being updated"));
