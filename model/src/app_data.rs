@@ -85,6 +85,11 @@ impl State {
         !self.awaited_contents(app).is_empty()
     }
 
+    /// Whether an app can't have run yet, because it has waited for data from the start.
+    pub fn awaits_first_data(&self, app: &ServiceName) -> bool {
+        self.awaits_data(app) && !self.settled_contents(app).contains_key(UNNAMED)
+    }
+
     /// "waits for ./data: …", with the commands that end the wait.
     pub fn awaited_data_text(&self, app: &ServiceName) -> Option<String> {
         let awaited = self.awaited_contents(app);

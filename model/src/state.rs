@@ -513,9 +513,13 @@ impl State {
         }
     }
 
-    /// The version of an image that a part of an app runs on every radiator; `None`: none is agreed.
+    /// The version of an image that a part of an app runs on every radiator; `None`: none is agreed. A part without
+    /// one of its own has that of another part with the same image.
     pub fn part_version(&self, service: &ServiceName, part: &str, image: &str) -> Option<&str> {
-        let agreed = self.part_versions.get(service)?.get(part).filter(|agreed| agreed.image == image);
+        let all = self.part_versions.get(service)?;
+        let app = self.declared_app(service).filter(|_| self.feature_level >= SAFEGUARDS_ARE_KNOWN);
+        let others = app.into_iter().flat_map(|app| app.parts.keys()).filter_map(|other| all.get(other));
+        let agreed = all.get(part).into_iter().chain(others).find(|agreed| agreed.image == image);
         agreed.map(|agreed| agreed.version.as_str())
     }
 

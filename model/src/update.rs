@@ -1,11 +1,13 @@
-//! `thermidor update`, as part of the home's state: the versions before and after, and the stage. The radiator on which the
-//! service is active does each stage; after a failover the next one continues there.
+//! An update, by `thermidor update` or by a changed image in `apply`, as part of the home's state: the versions before and
+//! after, and the stage. The radiator on which the service is active does each stage; after a failover the next one
+//! continues there.
 
 use crate::name::{NodeId, ServiceName, UnixMs};
-use crate::spec::{PartName, is_default};
-use crate::state::State;
+use crate::spec::{MountSource, PartName, ServiceSpec, is_default};
+use crate::state::{ImageVersion, State};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
 
 /// Stands for the one container of a service where an app has the name of a part.
 pub const WHOLE_SERVICE: &str = "";
@@ -19,6 +21,13 @@ pub const GOING_BACK_GRACE_MS: u64 = 600_000;
 
 /// Longest `--wait` and `--timeout`, s. Both together are well below the age at which a snapshot is given up.
 pub const UPDATE_LIMIT_MAX_S: u64 = 6 * 3600;
+
+/// `--wait` and `--timeout` unless they are given, s.
+pub const WAIT_DEFAULT_S: u64 = 60;
+pub const TIMEOUT_DEFAULT_S: u64 = 600;
+
+/// How long after its end an update may be undone, ms: no snapshot is kept for longer.
+pub const UNDO_MAX_MS: u64 = 24 * 3_600_000;
 
 /// The way out of [`UpdateStage::Swapping`], which can't be cancelled.
 pub const IF_FULL: &str =
@@ -45,6 +54,41 @@ pub struct UpdateWish {
     pub timeout_s: u64,
 }
 
+/// Another `image:` in a declaration. An image that is built may have the empty name.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ImageChange {
+    /// Or [`WHOLE_SERVICE`].
+    pub part: PartName,
+    pub old: String,
+    pub new: String,
+}
+
+impl fmt::Display for ImageChange {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let [old, new] =
+            [&self.old, &self.new].map(|name| if name.is_empty() { "a built image" } else { name });
+        f.write_str(format!("{} from {old} to {new}", self.part).trim_start())
+    }
+}
+
+/// A service as it was before `apply` changed its images.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct FormerService {
+    pub spec: ServiceSpec,
+    /// By part, or by [`WHOLE_SERVICE`].
+    pub versions: BTreeMap<PartName, ImageVersion>,
+}
+
+/// What an update has that `apply` has begun. Its wish names no versions: the declaration changes instead.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct AppliedChange {
+    pub images: Vec<ImageChange>,
+    /// Whether a person has asked for it to go back if it fails.
+    pub rolls_back: bool,
+    /// `None` once it is in force again, or never will be.
+    pub former: Option<Box<FormerService>>,
+}
+
 /// The snapshots of all of a service's volumes, taken while it was stopped.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UpdateSnapshot {
@@ -55,7 +99,7 @@ pub struct UpdateSnapshot {
 }
 
 /// An update under way, or a service's last one.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Update {
     /// Counted together with the restores, because both exchange files by their number.
     pub number: u64,
@@ -70,6 +114,8 @@ pub struct Update {
     pub keeps_data: bool,
     /// What has gone wrong; empty if nothing has.
     pub why: String,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub applied: Option<AppliedChange>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -117,6 +163,19 @@ pub enum UpdateOrder {
         stage: UpdateStage,
         result: StageResult,
     },
+    /// From `apply`: go back if the new version fails. This order and those below are known from feature level 10 on.
+    Watch {
+        wait_s: u64,
+        timeout_s: u64,
+    },
+    /// `thermidor apply --no-snapshot`
+    Waive,
+    /// `thermidor update --undo`: go back now.
+    Undo,
+    /// From `thermidor import`: the app begins with these versions.
+    Adopt {
+        versions: BTreeMap<PartName, ImageVersion>,
+    },
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -143,6 +202,10 @@ impl UpdateStage {
         }
     }
 
+    pub fn is_before_the_switch(self) -> bool {
+        matches!(self, Self::Fetching | Self::Stopping)
+    }
+
     pub fn is_over(self) -> bool {
         matches!(self, Self::Over(_))
     }
@@ -154,16 +217,51 @@ impl Update {
         self.stage == UpdateStage::Swapping || self.stage.end() == Some(UpdateEnd::WentBack)
     }
 
+    /// Whether it goes back by itself if the new version fails.
+    pub fn rolls_back(&self) -> bool {
+        self.applied.as_ref().is_none_or(|applied| applied.rolls_back)
+    }
+
+    /// The declaration to which it may still go back.
+    pub fn former(&self) -> Option<&FormerService> {
+        self.applied.as_ref()?.former.as_deref()
+    }
+
+    /// Whether it has failed, and keeps its snapshot for `--undo`.
+    pub fn awaits_undo(&self) -> bool {
+        let has_way_back = self.snapshot.is_some() && self.former().is_some();
+        has_way_back && !self.rolls_back() && self.stage.end() == Some(UpdateEnd::StaysNew)
+    }
+
+    /// Whether `--undo` is accepted.
+    pub fn can_be_undone(&self, now_ms: UnixMs) -> bool {
+        let is_tried = self.stage == UpdateStage::Trying && self.snapshot.is_some();
+        (is_tried || self.awaits_undo()) && now_ms.saturating_sub(self.since_ms) <= UNDO_MAX_MS
+    }
+
+    /// Whether another `apply` or a restore ends it, instead of being refused: a script does not expect an update.
+    pub fn gives_way(&self) -> bool {
+        self.applied.is_some() && (self.stage.is_before_the_switch() || !self.rolls_back())
+    }
+
     /// What happens or has happened, for people.
     pub fn description(&self, service: &ServiceName) -> String {
         let Self { why, wish, .. } = self;
+        let undo =
+            format!("`thermidor update {service} --undo` goes back to the version and the data from before");
+        let again =
+            if self.applied.is_some() { ". The next `apply` of the same files tries again" } else { "" };
         match self.stage {
+            UpdateStage::Fetching if self.applied.is_some() => {
+                format!("{service} is being updated: its new version waits for the images and for a snapshot")
+            }
             UpdateStage::Fetching => {
                 format!("{service} is being updated: the radiators get the new images while it runs")
             }
             UpdateStage::Stopping => format!("{service} is being updated: it stops before the switch"),
             UpdateStage::Trying => {
                 let otherwise = match self.snapshot {
+                    Some(_) if !self.rolls_back() => undo.as_str(),
                     Some(_) => "If it fails, it goes back and sets aside what is written until then",
                     None if self.keeps_data => {
                         "If it fails, it goes back to the old image and keeps all its mail"
@@ -180,7 +278,7 @@ impl Update {
             }
             UpdateStage::Cleaning(end) | UpdateStage::Over(end) => match end {
                 UpdateEnd::Good => format!("{service} was updated"),
-                UpdateEnd::Unchanged => format!("{service} was not updated, and is as before: {why}"),
+                UpdateEnd::Unchanged => format!("{service} was not updated, and is as before: {why}{again}"),
                 UpdateEnd::WentBack if self.keeps_data => format!(
                     "{service} went back to the image from before its update, with all its mail: {why}. `thermidor \
                      update {service}` tries again"
@@ -188,8 +286,11 @@ impl Update {
                 UpdateEnd::StaysNew if self.keeps_data => format!("{service} stays on the new image: {why}"),
                 UpdateEnd::WentBack => format!(
                     "{service} went back to the version and the data from before its update: {why}. What was \
-                     written while the new version ran is set aside: `thermidor status` says where"
+                     written while the new version ran is set aside: `thermidor status` says where{again}"
                 ),
+                UpdateEnd::StaysNew if self.awaits_undo() => {
+                    format!("{service} stays on the new version: {why}. For up to a day, {undo}")
+                }
                 UpdateEnd::StaysNew => format!(
                     "{service} stays on the new version, with its present data: {why}. To go back, {}",
                     self.way_back_by_hand(service)
@@ -206,8 +307,13 @@ impl Update {
         let old: BTreeSet<String> = old.collect();
         let restore = format!("run `thermidor restore {service}` with a backup from before the update");
         match old.is_empty() {
+            true if self.applied.is_some() => {
+                format!("apply the former images with `--no-snapshot`, and {restore}")
+            }
             true => restore,
-            false => format!("apply {}, and {restore}", Vec::from_iter(old).join(" and ")),
+            false => {
+                format!("apply {} with `--no-snapshot`, and {restore}", Vec::from_iter(old).join(" and "))
+            }
         }
     }
 }
@@ -221,16 +327,27 @@ impl State {
         }
     }
 
-    /// Whether any service or part runs this version of an image.
+    /// Whether any service or part runs this version of an image, or may go back to it.
     pub fn is_version_in_use(&self, version: &str) -> bool {
         let of_services = self.services.values().filter_map(|service| service.image_version.as_ref());
         let of_parts = self.part_versions.values().flat_map(BTreeMap::values);
-        of_services.chain(of_parts).any(|agreed| agreed.version == version)
+        let former = self.updates.values().filter_map(Update::former).flat_map(|it| it.versions.values());
+        of_services.chain(of_parts).chain(former).any(|agreed| agreed.version == version)
     }
 
     /// The update of a service, unless it is over.
     pub fn open_update(&self, service: &ServiceName) -> Option<&Update> {
         self.updates.get(service).filter(|update| !update.stage.is_over())
+    }
+
+    /// Whether an update is under way that other commands have to wait for.
+    pub fn is_update_in_the_way(&self, service: &ServiceName) -> bool {
+        self.open_update(service).is_some_and(|update| !update.gives_way())
+    }
+
+    /// Whether the containers of the declaration must not start yet, although those of the former one may run on.
+    pub fn awaits_snapshot(&self, service: &ServiceName) -> bool {
+        self.updates.get(service).is_some_and(|it| it.applied.is_some() && it.stage.is_before_the_switch())
     }
 
     /// Whether an update may still change the versions of a service.
@@ -261,13 +378,32 @@ impl State {
         back(self).is_some_and(|now| Some(now) != back(earlier))
     }
 
+    /// A note for each place to which a service may write, and which going back leaves as it is.
+    pub fn outside_of_snapshots(&self, service: &ServiceName) -> Vec<String> {
+        let parts = self.declared_app(service).into_iter().flat_map(|app| app.parts.values());
+        let mounts = parts.flat_map(|part| &part.mounts).filter(|mount| !mount.read_only);
+        let places = mounts.filter_map(|mount| match &mount.source {
+            MountSource::Host { path: place, .. } | MountSource::Remote { name: place, .. } => Some(place),
+            _ => None,
+        });
+        places
+            .map(|place| format!("{place} is not in the snapshot, and stays as the new version leaves it"))
+            .collect()
+    }
+
+    /// Why a service's volumes can't be put back as they were.
+    pub fn why_no_snapshots(&self, service: &ServiceName) -> Option<String> {
+        let (name, volume) = self.volumes_of(service).find(|(_, volume)| volume.driver.is_folder())?;
+        Some(format!("{name} is {}, and only replicated volumes have snapshots", volume.driver))
+    }
+
     /// Why a service can't be updated now.
     pub fn update_refusal(&self, service: &ServiceName) -> Option<String> {
         let is_declared = self.spec().is_some_and(|spec| spec.services.contains_key(service));
         let Some(placed) = self.services.get(service).filter(|_| is_declared) else {
             return Some(self.unknown_service(service));
         };
-        if self.open_update(service).is_some() {
+        if self.is_update_in_the_way(service) || self.awaits_snapshot(service) {
             return Some(format!("an update of {service} is under way: see `thermidor status`"));
         }
         if self.restores.contains_key(service) {

@@ -7,7 +7,8 @@ use crate::name::{RadiatorName, ServiceName, UnixMs, VolumeName};
 use crate::restore::RestoreStage;
 use crate::spec::{HomeSpec, RecipeSpec, ServiceSpec, unknown_apps, unknown_mail_features};
 use crate::state::{
-    APPLIED_EVENT, Declared, MailAccount, Phase, Sealed, Service, State, Volume, Weight, declared_service_of,
+    APPLIED_EVENT, Declared, MailAccount, Phase, SAFEGUARDS_ARE_KNOWN, Sealed, Service, State, Volume,
+    Weight, declared_service_of,
 };
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -72,6 +73,10 @@ impl State {
             return invalid(why);
         }
         self.home = Some(spec.home.clone());
+        if self.feature_level >= SAFEGUARDS_ARE_KNOWN {
+            self.begin_applied_updates(at, spec);
+            self.inherit_versions(spec);
+        }
         self.rename_accounts(spec);
         self.rename_backups(spec);
         self.rename_stopped(spec);
@@ -277,7 +282,12 @@ impl State {
     }
 
     fn declare_contexts(&mut self, spec: &HomeSpec, contexts: &BTreeMap<String, SharedBytes>) {
-        let used: BTreeSet<String> = spec.context_hashes().into_iter().map(|(_, hash)| hash).collect();
+        let used: BTreeSet<String> = spec
+            .context_hashes()
+            .into_iter()
+            .chain(self.former_context_hashes())
+            .map(|(_, hash)| hash)
+            .collect();
         self.contexts.extend(contexts.iter().map(|(h, b)| (h.clone(), b.clone())));
         self.contexts.retain(|hash, _| used.contains(hash));
     }

@@ -5,6 +5,7 @@ use super::{Applied, invalid, stale};
 use crate::command::Outcome;
 use crate::name::{ServiceName, UnixMs};
 use crate::state::{ImageVersion, State, Weight};
+use crate::update::WHOLE_SERVICE;
 use std::collections::BTreeMap;
 
 impl State {
@@ -15,7 +16,8 @@ impl State {
         epoch: u64,
         image: &ImageVersion,
     ) -> Applied {
-        let running = self.services.get_mut(name).filter(|service| service.epoch == epoch);
+        let is_late = self.has_returned_from(name, WHOLE_SERVICE, &image.image);
+        let running = self.services.get_mut(name).filter(|service| service.epoch == epoch && !is_late);
         match running.filter(|service| service.version_of(&image.image).is_none()) {
             Some(service) => {
                 service.image_version = Some(image.clone());
@@ -33,7 +35,8 @@ impl State {
         image: &ImageVersion,
     ) -> Applied {
         let is_present = self.services.get(name).is_some_and(|service| service.epoch == epoch);
-        if !is_present || self.part_version(name, part, &image.image).is_some() {
+        let is_late = self.has_returned_from(name, part, &image.image);
+        if !is_present || is_late || self.part_version(name, part, &image.image).is_some() {
             return stale(format!(
                 "{name} has another epoch, or {part} a version of {}, by now",
                 image.image
@@ -43,12 +46,25 @@ impl State {
         Ok(Outcome::Done)
     }
 
+    /// Whether an update has put back a declaration without this image. Its version must not replace the former one.
+    fn has_returned_from(&self, name: &ServiceName, part: &str, image: &str) -> bool {
+        let declared = match self.declared_app(name) {
+            Some(app) => app.pulled_image(part),
+            None => self.spec().and_then(|spec| spec.services.get(name)?.image.as_deref()),
+        };
+        let changes = self.updates.get(name).and_then(|update| update.applied.as_ref());
+        declared != Some(image)
+            && changes.is_some_and(|it| it.images.iter().any(|change| change.new == image))
+    }
+
     pub(super) fn set_image_versions(
         &mut self,
         at: UnixMs,
         images: &BTreeMap<ServiceName, ImageVersion>,
     ) -> Applied {
-        if let Some(name) = images.keys().find(|name| self.is_update_undecided(name)) {
+        if let Some(name) =
+            images.keys().find(|name| self.is_update_undecided(name) && self.is_update_in_the_way(name))
+        {
             return invalid(format!(
                 "an update of {name} is under way: run the command again once it is over"
             ));

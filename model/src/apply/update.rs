@@ -1,11 +1,13 @@
 //! The stages of an update. The versions change only while the service is held, together with the stage that says which
 //! data they get. Only mail, which keeps its data, goes back while it runs.
 
+mod applied;
+
 use super::{Applied, invalid, stale};
 use crate::command::Outcome;
 use crate::name::{ServiceName, UnixMs};
 use crate::spec::{HomeSpec, ServiceSpec};
-use crate::state::{APPS_ARE_KNOWN, ImageVersion, State, Weight};
+use crate::state::{APPS_ARE_KNOWN, ImageVersion, SAFEGUARDS_ARE_KNOWN, State, Weight};
 use crate::update::{
     FIRST_BUILD, GOING_BACK_GRACE_MS, IF_FULL, StageResult, UPDATE_LIMIT_MAX_S, Update, UpdateEnd,
     UpdateOrder, UpdateSnapshot, UpdateStage, UpdateWish, WHOLE_SERVICE,
@@ -33,13 +35,34 @@ impl State {
                     _ => return stale(format!("the update of {service} has gone on meanwhile")),
                 }
             }
+            _ if self.feature_level < SAFEGUARDS_ARE_KNOWN => {
+                return invalid("a radiator with an older version does not know this yet: upgrade it first");
+            }
+            UpdateOrder::Watch { wait_s, timeout_s } => {
+                return self.watch_update(service, *wait_s, *timeout_s);
+            }
+            UpdateOrder::Waive => return self.waive_update(service),
+            UpdateOrder::Adopt { versions } => return self.adopt_versions(service, versions),
+            UpdateOrder::Undo => match self.updates.get(service).filter(|update| update.can_be_undone(at)) {
+                Some(update) => undone(update.clone()),
+                None => {
+                    return invalid(format!(
+                        "{service} has no snapshot of an update to go back to: `thermidor backup ls {service}` lists \
+                         its backups"
+                    ));
+                }
+            },
         };
         let before = self.updates.insert(service.clone(), Update { since_ms: at, ..next.clone() });
         if before.as_ref().is_some_and(|before| has_new_versions(before) != has_new_versions(&next)) {
             self.set_versions(service, &next);
         }
+        self.follow_applied_update(service);
         if let UpdateStage::Cleaning(end) = next.stage {
-            let has_failed = matches!(end, UpdateEnd::WentBack | UpdateEnd::StaysNew);
+            // The script that has applied it has ended long ago.
+            let is_unnoticed =
+                end == UpdateEnd::Unchanged && !next.rolls_back() && *order != UpdateOrder::Cancel;
+            let has_failed = is_unnoticed || matches!(end, UpdateEnd::WentBack | UpdateEnd::StaysNew);
             let weight = if has_failed { Weight::Mail } else { Weight::Note };
             self.record_event(at, weight, &format!("update/{service}"), next.description(service));
         }
@@ -74,6 +97,7 @@ impl State {
             snapshot: None,
             keeps_data: self.mail_settings(service).is_some(),
             why: String::new(),
+            applied: None,
         };
         let versions = wish.changes.values().map(|change| match change.old.as_deref() {
             Some(old) if old != FIRST_BUILD => format!("{} from {old} to {}", change.image, change.new),
@@ -116,7 +140,7 @@ impl State {
             (&was.app, &was.image, &was.build) != (&now.app, &now.image, &now.build)
                 || !was.volumes.iter().map(|m| &m.volume).eq(now.volumes.iter().map(|m| &m.volume))
         };
-        let torn = self.updates.keys().filter(|name| {
+        let torn = self.updates.keys().filter(|name| self.is_update_in_the_way(name)).filter(|name| {
             match (self.spec().and_then(|s| s.services.get(*name)), spec.services.get(*name)) {
                 (Some(was), Some(now)) => self.is_update_undecided(name) && differ(was, now),
                 (Some(_), None) => self.is_between_versions(name),
@@ -170,6 +194,9 @@ fn after(mut update: Update, at: UnixMs, epoch: u64, result: &StageResult) -> Up
             if update.snapshot.is_none() {
                 return given_up(update, "it has no snapshot");
             }
+            if !update.rolls_back() {
+                return Update { stage: UpdateStage::Cleaning(UpdateEnd::StaysNew), ..update };
+            }
             // No daemon has watched it, and people may have used it for long.
             if at.abs_diff(update.since_ms) > window_ms {
                 return given_up(update, "it has run too long to go back");
@@ -190,10 +217,17 @@ fn after(mut update: Update, at: UnixMs, epoch: u64, result: &StageResult) -> Up
     update
 }
 
+fn undone(mut update: Update) -> Update {
+    update.applied.iter_mut().for_each(|applied| applied.rolls_back = true);
+    if update.why.is_empty() {
+        update.why = "a person has asked for it".into();
+    }
+    Update { stage: UpdateStage::Copying, ..update }
+}
+
 /// Ends an update with the version that belongs to the present data.
 fn given_up(update: Update, why: &str) -> Update {
-    let is_before_the_switch = matches!(update.stage, UpdateStage::Fetching | UpdateStage::Stopping);
-    let end = if is_before_the_switch { UpdateEnd::Unchanged } else { UpdateEnd::StaysNew };
+    let end = if update.stage.is_before_the_switch() { UpdateEnd::Unchanged } else { UpdateEnd::StaysNew };
     let why = if update.why.is_empty() { why.to_owned() } else { format!("{}; {why}", update.why) };
     Update { stage: UpdateStage::Cleaning(end), why, ..update }
 }

@@ -1,6 +1,6 @@
 //! What Docker Compose has left of a project on this machine, for `thermidor import`. Nothing here deletes anything.
 
-use super::{Engine, EngineError, LABEL_HOME};
+use super::{Engine, EngineError, ImageSource, LABEL_HOME};
 use bollard::models::{
     ContainerInspectResponse, ContainerUpdateBody, MountPoint, RestartPolicy, RestartPolicyNameEnum, Volume,
 };
@@ -39,6 +39,22 @@ pub struct ProjectContainer {
     pub stop_grace_s: u64,
     /// By the path in the container.
     pub mounts: BTreeMap<PathBuf, ProjectMount>,
+    /// Its image, by the name from which it was created and by the id.
+    pub image: String,
+    pub image_id: String,
+    /// The paths that its image declares with `VOLUME`.
+    pub image_volumes: BTreeSet<PathBuf>,
+}
+
+/// The image that a part of a project has run.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct RanImage {
+    pub name: String,
+    pub id: String,
+    /// The digest by which other radiators can get it from the repository that the app declares.
+    pub digest: Option<String>,
+    /// The id of the image that has the declared name on this machine.
+    pub declared_id: Option<String>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -82,6 +98,11 @@ impl Engine {
                 found => project.containers.push(described(id, found?)),
             }
         }
+        for container in &mut project.containers {
+            let image = self.find_image(&container.image_id).await?;
+            let declared = image.and_then(|(_, image)| image.config?.volumes).unwrap_or_default();
+            container.image_volumes = declared.into_iter().map(|path| Path::new("/").join(path)).collect();
+        }
         project.containers.sort_by(|a, b| a.name.cmp(&b.name));
         for mount in project.containers.iter().flat_map(|container| container.mounts.values()) {
             if let ProjectMount::Volume(name) = mount {
@@ -95,6 +116,33 @@ impl Engine {
             }
         }
         Ok(project)
+    }
+
+    /// What a part's container has run. Without one, the image that has the `declared` name here is the best guess.
+    pub async fn ran_image(
+        &self,
+        container: Option<&ProjectContainer>,
+        declared: Option<&ImageSource>,
+    ) -> Result<Option<RanImage>, EngineError> {
+        let mut declared_id = None;
+        if let Some(source) = declared {
+            declared_id = self.find_image(&source.reference()).await?.and_then(|(_, image)| image.id);
+        }
+        let of_container = container.map(|it| (it.image.clone(), it.image_id.clone()));
+        let Some((name, id)) = of_container.or(declared.map(ImageSource::name).zip(declared_id.clone()))
+        else {
+            return Ok(None);
+        };
+        let mut digest = None;
+        if let Some(source) = declared
+            && self.find_image(&id).await?.is_some()
+        {
+            digest = self.pulled_digest(&id, source).await?;
+            if digest.is_none() {
+                digest = self.registry_digest(&id, source).await?;
+            }
+        }
+        Ok(Some(RanImage { name, id, digest, declared_id }))
     }
 
     pub async fn stop_project_container(&self, container: &ProjectContainer) -> Result<(), EngineError> {
@@ -141,6 +189,9 @@ fn described(id: String, found: ContainerInspectResponse) -> ProjectContainer {
         restarts: !matches!(policy, None | Some(RestartPolicyNameEnum::NO | RestartPolicyNameEnum::EMPTY)),
         stop_grace_s: config.stop_timeout.and_then(|s| u64::try_from(s).ok()).unwrap_or(STOP_GRACE_S),
         mounts: found.mounts.into_iter().flatten().filter_map(mounted).collect(),
+        image: config.image.unwrap_or_default(),
+        image_id: found.image.unwrap_or_default(),
+        image_volumes: BTreeSet::new(),
     }
 }
 

@@ -4,7 +4,8 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use thermidor_model::name::UnixMs;
 use thermidor_model::spec::PartName;
-use thermidor_model::update::{Update, UpdateEnd, UpdateStage, UpdateWish, VersionChange};
+use thermidor_model::state::ImageVersion;
+use thermidor_model::update::{Update, UpdateEnd, UpdateOrder, UpdateStage, UpdateWish, VersionChange};
 use thermidor_model::{ServiceName, State};
 
 /// How long `status` shows how an update has ended, ms.
@@ -28,6 +29,16 @@ pub enum UpdateRequest {
     /// The update under way, or the last one: [`UpdateLine`], or `null`.
     Show {
         service: ServiceName,
+    },
+    /// One of the orders of feature level 10. The answer is that of `Show`.
+    Order {
+        service: ServiceName,
+        order: UpdateOrder,
+    },
+    /// Why the app's radiator could not start it in these versions yet, or `null`.
+    Prepared {
+        service: ServiceName,
+        versions: BTreeMap<PartName, ImageVersion>,
     },
 }
 
@@ -81,6 +92,10 @@ impl UpdateLine {
 
     pub fn is_good(&self) -> bool {
         self.state == "updated"
+    }
+
+    pub fn has_gone_back(&self) -> bool {
+        self.state == "went-back"
     }
 }
 

@@ -8,6 +8,7 @@ pub mod copy;
 pub mod delivery;
 pub mod origins;
 pub mod placing;
+pub mod project_images;
 pub mod protocol;
 pub mod sender;
 pub mod source;

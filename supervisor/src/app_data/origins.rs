@@ -7,8 +7,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use thermidor_model::app_data::{UNNAMED, is_within};
-use thermidor_model::spec::{AppSpec, Arrival, Content, MountSource, Origin};
-use thermidor_services::docker::compose_project::{ComposeProject, ProjectMount};
+use thermidor_model::spec::{AppSpec, Arrival, Content, MountSource, Origin, PartSpec};
+use thermidor_services::docker::compose_project::{ComposeProject, ProjectContainer, ProjectMount};
 
 /// What is at an origin.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -50,6 +50,21 @@ pub fn resolve(base: &Path, path: &str) -> PathBuf {
         _ => base.join(path),
     };
     whole.components().collect()
+}
+
+fn declared_at<'a>(part: &'a PartSpec, path: &Path) -> Option<&'a MountSource> {
+    part.mounts.iter().find(|mount| Path::new(&mount.path) == path).map(|mount| &mount.source)
+}
+
+/// The path in the app's volume that a part will mount where its container has a mount.
+fn place_in_volume(name: &str, part: &PartSpec, container: &ProjectContainer, path: &Path) -> Option<String> {
+    match (declared_at(part, path), container.mounts.get(path)?) {
+        (Some(MountSource::Volume { at, .. }), _) => Some(at.clone()),
+        (None, ProjectMount::Volume(_)) if container.image_volumes.contains(path) => {
+            Some(format!("{UNNAMED}/{name}{}", path.display()))
+        }
+        _ => None,
+    }
 }
 
 pub struct AppOrigins<'a> {
@@ -134,21 +149,59 @@ impl AppOrigins<'_> {
         DataCopy::of(self.sources(origins)?, awaited.into_keys().map(str::to_owned).collect())
     }
 
-    /// The paths of this machine that running containers mount and the declaration does not have, for people.
+    /// The folders and volumes that the project's containers mount, running or not, and that the app would not get.
     pub fn undeclared_mounts(&self, app: &AppSpec) -> Vec<String> {
-        let mut all = Vec::new();
-        for container in self.project.containers.iter().filter(|container| container.is_running) {
-            let Some(part) = &container.part else { continue };
-            let declared = app.parts.get(part).map(|part| part.mounts.as_slice()).unwrap_or_default();
+        let (copied, mut all) = (self.mounted(app), Vec::new());
+        for container in &self.project.containers {
+            let Some(name) = &container.part else { continue };
             for (path, mount) in &container.mounts {
-                if let ProjectMount::Bind(origin) = mount
-                    && !declared.iter().any(|it| Path::new(&it.path) == path.as_path())
-                {
-                    all.push(format!("{} at {} in {}", origin.display(), path.display(), container.name));
+                let is_kept = match app.parts.get(name) {
+                    Some(part) => match place_in_volume(name, part, container, path) {
+                        Some(at) => copied.get(&at) == Some(&mount),
+                        None => self.stays_mounted(part, path, mount),
+                    },
+                    // Such as a job of another profile, which has only worked on the data of other parts.
+                    None => !container.is_running && copied.values().any(|other| *other == mount),
+                };
+                if !is_kept {
+                    let origin = match mount {
+                        ProjectMount::Bind(origin) => origin.display().to_string(),
+                        ProjectMount::Volume(volume) => format!("the volume {volume}"),
+                    };
+                    all.push(format!("{origin} at {} in {}", path.display(), container.name));
                 }
             }
         }
         all
+    }
+
+    /// Whether a part gets a mount of its container without a copy of its own.
+    fn stays_mounted(&self, part: &PartSpec, path: &Path, mount: &ProjectMount) -> bool {
+        match (declared_at(part, path), mount) {
+            (Some(MountSource::Host { path: declared, .. }), ProjectMount::Bind(origin)) => {
+                let real = |path: &Path| path.canonicalize().unwrap_or_else(|_| path.to_owned());
+                real(Path::new(declared)) == real(origin)
+            }
+            // A volume with a `device` may be that folder.
+            (Some(MountSource::Host { path: declared, .. }), ProjectMount::Volume(volume)) => self
+                .project
+                .volumes
+                .get(volume)
+                .is_some_and(|folder| folder.as_deref() == Ok(Path::new(declared))),
+            (Some(MountSource::Remote { .. }), ProjectMount::Volume(volume)) => {
+                self.project.volumes.get(volume).is_none_or(Result::is_err)
+            }
+            (Some(MountSource::Remote { .. }), ProjectMount::Bind(_)) => false,
+            (Some(_), _) => true,
+            (None, _) => self.is_lent(part, path, mount),
+        }
+    }
+
+    /// Whether a part has a mount by `volumes_from:`.
+    fn is_lent(&self, part: &PartSpec, path: &Path, mount: &ProjectMount) -> bool {
+        let lends = |name: &String| part.volumes_from.iter().any(|(lender, _)| lender == name);
+        let mut lenders = self.project.containers.iter().filter(|it| it.part.as_ref().is_some_and(lends));
+        lenders.any(|lender| lender.mounts.get(path) == Some(mount))
     }
 
     fn unsettled<'s>(&'s self, app: &'s AppSpec) -> impl Iterator<Item = (&'s String, &'s Content)> {
@@ -171,14 +224,9 @@ impl AppOrigins<'_> {
                 continue;
             };
             for (path, mount) in &container.mounts {
-                let declared =
-                    part.mounts.iter().find(|declared| Path::new(&declared.path) == path.as_path());
-                let at = match (declared.map(|declared| &declared.source), mount) {
-                    (Some(MountSource::Volume { at, .. }), _) => at.clone(),
-                    (None, ProjectMount::Volume(_)) => format!("{UNNAMED}/{name}{}", path.display()),
-                    _ => continue,
-                };
-                all.entry(at).or_insert(mount);
+                if let Some(at) = place_in_volume(name, part, container, path) {
+                    all.entry(at).or_insert(mount);
+                }
             }
         }
         all

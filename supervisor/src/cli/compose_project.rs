@@ -3,10 +3,11 @@
 use super::arguments::runtime;
 use super::processes::engine_socket;
 use crate::paths::Paths;
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use thermidor_model::spec::{AppSpec, Origin};
-use thermidor_services::docker::compose_project::ComposeProject;
-use thermidor_services::docker::{Engine, EngineConfig};
+use thermidor_model::spec::{AppSpec, Origin, PartName};
+use thermidor_services::docker::compose_project::{ComposeProject, RanImage};
+use thermidor_services::docker::{Engine, EngineConfig, ImageSource};
 use tokio::runtime::Runtime;
 
 /// The daemon's engine, unless Docker's own commands are told another one of this machine.
@@ -33,5 +34,26 @@ impl ProjectEngine {
             _ => None,
         });
         Ok(self.runtime.block_on(self.engine.compose_project(&app.project, folder, named.collect()))?)
+    }
+
+    /// What each part has run, as far as Docker knows.
+    pub fn ran_images(
+        &self,
+        app: &AppSpec,
+        project: &ComposeProject,
+    ) -> anyhow::Result<BTreeMap<PartName, RanImage>> {
+        let mut all = BTreeMap::new();
+        for (name, part) in &app.parts {
+            let of_part = project.containers.iter().filter(|it| it.part.as_ref() == Some(name));
+            let container = of_part.max_by_key(|it| it.is_running);
+            let declared = app.pulled_image(name).map(|image| ImageSource::Pull {
+                reference: image.to_owned(),
+                version: None,
+                platform: part.options.platform.clone(),
+            });
+            let ran = self.runtime.block_on(self.engine.ran_image(container, declared.as_ref()))?;
+            all.extend(ran.map(|ran| (name.clone(), ran)));
+        }
+        Ok(all)
     }
 }

@@ -4,9 +4,13 @@
 use super::arguments::refused;
 use super::compose_project::ProjectEngine;
 use super::data_copy::{CopyConnection, say, warn_of_kept, warn_of_skipped};
+use super::update::send_order;
+use crate::api::updates::UpdateRequest;
 use crate::api::{CommandError, Request, client};
 use crate::app_data::copy::DataCopy;
 use crate::app_data::origins::AppOrigins;
+use crate::app_data::project_images::{FirstVersions, first_versions};
+use crate::app_data::sender::{CopyInterrupted, Destination};
 use crate::app_data::takeover::{OldContainers, stop_order, take_over};
 use crate::cli::output::{confirmed, print_line};
 use crate::format::bytes;
@@ -19,6 +23,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 use thermidor_model::app_data::needs_import;
 use thermidor_model::spec::{AppSpec, nearest};
+use thermidor_model::update::UpdateOrder;
 use thermidor_model::{ServiceName, State};
 use thermidor_services::docker::compose_project::ProjectContainer;
 use tokio::signal::unix::{SignalKind, signal};
@@ -61,7 +66,9 @@ pub fn main(paths: &Paths, args: &ImportArgs) -> Result<(), CommandError> {
         let text = format!("Docker on this machine has nothing of the Compose project {}", app.project);
         return Err(CommandError::new(text).with_hint(format!("run this where the project is; {without}")));
     }
+    let first = first_versions(&state, name, app, &engine.ran_images(app, &project).map_err(refused)?);
     show(&copy, &project.containers);
+    first.shown.iter().for_each(|line| print_line(line));
     warn_of_skipped(name, &copy);
     let volume = state.volumes.get(name.as_str()).filter(|volume| !volume.driver.is_folder());
     if let Some(why) = volume.and_then(|volume| copy.size_refusal(name, volume.size_bytes)) {
@@ -82,12 +89,25 @@ pub fn main(paths: &Paths, args: &ImportArgs) -> Result<(), CommandError> {
         }
         say(&format!("warning: {text}. To bring it along, {how}\n"));
     }
-    if !agreed(args, if undeclared.is_empty() { "Import?" } else { "Import without these mounts?" })? {
+    for words in &first.unlike {
+        say(&format!("warning: {name} may open its data with another version: {words}\n"));
+    }
+    let question = match (undeclared.is_empty(), first.unlike.is_empty()) {
+        (true, true) => "Import?",
+        (true, false) => "Import with these images?",
+        (false, true) => "Import without these mounts?",
+        (false, false) => "Import with these images, and without these mounts?",
+    };
+    if !agreed(args, question)? {
         return Ok(());
+    }
+    if !first.versions.is_empty() {
+        send_order(paths, name, UpdateOrder::Adopt { versions: first.versions.clone() })?;
     }
     let old = DockerContainers { engine: &engine, app };
     let mut to = CopyConnection::new(paths, name, &copy);
-    let imported = import(&mut copy, &mut to, &old, &project.containers);
+    let imported =
+        import(&mut copy, &mut to, &old, &project.containers, |to| until_prepared(paths, name, &first, to));
     to.end_stage();
     warn_of_kept(name, &copy);
     imported.map_err(|e| {
@@ -117,8 +137,8 @@ fn waiting_app<'a>(
     if awaited.is_empty() {
         return Err(CommandError::new(format!("{name} has its data already, and nothing is copied over that")).with_hint(
             format!(
-                "to begin again, take {name} out of home.yaml and apply that, delete its data with `thermidor volume rm \
-                 {name}`, and apply it again on the machine where Docker has the project"
+                "to import the project again, give the app another name under `apps:`, and apply that on the machine \
+                 where Docker has the project. The volume {name} is kept, with all that the app has written"
             ),
         ));
     }
@@ -126,7 +146,7 @@ fn waiting_app<'a>(
         return Err(CommandError::new(format!("{name} is being restored"))
             .with_hint(format!("wait for that, or run `thermidor restore {name} --cancel` first")));
     }
-    if state.open_update(name).is_some() {
+    if state.open_update(name).is_some() && !state.awaits_snapshot(name) {
         return Err(CommandError::new(format!("{name} is being updated"))
             .with_hint(format!("wait for that, or run `thermidor update {name} --cancel` first")));
     }
@@ -173,15 +193,36 @@ fn start_empty(paths: &Paths, args: &ImportArgs, state: &State) -> Result<(), Co
     Ok(())
 }
 
+/// Waits until the app's radiator has the project's images, so that the app can start when the project has stopped.
+fn until_prepared(
+    paths: &Paths,
+    name: &ServiceName,
+    first: &FirstVersions,
+    to: &mut CopyConnection<'_>,
+) -> anyhow::Result<()> {
+    if first.versions.is_empty() {
+        return Ok(());
+    }
+    let ask = UpdateRequest::Prepared { service: name.clone(), versions: first.versions.clone() };
+    let request = Request::Update { ask };
+    while let Some(why) = client::ask_for::<Option<String>>(paths, &request).unwrap_or_else(|e| Some(e.text))
+    {
+        to.wait(&CopyInterrupted(why))?;
+    }
+    Ok(())
+}
+
 fn import(
     copy: &mut DataCopy,
     to: &mut CopyConnection<'_>,
     old: &DockerContainers<'_>,
     containers: &[ProjectContainer],
+    until_prepared: impl FnOnce(&mut CopyConnection<'_>) -> anyhow::Result<()>,
 ) -> anyhow::Result<()> {
     say(&format!("Copying {}. The project is not touched until that is done.\n", bytes(copy.bytes())));
     let began = Instant::now();
     copy.in_use(to)?;
+    until_prepared(to)?;
     to.show_as_checked();
     if began.elapsed() >= LONG_PASS && containers.iter().any(|container| container.is_running) {
         copy.in_use(to)?;
@@ -190,8 +231,10 @@ fn import(
     // That may have taken hours.
     let now = old.containers()?;
     ensure!(
-        now.iter().map(|it| &it.mounts).eq(containers.iter().map(|it| &it.mounts)),
-        "the project's containers were replaced by others with other volumes"
+        now.iter()
+            .map(|it| (&it.mounts, &it.image_id))
+            .eq(containers.iter().map(|it| (&it.mounts, &it.image_id))),
+        "the project's containers were replaced by others with other volumes or images"
     );
     to.patience = STOPPED_PATIENCE;
     old.cancel_at_signals(&to.is_cancelled)?;

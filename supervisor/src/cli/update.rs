@@ -5,11 +5,13 @@ use super::output::{Format, Output, confirmed, print, print_line, table};
 use crate::api::status::VERSION;
 use crate::api::updates::{UpdateLine, UpdateOffer, UpdateRequest};
 use crate::api::{CommandError, Request, client};
+use crate::clock::unix_ms;
 use crate::paths::Paths;
 use clap::Args;
 use std::time::{Duration, Instant};
-use thermidor_model::ServiceName;
-use thermidor_model::update::{UPDATE_LIMIT_MAX_S, UpdateWish};
+use thermidor_model::app_data::needs_import;
+use thermidor_model::update::{UPDATE_LIMIT_MAX_S, UpdateOrder, UpdateWish};
+use thermidor_model::{ServiceName, State};
 
 const LOOK_EVERY: Duration = Duration::from_millis(250);
 
@@ -23,15 +25,14 @@ pub struct UpdateArgs {
     /// Show what is newer, and change nothing.
     #[arg(long)]
     check: bool,
-    /// How long the new version must stay healthy.
-    #[arg(long, value_name = "DURATION", default_value = "1m")]
-    wait: String,
-    /// How long the new version may take to become healthy.
-    #[arg(long, value_name = "DURATION", default_value = "10m")]
-    timeout: String,
+    #[command(flatten)]
+    limits: UpdateLimits,
     /// End the update that is under way; the version that the home has now stays.
     #[arg(long, requires = "app", conflicts_with = "check")]
     cancel: bool,
+    /// Go back to the version and the data from before an update that is being tried, or that failed after `apply`.
+    #[arg(long, requires = "app", conflicts_with_all = ["check", "cancel"])]
+    undo: bool,
     /// Do not ask for confirmation.
     #[arg(long, short)]
     yes: bool,
@@ -42,10 +43,36 @@ pub struct UpdateArgs {
     output: Output,
 }
 
+#[derive(Debug, Args)]
+pub struct UpdateLimits {
+    /// How long the new version must stay healthy.
+    #[arg(long, value_name = "DURATION", default_value = "1m")]
+    wait: String,
+    /// How long the new version may take to become healthy.
+    #[arg(long, value_name = "DURATION", default_value = "10m")]
+    timeout: String,
+}
+
+impl UpdateLimits {
+    /// `--wait` and `--timeout`.
+    pub fn seconds(&self) -> Result<(u64, u64), CommandError> {
+        Ok((limit_s(&self.wait)?, limit_s(&self.timeout)?))
+    }
+
+    pub fn promise(&self) -> String {
+        format!(
+            "It must then become healthy within {} and stay so for {}. Otherwise it goes back to the snapshot, and what \
+             was written since is set aside.",
+            self.timeout, self.wait
+        )
+    }
+}
+
 pub fn main(paths: &Paths, args: &UpdateArgs) -> Result<(), CommandError> {
     let format = if args.json { Format::Json } else { args.output.format };
     let (mut offers, mut ends) = (Vec::new(), Vec::new());
-    let done = match args.app.clone().filter(|_| args.cancel) {
+    let done = match args.app.clone().filter(|_| args.cancel || args.undo) {
+        Some(service) if args.undo => undo(paths, &service, args.yes, &mut ends),
         Some(service) => {
             client::ask_for(paths, &request(UpdateRequest::Cancel { service })).map(|line: UpdateLine| {
                 eprintln!("{}.", line.text);
@@ -53,7 +80,7 @@ pub fn main(paths: &Paths, args: &UpdateArgs) -> Result<(), CommandError> {
             })
         }
         None => {
-            let limits = (limit_s(&args.wait)?, limit_s(&args.timeout)?);
+            let limits = args.limits.seconds()?;
             offers = client::wait_for(paths, &request(UpdateRequest::Check { service: args.app.clone() }))?;
             match format {
                 Format::Table => print_line(&offers_text(&offers)),
@@ -128,11 +155,7 @@ fn update_all(
     let due: Vec<_> =
         offers.iter().filter(|o| !args.check && o.errors.is_empty() && !o.changes.is_empty()).collect();
     if !due.is_empty() {
-        eprintln!(
-            "Each one stops for a snapshot, and must then become healthy within {} and stay so for {}. Otherwise it \
-             goes back to the snapshot, and what was written since is set aside.",
-            args.timeout, args.wait
-        );
+        eprintln!("Each one stops for a snapshot. {}", args.limits.promise());
         if !args.yes && !confirmed("Update?")? {
             return Err(CommandError::new("nothing was updated").with_hint("answer `y`, or give `--yes`"));
         }
@@ -154,9 +177,61 @@ fn update_all(
     Err(CommandError::new(format!("{} {what}", failed.join(", "))))
 }
 
+fn undo(
+    paths: &Paths,
+    service: &ServiceName,
+    yes: bool,
+    ends: &mut Vec<UpdateLine>,
+) -> Result<(), CommandError> {
+    // Nobody is asked about what is refused anyway.
+    let state: State = client::ask_for(paths, &Request::State)?;
+    if !yes && state.updates.get(service).is_some_and(|update| update.can_be_undone(unix_ms())) {
+        eprintln!(
+            "{service} goes back to the snapshot from before its update. What was written since is set aside."
+        );
+        if !confirmed("Go back?")? {
+            return Err(CommandError::new("nothing was changed").with_hint("answer `y`, or give `--yes`"));
+        }
+    }
+    let begun = send_order(paths, service, UpdateOrder::Undo)?;
+    ends.extend(follow_order(paths, service, begun)?);
+    match ends.iter().all(UpdateLine::has_gone_back) {
+        true => Ok(()),
+        false => Err(CommandError::new(format!("{service} could not go back"))),
+    }
+}
+
+/// Returns the service's update, as it is afterwards.
+pub fn send_order(
+    paths: &Paths,
+    service: &ServiceName,
+    order: UpdateOrder,
+) -> Result<Option<UpdateLine>, CommandError> {
+    client::ask_for(paths, &request(UpdateRequest::Order { service: service.clone(), order }))
+}
+
+/// Follows the update that [`send_order`] has returned. `None`: it waits for another command.
+pub fn follow_order(
+    paths: &Paths,
+    service: &ServiceName,
+    line: Option<UpdateLine>,
+) -> Result<Option<UpdateLine>, CommandError> {
+    let line =
+        line.ok_or_else(|| CommandError::new(format!("the update of {service} is no longer known")))?;
+    let state: State = client::ask_for(paths, &Request::State)?;
+    if state.overrides.stopped.contains(service) {
+        eprintln!("{}. This goes on after `thermidor service start {service}`.", line.text);
+    } else if needs_import(&state.awaited_contents(service)) {
+        eprintln!("{}. This goes on after `thermidor import {service}`.", line.text);
+    } else {
+        return follow(paths, service, line).map(Some);
+    }
+    Ok(None)
+}
+
 /// Prints each stage, and returns the last one.
 fn follow(paths: &Paths, service: &ServiceName, mut line: UpdateLine) -> Result<UpdateLine, CommandError> {
-    eprintln!("{}. This goes on if the command is ended.", line.text);
+    eprintln!("{}.{}", line.text, if line.over { "" } else { " This goes on if the command is ended." });
     let mut heard = Instant::now();
     while !line.over {
         std::thread::sleep(LOOK_EVERY);

@@ -125,7 +125,8 @@ fn without_the_snapshot_it_stays_on_the_new_version_and_names_the_way_back() {
     assert_eq!(
         state.events.back().unwrap().text,
         "mail stays on the new version, with its present data: it ends; its snapshot is lost. To go back, apply \
-         `image: notes:1@sha256:a`, and run `thermidor restore mail` with a backup from before the update"
+         `image: notes:1@sha256:a` with `--no-snapshot`, and run `thermidor restore mail` with a backup from before \
+         the update"
     );
     let never_taken = after_stages("db", &[StageResult::Done, StageResult::Done, failed()]);
     assert_eq!(stage(&never_taken), UpdateStage::Cleaning(UpdateEnd::StaysNew));

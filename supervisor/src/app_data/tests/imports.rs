@@ -6,7 +6,9 @@ use crate::app_data::takeover::{OldContainers, stop_order, take_over};
 use std::cell::RefCell;
 use std::path::PathBuf;
 use thermidor_model::app_data::{UNNAMED, needs_import};
-use thermidor_model::spec::{AppSpec, Arrival, Condition, Content, Dependency, Origin, PartSpec};
+use thermidor_model::spec::{
+    AppSpec, Arrival, Condition, Content, Dependency, MountSource, Origin, PartSpec,
+};
 use thermidor_services::docker::compose_project::{ProjectContainer, ProjectMount};
 
 const AWAITED: [&str; 3] = ["folder/data", UNNAMED, "volumes/db"];
@@ -42,6 +44,7 @@ fn held() -> (TwoEnds, AppliedApp) {
         });
     }
     home.project.containers[0].mounts.insert("/var/cache".into(), ProjectMount::Volume("3f9a".into()));
+    home.project.containers[0].image_volumes.insert("/var/cache".into());
     home.apply(&ends, wiki()).unwrap();
     (ends, home)
 }
@@ -129,4 +132,56 @@ fn a_mount_that_only_the_running_project_has_is_named() {
         home.project.containers[1].mounts.insert(path.into(), ProjectMount::Bind(origin.into()));
     }
     assert_eq!(home.origins(&ends).undeclared_mounts(home.declared()), ["/srv/photos at /photos in web"]);
+}
+
+#[test]
+fn every_mount_that_would_stay_behind_is_named_and_none_is_copied_to_where_nothing_mounts_it() {
+    let (ends, mut home) = held();
+    put(&ends.here, "docker/wiki_uploads/photo", "early");
+    home.project.volumes.insert("wiki_uploads".into(), Ok(ends.here.join("docker/wiki_uploads")));
+    let volume = |name: &str| ProjectMount::Volume(name.into());
+    let stopped = |name: &str, part: &str, path: &str, mount| ProjectContainer {
+        name: name.into(),
+        part: Some(part.into()),
+        mounts: [(path.into(), mount)].into(),
+        image_volumes: ["/var/cache".into()].into(),
+        ..Default::default()
+    };
+    let containers = &mut home.project.containers;
+    containers[1].mounts.insert("/uploads".into(), volume("wiki_uploads"));
+    containers[1].mounts.insert("/var/cache".into(), volume("3f9a"));
+    containers.extend([
+        stopped("db-2", "db", "/var/cache", volume("77b0")),
+        stopped("web-2", "web", "/photos", ProjectMount::Bind("/srv/photos".into())),
+        stopped("search", "search", "/var/cache", volume("c0de")),
+        stopped("dump", "dump", "/source", volume("3f9a")),
+    ]);
+    let mut app = home.declared().clone();
+    app.parts.get_mut("web").unwrap().volumes_from.push(("db".into(), false));
+    let named = [
+        "the volume wiki_uploads at /uploads in web",
+        "the volume 77b0 at /var/cache in db-2",
+        "/srv/photos at /photos in web-2",
+        "the volume c0de at /var/cache in search",
+    ];
+    assert_eq!(home.origins(&ends).undeclared_mounts(&app), named);
+    let copy = home.origins(&ends).for_import(&app).unwrap();
+    let unnamed = copy.sources.iter().map(|source| source.at.as_str()).filter(|at| at.starts_with(UNNAMED));
+    assert_eq!(unnamed.collect::<Vec<_>>(), ["unnamed/db/var/cache"]);
+}
+
+#[test]
+fn a_path_of_the_radiator_stands_only_for_the_same_folder() {
+    let (ends, mut home) = held();
+    let mut app = home.declared().clone();
+    app.parts.get_mut("web").unwrap().mounts[0].source =
+        MountSource::Host { path: "/srv/data".into(), propagation: None };
+    for (mount, named) in [
+        (ProjectMount::Bind("/srv/data".into()), 0),
+        (ProjectMount::Bind("/srv/other".into()), 1),
+        (ProjectMount::Volume("wiki_db".into()), 1),
+    ] {
+        home.project.containers[1].mounts.insert("/mnt/0".into(), mount);
+        assert_eq!(home.origins(&ends).undeclared_mounts(&app).len(), named);
+    }
 }

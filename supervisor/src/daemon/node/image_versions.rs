@@ -96,6 +96,12 @@ pub fn images_of(
     }
 }
 
+fn plan_hash(containers: &Containers, service: &ServiceName) -> Option<String> {
+    let (services, apps) = containers.specs.all_plans();
+    let of_service = services.get(service).and_then(|plan| Some(plan.as_ref().ok()?.hash()));
+    of_service.or_else(|| Some(apps.get(service)?.as_ref().ok()?.hash()))
+}
+
 fn container_of<'a>(whole: &'a ContainerStatus, part: &str) -> Option<&'a ContainerStatus> {
     if part == WHOLE_SERVICE { Some(whole) } else { whole.parts.get(part) }
 }
@@ -108,7 +114,17 @@ pub(super) async fn ensure_not_outdated(
     service: &ServiceName,
 ) -> anyhow::Result<()> {
     let Some(update) = state.updates.get(service) else { return Ok(()) };
+    let is_current = containers.shared.lock().containers.get(service).is_some_and(|seen| seen.current);
+    anyhow::ensure!(
+        !(state.awaits_snapshot(service) && is_current),
+        "it waits for the snapshot before its update"
+    );
+    let has_returned = update.applied.is_some() && update.has_gone_back();
+    let planned = if has_returned { plan_hash(containers, service) } else { None };
     let has_other_version = |seen: &ObservedContainer| {
+        if !seen.found.running && planned.as_ref().is_some_and(|hash| *hash != seen.found.plan_hash) {
+            return true;
+        }
         update.wish.changes.iter().any(|(part, change)| {
             let agreed = state.agreed_version(service, part, &change.image).unwrap_or_default();
             container_of(&seen.found, part).is_some_and(|found| found.image_version != agreed)
@@ -308,6 +324,7 @@ mod tests {
             snapshot: None,
             keeps_data: false,
             why: String::new(),
+            applied: None,
         };
         let old = running(1).remove(&mail()).unwrap().found;
         assert!(!is_rejected(&update, &old));

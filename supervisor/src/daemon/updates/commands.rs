@@ -1,6 +1,7 @@
 //! Answers `thermidor update`.
 
 use super::daemon_parts::Updates;
+use super::prepared::PreparedQuestion;
 use crate::api::CommandError;
 use crate::api::updates::{UpdateLine, UpdateOffer, UpdateRequest};
 use crate::clock::{unix_ms, within};
@@ -11,8 +12,7 @@ use futures::future::join_all;
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use thermidor_model::spec::MountSource;
-use thermidor_model::state::{APPS_ARE_KNOWN, Role};
+use thermidor_model::state::{APPS_ARE_KNOWN, Role, SAFEGUARDS_ARE_KNOWN};
 use thermidor_model::update::{UpdateOrder, VersionChange};
 use thermidor_model::{Command, ServiceName, State};
 use thermidor_services::docker::ImageSource;
@@ -20,7 +20,8 @@ use thermidor_services::docker::ImageSource;
 impl Updates {
     pub async fn answer(&self, state: &State, request: UpdateRequest) -> Result<Value, CommandError> {
         let node = &self.containers.node;
-        if node.identity().own.role == Role::Witness {
+        let needs_images = !matches!(request, UpdateRequest::Order { .. } | UpdateRequest::Show { .. });
+        if node.identity().own.role == Role::Witness && needs_images {
             return Err(CommandError::new("a witness runs no services, so it can't look for their images")
                 .with_hint("run `thermidor update` on a radiator"));
         }
@@ -32,6 +33,11 @@ impl Updates {
             UpdateRequest::Show { service } => return line(state, &service),
             UpdateRequest::Begin { service, wish } => (service, UpdateOrder::Begin { wish }),
             UpdateRequest::Cancel { service } => (service, UpdateOrder::Cancel),
+            _ if state.feature_level < SAFEGUARDS_ARE_KNOWN => return Err(older_member()),
+            UpdateRequest::Order { service, order } => (service, order),
+            UpdateRequest::Prepared { service, versions } => {
+                return to_json(&self.ask_active(state, PreparedQuestion { service, versions }).await);
+            }
         };
         propose_command(node, Command::Update { service: service.clone(), order }).await?;
         let state = self.current_state().await?;
@@ -97,7 +103,7 @@ impl Updates {
                     self.without_snapshot(state, service).map(|why| format!("there is no way back: {why}"))
                 }
             });
-            notes.extend(outside_of_the_snapshot(state, service));
+            notes.extend(state.outside_of_snapshots(service));
         }
         UpdateOffer { service: service.clone(), changes, notes: notes.into_iter().collect(), errors }
     }
@@ -122,17 +128,4 @@ fn left_out(image: &ImageSource, service: &ServiceName, is_named: bool) -> Optio
             Some(format!("{reference} has no common version: it has not run yet, or was loaded by hand"))
         }
     }
-}
-
-/// A note for each place outside of its volume to which an app may write.
-fn outside_of_the_snapshot(state: &State, service: &ServiceName) -> Vec<String> {
-    let app = state.spec().and_then(|spec| spec.services.get(service)?.app.as_deref());
-    let mounts = app.into_iter().flat_map(|app| app.parts.values()).flat_map(|part| &part.mounts);
-    let places = mounts.filter(|mount| !mount.read_only).filter_map(|mount| match &mount.source {
-        MountSource::Host { path: place, .. } | MountSource::Remote { name: place, .. } => Some(place),
-        _ => None,
-    });
-    places
-        .map(|place| format!("{place} is not in the snapshot, and stays as the new version leaves it"))
-        .collect()
 }

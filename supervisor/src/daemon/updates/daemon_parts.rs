@@ -28,9 +28,8 @@ pub struct Updates {
 impl Updates {
     /// Why a service's data can't be put back as it was.
     pub(super) fn without_snapshot(&self, state: &State, service: &ServiceName) -> Option<String> {
-        if let Some((name, volume)) = state.volumes_of(service).find(|(_, volume)| volume.driver.is_folder())
-        {
-            return Some(format!("{name} is {}, and only replicated volumes have snapshots", volume.driver));
+        if let Some(why) = state.why_no_snapshots(service) {
+            return Some(why);
         }
         let found = self.containers.shared.lock();
         let has_own = found.containers.get(service).is_some_and(|seen| !seen.found.unkept.is_empty());

@@ -1,6 +1,7 @@
 //! The images of an update: every radiator that stands by gets the new ones first, and those that lose are removed last.
 
 use super::daemon_parts::{ImageProgress, Updates};
+use super::prepared::PreparedQuestion;
 use crate::daemon::node::image_versions::images_of;
 use bytes::Bytes;
 use futures::future::join_all;
@@ -9,7 +10,8 @@ use thermidor_model::update::{StageResult, Update, UpdateEnd};
 use thermidor_model::{NodeId, ServiceName, State};
 use tracing::{debug, info};
 
-/// The name of the request between members. Its body is an update's number, and its answer an [`ImageProgress`].
+/// The name of the request between members. Its body is an update's number, and its answer an [`ImageProgress`]; or the
+/// body is a `PreparedQuestion`.
 pub const KIND: &str = "update-images";
 
 const ASK_EVERY: Duration = Duration::from_millis(500);
@@ -46,10 +48,32 @@ impl Updates {
         }
     }
 
-    /// Answers the active radiator.
-    pub fn answer_member(&self, body: &[u8]) -> Result<Bytes, String> {
-        let number = serde_json::from_slice(body).map_err(|e| e.to_string())?;
-        serde_json::to_vec(&self.fetch(number)).map(Bytes::from).map_err(|e| e.to_string())
+    /// Why the active radiator could not start an app in these versions yet.
+    pub(super) async fn ask_active(&self, state: &State, question: PreparedQuestion) -> Option<String> {
+        let service = &question.service;
+        let Some(active) = state.services.get(service).and_then(|placed| placed.active) else {
+            return Some(format!("{service} has no radiator yet; `thermidor explain {service}` says why"));
+        };
+        let asked = async {
+            let body = serde_json::to_vec(&question).map_err(|e| e.to_string())?;
+            let answer = self.containers.node.call(active, KIND, body.into(), ASK_MAX).await;
+            serde_json::from_slice(&answer.map_err(|e| e.to_string())?).map_err(|e| e.to_string())
+        };
+        asked
+            .await
+            .unwrap_or_else(|why: String| Some(format!("{} does not answer: {why}", state.name_of(active))))
+    }
+
+    /// Answers another radiator.
+    pub async fn answer_member(&self, body: &[u8]) -> Result<Bytes, String> {
+        let answer = match serde_json::from_slice(body) {
+            Ok(number) => serde_json::to_vec(&self.fetch(number)),
+            Err(_) => {
+                let question: PreparedQuestion = serde_json::from_slice(body).map_err(|e| e.to_string())?;
+                serde_json::to_vec(&self.why_unprepared(&question).await)
+            }
+        };
+        answer.map(Bytes::from).map_err(|e| e.to_string())
     }
 
     /// Begins to get the images of an update, unless that has begun.

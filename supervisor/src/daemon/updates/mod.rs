@@ -4,6 +4,7 @@
 mod commands;
 mod daemon_parts;
 mod images;
+mod prepared;
 mod snapshots;
 mod time_limits;
 mod verdict;
@@ -25,8 +26,8 @@ use tracing::{info, warn};
 const AGAIN: Duration = Duration::from_secs(5);
 const ATTEMPTS_MAX: u32 = 4;
 
-/// An update's number, its stage, and the epoch in which that is done.
-type StageKey = (u64, UpdateStage, u64);
+/// An update's number, its stage, the epoch in which that is done, and whether it goes back by itself.
+type StageKey = (u64, UpdateStage, u64, bool);
 
 /// Works on updates for as long as the daemon lives. Without one it only waits.
 pub async fn run(updates: Updates) {
@@ -40,7 +41,7 @@ pub async fn run(updates: Updates) {
             let (update, placed) = (state.open_update(service)?, state.services.get(service)?);
             // A service that leaves must be able to detach its volumes.
             let is_here = placed.active == Some(node.id()) && placed.phase == Phase::Run;
-            is_here.then_some((update.number, update.stage, placed.epoch))
+            is_here.then_some((update.number, update.stage, placed.epoch, update.rolls_back()))
         };
         tasks.retain(|service, (key, task)| {
             let goes_on = due(service) == Some(*key);
@@ -76,7 +77,10 @@ impl Updates {
         let mut attempts = 0;
         let result = loop {
             let work = self.do_stage(state, service, update, epoch);
-            let why = match time_limits::limited(time_limits::of(stage, grace_s), work).await {
+            // After `apply` it may also wait for a secret, a device or a long copy, as it would without an update.
+            let is_open_ended = stage == UpdateStage::Fetching && update.applied.is_some();
+            let limit = time_limits::of(stage, grace_s).filter(|_| !is_open_ended);
+            let why = match time_limits::limited(limit, work).await {
                 Ok(result) => break result,
                 Err(e) => format!("{e:#}"),
             };
@@ -111,6 +115,9 @@ impl Updates {
         epoch: u64,
     ) -> anyhow::Result<StageResult> {
         match update.stage {
+            UpdateStage::Fetching if update.applied.is_some() => {
+                Ok(self.have_prepared(service, update).await)
+            }
             UpdateStage::Fetching => Ok(self.have_fetched(service, update).await),
             UpdateStage::Stopping => self.take_snapshots(state, service, update, epoch).await,
             UpdateStage::Trying => Ok(self.judge(state, service, update, epoch).await),

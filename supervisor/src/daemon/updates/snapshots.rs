@@ -27,6 +27,17 @@ fn snapshot_name(update: &Update, epoch: u64) -> anyhow::Result<SnapshotName> {
     Ok(SnapshotName::new(format!("{}{epoch}", prefix(update)))?)
 }
 
+/// The snapshots of earlier updates, except the last: it may be the only one from before a migration that failed.
+fn surplus(names: &[SnapshotName], number: u64) -> Vec<SnapshotName> {
+    let numbered = |name: &SnapshotName| {
+        let (number, epoch) = name.as_str().strip_prefix("update-")?.split_once('-')?;
+        Some(((number.parse::<u64>().ok()?, epoch.parse::<u64>().ok()?), name.clone()))
+    };
+    let mut earlier: Vec<_> = names.iter().filter_map(numbered).filter(|((of, _), _)| *of < number).collect();
+    earlier.sort_by_key(|(order, _)| *order);
+    earlier.into_iter().rev().skip(1).map(|(_, name)| name).collect()
+}
+
 impl Updates {
     async fn ask(
         &self,
@@ -59,6 +70,10 @@ impl Updates {
         update: &Update,
         epoch: u64,
     ) -> anyhow::Result<StageResult> {
+        if update.applied.is_some() {
+            // `apply` does not wait for the cleaning after the update before.
+            self.restores.tidy_set_aside(state, service).await?;
+        }
         let _no_start = self.restores.until_still(state, service).await?;
         if update.keeps_data {
             return Ok(StageResult::Done);
@@ -72,7 +87,7 @@ impl Updates {
             bail!("{warning}");
         }
         let name = &snapshot_name(update, epoch)?;
-        let take = |on: NodeId| async move { (on, self.take_on(state, service, on, name).await) };
+        let take = |on: NodeId| async move { (on, self.take_on(state, service, on, name, update).await) };
         let mut holders = BTreeSet::new();
         for (on, taken) in join_all(state.members_with_data(service).into_iter().map(take)).await {
             match taken {
@@ -90,9 +105,17 @@ impl Updates {
         service: &ServiceName,
         on: NodeId,
         name: &SnapshotName,
+        update: &Update,
     ) -> anyhow::Result<()> {
         let volumes: Vec<&VolumeName> = state.volumes_of(service).map(|(volume, _)| volume).collect();
         for volume in volumes {
+            // A volume has room for only a few. One that a person has mounted stays.
+            let listed = self.ask(on, volume, SnapshotCommand::List).await?;
+            let unused = listed.into_iter().filter(|one| one.mounted.is_none() && one.lost.is_none());
+            let unused: Vec<SnapshotName> = unused.map(|one| one.name).collect();
+            for name in surplus(&unused, update.number) {
+                self.ask(on, volume, SnapshotCommand::Remove { name }).await?;
+            }
             // The service has not run since an earlier attempt took it.
             if self.find(on, volume, name).await?.is_none() {
                 let taken = self.ask(on, volume, SnapshotCommand::Take { name: name.clone() }).await;
@@ -170,7 +193,7 @@ impl Updates {
         service: &ServiceName,
         update: &Update,
     ) -> anyhow::Result<StageResult> {
-        if update.keeps_data {
+        if update.keeps_data || update.awaits_undo() {
             return Ok(StageResult::Done);
         }
         let mut removals = Vec::new();
@@ -194,5 +217,17 @@ impl Updates {
             }
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn of_the_snapshots_that_earlier_updates_have_left_only_the_last_stays() {
+        let names = ["update-10-1", "update-9-2", "update-11-1", "update-by-hand", "backup"];
+        let names = names.map(|name| SnapshotName::new(name).unwrap());
+        assert_eq!(surplus(&names, 11), [names[1].clone()]);
     }
 }

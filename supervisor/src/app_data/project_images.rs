@@ -1,0 +1,142 @@
+//! The versions with which an imported app begins: those that have written the project's data, whatever the tags mean today.
+
+use std::collections::BTreeMap;
+use thermidor_model::image_name::is_same_image;
+use thermidor_model::spec::{AppSpec, PartName};
+use thermidor_model::state::{ImageVersion, SAFEGUARDS_ARE_KNOWN};
+use thermidor_model::{ServiceName, State};
+use thermidor_services::docker::compose_project::RanImage;
+
+#[derive(Debug, Default, PartialEq, Eq)]
+pub struct FirstVersions {
+    pub versions: BTreeMap<PartName, ImageVersion>,
+    /// A line for each of them.
+    pub shown: Vec<String>,
+    /// The parts that may run another version than in the project, each with both.
+    pub unlike: Vec<String>,
+}
+
+/// As Docker shortens an id.
+fn short(digest: &str) -> String {
+    digest.trim_start_matches("sha256:").chars().take(12).collect()
+}
+
+/// `ran` has the parts of which Docker has a container or an image.
+pub fn first_versions(
+    state: &State,
+    name: &ServiceName,
+    app: &AppSpec,
+    ran: &BTreeMap<PartName, RanImage>,
+) -> FirstVersions {
+    let may_adopt = state.awaits_first_data(name) && state.feature_level >= SAFEGUARDS_ARE_KNOWN;
+    let mut first = FirstVersions::default();
+    for part in app.parts.keys() {
+        let (image, found) = match (app.pulled_image(part), ran.get(part)) {
+            (Some(image), Some(found)) => (image, found),
+            (None, Some(found)) => {
+                first
+                    .unlike
+                    .push(format!("{part} ran {}, and is built again on today's base image", found.name));
+                continue;
+            }
+            (Some(image), None) if state.awaits_first_data(name) => {
+                first
+                    .unlike
+                    .push(format!("Docker does not know what {part} ran, so it gets today's {image}"));
+                continue;
+            }
+            (_, None) => continue,
+        };
+        let pinned = image.split_once('@').map(|(_, digest)| digest);
+        let gets = pinned.or(state.part_version(name, part, image));
+        let is_tagged = found.declared_id.as_ref() == Some(&found.id);
+        let version = short(found.digest.as_ref().unwrap_or(&found.id));
+        match found.digest.as_deref() {
+            Some(digest) if may_adopt && pinned.is_none() => {
+                let later = match is_same_image(&found.name, image) {
+                    true => String::new(),
+                    false => format!("; `thermidor update {name}` changes to {image}"),
+                };
+                first
+                    .shown
+                    .push(format!("= {part}: {} at {version}  (as the project ran it{later})", found.name));
+                first
+                    .versions
+                    .insert(part.clone(), ImageVersion { image: image.into(), version: digest.into() });
+            }
+            Some(digest) if gets == Some(digest) => {}
+            _ if is_tagged && (pinned.is_some() || (gets.is_none() && state.members.len() == 1)) => {}
+            _ => {
+                let instead = match (gets, &found.declared_id) {
+                    (Some(digest), _) => format!("{image} at {}", short(digest)),
+                    (None, Some(id)) => format!("what its radiator has as {image}, here {}", short(id)),
+                    (None, None) => format!("today's {image}"),
+                };
+                first.unlike.push(format!("{part} ran {} at {version}, and gets {instead}", found.name));
+            }
+        }
+    }
+    first
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use thermidor_model::app_data::UNNAMED;
+    use thermidor_model::spec::Arrival;
+    use thermidor_model::testing::{app_with_contents, declare, done, home_with_app, joined};
+
+    const IMAGE: &str = "example/web:1";
+
+    /// The app waits for its project, and its radiator has agreed on what the tag means today.
+    fn first(feature_level: u32, ran: Option<RanImage>) -> FirstVersions {
+        let (mut state, wiki) =
+            (State { feature_level, ..joined(2) }, "wiki".parse::<ServiceName>().unwrap());
+        let app = app_with_contents(&[(UNNAMED, Arrival::CopiedOnce)]);
+        let command = declare(&state, home_with_app("wiki", app.clone()));
+        done(&mut state, command);
+        let today = ImageVersion { image: IMAGE.into(), version: "sha256:3333".into() };
+        state.part_versions.insert(wiki.clone(), [("web".to_owned(), today)].into());
+        first_versions(&state, &wiki, &app, &ran.map(|ran| ("web".to_owned(), ran)).into_iter().collect())
+    }
+
+    fn ran(name: &str, digest: Option<&str>) -> Option<RanImage> {
+        let digest = digest.map(String::from);
+        Some(RanImage { name: name.into(), id: "sha256:aaaa".into(), digest, declared_id: None })
+    }
+
+    #[test]
+    fn the_app_begins_with_what_the_container_ran_also_after_its_tag_was_edited() {
+        for (name, later) in
+            [(IMAGE, ""), ("example/web:0", "; `thermidor update wiki` changes to example/web:1")]
+        {
+            let version = ImageVersion { image: IMAGE.into(), version: "sha256:1111".into() };
+            let wanted = FirstVersions {
+                versions: [("web".to_owned(), version)].into(),
+                shown: vec![format!("= web: {name} at 1111  (as the project ran it{later})")],
+                unlike: vec![],
+            };
+            assert_eq!(first(SAFEGUARDS_ARE_KNOWN, ran(name, Some("sha256:1111"))), wanted);
+        }
+    }
+
+    #[test]
+    fn a_version_that_cannot_be_handed_on_is_shown_beside_the_one_that_would_run() {
+        for (level, ran, text) in [
+            (SAFEGUARDS_ARE_KNOWN, ran("mine", None), "web ran mine at aaaa, and gets example/web:1 at 3333"),
+            (
+                SAFEGUARDS_ARE_KNOWN,
+                None,
+                "Docker does not know what web ran, so it gets today's example/web:1",
+            ),
+            (
+                9,
+                ran(IMAGE, Some("sha256:1111")),
+                "web ran example/web:1 at 1111, and gets example/web:1 at 3333",
+            ),
+        ] {
+            assert_eq!(first(level, ran), FirstVersions { unlike: vec![text.into()], ..Default::default() });
+        }
+        assert_eq!(first(9, ran(IMAGE, Some("sha256:3333"))), FirstVersions::default());
+    }
+}

@@ -1,0 +1,78 @@
+//! Whether the active radiator has created a service's containers as they are declared now. A changed image in `apply` waits
+//! for that before its snapshot, and `import` before it stops the project.
+
+use super::daemon_parts::Updates;
+use crate::daemon::node::image_versions::images_of;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use std::time::Duration;
+use thermidor_model::ServiceName;
+use thermidor_model::spec::PartName;
+use thermidor_model::state::ImageVersion;
+use thermidor_model::telemetry::Readiness;
+use thermidor_model::update::{StageResult, Update};
+
+const LOOK_EVERY: Duration = Duration::from_millis(100);
+
+/// Asks the active radiator. The answer is `null` once it could start these versions, and otherwise says why not.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct PreparedQuestion {
+    pub service: ServiceName,
+    pub versions: BTreeMap<PartName, ImageVersion>,
+}
+
+impl Updates {
+    async fn is_prepared(&self, service: &ServiceName) -> bool {
+        let seems_so = || {
+            let observed = self.containers.shared.lock();
+            let seen = observed.containers.get(service).filter(|_| observed.engine_trouble.is_none());
+            seen.is_some_and(|seen| seen.current && !seen.awaits_image && !seen.found.running)
+        };
+        if !seems_so() {
+            return false;
+        }
+        // They may have been listed under the former declaration.
+        self.containers.refresh().await;
+        seems_so()
+    }
+
+    /// The first stage of an update that `apply` has begun. Unless a person waits, an image that can't be had is asked for
+    /// again and again, while the old version runs.
+    pub(super) async fn have_prepared(&self, service: &ServiceName, update: &Update) -> StageResult {
+        let mut has_to_fetch = update.rolls_back();
+        loop {
+            if has_to_fetch && let Ok(images) = images_of(&self.containers, service) {
+                has_to_fetch = false;
+                for image in images.values() {
+                    match self.containers.engine.ensure_image(image).await {
+                        Ok(()) => {}
+                        Err(e) if e.is_temporary() => has_to_fetch = true,
+                        Err(e) => return StageResult::Failed(e.to_string()),
+                    }
+                }
+            }
+            // A folder that is copied now belongs into the snapshot: it would count as arrived after going back.
+            let awaits_data = self.containers.node.state().borrow().awaits_data(service);
+            if !awaits_data && self.is_prepared(service).await {
+                return StageResult::Done;
+            }
+            tokio::time::sleep(LOOK_EVERY).await;
+        }
+    }
+
+    pub(super) async fn why_unprepared(&self, question: &PreparedQuestion) -> Option<String> {
+        let (service, state) = (&question.service, self.containers.node.state().borrow().clone());
+        let is_known = question.versions.iter().all(|(part, wanted)| {
+            state.part_version(service, part, &wanted.image) == Some(wanted.version.as_str())
+        });
+        if is_known && self.is_prepared(service).await {
+            return None;
+        }
+        let here = state.name_of(self.containers.node.id());
+        let readiness = self.containers.shared.lock().readiness.get(service).cloned();
+        Some(match readiness {
+            Some(Readiness::Failed(why)) => format!("{here} is not ready for {service}: {why}"),
+            _ => format!("{here} gets the images that the project ran"),
+        })
+    }
+}
