@@ -19,6 +19,7 @@ pub mod folder_look;
 pub mod friends;
 pub mod heat;
 pub mod host_needs;
+pub mod image_name;
 pub mod invariants;
 pub mod lease;
 pub mod mail;

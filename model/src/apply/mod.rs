@@ -15,6 +15,7 @@ mod home_name;
 mod host_folders;
 mod idempotency;
 mod image_versions;
+mod inherited_versions;
 mod key_rotation;
 mod kit_rotation;
 mod mail;
@@ -52,6 +53,7 @@ impl State {
         let applied = self.decide(proposal.at_ms, &proposal.command);
         if applied.is_ok() {
             self.reassign_volumes();
+            self.end_overtaken_updates();
             self.forget_unused_versions();
             self.forget_unused_host_folders();
         }
