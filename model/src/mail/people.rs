@@ -11,6 +11,8 @@ use std::net::IpAddr;
 
 /// App passwords of one account. A wrong password is compared with each of them.
 pub const APP_PASSWORDS_MAX: usize = 20;
+/// The shortest password that a person may choose for an account, characters.
+pub const PASSWORD_MIN: usize = 10;
 /// Length of an app password's label, characters.
 const LABEL_MAX: usize = 40;
 /// A smaller quota is a number without its unit.

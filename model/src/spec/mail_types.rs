@@ -53,6 +53,12 @@ pub struct MailFeatures {
     /// Whether the image gets Debian's security updates by itself.
     #[serde(skip_serializing_if = "is_default")]
     pub auto_update: bool,
+    /// Recipients in other domains in an hour, for each account that has no limit of its own. 0: no limit.
+    #[serde(skip_serializing_if = "is_default")]
+    pub send_limit: Option<u32>,
+    /// The own limits of accounts in home.yaml.
+    #[serde(skip_serializing_if = "is_default")]
+    pub send_limits: BTreeMap<String, u32>,
 }
 
 /// A mail server that sends in this home's place.

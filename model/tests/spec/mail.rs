@@ -2,11 +2,15 @@
 
 use super::errors::errors;
 use std::collections::BTreeMap;
-use thermidor_model::ServiceName;
+use thermidor_model::mail::acme::{AcmeChange, acme_secret};
+use thermidor_model::mail::former_hosts::FormerHostsChange;
+use thermidor_model::mail::{MailChange, sts};
 use thermidor_model::spec::{
     HomeSpec, MailSpec, RecipeSpec, RelayUse, difference, parse, unknown_mail_features,
 };
-use thermidor_model::state::{MAIL_FEATURES_ARE_KNOWN, MailAccount, State};
+use thermidor_model::state::{MAIL_FEATURES_ARE_KNOWN, MailAccount, SAFEGUARDS_ARE_KNOWN, Sealed, State};
+use thermidor_model::testing::{declare, done, joined};
+use thermidor_model::{Command, ServiceName};
 
 const ALL: &str = r#"domains: [ Example.NET ]
 accounts:
@@ -104,6 +108,8 @@ fn each_mistake_is_one_error_with_its_line_and_a_way_out() {
         ("aliases: { family: [ a@b.example ] }", "not the address", "Sieve"),
         ("catch_all: { example.net: marie }", "not a domain of this service", "`domains:`"),
         ("quota: 10", "it must be from", "`10g`"),
+        ("send_limit: 0", "from 1 to 1000000", "`send_limit: none`"),
+        ("send_limit: 100/h", "not `100/h`", "`send_limit: 500`"),
         ("spamfilter: true", "unknown key `spamfilter`", "`spam_filter`"),
         ("certificate: letsencrypt", "`acme` or `home`", "chain: fullchain.pem"),
         (
@@ -193,4 +199,72 @@ fn aliases_may_name_accounts_that_were_made_by_command_but_no_others() {
     assert!(refused("catch_all: ann").contains("there is no account ann (did you mean `anne`?)"));
     assert!(refused("aliases: { office: anne }").contains("is taken by the account anne"));
     assert!(refused("held_by: alpes").contains("alpes is no friend"));
+}
+
+#[test]
+fn send_limits_are_read_and_shown_and_wait_for_every_member() {
+    let marie = |more: &str| format!("accounts: {{ marie: {{ password: \"secret:m\", {more} }} }}");
+    let (own, both) = (marie("send_limit: none"), marie("send_limit: none") + "\nsend_limit: 50");
+    let features = mail(&both).features;
+    assert_eq!((features.send_limit, features.send_limits["marie"]), (Some(50), 0));
+    assert!(!serde_json::to_string(&mail(ALL)).unwrap().contains("send_limit"));
+    let changes = difference(Some(&home(&marie("quota: 1g"))), &home(&both), &State::default()).to_string();
+    assert!(
+        changes.contains("marie.send_limit: none  (whoever") && changes.contains("s.send_limit: 50"),
+        "{changes}"
+    );
+
+    let at = |feature_level| State { home: "maison".parse().ok(), feature_level, ..State::default() };
+    let older =
+        |settings: &str| unknown_mail_features(&home(settings), &at(SAFEGUARDS_ARE_KNOWN - 1)).unwrap();
+    assert!(older(&both).contains("settings.send_limit`") && older(&own).contains("marie.send_limit`"));
+    assert_eq!(unknown_mail_features(&home(&both), &at(SAFEGUARDS_ARE_KNOWN)), None);
+}
+
+#[test]
+fn a_former_host_name_stays_in_the_policy_until_no_mx_record_has_it() {
+    let pages = "certificate: acme\npages: true";
+    let moved = read(
+        &file(&format!("{pages}\ndomains: [ example.org ]"))
+            .replace("domain: example.org", "domain: example.net"),
+    )
+    .0;
+    let declared = |feature_level, homes: &[&HomeSpec]| {
+        let mut state = State { feature_level, ..joined(1) };
+        for home in homes {
+            let command = declare(&state, (*home).clone());
+            done(&mut state, command);
+        }
+        state
+    };
+    let certify = |state: &mut State, host: &str| {
+        let change = AcmeChange { hostname: host.into(), chain_pem: "chain".into() };
+        state.mail.entry(name()).or_default().acme.change(&change);
+        state.secrets.insert(acme_secret(host), Sealed { nonce: [0; 12], bytes: vec![1], key: 0 });
+    };
+    let policy = |state: &State| Vec::from_iter(sts::policy(state, &name()).lines().skip(1)).join(", ");
+    let (first, other) = (home(pages), read(&file(pages).replace("example.org", "example.com")).0);
+    assert!(declared(SAFEGUARDS_ARE_KNOWN - 1, &[&first, &moved]).mail.is_empty());
+    assert!(declared(SAFEGUARDS_ARE_KNOWN, &[&first, &first, &other]).mail.is_empty(), "no domain stays");
+    let back = declared(SAFEGUARDS_ARE_KNOWN, &[&first, &moved, &first]);
+    assert_eq!(back.former_mail_hosts(&name()), ["mail.example.net"]);
+
+    let mut state = declared(SAFEGUARDS_ARE_KNOWN, &[&first, &moved]);
+    certify(&mut state, "mail.example.net");
+    assert!(policy(&state).starts_with("mode: testing"), "the former name has no public certificate");
+    certify(&mut state, "mail.example.org");
+    certify(&mut state, "mail.example.net");
+    assert_eq!(policy(&state), "mode: enforce, mx: mail.example.net, mx: mail.example.org, max_age: 86400");
+    assert_eq!(state.former_acme_hosts(&name()), ["mail.example.org"]);
+
+    state
+        .mail
+        .entry(name())
+        .or_default()
+        .former_hosts
+        .unused_since_ms
+        .insert("mail.example.org".into(), Some(u64::MAX));
+    let look = FormerHostsChange { sought: ["mail.example.org".to_owned()].into(), found: [].into() };
+    done(&mut state, Command::Mail { service: name(), change: Box::new(MailChange::FormerHosts(look)) });
+    assert_eq!(policy(&state), "mode: enforce, mx: mail.example.net, max_age: 86400");
 }

@@ -7,10 +7,15 @@
 # masters        NAME:HASH of those who may log in as ACCOUNT*NAME
 # importers      the addresses from which they may, by IMAP; `host` is the radiator of this container
 # quotas         ACCOUNT BYTES
+# send-limits    ACCOUNT RECIPIENTS, for an hour; the account * stands for all others, and 0 for no limit
 # managesieve    empty
 
+# How often an account has lost a password since the container started. people/submission-policy says what that is for.
+people_losses=0
+
 people_configure() {
-  people_addresses && people_passwords && people_masters && people_quotas && people_managesieve || return 1
+  people_addresses && people_passwords && people_masters && people_quotas && people_submission || return 1
+  people_managesieve || return 1
   chgrp dovecot "$fresh"/passwd* && chmod 0640 "$fresh"/passwd*
 }
 
@@ -118,6 +123,11 @@ service quota-warning {
 END
 }
 
+people_submission() {
+  touch "$fresh/send-limits" "$fresh/domains" && chmod 0644 "$fresh/send-limits" "$fresh/domains" || return 1
+  echo "smtpd_policy_service_policy_context = $people_losses" >> "$fresh/main.cf"
+}
+
 people_managesieve() {
   [ -e "$fresh/managesieve" ] || return 0
   cat >> "$fresh/dovecot.conf" <<'END'
@@ -135,7 +145,10 @@ END
 # An account loses its sessions when it is gone or loses a password: somebody else may know that one.
 people_follow() {
   local name names
-  [ -n "$before" ] || return 0
+  if [ -z "$before" ]; then
+    install -d -m 0755 /run/password-losses && install -d -m 0700 -o nobody -g nogroup "$state/people"
+    return
+  fi
   names=$({
     people_lost <(cut -d: -f1,2 "$before/passwd") <(cut -d: -f1,2 "$fresh/passwd")
     people_lost "$before/app-passwords" "$fresh/app-passwords"
@@ -143,8 +156,21 @@ people_follow() {
   [ -n "$names" ] || return 0
   # Dovecot looks at a file of passwords once a second. Until then a program would log in again with the old one.
   sleep 1.2
+  people_count_loss || return 1
   for name in $names; do
+    echo "$people_losses" > "/run/password-losses/.new" && mv "/run/password-losses/.new" "/run/password-losses/$name" || return 1
     if doveadm kick "$name"; then say "$name has lost a password, and so its sessions"; fi
+  done
+}
+
+# Postfix serves each new session by a process that knows the new number, and each open one by a process that does not.
+people_count_loss() {
+  local pid
+  people_losses=$((people_losses + 1))
+  sed -i "s/^\(smtpd_policy_service_policy_context =\).*/\1 $people_losses/" "$fresh/main.cf" || return 1
+  touch -d '10 seconds ago' "$fresh/main.cf" || return 1
+  for pid in "${!child[@]}"; do
+    if [ "${child[$pid]}" = Postfix ]; then kill -HUP "$pid"; fi
   done
 }
 

@@ -8,6 +8,11 @@ use std::net::IpAddr;
 /// With this name's password, the IMAP user `ACCOUNT*thermidor-import` opens any account.
 pub const IMPORT_LOGIN: &str = "thermidor-import";
 
+/// The file on the volume in which the container notes that the limit has refused a message of an account.
+pub fn refusal_file(account: &str) -> String {
+    format!("people/refused-{account}")
+}
+
 /// From where [`IMPORT_LOGIN`] works.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ImportClient {
@@ -41,6 +46,10 @@ pub struct PeopleConfig {
     pub import_clients: Vec<ImportClient>,
     /// By account, bytes.
     pub quotas: BTreeMap<String, u64>,
+    /// Recipients in other domains in an hour, for each account that has no limit of its own. 0: no limit.
+    pub send_limit: u32,
+    /// The same by account.
+    pub send_limits: BTreeMap<String, u32>,
     pub managesieve: bool,
 }
 
@@ -71,6 +80,12 @@ impl PeopleConfig {
         for (account, bytes) in &self.quotas {
             add("quotas", format!("{} {bytes}\n", word(account)?));
         }
+        if self.send_limit > 0 {
+            add("send-limits", format!("* {}\n", self.send_limit));
+        }
+        for (account, limit) in &self.send_limits {
+            add("send-limits", format!("{} {limit}\n", word(account)?));
+        }
         if self.managesieve {
             add("managesieve", String::new());
         }
@@ -78,7 +93,7 @@ impl PeopleConfig {
     }
 }
 
-fn word(text: &str) -> Result<&str, ConfigError> {
+pub(super) fn word(text: &str) -> Result<&str, ConfigError> {
     let is_plain = |b: u8| b.is_ascii_lowercase() || b.is_ascii_digit() || b".-_@".contains(&b);
     check("mail address", text, |text| !text.is_empty() && text.bytes().all(is_plain))?;
     Ok(text)

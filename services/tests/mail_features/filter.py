@@ -154,6 +154,21 @@ def signing():
         assert not headers(fetch(subject), "DKIM-Signature"), subject
 
 
+def devices() -> None:
+    """What a scanner sends to the internet leaves complete, under its account's address, and signed."""
+    scan = b"From: Scanner <scanner@home>\r\nSubject: from-a-device\r\n\r\nA page.\r\n"
+    smtp = smtplib.SMTP_SSL(server, 465, "scanner.example", context=TLS, timeout=60)
+    smtp.login("marie", "sesame")
+    assert send(smtp, "scanner@home", ["marie@example.org", "ann@elsewhere.example"], scan) == 250
+    got = fetch("from-a-device")
+    assert_signed(got)
+    assert headers(got, "From") == ['"Scanner" <marie@example.org>'], got
+    assert headers(got, "Return-Path") == ["<marie@example.org>"], got
+    for name in ["Date", "Message-ID"]:
+        assert len(headers(got, name)) == 1, got
+        assert not dkim.DKIM(got.replace(headers(got, name)[0].encode(), b"other")).verify(dnsfunc=look_up), name
+
+
 def the_servers_own():
     """Paul's rules answer, forward and refuse. Postfix writes its reports as it writes bounces."""
     for subject in ["holiday", "as-marie", "return"]:
@@ -214,6 +229,7 @@ if step == "with-names":
     try:
         until("Knot answers", lambda: look_up(b"bank.example.com", 0.2))
         signing()
+        devices()
         the_servers_own()
         checking()
         teaching()

@@ -2,6 +2,7 @@
 
 use crate::engine::mail_fixture::{config_folder, household, log, paper, serve, start};
 use crate::engine::{PATIENCE, TestEngine, name};
+use crate::submission::closed_relay;
 use std::io::Write;
 use std::net::{IpAddr, SocketAddr, UdpSocket};
 use std::time::{Duration, Instant};
@@ -73,6 +74,7 @@ async fn own_mail_is_signed_and_other_mail_is_checked_and_what_was_learned_survi
     settings.features.spam_filter = true;
     settings.features.dns = Some(MailDnsSpec { resolver: Some(names.to_string()), ..Default::default() });
     config.files = files(&settings, Some(&key));
+    config.files.extend(closed_relay());
     config.files.insert("held-mailboxes".into(), "0 alpes\n".into());
     write_config(&config_folder(&stage), &config).unwrap();
     let rules = format!(

@@ -9,3 +9,4 @@ mod filter;
 mod import;
 mod people;
 mod routes;
+mod submission;

@@ -31,6 +31,7 @@ fn people() -> PeopleConfig {
         import_clients: vec![ImportClient::Host, ImportClient::Radiator([192, 0, 2, 2].into())],
         quotas: [("paul".to_owned(), 100_000)].into(),
         managesieve: true,
+        ..PeopleConfig::default()
     }
 }
 

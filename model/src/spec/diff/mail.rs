@@ -9,11 +9,13 @@ use std::collections::BTreeSet;
 pub(super) fn compare(path: &str, was: &MailSpec, now: &MailSpec, out: &mut Difference) {
     let what = |key: &str| format!("{path}.{key}");
     domains(path, was, now, out);
-    let elsewhere = "mail programs must connect to the new name";
+    let elsewhere =
+        "mail programs must connect to the new name; `thermidor mail dns` shows the records to change";
     out.field(what("hostname"), was.hostname.clone(), now.hostname.clone(), elsewhere);
     accounts(path, was, now, out);
     shared_addresses(path, was, now, out);
     quota(what("quota"), was.features.quota_bytes, now.features.quota_bytes, out);
+    send_limit(what("send_limit"), was.features.send_limit, now.features.send_limit, out);
     let (from, to) = (exact_size_text(was.message_max_bytes), exact_size_text(now.message_max_bytes));
     out.field(what("message_max"), from, to, "");
     let certificate = |mail: &MailSpec| match &mail.certificate {
@@ -94,6 +96,8 @@ fn accounts(path: &str, was: &MailSpec, now: &MailSpec, out: &mut Difference) {
         }
         let own = |mail: &MailSpec| mail.features.quotas.get(name).copied();
         quota(format!("{}.quota", at(name)), own(was), own(now), out);
+        let own = |mail: &MailSpec| mail.features.send_limits.get(name).copied();
+        send_limit(format!("{}.send_limit", at(name)), own(was), own(now), out);
     }
 }
 
@@ -102,6 +106,17 @@ fn quota(what: String, was: Option<u64>, now: Option<u64>, out: &mut Difference)
     let text = |bytes: Option<u64>| bytes.map_or_else(String::new, exact_size_text);
     let consequence =
         if is_tighter { "a mailbox that is larger keeps its mail, but gets no more" } else { "" };
+    out.field(what, text(was), text(now), consequence);
+}
+
+fn send_limit(what: String, was: Option<u32>, now: Option<u32>, out: &mut Difference) {
+    let text = |limit: Option<u32>| match limit {
+        None => String::new(),
+        Some(0) => "none".to_owned(),
+        Some(limit) => limit.to_string(),
+    };
+    let consequence =
+        if now == Some(0) { "whoever steals a password can send any amount of spam" } else { "" };
     out.field(what, text(was), text(now), consequence);
 }
 

@@ -2,7 +2,7 @@
 
 use super::super::{HomeSpec, MailFeatures, MailSpec, RecipeSpec, nearest};
 use crate::name::ServiceName;
-use crate::state::{MAIL_FEATURES_ARE_KNOWN, MailAccount, State};
+use crate::state::{MAIL_FEATURES_ARE_KNOWN, MailAccount, SAFEGUARDS_ARE_KNOWN, State};
 use std::collections::BTreeMap;
 
 fn mail_of(spec: &HomeSpec) -> impl Iterator<Item = (&ServiceName, &MailSpec)> {
@@ -14,14 +14,23 @@ fn mail_of(spec: &HomeSpec) -> impl Iterator<Item = (&ServiceName, &MailSpec)> {
 
 /// Why the newer settings of mail can't be used yet, during an upgrade.
 pub fn unknown_mail_features(new: &HomeSpec, state: &State) -> Option<String> {
-    if state.home.is_none() || state.feature_level >= MAIL_FEATURES_ARE_KNOWN {
+    if state.home.is_none() || state.feature_level >= SAFEGUARDS_ARE_KNOWN {
         return None;
     }
-    let (name, key) = mail_of(new).find_map(|(name, settings)| Some((name, first_new_key(settings)?)))?;
+    let unknown = |settings: &MailSpec| {
+        let feature = first_new_key(settings).filter(|_| state.feature_level < MAIL_FEATURES_ARE_KNOWN);
+        feature.or_else(|| first_send_limit(&settings.features))
+    };
+    let (name, key) = mail_of(new).find_map(|(name, settings)| Some((name, unknown(settings)?)))?;
     Some(format!(
         "`services.{name}.settings.{key}`: a radiator with an older version does not know it: upgrade those that \
          `thermidor status` names"
     ))
+}
+
+fn first_send_limit(features: &MailFeatures) -> Option<String> {
+    let own = features.send_limits.keys().next().map(|name| format!("accounts.{name}.send_limit"));
+    features.send_limit.map(|_| "send_limit".to_owned()).or(own)
 }
 
 fn first_new_key(settings: &MailSpec) -> Option<String> {
@@ -42,6 +51,8 @@ fn first_new_key(settings: &MailSpec) -> Option<String> {
         held_by,
         holds_for,
         auto_update,
+        send_limit: _,
+        send_limits: _,
     } = &*settings.features;
     let used = [
         ("domains", !domains.is_empty()),

@@ -30,7 +30,7 @@ pub const SIEVE_PORT: u16 = 4190;
 /// Default size limit of a message, bytes.
 const MESSAGE_DEFAULT_BYTES: u64 = 50 << 20;
 
-const KEYS: [&str; 20] = [
+const KEYS: [&str; 21] = [
     "domain",
     "domains",
     "hostname",
@@ -38,6 +38,7 @@ const KEYS: [&str; 20] = [
     "aliases",
     "catch_all",
     "quota",
+    "send_limit",
     "message_max",
     "certificate",
     "sieve",

@@ -1,4 +1,4 @@
-//! Who gets which mail, and how much: `accounts`, `aliases`, `catch_all` and `quota`.
+//! Who gets which mail, and how much: `accounts`, `aliases`, `catch_all`, `quota` and `send_limit`.
 
 use super::names::{local_part, mail_domain};
 use crate::spec::diagnostics::{Findings, Place};
@@ -11,6 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 
 const QUOTA_BYTES: RangeInclusive<u64> = 1 << 20..=1 << 50;
+const SEND_LIMITS: RangeInclusive<u32> = 1..=1_000_000;
 
 /// A name that gets mail.
 struct AddressClaim {
@@ -48,9 +49,8 @@ pub(super) fn read(
     }));
     for (key, node) in declared {
         let path = format!("{path}.{}", key.text);
-        if let Some((account, quota)) = book.account(key, node, &path, findings) {
+        if let Some(account) = book.account(key, node, &path, features, findings) {
             accounts.insert(key.text.clone(), account);
-            features.quotas.extend(quota.map(|bytes| (key.text.clone(), bytes)));
         }
     }
     features.aliases = book.shared_aliases(fields, findings);
@@ -58,6 +58,7 @@ pub(super) fn read(
         features.catch_all = book.catch_all(node, &fields.at("catch_all"), findings);
     }
     features.quota_bytes = quota(fields, findings);
+    features.send_limit = send_limit(fields, findings);
     accounts
 }
 
@@ -70,15 +71,33 @@ fn quota(fields: &mut Fields<'_>, findings: &mut Findings) -> Option<u64> {
     fields.take("quota").and_then(|n| size(n, &fields.at("quota"), QUOTA_BYTES, findings))
 }
 
+/// `none` is read as 0. The number 0 is refused, because it could also mean that nothing may be sent.
+fn send_limit(fields: &mut Fields<'_>, findings: &mut Findings) -> Option<u32> {
+    let (node, path) = (fields.take("send_limit")?, fields.at("send_limit"));
+    let given = text(node, &path, findings)?.trim();
+    if given == "none" {
+        return Some(0);
+    }
+    let limit = given.parse().ok().filter(|limit| SEND_LIMITS.contains(limit));
+    if limit.is_none() {
+        let (from, to) = SEND_LIMITS.into_inner();
+        findings
+            .error(node.place, format!("`{path}` must be a whole number from {from} to {to}, not `{given}`"))
+            .help("it counts recipients in an hour: write `send_limit: 500`, or `send_limit: none`");
+    }
+    limit
+}
+
 impl AddressBook<'_> {
-    /// An account, and its own quota.
+    /// Returns an account, and puts its own limits into `features`.
     fn account(
         &mut self,
         key: &Key,
         node: &Node,
         path: &str,
+        features: &mut MailFeatures,
         findings: &mut Findings,
-    ) -> Option<(MailAccountSpec, Option<u64>)> {
+    ) -> Option<MailAccountSpec> {
         local_part(&key.text, key.place, findings);
         let mut fields = Fields::of(node, key.place, path, findings)?;
         let suggest = format!("mail/{}", key.text);
@@ -93,9 +112,10 @@ impl AddressBook<'_> {
                 aliases.extend(self.claim(alias, item.place, owner, path, findings));
             }
         }
-        let quota = quota(&mut fields, findings);
-        fields.finish(&["password", "aliases", "quota"], findings);
-        Some((MailAccountSpec { password: password?, aliases }, quota))
+        features.quotas.extend(quota(&mut fields, findings).map(|bytes| (key.text.clone(), bytes)));
+        features.send_limits.extend(send_limit(&mut fields, findings).map(|limit| (key.text.clone(), limit)));
+        fields.finish(&["password", "aliases", "quota", "send_limit"], findings);
+        Some(MailAccountSpec { password: password?, aliases })
     }
 
     fn shared_aliases(

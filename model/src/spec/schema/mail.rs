@@ -28,6 +28,8 @@ pub(super) struct MailSettings {
     catch_all: Option<CatchAll>,
     /// Space for each account: `10g`. Default: no limit.
     quota: Option<String>,
+    /// To how many recipients in other domains each account may write in an hour, or `none`. Default: 200.
+    send_limit: Option<SendLimit>,
     /// Whether people manage their filters by ManageSieve, on port 4190. Default: false.
     sieve: Option<bool>,
     /// Whether outgoing mail is signed. Default: false.
@@ -69,6 +71,21 @@ struct Account {
     aliases: Option<Vec<String>>,
     /// Its own space, in place of the service's `quota`.
     quota: Option<String>,
+    /// Its own limit, in place of the service's `send_limit`.
+    send_limit: Option<SendLimit>,
+}
+
+#[derive(JsonSchema)]
+#[schemars(untagged)]
+enum SendLimit {
+    Recipients(#[schemars(range(min = 1, max = 1_000_000))] u32),
+    Off(NoSendLimit),
+}
+
+#[derive(JsonSchema)]
+#[schemars(rename_all = "lowercase")]
+enum NoSendLimit {
+    None,
 }
 
 #[derive(JsonSchema)]

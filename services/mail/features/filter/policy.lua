@@ -41,10 +41,21 @@ local function authors(task)
   local found = {}
   for _, header in ipairs(task:get_header_full('From') or {}) do
     for _, one in ipairs(require('rspamd_parsers').parse_mail_address(header.value, task:get_mempool()) or {}) do
-      table.insert(found, { address = (one.addr or ''):lower(), domain = (one.domain or ''):lower() })
+      local address, domain = (one.addr or ''):lower(), (one.domain or ''):lower()
+      table.insert(found, { name = one.name or '', address = address, domain = domain })
     end
   end
   return found
+end
+
+-- Nothing for the empty sender of a bounce.
+local function envelope_sender(task)
+  local address = ((task:get_from({ 'smtp', 'orig' }) or {})[1] or {}).addr
+  return address ~= '' and address or nil
+end
+
+local function is_own_recipient(to, settings)
+  return has_word(settings.domains, (to.domain or ''):lower():gsub('%.$', ''))
 end
 
 -- The domain that signs for an author: his own, or for the host name the one above it.
@@ -68,13 +79,42 @@ local function sign(task, domain, settings)
   end
 end
 
+-- Devices that know no domain write scanner@home.
+local function is_real(domain)
+  return domain:find('.', 1, true) ~= nil
+end
+
+local function is_leaving(task, settings)
+  for _, to in ipairs(task:get_recipients('smtp') or {}) do
+    if not is_own_recipient(to, settings) then return true end
+  end
+  return false
+end
+
+-- Other servers take mail only from a real domain, so a device's mail leaves under the address of its account. Returns
+-- whether that has become its author.
+local function replace_device(task, address)
+  local sender = envelope_sender(task)
+  if sender and not is_real(sender:match('[^@]*$')) then task:set_milter_reply({ change_from = address }) end
+  local written = authors(task)
+  if #written ~= 1 or is_real(written[1].domain) then return false end
+  local name = written[1].name ~= '' and written[1].name or written[1].address:gsub('@.*', '')
+  name = name:gsub('[%c"\\]', '')
+  name = name:find('[\128-\255]') and require('rspamd_util').mime_header_encode(name) or '"' .. name .. '"'
+  local from = { order = 1, value = string.format('%s <%s>', name, address) }
+  lua_mime.modify_headers(task, { remove = { From = 0 }, add = { From = from } })
+  return true
+end
+
 local function from_account(task, login, settings)
   local account, domain = login:lower():gsub('@.*', ''), nil
   -- The probe's mail stays here, and must not wait for the first key.
   if account == PROBE and not settings.key then return end
+  if is_leaving(task, settings) and replace_device(task, account .. '@' .. settings.domain) then
+    return sign(task, settings.domain, settings)
+  end
   for _, author in ipairs(authors(task)) do
-    -- Devices that know no domain write scanner@home.
-    if author.domain:find('.', 1, true) then
+    if is_real(author.domain) then
       if author.address ~= 'thermidor@' .. settings.hostname and not has_word(owners(author.address), account) then
         local shown = author.address:gsub('[^%w@.+_=-]', '?'):sub(1, 100)
         return 'reject', 'From: ' .. shown .. ' is not an address of ' .. account
@@ -98,9 +138,8 @@ local function is_own_author(author, sender)
 end
 
 local function from_server(task, settings)
-  local envelope = ((task:get_from({ 'smtp', 'orig' }) or {})[1] or {}).addr
   local automatic = task:get_header('Auto-Submitted') or ''
-  local sender = automatic:match('^auto%-notified; owner%-email="(.-)"') or envelope
+  local sender = automatic:match('^auto%-notified; owner%-email="(.-)"') or envelope_sender(task)
   sender = sender and sender ~= '' and sender:lower() or nil
   local written = authors(task)
   local domain = #written == 1 and signing_domain(written[1], settings)
@@ -123,7 +162,7 @@ end
 -- Mail that is held for a friend, or handed over by one, is checked by its own home when that opens it.
 local function is_passing(task, settings)
   for _, to in ipairs(task:get_recipients('smtp') or {}) do
-    if has_word(settings.domains, (to.domain or ''):lower():gsub('%.$', '')) then return false end
+    if is_own_recipient(to, settings) then return false end
   end
   return true
 end
@@ -135,7 +174,8 @@ local function remove_forged(task, settings)
   for _, header in ipairs(task:get_header_full('Authentication-Results') or {}) do
     if header.decoded:lower():find(settings.hostname, 1, true) then remove['Authentication-Results'] = 0 end
   end
-  lua_mime.modify_headers(task, { remove = remove })
+  -- After an empty change Rspamd would drop all further ones.
+  if next(remove) then lua_mime.modify_headers(task, { remove = remove }) end
 end
 
 -- Returns an action and its words, or nothing if the message is to be checked.

@@ -4,6 +4,7 @@ use super::new_service::FirstLogin;
 use crate::api::CommandError;
 use crate::cli::secret_input::{ensure_typed_again, read_hidden};
 use std::io::IsTerminal;
+use thermidor_model::mail::people::PASSWORD_MIN;
 use thermidor_model::state::State;
 
 /// Length of a drawn password, and its letters: none that look alike.
@@ -24,11 +25,12 @@ impl Password {
             eprintln!("The password of {} is the secret {}, which is set.", login.user, login.secret);
             return Ok(Self::Set);
         }
-        if std::io::stdin().is_terminal() {
+        while std::io::stdin().is_terminal() {
             let typed = read_hidden(&format!("Password of {} (Enter for a random one): ", login.user))?;
-            if !typed.is_empty() {
-                ensure_typed_again(&typed)?;
-                return Ok(Self::Typed(typed));
+            match typed.chars().count() {
+                0 => break,
+                1..PASSWORD_MIN => eprintln!("It must have at least {PASSWORD_MIN} characters."),
+                _ => return ensure_typed_again(&typed).map(|()| Self::Typed(typed)),
             }
         }
         let letter = |_| char::from(PASSWORD_LETTERS[rand::random_range(0..PASSWORD_LETTERS.len())]);

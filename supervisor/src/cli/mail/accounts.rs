@@ -77,7 +77,7 @@ pub enum AppPasswordArgs {
         /// What it is for, such as `phone`.
         label: String,
     },
-    /// Delete an app password, and end the account's IMAP sessions.
+    /// Delete an app password, and end the account's sessions.
     Rm {
         /// Part of the address before the @.
         account: String,

@@ -11,7 +11,7 @@ use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use thermidor_model::mail::MailChange;
-use thermidor_model::mail::people::PeopleChange;
+use thermidor_model::mail::people::{PASSWORD_MIN, PeopleChange};
 use thermidor_model::spec::HomeSpec;
 use thermidor_model::state::{MailAccount, Weight};
 use thermidor_model::{Command, ServiceName, State};
@@ -19,7 +19,6 @@ use thermidor_services::recipe::mail::{hash_password, is_password_of};
 use tracing::warn;
 
 /// Of a password that a person sets for himself, characters.
-const PASSWORD_MIN: usize = 10;
 const PASSWORD_MAX: usize = 200;
 
 /// Compared with when there is no such account, so that the answer takes as long.

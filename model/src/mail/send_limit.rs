@@ -1,0 +1,68 @@
+//! How many recipients in other domains an account may write to in an hour, and what a person is told about a refusal.
+//! The mail container counts; see `services/mail/features/people/submission-policy`.
+
+use super::MailEvent;
+use crate::name::{ServiceName, UnixMs};
+use crate::weight::Weight;
+use std::net::IpAddr;
+
+/// Enough for an invitation to a club, and too few to be worth a spammer's while.
+pub const SEND_LIMIT_DEFAULT: u32 = 200;
+
+/// An older refusal is not reported: its event may have left the home's list, or a restore has brought it back.
+const REPORTED_FOR_MS: u64 = 24 * 3_600_000;
+
+/// The first message in an hour that the limit has refused to an account.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct LimitRefusal {
+    pub account: String,
+    pub at_ms: UnixMs,
+    pub limit: u32,
+    pub client: IpAddr,
+}
+
+impl LimitRefusal {
+    /// Reads the container's line `SECONDS LIMIT CLIENT`.
+    pub fn read(account: &str, line: &str) -> Option<Self> {
+        let [at_s, limit, client] = line.split_whitespace().collect::<Vec<_>>()[..] else { return None };
+        Some(Self {
+            account: account.to_owned(),
+            at_ms: at_s.parse::<u64>().ok()?.checked_mul(1000)?,
+            limit: limit.parse().ok()?,
+            client: client.parse().ok()?,
+        })
+    }
+
+    /// The event, unless it is too late for one. Its key is the same on every radiator, and no other refusal has it.
+    pub fn event(&self, service: &ServiceName, now_ms: UnixMs) -> Option<MailEvent> {
+        let Self { account, at_ms, limit, client } = self;
+        (now_ms.abs_diff(*at_ms) < REPORTED_FOR_MS).then(|| MailEvent {
+            weight: Weight::Mail,
+            key: format!("send-limit/{service}/{account}/{at_ms}"),
+            text: format!(
+                "{service}: a message of {account} from {client} was refused, because the account may write to only \
+                 {limit} recipients an hour. If its owner did not send that much, the password is stolen: change it, and \
+                 look through `thermidor mail queue`. Otherwise raise `send_limit` in home.yaml"
+            ),
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::mail;
+
+    #[test]
+    fn each_refusal_has_its_own_event_for_a_day() {
+        let event = |line: &str, now_ms| LimitRefusal::read("lea", line)?.event(&mail(), now_ms);
+        let first = event("7 200 2001:db8::1\n", 9000).unwrap();
+        assert!(first.text.contains("of lea from 2001:db8::1") && first.text.contains("200 recipients"));
+        assert_eq!(event("7 200 2001:db8::1\n", 0).as_ref(), Some(&first), "by a clock that is behind");
+        assert_ne!(event("3607 200 2001:db8::1", 9000).unwrap().key, first.key);
+        assert_eq!(event("7 200 192.0.2.1", 7000 + REPORTED_FOR_MS), None);
+        for damaged in ["", "7 200", "7 200 call-us.example", "99999999999999999 200 192.0.2.1"] {
+            assert_eq!(LimitRefusal::read("lea", damaged), None, "{damaged}");
+        }
+    }
+}

@@ -1,0 +1,71 @@
+//! Tells the household when an account has run into its limit of recipients. The container notes that on the volume,
+//! which is read from here: a command in the container every few seconds would keep an idle radiator busy.
+
+use super::daemon_parts::MailParts;
+use super::troubles::LastTroubles;
+use super::turns::{next_turn, propose};
+use crate::clock::unix_ms;
+use anyhow::Context as _;
+use std::collections::BTreeSet;
+use std::io::{self, Read};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+use thermidor_backup::restore::OpenFolder;
+use thermidor_model::mail::MailEvent;
+use thermidor_model::mail::send_limit::LimitRefusal;
+use thermidor_model::{Command, ServiceName, State};
+use thermidor_services::recipe::mail::{DATA, refusal_file};
+use tracing::warn;
+
+const LOOK_EVERY: Duration = Duration::from_secs(10);
+
+const LINE_MAX: u64 = 200;
+
+pub(super) async fn run(parts: &MailParts) {
+    let mut troubles = LastTroubles::new();
+    loop {
+        let (state, services) = next_turn(parts, LOOK_EVERY, |_, _, _| true).await;
+        for (service, _) in services {
+            if let Some(why) = troubles.news(service.clone(), report(parts, &state, &service).await) {
+                warn!(%service, "can't report accounts that have reached their `send_limit`: {why}");
+            }
+        }
+    }
+}
+
+async fn report(parts: &MailParts, state: &State, service: &ServiceName) -> anyhow::Result<()> {
+    // Or its volume is not mounted, or about to be taken away.
+    if !parts.shared.lock().containers.get(service).is_some_and(|seen| seen.found.running) {
+        return Ok(());
+    }
+    let spec = state.spec().and_then(|home| home.services.get(service)).context("it is not declared")?;
+    let mount = spec.volumes.iter().find(|mount| mount.path.trim_end_matches('/') == DATA);
+    let mount = mount.context("it has no volume")?;
+    let volume = parts.paths.volume(mount.volume.as_str()).join("mnt");
+    let below = mount.subpath.as_ref().map(PathBuf::from).unwrap_or_default();
+    let accounts = state.mail_account_names(service);
+    let refusals = tokio::task::spawn_blocking(move || read(&volume, &below, &accounts)).await??;
+    let events: Vec<MailEvent> =
+        refusals.iter().filter_map(|refusal| refusal.event(service, unix_ms())).collect();
+    for MailEvent { weight, key, text } in events {
+        if state.events.iter().all(|told| told.key != key) {
+            propose(parts, Command::Tell { weight, key, text }).await?;
+        }
+    }
+    Ok(())
+}
+
+/// The last refusal of each account. It blocks.
+fn read(volume: &Path, below: &Path, accounts: &BTreeSet<String>) -> io::Result<Vec<LimitRefusal>> {
+    let (folder, mut refusals) = (OpenFolder::open(volume)?, Vec::new());
+    for account in accounts {
+        let mut line = String::new();
+        match folder.file(below.join(refusal_file(account)), false) {
+            Err(e) if e.kind() == io::ErrorKind::NotFound => continue,
+            opened => opened?.take(LINE_MAX).read_to_string(&mut line)?,
+        };
+        let damaged = || io::Error::other(format!("{} is damaged", refusal_file(account)));
+        refusals.push(LimitRefusal::read(account, &line).ok_or_else(damaged)?);
+    }
+    Ok(refusals)
+}
