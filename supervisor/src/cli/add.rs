@@ -1,12 +1,14 @@
 //! `thermidor add`: writes a service into home.yaml, applies that, and waits until the service answers.
 
 mod draft;
+pub(super) mod floating_address;
 pub(super) mod home_file;
 pub(super) mod new_service;
 pub(super) mod password;
 pub(super) mod preflight;
 pub(super) mod startup_wait;
 
+use self::floating_address::AddressFlag;
 use self::home_file::{HomeFile, extended};
 use self::new_service::Recipe;
 use self::password::Password;
@@ -33,6 +35,8 @@ pub struct AddArgs {
     /// Name of the first mail account, such as `marie` for marie@example.org; asked for if omitted.
     #[arg(long, value_name = "NAME")]
     account: Option<String>,
+    #[command(flatten)]
+    floating: AddressFlag,
     /// The home.yaml that gets the service; created if there is none.
     #[arg(long, value_name = "PATH", default_value = "home.yaml")]
     file: PathBuf,
@@ -69,11 +73,14 @@ pub fn main(paths: &Paths, args: &AddArgs) -> Result<(), CommandError> {
     let (domain, account) = (args.domain.as_deref(), args.account.as_deref());
     let new_service = args.service.new_service(args.service.name(), domain, account, &old, &state, &home)?;
     let (text, additions) = extended(file, text, &old, &new_service)?;
+    let (text, address) = args.floating.add_to(file, text, &state, &args.consent)?;
     let proposal = Proposal::of(paths, file, text.clone(), args.consent.keep_overrides)?;
     home_file.warn_if_old(&state, &proposal);
     proposal.show(&[&new_service.login.secret]);
     if args.consent.dry_run {
-        print!("{}", if home_file.is_new { whole(file, &text) } else { parts(file, &additions) });
+        let address = address.map(|line| format!("\n{} would get at its end:\n\n{line}\n", file.display()));
+        let parts = parts(file, &additions) + &address.unwrap_or_default();
+        print!("{}", if home_file.is_new { whole(file, &text) } else { parts });
         return proposal.ensure_not_refused();
     }
     let (new, _) = apply::validate(file, &text)?;

@@ -33,10 +33,6 @@ const FOLLOW_MAX: Duration = Duration::from_secs(30);
 /// Time limit of one attempt to be greeted.
 const GREETING_MAX: Duration = Duration::from_secs(10);
 
-/// What to know of the address of a service in a home that has none of its own.
-const MOVES: &str = "  This address is that of one radiator. Give the home one of its own, which moves with the service: \
-                     `address:` in home.yaml";
-
 /// The wait for a service that was declared.
 pub struct StartupWait<'a> {
     pub paths: &'a Paths,
@@ -76,9 +72,6 @@ impl StartupWait<'_> {
                             Ok(address) => {
                                 print_step("answers");
                                 troubles(home, service).iter().for_each(|words| print_obstacle(words));
-                                if home.address.is_none() && home.radiators.len() > 1 {
-                                    eprintln!("{MOVES}");
-                                }
                                 print_line(&address);
                                 return Ok(());
                             }

@@ -11,6 +11,7 @@ use self::started::StartedMail;
 use super::dns;
 use crate::api::status::HomeStatus;
 use crate::api::{CommandError, Request, client};
+use crate::cli::add::floating_address::AddressFlag;
 use crate::cli::add::home_file::{HomeFile, extended};
 use crate::cli::add::new_service::{FirstLogin, Recipe, account_line, domain_of, first_account};
 use crate::cli::add::password::Password;
@@ -40,6 +41,8 @@ pub struct SetupArgs {
     dns: DnsFlags,
     #[command(flatten)]
     relay: RelayFlags,
+    #[command(flatten)]
+    floating: AddressFlag,
     /// What to leave off, with commas.
     #[arg(long, value_enum, value_name = "LIST", value_delimiter = ',')]
     without: Vec<MailSwitch>,
@@ -72,6 +75,8 @@ pub fn setup(paths: &Paths, service: ServiceName, args: SetupArgs) -> Result<(),
     let home_file = HomeFile::of(&args.file, &state)?;
     let mut draft = MailDraft::of(&home_file.text, &service, &args, &state, &home)?;
     let spec = draft.add_features(&args)?;
+    (draft.settings.text, _) =
+        args.floating.add_to(&args.file, draft.settings.text, &state, &args.consent)?;
 
     eprintln!("Checking the line and the domain. Nothing is changed yet.");
     let findings = dns::check_before(paths, &service, settings_of(&spec, &service)?.clone())?;

@@ -9,6 +9,7 @@ use crate::cli::checks::print_step;
 use crate::cli::mail::dns;
 use crate::paths::Paths;
 use std::time::{Duration, Instant};
+use thermidor_model::mail::home_address::lacks_floating_address;
 use thermidor_model::spec::{HomeSpec, MailSpec};
 use thermidor_model::{ServiceName, State};
 
@@ -98,6 +99,10 @@ impl StartedMail<'_> {
             other => format!("thermidor mail --service {other}"),
         };
         let mut steps = vec![format!("On the router, forward the TCP ports {ports} to {to}.")];
+        steps.extend(lacks_floating_address(spec).then(|| {
+            format!("{to} is one radiator, and mail can't be reached while that is off. Give the home an address that \
+                     fails over, and forward the ports to that: {mail} setup {} --floating-address auto", settings.domain)
+        }));
         steps.extend((!writes).then(|| "Enter the missing records at your DNS provider.".to_owned()));
         steps.extend([
             format!("Give everybody an account: {mail} account add NAME"),

@@ -1,0 +1,56 @@
+//! Finds out which addresses of the LAN no machine answers for. A datagram makes the kernel ask by ARP, which needs no
+//! privilege, and which a machine answers whatever its firewall drops.
+
+use std::io;
+use std::net::{Ipv4Addr, UdpSocket};
+use std::time::Duration;
+
+const DISCARD_PORT: u16 = 9;
+
+/// The kernel asks three times, a second apart. A phone that sleeps may miss some of that, so there are two rounds.
+const ROUNDS: usize = 2;
+const ROUND: Duration = Duration::from_millis(3200);
+
+/// Those of these addresses for which the kernel has asked in vain, in their order. It blocks for some seconds.
+pub fn unanswered(own: Ipv4Addr, addresses: &[Ipv4Addr]) -> io::Result<Vec<Ipv4Addr>> {
+    let (socket, mut left) = (UdpSocket::bind((own, 0))?, addresses.to_vec());
+    for _ in 0..ROUNDS {
+        if left.is_empty() {
+            break;
+        }
+        for address in &left {
+            socket.send_to(&[], (*address, DISCARD_PORT))?;
+        }
+        std::thread::sleep(ROUND);
+        let table = std::fs::read_to_string("/proc/thread-self/net/arp")?;
+        left.retain(|address| is_unanswered(&table, *address));
+    }
+    Ok(left)
+}
+
+/// An address without an entry was not asked for: it is this machine's own, or behind a router.
+fn is_unanswered(table: &str, address: Ipv4Addr) -> bool {
+    let flags = |line: &str| {
+        let mut columns = line.split_whitespace();
+        (columns.next()?.parse() == Ok(address)).then(|| columns.nth(1) == Some("0x0"))
+    };
+    table.lines().filter_map(flags).reduce(|one, other| one && other).unwrap_or(false)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_an_address_that_was_asked_for_in_vain_on_every_interface_is_unanswered() {
+        let table = "\
+IP address       HW type     Flags       HW address            Mask     Device
+10.0.0.250       0x1         0x0         00:00:00:00:00:00     *        lan
+10.0.0.249       0x1         0x2         02:00:00:00:00:09     *        lan
+10.0.0.248       0x1         0x0         00:00:00:00:00:00     *        lan
+10.0.0.248       0x1         0x2         02:00:00:00:00:08     *        wlan
+";
+        let found = [250, 249, 248, 25].map(|last| is_unanswered(table, [10, 0, 0, last].into()));
+        assert_eq!(found, [true, false, false, false]);
+    }
+}
