@@ -15,6 +15,14 @@ impl State {
         is_used.then_some(record.chain_pem.as_str())
     }
 
+    /// The former host names of a mail service that have a certificate from the web server, which goes on renewing it.
+    pub fn former_acme_hosts(&self, service: &ServiceName) -> Vec<&String> {
+        let has_acme = self.mail_settings(service).is_some_and(|settings| settings.features.acme);
+        let mut names = self.former_mail_hosts(service);
+        names.retain(|name| has_acme && self.secrets.contains_key(&acme_secret(name)));
+        names
+    }
+
     /// Each chain from the web server that a mail server may show, also in the seconds of a change. PEM.
     pub fn acme_chains(&self, settings: &MailSpec) -> String {
         let records = self.mail.values().map(|records| &records.acme);

@@ -68,7 +68,7 @@ impl PlannedRecord {
 
 pub struct ZoneSurvey {
     pub hostname: String,
-    /// The addresses and friends' hosts that the home has or had.
+    /// The addresses, host names and friends' hosts that the home has or had.
     pub own: BTreeSet<String>,
     pub found: FoundRecords,
     /// The SPF records that others bring in, by name.
@@ -364,6 +364,10 @@ impl ZonePlanner<'_> {
     /// An alias or an SRV record that leads to the host.
     fn pointer(&self, record: &WantedRecord) -> Result<PlannedRecord, String> {
         let there = self.values(&record.name, record.kind)?;
+        // It leads to a former host name, whose address the home no longer keeps current.
+        let is_own =
+            |value: &String| value.rsplit(' ').next().is_some_and(|host| self.survey.own.contains(host));
+        let was_own = !there.is_empty() && there.iter().all(is_own);
         let mut first = Vec::new();
         let is_right = if record.kind == RecordKind::Srv {
             let place = |value: &String| value.splitn(3, ' ').nth(2).map(String::from);
@@ -375,11 +379,11 @@ impl ZonePlanner<'_> {
             let home = self.values(&self.survey.hostname, RecordKind::A)?;
             self.leads(&record.name)? == (true, false) && self.values(&record.name, RecordKind::A)? == home
         };
-        if is_right {
+        if is_right && !was_own {
             return Ok(replacing(record, Vec::new(), &record.values, &record.values));
         }
         let planned = self.needing_host(replacing(record, first, there, &record.values))?;
-        let takes_away = planned.standing == RecordStanding::Differs;
+        let takes_away = planned.standing == RecordStanding::Differs && !was_own;
         let planned = planned.waits_if(takes_away && !self.turn, "it leads to another server");
         match record.purpose {
             RecordPurpose::MtaStsHost => self.after_turn(planned, "the policy would forbid the old provider"),

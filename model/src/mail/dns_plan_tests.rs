@@ -8,6 +8,7 @@ use RecordStanding::{ByHand, Differs, Missing, Right, Unknown, Waits};
 
 const DOMAIN: &str = "example.org";
 const HOST: &str = "mail.example.org";
+const FORMER_HOST: &str = "post.example.org";
 
 struct TestZone {
     settings: MailSpec,
@@ -60,8 +61,8 @@ impl TestZone {
             ((name, kind), values)
         };
         let found = questions(&hostname, &wanted).into_iter().map(read).collect();
-        let own =
-            ["192.0.2.1", "192.0.2.2", "mail.friend.net", "mail.former-friend.net"].map(String::from).into();
+        let own = ["192.0.2.1", "192.0.2.2", "mail.friend.net", "mail.former-friend.net", FORMER_HOST];
+        let own = own.map(String::from).into();
         plan(&wanted, &ZoneSurvey { hostname, own, found, included: self.included.clone() }, turn)
     }
 
@@ -273,4 +274,18 @@ fn a_text_is_cut_and_escaped_for_a_zone_file() {
     assert_eq!(Txt.in_zone_file(&"k".repeat(256)), format!("\"{}\" \"k\"", "k".repeat(255)));
     assert_eq!(Txt.in_zone_file("a\"\x1b"), r#""a\"\027""#);
     assert_eq!(Mx.in_zone_file("0 ."), "0 .");
+}
+
+#[test]
+fn records_that_have_a_former_host_name_do_not_wait_for_the_turn() {
+    let mut zone = TestZone::with(&[]);
+    zone.settings.hostname = FORMER_HOST.into();
+    zone.write(false, PlannedRecord::is_to_write);
+    zone.settings.hostname = HOST.into();
+    zone.write(false, PlannedRecord::is_automatic);
+    assert_eq!(zone.at(HOST, A), ["192.0.2.1"]);
+    assert!(is_first_mx(&zone.at(DOMAIN, Mx), HOST), "{}", zone.text());
+    zone.write(false, PlannedRecord::is_to_write);
+    assert_eq!(zone.at("mta-sts.example.org", Cname), [HOST]);
+    assert!(zone.is_right(), "{}", zone.text());
 }

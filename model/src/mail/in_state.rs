@@ -20,6 +20,10 @@ impl State {
         names.filter_map(|name| Some((name, self.mail_settings(name)?)))
     }
 
+    pub fn former_mail_hosts(&self, service: &ServiceName) -> Vec<&String> {
+        self.mail.get(service).into_iter().flat_map(|records| records.former_hosts.names()).collect()
+    }
+
     pub fn dkim_secrets(&self) -> Vec<String> {
         self.mail.values().flat_map(|records| records.dkim.secrets()).collect()
     }

@@ -10,11 +10,14 @@ pub mod dns_plan;
 pub mod dns_providers;
 pub mod dns_records;
 pub mod findings;
+pub mod former_hosts;
 pub mod holding;
+pub mod home_address;
 pub mod imports;
 mod in_state;
 pub mod people;
 pub mod relays;
+pub mod send_limit;
 pub mod spf;
 pub mod sts;
 mod view;
@@ -43,6 +46,8 @@ pub struct MailRecords {
     pub relays: relays::RelaysRecord,
     #[serde(skip_serializing_if = "is_default")]
     pub auto_update: auto_update::AutoUpdateRecord,
+    #[serde(skip_serializing_if = "is_default")]
+    pub former_hosts: former_hosts::FormerHostsRecord,
 }
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -55,4 +60,5 @@ pub enum MailChange {
     Acme(acme::AcmeChange),
     Relays(relays::RelaysChange),
     AutoUpdate(auto_update::AutoUpdateChange),
+    FormerHosts(former_hosts::FormerHostsChange),
 }

@@ -10,8 +10,8 @@ const KEPT_S: u32 = 86_400;
 pub fn policy(state: &State, service: &ServiceName) -> String {
     let own = state.mail_settings(service).map(|settings| settings.hostname.clone());
     let friends = state.mail.get(service).map(|records| records.holding.backup_hosts()).unwrap_or_default();
-    let hosts: String =
-        own.into_iter().chain(friends).flat_map(|host| ["mx: ".into(), host, "\r\n".into()]).collect();
+    let all = own.into_iter().chain(state.former_mail_hosts(service).into_iter().cloned()).chain(friends);
+    let hosts: String = all.flat_map(|host| ["mx: ".into(), host, "\r\n".into()]).collect();
     let mode = if has_public_certificate(state, service) { "enforce" } else { "testing" };
     format!("version: STSv1\r\nmode: {mode}\r\n{hosts}max_age: {KEPT_S}\r\n")
 }
@@ -40,5 +40,9 @@ pub(super) fn forbids_for_s(policy: &str, hostname: &str) -> Option<u64> {
 /// Who has signed a certificate from files is not known, and another ACME directory may be a private or a staging one.
 fn has_public_certificate(state: &State, service: &ServiceName) -> bool {
     let web = state.spec().and_then(|home| home.web_server());
-    state.acme_chain(service).is_some() && web.is_some_and(|(_, _, settings)| settings.acme.is_none())
+    let certified = state.former_acme_hosts(service);
+    let mut former = state.mail.get(service).into_iter().flat_map(|records| records.former_hosts.used());
+    former.all(|name| certified.contains(&name))
+        && state.acme_chain(service).is_some()
+        && web.is_some_and(|(_, _, settings)| settings.acme.is_none())
 }

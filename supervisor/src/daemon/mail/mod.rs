@@ -5,6 +5,7 @@ mod auto_update;
 mod daemon_parts;
 mod dkim;
 mod dns;
+mod former_hosts;
 mod holding;
 mod import_login;
 mod imports;
@@ -13,6 +14,7 @@ pub(super) mod pages;
 mod people;
 mod queue;
 mod relays;
+mod send_limit;
 mod troubles;
 mod turns;
 
@@ -31,11 +33,13 @@ pub(super) async fn run(parts: MailParts) {
         () = auto_update::run(&parts) => {}
         () = dkim::run(&parts) => {}
         () = dns::run(&parts) => {}
+        () = former_hosts::run(&parts) => {}
         () = holding::run(&parts) => {}
         () = import_login::run(&parts) => {}
         () = imports::run(&parts) => {}
         () = pages::run(&parts) => {}
         () = relays::run(&parts) => {}
+        () = send_limit::run(&parts) => {}
     }
 }
 

@@ -35,7 +35,7 @@ pub(super) async fn run(parts: &MailParts) {
             if trouble.is_some() || state.acme_chain(service).is_none() {
                 pause = AWAITED_EVERY;
             }
-            let before = troubles.insert(service.clone(), trouble.clone()).flatten();
+            let before = troubles.insert(host.to_owned(), trouble.clone()).flatten();
             if let Some(why) = trouble.filter(|why| before.as_ref() != Some(why)) {
                 warn!(%service, "can't take the web server's certificate for {host}: {why}");
             }
@@ -54,18 +54,25 @@ fn is_active(state: &State, service: &ServiceName, me: NodeId) -> bool {
     state.services.get(service).is_some_and(|service| service.active == Some(me))
 }
 
-/// The mail services whose certificates this radiator looks after, with their host names.
+/// The mail services whose certificates this radiator looks after, with their present and former host names.
 fn wanted(state: &State, me: NodeId) -> Vec<(&ServiceName, &str)> {
     let server = state.spec().and_then(|home| home.web_server());
     let is_here = server.is_some_and(|(server, ..)| is_active(state, server, me));
-    let with_acme = state.mail_services().filter(|(_, settings)| is_here && settings.features.acme);
-    with_acme.map(|(service, settings)| (service, settings.hostname.as_str())).collect()
+    if is_here { hosts(state) } else { Vec::new() }
+}
+
+fn hosts(state: &State) -> Vec<(&ServiceName, &str)> {
+    let mut all = Vec::new();
+    for (service, settings) in state.mail_services().filter(|(_, settings)| settings.features.acme) {
+        all.push((service, settings.hostname.as_str()));
+        all.extend(state.former_acme_hosts(service).into_iter().map(|host| (service, host.as_str())));
+    }
+    all
 }
 
 /// A certificate that nobody renews any more. The web server may be gone, so a radiator that runs mail deletes it.
 fn unused_secret(state: &State, me: NodeId) -> Option<&String> {
-    let is_used =
-        |host: &str| state.mail_services().any(|(_, mail)| mail.features.acme && mail.hostname == host);
+    let is_used = |host: &str| hosts(state).iter().any(|(_, used)| *used == host);
     let unused =
         state.secrets.keys().find(|name| name.strip_prefix(ACME_SECRETS).is_some_and(|host| !is_used(host)));
     unused.filter(|_| state.mail_services().any(|(service, _)| is_active(state, service, me)))
@@ -92,7 +99,9 @@ async fn carry_over(
     let Some(found) = tokio::task::spawn_blocking(reading).await?? else { return Ok(()) };
 
     let known = state.mail.get(service).map(|records| &records.acme);
-    if !known.is_some_and(|known| known.hostname == host && known.chain_pem == found.chain_pem) {
+    let is_present = state.mail_settings(service).is_some_and(|settings| settings.hostname == host);
+    if is_present && !known.is_some_and(|known| known.hostname == host && known.chain_pem == found.chain_pem)
+    {
         let change = AcmeChange { hostname: host.to_owned(), chain_pem: found.chain_pem.clone() };
         record(parts, service, MailChange::Acme(change)).await?;
     }

@@ -1,8 +1,9 @@
 //! What the internet sees of a mail service, asked through the resolver of its settings.
 
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 use thermidor_dns::{Kind, Resolver, public_address, router};
-use thermidor_model::mail::dns_plan::is_first_mx;
+use thermidor_model::mail::dns_plan::{is_first_mx, mx_parts};
 use thermidor_model::spec::MailSpec;
 
 pub(super) async fn resolver(settings: &MailSpec) -> Result<Resolver, String> {
@@ -45,6 +46,16 @@ pub(super) async fn published(resolver: &Resolver, name: &str, kind: Kind) -> Re
 /// The texts at a name, each joined from its pieces.
 pub(in crate::daemon::mail) async fn txt(settings: &MailSpec, name: &str) -> Result<Vec<String>, String> {
     published(&resolver(settings).await?, name, Kind::TXT).await
+}
+
+/// The hosts in the MX records of all domains.
+pub(in crate::daemon::mail) async fn mx_hosts(settings: &MailSpec) -> Result<BTreeSet<String>, String> {
+    let (resolver, mut hosts) = (resolver(settings).await?, BTreeSet::new());
+    for domain in domains(settings) {
+        let values = published(&resolver, &domain, Kind::MX).await?;
+        hosts.extend(values.iter().map(|value| mx_parts(value).1.to_owned()));
+    }
+    Ok(hosts)
 }
 
 /// Whether the mail of all domains comes here first.

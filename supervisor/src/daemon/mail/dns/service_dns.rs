@@ -249,6 +249,7 @@ impl<'a> ServiceDns<'a> {
         let mut own = BTreeSet::from_iter(self.record().own);
         own.extend(self.inputs.addresses.iter().map(IpAddr::to_string));
         own.extend(self.inputs.backup_hosts.iter().cloned());
+        own.extend(self.parts.node.state().borrow().former_mail_hosts(self.service).into_iter().cloned());
         plan(records, &zones.survey(records, own).await, turn_mx)
     }
 

@@ -1,0 +1,119 @@
+//! Mail that was set up by the shortest path fails over, limits what an account sends, and survives a change of its
+//! domain.
+
+use crate::mail_upkeep::END_CERTIFICATE;
+use anyhow::{Context, Result, ensure};
+use thermidor_lab::command::output;
+use thermidor_lab::switch;
+use thermidor_tests::homes::apps::{eventually, radiator_of};
+use thermidor_tests::homes::provider::{ProviderHome, TestSteps};
+use thermidor_tests::homes::three_radiators::RADIATORS;
+
+const PASSWORD: &str = "lavande-et-thym-marie";
+const NO_ADDRESS: &str = "the home has no floating address";
+const WITHOUT: [&str; 2] = ["--without", "dkim,spam-filter,sieve,calendars,auto-update"];
+
+/// A script is warned and gets no address. A person is offered one, past an address that a silent machine has.
+fn floating_address(home: &ProviderHome) -> Result<()> {
+    let [taken, free] = [250, 249].map(|port| switch::address(port).to_string());
+    let silent = format!(
+        "ip addr add {taken}/24 dev eth0 && nft add table ip silent && nft add chain ip silent in \
+                          '{{ type filter hook input priority 0; ip daddr {taken} drop; }}'"
+    );
+    output(home.home.lab.client("sh").args(["-c", &silent]))?;
+    let radiators = RADIATORS.map(|name| format!("  {name}: {{ heats: room, power: 250 }}\n")).concat();
+    home.begin_file(&format!("home: maison\nradiators:\n{radiators}"), "")?;
+    let said = home.set_up("example.org", &[&WITHOUT[..], &["--no-wait"]].concat())?;
+    ensure!(said.contains(&format!("warning: {NO_ADDRESS}")), "a script is not warned");
+    ensure!(home.run(&["status"], "")?.contains(&format!("! {NO_ADDRESS}")), "`status` does not warn");
+
+    let file = home.file("home.yaml")?.display().to_string();
+    let setup = ["mail", "setup", "example.org", "--file", &file, "--no-relay"];
+    let (question, forwarded) = (format!("(Enter for {free}/24): "), home.home.lab.floating().to_string());
+    let dialogue = [&taken, "192.0.2.1", &forwarded].map(|typed| (question.as_str(), typed));
+    home.run_at_terminal(&setup, &[&dialogue[..], &[("Apply? [y/N] ", "y")]].concat(), &[])?;
+    let status = home.run(&["status"], "")?;
+    ensure!(status.contains(&forwarded) && !status.contains(NO_ADDRESS), "{status}");
+    Ok(())
+}
+
+fn short_password(home: &ProviderHome) -> Result<()> {
+    let add = ["mail", "account", "add", "lea"];
+    let typed = home.run_at_terminal(&add, &[("password of lea: ", "123456789")], &[]);
+    ensure!(typed.is_err_and(|e| e.to_string().contains("fewer than 10 characters")), "a person may type it");
+    ensure!(!home.run(&["mail", "account", "ls"], "")?.contains("lea@"), "the account was added");
+    let warns =
+        |args: &[&str], password: &str| Ok::<_, anyhow::Error>(home.run(args, password)?.contains("warning"));
+    let secret = ["secret", "set", "mail/marie"];
+    ensure!(warns(&add, "1")? && warns(&secret, "1")?, "a script is not warned");
+    ensure!(!warns(&add, "1234567890")? && !warns(&secret, PASSWORD)?, "a long password gets a warning");
+    Ok(())
+}
+
+fn limit(home: &ProviderHome) -> Result<()> {
+    home.add_setting("send_limit: 3")?;
+    eventually("the limit in the container", || {
+        let grep =
+            ["exec", "thermidor.maison.mail", "grep", "-Fx", "* 3", "/run/thermidor/current/send-limits"];
+        Ok(radiator_of(&home.home, "mail")?.run("docker", &grep)?)
+    })?;
+    home.client("guards.py", &["send_to_two", "250"])?;
+    home.pull_plug()?;
+    home.client("guards.py", &["send_to_two", "421"])?;
+    eventually("a mailed event", || {
+        let events = home.home.lab.radiator(RADIATORS[0])?.thermidor(&["events", "-o", "json"], 30)?.stdout;
+        let events = String::from_utf8(events)?;
+        let told = events
+            .lines()
+            .find(|line| line.contains("a message of marie from") && line.contains("only 3 rec"));
+        let told: serde_json::Value = serde_json::from_str(told.with_context(|| events.clone())?)?;
+        ensure!(told["mailed"] == true, "{told}");
+        Ok(())
+    })
+}
+
+/// The household writes the records itself, and adds only the address of the new name.
+fn new_domain(home: &ProviderHome) -> Result<()> {
+    home.client("evening.py", &["certificate"])?;
+    for step in [&["zone-begin"][..], &["zone-set", "mail", "1", "A", "203.0.113.10"], &["zone-commit"]] {
+        let mut knotc = home.home.lab.client("knotc");
+        output(knotc.args(["-s", "/run/internet/knot.sock", step[0], "example.net"]).args(&step[1..]))?;
+    }
+    let text = std::fs::read_to_string(home.file("home.yaml")?)?;
+    let dns =
+        text.lines().find(|line| line.trim_start().starts_with("dns:")).context("there is no `dns:`")?;
+    home.edit(dns, "      dns: manual")?;
+    home.edit("domain: example.org", "domains: [ example.org ]\n      domain: example.net")?;
+    home.client("guards.py", &["has_new_name", "mail.example.net"])?;
+    home.client("guards.py", &["deliver_by_policy", "mail.example.org"])?;
+    let records = home.run(&["mail", "dns"], "")?;
+    ensure!(!records.contains("another mail server"), "it does not know its own former name");
+    Ok(())
+}
+
+fn former_certificate_is_renewed(home: &ProviderHome) -> Result<()> {
+    let shown = || {
+        Ok::<_, anyhow::Error>(output(&mut home.client_command("evening.py", &["shown_certificate"], 30))?)
+    };
+    let old = eventually("the certificate of the former name on port 993", shown)?;
+    radiator_of(&home.home, "web")?
+        .run("docker", &["exec", "thermidor.maison.web", "sh", "-ec", END_CERTIFICATE])?;
+    home.home.run_here(&["service", "restart", "web"])?;
+    eventually("a new one", || {
+        ensure!(shown()? != old, "it still shows {old}");
+        Ok(())
+    })
+}
+
+#[test]
+fn mail_fails_over_limits_senders_and_keeps_its_former_name() -> Result<()> {
+    let home = &ProviderHome::form("guards", None)?;
+    let mut steps = TestSteps::of(home);
+    if steps.take("a floating address", || floating_address(home)) {
+        steps.take("a short password", || short_password(home));
+        steps.take("a new domain", || new_domain(home));
+        steps.take("a renewal for the former name", || former_certificate_is_renewed(home));
+        steps.take("the limit through a failover", || limit(home));
+    }
+    steps.end()
+}
