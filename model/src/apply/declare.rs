@@ -73,6 +73,7 @@ impl State {
         }
         self.home = Some(spec.home.clone());
         self.rename_accounts(spec);
+        self.keep_former_mail_hosts(spec);
         self.rename_backups(spec);
         self.rename_stopped(spec);
         self.declare_services(at, spec);

@@ -6,7 +6,8 @@ use crate::mail::dkim::{DKIM_SECRETS, DkimChange};
 use crate::mail::imports::{IMPORT_SECRETS, ImportsChange, import_secret};
 use crate::mail::{MailChange, MailView};
 use crate::name::{ServiceName, UnixMs};
-use crate::state::{MAIL_FEATURES_ARE_KNOWN, State};
+use crate::spec::{HomeSpec, RecipeSpec};
+use crate::state::{MAIL_FEATURES_ARE_KNOWN, SAFEGUARDS_ARE_KNOWN, State};
 
 impl State {
     pub(super) fn change_mail(&mut self, at: UnixMs, service: &ServiceName, change: &MailChange) -> Applied {
@@ -30,6 +31,7 @@ impl State {
             }
             MailChange::Relays(change) => records.relays.change(view, change),
             MailChange::AutoUpdate(change) => records.auto_update.change(view, change),
+            MailChange::FormerHosts(change) => Ok(records.former_hosts.change(view, change)),
         }?;
         self.mail.insert(service.clone(), records);
         match change {
@@ -46,6 +48,28 @@ impl State {
             self.record_event(at, event.weight, &event.key, event.text);
         }
         Ok(Outcome::Done)
+    }
+
+    /// Before `new` is declared: remembers each host name that it replaces, if the MX record of a domain that stays may
+    /// have that name.
+    pub(super) fn keep_former_mail_hosts(&mut self, new: &HomeSpec) {
+        if self.feature_level < SAFEGUARDS_ARE_KNOWN {
+            return;
+        }
+        let renamed = self.renamed(new);
+        for (name, service) in &new.services {
+            let Some(RecipeSpec::Mail(now)) = &service.recipe else { continue };
+            let called = renamed.iter().find(|(_, heir)| *heir == name).map_or(name, |(was, _)| was);
+            let keeps = |domain: &str| now.all_domains().any(|kept| kept == domain);
+            let was = self.mail_settings(called).filter(|was| was.hostname != now.hostname);
+            let former = was.filter(|was| was.all_domains().any(keeps)).map(|was| was.hostname.clone());
+            if let Some(former) = former {
+                self.mail.entry(name.clone()).or_default().former_hosts.unused_since_ms.insert(former, None);
+            }
+            if let Some(records) = self.mail.get_mut(name) {
+                records.former_hosts.unused_since_ms.remove(&now.hostname);
+            }
+        }
     }
 
     /// Deletes the passwords of imports that no longer run, and the DKIM keys that sign no more. Both are among the

@@ -268,7 +268,7 @@ fn renaming_an_account_or_domain_shows_the_loss_and_needs_consent() {
     let moved = mail_settings("domain: a.example", "domain: b.example");
     let expected = "\
 ~ services.mail.settings.domain: a.example -> b.example  (mail to addresses at a.example is refused; the mailboxes stay)
-~ services.mail.settings.hostname: mail.a.example -> mail.b.example  (mail programs must connect to the new name)
+~ services.mail.settings.hostname: mail.a.example -> mail.b.example  (mail programs must connect to the new name; `thermidor mail dns` shows the records to change)
 ";
     assert_eq!(moved.to_string(), expected);
     assert!(moved.needs_consent());

@@ -4,11 +4,13 @@
 
 mod controller;
 mod gratuitous_arp;
+mod neighbours;
 mod netlink;
 mod raw_socket;
 mod removed_addresses;
 
 pub use controller::{AddressController, AddressStatus};
+pub use neighbours::unanswered;
 pub use netlink::{AddressError, Assigned, Interface, Netlink};
 pub use removed_addresses::RemovedAddresses;
 

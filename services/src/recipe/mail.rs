@@ -13,7 +13,8 @@ pub use super::mail_config::{
     Account, ConfigError, MailConfig, SALT, hash_password, hash_password_with, is_account, is_password_of,
     write_config,
 };
-pub use super::mail_people::{IMPORT_LOGIN, ImportClient, PeopleConfig};
+pub use super::mail_former_names::former_name_files;
+pub use super::mail_people::{IMPORT_LOGIN, ImportClient, PeopleConfig, refusal_file};
 
 /// Mountpoint in the container of the volume with mailboxes and queue.
 pub const DATA: &str = thermidor_model::restore::MAIL_DATA;
@@ -84,10 +85,12 @@ pub fn mail_image() -> ImageSource {
             asset!("features/filter/run-redis"),
             asset!("features/filter/run-rspamd"),
             asset!("features/filter/signing.conf"),
+            asset!("features/former_names.sh"),
             asset!("features/people.sh"),
             asset!("features/people/password-notice"),
             asset!("features/people/quota-policy"),
             asset!("features/people/quota-warning"),
+            asset!("features/people/submission-policy"),
         ],
     )
 }

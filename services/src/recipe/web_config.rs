@@ -30,6 +30,8 @@ pub struct MailFacts {
     /// Those whose first DNS records the home is about to write. An authority that is asked before fails, remembers for
     /// a while that the name does not exist, and allows few failures.
     pub awaiting_records: BTreeSet<ServiceName>,
+    /// Former host names, which have no site, but whose certificates are renewed.
+    pub former_hosts: BTreeSet<String>,
 }
 
 /// Writes the files into the folder that the container sees as `/etc/thermidor`. Returns whether anything changed.
@@ -91,6 +93,13 @@ fn render(
             names.push(name);
         }
     }
+    names.extend(
+        facts
+            .former_hosts
+            .iter()
+            .filter(|host| all.iter().all(|(_, name)| name != *host))
+            .map(String::as_str),
+    );
     files.insert("once-found".into(), once_found);
     let mut front: Value = serde_json::from_str(include_str!("../../web/front.json"))?;
     let https =

@@ -10,6 +10,7 @@ pub use radiators::{RadiatorLine, has_filler};
 use serde::{Deserialize, Serialize};
 pub use snapshots::{SnapshotLine, SnapshotList};
 use thermidor_model::heat::{Mode, ModeOverride};
+use thermidor_model::mail::home_address::{NO_FLOATING_ADDRESS, lacks_floating_address};
 use thermidor_model::name::UnixMs;
 use thermidor_model::placement::Reason;
 use thermidor_model::spec::VolumeDriver;
@@ -235,6 +236,7 @@ impl HomeStatus {
         let secrets = state.secrets.keys().map(String::as_str).collect();
         warnings.extend(state.spec().into_iter().flat_map(|spec| spec.missing_secrets(&secrets)));
         warnings.extend(state.own_certificate_warnings());
+        warnings.extend(state.spec().is_some_and(lacks_floating_address).then(|| NO_FLOATING_ADDRESS.into()));
         warnings.extend(super::recovery::kit_claims(state));
         if let Some(words) = outlived_words(state) {
             warnings.insert(0, words);

@@ -46,7 +46,7 @@ pub struct Consent {
     pub dry_run: bool,
     /// Do not ask for confirmation.
     #[arg(long, short)]
-    yes: bool,
+    pub yes: bool,
     /// Keep what was set on the command line, such as target temperatures, where home.yaml differs.
     #[arg(long)]
     pub keep_overrides: bool,

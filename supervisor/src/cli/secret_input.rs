@@ -2,6 +2,7 @@
 
 use crate::api::CommandError;
 use std::io::{BufRead, IsTerminal, Read, Write};
+use thermidor_model::mail::people::PASSWORD_MIN;
 
 /// Longest value of a secret, bytes: the largest PEM keys fit.
 const SECRET_MAX: u64 = 64 << 10;
@@ -34,10 +35,25 @@ pub fn read_secret(prompt: &str) -> Result<String, CommandError> {
 /// The same for a password that is being chosen: a terminal asks twice.
 pub fn read_new_password(prompt: &str) -> Result<String, CommandError> {
     let password = read_secret(prompt)?;
+    ensure_long_enough(&password)?;
     if std::io::stdin().is_terminal() {
         ensure_typed_again(&password)?;
     }
     Ok(password)
+}
+
+/// Refuses a short password that a person has typed. A script gets only a warning, since it could always set one.
+pub fn ensure_long_enough(password: &str) -> Result<(), CommandError> {
+    if password.chars().count() >= PASSWORD_MIN {
+        return Ok(());
+    }
+    let why = format!("the password has fewer than {PASSWORD_MIN} characters, so it is easy to guess");
+    if std::io::stdin().is_terminal() {
+        return Err(CommandError::new(format!("{why}; nothing was changed"))
+            .with_hint("run the command again with a longer one"));
+    }
+    eprintln!("warning: {why}: set a longer one");
+    Ok(())
 }
 
 pub fn ensure_typed_again(password: &str) -> Result<(), CommandError> {

@@ -1,16 +1,19 @@
 //! `thermidor secret set` and `secret rm`, with what home.yaml says of that secret.
 
 use super::output::confirmed;
-use super::secret_input::read_value;
+use super::secret_input::{ensure_long_enough, read_value};
 use crate::api::{CommandError, Request, client};
 use crate::paths::Paths;
 use std::io::IsTerminal;
 use thermidor_model::{ServiceName, State};
 
 pub fn set(paths: &Paths, name: String) -> Result<(), CommandError> {
-    let value = Some(read_value(&format!("value of {name}: "))?);
+    let value = read_value(&format!("value of {name}: "))?;
     let state: State = client::ask_for(paths, &Request::State)?;
-    client::ask(paths, &Request::SetSecret { name: name.clone(), value })?;
+    if state.mail_services().flat_map(|(_, mail)| mail.accounts.values()).any(|own| own.password.0 == name) {
+        ensure_long_enough(&value)?;
+    }
+    client::ask(paths, &Request::SetSecret { name: name.clone(), value: Some(value) })?;
     for (service, settings) in state.mail_services() {
         for (account, _) in settings.accounts.iter().filter(|(_, declared)| declared.password.0 == name) {
             print_lost_app_passwords(&state, service, account);

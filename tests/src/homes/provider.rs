@@ -120,7 +120,7 @@ impl ProviderHome {
     }
 
     /// Runs a command that must ask these questions, in this order, and show none of the `secrets`.
-    fn run_at_terminal(&self, args: &[&str], dialogue: &[(&str, &str)], secrets: &[&str]) -> Result<()> {
+    pub fn run_at_terminal(&self, args: &[&str], dialogue: &[(&str, &str)], secrets: &[&str]) -> Result<()> {
         let radiator = self.home.lab.radiator(self.home.current_radiator())?;
         println!("  {}# thermidor {}", radiator.name(), args.join(" "));
         let command = radiator.thermidor_command(args, COMMAND_S)?;

@@ -20,7 +20,7 @@ const NO_QUORUM: i32 = 3;
 const OLD_PROVIDER: &str = "old.example.com";
 
 /// Caddy keeps this computer's time, and its ACME server has no setting for a certificate's life.
-const END_CERTIFICATE: &str = "cd /srv/web/caddy/certificates/*/mail.example.org; \
+pub const END_CERTIFICATE: &str = "cd /srv/web/caddy/certificates/*/mail.example.org; \
     openssl x509 -in mail.example.org.crt -key mail.example.org.key -days 0 -out ended; sleep 1; \
     mv ended mail.example.org.crt";
 

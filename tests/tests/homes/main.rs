@@ -30,6 +30,7 @@ mod late_address;
 mod long_stop;
 mod lost_image_home;
 mod mail_evening;
+mod mail_guards;
 mod mail_holding;
 mod mail_image;
 mod mail_many;

@@ -53,7 +53,7 @@ impl ContainerSpecs {
         let probe_password = probe_password(&self.node, name)?;
         let probe_hash = Some(self.hash(&format!("{name}/{PROBE_ACCOUNT}"), &probe_password)?);
         let (certificate_pem, key_pem) = match &settings.certificate {
-            None => match self.acme_certificate(state, settings) {
+            None => match self.acme_certificate(state, settings, &settings.hostname) {
                 Some(obtained) => (obtained.chain_pem, obtained.key_pem),
                 None => self.certificate(name, &settings.hostname)?,
             },
@@ -68,6 +68,7 @@ impl ContainerSpecs {
         files.extend(self.filter_files(state, name, settings)?);
         files.extend(self.route_files(state, name, settings)?);
         files.extend(mail::calendar_files(settings));
+        files.extend(mail::former_name_files(self.former_certificates(state, name, settings)?)?);
         Ok(mail::MailConfig {
             domain: settings.domain.clone(),
             hostname: settings.hostname.clone(),
@@ -95,9 +96,35 @@ impl ContainerSpecs {
     }
 
     /// The certificate that the web server has obtained, once it is in the home's state.
-    fn acme_certificate(&self, state: &State, settings: &MailSpec) -> Option<certificate::ChainAndKey> {
-        let name = settings.features.acme.then(|| SecretName(acme_secret(&settings.hostname)))?;
+    fn acme_certificate(
+        &self,
+        state: &State,
+        settings: &MailSpec,
+        host: &str,
+    ) -> Option<certificate::ChainAndKey> {
+        let name = settings.features.acme.then(|| SecretName(acme_secret(host)))?;
         certificate::ChainAndKey::from_secret(&self.secret(state, &name)?)
+    }
+
+    /// Those of its former host names. A certificate from a person's files is shown for every name.
+    fn former_certificates<'s>(
+        &self,
+        state: &'s State,
+        name: &ServiceName,
+        settings: &MailSpec,
+    ) -> anyhow::Result<Vec<(&'s str, certificate::ChainAndKey)>> {
+        let mut all = Vec::new();
+        for host in state.former_mail_hosts(name).into_iter().filter(|_| settings.certificate.is_none()) {
+            let found = match self.acme_certificate(state, settings, host) {
+                Some(obtained) => obtained,
+                None => {
+                    let (chain_pem, key_pem) = self.certificate(name, host)?;
+                    certificate::ChainAndKey { chain_pem, key_pem }
+                }
+            };
+            all.push((host.as_str(), found));
+        }
+        Ok(all)
     }
 
     /// A service's certificate on this radiator, issued once for each host name and authority.

@@ -6,6 +6,7 @@ use anyhow::Context as _;
 use std::collections::BTreeMap;
 use thermidor_model::ServiceName;
 use thermidor_model::mail::MailRecords;
+use thermidor_model::mail::send_limit::SEND_LIMIT_DEFAULT;
 use thermidor_model::spec::MailSpec;
 use thermidor_model::state::State;
 use thermidor_services::recipe::mail::{IMPORT_LOGIN, ImportClient, PeopleConfig};
@@ -33,6 +34,8 @@ impl ContainerSpecs {
             import_hash: Some(self.hash(&format!("{name}/*{IMPORT_LOGIN}"), &import_password)?),
             import_clients: state.mail.get(name).map(import_clients).unwrap_or_default(),
             quotas: state.mail_account_names(name).into_iter().filter_map(quota).collect(),
+            send_limit: settings.features.send_limit.unwrap_or(SEND_LIMIT_DEFAULT),
+            send_limits: settings.features.send_limits.clone(),
             managesieve: settings.features.sieve,
         };
         Ok(people.files()?)

@@ -23,6 +23,11 @@ pub(in crate::daemon) fn write(node: &Node, state: &State, folder: &Path) -> any
     let facts = web_config::MailFacts {
         policies: state.mail_services().map(|(name, _)| (name.clone(), sts::policy(state, name))).collect(),
         awaiting_records: awaiting.map(|(name, _)| name.clone()).collect(),
+        former_hosts: state
+            .mail_services()
+            .flat_map(|(name, _)| state.former_acme_hosts(name))
+            .cloned()
+            .collect(),
     };
     // Only a theft replaces the home key.
     let thefts = state.keys.sealed_under;
