@@ -78,6 +78,7 @@ impl State {
             self.inherit_versions(spec);
         }
         self.rename_accounts(spec);
+        self.keep_former_mail_hosts(spec);
         self.rename_backups(spec);
         self.rename_stopped(spec);
         self.declare_services(at, spec);

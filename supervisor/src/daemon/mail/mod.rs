@@ -4,6 +4,7 @@ pub(super) mod acme;
 mod daemon_parts;
 mod dkim;
 mod dns;
+mod former_hosts;
 mod holding;
 mod import_login;
 mod imports;
@@ -12,6 +13,7 @@ pub(super) mod pages;
 mod people;
 mod queue;
 mod relays;
+mod send_limit;
 mod troubles;
 mod turns;
 
@@ -29,11 +31,13 @@ pub(super) async fn run(parts: MailParts) {
         () = acme::run(&parts) => {}
         () = dkim::run(&parts) => {}
         () = dns::run(&parts) => {}
+        () = former_hosts::run(&parts) => {}
         () = holding::run(&parts) => {}
         () = import_login::run(&parts) => {}
         () = imports::run(&parts) => {}
         () = pages::run(&parts) => {}
         () = relays::run(&parts) => {}
+        () = send_limit::run(&parts) => {}
     }
 }
 
