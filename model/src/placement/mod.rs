@@ -18,6 +18,7 @@ mod service;
 mod view;
 mod volume_change;
 
+pub use floating_address::moves_with_address;
 pub use known_since::KnownSince;
 pub use rank::{Rank, worth_w};
 pub use replicas::replica_id;

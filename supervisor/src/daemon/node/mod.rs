@@ -9,6 +9,7 @@ pub(in crate::daemon) mod disk_space;
 pub(in crate::daemon) mod energy;
 pub(in crate::daemon) mod executor;
 pub(in crate::daemon) mod guard_client;
+mod hung_ingress;
 pub(in crate::daemon) mod image_age;
 pub(in crate::daemon) mod image_versions;
 pub(in crate::daemon) mod lease_page;

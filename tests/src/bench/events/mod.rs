@@ -1,6 +1,7 @@
 //! `events`: causes the events of `docs/what-happens.md` one after another, and measures how long the home takes to do
 //! what that page promises.
 
+mod clients;
 mod failovers;
 mod home;
 mod losses;
@@ -46,6 +47,8 @@ impl Event {
 const EVENTS: &[Event] = &[
     Event::quick("cable_pulled", failovers::cable_pulled),
     Event::quick("lid_closed", failovers::lid_closed),
+    Event::quick("idle_client_reset", clients::idle_client_reset),
+    Event::slow("ingress_hangs", clients::ingress_hangs),
     Event::quick("guard_away", failovers::guard_away),
     Event::slow("daemon_away", failovers::daemon_away),
     Event::slow("engine_stopped", failovers::engine_stopped),
