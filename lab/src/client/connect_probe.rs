@@ -1,7 +1,7 @@
 //! Connects repeatedly and waits for the greeting each time. This shows whether connections are refused or reset while
 //! a service moves, and the longest wait.
 
-use super::line_protocol::{ANSWER_TIMEOUT, CONNECT_TIMEOUT, Lines};
+use super::line_protocol::{ANSWER_TIMEOUT, Lines};
 use super::{Stop, pause, stopped};
 use serde::{Deserialize, Serialize};
 use std::io::ErrorKind;
@@ -100,7 +100,8 @@ struct Outcome {
 fn once(to: SocketAddr) -> Outcome {
     let (began, began_ms) = (Instant::now(), jiff::Timestamp::now().as_millisecond());
     let greeting = || {
-        let stream = TcpStream::connect_timeout(&to, CONNECT_TIMEOUT)?;
+        // During a move a client waits for its connection as it otherwise does for the greeting.
+        let stream = TcpStream::connect_timeout(&to, ANSWER_TIMEOUT)?;
         stream.set_read_timeout(Some(ANSWER_TIMEOUT))?;
         Lines::new(stream).read_line().map(|_| ())
     };

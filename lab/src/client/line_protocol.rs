@@ -8,6 +8,8 @@ use std::time::Duration;
 pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(12);
 /// How long an answer may take: longer than a failover.
 pub const ANSWER_TIMEOUT: Duration = Duration::from_secs(20);
+/// How long a client that only listens waits for anything.
+const LISTENER_TIMEOUT: Duration = Duration::from_secs(90);
 /// The longest accepted line, bytes.
 const LINE_MAX: usize = 64 * 1024;
 
@@ -30,6 +32,18 @@ pub fn connect(to: SocketAddr) -> io::Result<TcpStream> {
 pub struct Lines<S> {
     stream: S,
     read: Vec<u8>,
+}
+
+impl Lines<TcpStream> {
+    /// Connects and reads the greeting. Like a phone in IMAP IDLE it sends no keepalives, so only the server's side can
+    /// end its wait.
+    pub fn greeted_listener(to: SocketAddr) -> io::Result<Self> {
+        let stream = TcpStream::connect_timeout(&to, LISTENER_TIMEOUT)?;
+        stream.set_read_timeout(Some(LISTENER_TIMEOUT))?;
+        let mut lines = Self::new(stream);
+        lines.read_line()?;
+        Ok(lines)
+    }
 }
 
 impl<S: Read + Write> Lines<S> {

@@ -1,13 +1,14 @@
 //! Decides which radiator holds the home's floating address. The holder changes only once the old holder's lease has
 //! surely ended. A holder is asked to release the address when it is off and the services have started elsewhere, or
-//! when the principal service has settled on another radiator: clients then reach the service without a detour.
+//! when the principal service has settled on another radiator: clients then reach the service without a detour. In a
+//! planned move the address goes along at once, so that the service's clients are cut only once.
 //! All clients come in through the holder, so radiators on which the services' ports are open come first.
 
 use super::Action;
-use super::view::{View, within};
+use super::view::{View, principal, within};
 use crate::command::Command;
 use crate::name::{NodeId, ServiceName};
-use crate::state::{Phase, Service};
+use crate::state::{Phase, SAFEGUARDS_ARE_KNOWN, Service, State};
 use crate::telemetry::LeaseState;
 
 /// How long a new leader keeps an address without a holder for the principal service, which may be starting, ms.
@@ -15,6 +16,15 @@ const IDLE_WAIT_MS: u64 = 10_000;
 
 /// How long the principal service must have run in one place before the address follows it, ms.
 const SETTLED_MS: u64 = 5_000;
+
+/// The principal service while it moves, and the radiator to which it takes the address along. Earlier versions would
+/// reset the clients that wait for a slow move, so with them the address follows later.
+pub fn moves_with_address(state: &State) -> Option<(&ServiceName, NodeId)> {
+    let spec =
+        state.spec().filter(|spec| spec.address.is_some() && state.feature_level >= SAFEGUARDS_ARE_KNOWN)?;
+    let name = principal(spec)?;
+    Some((name, state.services.get(name)?.moving?.to?))
+}
 
 pub(super) fn reconcile(view: &View<'_>, actions: &mut Vec<Action>) {
     let address = &view.state.address;
@@ -25,7 +35,8 @@ pub(super) fn reconcile(view: &View<'_>, actions: &mut Vec<Action>) {
         return;
     }
     let ended = view.observed.address_lease == LeaseState::Ended;
-    let wanted = wanted_holder(view, next_active(view, actions));
+    let destination = moves_with_address(view.state).map(|(_, to)| to);
+    let wanted = wanted_holder(view, next_active(view, actions).or(destination));
     let is_unfit = |holder: NodeId| {
         is_off(view, holder)
             || wanted.is_some_and(|w| blocked_services(view, w) < blocked_services(view, holder))
@@ -33,7 +44,7 @@ pub(super) fn reconcile(view: &View<'_>, actions: &mut Vec<Action>) {
     let must_release = address.holder.is_some_and(is_unfit) && !is_any_service_moving(view, actions);
     // A holder that is silent for a moment, as under a new leader, may be the one on which all ports are open.
     let follows_service = wanted.is_some_and(|w| {
-        settled_radiator(view) == wanted
+        destination.or_else(|| settled_radiator(view)) == wanted
             && (blocked_services(view, w).1 == 0 || address.holder.is_some_and(|h| view.is_reachable(h)))
     });
     let mut hold = |to: Option<NodeId>| {

@@ -47,7 +47,7 @@ fn advertisement(ip: Ipv6Addr, mac: Mac) -> Vec<u8> {
     // Option: target link-layer address, length 1 x 8 bytes.
     message.extend([2, 1]);
     message.extend(mac);
-    let sum = checksum(ip, all_nodes, &message);
+    let sum = checksum(ip.into(), all_nodes.into(), ICMPV6, &message);
     message[2..4].copy_from_slice(&sum.to_be_bytes());
     let mut frame = ethernet([0x33, 0x33, 0, 0, 0, 1], mac, ETHERTYPE_IPV6);
     frame.extend([0x60, 0, 0, 0]);
@@ -59,10 +59,14 @@ fn advertisement(ip: Ipv6Addr, mac: Mac) -> Vec<u8> {
     frame
 }
 
-/// The Internet checksum over pseudo-header and message (RFC 4443, 2.3).
-fn checksum(from: Ipv6Addr, to: Ipv6Addr, message: &[u8]) -> u16 {
+/// The Internet checksum over pseudo-header and message (RFC 8200, 8.1). That of IPv4 has the same sum.
+pub fn checksum(from: IpAddr, to: IpAddr, protocol: u8, message: &[u8]) -> u16 {
+    let octets = |ip| match ip {
+        IpAddr::V4(ip) => ip.octets().to_vec(),
+        IpAddr::V6(ip) => ip.octets().to_vec(),
+    };
     let len = (message.len() as u32).to_be_bytes();
-    let bytes = [&from.octets()[..], &to.octets(), &len, &[0, 0, 0, ICMPV6], message].concat();
+    let bytes = [&octets(from)[..], &octets(to), &len, &[0, 0, 0, protocol], message].concat();
     let mut sum: u32 = bytes
         .chunks(2)
         .map(|pair| u32::from(pair[0]) << 8 | u32::from(pair.get(1).copied().unwrap_or(0)))
@@ -95,6 +99,10 @@ mod tests {
         assert_eq!((frame.len(), ethertype, frame[20], frame[21]), (86, 0x86dd, 58, 255));
         assert_eq!(frame[62..78], ip.octets());
         let to = Ipv6Addr::from(<[u8; 16]>::try_from(&frame[38..54]).unwrap());
-        assert_eq!(checksum(ip, to, &frame[54..]), 0, "a message with its checksum in place");
+        assert_eq!(
+            checksum(ip.into(), to.into(), ICMPV6, &frame[54..]),
+            0,
+            "a message with its checksum in place"
+        );
     }
 }

@@ -9,6 +9,7 @@ mod raw_socket;
 mod removed_addresses;
 
 pub use controller::{AddressController, AddressStatus};
+pub(crate) use gratuitous_arp::checksum;
 pub use netlink::{AddressError, Assigned, Interface, Netlink};
 pub use removed_addresses::RemovedAddresses;
 

@@ -14,20 +14,25 @@ const AGAIN: Duration = Duration::from_millis(100);
 /// An address that arrives is known here within this time.
 const NOTIFICATION_MAX: Duration = Duration::from_millis(200);
 
-/// The floating addresses that were here and have left. Cheap to clone.
+#[derive(Default)]
+struct Addresses {
+    here: BTreeSet<IpAddr>,
+    left: BTreeSet<IpAddr>,
+}
+
+/// The floating addresses that are here, and those that were here and have left. Cheap to clone.
 #[derive(Clone)]
-pub struct RemovedAddresses(watch::Receiver<BTreeSet<IpAddr>>);
+pub struct RemovedAddresses(watch::Receiver<Addresses>);
 
 impl RemovedAddresses {
     /// Returns an empty set, and the future that keeps it current. That future must run in the network namespace to
     /// follow.
     pub fn follow() -> (Self, impl Future<Output = ()> + Send + 'static) {
-        let (sender, left) = watch::channel(BTreeSet::new());
+        let (sender, left) = watch::channel(Addresses::default());
         let following = async move {
-            let mut here = BTreeSet::new();
             let mut is_logged = false;
             loop {
-                let result = listen(&mut here, &sender).await;
+                let result = listen(&sender).await;
                 if let Err(e) = &result
                     && !is_logged
                 {
@@ -40,13 +45,20 @@ impl RemovedAddresses {
         (Self(left), following)
     }
 
+    /// Returns once that address is here.
+    pub async fn wait_for_arrival(mut self, ip: IpAddr) {
+        if self.0.wait_for(|known| known.here.contains(&ip)).await.is_err() {
+            std::future::pending::<()>().await;
+        }
+    }
+
     /// Returns once that address has left; never for an address that does not float.
     pub async fn wait_for_removal(mut self, ip: IpAddr) {
-        if self.0.borrow().contains(&ip) {
+        if self.0.borrow().left.contains(&ip) {
             // The address may have just come back, and the client may be faster than the kernel's notification.
             tokio::time::sleep(NOTIFICATION_MAX).await;
         }
-        if self.0.wait_for(|left| left.contains(&ip)).await.is_err() {
+        if self.0.wait_for(|known| known.left.contains(&ip)).await.is_err() {
             // The follower has ended, so the caller is ending too.
             std::future::pending::<()>().await;
         }
@@ -56,7 +68,7 @@ impl RemovedAddresses {
     pub async fn wait_for_absence(mut self, ip: IpAddr, span: Duration) {
         loop {
             self.clone().wait_for_removal(ip).await;
-            let back = async { self.0.wait_for(|left| !left.contains(&ip)).await.is_ok() };
+            let back = async { self.0.wait_for(|known| !known.left.contains(&ip)).await.is_ok() };
             if !tokio::time::timeout(span, back).await.unwrap_or(false) {
                 return;
             }
@@ -65,10 +77,7 @@ impl RemovedAddresses {
 }
 
 /// Lists the addresses whenever the kernel reports a change, until the kernel closes the socket.
-async fn listen(
-    here: &mut BTreeSet<IpAddr>,
-    sender: &watch::Sender<BTreeSet<IpAddr>>,
-) -> Result<(), AddressError> {
+async fn listen(sender: &watch::Sender<Addresses>) -> Result<(), AddressError> {
     let what = "watch the floating address";
     let failed = |e: std::io::Error| AddressError::Kernel { what, why: e.to_string() };
     let (connection, _open, mut messages) =
@@ -79,13 +88,11 @@ async fn listen(
     let asked = Netlink::open().map_err(failed)?;
     loop {
         let now = asked.floating().await?;
-        sender.send_if_modified(|left| {
-            let before = left.clone();
+        sender.send_if_modified(|Addresses { here, left }| {
             left.extend(here.difference(&now));
             left.retain(|ip| !now.contains(ip));
-            *left != before
+            std::mem::replace(here, now) != *here
         });
-        *here = now;
         tokio::select! {
             () = &mut connection => return Ok(()),
             message = messages.next() => if message.is_none() { return Ok(()) },

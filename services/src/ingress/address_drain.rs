@@ -1,9 +1,12 @@
 //! Empties the floating address before it moves to another radiator. A connection can't move with it, so the waiting
 //! clients are served first. New ones get no answer to their SYN meanwhile: they repeat it, and reach the next holder.
+//! The clients of a moving service are held back for the whole drain: let in here, they would be cut once more.
 
-use super::routes::LeavingAddress;
+use super::open_clients::{ClientStage, KnownClient};
+use super::routes::{LeavingAddress, Routes};
 use serde::{Deserialize, Serialize};
 use socket2::SockFilter;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::time::{Duration, Instant};
 
@@ -14,6 +17,13 @@ const SLOW: Duration = Duration::from_millis(500);
 const QUIET: Duration = Duration::from_millis(300);
 /// How long slow clients keep the address open. They may be slow because this radiator does not reach their service.
 const OPEN_MAX: Duration = Duration::from_secs(10);
+/// How long the address waits for the clients of the service that it moves with; for those of other moving services it
+/// waits [`OPEN_MAX`]. The leader ends a drain after 40 s.
+const MOVE_MAX: Duration = Duration::from_secs(35);
+/// How long a service that has just started may take to greet. Its client may as well be one that never speaks.
+const GREETING_MAX: Duration = Duration::from_secs(10);
+/// How long a client that has waited for a moving service gets to finish, as for one message or page.
+const SESSION_MAX: Duration = Duration::from_secs(3);
 /// How long new clients are held back at a stretch before the address leaves anyway.
 const CLOSED_MAX: Duration = Duration::from_secs(2);
 /// If the address is still here after this time, the daemon is gone, and clients are accepted again.
@@ -30,7 +40,9 @@ pub struct DrainStatus {
 pub struct AddressDrain {
     pub address: LeavingAddress,
     began: Instant,
-    /// Since when new clients are held back.
+    /// The ports of the services that have been stopping during this drain, and how long it waits for their clients.
+    moving: BTreeMap<u16, Duration>,
+    /// Since when new clients are held back at all ports.
     closed: Option<Instant>,
     quiet_since: Instant,
     done: Option<Instant>,
@@ -38,27 +50,73 @@ pub struct AddressDrain {
 
 impl AddressDrain {
     pub fn begin(address: LeavingAddress, now: Instant) -> Self {
-        Self { address, began: now, closed: None, quiet_since: now, done: None }
+        Self { address, began: now, moving: BTreeMap::new(), closed: None, quiet_since: now, done: None }
     }
 
-    /// Takes the longest wait of a client at the address, and whether connections are yet to be accepted. Returns
-    /// whether new clients are to be held back.
-    pub fn advance(&mut self, now: Instant, longest_wait: Option<Duration>, has_backlog: bool) -> bool {
-        if let Some(done) = self.done {
-            return now - done < RELEASE_MAX;
+    /// Takes the clients at the address, and whether connections are yet to be accepted.
+    pub fn advance(&mut self, now: Instant, routes: &Routes, clients: &[KnownClient], has_backlog: bool) {
+        if self.done.is_some() {
+            return;
         }
-        if longest_wait.is_some_and(|wait| wait >= SLOW) && now - self.began < OPEN_MAX {
+        let stopping = self.note_moves(routes);
+        let is_awaited = clients.iter().any(|client| self.awaits(client, &stopping, now));
+        let longest_wait = clients
+            .iter()
+            .filter(|client| !client.is_served() && !self.moving.contains_key(&client.ends.server.port()))
+            .map(|client| now - client.accepted)
+            .max();
+        // Clients of a service that is down must not keep out those of one that has moved.
+        let is_slow = if self.moving.is_empty() {
+            longest_wait.is_some_and(|wait| wait >= SLOW) && now - self.began < OPEN_MAX
+        } else {
+            is_awaited && now - self.began >= SLOW
+        };
+        if is_slow {
             self.closed = None;
-            return false;
+            return;
         }
         if self.closed.is_none() || longest_wait.is_some() || has_backlog {
             self.quiet_since = now;
         }
         let closed = *self.closed.get_or_insert(now);
-        if now - self.quiet_since >= QUIET || now - closed >= CLOSED_MAX {
+        if !is_awaited && (now - self.quiet_since >= QUIET || now - closed >= CLOSED_MAX) {
             self.done = Some(now);
         }
-        true
+    }
+
+    /// Returns the ports of the services that are stopping now.
+    fn note_moves(&mut self, routes: &Routes) -> BTreeSet<u16> {
+        let mut stopping = BTreeSet::new();
+        for route in routes.services.iter().filter(|route| routes.stopping.contains(&route.name)) {
+            let limit =
+                if routes.moves_with_address.as_ref() == Some(&route.name) { MOVE_MAX } else { OPEN_MAX };
+            for port in &route.ports {
+                self.moving.insert(port.published, limit);
+                stopping.insert(port.published);
+            }
+        }
+        stopping
+    }
+
+    /// Whether the address stays for this client of a moving service. A service that stops ends its sessions itself.
+    fn awaits(&self, client: &KnownClient, stopping: &BTreeSet<u16>, now: Instant) -> bool {
+        let port = client.ends.server.port();
+        self.moving.get(&port).is_some_and(|limit| now - self.began < *limit)
+            && match client.stage {
+                ClientStage::Waiting => true,
+                ClientStage::Reached(at) => now - at < GREETING_MAX,
+                ClientStage::Served(at) => {
+                    stopping.contains(&port) || (at > self.began && now - at < SESSION_MAX)
+                }
+            }
+    }
+
+    /// Whether new clients of this port get no answer.
+    pub fn holds_back(&self, now: Instant, port: u16) -> bool {
+        match self.done {
+            Some(done) => now - done < RELEASE_MAX,
+            None => self.closed.is_some() || self.moving.contains_key(&port),
+        }
     }
 
     pub fn status(&self) -> DrainStatus {
@@ -97,40 +155,119 @@ pub fn syn_filter(ip: IpAddr) -> Vec<SockFilter> {
 
 #[cfg(test)]
 mod tests {
+    use super::super::open_clients::ConnectionEnds;
+    use super::super::routes::{PortRoute, Route};
     use super::*;
+    use ClientStage::{Reached, Served, Waiting};
+    use std::net::SocketAddr;
 
-    fn begin(now: Instant) -> AddressDrain {
-        AddressDrain::begin(LeavingAddress { ip: "192.0.2.50".parse().unwrap(), epoch: 7 }, now)
+    const MAIL: u16 = 25;
+    const WEB: u16 = 443;
+
+    /// A drain whose times are in ms since its beginning.
+    struct Draining(AddressDrain);
+
+    impl Draining {
+        fn begin() -> Self {
+            let address = LeavingAddress { ip: "192.0.2.50".parse().unwrap(), epoch: 7 };
+            Self(AddressDrain::begin(address, Instant::now()))
+        }
+
+        fn at(&self, ms: u64) -> Instant {
+            self.0.began + Duration::from_millis(ms)
+        }
+
+        fn client(&self, port: u16, accepted_ms: u64, stage: ClientStage) -> KnownClient {
+            let server = SocketAddr::new(self.0.address.ip, port);
+            let ends = ConnectionEnds { client: "192.0.2.9:40000".parse().unwrap(), server };
+            KnownClient { ends, accepted: self.at(accepted_ms), stage }
+        }
+
+        /// Returns the ports that are held back, and whether the drain is done. The address moves with mail.
+        fn advance(
+            &mut self,
+            ms: u64,
+            stopping: &[&str],
+            clients: &[KnownClient],
+            has_backlog: bool,
+        ) -> (Vec<u16>, bool) {
+            let route = |(name, published): (&str, u16)| Route {
+                name: name.parse().unwrap(),
+                epoch: 1,
+                active: Some(1),
+                backend: None,
+                ports: vec![PortRoute { published, target: published, proxy_protocol: false }],
+                park_max_ms: None,
+                parts: vec![],
+            };
+            let routes = Routes {
+                services: [("mail", MAIL), ("web", WEB)].map(route).into(),
+                stopping: stopping.iter().map(|name| name.parse().unwrap()).collect(),
+                moves_with_address: "mail".parse().ok(),
+                ..Routes::default()
+            };
+            let now = self.at(ms);
+            self.0.advance(now, &routes, clients, has_backlog);
+            let held_back = [MAIL, WEB].into_iter().filter(|port| self.0.holds_back(now, *port));
+            (held_back.collect(), self.0.status().is_done)
+        }
     }
 
     #[test]
     fn an_address_is_drained_once_new_clients_are_held_back_and_nobody_has_waited_for_a_moment() {
-        let began = Instant::now();
-        let mut drain = begin(began);
-        // Time and longest wait in ms, backlog; whether clients are held back, and whether it is done.
-        for (at, wait, has_backlog, wanted) in [
-            (0, Some(10), false, (true, false)),
-            (600, Some(610), false, (false, false)),
+        let mut drain = Draining::begin();
+        // The time, since when a client waits, backlog; whether clients are held back, and whether it is done.
+        for (at, since, has_backlog, wanted) in [
+            (0, Some(0), false, (true, false)),
+            (600, Some(0), false, (false, false)),
             (5_000, None, false, (true, false)),
-            (5_300, Some(100), false, (true, false)),
+            (5_300, Some(5_200), false, (true, false)),
             (5_600, None, true, (true, false)),
             (5_800, None, false, (true, false)),
             (5_900, None, false, (true, true)),
             (10_900, None, false, (false, true)),
         ] {
-            let now = began + Duration::from_millis(at);
-            let holds_back = drain.advance(now, wait.map(Duration::from_millis), has_backlog);
-            assert_eq!((holds_back, drain.status().is_done), wanted, "after {at} ms");
+            let clients = Vec::from_iter(since.map(|since| drain.client(MAIL, since, Waiting)));
+            let (held_back, is_done) = drain.advance(at, &[], &clients, has_backlog);
+            assert_eq!((!held_back.is_empty(), is_done), wanted, "after {at} ms");
         }
     }
 
     #[test]
+    fn a_moving_service_gets_no_new_clients_and_the_address_stays_for_those_that_it_has() {
+        let mut drain = Draining::begin();
+        let (all, only_mail) = (vec![MAIL, WEB], (vec![MAIL], false));
+        let session = [drain.client(MAIL, 0, Served(drain.at(0)))];
+        assert_eq!(drain.advance(0, &["mail"], &session, false), (all.clone(), false));
+        assert_eq!(drain.advance(400, &["mail"], &session, false), (all.clone(), false));
+        assert_eq!(drain.advance(4_000, &["mail"], &session, false), only_mail, "mail ends it");
+        for (at, stage) in
+            [(20_000, Waiting), (28_000, Reached(drain.at(21_000))), (30_000, Served(drain.at(29_000)))]
+        {
+            assert_eq!(
+                drain.advance(at, &[], &[drain.client(MAIL, 0, stage)], false),
+                only_mail,
+                "{stage:?}"
+            );
+        }
+        let lasting = [drain.client(MAIL, 0, Served(drain.at(29_000)))];
+        assert_eq!(drain.advance(32_000, &[], &lasting, false), (all.clone(), false));
+        assert_eq!(drain.advance(32_300, &[], &lasting, false), (all, true));
+    }
+
+    #[test]
     fn a_client_that_is_never_greeted_does_not_keep_the_address_for_ever() {
-        let began = Instant::now();
-        let mut drain = begin(began);
-        assert!(drain.advance(began + OPEN_MAX, Some(OPEN_MAX), false) && !drain.status().is_done);
-        assert!(
-            drain.advance(began + OPEN_MAX + CLOSED_MAX, Some(OPEN_MAX), false) && drain.status().is_done
-        );
+        for (stopping, port, has_reached, wanted_ms) in [
+            (&[][..], MAIL, false, 12_000),
+            (&["mail"], MAIL, false, 35_300),
+            (&["mail"], MAIL, true, 10_300),
+            (&["mail"], WEB, false, 2_000),
+            (&["mail", "web"], WEB, false, 10_300),
+        ] {
+            let mut drain = Draining::begin();
+            let clients = [drain.client(port, 0, if has_reached { Reached(drain.at(0)) } else { Waiting })];
+            let done_ms = (0..60_000).step_by(100).find(|at| drain.advance(*at, stopping, &clients, false).1);
+            assert_eq!(done_ms, Some(wanted_ms), "{stopping:?} {clients:?}");
+        }
     }
 }

@@ -2,11 +2,11 @@
 
 use super::copy::{SessionEnd, copy_both_ways, read_chunk, splice_both_ways};
 use super::dial::{ConnectError, DIAL_MAX, dial};
+use super::open_clients::{ClientStage, OpenClient};
 use super::rare_event::rare_event;
 use super::routes::{Destination, PortRoute, Route, Routes};
 use super::session_registry::{SessionGuard, SessionLease};
 use super::tunnel::{self, TunnelRequest};
-use super::waiting_clients::WaitingClient;
 use super::{Shared, proxy_protocol, tcp};
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -83,7 +83,7 @@ pub async fn serve(
     mut client: TcpStream,
     from: SocketAddr,
     server: SocketAddr,
-    waiting: WaitingClient,
+    entry: OpenClient,
 ) {
     if tcp::set_options_unless_inherited(&client).is_err() {
         return; // The client has already gone.
@@ -92,12 +92,12 @@ pub async fn serve(
         biased;
         () = shared.handing_over.cancelled() => ParkEnd::HandedOver,
         () = shared.departures.clone().wait_for_absence(server.ip(), ADDRESS_AWAY_MAX) => ParkEnd::AddressLeft,
-        end = park(shared, &client, from, server) => end,
+        end = park(shared, &client, from, server, &entry) => end,
     };
     let Connected { mut upstream, greeting, seat } = match parked {
         ParkEnd::Connected(connected) => connected,
         ParkEnd::TimedOut => return,
-        ParkEnd::HandedOver => return waiting.pass_on(client),
+        ParkEnd::HandedOver => return entry.pass_on(client),
         ParkEnd::AddressLeft => {
             tracing::info!(%from, %server, "reset a waiting connection: its address has left this radiator");
             return reset(&client);
@@ -107,7 +107,8 @@ pub async fn serve(
     if client.write_all(&greeting).await.is_err() {
         return;
     }
-    drop((waiting, greeting));
+    drop(greeting);
+    entry.set_stage(ClientStage::Served(Instant::now().into_std()));
     // A command that hangs in a cut network must not arrive after its client has begun again elsewhere.
     upstream.drop_unsent_on_close(true);
     let passing = async {
@@ -143,7 +144,13 @@ enum ParkEnd {
 }
 
 /// Parks a client until the service is reached. Nothing is read from or sent to the client.
-async fn park(shared: &Shared, client: &TcpStream, from: SocketAddr, server: SocketAddr) -> ParkEnd {
+async fn park(
+    shared: &Shared,
+    client: &TcpStream,
+    from: SocketAddr,
+    server: SocketAddr,
+    entry: &OpenClient,
+) -> ParkEnd {
     let published = server.port();
     let mut table = shared.table.clone();
     let gate = shared.gates.at(published);
@@ -159,6 +166,9 @@ async fn park(shared: &Shared, client: &TcpStream, from: SocketAddr, server: Soc
             biased;
             tried = async {
                 let reached = reach(shared, &routes, from, server, published, attempt).await?;
+                if attempt > 0 {
+                    entry.set_stage(ClientStage::Reached(Instant::now().into_std()));
+                }
                 let mut connecting = std::pin::pin!(connect(shared, reached, client));
                 if turn.is_none() {
                     // Nobody waits for this one, so it needs no timer.
@@ -181,6 +191,7 @@ async fn park(shared: &Shared, client: &TcpStream, from: SocketAddr, server: Soc
             // Drops an attempt to reach a radiator that has just lost power.
             () = route_changed(&mut way_changed, &routes, published) => None,
         };
+        entry.set_stage(ClientStage::Waiting);
         // Between its stop and its start a service has no radiator for a moment.
         park_max = park_max.max(routes.park_max(published));
         let left = park_max.saturating_sub(parked.elapsed());

@@ -2,6 +2,7 @@
 
 use super::address_drain::syn_filter;
 use super::connection_limits::{ClientLimits, ClientOrigin};
+use super::open_clients::ConnectionEnds;
 use super::outsiders::is_outsider_at_dns;
 use super::rare_event::rare_event;
 use super::{PortHolder, Shared, connection, tcp, tunnel, udp};
@@ -81,8 +82,8 @@ pub struct Listeners {
     clients: ClientLimits,
     tunnels: Arc<Semaphore>,
     connections_max: usize,
-    /// The address at which new connections get no answer.
-    held_back: Option<IpAddr>,
+    /// For each listener that has a filter, the address at which new connections get no answer.
+    held_back: BTreeMap<SocketAddr, IpAddr>,
 }
 
 impl Listeners {
@@ -100,7 +101,7 @@ impl Listeners {
             clients: ClientLimits::new(connections_max),
             tunnels: Arc::new(Semaphore::new(connections_max)),
             connections_max,
-            held_back: None,
+            held_back: BTreeMap::new(),
         }
     }
 
@@ -170,20 +171,22 @@ impl Listeners {
         })
     }
 
-    /// Has the kernel ignore new connections to this address, and to no other one.
-    pub fn hold_back(&mut self, address: Option<IpAddr>) {
-        if std::mem::replace(&mut self.held_back, address) == address {
-            return;
-        }
+    /// Has the kernel ignore new connections to the address that is given for a port, and to no other one.
+    pub fn hold_back(&mut self, address_for: impl Fn(u16) -> Option<IpAddr>) {
+        let mut held_back = BTreeMap::new();
         for (at, listener) in self.published() {
+            let wanted = address_for(at.port()).filter(|ip| ip.is_ipv4() == at.is_ipv4());
+            held_back.extend(wanted.map(|ip| (at, ip)));
+            if self.held_back.get(&at) == wanted.as_ref() {
+                continue;
+            }
             let socket = SockRef::from(listener);
             let _it_may_have_none = socket.detach_filter();
-            if let Some(ip) = address.filter(|ip| ip.is_ipv4() == at.is_ipv4())
-                && let Err(e) = socket.attach_filter(&syn_filter(ip))
-            {
+            if let Some(Err(e)) = wanted.map(|ip| socket.attach_filter(&syn_filter(ip))) {
                 tracing::warn!(address = %at, error = %e, "can't hold new clients back: some may be reset when the floating address moves");
             }
         }
+        self.held_back = held_back;
     }
 
     /// Whether clients have connected that were not accepted yet.
@@ -204,7 +207,7 @@ impl Listeners {
     /// Stops serving the UDP ports or the others, and returns their sockets. New connections and datagrams wait there.
     pub async fn release(&mut self, udp: bool) -> Vec<Arc<dyn AsFd + Send + Sync>> {
         // The next ingress may be of a version that would never remove the filter.
-        self.hold_back(None);
+        self.hold_back(|_| None);
         let (released, kept): (BTreeMap<_, _>, _) =
             std::mem::take(&mut self.open).into_iter().partition(|(port, _)| port.is_udp() == udp);
         self.open = kept;
@@ -289,13 +292,13 @@ fn spawn_client(shared: &Arc<Shared>, limits: &ClientLimits, stream: TcpStream, 
         return tracing::debug!(%from, address = %server, "closed a connection: its source has too many");
     };
     shared.idle.store(false, Ordering::Relaxed);
-    let waiting = shared.waiting.enter(server.ip());
+    let entry = shared.clients.enter(ConnectionEnds { client: from, server });
     let (threads, shared) = (&shared.threads, shared.clone());
     threads.spawn(stream, move |stream| async move {
         tokio::select! {
             biased;
             () = rare_event(shared.ending.cancelled()) => {}
-            () = connection::serve(&shared, stream, from, server, waiting) => {}
+            () = connection::serve(&shared, stream, from, server, entry) => {}
         }
         drop(place);
     });

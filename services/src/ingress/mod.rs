@@ -2,14 +2,17 @@
 //! radiator. While there is none, connections are parked.
 
 mod address_drain;
+mod client_sharing;
 mod client_sources;
 mod connection;
 mod connection_limits;
 mod copy;
 mod dial;
+mod heartbeat;
 mod kernel_events;
 mod lease_watch;
 mod listeners;
+mod open_clients;
 mod outsiders;
 mod part_route;
 mod port_holder;
@@ -21,11 +24,12 @@ mod session_registry;
 mod session_threads;
 mod splice_pipes;
 mod tcp;
+mod tickle;
 mod tunnel;
 mod udp;
-mod waiting_clients;
 
 pub use address_drain::DrainStatus;
+pub use heartbeat::{LastBeat, SILENT_INGRESS};
 pub use part_route::PartRoute;
 pub use port_holder::PortHolder;
 pub use routes::{LeavingAddress, PortRoute, ROUTES_FILE, ROUTES_VERSION, Route, Routes, RoutesError};
@@ -34,9 +38,12 @@ use crate::floating_address::RemovedAddresses;
 use crate::network::DNS_PORT;
 use crate::peer_tls::PeerTls;
 use address_drain::AddressDrain;
+use client_sharing::ClientSharing;
 use client_sources::{ClientSources, source_towards};
+use heartbeat::Heartbeat;
 use kernel_events::KernelEvents;
 use listeners::{ListenPort, Listeners, is_port};
+use open_clients::OpenClients;
 use retry_gate::Gates;
 use routes::RoutesFile;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
@@ -60,7 +67,6 @@ use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 use udp::UdpRelay;
-use waiting_clients::WaitingClients;
 
 /// The file in the run folder with the ingress's status: where it listens and where it cannot.
 pub const STATUS_FILE: &str = "ingress.json";
@@ -144,6 +150,9 @@ pub struct IngressStatus {
     /// Apps that see the radiator's address in place of a client's, because they did not answer that.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub clients_unseen: BTreeSet<ServiceName>,
+    /// How many clients of the floating address's holder this ingress would reset if it got the address.
+    #[serde(default)]
+    pub clients_elsewhere: usize,
 }
 
 impl IngressStatus {
@@ -169,7 +178,8 @@ struct Shared {
     pipes: Arc<SplicePipes>,
     sources: Arc<ClientSources>,
     udp: Arc<UdpRelay>,
-    waiting: WaitingClients,
+    clients: Arc<OpenClients>,
+    sharing: Arc<ClientSharing>,
     /// Cancelled when the waiting clients are to go to the next ingress.
     handing_over: CancellationToken,
     dials: Arc<Semaphore>,
@@ -217,7 +227,9 @@ pub async fn run_until_handover(
         sources.clone(),
         sessions.clone(),
     );
+    let clients = Arc::<OpenClients>::default();
     let shared = Shared {
+        sharing: ClientSharing::new(link.clone(), clients.clone()),
         link,
         leases,
         cuts,
@@ -227,7 +239,7 @@ pub async fn run_until_handover(
         threads: Arc::new(SessionThreads::for_each_core(&sessions)),
         gates: Arc::default(),
         pipes: Arc::new(SplicePipes::new(PIPES_MAX)),
-        waiting: WaitingClients::default(),
+        clients,
         handing_over: CancellationToken::new(),
         dials: Arc::new(Semaphore::new(DIALS_MAX)),
         handshakes: UnfinishedHandshakes::default(),
@@ -236,6 +248,7 @@ pub async fn run_until_handover(
         ending: sessions,
     };
     followers.spawn(lease_watch::run(shared.cuts.clone(), shared.leases.clone(), shared.table.clone()));
+    followers.spawn(shared.sharing.clone().run(shared.table.clone(), shared.departures.clone()));
     let _end_sessions = shared.ending.clone().drop_guard();
     let mut file = RoutesFile::new(&options.run_dir);
     let (listening, clients): (Vec<OwnedFd>, Vec<OwnedFd>) =
@@ -253,7 +266,9 @@ pub async fn run_until_handover(
         .ok();
     let mut wanted = wanted_ports(&options, &Routes::default());
     listeners.follow(&shared, &wanted);
+    let mut heartbeat = Heartbeat::new(&options.run_dir);
     loop {
+        heartbeat.beat(&shared.threads);
         if let Some(looked) = file.read_if_changed() {
             match looked {
                 Ok(routes) => {
@@ -284,6 +299,7 @@ pub async fn run_until_handover(
             listening_udp: listeners.listening(true),
             failed_udp: listeners.failed(true),
             clients_unseen: clients_unseen(&shared),
+            clients_elsewhere: shared.sharing.count(),
         };
         write_status(&options.run_dir, status, &mut written);
         let busy = drain.is_some() || (watch.is_none() && shared.cuts.sessions() > 0);
@@ -300,7 +316,7 @@ pub async fn run_until_handover(
             () = changed(watch.as_ref()) => {}
         }
     }
-    let sockets = hand_over(&shared, &mut listeners, &mut file, &publish).await;
+    let sockets = hand_over(&shared, &mut listeners, &mut file, &publish, &mut heartbeat).await;
     (!ending.is_cancelled()).then_some(sockets)
 }
 
@@ -310,8 +326,9 @@ fn drain_address(
     listeners: &mut Listeners,
     begun: Option<AddressDrain>,
 ) -> Option<AddressDrain> {
-    let Some(address) = shared.routes().leaving_address else {
-        listeners.hold_back(None);
+    let routes = shared.routes();
+    let Some(address) = routes.leaving_address else {
+        listeners.hold_back(|_| None);
         return None;
     };
     let now = Instant::now();
@@ -319,8 +336,8 @@ fn drain_address(
         begun.filter(|drain| drain.address == address).unwrap_or_else(|| AddressDrain::begin(address, now));
     // In the order in which a client passes them, so that none is missed.
     let has_backlog = listeners.has_backlog();
-    let holds_back = drain.advance(now, shared.waiting.longest_wait(address.ip), has_backlog);
-    listeners.hold_back(holds_back.then_some(address.ip));
+    drain.advance(now, &routes, &shared.clients.at(address.ip), has_backlog);
+    listeners.hold_back(|port| drain.holds_back(now, port).then_some(address.ip));
     Some(drain)
 }
 
@@ -337,11 +354,13 @@ async fn hand_over(
     listeners: &mut Listeners,
     file: &mut RoutesFile,
     publish: &watch::Sender<Arc<Routes>>,
+    heartbeat: &mut Heartbeat,
 ) -> Vec<Arc<dyn AsFd + Send + Sync>> {
     let mut sockets = listeners.release(false).await;
     for limit in [DRAIN_MAX, LAST_GREETED_MAX] {
         let began = Instant::now();
         while !listeners.are_idle() && began.elapsed() < slowness::stretched_less(limit) {
+            heartbeat.beat(&shared.threads);
             // An invalid table is reported by the next ingress.
             if let Some(Ok(routes)) = file.read_if_changed() {
                 publish.send_replace(Arc::new(routes));
@@ -352,7 +371,7 @@ async fn hand_over(
         shared.handing_over.cancel();
     }
     let clients = loop {
-        if let Some(clients) = shared.waiting.take_passed_on() {
+        if let Some(clients) = shared.clients.take_passed_on() {
             break clients;
         }
         tokio::time::sleep(slowness::stretched(LOOK_BUSY)).await;

@@ -40,6 +40,15 @@ pub struct Routes {
     /// If there are any, port 53 is opened at these addresses only.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub dns_addresses: BTreeSet<IpAddr>,
+    /// Set once every member's version can share the clients of this address.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub floating_address: Option<IpAddr>,
+    /// The services that are being stopped for a move. Their new clients wait for the next container.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub stopping: BTreeSet<ServiceName>,
+    /// The service that is moving and takes the floating address along.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub moves_with_address: Option<ServiceName>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -102,6 +111,9 @@ impl Default for Routes {
             leaving_address: None,
             web_server: None,
             dns_addresses: BTreeSet::new(),
+            floating_address: None,
+            stopping: BTreeSet::new(),
+            moves_with_address: None,
         }
     }
 }
@@ -172,6 +184,9 @@ impl Routes {
             },
             (Some(_), _) if !holds(&route.name, route.epoch) => {
                 Destination::Nowhere("this radiator does not hold the lease")
+            }
+            (Some(_), _) if self.stopping.contains(&route.name) => {
+                Destination::Nowhere("the service is stopping")
             }
             (Some(_), None) => Destination::Nowhere("the container has no address yet"),
             (Some(_), Some(ip)) => return Destination::Here(SocketAddr::new(ip, port.target)),
@@ -322,6 +337,8 @@ mod tests {
             routes(Some(1), false).destination(1, 25, 0, holds),
             Destination::Nowhere("the container has no address yet")
         );
+        let stopping = Routes { stopping: ["mail".parse().unwrap()].into(), ..routes(Some(1), true) };
+        assert_eq!(stopping.destination(1, 25, 0, holds), Destination::Nowhere("the service is stopping"));
     }
 
     #[test]

@@ -5,6 +5,7 @@ use std::io;
 use std::sync::Arc;
 use tokio::net::TcpStream;
 use tokio::runtime::{Builder, Handle};
+use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
 /// More threads would take memory for traffic that no household has.
@@ -19,12 +20,19 @@ impl SessionThreads {
         Self::start(std::thread::available_parallelism().map_or(1, usize::from).min(THREADS_MAX), ending)
     }
 
-    fn start(count: usize, ending: &CancellationToken) -> Self {
+    pub(super) fn start(count: usize, ending: &CancellationToken) -> Self {
         let others = (1..count).map_while(|_| {
             let warn = |e: &io::Error| tracing::warn!(error = %e, "can't start a thread: the ingress uses fewer cores");
             start_thread(ending.clone()).inspect_err(warn).ok()
         });
         Self(std::iter::once(Handle::current()).chain(others).map(Arc::new).collect())
+    }
+
+    /// Gives an empty task to the first thread, which accepts connections, and to each one that has sessions.
+    pub fn ask_for_turns(&self) -> Vec<JoinHandle<()>> {
+        let in_use =
+            self.0.iter().enumerate().filter(|(place, thread)| *place == 0 || Arc::strong_count(thread) > 1);
+        in_use.map(|(_, thread)| thread.spawn(async {})).collect()
     }
 
     /// Serves a connection on the thread that has the fewest. Its socket must not block.

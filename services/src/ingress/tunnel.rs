@@ -1,6 +1,7 @@
 //! A tunnel between the ingresses of two radiators: one mutually authenticated TLS connection per client. The caller
 //! sends an opening frame, the receiver accepts or refuses it.
 
+use super::client_sharing::SHARING_OPENING;
 use super::connection::connect_to_container;
 use super::dial::{ANSWER_MAX, ConnectError, dial_member};
 use super::routes::Destination;
@@ -48,14 +49,25 @@ impl TunnelRequest {
         bytes.extend(body);
         Ok(bytes)
     }
+}
 
-    /// `None`: the peer opens a link for datagrams.
-    async fn read(from: &mut (impl AsyncReadExt + Unpin)) -> io::Result<Option<Self>> {
+/// What a peer opens at the tunnel port.
+#[derive(Debug, PartialEq, Eq)]
+enum Opening {
+    Tunnel(TunnelRequest),
+    Datagrams,
+    ClientSharing,
+}
+
+impl Opening {
+    async fn read(from: &mut (impl AsyncReadExt + Unpin)) -> io::Result<Self> {
         let invalid = |why: &str| io::Error::new(io::ErrorKind::InvalidData, why.to_string());
         let mut head = [0; 6];
         from.read_exact(&mut head).await?;
-        if head == LINK_OPENING {
-            return Ok(None);
+        match head {
+            LINK_OPENING => return Ok(Self::Datagrams),
+            SHARING_OPENING => return Ok(Self::ClientSharing),
+            _ => {}
         }
         let len = usize::from(u16::from_le_bytes([head[4], head[5]]));
         if head[..4] != MAGIC || len > FRAME_MAX {
@@ -63,7 +75,7 @@ impl TunnelRequest {
         }
         let mut body = vec![0; len];
         from.read_exact(&mut body).await?;
-        postcard::from_bytes(&body).map(Some).map_err(|e| invalid(&e.to_string()))
+        postcard::from_bytes(&body).map(Self::Tunnel).map_err(|e| invalid(&e.to_string()))
     }
 }
 
@@ -98,9 +110,14 @@ pub async fn accept(shared: &Shared, stream: TcpStream, from: SocketAddr) {
     )
     .await;
     let (mut tls, opening) = match opened {
-        Ok(Some(Ok((tls, _, Some(opening))))) => (tls, opening),
-        Ok(Some(Ok((tls, peer, None)))) => {
-            // It stays open, so it does not count as a tunnel: the ingress would never be idle.
+        Ok(Some(Ok((tls, _, Opening::Tunnel(opening))))) => (tls, opening),
+        // Links stay open, so they do not count as tunnels: the ingress would never be idle.
+        Ok(Some(Ok((tls, peer, Opening::ClientSharing)))) => {
+            let serving = shared.sharing.clone().serve_holder(tls, peer);
+            tokio::spawn(shared.ending.clone().run_until_cancelled_owned(serving));
+            return;
+        }
+        Ok(Some(Ok((tls, peer, Opening::Datagrams)))) => {
             let serving = shared.udp.clone().serve_member(tls, peer);
             tokio::spawn(shared.ending.clone().run_until_cancelled_owned(serving));
             return;
@@ -156,7 +173,7 @@ fn answer(verdict: u8, epoch: u64) -> [u8; ANSWER] {
 async fn receive(
     shared: &Shared,
     stream: TcpStream,
-) -> io::Result<(server::TlsStream<TcpStream>, NodeId, Option<TunnelRequest>)> {
+) -> io::Result<(server::TlsStream<TcpStream>, NodeId, Opening)> {
     let link = &shared.link;
     stream.set_nodelay(true)?;
     let mut tls = TlsAcceptor::from(link.server.clone()).accept(stream).await?;
@@ -167,7 +184,7 @@ async fn receive(
             format!("the peer ({peer:?}) is not a member of this home"),
         ));
     };
-    let opening = TunnelRequest::read(&mut tls).await?;
+    let opening = Opening::read(&mut tls).await?;
     Ok((tls, member, opening))
 }
 
@@ -200,8 +217,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_peer_that_says_nothing_is_told_from_one_that_says_something_wrong() {
-        let hangs_up =
-            async |mut sent: &[u8]| has_hung_up(&TunnelRequest::read(&mut sent).await.unwrap_err());
+        let hangs_up = async |mut sent: &[u8]| has_hung_up(&Opening::read(&mut sent).await.unwrap_err());
         assert!(hangs_up(&b""[..]).await);
         assert!(!hangs_up(&b"GET / HTTP/1.1"[..]).await);
     }
@@ -217,10 +233,10 @@ mod tests {
         };
         let bytes = opening.encode().unwrap();
         assert!(bytes.len() <= FRAME_MAX + 6, "{}", bytes.len());
-        assert_eq!(TunnelRequest::read(&mut &bytes[..]).await.unwrap(), Some(opening));
-        assert!(TunnelRequest::read(&mut &bytes[..20]).await.is_err(), "cut short");
+        assert_eq!(Opening::read(&mut &bytes[..]).await.unwrap(), Opening::Tunnel(opening));
+        assert!(Opening::read(&mut &bytes[..20]).await.is_err(), "cut short");
         for garbage in [&b"GET / HTTP/1.1\r\n\r\n"[..], b"TMI1\xff\xff", b"TMI1\x03\x00\xff\xff\xff"] {
-            assert!(TunnelRequest::read(&mut &garbage[..]).await.is_err());
+            assert!(Opening::read(&mut &garbage[..]).await.is_err());
         }
     }
 }

@@ -6,7 +6,7 @@ use std::process::Command;
 use std::sync::mpsc;
 use std::time::Duration;
 use thermidor_services::floating_address::{AddressController, AddressStatus, Floating};
-use thermidor_services::ingress::{DrainStatus, LeavingAddress, PortRoute, Route};
+use thermidor_services::ingress::{DrainStatus, LeavingAddress, PortRoute, Route, Routes};
 use thermidor_services::lease_page::PageLease;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
@@ -14,6 +14,10 @@ use tokio::net::{TcpListener, TcpStream};
 pub fn ip(args: &str) {
     let done = Command::new("ip").args(args.split(' ')).output().unwrap();
     assert!(done.status.success(), "ip {args}: {}", String::from_utf8_lossy(&done.stderr));
+}
+
+fn nft(rules: &str) {
+    assert!(Command::new("nft").arg(rules).status().unwrap().success());
 }
 
 /// Another machine, which connects to given addresses.
@@ -56,6 +60,8 @@ fn on_a_lan(name: &str, test: impl AsyncFnOnce(Neighbour) + Send) {
             ip("addr add 10.99.0.9/24 dev ing1");
             ip("addr add 2001:db8::9/64 dev ing1 nodad");
             ip("link set ing1 up");
+            // As a router does for clients in the internet.
+            nft("table inet router { chain in { type filter hook input priority 0; ct state invalid drop; }; }");
             connects.send(None).unwrap();
             for to in receiver {
                 connects.send(Some(std::net::TcpStream::connect_timeout(&to, PATIENCE).unwrap())).unwrap();
@@ -181,8 +187,6 @@ fn a_waiting_client_outlasts_a_short_absence_of_the_address() {
 #[test]
 fn what_a_cut_off_client_has_sent_does_not_arrive_when_the_network_returns() {
     on_a_lan("late-command", async |neighbour| {
-        let nft =
-            |rules: &str| assert!(std::process::Command::new("nft").arg(rules).status().unwrap().success());
         let service = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let mut home = Home::new(service.local_addr().unwrap(), false);
         home.table.services[0].active = Some(2);
@@ -244,6 +248,62 @@ fn an_address_that_is_leaving_serves_its_waiting_clients_and_holds_new_ones_back
             home.table.leaving_address = None;
             home.publish_routes();
             reads(&mut soon("the repeated SYN", late).await.unwrap(), "hello").await;
+        }
+    });
+}
+
+/// Member 1 holds the address and loses its power. Member 2 follows it, or it returns itself and knows nothing.
+#[test]
+fn the_next_holder_resets_the_silent_clients_of_one_that_has_lost_its_power() {
+    const CLIENTS: usize = 8;
+    on_a_lan("tickle", async |neighbour| {
+        for (address, prefix, heir) in [("10.99.0.50", 24, 1), ("2001:db8::50", 64, 1), ("10.99.0.51", 24, 0)]
+        {
+            let (backend, _) = echo("hello").await;
+            let mut home = Home::new(backend, false);
+            listen_everywhere(&mut home).await;
+            home.radiators[1].begin_on(vec![]);
+            // All members share this network, so only the holder may be told the address.
+            let floating = Floating { ip: address.parse().unwrap(), prefix, interface: None };
+            let table = Routes { floating_address: Some(floating.ip), ..home.table.clone() };
+            table.save(home.radiators[0].dir.path()).unwrap();
+            let mut keeper = AddressController::start(Some(floating.clone()), Some(1)).unwrap();
+            becomes(&mut keeper, AddressStatus::There).await;
+            let at = SocketAddr::new(floating.ip, home.published);
+            let mut clients = Vec::from([(); CLIENTS + 1].map(|()| neighbour.connect(at)));
+            for client in &mut clients {
+                reads(client, "hello").await;
+            }
+            until("the list", || home.radiators[1].status().clients_elsewhere == CLIENTS + 1).await;
+            clients.pop();
+            until("the shorter list", || home.radiators[1].status().clients_elsewhere == CLIENTS).await;
+
+            nft(
+                "table inet cut { chain out { type filter hook output priority 0; oifname \"ing0\" drop; }; }",
+            );
+            keeper.set_epoch(None);
+            becomes(&mut keeper, AddressStatus::Gone).await;
+            let sockets =
+                || Command::new("ss").args(["-Htn", "src", &at.to_string()]).output().unwrap().stdout;
+            until("the kernel to forget them", || !String::from_utf8(sockets()).unwrap().contains("ESTAB"))
+                .await;
+            let lost = home.radiators[0].task.take().unwrap();
+            lost.abort();
+            assert!(lost.await.unwrap_err().is_cancelled());
+            nft("delete table inet cut");
+            let early = tokio::time::timeout(Duration::from_millis(300), clients[0].read_u8()).await;
+            assert!(early.is_err(), "the client has noticed nothing: {early:?}");
+
+            table.save(home.radiators[heir].dir.path()).unwrap();
+            if heir == 0 {
+                home.radiators[0].begin_on(vec![Ipv4Addr::UNSPECIFIED.into()]);
+            }
+            keeper.set_epoch(Some(2));
+            for client in &mut clients {
+                assert_eq!(rest(client).await, (vec![], false), "at {address}");
+            }
+            keeper.set_epoch(None);
+            becomes(&mut keeper, AddressStatus::Gone).await;
         }
     });
 }

@@ -1,9 +1,9 @@
 //! The floating address moves to another radiator: an idle client's connection is closed, so that it does not wait for
-//! ever.
+//! ever, and a planned move turns nobody away and cuts nobody twice.
 
 use std::io::ErrorKind;
-use std::net::{SocketAddr, TcpStream};
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::net::SocketAddr;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::mpsc;
 use std::time::{Duration, Instant};
 use thermidor_lab::client::Stop;
@@ -11,10 +11,15 @@ use thermidor_lab::client::connect_probe::{self, ConnectReport};
 use thermidor_lab::client::line_protocol::Lines;
 use thermidor_lab::command::until;
 use thermidor_lab::home::Status;
+use thermidor_services::ingress::IngressStatus;
 use thermidor_tests::homes::three_radiators::{RADIATORS, RecordHome, SERVICE};
 
-/// How long an idle client waits. The address follows its service after five seconds.
-const PATIENCE: Duration = Duration::from_secs(20);
+const PATIENCE: Duration = Duration::from_secs(90);
+
+/// The service starts slowly once if it finds a file, as it would on a busy machine: for longer than an ordinary drain of
+/// the address lasts.
+const SLOW_ON_REQUEST: &str = r#"    command: [ sh, -c, "if rm /data/slow; then sleep 18; fi; exec perl /usr/local/bin/record" ]
+    ports:"#;
 
 const CONNECT_EVERY: Duration = Duration::from_millis(20);
 /// Ends the clients of a test that has failed.
@@ -34,10 +39,7 @@ fn together(home: &RecordHome, left: &str) -> String {
 fn idle(home: &RecordHome, greeted: impl FnOnce() + Send) -> (ErrorKind, Duration) {
     let at: SocketAddr = home.service_address().parse().unwrap();
     let listen = || {
-        let stream = TcpStream::connect_timeout(&at, PATIENCE).unwrap();
-        stream.set_read_timeout(Some(PATIENCE)).unwrap();
-        let mut lines = Lines::new(stream);
-        lines.read_line().unwrap();
+        let mut lines = Lines::greeted_listener(at).unwrap();
         greeted();
         let since = Instant::now();
         (lines.read_line().unwrap_err().kind(), since.elapsed())
@@ -50,15 +52,76 @@ fn has_ended((end, after): (ErrorKind, Duration)) {
     assert!(matches!(end, ErrorKind::ConnectionReset | ErrorKind::UnexpectedEof), "{end:?} after {after:?}");
 }
 
-/// The old radiator forwards the client's connection until the address moves too.
-fn who_idles_over_a_planned_move_hears_of_its_end(home: &RecordHome) {
+fn who_idles_at_a_radiator_that_loses_its_power_is_reset(home: &mut RecordHome) {
+    const CLIENTS: usize = 5;
+    let dead = together(home, "");
+    home.run_commands_away_from(&[&dead]).unwrap();
+    let at: SocketAddr = home.service_address().parse().unwrap();
+    let clients =
+        home.home.lab.as_client(|| [(); CLIENTS].map(|()| Lines::greeted_listener(at).unwrap())).unwrap();
+    for other in RADIATORS.into_iter().filter(|r| *r != dead) {
+        let run = home.radiator(other).unwrap().paths().unwrap().run;
+        let known = || Ok(IngressStatus::read(&run).filter(|status| status.clients_elsewhere >= CLIENTS));
+        until(PATIENCE, "the other radiators to know the clients", known).unwrap();
+    }
+    let (radiator, began) = (home.radiator(&dead).unwrap(), Instant::now());
+    radiator.power_off().unwrap();
+    for mut client in clients {
+        assert_eq!(client.read_line().unwrap_err().kind(), ErrorKind::ConnectionReset);
+    }
+    println!("idle clients were reset {} ms after the power cut", began.elapsed().as_millis());
+    radiator.power_on().unwrap();
+    radiator.engine_ready().unwrap();
+    home.wait_until_healed().unwrap();
+}
+
+/// One client listens and comes back whenever it is cut; others keep coming, and leave after the greeting.
+fn a_slow_move_turns_nobody_away_and_cuts_a_client_once(home: &RecordHome) {
+    let at: SocketAddr = home.service_address().parse().unwrap();
+    let connect = || home.home.lab.as_client(|| Lines::greeted_listener(at)).unwrap();
+    let has_command = || {
+        let is_slow = |r: &&str| {
+            let shown =
+                home.radiator(r).unwrap().run("docker", &["ps", "--no-trunc", "--format", "{{.Command}}"]);
+            shown.is_ok_and(|commands| commands.contains("/data/slow"))
+        };
+        Ok(RADIATORS.iter().any(is_slow).then_some(()))
+    };
+    until(PATIENCE, "the service to run its new command", has_command).unwrap();
+    home.wait_until_healed().unwrap();
     let left = together(home, "");
     let to = RADIATORS.into_iter().find(|r| *r != left).unwrap();
-    home.home.run_here(&["move", SERVICE, to]).unwrap();
-    let status = home.home.wait(60, "the move", |s| s.runs_on(SERVICE) == Some(to)).unwrap();
-    assert_eq!(status.address_holder(), Some(left.as_str()), "the address follows later");
-    has_ended(idle(home, || ()));
-    assert_eq!(together(home, &left), to);
+    home.radiator(&left)
+        .unwrap()
+        .run("sh", &["-c", "touch $THERMIDOR_DATA/volumes/record/mnt/slow"])
+        .unwrap();
+    let (mut listener, is_over) = (connect().unwrap(), AtomicBool::new(false));
+    let (began, mut came_back, visits) = std::thread::scope(|scope| {
+        let visitors = scope.spawn(|| {
+            let (began, mut visits) = (Instant::now(), Vec::new());
+            while !is_over.load(Ordering::Relaxed) && began.elapsed() < CONNECT_MAX {
+                visits.push(scope.spawn(|| connect().map(drop)));
+                std::thread::sleep(CONNECT_EVERY * 5);
+            }
+            visits.into_iter().map(|visit| visit.join().unwrap()).collect::<Vec<_>>()
+        });
+        let began = Instant::now();
+        let comes_back = scope.spawn(move || {
+            has_ended((listener.read_line().unwrap_err().kind(), began.elapsed()));
+            connect().unwrap()
+        });
+        home.home.run_here(&["move", SERVICE, to]).unwrap();
+        let came_back = comes_back.join().unwrap();
+        println!("the client was greeted again {} ms after the move began", began.elapsed().as_millis());
+        assert_eq!(together(home, &left), to);
+        is_over.store(true, Ordering::Relaxed);
+        (began, came_back, visitors.join().unwrap())
+    });
+    let failures: Vec<_> = visits.iter().filter(|visit| visit.is_err()).collect();
+    println!("{} new connections in {} ms", visits.len(), began.elapsed().as_millis());
+    assert!(visits.len() > 10 && failures.is_empty(), "{} of {}: {failures:?}", failures.len(), visits.len());
+    came_back.send_line("PUT still-connected").unwrap();
+    came_back.read_line().expect("the client is not cut a second time");
 }
 
 /// The radiator wakes up without the address, and must close the connections that clients made to that address.
@@ -105,7 +168,9 @@ fn nobody_is_turned_away_while_a_radiator_goes_off(home: &RecordHome) {
 #[test]
 fn idle_clients_notice_when_the_floating_address_moves() {
     let mut home = RecordHome::form("address").unwrap();
-    who_idles_over_a_planned_move_hears_of_its_end(&home);
+    who_idles_at_a_radiator_that_loses_its_power_is_reset(&mut home);
+    home.declare_changed("    ports:", SLOW_ON_REQUEST).unwrap();
+    a_slow_move_turns_nobody_away_and_cuts_a_client_once(&home);
     who_idles_at_a_radiator_that_freezes_hears_of_its_end_once_it_wakes(&mut home);
     nobody_is_turned_away_while_a_radiator_goes_off(&home);
 }

@@ -102,6 +102,31 @@ fn any_other_process_of_the_active_killed_loses_nothing() {
 }
 
 #[test]
+fn an_ingress_that_hangs_is_replaced_and_the_others_are_not() {
+    RecordHome::shared(|home| {
+        let status = home.home.wait(60, "the address", |s| s.address_holder().is_some()).unwrap();
+        let holder = status.address_holder().unwrap();
+        let starts = |home: &RecordHome| {
+            RADIATORS.map(|name| home.radiator(name).unwrap().unit("ingress", |unit| unit.starts()).unwrap())
+        };
+        let before = starts(home);
+        let hang = |home: &RecordHome| {
+            let began = Instant::now();
+            ensure!(home.radiator(holder)?.unit("ingress", |u| u.signal(Signal::STOP))?, "no ingress ran");
+            until(Duration::from_secs(120), "the next ingress", || {
+                Ok((starts(home) != before).then_some(()))
+            })?;
+            println!("the ingress was replaced after {} ms", began.elapsed().as_millis());
+            Ok(())
+        };
+        home.audit_during(hang).unwrap();
+        for ((name, before), after) in RADIATORS.into_iter().zip(before).zip(starts(home)) {
+            assert_eq!(after - before, u64::from(name == holder), "{name}");
+        }
+    });
+}
+
+#[test]
 fn all_processes_of_the_active_killed_at_once_lose_nothing() {
     let mut home = RecordHome::form("kill-all").unwrap();
     let active = home.active().unwrap();

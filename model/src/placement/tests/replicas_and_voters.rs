@@ -5,7 +5,7 @@ use crate::command::Command;
 use crate::name::ReplicaId;
 use crate::placement::{Action, replica_id};
 use crate::replica::Position;
-use crate::state::{Off, Role};
+use crate::state::{Off, Role, SAFEGUARDS_ARE_KNOWN};
 use crate::telemetry::LeaseState;
 use crate::testing;
 
@@ -212,6 +212,7 @@ fn a_radiator_that_briefly_lost_the_address_gets_it_back_in_a_new_epoch() {
 fn the_address_moves_only_after_its_lease_has_ended() {
     let mut home = Home::running_in(SALON);
     assert_eq!(home.state.address.holder, Some(SALON), "with the first service");
+    home.state.feature_level = SAFEGUARDS_ARE_KNOWN - 1;
     home.apply(home.stop(BUREAU, "so"));
     home.run(1_000);
     assert_eq!((home.active(), home.state.address.holder), (Some(BUREAU), Some(SALON)), "it stays");
@@ -231,6 +232,8 @@ fn the_address_moves_only_after_its_lease_has_ended() {
 #[test]
 fn a_radiator_that_is_switched_off_keeps_the_address_until_the_services_run_elsewhere_or_fail_to_start() {
     let mut home = Home::running_in(SALON);
+    // From this level on, the address goes along with mail.
+    home.state.feature_level = SAFEGUARDS_ARE_KNOWN - 1;
     home.apply(Command::Off { node: SALON, off: Off { until_ms: None, power_off: false } });
     home.apply(home.stop(BUREAU, "so"));
     assert_eq!(home.commands(), vec![], "it is stopping");
@@ -246,6 +249,26 @@ fn a_radiator_that_is_switched_off_keeps_the_address_until_the_services_run_else
     home.now_ms = begun_ms;
     home.observe();
     assert_eq!(home.commands(), let_go, "it runs");
+}
+
+#[test]
+fn the_address_goes_along_with_a_planned_move_once_every_member_can_drain_it() {
+    let mut home = Home::running_in(SALON);
+    home.apply(home.stop(BUREAU, "so"));
+    let epoch_was = home.state.address.epoch;
+    home.state.feature_level = SAFEGUARDS_ARE_KNOWN - 1;
+    assert_eq!(home.commands(), vec![]);
+    home.state.feature_level = SAFEGUARDS_ARE_KNOWN;
+    let release = Command::HoldAddress { epoch_was, to: None };
+    assert_eq!(home.commands(), vec![release.clone()]);
+    home.apply(release);
+    assert_eq!(home.commands(), vec![], "salon drains it");
+    home.observed.address_lease = LeaseState::Ended;
+    let hold = Command::HoldAddress { epoch_was: epoch_was + 1, to: Some(BUREAU) };
+    assert_eq!(home.commands(), vec![hold.clone()], "mail is still stopping on salon");
+    home.apply(hold);
+    home.run(10_000);
+    assert_eq!((home.active(), home.state.address.epoch), (Some(BUREAU), epoch_was + 2), "it moves once");
 }
 
 #[test]

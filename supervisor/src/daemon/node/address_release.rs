@@ -4,6 +4,8 @@
 use crate::guard::StatusReply;
 use std::time::{Duration, Instant};
 use thermidor_model::lease::may_drain_address;
+use thermidor_model::placement::moves_with_address;
+use thermidor_model::state::Phase;
 use thermidor_model::{NodeId, State};
 use thermidor_services::ingress::{DrainStatus, LeavingAddress};
 use thermidor_services::lease_page::ADDRESS;
@@ -57,13 +59,42 @@ impl AddressRelease {
     }
 }
 
+/// Begins the drain as soon as the service that takes the address along begins to stop. The home takes the address a
+/// moment later, when the clients that the stop has cut would be back already.
+#[derive(Debug, Default)]
+pub struct EarlyDrain {
+    /// The address as this radiator has held it, until [`AddressRelease`] drains it.
+    held: Option<LeavingAddress>,
+}
+
+impl EarlyDrain {
+    /// For the routing table. `released` is [`AddressRelease::leaving`].
+    pub fn leaving(
+        &mut self,
+        state: &State,
+        node: NodeId,
+        released: Option<LeavingAddress>,
+    ) -> Option<LeavingAddress> {
+        if state.address.holder != Some(node) {
+            self.held = self.held.filter(|held| released.is_none() && may_drain_address(state, held.epoch));
+            return released.or(self.held);
+        }
+        let declared = state.spec().and_then(|spec| spec.address);
+        self.held = declared.map(|declared| LeavingAddress { ip: declared.ip, epoch: state.address.epoch });
+        let is_stopping = |name| state.services.get(name).is_some_and(|service| service.phase != Phase::Run);
+        let goes = moves_with_address(state).is_some_and(|(name, to)| to != node && is_stopping(name));
+        released.or(self.held.filter(|_| goes))
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::guard::StatusLease;
-    use thermidor_model::spec::{AddressSpec, HomeSpec};
+    use thermidor_model::Command;
+    use thermidor_model::spec::{AddressSpec, HomeSpec, PortSpec};
     use thermidor_model::state::Address;
-    use thermidor_model::testing::{declare, done, home_spec, joined};
+    use thermidor_model::testing::{declare, done, home_spec, joined, mail, serving_home};
 
     fn leaving() -> LeavingAddress {
         LeavingAddress { ip: "10.0.0.50".parse().unwrap(), epoch: 7 }
@@ -98,6 +129,25 @@ mod tests {
         assert_eq!(release.leaving(), Some(leaving()), "it is being removed");
         assert_eq!(release.advance(&state, 1, &StatusReply::default(), drain(true), now), None);
         assert_eq!(release.leaving(), None);
+    }
+
+    #[test]
+    fn the_drain_begins_with_the_stop_of_the_service_and_has_no_gap() {
+        let (mut early, mut state) = (EarlyDrain::default(), serving_home(3, 1));
+        let spec = &mut state.declared.as_mut().unwrap().spec;
+        spec.address = Some(AddressSpec { ip: leaving().ip, prefix: 24 });
+        spec.services.get_mut(&mail()).unwrap().ports =
+            vec![PortSpec { published: 25, target: 25, proxy_protocol: false }];
+        state.address = Address { epoch: 7, holder: Some(1) };
+        assert_eq!(early.leaving(&state, 1, None), None);
+        let epoch_was = state.services[&mail()].epoch;
+        done(&mut state, Command::Stop { service: mail(), epoch_was, next: Some(2), reason: "so".into() });
+        assert_eq!(early.leaving(&state, 1, None), Some(leaving()));
+        assert_eq!(EarlyDrain::default().leaving(&state, 3, None), None, "it does not have the address");
+        state.address = Address { epoch: 8, holder: None };
+        assert_eq!(early.leaving(&state, 1, None), Some(leaving()));
+        assert_eq!(early.leaving(&state, 1, Some(leaving())), Some(leaving()));
+        assert_eq!(early.leaving(&state, 1, None), None, "it was given back");
     }
 
     #[test]

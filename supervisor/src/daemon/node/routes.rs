@@ -1,6 +1,8 @@
 //! Writes the routing table of the ingress whenever it changes.
 
+use super::address_release::EarlyDrain;
 use super::guard_client::GuardConnection;
+use super::hung_ingress;
 use super::missing_ingress::MissingIngress;
 use super::observed::SharedObserved;
 use super::older_ingress;
@@ -11,10 +13,12 @@ use crate::paths::{Paths, TUNNEL_PORT};
 use crate::replaced_program::running_process;
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
-use thermidor_model::state::{Role, State};
+use thermidor_model::placement::moves_with_address;
+use thermidor_model::state::{Phase, Role, SAFEGUARDS_ARE_KNOWN, State};
 use thermidor_model::{NodeId, ServiceName};
 use thermidor_raft::Node;
-use thermidor_services::ingress::{PortRoute, Route, Routes};
+use thermidor_services::ingress::{PortRoute, Route, Routes, SILENT_INGRESS};
+use tokio::sync::watch;
 use tracing::warn;
 
 /// How soon the table is drawn again after a failure, and while ingress or engine are away.
@@ -28,14 +32,29 @@ const RESTART_MAX_MS: u64 = 60_000;
 /// In a home that was founded with `--slow` they wait longer, up to the five minutes that a mail server would.
 const SLOWNESS_MAX: u64 = 5;
 
-/// Writes the table for as long as the daemon lives.
+/// Writes the table and watches the ingress for as long as the daemon lives.
 pub async fn run(node: Node, paths: Paths, shared: SharedObserved, guard: GuardConnection) {
+    let (tell, is_silent) = watch::channel(false);
+    tokio::select! {
+        () = write_tables(node, paths.clone(), shared, guard, is_silent) => {}
+        () = hung_ingress::run(&paths, tell) => {}
+    }
+}
+
+async fn write_tables(
+    node: Node,
+    paths: Paths,
+    shared: SharedObserved,
+    guard: GuardConnection,
+    mut is_silent: watch::Receiver<bool>,
+) {
     let mut state = node.state();
     let mut written: Option<Routes> = None;
     let mut seen = shared.containers_changed.subscribe();
     let mut leaving = shared.leaving_address.subscribe();
     let mut missing = MissingIngress::default();
     let mut parts = PartRoutes::default();
+    let mut early = EarlyDrain::default();
     loop {
         let home = state.borrow_and_update().clone();
         seen.borrow_and_update();
@@ -48,7 +67,7 @@ pub async fn run(node: Node, paths: Paths, shared: SharedObserved, guard: GuardC
             continue;
         }
         parts.add_dns_addresses(&mut table, &home, node.id()).await;
-        table.leaving_address = *leaving.borrow_and_update();
+        table.leaving_address = early.leaving(&home, node.id(), *leaving.borrow_and_update());
         let outdated = older_ingress::renew_for(&table, &paths);
         // Versions whose ingress has no such file may refuse a table with fields that they don't know.
         let lacks_ingress = running_process(&paths, "ingress").is_none();
@@ -57,7 +76,8 @@ pub async fn run(node: Node, paths: Paths, shared: SharedObserved, guard: GuardC
         }
         let is_missed = lacks_ingress && table.has_ports();
         let trouble = missing.trouble(&paths, is_missed, Instant::now());
-        shared.lock().ingress_trouble = trouble.or(outdated).or(parts.trouble());
+        let silent = is_silent.borrow_and_update().then(|| SILENT_INGRESS.to_owned());
+        shared.lock().ingress_trouble = trouble.or(silent).or(outdated).or(parts.trouble());
         let mut is_troubled = lacks_ingress || shared.lock().engine_trouble.is_some();
         if written.as_ref() != Some(&table) {
             match table.save(&paths.run) {
@@ -83,6 +103,7 @@ pub async fn run(node: Node, paths: Paths, shared: SharedObserved, guard: GuardC
             lives = placement_changed(&mut state, &home) => if !lives { return },
             changed = seen.changed() => if changed.is_err() { return },
             changed = leaving.changed() => if changed.is_err() { return },
+            changed = is_silent.changed() => if changed.is_err() { return },
             () = tick(if is_troubled { AGAIN } else { LOOK_EVERY }) => {}
         }
     }
@@ -97,6 +118,9 @@ fn keep_to_first_fields(table: &mut Routes, is_older: bool) {
         table.services.iter_mut().for_each(|route| route.parts.clear());
     }
     table.leaving_address = None;
+    table.floating_address = None;
+    table.stopping.clear();
+    table.moves_with_address = None;
     table.services.iter_mut().for_each(|route| route.park_max_ms = None);
 }
 
@@ -122,6 +146,10 @@ fn draw(state: &State, node: NodeId, backend: impl Fn(&ServiceName) -> Option<st
             parts: Vec::new(),
         })
     });
+    let stopping =
+        state.services.iter().filter(|(_, service)| matches!(service.phase, Phase::Stop { next: Some(_) }));
+    let shared_address =
+        spec.and_then(|spec| spec.address).filter(|_| state.feature_level >= SAFEGUARDS_ARE_KNOWN);
     Routes {
         version: thermidor_services::ingress::ROUTES_VERSION,
         park_max_ms: state.timing.park_max_ms,
@@ -132,6 +160,9 @@ fn draw(state: &State, node: NodeId, backend: impl Fn(&ServiceName) -> Option<st
             .map(|(n, m)| (*n, SocketAddr::new(m.address.ip(), TUNNEL_PORT)))
             .collect(),
         services: services.collect(),
+        floating_address: shared_address.map(|address| address.ip),
+        stopping: stopping.map(|(name, _)| name.clone()).collect(),
+        moves_with_address: moves_with_address(state).map(|(name, _)| name.clone()),
         ..Routes::default()
     }
 }
@@ -207,6 +238,8 @@ mod tests {
     fn the_first_released_ingress_gets_only_fields_that_it_knows() {
         let mut table = draw(&serving_home(3, 1), 1, |_| None);
         table.leaving_address = Some(LeavingAddress { ip: "10.0.0.50".parse().unwrap(), epoch: 1 });
+        table.floating_address = "10.0.0.50".parse().ok();
+        (table.stopping, table.moves_with_address) = ([mail()].into(), Some(mail()));
         table.web_server = "172.16.240.2".parse().ok();
         table.services[0].parts.push(PartRoute::default());
         keep_to_first_fields(&mut table, true);

@@ -128,8 +128,7 @@ impl PowerCutHome {
         Ok((active, if leads { Victim::ActiveAndLeader } else { Victim::Active }))
     }
 
-    /// Has all services and the address on one radiator of that kind, and returns it. They stay if they are on one: the
-    /// address follows a move only after five seconds.
+    /// Has all services and the address on one radiator of that kind, and returns it. They stay if they are on one.
     pub fn gather(&self, kind: Victim) -> Result<String> {
         let (active, present) = self.active()?;
         let status = self.wait_until_healed()?;
