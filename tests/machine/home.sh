@@ -287,6 +287,14 @@ freeze_the_daemon() {
   is_whole
 }
 
+freeze_the_ingress() {
+  local before
+  before=$(main_process thermidor-ingress)
+  kill -STOP "$before"
+  soon another_process thermidor-ingress "$before"
+  is_whole
+}
+
 kill_the_others() {
   local container
   container=$(container)
@@ -456,6 +464,7 @@ case "$(cat state 2>/dev/null)" in
     test_that the_guard_kills_every_part the_guard_kills_the_app
     test_that an_app_is_removed remove_the_app
     test_that a_daemon_that_hangs_is_restarted freeze_the_daemon
+    test_that an_ingress_that_hangs_is_replaced freeze_the_ingress
     test_that services_go_on_while_guard_and_ingress_are_killed kill_the_others
     test_that a_service_returns_after_its_volume_process_was_killed kill_the_volume
     test_that services_go_on_while_the_units_restart restart_the_units

@@ -10,7 +10,7 @@ use serde::Serialize;
 use std::collections::BTreeMap;
 use thermidor_model::state::Role;
 use thermidor_raft::Identity;
-use thermidor_services::ingress::{IngressStatus, Routes};
+use thermidor_services::ingress::{IngressStatus, LastBeat, Routes, SILENT_INGRESS};
 
 #[derive(Serialize)]
 struct Findings {
@@ -55,7 +55,11 @@ fn member(paths: &Paths, is_witness: bool) -> Vec<Finding> {
     match Routes::read(&paths.run).filter(|_| !is_witness) {
         Some(Ok(table)) if table.has_ports() => {
             let runs = running_process(paths, "ingress").is_some() || may_run_first_ingress(paths);
-            findings.push(Finding::new("ingress", (!runs).then(|| NO_INGRESS.to_owned())));
+            let beat = running_process(paths, "ingress")
+                .and_then(|pid| LastBeat::of(&paths.run, pid.as_raw_nonzero().get()));
+            let silent = beat.is_some_and(LastBeat::is_overdue).then_some(SILENT_INGRESS);
+            findings
+                .push(Finding::new("ingress", (!runs).then_some(NO_INGRESS).or(silent).map(str::to_owned)));
             findings.extend(app_ports::read_from_rules(&table));
         }
         Some(Err(e)) => {
