@@ -258,15 +258,16 @@ mod tests {
     #[test]
     fn a_client_that_is_never_greeted_does_not_keep_the_address_for_ever() {
         for (stopping, port, has_reached, wanted_ms) in [
-            (&[][..], MAIL, false, 12_000),
-            (&["mail"], MAIL, false, 35_300),
-            (&["mail"], MAIL, true, 10_300),
-            (&["mail"], WEB, false, 2_000),
-            (&["mail", "web"], WEB, false, 10_300),
+            (vec![], MAIL, false, 12_000),
+            (vec!["mail"], MAIL, false, 35_300),
+            (vec!["mail"], MAIL, true, 10_300),
+            (vec!["mail"], WEB, false, 2_000),
+            (vec!["mail", "web"], WEB, false, 10_300),
         ] {
             let mut drain = Draining::begin();
             let clients = [drain.client(port, 0, if has_reached { Reached(drain.at(0)) } else { Waiting })];
-            let done_ms = (0..60_000).step_by(100).find(|at| drain.advance(*at, stopping, &clients, false).1);
+            let done_ms =
+                (0..60_000).step_by(100).find(|at| drain.advance(*at, &stopping, &clients, false).1);
             assert_eq!(done_ms, Some(wanted_ms), "{stopping:?} {clients:?}");
         }
     }

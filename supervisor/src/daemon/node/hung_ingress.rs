@@ -113,7 +113,7 @@ mod tests {
     /// After how many looks an ingress is killed that does this and computes for so long between two of them.
     fn killed_after(activities: &[Activity], computed_ms: u64) -> Option<u64> {
         let (mut silence, mut activities) = (Silence::default(), activities.iter().cycle());
-        (1..=300).find(|look| {
+        (1..=300_u64).find(|look| {
             let computed = Duration::from_millis(3_600_000 + look * computed_ms);
             silence.is_hang(Usage { activity: *activities.next().unwrap(), computed }, COMPUTED_MAX)
         })
