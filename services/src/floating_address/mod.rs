@@ -11,6 +11,7 @@ mod removed_addresses;
 
 pub use controller::{AddressController, AddressStatus};
 pub use neighbours::unanswered;
+pub(crate) use gratuitous_arp::checksum;
 pub use netlink::{AddressError, Assigned, Interface, Netlink};
 pub use removed_addresses::RemovedAddresses;
 
