@@ -120,6 +120,9 @@ pub enum Command {
         /// never reached can be taken back.
         #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
         not_grown: BTreeMap<VolumeName, u64>,
+        /// The values for the placeholders in `text` and `spec`, and the source files, by the names of their secrets.
+        #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+        sealed: BTreeMap<String, Sealed>,
     },
     /// `thermidor off`. Refused if the radiator alone has the latest data of a volume.
     Off {

@@ -183,6 +183,7 @@ pub fn declare(state: &State, spec: HomeSpec) -> Command {
         keep_overrides: false,
         contexts: BTreeMap::new(),
         not_grown: BTreeMap::new(),
+        sealed: BTreeMap::new(),
     }
 }
 

@@ -342,6 +342,9 @@ impl State {
         if [crate::friends::KIT_SECRET, crate::friends::OLD_KIT_SECRET].contains(&name) {
             return invalid("this name is reserved for the recovery kit: use `thermidor kit`");
         }
+        if self.seals_declarations() && crate::spec::is_declarations_secret(name) {
+            return invalid("this name is reserved for what `thermidor apply` seals");
+        }
         if sealed.is_some() && self.dkim_secrets().iter().any(|own| own == name) {
             return invalid(format!(
                 "the home makes its DKIM keys: `thermidor secret rm {name}` replaces this one"

@@ -5,6 +5,7 @@ mod app_data;
 mod backup_folders;
 mod context_pieces;
 mod declare;
+mod declared_secrets;
 mod energy;
 mod feature_level;
 mod former_replicas;
@@ -86,10 +87,13 @@ impl State {
             }
             Command::Off { node, off } => self.turn_off(at, *node, *off),
             Command::On { node } => self.turn_on(at, *node),
-            Command::Declare { revision_was, text, spec, keep_overrides, contexts, not_grown } => self
-                .minding_passwords(at, |state| {
-                    state.declare(at, *revision_was, text, spec, *keep_overrides, contexts, not_grown)
-                }),
+            Command::Declare { revision_was, text, spec, keep_overrides, contexts, not_grown, sealed } => {
+                self.minding_passwords(at, |state| {
+                    state.with_declared_secrets(sealed, |state| {
+                        state.declare(at, *revision_was, text, spec, *keep_overrides, contexts, not_grown)
+                    })
+                })
+            }
             Command::ContextPiece { hash, number, bytes } => self.keep_context_piece(hash, *number, bytes),
             Command::Target { radiator, celsius } => self.target(at, radiator, *celsius),
             Command::SetMode { mode } => self.set_mode(at, *mode),

@@ -54,6 +54,7 @@ impl SimulatedLeader {
             keep_overrides: false,
             contexts: BTreeMap::new(),
             not_grown: BTreeMap::new(),
+            sealed: BTreeMap::new(),
         };
         leader.apply(at_ms, declare)?;
         leader.observe(at_ms);

@@ -223,6 +223,7 @@ pub(super) struct Findings {
     /// The files other than home.yaml, by their paths from there.
     files: Vec<SourceText>,
     sums: Vec<NoticeSum>,
+    pub variables: super::used_variables::VariableLog,
 }
 
 /// Like notices, which become one.

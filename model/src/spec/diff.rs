@@ -118,7 +118,9 @@ impl Difference {
         to: impl Into<String>,
         consequence: impl Into<String>,
     ) {
-        let (what, from, to, consequence) = (what.into(), from.into(), to.into(), consequence.into());
+        let (what, consequence) = (what.into(), consequence.into());
+        // The URL of a sensor or a plug may have a password.
+        let [from, to] = [from.into(), to.into()].map(|text| super::masks::with_bare_urls(&text));
         self.changes.push(Change { kind, what, from, to, consequence, loses: false });
     }
 

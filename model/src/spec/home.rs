@@ -27,6 +27,16 @@ pub fn parse(
     env: &BTreeMap<String, String>,
     files: &dyn Fn(&str) -> Result<String, String>,
 ) -> Result<(HomeSpec, Vec<Notice>), SpecErrors> {
+    parse_with_variables(content, file_name, env, files).map(|(spec, notices, _)| (spec, notices))
+}
+
+/// The same, with the variables to which the files refer.
+pub fn parse_with_variables(
+    content: &str,
+    file_name: &str,
+    env: &BTreeMap<String, String>,
+    files: &dyn Fn(&str) -> Result<String, String>,
+) -> Result<(HomeSpec, Vec<Notice>, super::used_variables::UsedVariables), SpecErrors> {
     let mut findings = Findings::default();
     let spec = yaml_tree::parse(content, &mut findings).and_then(|mut root| {
         if is_compose_file(&root) {
@@ -36,10 +46,12 @@ pub fn parse(
             return None;
         }
         interpolate::interpolate(&mut root, env, &mut findings);
+        findings.variables.end(super::used_variables::OF_HOME);
         read(&root, &SpecInputs { env, files }, &mut findings)
     });
+    let variables = std::mem::take(&mut findings.variables.all);
     match spec {
-        Some(spec) if findings.problems.is_empty() => Ok((spec, findings.into_notices(file_name))),
+        Some(spec) if findings.problems.is_empty() => Ok((spec, findings.into_notices(file_name), variables)),
         _ => Err(findings.into_errors(file_name, content)),
     }
 }

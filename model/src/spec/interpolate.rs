@@ -13,6 +13,7 @@ pub(super) fn interpolate(node: &mut Node, env: &BTreeMap<String, String>, findi
         Value::Null => {}
         Value::Text(text) if text.contains('$') => match expand(text, env, 0) {
             Ok(expanded) => {
+                findings.variables.note(text, env, &expanded.unset);
                 for name in expanded.unset {
                     findings.notice(node.place, format!("${{{name}}} is not set, so it is empty"));
                 }

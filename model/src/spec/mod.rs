@@ -16,6 +16,7 @@ mod declaration;
 mod diagnostics;
 mod diff;
 mod element;
+mod emptied_variables;
 mod energy;
 mod env_file;
 mod environment;
@@ -28,6 +29,7 @@ mod interpolate;
 mod mail;
 mod mail_sites;
 mod mail_types;
+mod masks;
 mod mqtt;
 mod new_keys;
 mod ports;
@@ -35,12 +37,14 @@ mod radiator;
 mod recipe;
 mod registries;
 mod schema;
+mod sealed_values;
 mod secrets;
 mod sensor;
 mod sensor_list;
 mod service;
 mod suggest;
 mod units;
+mod used_variables;
 mod volumes;
 mod web;
 mod web_sites;
@@ -66,20 +70,26 @@ pub use diagnostics::{Notice, Place, Problem, SpecErrors};
 pub use diff::{
     Change, Difference, Kind, difference, unknown_apps, unknown_mail_features, unknown_to_a_member,
 };
+pub use emptied_variables::FormerDeclaration;
 pub use env_file::parse_env_file;
 pub use heating::{
     AirMailSpec, AirSpec, ElementSpec, EnergySpec, FillerSpec, HomeHeating, MqttSpec, PriceSpec,
     RadiatorHeating, RoomSpec, SwitchSpec,
 };
-pub use home::parse;
+pub use home::{parse, parse_with_variables};
 pub use mail::{CERTIFICATE_KEYS, PROBE_ACCOUNT, SIEVE_PORT, is_account_name, mail_domain, relay_address};
 pub use mail_sites::{MailSite, MailSiteRole};
 pub use mail_types::{DnsProviderSpec, MailDnsSpec, MailFeatures, RelayLogin, RelaySpec, RelayUse};
+pub use masks::ValueMask;
 pub use new_keys::{NewKey, with_keys, written_keys};
 pub use recipe::VAULT_PORT;
 pub use schema::schema;
+pub use sealed_values::{
+    SOURCES_SECRET, SealedValues, UnknownPlaceholder, VALUES_SECRET, is_declarations_secret, is_placeholder,
+};
 pub use suggest::{nearest, unknown_name, unknown_name_hint};
 pub use units::{exact_size_text, size_bytes};
+pub use used_variables::{SHELL_FILE, UsedVariable, UsedVariables};
 pub use web_types::{LAN_DOMAINS, WEB_DATA, WEB_HTTP, WEB_HTTPS, WebSpec, is_lan_name};
 pub use yaml_tree::TEXT_MAX_BYTES;
 

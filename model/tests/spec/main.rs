@@ -13,5 +13,7 @@ mod home;
 mod mail;
 mod networks;
 mod schema;
+mod sealed_values;
 mod upload_limits;
+mod variables;
 mod web;

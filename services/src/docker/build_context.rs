@@ -24,7 +24,7 @@ fn pack(
         .map(|entry| entry.map(|e| e.file_name()))
         .collect::<io::Result<Vec<_>>>()?;
     names.sort();
-    for name in names.into_iter().filter(|n| n != ".git") {
+    for name in names.into_iter().filter(|n| n != ".git" && n != thermidor_model::spec::SHELL_FILE) {
         let path = below.join(&name);
         let full = root.join(&path);
         let meta = full.symlink_metadata()?;

@@ -185,10 +185,11 @@ impl Engine {
                 Ok(Some(Err(bollard::errors::Error::DockerStreamError { error }))) => {
                     Step { said: None, failed: Some(error) }
                 }
-                Ok(Some(Err(e))) => return Err(EngineError::from_bollard(&what, e)),
+                Ok(Some(Err(e))) => return Err(self.masked_error(EngineError::from_bollard(&what, e))),
                 Ok(Some(Ok(step))) => step.into(),
             };
             if let Some(said) = step.said.as_deref().map(str::trim).filter(|s| !s.is_empty()) {
+                let said = &self.masked(said);
                 tracing::debug!(image, "{said}");
                 if lines.len() == LAST_LINES {
                     lines.pop_front();
@@ -197,7 +198,7 @@ impl Engine {
             }
             if let Some(failed) = step.failed {
                 let last = Vec::from(lines).join(" | ");
-                let failed = failed.trim();
+                let failed = &self.masked(failed.trim());
                 let why = if last.is_empty() {
                     failed.to_owned()
                 } else {

@@ -100,7 +100,7 @@ impl Engine {
         if done.status.success() || said.contains(NO_PLUGIN) {
             return Ok(done.status.success());
         }
-        let error = EngineError::Image { image: order.name.to_owned(), why: last_words(&said) };
+        let error = EngineError::Image { image: order.name.to_owned(), why: last_words(&self.masked(&said)) };
         Err(self.registries.explain(order.name, error, Instant::now()))
     }
 

@@ -307,7 +307,7 @@ impl Engine {
         let slow = |_| EngineError::Slow { what: what.to_owned(), limit };
         let gone = |e: io::Error| EngineError::Gone { what: what.to_owned(), why: e.to_string() };
         let answer = asked.map_err(slow)?.map_err(gone).and_then(|answer| read(what, &answer));
-        answer.inspect_err(|e| self.reset_client_after(e))
+        answer.map_err(|e| self.masked_error(e)).inspect_err(|e| self.reset_client_after(e))
     }
 }
 

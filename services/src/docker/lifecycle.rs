@@ -294,7 +294,7 @@ impl Engine {
             started_at,
             healthy,
             address: addresses.find_map(|text| text.parse().ok()).filter(|_| running),
-            error: state.error.clone().unwrap_or_default(),
+            error: self.masked(state.error.as_deref().unwrap_or_default()),
             unkept: inspected.own_volumes(),
             addresses: Vec::new(),
             parts: BTreeMap::new(),

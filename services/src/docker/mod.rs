@@ -27,6 +27,7 @@ mod inspect;
 mod lifecycle;
 mod listed_network;
 mod logs_and_stats;
+mod mask;
 mod network;
 mod own_volume;
 mod populate_volume;
@@ -161,6 +162,7 @@ pub struct Engine {
     apps: Arc<AppMemory>,
     /// Whether its apps are those of restore tests.
     is_trial: bool,
+    mask: Arc<dyn Fn() -> Arc<thermidor_model::spec::ValueMask> + Send + Sync>,
 }
 
 impl Engine {
@@ -179,6 +181,7 @@ impl Engine {
             digests: Arc::default(),
             apps: Arc::default(),
             is_trial: false,
+            mask: Arc::new(Arc::default),
         })
     }
 
@@ -250,7 +253,7 @@ impl Engine {
         match tokio::time::timeout(limit, answer).await {
             Err(_) => Err(EngineError::Slow { what: what.to_owned(), limit }),
             Ok(answer) => answer
-                .map_err(|e| EngineError::from_bollard(what, e))
+                .map_err(|e| self.masked_error(EngineError::from_bollard(what, e)))
                 .inspect_err(|e| self.reset_client_after(e)),
         }
     }

@@ -87,7 +87,7 @@ impl Engine {
         let read = async { said.await.into_iter().collect::<Result<Vec<_>, _>>() };
         let said = self.call(&format!("read the log of {name}"), self.config.limits.ask, read).await?;
         let line = |out: bollard::container::LogOutput| {
-            String::from_utf8_lossy(&out.into_bytes()).trim_end().to_owned()
+            self.masked(String::from_utf8_lossy(&out.into_bytes()).trim_end())
         };
         Ok(said.into_iter().map(line).filter(|line| !line.is_empty()).collect())
     }

@@ -13,6 +13,7 @@ pub mod recovery;
 pub mod refusal;
 pub mod restores;
 pub mod scrub;
+pub mod sources;
 pub mod status;
 pub mod updates;
 pub mod upgrade;
@@ -44,8 +45,10 @@ pub enum Request {
         /// `None`: all that are kept.
         month: Option<CalendarMonth>,
     },
-    /// The replicated state as applied on this member.
+    /// The replicated state as applied on this member, with the declaration opened as far as this member can.
     State,
+    /// What the last `apply` has read: [`sources::SourceFiles`], if the home has kept that.
+    Sources,
     /// Replaces the home's declaration.
     Apply {
         /// Revision of the declaration that the user saw; the request fails if another one was applied since.
@@ -55,6 +58,8 @@ pub enum Request {
         keep_overrides: bool,
         /// Packed build contexts that this radiator does not have yet, by hash.
         contexts: BTreeMap<String, SharedBytes>,
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        sources: Option<Box<sources::SourceFiles>>,
     },
     /// Copies data into an app's volume: the connection goes on with the messages of a copy.
     CopyData {

@@ -498,6 +498,9 @@ pub struct RemovedStolenRadiator {
     pub version: u32,
     /// Names of the secrets that can be read from the stolen disk.
     pub secrets: Vec<String>,
+    /// The apps and services whose variables can be read from it.
+    #[serde(default)]
+    pub variables_of: Vec<String>,
     /// Members that do not have the new keys yet.
     pub waits_for: Vec<String>,
     /// Whether the secrets are sealed under the new home key.

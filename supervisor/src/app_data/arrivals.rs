@@ -132,7 +132,14 @@ impl AppSurroundings<'_> {
             && let Ok(origin) = resolve(self.origins.base, path).canonicalize()
         {
             let git = [self.origins.base.join(".git"), resolve(self.origins.base, &app.folder).join(".git")];
-            for own in git.iter().map(PathBuf::as_path).chain([self.home_file]).flat_map(Path::canonicalize) {
+            let shell = self.origins.base.join(thermidor_model::spec::SHELL_FILE);
+            for own in git
+                .iter()
+                .chain([&shell])
+                .map(PathBuf::as_path)
+                .chain([self.home_file])
+                .flat_map(Path::canonicalize)
+            {
                 let below = own.strip_prefix(&origin).ok().filter(|below| !below.as_os_str().is_empty());
                 all.extend(below.map(|below| Path::new(at).join(below)));
             }

@@ -1,24 +1,28 @@
 //! `thermidor apply`: reads home.yaml, shows what would change, asks, then applies it.
 
 mod apps;
+mod reader;
+#[cfg(test)]
+mod sources_tests;
 
 use super::{certificates, text_file};
+use crate::api::sources::SourceFiles;
 use crate::api::status::{HomeStatus, RadiatorLine};
 use crate::api::{CommandError, Reply, Request, client};
 use crate::cli::output::confirmed;
 use crate::context_files::ContextFiles;
 use crate::format::bytes;
 use crate::paths::Paths;
-use crate::standard_streams::write_output;
 use apps::{AppFolders, PendingCopies};
 use clap::Args;
+use reader::{HomeReader, ParsedHome};
 use std::collections::BTreeMap;
 use std::io::IsTerminal;
 use std::path::{Path, PathBuf};
 use thermidor_model::VolumeName;
 use thermidor_model::app_data::needs_import;
 use thermidor_model::base64_bytes::SharedBytes;
-use thermidor_model::spec::{self, Difference, HomeSpec, Notice, VolumeSpec};
+use thermidor_model::spec::{self, Difference, FormerDeclaration, HomeSpec, Notice, VolumeSpec};
 use thermidor_model::state::{Overrides, State};
 use thermidor_services::ingress::PortHolder;
 use thermidor_services::recipe;
@@ -62,8 +66,12 @@ pub fn main(paths: &Paths, args: &ApplyArgs) -> Result<(), CommandError> {
 fn apply(paths: &Paths, file: &Path, consent: &Consent) -> Result<(), CommandError> {
     let mut proposal = Proposal::of(paths, file, read(file)?, consent.keep_overrides)?;
     proposal.show(&[]);
-    if consent.dry_run || (proposal.difference.is_empty() && proposal.contexts.is_empty()) {
+    if consent.dry_run {
         return proposal.ensure_not_refused();
+    }
+    if proposal.difference.is_empty() && proposal.contexts.is_empty() {
+        proposal.keep_sources(paths);
+        return Ok(());
     }
     if proposal.difference.is_empty() {
         eprintln!("This machine lacks a build context, which applying the file brings back.");
@@ -94,15 +102,19 @@ fn renew_images(paths: &Paths) -> Result<(), CommandError> {
     Ok(())
 }
 
-pub fn print_declared(paths: &Paths) -> Result<(), CommandError> {
-    let state: State = client::ask_for(paths, &Request::State)?;
-    let declared = state.declared.ok_or_else(|| {
-        CommandError::new("no home.yaml was applied yet").with_hint(
-            "`thermidor add mail` writes and applies the first one, `thermidor apply home.yaml` one of yours",
-        )
-    })?;
-    write_output(declared.text.as_bytes());
-    Ok(())
+/// What the last `apply` has read, if the home has kept that.
+pub fn kept_sources(paths: &Paths, state: &State) -> Result<Option<SourceFiles>, CommandError> {
+    if state.seals_declarations() { client::ask_for(paths, &Request::Sources) } else { Ok(None) }
+}
+
+/// Points to the home's copy of a file that this machine lacks.
+fn with_hint_of_sources(paths: &Paths, reader: &HomeReader<'_>, error: CommandError) -> CommandError {
+    // Errors in the file are reported without a daemon too.
+    match client::ask_for::<Option<SourceFiles>>(paths, &Request::Sources) {
+        Ok(Some(kept)) if reader.has_missed_one_of(&kept) => error
+            .with_hint("the home keeps the files that were applied last: `thermidor home-yaml --to FOLDER` writes them out"),
+        _ => error,
+    }
 }
 
 /// The text of a home.yaml that was checked, and what it would change.
@@ -112,6 +124,8 @@ pub struct Proposal {
     /// The packed build contexts that this machine does not have.
     contexts: BTreeMap<String, SharedBytes>,
     keys: certificates::PrivateKeys,
+    sources: SourceFiles,
+    kept_sources: Option<SourceFiles>,
     state: State,
     keep_overrides: bool,
     pub difference: Difference,
@@ -122,7 +136,10 @@ pub struct Proposal {
 impl Proposal {
     /// Checks a text as the content of a file, which may not have it yet, and compares it with the home.
     pub fn of(paths: &Paths, file: &Path, text: String, keep_overrides: bool) -> Result<Self, CommandError> {
-        let (mut spec, notices) = validate(file, &text)?;
+        let reader = HomeReader::new(file)?;
+        let parsed = reader.parse(&text).map_err(|e| with_hint_of_sources(paths, &reader, e))?;
+        let sources = reader.sources(&text, &parsed);
+        let ParsedHome { mut spec, notices, variables } = parsed;
         notices.iter().for_each(|notice| eprintln!("warning: {}:{notice}", notice.file));
         let mut contexts = pack_contexts(file, &mut spec)?;
         let state: Result<State, CommandError> = client::ask_for(paths, &Request::State);
@@ -136,13 +153,32 @@ impl Proposal {
         };
         contexts.retain(|hash, _| !is_here(hash.as_str()));
         let keys = certificates::read_keys(file, &text, &spec)?;
+        let kept_sources = kept_sources(paths, &state)?;
         let old = state.declared.as_ref().map(|d| &d.spec);
         spec.keep_inner_ports(old);
         let home: HomeStatus = client::ask_for(paths, &Request::Status)?;
         let mut difference = compared(old, &spec, &state, &home, keep_overrides);
         folders.add_to(&mut difference);
+        if let Some(old) = old {
+            let former =
+                FormerDeclaration { spec: old, variables: kept_sources.as_ref().map(|it| &it.variables) };
+            let warnings = former.guard_variables(&spec, &variables, &mut difference);
+            warnings.iter().for_each(|words| eprintln!("warning: {words}"));
+        }
         spec.separate_networks(&state, &mut difference);
-        Ok(Self { text, spec, contexts, keys, state, keep_overrides, difference, copies: folders.copies })
+        let copies = folders.copies;
+        Ok(Self {
+            text,
+            spec,
+            contexts,
+            keys,
+            sources,
+            kept_sources,
+            state,
+            keep_overrides,
+            difference,
+            copies,
+        })
     }
 
     /// Prints the changes, and to stderr what is missing and why the home refuses them. `to_come` are secrets that will
@@ -219,10 +255,39 @@ impl Proposal {
             spec: Box::new(self.spec),
             keep_overrides: self.keep_overrides,
             contexts: self.contexts,
+            sources: Some(Box::new(self.sources)),
         };
         // Passing build contexts to the other radiators may take minutes.
         client::wait_for::<serde_json::Value>(paths, &apply)?;
         certificates::delete_unused(paths, &self.state, &self.keys)
+    }
+
+    /// Where nothing changes, the files may still be new to the home: a comment differs, or an earlier version has applied
+    /// them. The declaration is sent again as it is, so nothing restarts. A failure is only a warning, because an `apply`
+    /// that changes nothing succeeds without a majority too.
+    fn keep_sources(self, paths: &Paths) {
+        let Self { text, mut sources, kept_sources, state, .. } = self;
+        let is_possible = state.seals_declarations();
+        let Some(declared) = state.declared.filter(|_| is_possible) else { return };
+        if let Some(kept) = &kept_sources {
+            // The paths in the declaration are of that folder.
+            sources.folder.clone_from(&kept.folder);
+        }
+        if declared.text == text && kept_sources.as_ref() == Some(&sources) {
+            return;
+        }
+        let again = Request::Apply {
+            revision_was: declared.revision,
+            text,
+            spec: Box::new(declared.spec),
+            keep_overrides: true,
+            contexts: BTreeMap::new(),
+            sources: Some(Box::new(sources)),
+        };
+        match client::wait_for::<serde_json::Value>(paths, &again) {
+            Ok(_) => eprintln!("The home keeps a sealed copy of these files now."),
+            Err(e) => eprintln!("warning: the home has no copy of these files yet: {}", e.text),
+        }
     }
 }
 
@@ -238,31 +303,7 @@ pub fn read(file: &Path) -> Result<String, CommandError> {
 
 /// Checks the text of a file, with the variables and the files beside it; prints every error at once, each with its line.
 pub fn validate(file: &Path, text: &str) -> Result<(HomeSpec, Vec<Notice>), CommandError> {
-    let name = file.display().to_string();
-    let folder = file.parent().map(Path::to_path_buf).unwrap_or_default();
-    let beside = |path: &str| {
-        text_file::read(&folder.join(path)).map_err(|e| format!("{}: {e}", folder.join(path).display()))
-    };
-    let mut env: BTreeMap<String, String> = std::env::vars().collect();
-    match beside(".env") {
-        Ok(dotenv) => {
-            let own = spec::parse_env_file(&dotenv, &env)
-                .map_err(|e| CommandError::new(format!("can't read .env: {e}")))?;
-            for (key, value) in own {
-                env.entry(key).or_insert(value);
-            }
-        }
-        Err(why) if folder.join(".env").is_file() => eprintln!("warning: .env is left out: {why}"),
-        Err(_) => {}
-    }
-    let whole = std::path::absolute(folder.join("."))
-        .map_err(|e| CommandError::new(format!("can't find the folder of {name}: {e}")))?;
-    env.insert(spec::HOME_FOLDER_VARIABLE.to_string(), whole.display().to_string());
-    spec::parse(text, &name, &env, &beside).map_err(|errors| {
-        eprint!("{}", errors.render(std::io::stderr().is_terminal()));
-        let n = errors.problems.len();
-        CommandError::new(format!("{name}: {n} error{}; nothing was changed", if n == 1 { "" } else { "s" }))
-    })
+    HomeReader::new(file)?.parse(text).map(|parsed| (parsed.spec, parsed.notices))
 }
 
 /// Packs every `build:` folder, so that each radiator that may run the service can build its image.

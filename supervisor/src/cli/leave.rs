@@ -131,6 +131,13 @@ pub fn stolen(paths: &Paths, radiator: RadiatorName) -> Result<(), CommandError>
             done.secrets.iter().for_each(|name| println!("  {name}"));
         }
     }
+    if !done.variables_of.is_empty() {
+        eprintln!(
+            "The thief also has the variables of {}. Change each password among them where it is used, then in its \
+             env file, and run `thermidor apply`. A witness has only those that an earlier version applied.",
+            done.variables_of.join(", ")
+        );
+    }
     Ok(())
 }
 

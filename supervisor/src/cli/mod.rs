@@ -17,6 +17,7 @@ mod exec;
 mod failed_volume;
 mod friends;
 mod heat_text;
+mod home_yaml;
 mod import;
 mod init;
 mod invite;
@@ -136,8 +137,8 @@ enum CliCommand {
     Import(import::ImportArgs),
     /// Change apps and services to their newest images; go back where the new version fails.
     Update(update::UpdateArgs),
-    /// Print the home.yaml that was applied last.
-    HomeYaml,
+    /// Print the home.yaml that was applied last, or write out all its files.
+    HomeYaml(home_yaml::HomeYamlArgs),
     /// Print the JSON schema of home.yaml, for editors.
     Schema,
     /// Simulate a year of a home.yaml: its heat, comfort, moves and cost.
@@ -474,7 +475,7 @@ fn run(paths: &Paths, verb: CliCommand) -> Result<(), CommandError> {
         CliCommand::Apply(args) => apply::main(paths, &args),
         CliCommand::Import(args) => import::main(paths, &args),
         CliCommand::Update(args) => update::main(paths, &args),
-        CliCommand::HomeYaml => apply::print_declared(paths),
+        CliCommand::HomeYaml(args) => home_yaml::main(paths, &args),
         CliCommand::Schema => crate::cli::output::print_json(&thermidor_model::spec::schema()),
         CliCommand::Simulate(args) => simulate::main(&args),
         CliCommand::Status(output) => show::status(paths, output.format),

@@ -96,8 +96,9 @@ async fn execute(context: &Context, request: Request) -> Result<Value, CommandEr
         Request::BackupHistory { subject } => to_json(&context.restores.history(&state, &subject).await?),
         Request::Explain { service } => explain(leader, &context.engine, &state, service).await,
         Request::Energy { month } => to_json(&energy_report::report(node, &state, month).await),
-        Request::State => to_json(&*state),
-        Request::Secrets => to_json(&state.secrets.keys().collect::<Vec<_>>()),
+        Request::State => to_json(&context.containers.specs.sealed.opened_state(&state)),
+        Request::Sources => to_json(&context.containers.specs.sealed.sources(&state)?),
+        Request::Secrets => to_json(&state.secret_names().collect::<Vec<_>>()),
         Request::WebAuthority => to_json(&web_config::root_pem(node, &state)?),
         Request::MailAccounts { service } => mail_accounts(&state, &service),
         Request::Invite { ttl_s } => {
@@ -150,8 +151,10 @@ async fn execute(context: &Context, request: Request) -> Result<Value, CommandEr
             let command = promote(&state, volume, &radiator, leader.ask_view().await.as_ref())?;
             propose_command(node, command).await
         }
-        Request::Apply { revision_was, text, mut spec, keep_overrides, mut contexts } => {
+        Request::Apply { revision_was, mut text, mut spec, keep_overrides, mut contexts, sources } => {
             fit_to_older_members(&mut spec, &state)?;
+            let sealed = &context.containers.specs.sealed;
+            let sealed = sealed.seal(&state, &mut text, &mut spec, sources.as_deref())?;
             if state.has_context_files() {
                 context.build_contexts.distribute(&state, &spec, std::mem::take(&mut contexts)).await?;
             }
@@ -160,7 +163,8 @@ async fn execute(context: &Context, request: Request) -> Result<Value, CommandEr
             }
             let view = leader.ask_view().await;
             let not_grown = view.map(|leader| leader.undersized_volumes(&state)).unwrap_or_default();
-            let declare = Command::Declare { revision_was, text, spec, keep_overrides, contexts, not_grown };
+            let declare =
+                Command::Declare { revision_was, text, spec, keep_overrides, contexts, not_grown, sealed };
             propose_command(node, declare).await
         }
         Request::Mail { service, ask } => super::mail::answer(&context.mail(), service, ask).await,

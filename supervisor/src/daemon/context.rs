@@ -67,6 +67,8 @@ impl Context {
         shared.lock().apps = AppRuns::load(&paths.run);
         let build_contexts = BuildContexts::new(node.clone(), &paths);
         let specs = ContainerSpecs::new(node.clone(), paths.clone(), build_contexts.clone());
+        let sealed = specs.sealed.clone();
+        let engine = engine.with_mask(move || sealed.mask());
         let volumes = Volumes::new(node.id(), paths.clone(), shared.clone(), node.state());
         let containers = Containers {
             node: node.clone(),

@@ -25,6 +25,7 @@ mod readdress;
 mod recovery_kit;
 mod restores;
 mod revoke_member;
+mod sealed_declaration;
 mod step_down;
 mod target;
 #[cfg(test)]

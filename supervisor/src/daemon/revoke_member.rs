@@ -35,7 +35,10 @@ pub(super) async fn leave_stolen(
     }
     check_steps(state, thief_has)?;
     let is_replaced_by_home = |name: &str| name.starts_with(DKIM_SECRETS) || name.starts_with(ACME_SECRETS);
-    let secrets = state.secrets.keys().filter(|name| !is_replaced_by_home(name)).cloned().collect();
+    let secrets = state.secret_names().filter(|name| !is_replaced_by_home(name)).cloned().collect();
+    let services = state.spec().into_iter().flat_map(|spec| &spec.services);
+    let variables_of =
+        services.filter(|(_, it)| it.has_variables()).map(|(name, _)| name.to_string()).collect();
     if let Some(thief) = thief_has {
         leader.request_removal(thief).await.map_err(CommandError::new)?;
     }
@@ -50,7 +53,7 @@ pub(super) async fn leave_stolen(
     let sealed = applied.wait_for(|s| s.keys.number >= number && !s.keys.is_rotating_keys());
     let sealed_anew = tokio::time::timeout(SEALED_MAX, sealed).await.is_ok_and(|s| s.is_ok());
     let waits_for = members_without_keys(&node.state().borrow());
-    to_json(&RemovedStolenRadiator { version: VERSION, secrets, waits_for, sealed_anew })
+    to_json(&RemovedStolenRadiator { version: VERSION, secrets, variables_of, waits_for, sealed_anew })
 }
 
 /// The member that was stolen; `None`: it has left already, and only the keys are still to be replaced.

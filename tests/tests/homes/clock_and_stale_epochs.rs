@@ -150,6 +150,7 @@ fn orders(then: &State) -> Vec<Command> {
             keep_overrides: false,
             contexts: [].into(),
             not_grown: [].into(),
+            sealed: [].into(),
         },
     ]
 }

@@ -49,6 +49,7 @@ mod reinstall;
 mod same_name;
 mod second_restore;
 mod shrinking_home;
+mod sources;
 mod stolen_radiator;
 mod superseded_home;
 mod taken_port;

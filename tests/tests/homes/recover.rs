@@ -24,6 +24,9 @@ fn a_home_burns_down_and_comes_back_from_the_words_on_paper() {
 fn burn(home: &Home) -> Result<(String, String)> {
     let words = home.run_on("salon", &["kit", "print", "-o", "words"])?;
     let sum = in_notes(home, "salon", "sha256sum /data/it")?;
+    let folder = home.lab.radiator("salon")?.dir();
+    std::fs::write(folder.join(".env"), "NOTE=kept\n")?;
+    home.run_on("salon", &["apply", &folder.join("home.yaml").to_string_lossy()])?;
     home.run_on("salon", &["backup", "run"])?;
     wait_for_backup(home, "salon", "notes")?;
     wait_for_backup(home, "salon", "home-itself")?;
@@ -66,6 +69,10 @@ fn recover(home: &mut Home, words: &str, sum: &str, friend: &str) -> Result<()> 
     })?;
     let now = in_notes(home, "neuf", "sha256sum /data/it")?;
     ensure!(now == sum, "{now} is not {sum}");
+    let folder = home.lab.radiator("neuf")?.dir().join("sources");
+    let file = home.run_on("neuf", &["home-yaml", "--to", &folder.to_string_lossy()])?;
+    ensure!(std::fs::read_to_string(folder.join(".env"))? == "NOTE=kept\n");
+    ensure!(home.run_on("neuf", &["apply", file.trim()])?.trim() == "nothing changes");
     // The friend accepts no new backup until a person there has confirmed the recovery.
     let said = home.expect_refusal_on("neuf", &["backup", "run", "notes"])?;
     ensure!(said.contains("until somebody there confirms generation 2"), "{said}");

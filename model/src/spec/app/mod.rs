@@ -137,6 +137,7 @@ fn read(
     // An app that can't be read is still declared, so that what names it has no error too.
     let app = parts::read(&entry, home.inputs, home.ip, findings).unwrap_or_default();
     findings.end_sums(&key.text);
+    findings.variables.end(&key.text);
     let tcp = app.ports.iter().filter(|(port, _)| !port.udp).map(|(port, place)| {
         (PortSpec { published: port.published, target: port.target, proxy_protocol: false }, *place)
     });

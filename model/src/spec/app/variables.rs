@@ -64,6 +64,7 @@ pub(super) fn interpolate(
                     .help("write each $ of it as $$");
             }
             Ok(expanded) => {
+                findings.variables.note(text, variables, &expanded.unset);
                 if let Some(path) = example.filter(|_| !expanded.unset.is_empty()) {
                     findings.sum_up(place, NO_ENV_FILE, path);
                 }
@@ -103,6 +104,10 @@ pub(super) fn read_env_text(
     }
     let (variables, error) = match parse_env_file_after(text, outer, earlier) {
         Ok(content) => {
+            for line in text.lines().filter(|line| !line.trim_start().starts_with('#')) {
+                findings.variables.note_set(line, outer);
+            }
+            findings.variables.note("", outer, &content.unset);
             content.unset.into_iter().for_each(|name| findings.sum_up(place, UNSET, name));
             (content.variables, content.cut_hash)
         }

@@ -16,6 +16,9 @@ const USUAL_TIMEOUT: Duration = Duration::from_secs(30);
 /// How much of a command's last output is kept, bytes.
 const OUTPUT_MAX: usize = 400;
 
+/// How much is read of it, bytes: a password that is cut in two could not be masked.
+const READ_MAX: usize = 16 << 10;
+
 /// The same for a tool, whose output is its answer.
 const ANSWER_MAX: usize = 4 << 20;
 
@@ -65,8 +68,8 @@ impl Engine {
         }
         let (hook, what) =
             (Hook { command, ..Hook::default() }, format!("test the health of {service}/{part}"));
-        match self.run_in(&found.id, &hook, &what, limit, OUTPUT_MAX).await {
-            Ok(end) => Ok(Some(end.outcome(limit))),
+        match self.run_in(&found.id, &hook, &what, limit, READ_MAX).await {
+            Ok(end) => Ok(Some(self.to_show(end).outcome(limit))),
             // It has just ended, or is paused.
             Err(e) if e.is_status(409) => Ok(not_running()),
             Err(e) => Err(e),
@@ -104,8 +107,8 @@ impl Engine {
         for hook in hooks {
             let what = format!("run `{key}` of {part}");
             let left = limit.saturating_sub(began.elapsed());
-            let why = match self.run_in(container, hook, &what, left, OUTPUT_MAX).await {
-                Ok(end) => match end.outcome(limit) {
+            let why = match self.run_in(container, hook, &what, left, READ_MAX).await {
+                Ok(end) => match self.to_show(end).outcome(limit) {
                     Ok(()) => continue,
                     Err(why) => why,
                 },
@@ -115,6 +118,14 @@ impl Engine {
             return Err(EngineError::Hook { hook: key, part: part.to_owned(), why });
         }
         Ok(())
+    }
+
+    /// With only the last of its output, masked.
+    fn to_show(&self, end: ExecEnd) -> ExecEnd {
+        let ExecEnd::Code(code, output) = end else { return end };
+        let masked = self.masked(&output);
+        let last = &masked.as_bytes()[masked.len().saturating_sub(OUTPUT_MAX)..];
+        ExecEnd::Code(code, String::from_utf8_lossy(last).trim().to_owned())
     }
 
     /// A command that does not end in time is killed.

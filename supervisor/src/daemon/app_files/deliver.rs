@@ -20,7 +20,8 @@ pub async fn deliver(containers: &Containers, name: &ServiceName) -> anyhow::Res
     let session = containers.shared.lock().copy_sessions.entry(name.clone()).or_default().clone();
     let mut session = session.lock_owned().await;
     let state = containers.node.state().borrow().clone();
-    let app = state.declared_app(name).context("it is not declared in home.yaml")?;
+    let app = containers.specs.sealed.app(&state, name);
+    let app = &app.context("it is not declared in home.yaml, or its variables can't be opened")?;
     ensure!(!state.awaits_data(name), "it waits for its data");
     // What a copy has staged is deleted now.
     *session = None;

@@ -84,6 +84,7 @@ impl TestMember {
             spec: Box::new(spec),
             keep_overrides: false,
             contexts: BTreeMap::from([(hash_of(packed), packed.to_vec().into())]),
+            sources: None,
         };
         commands::answer(&self.parts, request).await.map(drop)
     }

@@ -142,7 +142,8 @@ pub async fn stop_parts(containers: &Containers, service: &ServiceName, epoch: u
     let state = containers.node.state().borrow().clone();
     let note = |run: &mut AppRun| decided.stop.iter().for_each(|part| run.note_part_stop(part));
     containers.shared.lock().apps.note(service, note);
-    let app = declared(&state, service);
+    let app = containers.specs.sealed.app(&state, service);
+    let app = app.as_ref();
     let stopped =
         join_all(decided.stop.iter().map(|part| containers.engine.stop_part(service, part, app))).await;
     containers.refresh().await;
@@ -161,10 +162,10 @@ fn note_stop(containers: &Containers, service: &ServiceName) {
 /// Stops all parts, each before those that it depends on.
 pub async fn stop(containers: &Containers, service: &ServiceName, epoch: u64) -> anyhow::Result<()> {
     let state = containers.node.state().borrow().clone();
-    let app = declared(&state, service);
+    let app = containers.specs.sealed.app(&state, service);
     note_stop(containers, service);
     info!(%service, epoch, "stopping its parts");
-    let Err(why) = containers.engine.stop_app(service, app).await else {
+    let Err(why) = containers.engine.stop_app(service, app.as_ref()).await else {
         containers.refresh().await;
         return Ok(());
     };

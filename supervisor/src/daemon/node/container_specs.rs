@@ -4,6 +4,7 @@ use super::super::friends::run_folder;
 use super::web_config;
 use crate::daemon::build_contexts::BuildContexts;
 use crate::daemon::home_keys;
+use crate::daemon::sealed_declaration::SealedDeclaration;
 use crate::paths::{Paths, this_program};
 use anyhow::Context as _;
 use parking_lot::Mutex;
@@ -37,6 +38,7 @@ pub struct ContainerSpecs {
     pub(super) node: Node,
     pub(super) paths: Paths,
     pub(in crate::daemon) build_contexts: BuildContexts,
+    pub(in crate::daemon) sealed: SealedDeclaration,
     plans: Arc<Mutex<Option<PlansOfState>>>,
     /// Hashes of the passwords that home.yaml refers to.
     pub(super) hashes: Arc<Mutex<BTreeMap<String, (String, String)>>>,
@@ -44,7 +46,8 @@ pub struct ContainerSpecs {
 
 impl ContainerSpecs {
     pub fn new(node: Node, paths: Paths, build_contexts: BuildContexts) -> Self {
-        Self { node, paths, build_contexts, plans: Arc::default(), hashes: Arc::default() }
+        let sealed = SealedDeclaration::new(node.clone());
+        Self { node, paths, build_contexts, sealed, plans: Arc::default(), hashes: Arc::default() }
     }
 
     /// The configurations of the services for the present state.
@@ -111,6 +114,7 @@ impl ContainerSpecs {
         volumes: &BTreeMap<VolumeName, VolumePlace>,
         [config, run]: [&Path; 2],
     ) -> anyhow::Result<AppPlan> {
+        let spec = &self.sealed.service(state, spec)?;
         let app = spec.app.as_deref().context("it is not an app")?;
         let mut packed = BTreeMap::new();
         for hash in app.parts.values().filter_map(|part| part.build.as_ref()?.hash.as_deref()) {
@@ -154,7 +158,7 @@ impl ContainerSpecs {
         volumes: &BTreeMap<VolumeName, VolumePlace>,
         [config, run]: [&Path; 2],
     ) -> anyhow::Result<ContainerSpec> {
-        let program = this_program()?;
+        let (program, spec) = (this_program()?, &self.sealed.service(state, spec)?);
         let packed = match spec.build.as_ref().and_then(|build| build.hash.as_deref()) {
             Some(hash) => self.build_contexts.for_build(state, hash).map_err(anyhow::Error::msg)?,
             None => None,

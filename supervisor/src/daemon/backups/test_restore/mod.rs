@@ -200,6 +200,8 @@ impl RunningTestRestore<'_> {
         }
         self.restore(was, test_restore).await?;
         if test_restore.part_of.is_none() {
+            let opened = self.backups.specs.sealed.app(self.state, service);
+            let app = opened.as_ref().unwrap_or(app);
             let took =
                 app::start(&self.backups.engine.for_test_restores(), &plan.for_test_restore(), app).await;
             let took = took.map_err(|(passes, why)| TestRestoreError { passes, why })?;

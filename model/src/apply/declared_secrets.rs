@@ -1,0 +1,80 @@
+//! The secrets that come and go with a declaration: its sealed values and its source files.
+
+use super::{Applied, invalid, stale};
+use crate::spec::is_declarations_secret;
+use crate::state::{SAFEGUARDS_ARE_KNOWN, Sealed, State};
+use std::collections::BTreeMap;
+
+impl State {
+    /// Whether new declarations are sealed, and come with their source files.
+    pub fn seals_declarations(&self) -> bool {
+        self.feature_level >= SAFEGUARDS_ARE_KNOWN
+    }
+
+    /// The names of all secrets but those of the declaration.
+    pub fn secret_names(&self) -> impl Iterator<Item = &String> {
+        self.secrets.keys().filter(|name| !is_declarations_secret(name))
+    }
+
+    /// Runs `declare`, and if that succeeds replaces the secrets of the former declaration.
+    pub(super) fn with_declared_secrets(
+        &mut self,
+        sealed: &BTreeMap<String, Sealed>,
+        declare: impl FnOnce(&mut Self) -> Applied,
+    ) -> Applied {
+        if !self.seals_declarations() {
+            return declare(self);
+        }
+        if !sealed.keys().all(|name| is_declarations_secret(name)) {
+            return invalid("a declaration can't set other secrets than its own");
+        }
+        if sealed.values().any(|sealed| sealed.key != self.keys.sealed_under) {
+            return stale("the home key has been changed meanwhile: run the command again");
+        }
+        let outcome = declare(self)?;
+        self.secrets.retain(|name, _| !is_declarations_secret(name));
+        self.secrets.extend(sealed.clone());
+        Ok(outcome)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::spec::{SOURCES_SECRET, VALUES_SECRET};
+    use crate::testing::{declare, home_spec, joined};
+    use crate::{Command, Outcome, Proposal};
+
+    fn is_done(state: &mut State, command: Command) -> bool {
+        state.apply(&Proposal { at_ms: 0, command }) == Outcome::Done
+    }
+
+    fn declaration(state: &State, names: &[&str], key: u64) -> Command {
+        let mut command = declare(state, home_spec(1));
+        let Command::Declare { sealed, .. } = &mut command else { unreachable!() };
+        *sealed =
+            names.iter().map(|n| (n.to_string(), Sealed { nonce: [0; 12], bytes: vec![1], key })).collect();
+        command
+    }
+
+    #[test]
+    fn these_secrets_change_with_the_declaration_and_in_no_other_way() {
+        let mut state = State { feature_level: SAFEGUARDS_ARE_KNOWN, ..joined(1) };
+        let [first, late] = [(); 2].map(|()| declaration(&state, &[VALUES_SECRET, SOURCES_SECRET], 0));
+        assert!(is_done(&mut state, first));
+        assert_eq!(Vec::from_iter(state.secrets.keys()), [SOURCES_SECRET, VALUES_SECRET]);
+        let before = state.clone();
+        let refused = [
+            late,
+            declaration(&state, &[VALUES_SECRET], 1),
+            declaration(&state, &["mail/marie"], 0),
+            Command::SetSecret { name: VALUES_SECRET.into(), sealed: None },
+        ];
+        for command in refused {
+            assert!(!is_done(&mut state, command) && state == before);
+        }
+        let without_sources = declaration(&state, &[VALUES_SECRET], 0);
+        assert!(is_done(&mut state, without_sources));
+        assert_eq!(Vec::from_iter(state.secrets.keys()), [VALUES_SECRET]);
+    }
+}

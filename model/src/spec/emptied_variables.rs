@@ -1,0 +1,114 @@
+//! Variables that had a value at the last `apply` and would lose it, as when a fresh clone of a project lacks its `.env`.
+
+use super::diff::{Change, Difference, Kind};
+use super::used_variables::{OF_HOME, UsedVariable, UsedVariables, names_a_secret};
+use super::{HomeSpec, ServiceSpec};
+use std::collections::BTreeMap;
+
+const KEPT: &str = "`thermidor home-yaml --to FOLDER` writes out the files that were applied last";
+
+/// The declaration that is in force, opened. `variables` is `None` if an earlier version has applied it.
+pub struct FormerDeclaration<'a> {
+    pub spec: &'a HomeSpec,
+    pub variables: Option<&'a UsedVariables>,
+}
+
+impl FormerDeclaration<'_> {
+    /// Adds each such variable to the difference that `new` makes, and returns warnings for those that are no reason to
+    /// ask. A password that is merely missing is refused: the home may have its last copy.
+    pub fn guard_variables(&self, new: &HomeSpec, now: &UsedVariables, out: &mut Difference) -> Vec<String> {
+        let mut warnings = Vec::new();
+        for (owner, variables) in now {
+            let (prefix, of_whom) = match owner.as_str() {
+                OF_HOME => (String::new(), "home.yaml"),
+                app => (format!("apps.{app}."), app),
+            };
+            if !out.changes.iter().any(|change| change.what.starts_with(&prefix)) {
+                continue;
+            }
+            let before = self.variables.map(|all| all.get(owner));
+            let has_lost_text = before.is_none() && self.has_lost_text(owner, new);
+            for (name, used) in variables {
+                let had_value = matches!(
+                    before.flatten().and_then(|before| before.get(name)),
+                    Some(UsedVariable::Set(value)) if !value.is_empty()
+                );
+                let variable = format!("the variable {name} of {of_whom}");
+                let mut ask = |had: &str| {
+                    out.changes.push(Change {
+                        kind: Kind::Changed,
+                        what: format!("{prefix}${{{name}}}"),
+                        from: String::new(),
+                        to: String::new(),
+                        consequence: format!("it {had} a value and is not set now, so it becomes empty"),
+                        loses: true,
+                    });
+                };
+                match used {
+                    UsedVariable::Unset if has_lost_text => ask("may have had"),
+                    _ if !had_value => {}
+                    UsedVariable::Unset | UsedVariable::Defaulted if names_a_secret(name) => {
+                        out.refusals.push(format!(
+                            "{variable} had a value and is not set now: {KEPT}. If it is meant to be empty, write \
+                             `{name}=` in the .env"
+                        ));
+                    }
+                    UsedVariable::Unset => ask("had"),
+                    UsedVariable::Defaulted => {
+                        warnings.push(format!(
+                            "{variable} had a value and is not set now, so its default counts"
+                        ));
+                    }
+                    UsedVariable::Set(value) if value.is_empty() => {
+                        warnings.push(format!("{variable} had a value and becomes empty"));
+                    }
+                    UsedVariable::Set(_) => {}
+                }
+            }
+        }
+        warnings.extend(self.emptied_in_containers(new, now));
+        warnings
+    }
+
+    fn in_both<'s>(&'s self, new: &'s HomeSpec) -> impl Iterator<Item = (&'s str, [&'s ServiceSpec; 2])> {
+        let both =
+            new.services.iter().filter_map(|(name, now)| Some((name, self.spec.services.get(name)?, now)));
+        both.map(|(name, was, now)| (name.as_str(), [was, now]))
+    }
+
+    /// Whether a value of this app, or of any service for home.yaml, is what it was with pieces left out.
+    fn has_lost_text(&self, owner: &str, new: &HomeSpec) -> bool {
+        let is_cut = |was: &String, now: &String| {
+            let mut rest = was.chars();
+            now.len() < was.len() && now.chars().all(|c| rest.any(|other| other == c))
+        };
+        self.in_both(new).filter(|(name, _)| owner == OF_HOME || owner == *name).any(|(_, [was, now])| {
+            let now = now.values();
+            was.values()
+                .iter()
+                .any(|(place, was)| now.get(place).map_or(place.is_word, |now| is_cut(was, now)))
+        })
+    }
+
+    /// Variables of containers that become empty and that no `${NAME}` of the same name explains: those of env files.
+    fn emptied_in_containers(&self, new: &HomeSpec, used: &UsedVariables) -> Vec<String> {
+        let (mut warnings, none) = (Vec::new(), BTreeMap::new());
+        for (name, [was, now]) in self.in_both(new) {
+            let owner = if now.app.is_some() { name } else { OF_HOME };
+            let explained = used.get(owner).filter(|_| self.variables.is_some()).unwrap_or(&none);
+            let was = was.values();
+            for (place, value) in now.values() {
+                let is_emptied = value.is_empty() && was.get(&place).is_some_and(|was| !was.is_empty());
+                let is_explained = match explained.get(&place.name) {
+                    Some(UsedVariable::Set(value)) => value.is_empty(),
+                    other => other.is_some(),
+                };
+                if is_emptied && !is_explained && !place.is_word {
+                    warnings
+                        .push(format!("`{name}.{}.{}` had a value and becomes empty", place.key, place.name));
+                }
+            }
+        }
+        warnings
+    }
+}

@@ -1,0 +1,190 @@
+//! The values of a declaration that may hold a password: variables, and the texts into which a `.env` usually puts them.
+//! The state has a placeholder for each, and their table as a secret, so a witness can't read them.
+
+use super::diagnostics::Findings;
+use super::yaml_tree::{self, Node, Value};
+use super::{BuildSpec, EnvValue, HealthSpec, HomeSpec, MountSource, Origin, PartSpec, ServiceSpec};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+
+/// The secret that has the [`SealedValues`] of the declaration.
+pub const VALUES_SECRET: &str = "thermidor/declared-values";
+
+/// The secret that has the files from which it was read.
+pub const SOURCES_SECRET: &str = "thermidor/declared-sources";
+
+/// Only `apply` sets these secrets.
+pub fn is_declarations_secret(name: &str) -> bool {
+    [VALUES_SECRET, SOURCES_SECRET].contains(&name)
+}
+
+/// No variable or argument can contain NUL, so a placeholder is never taken for a value.
+const PLACEHOLDER_START: &str = "\0sealed:";
+
+pub fn is_placeholder(text: &str) -> bool {
+    text.starts_with(PLACEHOLDER_START)
+}
+
+/// The values by their placeholders. It has no `Debug`, so that it is never printed.
+#[derive(Clone, Default, Serialize, Deserialize)]
+pub struct SealedValues(BTreeMap<String, String>);
+
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+#[error("this member can't open its sealed variables")]
+pub struct UnknownPlaceholder;
+
+impl SealedValues {
+    /// Replaces the values by placeholders, and the text of home.yaml too if it spells out a variable of an app. Under
+    /// one `key` the same value gets the same placeholder, so sealed declarations can be compared.
+    pub fn take(text: &mut String, spec: &mut HomeSpec, key: &[u8; 32]) -> Self {
+        let mut table = BTreeMap::new();
+        let mut seal = |owner: &str, value: &mut String| {
+            let hash = blake3::keyed_hash(key, format!("{owner}\0{value}").as_bytes()).to_hex();
+            let placeholder = format!("{PLACEHOLDER_START}{}", &hash[..32]);
+            table.insert(placeholder.clone(), std::mem::replace(value, placeholder));
+        };
+        for (name, service) in &mut spec.services {
+            let values = service.private_values().into_iter().filter(|(_, value)| !value.is_empty());
+            values.for_each(|(_, value)| seal(name.as_str(), value));
+        }
+        if spells_out_a_variable(text) {
+            seal("", text);
+        }
+        Self(table)
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Replaces a placeholder by its value. Any other text stays.
+    pub fn open_text(&self, text: &mut String) -> Result<(), UnknownPlaceholder> {
+        if is_placeholder(text) {
+            *text = self.0.get(text.as_str()).ok_or(UnknownPlaceholder)?.clone();
+        }
+        Ok(())
+    }
+
+    /// A service as it was declared.
+    pub fn open(&self, sealed: &ServiceSpec) -> Result<ServiceSpec, UnknownPlaceholder> {
+        let mut service = sealed.clone();
+        service.private_values().into_iter().try_for_each(|(_, value)| self.open_text(value))?;
+        Ok(service)
+    }
+}
+
+/// Where a value is in its service.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct ValuePlace {
+    /// Its key, after the name of its part: `db.environment`.
+    pub key: String,
+    /// Its name in a mapping, or its position in a list.
+    pub name: String,
+    /// Whether it is a word of a command.
+    pub is_word: bool,
+}
+
+#[derive(Default)]
+struct PrivateValues<'s>(Vec<(ValuePlace, &'s mut String)>);
+
+impl<'s> PrivateValues<'s> {
+    fn named(&mut self, key: &str, values: impl IntoIterator<Item = (&'s String, &'s mut String)>) {
+        let place = |name: &String| ValuePlace { key: key.to_owned(), name: name.clone(), is_word: false };
+        self.0.extend(values.into_iter().map(|(name, value)| (place(name), value)));
+    }
+
+    fn words(&mut self, key: &str, words: impl IntoIterator<Item = &'s mut String>) {
+        let place = |at: usize| ValuePlace { key: key.to_owned(), name: at.to_string(), is_word: true };
+        self.0.extend(words.into_iter().enumerate().map(|(at, word)| (place(at), word)));
+    }
+
+    /// What services and parts have alike. `prefix` is empty, or the part's name and a dot.
+    fn of_container(
+        &mut self,
+        prefix: &str,
+        environment: &'s mut BTreeMap<String, EnvValue>,
+        [command, entrypoint]: [&'s mut Option<Vec<String>>; 2],
+        health: &'s mut Option<HealthSpec>,
+        build: &'s mut Option<BuildSpec>,
+    ) {
+        let variables = environment.iter_mut().filter_map(|(name, value)| Some((name, plain(value)?)));
+        self.named(&format!("{prefix}environment"), variables);
+        self.words(&format!("{prefix}command"), command.iter_mut().flatten());
+        self.words(&format!("{prefix}entrypoint"), entrypoint.iter_mut().flatten());
+        // The first word says whether there is a test, which the home's decisions need.
+        let test = health.iter_mut().flat_map(|health| health.test.iter_mut().skip(1));
+        self.words(&format!("{prefix}healthcheck"), test);
+        self.named(&format!("{prefix}build.args"), build.iter_mut().flat_map(|build| &mut build.args));
+    }
+
+    fn of_part(&mut self, name: &str, part: &'s mut PartSpec) {
+        let commands = [&mut part.command, &mut part.entrypoint];
+        let prefix = format!("{name}.");
+        self.of_container(&prefix, &mut part.environment, commands, &mut part.healthcheck, &mut part.build);
+        self.named(&format!("{name}.labels"), &mut part.options.labels);
+        for (key, hooks) in [("post_start", &mut part.post_start), ("pre_stop", &mut part.pre_stop)] {
+            for (at, hook) in hooks.iter_mut().enumerate() {
+                self.words(&format!("{name}.{key}.{at}.command"), &mut hook.command);
+                self.named(&format!("{name}.{key}.{at}.environment"), &mut hook.environment);
+            }
+        }
+        for mount in &mut part.mounts {
+            if let MountSource::Remote { name: volume, options } = &mut mount.source {
+                let options = options.iter_mut().filter(|(option, _)| *option != "type");
+                self.named(&format!("{name}.volumes.{volume}"), options);
+            }
+        }
+    }
+}
+
+fn plain(value: &mut EnvValue) -> Option<&mut String> {
+    match value {
+        EnvValue::Plain(text) => Some(text),
+        EnvValue::Secret(_) => None,
+    }
+}
+
+impl ServiceSpec {
+    fn private_values(&mut self) -> Vec<(ValuePlace, &mut String)> {
+        let mut all = PrivateValues::default();
+        let commands = [&mut self.command, &mut self.entrypoint];
+        all.of_container("", &mut self.environment, commands, &mut self.healthcheck, &mut self.build);
+        if let Some(app) = self.app.as_deref_mut() {
+            app.parts.iter_mut().for_each(|(name, part)| all.of_part(name, part));
+            let texts = app.contents.iter_mut().filter_map(|(at, content)| match &mut content.origin {
+                Origin::Text(text) => Some((at, plain(text)?)),
+                _ => None,
+            });
+            all.named("contents", texts);
+        }
+        all.0
+    }
+
+    /// Copies of the values that are sealed in the state.
+    pub(super) fn values(&self) -> BTreeMap<ValuePlace, String> {
+        let mut copy = self.clone();
+        copy.private_values().into_iter().map(|(place, value)| (place, std::mem::take(value))).collect()
+    }
+
+    /// Whether its declaration may hold a password beside those of `secret:`.
+    pub fn has_variables(&self) -> bool {
+        self.values().values().any(|value| !value.is_empty())
+    }
+}
+
+/// Whether an app's `environment:` in this home.yaml has a value other than `secret:NAME` and `${NAME}`.
+fn spells_out_a_variable(text: &str) -> bool {
+    fn below<'n>(node: &'n Node, key: Option<&'n str>) -> impl Iterator<Item = &'n Node> {
+        let entries = if let Value::Map(entries) = &node.value { entries.as_slice() } else { &[] };
+        entries.iter().filter(move |(name, _)| key.is_none_or(|key| name.text == key)).map(|(_, node)| node)
+    }
+    let is_reference = |value: &str| {
+        let name = value.strip_prefix("${").and_then(|rest| rest.strip_suffix('}'));
+        value.starts_with("secret:")
+            || name.is_some_and(|name| name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_'))
+    };
+    let Some(root) = yaml_tree::parse(text, &mut Findings::default()) else { return false };
+    let apps = below(&root, Some("apps")).flat_map(|apps| below(apps, None));
+    let mut values = apps.flat_map(|app| below(app, Some("environment"))).flat_map(|all| below(all, None));
+    values.any(|node| matches!(&node.value, Value::Text(value) if !is_reference(value)))
+}
