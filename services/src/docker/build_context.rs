@@ -39,7 +39,7 @@ impl ContextListing {
             .map(|entry| entry.map(|e| e.file_name()))
             .collect::<io::Result<Vec<_>>>()?;
         names.sort();
-        for name in names.into_iter().filter(|n| n != ".git") {
+        for name in names.into_iter().filter(|n| n != ".git" && n != thermidor_model::spec::SHELL_FILE) {
             let path = below.join(&name);
             let meta = root.join(&path).symlink_metadata()?;
             let (is_dir, is_excluded) = (meta.is_dir(), ignore.excludes(&path));

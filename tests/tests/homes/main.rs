@@ -57,6 +57,7 @@ mod same_name;
 mod second_restore;
 mod shrinking_home;
 mod silent_heater;
+mod sources;
 mod stolen_radiator;
 mod superseded_home;
 mod taken_port;
