@@ -223,6 +223,8 @@ pub(super) struct Findings {
     /// The files other than home.yaml, by their paths from there.
     files: Vec<SourceText>,
     sums: Vec<NoticeSum>,
+    /// The size of all values whose variables were replaced.
+    pub expanded_bytes: usize,
     pub variables: super::used_variables::VariableLog,
 }
 

@@ -1,6 +1,8 @@
 //! `.env` files and those of `env_file:`, read as Compose reads them.
 
-use super::interpolate::{InterpolationError, escape_lone_dollars, expand, is_cut_hash};
+use super::interpolate::{
+    EXPANDED_MAX_BYTES, InterpolationError, TOO_LARGE, escape_lone_dollars, expand, is_cut_hash,
+};
 use std::collections::BTreeMap;
 
 /// Longest value, bytes: lines that each double the one before would fill the memory.
@@ -41,6 +43,7 @@ pub(super) fn parse_env_file_after(
     earlier: &BTreeMap<String, String>,
 ) -> Result<EnvFileContent, EnvFileError> {
     let mut content = EnvFileContent::default();
+    let mut all_bytes = 0;
     let mut scope = earlier.clone();
     scope.extend(env.clone());
     let mut lines = text.trim_start_matches('\u{feff}').lines().enumerate();
@@ -68,6 +71,7 @@ pub(super) fn parse_env_file_after(
             let escaped = escape_lone_dollars(&raw);
             let expanded = expand(&escaped, &scope, 0).map_err(|failure| match failure {
                 InterpolationError::Required { name, .. } => wrong(&format!("${{{name}}} must be set")),
+                InterpolationError::TooLarge => wrong(TOO_LARGE),
                 InterpolationError::Malformed(_) => {
                     wrong("a ${ begins no variable: write $$ for a dollar sign")
                 }
@@ -84,6 +88,10 @@ pub(super) fn parse_env_file_after(
         };
         if value.len() > VALUE_MAX_BYTES {
             return Err(wrong("the value is longer than 1 MiB"));
+        }
+        all_bytes += value.len();
+        if all_bytes > EXPANDED_MAX_BYTES {
+            return Err(wrong(TOO_LARGE));
         }
         if !env.contains_key(name) {
             scope.insert(name.to_string(), value.clone());

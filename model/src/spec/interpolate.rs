@@ -7,11 +7,33 @@ use std::collections::BTreeMap;
 /// How deep defaults may be nested: `${A:-${B:-${C}}}`.
 const NESTING_MAX: usize = 8;
 
+/// The most bytes that variables may expand to: in home.yaml with its Compose files, and in one env file.
+pub(super) const EXPANDED_MAX_BYTES: usize = 16 << 20;
+pub(super) const TOO_LARGE: &str = "the variables expand to more than the limit of 16 MiB";
+
+/// [`expand`] within what earlier values have left of the limit. After that is used up, values stay as they are.
+pub(super) fn expand_counted(
+    text: &str,
+    env: &BTreeMap<String, String>,
+    findings: &mut Findings,
+) -> Result<Expanded, InterpolationError> {
+    if findings.expanded_bytes > EXPANDED_MAX_BYTES {
+        return Ok(Expanded { text: text.to_owned(), unset: Vec::new() });
+    }
+    let expanded = expand(text, env, 0);
+    findings.expanded_bytes += match &expanded {
+        Ok(expanded) => expanded.text.len(),
+        Err(InterpolationError::TooLarge) => EXPANDED_MAX_BYTES + 1,
+        Err(_) => 0,
+    };
+    if findings.expanded_bytes > EXPANDED_MAX_BYTES { Err(InterpolationError::TooLarge) } else { expanded }
+}
+
 /// Replaces the variables in every value, but not in keys.
 pub(super) fn interpolate(node: &mut Node, env: &BTreeMap<String, String>, findings: &mut Findings) {
     match &mut node.value {
         Value::Null => {}
-        Value::Text(text) if text.contains('$') => match expand(text, env, 0) {
+        Value::Text(text) if text.contains('$') => match expand_counted(text, env, findings) {
             Ok(expanded) => {
                 findings.variables.note(text, env, &expanded.unset);
                 for name in expanded.unset {
@@ -35,6 +57,9 @@ pub(super) fn report(failure: InterpolationError, place: Place, findings: &mut F
                 .error(place, format!("${{{name}}} must be set{why}"))
                 .help(format!("export {name}=..., or put it in the .env file beside the YAML"));
         }
+        InterpolationError::TooLarge => {
+            findings.error(place, TOO_LARGE).help("mount long texts as files instead");
+        }
         InterpolationError::Malformed(what) => {
             findings
                 .error(place, format!("{what} is not a variable"))
@@ -54,6 +79,7 @@ pub(super) struct Expanded {
 pub(super) enum InterpolationError {
     Required { name: String, message: String },
     Malformed(String),
+    TooLarge,
 }
 
 /// Replaces `$NAME`, `${NAME}`, `${NAME:-x}`, `${NAME-x}`, `${NAME:?e}`, `${NAME?e}`,
@@ -69,6 +95,9 @@ pub(super) fn expand(
     let mut out = Expanded { text: String::with_capacity(text.len()), unset: Vec::new() };
     let mut rest = text;
     while let Some(dollar) = rest.find('$') {
+        if out.text.len() > EXPANDED_MAX_BYTES {
+            return Err(InterpolationError::TooLarge);
+        }
         out.text.push_str(&rest[..dollar]);
         rest = &rest[dollar + 1..];
         if let Some(after) = rest.strip_prefix('$') {

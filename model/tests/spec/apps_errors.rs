@@ -199,3 +199,21 @@ fn a_mistaken_entry_is_shown_the_right_form() {
     one("apps: { w: ./w/docker-compose.yml }", &files, "home.yaml:4:", "did you mean `w/compose.yaml`?");
     one("apps: { w: { compose: w, ports: [ '8082:80' ] } }", &files, "home.yaml:4:", "{ 8080: 8082 }");
 }
+
+#[test]
+fn variables_stop_expanding_at_their_limit() {
+    let big = format!("BIG={}\n", "x".repeat(1_000_000));
+    let in_one_value = format!("services: {{ a: {{ image: x, user: '{}' }} }}", "${BIG}".repeat(20_000));
+    let in_many_values = format!("services: {{ a: {{ image: x, command: [{}] }} }}", "$BIG, ".repeat(20_000));
+    let in_many_lines: String = (0..20_000).map(|n| format!("A{n}=$BIG\n")).collect();
+    let plain = "services: { a: { image: x } }".to_owned();
+    for (compose, env) in
+        [(in_one_value, big.clone()), (in_many_values, big.clone()), (plain, big + &in_many_lines)]
+    {
+        let files = [("wiki/compose.yaml", compose.as_str()), ("wiki/.env", env.as_str())];
+        let errors = super::apps::read("apps: { wiki: ./wiki }", &files).unwrap_err();
+        let is_limit =
+            |message: &str| message.contains("the variables expand to more than the limit of 16 MiB");
+        assert_eq!(errors.problems.iter().filter(|problem| is_limit(&problem.message)).count(), 1);
+    }
+}

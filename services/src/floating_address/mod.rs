@@ -10,8 +10,8 @@ mod raw_socket;
 mod removed_addresses;
 
 pub use controller::{AddressController, AddressStatus};
-pub use neighbours::unanswered;
 pub(crate) use gratuitous_arp::checksum;
+pub use neighbours::unanswered;
 pub use netlink::{AddressError, Assigned, Interface, Netlink};
 pub use removed_addresses::RemovedAddresses;
 

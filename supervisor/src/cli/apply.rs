@@ -29,9 +29,6 @@ use thermidor_model::state::{Overrides, State};
 use thermidor_services::ingress::PortHolder;
 use thermidor_services::recipe;
 
-/// Largest packed build context, bytes.
-const CONTEXT_MAX_BYTES: usize = thermidor_model::apply::CONTEXT_MAX_BYTES;
-
 #[derive(Debug, Args)]
 pub struct ApplyArgs {
     /// Path of the home.yaml.
@@ -328,18 +325,15 @@ fn pack_contexts(file: &Path, spec: &mut HomeSpec) -> Result<BTreeMap<String, Sh
     for (name, build) in builds {
         let context = folder.join(&build.context);
         let refused = |e: std::io::Error| {
-            CommandError::new(format!("{name}: can't read the build context {}: {e}", context.display()))
+            let refused =
+                CommandError::new(format!("{name}: can't read the build context {}: {e}", context.display()));
+            match e.kind() {
+                std::io::ErrorKind::FileTooLarge => refused
+                    .with_hint("list what the image does not need in a file `.dockerignore` in that folder"),
+                _ => refused,
+            }
         };
         let bytes = thermidor_services::docker::pack_context(&context).map_err(refused)?;
-        if bytes.len() > CONTEXT_MAX_BYTES {
-            return Err(CommandError::new(format!(
-                "{name}: the build context {} is too large: {} packed, and at most {} are allowed",
-                context.display(),
-                crate::format::bytes(bytes.len() as u64),
-                crate::format::bytes(CONTEXT_MAX_BYTES as u64)
-            ))
-            .with_hint("move files that the image does not need out of that folder"));
-        }
         let hash = blake3::hash(&bytes).to_hex().to_string();
         build.hash = Some(hash.clone());
         packed.insert(hash, SharedBytes::from(bytes));

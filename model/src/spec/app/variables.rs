@@ -3,7 +3,9 @@
 
 use crate::spec::diagnostics::{Findings, Place};
 use crate::spec::env_file::{EnvFileError, parse_env_file, parse_env_file_after};
-use crate::spec::interpolate::{InterpolationError, escape_lone_dollars, expand, is_cut_hash, report};
+use crate::spec::interpolate::{
+    InterpolationError, escape_lone_dollars, expand, expand_counted, is_cut_hash, report,
+};
 use crate::spec::service::SpecInputs;
 use crate::spec::yaml_tree::{Node, Value};
 use crate::spec::{EnvValue, SecretName};
@@ -57,29 +59,31 @@ pub(super) fn interpolate(
 ) {
     let place = node.place;
     match &mut node.value {
-        Value::Text(text) if text.contains('$') => match expand(&escape_lone_dollars(text), variables, 0) {
-            Ok(expanded) if is_cut_hash(text, &expanded) => {
-                findings
-                    .error(place, "a piece of this hash would be taken for a variable")
-                    .help("write each $ of it as $$");
-            }
-            Ok(expanded) => {
-                findings.variables.note(text, variables, &expanded.unset);
-                if let Some(path) = example.filter(|_| !expanded.unset.is_empty()) {
-                    findings.sum_up(place, NO_ENV_FILE, path);
+        Value::Text(text) if text.contains('$') => {
+            match expand_counted(&escape_lone_dollars(text), variables, findings) {
+                Ok(expanded) if is_cut_hash(text, &expanded) => {
+                    findings
+                        .error(place, "a piece of this hash would be taken for a variable")
+                        .help("write each $ of it as $$");
                 }
-                expanded.unset.into_iter().for_each(|name| findings.sum_up(place, UNSET, name));
-                *text = expanded.text;
+                Ok(expanded) => {
+                    findings.variables.note(text, variables, &expanded.unset);
+                    if let Some(path) = example.filter(|_| !expanded.unset.is_empty()) {
+                        findings.sum_up(place, NO_ENV_FILE, path);
+                    }
+                    expanded.unset.into_iter().for_each(|name| findings.sum_up(place, UNSET, name));
+                    *text = expanded.text;
+                }
+                Err(InterpolationError::Required { name, message }) => {
+                    let why = if message.is_empty() { String::new() } else { format!(": {message}") };
+                    findings.error(place, format!("${{{name}}} must be set{why}")).help(with_example(
+                        "set it in the project's .env, or in the app's `environment:` in home.yaml",
+                        example,
+                    ));
+                }
+                Err(failure) => report(failure, place, findings),
             }
-            Err(InterpolationError::Required { name, message }) => {
-                let why = if message.is_empty() { String::new() } else { format!(": {message}") };
-                findings.error(place, format!("${{{name}}} must be set{why}")).help(with_example(
-                    "set it in the project's .env, or in the app's `environment:` in home.yaml",
-                    example,
-                ));
-            }
-            Err(failure) => report(failure, place, findings),
-        },
+        }
         Value::Null | Value::Text(_) => {}
         Value::List(items) => {
             items.iter_mut().for_each(|item| interpolate(item, variables, example, findings))
