@@ -205,6 +205,7 @@ impl Proposal {
         let of_backups =
             self.spec.backup_warnings().into_iter().chain(self.spec.lending_warnings(&self.state));
         of_backups.for_each(|words| eprintln!("warning: {words}"));
+        self.spec.exposure_warnings(self.state.spec()).iter().for_each(|words| eprintln!("warning: {words}"));
         self.blocked_ports().iter().for_each(|words| eprintln!("warning: {words}"));
         self.difference.refusals.iter().for_each(|words| eprintln!("! {words}"));
     }
