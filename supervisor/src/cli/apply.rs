@@ -172,7 +172,9 @@ impl Proposal {
             let warnings = former.guard_variables(&spec, &variables, &mut difference);
             warnings.iter().for_each(|words| eprintln!("warning: {words}"));
         }
-        spec.separate_networks(&state, &mut difference);
+        if let Some(words) = spec.separate_networks(&state, &mut difference, std::io::stdin().is_terminal()) {
+            eprintln!("warning: {words}");
+        }
         let copies = folders.copies;
         Ok(Self {
             text,

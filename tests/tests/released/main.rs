@@ -95,7 +95,21 @@ fn opens_whole(version: &str) -> Result<()> {
     notes_run(&home, &MAISON)?;
     says_all_it_said(&home, &then)?;
     knows_all_it_knew(&home, &folder, &then)?;
-    holds_its_files(&home)
+    holds_its_files(&home)?;
+    a_script_applies_a_change(&home, &folder)
+}
+
+/// Without a terminal and without `--yes`, the first change after the upgrade is applied, and restarts nothing.
+fn a_script_applies_a_change(home: &Home, folder: &Path) -> Result<()> {
+    let radiator = home.lab.radiator(MAISON[0])?;
+    let (file, text) = (radiator.dir().join("changed.yaml"), fs::read_to_string(folder.join("home.yaml"))?);
+    ensure!(text.contains("power: 250"), "{text}");
+    fs::write(&file, text.replacen("power: 250", "power: 240", 1))?;
+    let done = radiator.thermidor(&["apply", &file.to_string_lossy()], home::COMMAND_S)?;
+    let (changes, said) = (String::from_utf8_lossy(&done.stdout), String::from_utf8_lossy(&done.stderr));
+    ensure!(done.status.success() && changes.trim().lines().count() == 1, "{changes}{said}");
+    ensure!(!folder.ends_with("8816656") || said.contains("still share one network"), "{said}");
+    Ok(())
 }
 
 /// The folder with the files of all releases.

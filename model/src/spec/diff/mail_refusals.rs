@@ -33,7 +33,7 @@ fn first_send_limit(features: &MailFeatures) -> Option<String> {
     features.send_limit.map(|_| "send_limit".to_owned()).or(own)
 }
 
-fn first_new_key(settings: &MailSpec) -> Option<String> {
+pub(super) fn first_new_key(settings: &MailSpec) -> Option<String> {
     let MailFeatures {
         domains,
         aliases,

@@ -2,17 +2,31 @@
 //! and an upgrade alone does not change that.
 
 use super::{Difference, OWN_NETWORKS_FROM, RESTARTS};
-use crate::spec::HomeSpec;
+use crate::spec::{HomeSpec, RecipeSpec, ServiceSpec};
 use crate::state::State;
+
+const STAY_SHARED: &str = "the services still share one network, and reach one another and the LAN. To give each its \
+    own, write `lan: true` for those that need the LAN, or `lan: false` for any one, and run `thermidor apply` on a terminal";
 
 impl HomeSpec {
     /// Gives every service its own network, and adds those that run without one to the plan. If the plan is empty they
-    /// stay as they are: the same file means the same after an upgrade.
-    pub fn separate_networks(&mut self, state: &State, plan: &mut Difference) {
+    /// stay as they are: the same file means the same after an upgrade. So they do if nobody `can_be_asked`, unless the
+    /// file has a key that needs own networks; then this returns a warning.
+    #[must_use]
+    pub fn separate_networks(
+        &mut self,
+        state: &State,
+        plan: &mut Difference,
+        can_be_asked: bool,
+    ) -> Option<&'static str> {
         if state.feature_level < OWN_NETWORKS_FROM {
-            return;
+            return None;
         }
         let changes = !plan.changes.is_empty();
+        let has_shared = state.spec().is_some_and(|old| old.services.values().any(|was| !was.own_network));
+        if changes && has_shared && !can_be_asked && !self.services.values().any(needs_own_network) {
+            return Some(STAY_SHARED);
+        }
         let renamed = state.renamed(self);
         for (name, service) in &mut self.services {
             let former = renamed.iter().find(|(_, heir)| *heir == name).map_or(name, |(former, _)| former);
@@ -32,5 +46,15 @@ impl HomeSpec {
                 plan.lose(format!("services.{name}"), "shared network", "its own", consequence);
             }
         }
+        None
     }
+}
+
+/// Whether it has a key that came with own networks or after them.
+fn needs_own_network(service: &ServiceSpec) -> bool {
+    let is_later_recipe = match &service.recipe {
+        Some(RecipeSpec::Mail(settings)) => super::mail_refusals::first_new_key(settings).is_some(),
+        recipe => matches!(recipe, Some(RecipeSpec::Web(_))),
+    };
+    service.lan.is_some() || !service.web.is_empty() || is_later_recipe
 }
