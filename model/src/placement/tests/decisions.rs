@@ -337,6 +337,7 @@ fn a_service_whose_requested_move_failed_after_the_stop_starts_on_the_best_radia
     home.apply(Command::Wish { service: mail(), to: CAVE });
     let stop = home.commands().remove(0);
     home.apply(stop);
+    home.release_address();
     home.apply(Command::Stopped { service: mail(), epoch_was: 1, node: SALON });
     home.observe();
     let reason = "mail starts on cave, as requested";
@@ -368,6 +369,7 @@ fn a_service_leaves_a_radiator_that_is_switched_off_if_another_can_run_it() {
 fn a_stopping_service_may_finish_while_its_radiator_is_reachable() {
     let mut home = Home::running_in(SALON);
     home.apply(home.stop(BUREAU, "so"));
+    home.release_address();
     home.observed.leases.insert(mail(), LeaseState::Ended);
     assert_eq!(home.commands(), vec![]);
     assert_eq!(home.sentence(), "mail is stopping on salon");
@@ -420,6 +422,7 @@ fn the_first_start_waits_for_reports_from_after_the_declaration() {
 fn a_service_that_cannot_run_anywhere_explains_every_radiator() {
     let mut home = Home::running_in(SALON);
     home.apply(home.stop(BUREAU, "so"));
+    home.release_address();
     home.apply(Command::Stopped { service: mail(), epoch_was: 1, node: SALON });
     home.images = [
         (BUREAU, Readiness::Preparing("image is being built".into())),

@@ -236,6 +236,13 @@ impl Home {
         }
     }
 
+    /// The holder begins to drain the floating address, as it does when mail is stopped for a move.
+    pub fn release_address(&mut self) {
+        let release = Command::HoldAddress { epoch_was: self.state.address.epoch, to: None };
+        assert!(self.commands().contains(&release));
+        self.apply(release);
+    }
+
     fn report(&self, node: NodeId) -> Report {
         let mut healthy = healthy_report(&self.state, node);
         if let Some(ready) = self.images.get(&node) {

@@ -20,6 +20,7 @@ fn stopped() -> Command {
 fn a_stopping_service_starts_elsewhere_once_its_lease_and_all_that_ran_have_ended() {
     let mut home = Home::running_in(SALON);
     home.apply(home.stop(BUREAU, "so"));
+    home.release_address();
     for not_yet in [None, Some(0)] {
         lose_guard(&mut home, not_yet);
         assert_eq!(home.commands(), vec![], "its container may still run: {not_yet:?}");

@@ -86,6 +86,7 @@ fn a_replica_is_not_dropped_if_the_other_one_is_unchecked() {
 fn the_last_good_replica_is_never_removed() {
     let mut home = Home::running_in(SALON);
     home.apply(home.stop(BUREAU, "so"));
+    home.release_address();
     home.apply(Command::Stopped { service: mail(), epoch_was: 1, node: SALON });
     home.broken = [SALON, BUREAU, CAVE].into();
     home.observe();
