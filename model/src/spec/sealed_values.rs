@@ -53,6 +53,15 @@ impl SealedValues {
         Self(table)
     }
 
+    /// Takes over from an earlier table what a service needs that may be declared again.
+    pub fn keep(&mut self, earlier: &Self, service: &ServiceSpec) {
+        let values = service.values().into_values();
+        self.0.extend(values.filter_map(|placeholder| {
+            let value = earlier.0.get(&placeholder)?.clone();
+            Some((placeholder, value))
+        }));
+    }
+
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }

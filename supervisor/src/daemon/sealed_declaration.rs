@@ -63,7 +63,10 @@ impl SealedDeclaration {
         }
         let mut seal = || -> anyhow::Result<_> {
             let key = home_keys::derive(&self.node, "placeholders of a declaration")?;
-            let values = SealedValues::take(text, spec, &key);
+            let mut values = SealedValues::take(text, spec, &key);
+            for former in state.ways_back(spec) {
+                values.keep(&self.values(state), former);
+            }
             let mut clear = Vec::new();
             if !values.is_empty() {
                 clear.push((VALUES_SECRET, serde_json::to_vec(&values)?));
@@ -219,5 +222,28 @@ mod tests {
         assert_eq!(specs.sealed.opened_state(&home.state()).spec(), Some(&declared()));
         assert_eq!(specs.sealed.sources(&home.state()).unwrap(), Some(sources));
         assert_eq!(specs.sealed.mask().apply("no hunter2"), "no ***");
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn the_variables_of_a_declaration_to_which_an_update_may_go_back_can_still_be_opened() {
+        let home = SmallHome::new().await;
+        let sealing = SealedDeclaration::new(home.node.clone());
+        let (notes, mut first) = ("notes".parse().unwrap(), declare(&home.state(), declared()));
+        let Command::Declare { text, spec, sealed, .. } = &mut first else { unreachable!() };
+        *sealed = sealing.seal(&home.state(), text, spec, None).unwrap();
+        home.apply(first).await;
+        let mut state = State::clone(&home.state());
+        state.services.get_mut::<ServiceName>(&notes).unwrap().epoch = 1;
+        let former = state.spec().unwrap().services[&notes].clone();
+
+        let after_applying = |image: &str| {
+            let mut next = declared();
+            let service = next.services.get_mut(&notes).unwrap();
+            (service.image, service.command) = (Some(image.into()), Some(vec!["other".into()]));
+            let secrets = sealing.seal(&state, &mut String::new(), &mut next, None).unwrap();
+            SealedDeclaration::new(home.node.clone()).service(&State { secrets, ..state.clone() }, &former)
+        };
+        assert_eq!(after_applying("n:2").unwrap(), declared().services[&notes]);
+        assert_eq!(after_applying("n"), Err(UnknownPlaceholder));
     }
 }

@@ -32,15 +32,6 @@ const KEYS: [(&str, &str); 12] = [
 
 /// Why apps and web sites can't be used yet, during an upgrade.
 pub fn unknown_apps(new: &HomeSpec, state: &State) -> Option<String> {
-    if let Some((name, ..)) = new.web_server().filter(|(.., web)| web.auto_update_off)
-        && state.home.is_some()
-        && state.feature_level < crate::state::SAFEGUARDS_ARE_KNOWN
-    {
-        return Some(format!(
-            "`services.{name}.settings.auto_update`: a radiator with an older version does not know it: upgrade those \
-             that `thermidor status` names"
-        ));
-    }
     if state.home.is_none() || state.feature_level >= SAFEGUARDS_ARE_KNOWN {
         return None;
     }
@@ -51,6 +42,10 @@ pub fn unknown_apps(new: &HomeSpec, state: &State) -> Option<String> {
         .or_else(|| {
             first(|s| s.app.as_ref().is_some_and(|app| !app.shared_paths.is_empty()))
                 .map(|name| format!("apps.{name}.host.shared"))
+        })
+        .or_else(|| {
+            let (name, ..) = new.web_server().filter(|(.., web)| web.auto_update_off)?;
+            Some(format!("services.{name}.settings.auto_update"))
         });
     let path = first(|s| s.app.is_some())
         .map(|name| format!("apps.{name}"))

@@ -92,7 +92,7 @@ class Calendars:
             "web": {"type": "none"},
         }
         configuration.update(settings, "Thermidor")
-        self.radicale = radicale.Application(configuration)
+        self.radicale: Callable[[Environ, StartResponse], Iterable[bytes]] = radicale.Application(configuration)
         self.furnished = folder / "furnished"
         self.furnishing = threading.Lock()
         self.requests: Counter[str] = Counter()
@@ -154,7 +154,7 @@ class Calendars:
             statuses: list[str] = []
             for method, name, body in FIRST_COLLECTIONS:
                 request = {"REQUEST_METHOD": method, "PATH_INFO": f"/{account}/{name}/", "REMOTE_USER": account}
-                environ = {**request, **with_body(body.encode()), "wsgi.errors": sys.stderr}
+                environ: Environ = {**request, **with_body(body.encode()), "wsgi.errors": sys.stderr}
                 self.radicale(environ, lambda status, _: statuses.append(status))
             # 405 and 409: it exists.
             if any(status[:3] not in ("201", "405", "409") for status in statuses):
@@ -164,7 +164,7 @@ class Calendars:
                 os.fsync(file.fileno())
 
 
-class Handler(radicale.server.RequestHandler):
+class Handler(radicale.server.RequestHandler):  # type: ignore[misc]  # mypy can't see Radicale
     timeout = 60
 
     def finish(self) -> None:
