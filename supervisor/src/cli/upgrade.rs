@@ -319,7 +319,14 @@ impl UpgradedMember<'_> {
             }
             std::thread::sleep(CHECK_EVERY);
         }
-        eprintln!("✓ {name} runs the version that is installed on it");
+        let unready: Vec<String> = self.ask::<Software>(UpgradeStep::Inspect)?.unready.into_keys().collect();
+        match unready.is_empty() {
+            true => eprintln!("✓ {name} runs the version that is installed on it"),
+            false => eprintln!(
+                "  {name} runs the version that is installed on it, except for {}",
+                unready.join(", ")
+            ),
+        }
         Ok(())
     }
 }

@@ -3,6 +3,7 @@
 use crate::api::status::HomeStatus;
 use crate::api::upgrade::{Installation, InstallationStage, NO_ANSWER, Software};
 use crate::upgrade::dpkg::PackageFile;
+use thermidor_model::telemetry::without_last_output;
 
 #[derive(Debug, PartialEq, Eq)]
 pub enum UpgradeAction<'a> {
@@ -98,7 +99,8 @@ fn after_installation<'a>(software: &Software) -> UpgradeAction<'a> {
     }
     match software.failed().next() {
         Some((service, why)) => UpgradeAction::Skip(format!(
-            "{service} stays as it is, because its replacement is not ready: {why}"
+            "{service} stays as it is, because its replacement is not ready: {}",
+            without_last_output(why)
         )),
         None => UpgradeAction::UpToDate,
     }
