@@ -23,7 +23,7 @@ fn is_placed_alike(a: &State, b: &State) -> bool {
     alike! {
         compared: next_event, services, volumes, address, members, restores, overrides, declared, version,
             feature_level, home, generation, generation_ms, outlived, timing, authority_pem, keys, next_node, tokens,
-            retired_epochs, retired_versions, removed_images, spare_images, former_replicas, restores_begun,
+            retired_epochs, retired_versions, removed_images, spare_images, former_replicas, restores_begun, host_folders,
             part_versions, updates, unrestored, friends, parted, pairing, kit, kit_change, backup_folders, rewound;
         left_out: events, notified, once, secrets, mail_accounts, mail, contexts, backups, energy, web_auto_update
     }
