@@ -53,6 +53,15 @@ impl SealedValues {
         Self(table)
     }
 
+    /// Takes over from the table before the values of a service that may be declared so again.
+    pub fn keep(&mut self, before: &Self, sealed: &ServiceSpec) {
+        for (_, placeholder) in sealed.clone().private_values() {
+            if let Some(value) = before.0.get(placeholder.as_str()) {
+                self.0.insert(placeholder.clone(), value.clone());
+            }
+        }
+    }
+
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }

@@ -63,7 +63,10 @@ impl SealedDeclaration {
         }
         let mut seal = || -> anyhow::Result<_> {
             let key = home_keys::derive(&self.node, "placeholders of a declaration")?;
-            let values = SealedValues::take(text, spec, &key);
+            let mut values = SealedValues::take(text, spec, &key);
+            // An update that goes back needs the variables that its service had.
+            let before = self.values(state);
+            state.ways_back(spec).into_iter().for_each(|former| values.keep(&before, former));
             let mut clear = Vec::new();
             if !values.is_empty() {
                 clear.push((VALUES_SECRET, serde_json::to_vec(&values)?));

@@ -6,7 +6,7 @@ use std::fs;
 use std::path::PathBuf;
 use thermidor_lab::home::Home;
 use thermidor_lab::home_images;
-use thermidor_tests::homes::apps::{docker_compose, eventually};
+use thermidor_tests::homes::apps::{container_of, docker_compose, eventually};
 use thermidor_tests::image_registry::{IMAGE, ImageRegistry};
 
 /// The project is on the first one, and the app runs on the second.
@@ -45,12 +45,13 @@ fn in_salon(home: &Home, path: &str) -> Result<PathBuf> {
     Ok(home.lab.radiator("salon")?.dir().join(path))
 }
 
-/// The file `motto` travels with `apply`, and has the tag too.
+/// The file `motto`, which travels with `apply`, and a variable, which is sealed, have the tag too.
 fn write_project(home: &Home, parts: &[&str], tag: &str) -> Result<()> {
     let part = |name: &&str| {
         format!(
             "  {name}:\n    image: {IMAGE}:{tag}\n    command: [ /bin/sh, -c, '{START}', {name} ]\n    restart: \"no\"\n    \
-             stop_grace_period: 1s\n    volumes: [ \"data:/data\", \"./motto:/motto:ro\" ]\n"
+             environment: [ TAG={tag} ]\n    stop_grace_period: 1s\n    \
+             volumes: [ \"data:/data\", \"./motto:/motto:ro\" ]\n"
         )
     };
     let parts: String = parts.iter().map(part).collect();
@@ -115,6 +116,9 @@ fn new_and_renamed_parts_inherit_the_version(home: &Home) -> Result<()> {
 fn check_that_it_went_back(home: &Home, starts_before: usize) -> Result<()> {
     assert_eq!(starts(home, starts_before + 2)?, "app=1 cron=1 web=1");
     assert_eq!(in_volume(home, "folder/motto")?, "latest");
+    let (bureau, app) = (home.lab.radiator("bureau")?, container_of("notes", "app"));
+    let variables = bureau.run("docker", &["inspect", "--format", "{{.Config.Env}}", &app])?;
+    assert!(variables.contains("TAG=latest"), "{variables}");
     let set_aside = in_volume(home, ".thermidor-before/volumes/data/starts")?;
     assert!(set_aside.contains("=bad"), "{set_aside}");
     assert!(!home.run_here(&["volume", "snapshots", "notes"])?.contains("update-"));

@@ -67,8 +67,8 @@ impl ChangedImages {
                 ),
                 None => (
                     format!(
-                        "{name} gets a snapshot before its new version starts. If that fails, `thermidor status` says \
-                         so, and `thermidor update {name} --undo` goes back."
+                        "{name} gets a snapshot before its new version starts. If the new version fails, `thermidor \
+                         status` says so, and `thermidor update {name} --undo` goes back."
                     ),
                     None,
                 ),
