@@ -47,7 +47,7 @@ volumes:
 #[test]
 fn variables_stay_sealed_and_source_files_outlive_their_radiator() -> Result<()> {
     let program = thermidor_tests::program("thermidor")?;
-    let options = Options::beside(&program)?.with_images(&[], &|text| eprintln!("{text}"))?;
+    let options = Options::beside(&program).with_images(&[], &|text| eprintln!("{text}"))?;
     let lab = Lab::new(&format!("sources-{}", std::process::id()), &["salon", "bureau"], options)?;
     let mut home = Home::new(lab, "salon");
     home.form()?;
