@@ -34,7 +34,7 @@ volumes: { data: }
 "#;
 /// The engine can't mount the first part's volume and repeats its options; the second part's test prints its password.
 const BROKEN: &str = r#"services:
-  nas: { image: debian:bookworm-slim, volumes: [ "nas:/nas" ] }
+  nas: { image: debian:bookworm-slim, command: sleep infinity, volumes: [ "nas:/nas" ] }
   db:
     image: debian:bookworm-slim
     command: sleep infinity
