@@ -1,6 +1,6 @@
 //! The text of the planner's reasons, as `status` and `explain` show them.
 
-use super::feasible::feasible;
+use super::feasible::{Remedy, feasible};
 use super::rank::{unlimited_worth_on, worth_on};
 use super::view::{View, is_avoided};
 use super::{RankedRadiator, Reason};
@@ -130,7 +130,11 @@ fn remedy_of(view: &View<'_>, service: &ServiceName, ranks: &[RankedRadiator]) -
         let obstacle = feasible(view, service, spec, ranked.node).err()?;
         Some((!holders.contains(&ranked.node), obstacle.remedy))
     };
-    let nearest = ranks.iter().filter_map(obstacle).min();
+    // The radiator with an app's disk may never return, and then waiting does not help.
+    let for_folder = Some((false, Remedy::Provide { has_folders: true }));
+    let lacks_folder = ranks.iter().any(|ranked| obstacle(ranked) == for_folder);
+    let counted = ranks.iter().filter(|ranked| !lacks_folder || view.is_reachable(ranked.node));
+    let nearest = counted.filter_map(obstacle).min();
     nearest.map_or_else(
         || "Add a radiator with `thermidor invite`".into(),
         |(_, remedy)| remedy.describe(service),

@@ -64,12 +64,10 @@ fn an_app_follows_its_disk_and_starts_on_an_empty_mount_point_only_by_command() 
     wait_for_files(ballon, 2)?;
     wait_until_whole(&home, "photos")?;
     ballon.power_off()?;
-    wait_for_warning(&home, &["photos is down", UNMOUNTED, WAY_OUT])?;
+    wait_for_warning(&home, &["photos is down", "ballon: no recent report", UNMOUNTED, WAY_OUT])?;
     assert_no_files(&[salon, bureau])?;
-    println!("{}{}", home.run_here(&["status"])?, home.run_here(&["events"])?);
 
-    let said = home.run_on("salon", &["service", "accept-folders", "photos"])?;
-    println!("{said}");
+    home.run_on("salon", &["service", "accept-folders", "photos"])?;
     home.wait(APP_PATIENCE_S, "the app to start by command", |s| s.runs_on("photos") == Some("salon"))?;
     wait_for_files(salon, 1)?;
     assert_no_files(&[bureau])?;

@@ -67,6 +67,7 @@ fn the_first_start_waits_for_the_radiator_with_the_disk_however_cold_the_others_
     home.run(15_000);
     assert_eq!(home.active(), None);
     assert!(home.sentence().contains("no file system mounted at /mnt/usb"), "{}", home.sentence());
+    assert!(home.remedy().unwrap().contains("`thermidor service accept-folders mail`"));
 }
 
 #[test]
