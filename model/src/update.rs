@@ -30,8 +30,7 @@ pub const TIMEOUT_DEFAULT_S: u64 = 600;
 pub const UNDO_MAX_MS: u64 = 24 * 3_600_000;
 
 /// The way out of [`UpdateStage::Swapping`], which can't be cancelled.
-pub const IF_FULL: &str =
-    "If its volume is full, raise `size:` in home.yaml, change nothing else of it, and apply that";
+pub const IF_FULL: &str = "If its volume is full, raise `size:` in home.yaml, leave the rest as it was before the update, and apply that";
 
 /// Another version of one image.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

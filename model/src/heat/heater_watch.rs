@@ -199,7 +199,7 @@ impl HeaterWatch {
                 (was_missed && seen.standing_notice().is_none()).then_some(HeaterNotice::Back)
             };
             if let Some(notice) = due.filter(|_| ahead == 0) {
-                duties.tell.insert(id, message(state, id, spec, notice, seen.standing_notice()));
+                duties.tell.insert(id, message(state, id, spec, notice, seen));
             }
         }
         duties
@@ -224,26 +224,26 @@ fn is_powered_off(state: &State, radiator: NodeId) -> bool {
     state.members.get(&radiator).and_then(|member| member.off).is_some_and(|off| off.power_off)
 }
 
-/// Good news is not mailed. A repeated warning is held back for an hour, so it could not take good news back.
+/// Good news is not mailed. Each silence has keys of its own, because a key is mailed only once in an hour.
 fn message(
     state: &State,
     radiator: NodeId,
     spec: &RadiatorSpec,
     notice: HeaterNotice,
-    before: Option<HeaterNotice>,
+    seen: Sighting,
 ) -> HeaterMessage {
     let name = state.name_of(radiator);
     let (topic, is_mailed) = match notice {
         HeaterNotice::MayBeOn => ("heater", true),
         HeaterNotice::Back => ("frost", false),
         HeaterNotice::Cold | HeaterNotice::SentOff => {
-            ("frost", before.is_none() && !is_powered_off(state, radiator))
+            ("frost", seen.standing_notice().is_none() && !is_powered_off(state, radiator))
         }
     };
     HeaterMessage {
         notice,
         weight: if is_mailed { Weight::Mail } else { Weight::Note },
-        key: format!("silent/{name}/{topic}"),
+        key: format!("silent/{name}/{topic}/{}", seen.heard_ms.unwrap_or_default()),
         text: sentence(&name, spec, notice),
     }
 }

@@ -85,6 +85,7 @@ fn put(
     }
     let Some(given) = given else {
         // As in Compose, a name without a value passes the variable on if it is set.
+        findings.variables.note_passed_on(name, outside.env);
         match outside.env.get(name) {
             Some(value) => drop(merged.insert(name.to_string(), EnvValue::Plain(value.clone()))),
             None => findings.notice(place, format!("`{name}` is not set here: left out")),

@@ -8,8 +8,9 @@ use std::collections::BTreeSet;
 /// Each of these capabilities leads out of a container.
 const ROOT_CAPABILITIES: [&str; 8] =
     ["ALL", "BPF", "DAC_READ_SEARCH", "MAC_ADMIN", "SYS_ADMIN", "SYS_BOOT", "SYS_MODULE", "SYS_RAWIO"];
-/// Whoever reads or connects in these gets the home's keys or commands its daemon.
-const KEY_FOLDERS: [&str; 4] = ["/var/lib/thermidor", "/run/thermidor", "/var/run/thermidor", "/run/systemd"];
+/// Whoever reads or connects in these gets the home's keys, or commands its daemon, systemd or the engine.
+const KEY_FOLDERS: &str =
+    "/var/lib/thermidor /run/thermidor /run/systemd /run/dbus /run/containerd /run/podman";
 /// Whoever writes in these decides what root runs.
 const SYSTEM_FOLDERS: &str = "/bin /boot /etc /lib /lib64 /proc /root /sbin /sys /usr /var/lib/containerd /var/lib/docker /var/spool/cron";
 /// The beginnings of the devices that are the radiator's memory or disks.
@@ -85,8 +86,9 @@ fn mount_to_root(mount: &PartMount) -> Option<String> {
     match &mount.source {
         MountSource::EngineSocket => Some("the engine's socket".into()),
         MountSource::Host { path, .. } => {
-            let overlaps = |folder: &str| path == "/" || is_within(path, folder) || is_within(folder, path);
-            let is_way = KEY_FOLDERS.into_iter().any(overlaps)
+            let real = path.strip_prefix("/var").filter(|rest| is_within(rest, "/run")).unwrap_or(path);
+            let overlaps = |folder: &str| real == "/" || is_within(real, folder) || is_within(folder, real);
+            let is_way = KEY_FOLDERS.split(' ').any(overlaps)
                 || (!mount.read_only && SYSTEM_FOLDERS.split(' ').any(overlaps));
             is_way.then(|| format!("the mount of {path}"))
         }

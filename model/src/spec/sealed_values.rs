@@ -34,7 +34,7 @@ pub struct SealedValues(BTreeMap<String, String>);
 pub struct UnknownPlaceholder;
 
 impl SealedValues {
-    /// Replaces the values by placeholders, and the text of home.yaml too if it spells out a variable of an app. Under
+    /// Replaces the values by placeholders, and the text of home.yaml too if it spells out a variable. Under
     /// one `key` the same value gets the same placeholder, so sealed declarations can be compared.
     pub fn take(text: &mut String, spec: &mut HomeSpec, key: &[u8; 32]) -> Self {
         let mut table = BTreeMap::new();
@@ -181,7 +181,7 @@ impl ServiceSpec {
     }
 }
 
-/// Whether an app's `environment:` in this home.yaml has a value other than `secret:NAME` and `${NAME}`.
+/// Whether an `environment:` in this home.yaml has a value other than `secret:NAME` and `${NAME}`.
 fn spells_out_a_variable(text: &str) -> bool {
     fn below<'n>(node: &'n Node, key: Option<&'n str>) -> impl Iterator<Item = &'n Node> {
         let entries = if let Value::Map(entries) = &node.value { entries.as_slice() } else { &[] };
@@ -193,7 +193,14 @@ fn spells_out_a_variable(text: &str) -> bool {
             || name.is_some_and(|name| name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_'))
     };
     let Some(root) = yaml_tree::parse(text, &mut Findings::default()) else { return false };
-    let apps = below(&root, Some("apps")).flat_map(|apps| below(apps, None));
-    let mut values = apps.flat_map(|app| below(app, Some("environment"))).flat_map(|all| below(all, None));
-    values.any(|node| matches!(&node.value, Value::Text(value) if !is_reference(value)))
+    let owners = ["apps", "services"].into_iter().flat_map(|key| below(&root, Some(key)));
+    let mut environments =
+        owners.flat_map(|all| below(all, None)).flat_map(|it| below(it, Some("environment")));
+    environments.any(|all| match &all.value {
+        Value::List(lines) => lines.iter().any(|line| match &line.value {
+            Value::Text(line) => line.split_once('=').is_some_and(|(_, value)| !is_reference(value)),
+            _ => false,
+        }),
+        _ => below(all, None).any(|node| matches!(&node.value, Value::Text(value) if !is_reference(value))),
+    })
 }

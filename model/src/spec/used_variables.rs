@@ -72,6 +72,11 @@ impl VariableLog {
         }
     }
 
+    /// Notes a variable that is passed on by its name alone. If it is not set, the image's own value counts.
+    pub fn note_passed_on(&mut self, name: &str, variables: &BTreeMap<String, String>) {
+        self.note(&format!("${name}"), variables, &[]);
+    }
+
     /// Those that were noted since the last call are this app's.
     pub fn end(&mut self, owner: &str) {
         if !self.open.is_empty() {

@@ -24,6 +24,7 @@ fn every_way_to_root_is_named() {
         ("device_cgroup_rules: ['b 8:* rwm']", "`device_cgroup_rules`"),
         ("volumes: ['/var/run/docker.sock:/var/run/docker.sock:ro']", "the engine's socket"),
         ("volumes: ['/:/host:ro']", "the mount of /"),
+        ("volumes: ['/var/run/dbus:/run/dbus:ro']", "the mount of /var/run/dbus"),
         ("volumes: ['/etc/systemd:/units']", "the mount of /etc/systemd"),
     ];
     for (keys, reason) in ways {

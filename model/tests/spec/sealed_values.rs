@@ -73,10 +73,12 @@ fn placeholders_change_with_their_values_and_need_the_key() {
 }
 
 #[test]
-fn home_yaml_itself_is_sealed_if_it_spells_out_a_variable_of_an_app() {
+fn home_yaml_itself_is_sealed_if_it_spells_out_a_variable() {
     let cases = [
         ("apps: { a: { environment: { PW: hunter2 } } }", true),
         ("apps: { a: { environment: { PW: \"${PW:-hunter2}\" } } }", true),
+        ("services: { a: { environment: [ PW=hunter2 ] } }", true),
+        ("services: { a: { environment: [ \"PW=secret:pw\", TZ ] } }", false),
         ("x-all: &all { environment: { PW: hunter2 } }\napps: { a: { <<: *all } }", true),
         ("apps: { a: { environment: { PW: \"secret:pw\", TZ: \"${TZ}\" } }, b: ./b }", false),
     ];

@@ -14,9 +14,10 @@ services:
     image: x
     env_file: a.env
     command: "serve $${LITERAL} --pass=${DB_PASSWORD}"
-    environment: { TITLE: "the $TITLE", PORT: "${PORT:-80}", KEY: "${API_KEY:-none}", NEVER: $NEVER }
+    environment: { TITLE: "the $TITLE", PORT: "${PORT:-80}", KEY: "${API_KEY:-none}", NEVER: $NEVER, SALT: }
 "#;
-const ALL: [&str; 6] = ["DB_PASSWORD=hunter2", "TITLE=wiki", "PORT=81", "API_KEY=k", "OWN=1", "SITE=s"];
+const ALL: [&str; 7] =
+    ["DB_PASSWORD=hunter2", "SALT=s", "TITLE=wiki", "PORT=81", "API_KEY=k", "OWN=1", "SITE=s"];
 
 /// Reads the home with `changed` instead of the line of that variable. A name alone leaves it out.
 fn read(changed: &str) -> (HomeSpec, UsedVariables) {
@@ -48,8 +49,8 @@ fn guarded(changed: &str, knows_variables: bool) -> (Difference, Vec<String>) {
 }
 
 #[test]
-fn a_missing_password_is_refused_also_within_a_text_or_with_a_default() {
-    for name in ["DB_PASSWORD", "API_KEY"] {
+fn a_missing_password_is_refused_also_within_a_text_with_a_default_or_passed_on() {
+    for name in ["DB_PASSWORD", "API_KEY", "SALT"] {
         let (out, _) = guarded(name, true);
         let [refusal] = &out.refusals[..] else { panic!("{out:?}") };
         assert!(refusal.starts_with(&format!("the variable {name} of wiki had a value")), "{refusal}");

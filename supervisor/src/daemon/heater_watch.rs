@@ -9,9 +9,7 @@ use crate::element::{ForeignPlug, Switch};
 use anyhow::Context as _;
 use bytes::Bytes;
 use futures::future::join_all;
-use parking_lot::Mutex;
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::time::Duration;
 use thermidor_host::clock::boottime_ns;
 use thermidor_host::slowness;
@@ -32,9 +30,6 @@ const ANSWER_MAX: Duration = Duration::from_secs(2);
 
 /// The pause after a failure, and the time limit for recording an event.
 const AGAIN: Duration = Duration::from_secs(5);
-
-/// When each key was last mailed without the home's outbox.
-type MailedKeys = Arc<Mutex<BTreeMap<String, Instant>>>;
 
 /// A task that ends when this is dropped.
 struct Errand(JoinHandle<()>);
@@ -57,7 +52,7 @@ pub(super) fn answer(shared: &SharedObserved) -> Result<Bytes, String> {
 
 /// Runs for as long as the daemon lives. While no other radiator heats, it only waits for a change of the state.
 pub async fn run(node: Node, shared: SharedObserved) {
-    let (mut states, me, mailed) = (node.state(), node.id(), MailedKeys::default());
+    let (mut states, me) = (node.state(), node.id());
     while states.wait_for(|state| !HeaterWatch::to_ask(state, me).is_empty()).await.is_ok() {
         let mut switching: BTreeMap<NodeId, Errand> = BTreeMap::new();
         let mut telling: BTreeMap<(NodeId, HeaterNotice), Errand> = BTreeMap::new();
@@ -83,9 +78,9 @@ pub async fn run(node: Node, shared: SharedObserved) {
             });
             for (id, message) in duties.tell {
                 telling.entry((id, message.notice)).or_insert_with(|| {
-                    let (node, shared, mailed) = (node.clone(), shared.clone(), mailed.clone());
+                    let (node, shared) = (node.clone(), shared.clone());
                     Errand(tokio::spawn(async move {
-                        tell(&node, &mailed, &message).await;
+                        tell(&node, id, &message).await;
                         shared.lock().heaters.note_told(id, asked_ms, message.notice);
                     }))
                 });
@@ -138,8 +133,8 @@ fn switch_of(node: &Node, state: &State, radiator: NodeId) -> anyhow::Result<Swi
 }
 
 /// Returns once the home has the event, or its mail has been sent from here.
-async fn tell(node: &Node, mailed: &MailedKeys, message: &HeaterMessage) {
-    let HeaterMessage { weight, key, text, .. } = message;
+async fn tell(node: &Node, radiator: NodeId, message: &HeaterMessage) {
+    let HeaterMessage { notice, weight, key, text } = message;
     info!("{text}");
     let (mut mail_at, mut pause) = (Instant::now(), notifier::AGAIN_FIRST);
     loop {
@@ -152,20 +147,17 @@ async fn tell(node: &Node, mailed: &MailedKeys, message: &HeaterMessage) {
         }
         let state = node.state().borrow().clone();
         let can_mail = *weight == Weight::Mail && state.spec().is_some_and(|spec| spec.notify.is_some());
-        let is_repeated = mailed.lock().get(key).is_some_and(|at| at.elapsed() < notifier::SAME_KEY);
-        if can_mail && is_repeated {
-            return;
-        }
         if can_mail && mail_at <= Instant::now() {
             match notifier::mail_directly(node, &state, text).await {
-                Ok(()) => {
-                    mailed.lock().insert(key.clone(), Instant::now());
-                    return;
-                }
+                Ok(()) => return,
                 Err(e) => warn!("can't mail a notification, trying again later: {e:#}"),
             }
             (mail_at, pause) = (within(pause), (pause * 2).min(notifier::AGAIN_MAX));
         }
         sleep(AGAIN).await;
+        // A network that has come back would carry a warning that is no longer true. The next round ends this task.
+        while *notice != HeaterNotice::Back && ask(node, radiator).await.is_some() {
+            sleep(AGAIN).await;
+        }
     }
 }

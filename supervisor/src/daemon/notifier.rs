@@ -17,8 +17,6 @@ const LOOK_EVERY: Duration = Duration::from_secs(2);
 pub(super) const AGAIN_FIRST: Duration = Duration::from_secs(10);
 pub(super) const AGAIN_MAX: Duration = Duration::from_secs(600);
 
-pub(super) const SAME_KEY: Duration = Duration::from_millis(mail_notifications::SAME_KEY_MS);
-
 /// Runs for as long as the daemon lives.
 pub async fn run(node: Node, leader: Leader) {
     let mut again = AGAIN_FIRST;

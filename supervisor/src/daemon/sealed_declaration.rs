@@ -63,9 +63,16 @@ impl SealedDeclaration {
         }
         let mut seal = || -> anyhow::Result<_> {
             let key = home_keys::derive(&self.node, "placeholders of a declaration")?;
+            let (earlier, held) = (self.values(state), self.held_by_updates(state, spec));
             let mut values = SealedValues::take(text, spec, &key);
+            for (name, stored) in held {
+                spec.services.entry(name.clone()).and_modify(|service| {
+                    (service.app, service.build) = (stored.app.clone(), stored.build.clone());
+                });
+                values.keep(&earlier, stored);
+            }
             for former in state.ways_back(spec) {
-                values.keep(&self.values(state), former);
+                values.keep(&earlier, former);
             }
             let mut clear = Vec::new();
             if !values.is_empty() {
@@ -82,6 +89,21 @@ impl SealedDeclaration {
         };
         seal()
             .map_err(|e| CommandError::new(format!("can't seal the declaration: {e:#}; nothing was changed")))
+    }
+
+    /// The services that must not change during their update, and don't. They stay as they are stored: in clear, or
+    /// sealed under an earlier key, they would look changed with new placeholders.
+    fn held_by_updates<'s>(
+        &self,
+        state: &'s State,
+        new: &HomeSpec,
+    ) -> Vec<(&'s ServiceName, &'s ServiceSpec)> {
+        let is_held = |(name, stored): &(&ServiceName, &ServiceSpec)| {
+            let both = || self.service(state, stored).ok().zip(new.services.get(*name));
+            state.is_update_in_the_way(name)
+                && both().is_some_and(|(was, now)| (&was.app, &was.build) == (&now.app, &now.build))
+        };
+        state.spec().into_iter().flat_map(|spec| &spec.services).filter(is_held).collect()
     }
 
     fn open<T: DeserializeOwned>(&self, name: &str, sealed: &Sealed) -> anyhow::Result<T> {
@@ -183,6 +205,7 @@ mod tests {
     use thermidor_model::Command;
     use thermidor_model::state::SAFEGUARDS_ARE_KNOWN;
     use thermidor_model::testing::declare;
+    use thermidor_model::update::{Update, UpdateStage, UpdateWish};
 
     fn declared() -> HomeSpec {
         let text = "home: maison\nradiators: { salon: { heats: room, power: 250 } }\napps: { wiki: a.yaml }\n\
@@ -245,5 +268,27 @@ mod tests {
         };
         assert_eq!(after_applying("n:2").unwrap(), declared().services[&notes]);
         assert_eq!(after_applying("n"), Err(UnknownPlaceholder));
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn an_app_that_is_stored_in_clear_does_not_look_changed_during_its_update() {
+        let home = SmallHome::new().await;
+        home.apply(declare(&home.state(), declared())).await;
+        let (wiki, mut state): (ServiceName, _) = ("wiki".parse().unwrap(), State::clone(&home.state()));
+        let going_back = Update {
+            number: 1,
+            wish: UpdateWish { changes: BTreeMap::new(), wait_s: 1, timeout_s: 1 },
+            stage: UpdateStage::Swapping,
+            since_ms: 0,
+            snapshot: None,
+            keeps_data: false,
+            why: String::new(),
+            applied: None,
+        };
+        state.updates.insert(wiki.clone(), going_back);
+        let mut again = declared();
+        SealedDeclaration::new(home.node.clone()).seal(&state, &mut String::new(), &mut again, None).unwrap();
+        assert_eq!(again.services[&wiki], declared().services[&wiki]);
+        assert_ne!(again, declared(), "the other service is sealed");
     }
 }

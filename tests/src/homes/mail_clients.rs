@@ -8,6 +8,7 @@ use thermidor_lab::client::load::DeliveryReport;
 use thermidor_lab::client::smtp::message_id;
 use thermidor_lab::command::until;
 use thermidor_lab::home::Home;
+use thermidor_lab::promise::ensure_kept;
 use thermidor_lab::{ClientProcess, Lab};
 
 /// The lines for the sections `services:` and `volumes:` of the home.yaml.
@@ -32,7 +33,6 @@ pub struct ClientsReport {
     pub longest_wait_ms: u64,
     pub messages: usize,
     /// Accepted messages that are not in the mailbox.
-    pub lost: usize,
 }
 
 /// One client sends five messages a second; others connect to the home's address and to each radiator's own.
@@ -75,12 +75,14 @@ impl MailClients {
         }
         let sent: DeliveryReport = self.sender.stop()?;
         ensure!(sent.refused.is_empty(), "messages were refused: {:?}", sent.refused);
+        let lost = missing(lab, &sent.acknowledged)?;
+        ensure_kept(lost == 0, || format!("{lost} acknowledged messages are not in the mailbox"))?;
         Ok(ClientsReport {
             connections: probes.iter().map(|probe| probe.tried).sum(),
             refused: probes.iter().map(|probe| probe.tried - probe.greeted).sum(),
             longest_wait_ms: probes.iter().map(|probe| probe.longest_wait_ms).max().unwrap_or_default(),
             messages: sent.acknowledged.len(),
-            lost: missing(lab, &sent.acknowledged)?,
+            
         })
     }
 }

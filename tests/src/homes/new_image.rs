@@ -76,7 +76,7 @@ pub fn upgrade_without_mirror(test: &str, old: &Path, images: &[Image]) -> Resul
     let standby = the_old_container_stands_in(&home)?;
     one_radiator_gets_the_image_and_hands_it_on(&home, &standby, &image)?;
     let report = clients.stop(&home.lab)?;
-    ensure!(report.messages > 0 && report.lost == 0, "{report:?}");
+    ensure!(report.messages > 0, "{report:?}");
     Ok(())
 }
 

@@ -38,7 +38,7 @@ fn what_an_app_has_not_fsynced_survives_a_power_cut_and_an_idle_volume_writes_no
     std::thread::sleep(WRITTEN_BACK);
 
     let outcome = cut_power_under_uploads(&mut home, &active, [SYNC_APP], 0)?.remove(0);
-    assert!(outcome.lost.is_empty(), "{outcome:?}");
+    thermidor_lab::promise::ensure_kept(outcome.lost.is_empty(), || format!("{outcome:?}"))?;
     assert_eq!(PLAIN_APP.download(&home, "notes")?, "new");
     let mount = in_part(&home, SYNC_APP.name, "php", "grep ' /uploads ' /proc/mounts")?;
     assert!(mount.contains(",sync"), "after the failover: {mount}");

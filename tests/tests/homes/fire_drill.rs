@@ -181,6 +181,8 @@ fn compare(homes: &FriendHomes, when: &str, backed_up: &Inbox) -> Result<()> {
     report(&format!(
         "{when}: {wanted} messages were backed up, {found} are there, {lost} are lost or changed"
     ))?;
-    ensure!(lost == 0 && found == wanted, "{when}: the inbox differs from the last finished backup");
+    thermidor_lab::promise::ensure_kept(lost == 0 && found == wanted, || {
+        format!("{when}: the inbox differs from the last finished backup")
+    })?;
     Ok(())
 }

@@ -162,5 +162,18 @@ fn who_waits_gets_the_way_of_update(home: &Home) -> Result<()> {
     assert_eq!(starts(home, before + 4)?, "app=1 app=2 cron=1 cron=2 web=1");
     assert!(!home.run_here(&["volume", "snapshots", "notes"])?.contains("update-"));
     assert!(home.run_here(&apply)?.contains("nothing changes"));
+
+    // The image is there, but the new containers can't be created.
+    write_project(home, &["app", "cron"], "bad")?;
+    let compose = in_salon(home, "notes/compose.yaml")?;
+    let with_device = "    devices: [ /dev/ttyUSB77 ]\n    restart:";
+    fs::write(&compose, fs::read_to_string(&compose)?.replace("    restart:", with_device))?;
+    let told = home.expect_refusal_on("salon", &[&apply[..], &["--timeout", "5s"]].concat())?;
+    assert!(told.contains("notes was not updated, and is as before") && told.contains("ttyUSB77"), "{told}");
+    eventually("both parts to run", || {
+        ensure!(running()?.lines().count() == 2, "they do not");
+        Ok(())
+    })?;
+    assert!(!starts(home, before + 4)?.contains("=bad"));
     Ok(())
 }

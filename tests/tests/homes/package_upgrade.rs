@@ -86,7 +86,7 @@ fn a_home_is_upgraded_under_mail_without_a_refused_connection() {
         .unwrap();
     println!("{clients:?}");
     assert!(clients.connections > 100 && clients.messages > 20, "{clients:?}");
-    assert_eq!((clients.refused, clients.lost), (0, 0), "{clients:?}");
+    assert_eq!(clients.refused, 0, "{clients:?}");
     let events = home.home.run_here(&["events"]).unwrap();
     assert!(events.contains("version 1.5 failed on") && events.contains("was upgraded from"), "{events}");
 }

@@ -69,6 +69,16 @@ impl State {
         spec.services.iter().filter_map(of_service).collect()
     }
 
+    /// The new names of services that get other images as they are renamed. They begin no update.
+    pub fn renamed_with_other_images(&self, spec: &HomeSpec) -> Vec<ServiceName> {
+        let has_others = |(old, new): &(ServiceName, ServiceName)| {
+            let both =
+                self.spec().and_then(|declared| declared.services.get(old)).zip(spec.services.get(new));
+            both.is_some_and(|(was, now)| !image_changes(was, now).is_empty())
+        };
+        self.renamed(spec).into_iter().filter(has_others).map(|(_, new)| new).collect()
+    }
+
     /// Why a service would start with other images at once, without an update.
     pub fn why_no_update(&self, name: &ServiceName, now: &ServiceSpec) -> Option<String> {
         let was = self.spec()?.services.get(name)?;

@@ -6,7 +6,7 @@ use crate::spec::FillerSpec;
 use crate::state::{Off, State, Weight};
 use crate::testing::home_of;
 use HeaterNotice::{Back, Cold, MayBeOn, SentOff};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 const ALL: [NodeId; 3] = [1, 2, 3];
 
@@ -26,6 +26,7 @@ struct Watchers {
     /// Pairs that can't reach each other, the lower number first.
     cut: Vec<(NodeId, NodeId)>,
     reach_the_plug: Vec<NodeId>,
+    mailed_keys: BTreeSet<String>,
 }
 
 impl Watchers {
@@ -35,7 +36,14 @@ impl Watchers {
         home.heating.filler = vec![FillerSpec::Load];
         *home.radiators.get_mut("salon").unwrap() = salon;
         let watches = ALL.map(|id| (id, HeaterWatch::default())).into();
-        let mut all = Self { state, watches, now_ms: 0, cut: Vec::new(), reach_the_plug: ALL.to_vec() };
+        let mut all = Self {
+            state,
+            watches,
+            now_ms: 0,
+            cut: Vec::new(),
+            reach_the_plug: ALL.to_vec(),
+            mailed_keys: BTreeSet::new(),
+        };
         assert_eq!(all.run(60, &ALL), []);
         all
     }
@@ -70,7 +78,8 @@ impl Watchers {
                     watch.note_off(id, at_ms);
                     deeds.push(Deed::Off(me));
                 }
-                for (id, HeaterMessage { notice, weight, .. }) in duties.tell {
+                for (id, HeaterMessage { notice, weight, key, .. }) in duties.tell {
+                    assert!(weight != Weight::Mail || self.mailed_keys.insert(key), "it would be held back");
                     watch.note_told(id, at_ms, notice);
                     deeds.push(if weight == Weight::Mail { Mailed(me, notice) } else { Noted(me, notice) });
                 }

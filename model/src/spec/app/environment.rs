@@ -55,7 +55,9 @@ fn passed_on(
 ) -> Vec<NamedValue> {
     let mut all = pairs(fields, key, project, findings);
     for pair in all.iter_mut().filter(|pair| pair.value.is_none()) {
-        pair.value = project.scope(pair.place).variables.get(&pair.name).cloned();
+        let variables = &project.scope(pair.place).variables;
+        findings.variables.note_passed_on(&pair.name, variables);
+        pair.value = variables.get(&pair.name).cloned();
     }
     all
 }

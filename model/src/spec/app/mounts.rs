@@ -235,6 +235,7 @@ fn file_source(
             });
         }
         (false, None, Some((variable, place)), None) => {
+            findings.variables.note_passed_on(&variable, &project.scope(place).variables);
             let Some(value) = project.scope(place).variables.get(&variable) else {
                 findings
                     .error(place, format!("`{path}` needs the variable {variable}, which is not set"))

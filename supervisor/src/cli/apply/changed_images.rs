@@ -47,6 +47,8 @@ impl ChangedImages {
     ) -> Result<Self, CommandError> {
         let (wait_s, timeout_s) = args.limits.seconds()?;
         let mut all = Self::default();
+        let renamed = state.renamed_with_other_images(spec);
+        all.notes.extend(renamed.iter().map(|name| without_snapshot(name, "it is renamed too")));
         for name in state.changed_images(spec).into_keys() {
             if state.updates.get(&name).is_some_and(|update| update.can_be_undone(unix_ms())) {
                 all.notes.push(format!(
@@ -154,5 +156,19 @@ mod tests {
     fn an_image_that_gets_no_snapshot_is_a_warning() {
         let (order, notes) = told(&State { feature_level: 9, ..serving_home(3, 1) }, &[], true);
         assert!(order.is_none() && notes.starts_with("warning: mail gets another image without"), "{notes}");
+    }
+
+    #[test]
+    fn so_is_that_of_a_service_that_is_renamed_at_the_same_time() {
+        let (state, args) = (serving_home(3, 1), ApplyLine::parse_from(["apply"]).args);
+        let mut spec = state.spec().unwrap().clone();
+        let mut service = spec.services.remove(&mail()).unwrap();
+        service.image = Some("example/plain:2".into());
+        spec.services.insert("post".parse().unwrap(), service);
+        let notes = ChangedImages::of(&state, &spec, &args, true).unwrap().notes.concat();
+        assert!(
+            notes.contains("post gets another image without a snapshot, because it is renamed"),
+            "{notes}"
+        );
     }
 }

@@ -5,7 +5,7 @@ use super::daemon_parts::Updates;
 use crate::daemon::node::image_versions::images_of;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use thermidor_model::ServiceName;
 use thermidor_model::spec::PartName;
 use thermidor_model::state::ImageVersion;
@@ -37,9 +37,9 @@ impl Updates {
     }
 
     /// The first stage of an update that `apply` has begun. Unless a person waits, an image that can't be had is asked for
-    /// again and again, while the old version runs.
+    /// again and again, while the old version runs, and so is anything else that the new containers need.
     pub(super) async fn have_prepared(&self, service: &ServiceName, update: &Update) -> StageResult {
-        let mut has_to_fetch = update.rolls_back();
+        let (mut has_to_fetch, mut unready_since) = (update.rolls_back(), None);
         loop {
             if has_to_fetch && let Ok(images) = images_of(&self.containers, service) {
                 has_to_fetch = false;
@@ -55,6 +55,12 @@ impl Updates {
             let awaits_data = self.containers.node.state().borrow().awaits_data(service);
             if !awaits_data && self.is_prepared(service).await {
                 return StageResult::Done;
+            }
+            let readiness = self.containers.shared.lock().readiness.get(service).cloned();
+            if let Some(Readiness::Failed(why)) = readiness.filter(|_| update.rolls_back())
+                && unready_since.get_or_insert_with(Instant::now).elapsed().as_secs() >= update.wish.timeout_s
+            {
+                return StageResult::Failed(why);
             }
             tokio::time::sleep(LOOK_EVERY).await;
         }
