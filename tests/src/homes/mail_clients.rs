@@ -32,7 +32,6 @@ pub struct ClientsReport {
     /// Longest wait for a greeting, ms.
     pub longest_wait_ms: u64,
     pub messages: usize,
-    /// Accepted messages that are not in the mailbox.
 }
 
 /// One client sends five messages a second; others connect to the home's address and to each radiator's own.
@@ -82,7 +81,6 @@ impl MailClients {
             refused: probes.iter().map(|probe| probe.tried - probe.greeted).sum(),
             longest_wait_ms: probes.iter().map(|probe| probe.longest_wait_ms).max().unwrap_or_default(),
             messages: sent.acknowledged.len(),
-            
         })
     }
 }
