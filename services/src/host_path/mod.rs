@@ -4,10 +4,10 @@
 //!
 //! Operations that hang when the server is gone run in child processes with a time limit.
 
-mod look;
+mod inspection;
 mod timed_command;
 
-pub use look::look_at;
+pub use inspection::look_at;
 
 use crate::mountinfo;
 use serde::{Deserialize, Serialize};

@@ -42,7 +42,7 @@ impl<K: Ord + Copy> Tally<K> {
     }
 }
 
-struct OpenClients {
+struct CountedClients {
     max: usize,
     all: usize,
     ports: Tally<u16>,
@@ -50,7 +50,7 @@ struct OpenClients {
     origins: Tally<ClientOrigin>,
 }
 
-impl OpenClients {
+impl CountedClients {
     /// A port leaves as many places free as it has, so a second and a third busy port still leave some.
     fn has_room(&self, port: u16) -> bool {
         self.ports.of(port) < self.max.saturating_sub(self.all)
@@ -66,14 +66,14 @@ impl OpenClients {
 
 /// The open connections of clients. Clones are the same.
 #[derive(Clone)]
-pub struct ClientLimits(watch::Sender<OpenClients>);
+pub struct ClientLimits(watch::Sender<CountedClients>);
 
 /// Counts a connection until it is dropped.
 pub struct ClientPlace(ClientLimits, ClientOrigin);
 
 impl ClientLimits {
     pub fn new(max: usize) -> Self {
-        Self(watch::Sender::new(OpenClients {
+        Self(watch::Sender::new(CountedClients {
             max,
             all: 0,
             ports: Tally(BTreeMap::new()),
