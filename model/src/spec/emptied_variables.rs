@@ -1,7 +1,7 @@
 //! Variables that had a value at the last `apply` and would lose it, as when a fresh clone of a project lacks its `.env`.
 
 use super::diff::{Change, Difference, Kind};
-use super::used_variables::{OF_HOME, UsedVariable, UsedVariables, names_a_secret};
+use super::used_variables::{MISSING_FILE, OF_HOME, UsedVariable, UsedVariables, names_a_secret};
 use super::{HomeSpec, ServiceSpec};
 use std::collections::BTreeMap;
 
@@ -29,6 +29,16 @@ impl FormerDeclaration<'_> {
             let before = self.variables.map(|all| all.get(owner));
             let has_lost_text = before.is_none() && self.has_lost_text(owner, new);
             for (name, used) in variables {
+                if let Some(file) = name.strip_prefix(MISSING_FILE) {
+                    let was_missing = before.flatten().is_some_and(|before| before.contains_key(name));
+                    out.refusals.extend(self.lost_password(owner, new).filter(|_| !was_missing).map(|lost| {
+                        format!(
+                            "the variable {lost} of {of_whom} had a value, and {file} is missing now: {KEPT}. If it \
+                             is meant to be gone, make an empty {file}"
+                        )
+                    }));
+                    continue;
+                }
                 let had_value = matches!(
                     before.flatten().and_then(|before| before.get(name)),
                     Some(UsedVariable::Set(value)) if !value.is_empty()
@@ -87,6 +97,22 @@ impl FormerDeclaration<'_> {
             was.values()
                 .iter()
                 .any(|(place, was)| now.get(place).map_or(place.is_word, |now| is_cut(was, now)))
+        })
+    }
+
+    /// A variable with a password's name that a container of this app, or of a service for home.yaml, no longer gets.
+    fn lost_password(&self, owner: &str, new: &HomeSpec) -> Option<String> {
+        let is_owned =
+            |name: &str, now: &ServiceSpec| owner == if now.app.is_some() { name } else { OF_HOME };
+        self.in_both(new).filter(|(name, [_, now])| is_owned(name, now)).find_map(|(_, [was, now])| {
+            let of_parts = now.app.iter().flat_map(|app| app.parts.values()).map(|part| &part.environment);
+            let is_given =
+                |name: &String| of_parts.clone().chain([&now.environment]).any(|it| it.contains_key(name));
+            let had = was
+                .values()
+                .into_iter()
+                .filter(|(it, value)| it.key.ends_with("environment") && !value.is_empty());
+            had.map(|(place, _)| place.name).find(|name| names_a_secret(name) && !is_given(name))
         })
     }
 

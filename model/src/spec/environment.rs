@@ -195,6 +195,7 @@ fn env_files(
                 continue;
             }
             Err(why) => {
+                findings.variables.note_missing_file(file);
                 findings.notice(place, format!("{file} is left out: {why}"));
                 continue;
             }

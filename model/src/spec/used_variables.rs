@@ -9,6 +9,9 @@ pub const SHELL_FILE: &str = ".thermidor.env";
 /// The key in [`UsedVariables`] of those of home.yaml itself.
 pub(super) const OF_HOME: &str = "";
 
+/// Before the path of an optional env file that is missing, as a key among the variables. No name has a space.
+pub(super) const MISSING_FILE: &str = "missing ";
+
 /// By the name of the app, then of the variable.
 pub type UsedVariables = BTreeMap<String, BTreeMap<String, UsedVariable>>;
 
@@ -75,6 +78,11 @@ impl VariableLog {
     /// Notes a variable that is passed on by its name alone. If it is not set, the image's own value counts.
     pub fn note_passed_on(&mut self, name: &str, variables: &BTreeMap<String, String>) {
         self.note(&format!("${name}"), variables, &[]);
+    }
+
+    /// Notes an optional env file that is not there.
+    pub fn note_missing_file(&mut self, path: &str) {
+        self.open.insert(format!("{MISSING_FILE}{path}"), UsedVariable::Defaulted);
     }
 
     /// Those that were noted since the last call are this app's.

@@ -12,7 +12,7 @@ const COMPOSE: &str = r#"
 services:
   a:
     image: x
-    env_file: a.env
+    env_file: [ a.env, { path: b.env, required: false } ]
     command: "serve $${LITERAL} --pass=${DB_PASSWORD}"
     environment: { TITLE: "the $TITLE", PORT: "${PORT:-80}", KEY: "${API_KEY:-none}", NEVER: $NEVER, SALT: }
 "#;
@@ -31,6 +31,8 @@ fn read(changed: &str) -> (HomeSpec, UsedVariables) {
         "wiki/compose.yaml" => Ok(COMPOSE.to_string()),
         "wiki/.env" => Ok(with(false)),
         "wiki/a.env" => Ok(with(true)),
+        "wiki/b.env" if changed == "b.env=" => Ok(String::new()),
+        "wiki/b.env" if changed != "b.env" => Ok("MAIL_TOKEN=t".to_string()),
         _ => Err("it is not there".to_string()),
     };
     let site = lines.iter().filter_map(|line| line.strip_prefix("SITE="));
@@ -56,6 +58,17 @@ fn a_missing_password_is_refused_also_within_a_text_with_a_default_or_passed_on(
         assert!(refusal.starts_with(&format!("the variable {name} of wiki had a value")), "{refusal}");
         assert!(refusal.contains("home-yaml --to") && refusal.contains(&format!("`{name}=`")), "{refusal}");
     }
+}
+
+#[test]
+fn so_is_one_whose_optional_env_file_is_missing_but_not_one_whose_file_is_empty() {
+    for knows_variables in [true, false] {
+        let (out, _) = guarded("b.env", knows_variables);
+        let [refusal] = &out.refusals[..] else { panic!("{out:?}") };
+        let start = "the variable MAIL_TOKEN of wiki had a value, and wiki/b.env is missing now";
+        assert!(refusal.starts_with(start), "{refusal}");
+    }
+    assert_eq!(guarded("b.env=", true).0.refusals, [""; 0]);
 }
 
 #[test]

@@ -126,6 +126,7 @@ fn env_file(
     };
     let file = project.path(&written, item.place);
     if !is_required && !project.has_file(&file) {
+        findings.variables.note_missing_file(&file);
         return None;
     }
     let text = project.read(&file, item.place, findings)?;

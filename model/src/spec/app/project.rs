@@ -115,7 +115,7 @@ impl<'a> ComposeProject<'a> {
     /// Whether there is such a file, even one that can't be read.
     pub fn has_file(&self, path: &str) -> bool {
         let why = (self.inputs.files)(&self.without_tilde(path)).err();
-        why.is_none_or(|why| why.contains("UTF-") || why.contains("Permission denied"))
+        why.is_none_or(|why| ["UTF-", "Permission denied", "the limit of"].iter().any(|it| why.contains(it)))
     }
 
     /// Reads a file that is named at `place`.

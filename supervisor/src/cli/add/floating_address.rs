@@ -92,7 +92,9 @@ impl AddressFlag {
             None if !is_needed => None,
             None if may_ask => asked(state)?,
             None => {
-                eprintln!("warning: {WITHOUT}: pass `{FLAG} auto`, or add `address:` to home.yaml");
+                eprintln!(
+                    "warning: {WITHOUT}: add `address:` to home.yaml, or pass `{FLAG} auto` to the next `add` or `mail setup`"
+                );
                 None
             }
         };

@@ -70,7 +70,8 @@ impl ChangedImages {
                 None => (
                     format!(
                         "{name} gets a snapshot before its new version starts. If the new version fails, `thermidor \
-                         status` says so, and `thermidor update {name} --undo` goes back."
+                         status` says so, and `thermidor update {name} --undo` goes back. While the new image can't be \
+                         had, {name} can't restart or fail over: `thermidor update {name} --cancel` ends that."
                     ),
                     None,
                 ),
