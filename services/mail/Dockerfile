@@ -25,7 +25,8 @@ RUN apt-get update \
  && rm -rf /var/lib/apt/lists/* /var/spool/postfix/* /etc/dovecot/private /etc/ssl/private/*
 
 COPY main.cf master.cf dovecot.conf hooks.sh mark-delivered expire-outgoing /usr/share/thermidor/
-COPY qmgr-after-dovecot /usr/lib/postfix/sbin/
+COPY after-dovecot /usr/lib/postfix/sbin/qmgr-after-dovecot
+COPY after-dovecot /usr/lib/postfix/sbin/smtpd-after-dovecot
 COPY features /usr/share/thermidor/features
 COPY entrypoint /usr/local/bin/entrypoint
 

@@ -56,7 +56,7 @@ pub fn mail_image() -> ImageSource {
             asset!("expire-outgoing"),
             asset!("hooks.sh"),
             asset!("mark-delivered"),
-            asset!("qmgr-after-dovecot"),
+            asset!("after-dovecot"),
             asset!("features/calendars.sh"),
             asset!("features/calendars/dovecot_login.py"),
             asset!("features/calendars/serve.py"),
