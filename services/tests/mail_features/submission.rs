@@ -131,7 +131,7 @@ async fn a_client_that_comes_before_dovecot_listens_waits_for_it() {
     let Some(stage) = TestEngine::set("a_client_that_comes_before_dovecot").await else { return };
     let paper = paper();
     let ip = serve(&stage, &household(&paper)).await;
-    shell(&stage, "cd /run/dovecot && mv auth-client auth-late && mv master.pid master.late").await;
+    shell(&stage, "cd /run/dovecot; until [ -e master.pid ]; do sleep 0.1; done; mv auth-client auth-late && mv master.pid master.late").await;
     let listen =
         shell(&stage, "cd /run/dovecot && sleep 2 && mv auth-late auth-client && mv master.late master.pid");
     let (mut sender, _) = tokio::join!(log_in(ip, &paper, MARIE), listen);
