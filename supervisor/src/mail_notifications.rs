@@ -15,7 +15,7 @@ use thermidor_model::spec::NotifySpec;
 use thermidor_model::state::{State, Weight};
 
 /// Of several events with the same key within this time only one is mailed, ms.
-pub const SAME_KEY_MS: u64 = 3_600_000;
+const SAME_KEY_MS: u64 = 3_600_000;
 
 /// How long an event waits before it is mailed, so that others can go into the same mail, ms.
 const GATHER_MS: u64 = 5_000;

@@ -138,7 +138,7 @@ impl State {
     pub(crate) fn interrupted_updates(&self, spec: &HomeSpec) -> Vec<String> {
         let differ = |was: &ServiceSpec, now: &ServiceSpec| {
             (&was.app, &was.image, &was.build) != (&now.app, &now.image, &now.build)
-                || !was.volumes.iter().map(|m| &m.volume).eq(now.volumes.iter().map(|m| &m.volume))
+                || !applied::has_same_volumes(was, now)
         };
         let torn = self.updates.keys().filter(|name| self.is_update_in_the_way(name)).filter(|name| {
             match (self.spec().and_then(|s| s.services.get(*name)), spec.services.get(*name)) {

@@ -87,7 +87,7 @@ fn mount_to_root(mount: &PartMount) -> Option<String> {
         MountSource::EngineSocket => Some("the engine's socket".into()),
         MountSource::Host { path, .. } => {
             let real = path.strip_prefix("/var").filter(|rest| is_within(rest, "/run")).unwrap_or(path);
-            let overlaps = |folder: &str| real == "/" || is_within(real, folder) || is_within(folder, real);
+            let overlaps = |folder: &str| is_within(real, folder) || is_within(folder, real);
             let is_way = KEY_FOLDERS.split(' ').any(overlaps)
                 || (!mount.read_only && SYSTEM_FOLDERS.split(' ').any(overlaps));
             is_way.then(|| format!("the mount of {path}"))

@@ -54,9 +54,9 @@ fn member(paths: &Paths, is_witness: bool) -> Vec<Finding> {
     findings.extend(firewall::tried(&peers));
     match Routes::read(&paths.run).filter(|_| !is_witness) {
         Some(Ok(table)) if table.has_ports() => {
-            let runs = running_process(paths, "ingress").is_some() || may_run_first_ingress(paths);
-            let beat = running_process(paths, "ingress")
-                .and_then(|pid| LastBeat::of(&paths.run, pid.as_raw_nonzero().get()));
+            let ingress = running_process(paths, "ingress");
+            let runs = ingress.is_some() || may_run_first_ingress(paths);
+            let beat = ingress.and_then(|pid| LastBeat::of(&paths.run, pid.as_raw_nonzero().get()));
             let silent = beat.is_some_and(LastBeat::is_overdue).then_some(SILENT_INGRESS);
             findings
                 .push(Finding::new("ingress", (!runs).then_some(NO_INGRESS).or(silent).map(str::to_owned)));

@@ -37,7 +37,7 @@ fn image_changes(was: &ServiceSpec, now: &ServiceSpec) -> Vec<ImageChange> {
     has.iter().filter_map(change).collect()
 }
 
-fn has_same_volumes(was: &ServiceSpec, now: &ServiceSpec) -> bool {
+pub(super) fn has_same_volumes(was: &ServiceSpec, now: &ServiceSpec) -> bool {
     was.volumes.iter().map(|mount| &mount.volume).eq(now.volumes.iter().map(|mount| &mount.volume))
 }
 
