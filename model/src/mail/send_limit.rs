@@ -1,5 +1,5 @@
 //! How many recipients in other domains an account may write to in an hour, and what a person is told about a refusal.
-//! The mail container counts; see `services/mail/features/people/submission-policy`.
+//! The mail container counts; see `services/mail/features/people/send-limit.sh`.
 
 use super::MailEvent;
 use crate::name::{ServiceName, UnixMs};
@@ -18,7 +18,8 @@ pub struct LimitRefusal {
     pub account: String,
     pub at_ms: UnixMs,
     pub limit: u32,
-    pub client: IpAddr,
+    /// `None`: the account's Sieve script has sent the message.
+    pub client: Option<IpAddr>,
 }
 
 impl LimitRefusal {
@@ -29,20 +30,27 @@ impl LimitRefusal {
             account: account.to_owned(),
             at_ms: at_s.parse::<u64>().ok()?.checked_mul(1000)?,
             limit: limit.parse().ok()?,
-            client: client.parse().ok()?,
+            client: if client == "sieve" { None } else { Some(client.parse().ok()?) },
         })
     }
 
     /// The event, unless it is too late for one. Its key is the same on every radiator, and no other refusal has it.
     pub fn event(&self, service: &ServiceName, now_ms: UnixMs) -> Option<MailEvent> {
         let Self { account, at_ms, limit, client } = self;
+        let (what, remedy) = match client {
+            Some(client) => (format!("a message of {account} from {client} was refused"), "change it"),
+            None => (
+                format!("the Sieve script of {account} can't forward or answer more mail for now"),
+                "change it and the script",
+            ),
+        };
         (now_ms.abs_diff(*at_ms) < REPORTED_FOR_MS).then(|| MailEvent {
             weight: Weight::Mail,
             key: format!("send-limit/{service}/{account}/{at_ms}"),
             text: format!(
-                "{service}: a message of {account} from {client} was refused, because the account may write to only \
-                 {limit} recipients an hour. If its owner did not send that much, the password is stolen: change it, and \
-                 look through `thermidor mail queue`. Otherwise raise `send_limit` in home.yaml"
+                "{service}: {what}, because the account may write to only {limit} recipients an hour. If its owner did \
+                 not send that much, the password is stolen: {remedy}, and look through `thermidor mail queue`. Otherwise \
+                 raise `send_limit` in home.yaml"
             ),
         })
     }
@@ -61,6 +69,7 @@ mod tests {
         assert_eq!(event("7 200 2001:db8::1\n", 0).as_ref(), Some(&first), "by a clock that is behind");
         assert_ne!(event("3607 200 2001:db8::1", 9000).unwrap().key, first.key);
         assert_eq!(event("7 200 192.0.2.1", 7000 + REPORTED_FOR_MS), None);
+        assert!(event("7 200 sieve", 9000).unwrap().text.contains("the Sieve script of lea"));
         for damaged in ["", "7 200", "7 200 call-us.example", "99999999999999999 200 192.0.2.1"] {
             assert_eq!(LimitRefusal::read("lea", damaged), None, "{damaged}");
         }

@@ -146,7 +146,7 @@ END
 people_follow() {
   local name names
   if [ -z "$before" ]; then
-    install -d -m 0755 /run/password-losses && install -d -m 0700 -o nobody -g nogroup "$state/people"
+    install -d -m 0755 /run/password-losses && install -d -m 0770 -o nobody -g vmail "$state/people"
     return
   fi
   names=$({

@@ -91,6 +91,8 @@ pub fn mail_image() -> ImageSource {
             asset!("features/people/password-notice"),
             asset!("features/people/quota-policy"),
             asset!("features/people/quota-warning"),
+            asset!("features/people/send-limit.sh"),
+            asset!("features/people/sieve-sendmail"),
             asset!("features/people/submission-policy"),
         ],
     )

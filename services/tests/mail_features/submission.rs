@@ -81,7 +81,7 @@ async fn an_account_sends_up_to_its_limit_and_only_with_its_present_password() {
     assert_eq!(codes, [TAKEN, TAKEN, LATER]);
     let noted = std::fs::read_to_string(volume.join(refusal_file("marie"))).unwrap();
     let refusal = LimitRefusal::read("marie", &noted).unwrap();
-    assert_eq!((refusal.limit, refusal.client), (5, CLIENT.into()));
+    assert_eq!((refusal.limit, refusal.client), (5, Some(CLIENT.into())));
 
     stage.engine.kill(&name("mail")).await.unwrap();
     let ip = start(&stage, 2).await;
@@ -106,6 +106,44 @@ async fn an_account_sends_up_to_its_limit_and_only_with_its_present_password() {
     assert!(marie.send("NOOP").await.is_err() && idle.send("NOOP").await.is_err(), "both are closed");
     assert_eq!(send(&mut paul, 0).await, TAKEN, "another account's session stays");
     assert_eq!(send(&mut log_in(ip, &paper, MARIE_LATER).await, 0).await, TAKEN);
+}
+
+#[tokio::test]
+async fn a_sieve_script_forwards_up_to_the_limit_and_loses_no_message() {
+    let Some(stage) = TestEngine::set("a_sieve_script_forwards_up_to_the_limit").await else { return };
+    let (paper, volume) = (paper(), stage.folder("volume"));
+    let mut config = household(&paper);
+    let people = PeopleConfig { send_limit: 2, ..Default::default() };
+    config.files.extend(people.files().unwrap().into_iter().chain(closed_relay()));
+    let ip = serve(&stage, &config).await;
+    let mut stranger = Sender::connect(SocketAddr::new(ip, 25), None).await.unwrap();
+    let is_queued = async |wanted: &str| {
+        let count = "postqueue -j | grep -oE '\"address\": \"[a-z]+' | cut -d'\"' -f4 | sort | xargs";
+        until(&stage, wanted, async || shell(&stage, count).await.trim() == wanted).await;
+    };
+    for (account, script) in [("marie", "redirect"), ("paul", "keep; redirect")] {
+        let put =
+            format!("echo '{script} \"far@elsewhere.example\";' | doveadm sieve put -u {account} -a all");
+        shell(&stage, &put).await;
+        // A bounce names no account that could be charged.
+        for _ in 0..3 {
+            for line in ["MAIL FROM:<>", &format!("RCPT TO:<{account}@example.org>"), "DATA"] {
+                assert!(stranger.send(line).await.unwrap().starts_with(['2', '3']), "{line}");
+            }
+            assert_eq!(end(&mut stranger).await, TAKEN);
+        }
+        let refusal = volume.join(refusal_file(account));
+        until(&stage, "the refusal is noted", async || refusal.exists()).await;
+        let noted = std::fs::read_to_string(refusal).unwrap();
+        assert_eq!(LimitRefusal::read(account, &noted).unwrap().client, None);
+    }
+    is_queued("far far far far marie").await;
+    let kept = shell(&stage, "doveadm search -u paul all | wc -l").await;
+    assert_eq!(kept.trim(), "3", "paul has each message once");
+
+    shell(&stage, ": > /srv/mail/people/sieve-marie; postqueue -f").await;
+    is_queued("far far far far far").await;
+    assert_eq!(send(&mut log_in(ip, &paper, MARIE).await, 2).await, TAKEN, "her own count is untouched");
 }
 
 #[tokio::test]
