@@ -14,8 +14,8 @@ pub struct FormerDeclaration<'a> {
 }
 
 impl FormerDeclaration<'_> {
-    /// Adds each such variable to the difference that `new` makes, and returns warnings for those that are no reason to
-    /// ask. A password that is merely missing is refused: the home may have its last copy.
+    /// Adds each such variable to the difference that `new` makes, and returns warnings. A
+    /// password that is merely missing is refused: the home may have its last copy.
     pub fn guard_variables(&self, new: &HomeSpec, now: &UsedVariables, out: &mut Difference) -> Vec<String> {
         let mut warnings = Vec::new();
         for (owner, variables) in now {
@@ -44,18 +44,20 @@ impl FormerDeclaration<'_> {
                     Some(UsedVariable::Set(value)) if !value.is_empty()
                 );
                 let variable = format!("the variable {name} of {of_whom}");
-                let mut ask = |had: &str| {
+                let mut show = |had: &str| {
+                    let consequence = format!("{had} a value and is not set now, so it becomes empty");
+                    warnings.push(format!("{variable} {consequence}"));
                     out.changes.push(Change {
                         kind: Kind::Changed,
                         what: format!("{prefix}${{{name}}}"),
                         from: String::new(),
                         to: String::new(),
-                        consequence: format!("it {had} a value and is not set now, so it becomes empty"),
-                        loses: true,
+                        consequence: format!("it {consequence}"),
+                        loses: names_a_secret(name),
                     });
                 };
                 match used {
-                    UsedVariable::Unset if has_lost_text => ask("may have had"),
+                    UsedVariable::Unset if has_lost_text => show("may have had"),
                     _ if !had_value => {}
                     UsedVariable::Unset | UsedVariable::Defaulted if names_a_secret(name) => {
                         out.refusals.push(format!(
@@ -63,7 +65,7 @@ impl FormerDeclaration<'_> {
                              `{name}=` in the .env"
                         ));
                     }
-                    UsedVariable::Unset => ask("had"),
+                    UsedVariable::Unset => show("had"),
                     UsedVariable::Defaulted => {
                         warnings.push(format!(
                             "{variable} had a value and is not set now, so its default counts"

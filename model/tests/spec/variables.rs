@@ -72,13 +72,12 @@ fn so_is_one_whose_optional_env_file_is_missing_but_not_one_whose_file_is_empty(
 }
 
 #[test]
-fn any_other_missing_variable_needs_consent() {
+fn any_other_missing_variable_is_shown_and_stops_no_script() {
     for (name, what) in [("TITLE", "apps.wiki.${TITLE}"), ("SITE", "${SITE}")] {
         let (out, warnings) = guarded(name, true);
-        assert!(
-            out.needs_consent() && out.refusals.is_empty() && warnings.is_empty(),
-            "{out:?} {warnings:?}"
-        );
+        assert!(!out.needs_consent() && out.refusals.is_empty(), "{out:?}");
+        let [warning] = &warnings[..] else { panic!("{warnings:?}") };
+        assert!(warning.starts_with(&format!("the variable {name} of ")), "{warning}");
         let line = format!("~ {what}  (it had a value and is not set now, so it becomes empty)");
         assert_eq!(out.changes.last().unwrap().to_string(), line);
     }
