@@ -1,10 +1,12 @@
 //! `thermidor move`, `service stop`, `service start`, `service restart` and `service accept-folders`.
 
 use super::arguments::refused;
+use super::output::confirmed;
 use crate::api::status::HomeStatus;
 use crate::api::{CommandError, Request, client};
 use crate::paths::Paths;
 use clap::Subcommand;
+use std::io::IsTerminal;
 use std::time::Duration;
 use thermidor_model::{RadiatorName, ServiceName, State};
 use tokio::signal::unix::{SignalKind, signal};
@@ -54,9 +56,19 @@ pub fn main(paths: &Paths, verb: ServiceVerb) -> Result<(), CommandError> {
             eprintln!("{}", needless.unwrap_or_else(|| starts(&name)));
         }
         ServiceVerb::Restart { name } => {
+            let waits = would_wait(paths, &name);
+            if let Some(why) = &waits {
+                eprintln!("warning: {why}");
+                if std::io::stdin().is_terminal() && !confirmed(&format!("Stop {name} anyway?"))? {
+                    return Err(CommandError::new("nothing was changed"));
+                }
+            }
             let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
             runtime.map_err(refused)?.block_on(restart(paths, &name))?;
-            eprintln!("{}", starts(&name));
+            match waits {
+                Some(_) => eprintln!("{name} has stopped, and starts once a radiator is ready for it."),
+                None => eprintln!("{}", starts(&name)),
+            }
         }
         ServiceVerb::AcceptFolders { name } => {
             let changes: Vec<String> = client::ask_for(paths, &Request::AcceptFolders { app: name.clone() })?;
@@ -77,6 +89,15 @@ fn set_stopped(paths: &Paths, service: &ServiceName, stopped: bool) -> Result<()
 
 fn starts(service: &ServiceName) -> String {
     format!("{service} starts. `thermidor status` shows where.")
+}
+
+/// Why a running service could not start again at once, if that can be found out.
+fn would_wait(paths: &Paths, service: &ServiceName) -> Option<String> {
+    let home: HomeStatus = client::ask_for(paths, &Request::Status).ok()?;
+    let line = home.services.into_iter().find(|line| line.name == service.as_str())?;
+    (line.state == "runs" && line.ready.is_empty()).then(|| {
+        format!("no radiator is ready to start {service} again: `thermidor explain {service}` says why")
+    })
 }
 
 /// What to say of a service that nobody has stopped, if that can be found out.
