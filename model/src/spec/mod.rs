@@ -38,6 +38,7 @@ mod radiator;
 mod recipe;
 mod registries;
 mod schema;
+mod sealed_text;
 mod sealed_values;
 mod secrets;
 mod sensor;
@@ -85,8 +86,9 @@ pub use masks::ValueMask;
 pub use new_keys::{NewKey, with_keys, written_keys};
 pub use recipe::VAULT_PORT;
 pub use schema::schema;
+pub use sealed_text::is_sealed_text;
 pub use sealed_values::{
-    SOURCES_SECRET, SealedValues, UnknownPlaceholder, VALUES_SECRET, is_declarations_secret, is_placeholder,
+    SOURCES_SECRET, SealedValues, UnknownPlaceholder, VALUES_SECRET, is_declarations_secret,
 };
 pub use suggest::{nearest, unknown_name, unknown_name_hint};
 pub use units::{exact_size_text, size_bytes};

@@ -1,8 +1,9 @@
 //! The values of a declaration that may hold a password: variables, and the texts into which a `.env` usually puts them.
 //! The state has a placeholder for each, and their table as a secret, so a witness can't read them.
 
-use super::diagnostics::Findings;
-use super::yaml_tree::{self, Node, Value};
+use super::masks::has_login;
+use super::sealed_text::{SEALED_TEXT_START, is_sealed_text, without_variables};
+use super::used_variables::{OF_HOME, UsedVariable, UsedVariables, names_a_secret};
 use super::{BuildSpec, EnvValue, HealthSpec, HomeSpec, MountSource, Origin, PartSpec, ServiceSpec};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -21,7 +22,10 @@ pub fn is_declarations_secret(name: &str) -> bool {
 /// No variable or argument can contain NUL, so a placeholder is never taken for a value.
 const PLACEHOLDER_START: &str = "\0sealed:";
 
-pub fn is_placeholder(text: &str) -> bool {
+/// A shorter value may be part of any name by chance.
+const PASSWORD_MIN_BYTES: usize = 6;
+
+fn is_placeholder(text: &str) -> bool {
     text.starts_with(PLACEHOLDER_START)
 }
 
@@ -34,21 +38,22 @@ pub struct SealedValues(BTreeMap<String, String>);
 pub struct UnknownPlaceholder;
 
 impl SealedValues {
-    /// Replaces the values by placeholders, and the text of home.yaml too if it spells out a variable. Under
-    /// one `key` the same value gets the same placeholder, so sealed declarations can be compared.
+    /// Replaces the values by placeholders, and takes the variables out of the text of home.yaml. Under one `key` the
+    /// same value gets the same placeholder, so sealed declarations can be compared.
     pub fn take(text: &mut String, spec: &mut HomeSpec, key: &[u8; 32]) -> Self {
         let mut table = BTreeMap::new();
-        let mut seal = |owner: &str, value: &mut String| {
+        let mut seal = |start: &str, owner: &str, value: &mut String| {
             let hash = blake3::keyed_hash(key, format!("{owner}\0{value}").as_bytes()).to_hex();
-            let placeholder = format!("{PLACEHOLDER_START}{}", &hash[..32]);
+            let placeholder = format!("{start}{}", &hash[..32]);
             table.insert(placeholder.clone(), std::mem::replace(value, placeholder));
         };
         for (name, service) in &mut spec.services {
             let values = service.private_values().into_iter().filter(|(_, value)| !value.is_empty());
-            values.for_each(|(_, value)| seal(name.as_str(), value));
+            values.for_each(|(_, value)| seal(PLACEHOLDER_START, name.as_str(), value));
         }
-        if spells_out_a_variable(text) {
-            seal("", text);
+        if let Some(rest) = without_variables(text) {
+            seal(SEALED_TEXT_START, "", text);
+            text.extend(["\n", &rest]);
         }
         Self(table)
     }
@@ -66,20 +71,72 @@ impl SealedValues {
         self.0.is_empty()
     }
 
-    /// Replaces a placeholder by its value. Any other text stays.
-    pub fn open_text(&self, text: &mut String) -> Result<(), UnknownPlaceholder> {
-        if is_placeholder(text) {
-            *text = self.0.get(text.as_str()).ok_or(UnknownPlaceholder)?.clone();
+    /// The text of home.yaml as it was applied, if this table has it.
+    pub fn open_text(&self, text: &mut String) {
+        let placeholder = text.lines().next().filter(|_| is_sealed_text(text));
+        if let Some(clear) = placeholder.and_then(|line| self.0.get(line)) {
+            text.clone_from(clear);
         }
-        Ok(())
     }
 
     /// A service as it was declared.
     pub fn open(&self, sealed: &ServiceSpec) -> Result<ServiceSpec, UnknownPlaceholder> {
         let mut service = sealed.clone();
-        service.private_values().into_iter().try_for_each(|(_, value)| self.open_text(value))?;
+        for (_, value) in service.private_values().into_iter().filter(|(_, value)| is_placeholder(value)) {
+            *value = self.0.get(value.as_str()).ok_or(UnknownPlaceholder)?.clone();
+        }
         Ok(service)
     }
+}
+
+impl HomeSpec {
+    /// For a witness that compares two declarations: takes each value that is still sealed to be the one that `new` has
+    /// in its place. Returns whether there was any.
+    pub fn assume_values_of(&mut self, new: &Self) -> bool {
+        let mut has_assumed = false;
+        for (name, service) in &mut self.services {
+            let mut theirs = new.services.get(name).map(ServiceSpec::values).unwrap_or_default();
+            for (place, value) in service.private_values().into_iter().filter(|(_, it)| is_placeholder(it)) {
+                *value = theirs.remove(&place).filter(|it| !it.is_empty()).unwrap_or_else(|| "***".into());
+                has_assumed = true;
+            }
+        }
+        has_assumed
+    }
+
+    /// Warnings of the passwords that a witness could still read in this declaration once it is sealed.
+    pub fn unsealed_passwords(&self, variables: &UsedVariables) -> Vec<String> {
+        let mut sealed = self.clone();
+        SealedValues::take(&mut String::new(), &mut sealed, &[0; 32]);
+        let has = |stored: &str, value: &str| stored.contains(json_of(&value).trim_matches('"'));
+        let mut warnings = Vec::new();
+        for (owner, used) in variables {
+            let stored = sealed.services.get(owner.as_str()).map_or_else(|| json_of(&sealed), json_of);
+            let whose = if owner == OF_HOME { "home.yaml" } else { owner };
+            let is_readable = |(name, used): &(&String, &UsedVariable)| {
+                let UsedVariable::Set(value) = used else { return false };
+                names_a_secret(name) && value.len() >= PASSWORD_MIN_BYTES && has(&stored, value)
+            };
+            warnings.extend(used.iter().filter(is_readable).map(|(name, _)| {
+                format!(
+                    "a witness can read the value of {name}: {whose} has it outside of variables, commands and labels, \
+                     where it is not sealed"
+                )
+            }));
+        }
+        for (name, radiator) in &self.radiators {
+            if has_login(&json_of(radiator)) {
+                warnings.push(format!(
+                    "a witness can read the password in a URL of {name}: use `token: secret:NAME` if the device takes one"
+                ));
+            }
+        }
+        warnings
+    }
+}
+
+fn json_of(value: &impl Serialize) -> String {
+    serde_json::to_string(value).unwrap_or_default()
 }
 
 /// Where a value is in its service.
@@ -179,28 +236,4 @@ impl ServiceSpec {
     pub fn has_variables(&self) -> bool {
         self.values().values().any(|value| !value.is_empty())
     }
-}
-
-/// Whether an `environment:` in this home.yaml has a value other than `secret:NAME` and `${NAME}`.
-fn spells_out_a_variable(text: &str) -> bool {
-    fn below<'n>(node: &'n Node, key: Option<&'n str>) -> impl Iterator<Item = &'n Node> {
-        let entries = if let Value::Map(entries) = &node.value { entries.as_slice() } else { &[] };
-        entries.iter().filter(move |(name, _)| key.is_none_or(|key| name.text == key)).map(|(_, node)| node)
-    }
-    let is_reference = |value: &str| {
-        let name = value.strip_prefix("${").and_then(|rest| rest.strip_suffix('}'));
-        value.starts_with("secret:")
-            || name.is_some_and(|name| name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_'))
-    };
-    let Some(root) = yaml_tree::parse(text, &mut Findings::default()) else { return false };
-    let owners = ["apps", "services"].into_iter().flat_map(|key| below(&root, Some(key)));
-    let mut environments =
-        owners.flat_map(|all| below(all, None)).flat_map(|it| below(it, Some("environment")));
-    environments.any(|all| match &all.value {
-        Value::List(lines) => lines.iter().any(|line| match &line.value {
-            Value::Text(line) => line.split_once('=').is_some_and(|(_, value)| !is_reference(value)),
-            _ => false,
-        }),
-        _ => below(all, None).any(|node| matches!(&node.value, Value::Text(value) if !is_reference(value))),
-    })
 }

@@ -4,7 +4,7 @@ use super::apps::read;
 use std::collections::BTreeMap;
 use thermidor_model::State;
 use thermidor_model::spec::{
-    HomeSpec, SealedValues, UnknownPlaceholder, UsedVariable, ValueMask, difference, is_placeholder,
+    HomeSpec, SealedValues, UnknownPlaceholder, UsedVariable, ValueMask, difference, is_sealed_text,
 };
 
 /// Puts `${PW}` wherever a Compose file may have a password.
@@ -85,9 +85,74 @@ fn home_yaml_itself_is_sealed_if_it_spells_out_a_variable() {
     for (given, is_sealed) in cases {
         let mut text = given.to_string();
         let values = SealedValues::take(&mut text, &mut home("a"), &[1; 32]);
-        assert_eq!(is_placeholder(&text), is_sealed, "{given}");
-        values.open_text(&mut text).unwrap();
+        assert_eq!(is_sealed_text(&text), is_sealed, "{given}");
+        assert!(!text.contains("hunter2"), "{text}");
+        values.open_text(&mut text);
         assert_eq!(text, given);
+    }
+}
+
+#[test]
+fn a_witness_has_the_rest_of_the_text_and_cannot_apply_it() {
+    let shown = |environment: &str| {
+        let mut text = format!(
+            "home: maison # été\nradiators: {{ salon: {{ heats: room, power: 250 }} }}\nx-pw: &pw hunter2\n\
+             services:\n  a:\n    image: n\n    environment:\n      {environment}\n      Z: *pw\n"
+        );
+        SealedValues::take(&mut text, &mut home("a"), &[1; 32]);
+        assert!(!text.contains("hunter"), "{text}");
+        text
+    };
+    for line in ["PW: hunter2", "PW: 'hunter''2' # mine", "PW: \"hunter2\"", "PW: 1234\n      B: hunter3"] {
+        let text = shown(line);
+        assert!(text.contains("home: maison # été\n") && text.contains("PW: \"${SEALED"), "{text}");
+        let read =
+            thermidor_model::spec::parse(&text, "home.yaml", &BTreeMap::new(), &|_| Err(String::new()));
+        assert!(read.unwrap_err().render(false).contains("print this file on a radiator"));
+    }
+    for line in [
+        "PW: |\n        hunter1\n        hunter2",
+        "PW: hunter1\n        hunter2",
+        "PW: \"a\n        hunter2\"",
+    ] {
+        shown(line);
+    }
+}
+
+#[test]
+fn a_witness_sees_every_change_but_that_of_a_sealed_value() {
+    let changes = |new: &HomeSpec| {
+        let mut old = sealed(home("a"), 1).0;
+        assert!(old.assume_values_of(new));
+        difference(Some(&old), new, &State::default()).to_string()
+    };
+    let mut new = home("b");
+    assert_eq!(changes(&new), "nothing changes");
+    new.services.get_mut("notes").unwrap().environment.remove("MODE");
+    assert!(changes(&new).contains("MODE"), "{}", changes(&new));
+}
+
+#[test]
+fn a_password_outside_of_the_sealed_values_is_named() {
+    let warnings = |part: &str, on: &str| {
+        let text = format!(
+            "home: maison\napps: {{ wiki: a.yaml }}\nradiators:\n  salon:\n    heats: room\n    power: 250\n    \
+             comfort: {{ target: 20 }}\n    sensor: {{ file: /t }}\n    \
+             element: {{ power: 2000, http: {{ on: \"{on}\", off: \"http://plug/off\" }} }}\n"
+        );
+        let files = |path: &str| match path {
+            "a.yaml" => Ok(format!("services: {{ a: {{ image: \"x:${{TAG}}\", {part} }} }}")),
+            ".env" => Ok("DB_PASSWORD=hunter2\nTAG=latest".into()),
+            _ => Err(String::new()),
+        };
+        let read = thermidor_model::spec::parse_with_variables(&text, "home.yaml", &BTreeMap::new(), &files);
+        let (spec, _, used) = read.unwrap_or_else(|errors| panic!("{}", errors.render(false)));
+        spec.unsealed_passwords(&used).join("\n")
+    };
+    assert_eq!(warnings("command: [ $DB_PASSWORD ]", "http://plug/on?turn=on"), "");
+    assert!(warnings("user: $DB_PASSWORD", "http://plug/on").contains("the value of DB_PASSWORD: wiki"));
+    for url in ["http://me:pw@plug/on", "http://plug/cm?password=pw"] {
+        assert!(warnings("", url).contains("the password in a URL of salon"), "{url}");
     }
 }
 

@@ -6,6 +6,7 @@ mod reader;
 #[cfg(test)]
 mod sources_tests;
 
+use super::checks::is_witness;
 use super::{certificates, text_file};
 use crate::api::sources::SourceFiles;
 use crate::api::status::{HomeStatus, RadiatorLine};
@@ -25,7 +26,7 @@ use thermidor_model::VolumeName;
 use thermidor_model::app_data::needs_import;
 use thermidor_model::base64_bytes::SharedBytes;
 use thermidor_model::spec::{self, Difference, FormerDeclaration, HomeSpec, Notice, VolumeSpec};
-use thermidor_model::state::{Overrides, State};
+use thermidor_model::state::{Overrides, Role, State};
 use thermidor_services::ingress::PortHolder;
 use thermidor_services::recipe;
 
@@ -151,7 +152,7 @@ impl Proposal {
         let mut contexts = pack_contexts(file, &mut spec)?;
         let state: Result<State, CommandError> = client::ask_for(paths, &Request::State);
         let mut folders = AppFolders::of(paths, file, &mut spec, state.as_ref().ok())?;
-        let state =
+        let mut state =
             state.inspect_err(|_| folders.refusals.iter().for_each(|words| eprintln!("! {words}")))?;
         contexts.append(&mut folders.archives);
         let is_here = |hash: &str| match state.is_context_file(hash) {
@@ -160,7 +161,13 @@ impl Proposal {
         };
         contexts.retain(|hash, _| !is_here(hash.as_str()));
         let keys = certificates::read_keys(file, &text, &spec)?;
-        let kept_sources = kept_sources(paths, &state)?;
+        let kept_sources = if is_witness(paths) { None } else { kept_sources(paths, &state)? };
+        if state.declared.as_mut().is_some_and(|declared| declared.spec.assume_values_of(&spec)) {
+            eprintln!("warning: a witness can't see whether the value of a variable or a command changes");
+        }
+        if state.members.values().any(|member| member.role == Role::Witness) {
+            spec.unsealed_passwords(&variables).iter().for_each(|words| eprintln!("warning: {words}"));
+        }
         let old = state.declared.as_ref().map(|d| &d.spec);
         spec.keep_inner_ports(old);
         let home: HomeStatus = client::ask_for(paths, &Request::Status)?;
@@ -277,7 +284,7 @@ impl Proposal {
     /// that changes nothing succeeds without a majority too.
     fn keep_sources(self, paths: &Paths) {
         let Self { text, mut sources, kept_sources, state, .. } = self;
-        let is_possible = state.seals_declarations();
+        let is_possible = state.seals_declarations() && !is_witness(paths);
         let Some(declared) = state.declared.filter(|_| is_possible) else { return };
         if let Some(kept) = &kept_sources {
             // The paths in the declaration are of that folder.

@@ -8,8 +8,6 @@ use crate::paths::{HOME_PORT, Paths};
 use crate::replaced_program::{NO_INGRESS, may_run_first_ingress, running_process};
 use serde::Serialize;
 use std::collections::BTreeMap;
-use thermidor_model::state::Role;
-use thermidor_raft::Identity;
 use thermidor_services::ingress::{IngressStatus, LastBeat, Routes, SILENT_INGRESS};
 
 #[derive(Serialize)]
@@ -19,8 +17,7 @@ struct Findings {
 }
 
 pub fn main(paths: &Paths, format: Format) -> Result<(), CommandError> {
-    let identity = Identity::load(&paths.data);
-    let is_witness = identity.is_ok_and(|identity| identity.own.role == Role::Witness);
+    let is_witness = checks::is_witness(paths);
     let mut findings = checks::machine(paths, (!is_witness).then(checks::own_engine).as_deref());
     findings.extend(member(paths, is_witness));
     let all = Findings { version: status::VERSION, findings };

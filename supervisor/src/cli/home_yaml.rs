@@ -13,7 +13,7 @@ use clap::Args;
 use source_tree::SourceTree;
 use std::path::{Path, PathBuf};
 use thermidor_model::State;
-use thermidor_model::spec::is_placeholder;
+use thermidor_model::spec::is_sealed_text;
 use thermidor_model::state::Declared;
 
 #[derive(Debug, Args)]
@@ -31,15 +31,14 @@ pub fn main(paths: &Paths, args: &HomeYamlArgs) -> Result<(), CommandError> {
             "`thermidor add mail` writes and applies the first one, `thermidor apply home.yaml` one of yours",
         )
     })?;
-    if is_placeholder(&declared.text) {
-        return Err(CommandError::new(
-            "home.yaml has variables of an app, so it is sealed, and this member lacks the key",
-        )
-        .with_hint("run this on a radiator"));
-    }
     match &args.to {
         Some(folder) => write_out(paths, &state, declared, folder),
         None => {
+            if is_sealed_text(&declared.text) {
+                eprintln!(
+                    "warning: a witness lacks the values of the variables: run this on a radiator to get them"
+                );
+            }
             write_output(declared.text.as_bytes());
             Ok(())
         }

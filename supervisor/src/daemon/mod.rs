@@ -15,6 +15,7 @@ mod heater_watch;
 mod home_assistant;
 mod home_keys;
 mod image_handover;
+mod kept_sources;
 mod leader;
 mod mail;
 mod mode;

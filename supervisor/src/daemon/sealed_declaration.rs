@@ -2,6 +2,7 @@
 //! this radiator's containers and commands. What is opened here must never be proposed.
 
 use super::home_keys;
+use super::kept_sources::KeptSources;
 use crate::api::CommandError;
 use crate::api::sources::{SOURCES_MAX_BYTES, SourceFiles};
 use anyhow::Context as _;
@@ -13,7 +14,7 @@ use thermidor_model::spec::{
     AppSpec, EnvValue, HomeSpec, SOURCES_SECRET, SealedValues, ServiceSpec, UnknownPlaceholder,
     VALUES_SECRET, ValueMask, is_declarations_secret,
 };
-use thermidor_model::state::{Role, Sealed};
+use thermidor_model::state::{Declared, Role, Sealed};
 use thermidor_model::{ServiceName, State};
 use thermidor_raft::Node;
 use tracing::warn;
@@ -64,6 +65,7 @@ impl SealedDeclaration {
         let mut seal = || -> anyhow::Result<_> {
             let key = home_keys::derive(&self.node, "placeholders of a declaration")?;
             let (earlier, held) = (self.values(state), self.held_by_updates(state, spec));
+            let mut kept = sources.map(|sources| KeptSources::new(spec, sources.clone()));
             let mut values = SealedValues::take(text, spec, &key);
             for (name, stored) in held {
                 spec.services.entry(name.clone()).and_modify(|service| {
@@ -71,17 +73,23 @@ impl SealedDeclaration {
                 });
                 values.keep(&earlier, stored);
             }
-            for former in state.ways_back(spec) {
-                values.keep(&earlier, former);
+            let ways_back = state.ways_back(spec);
+            ways_back.iter().for_each(|former| values.keep(&earlier, former));
+            if let (Some(kept), Some(declared), false) = (&mut kept, &state.declared, ways_back.is_empty())
+                && let Some(before) = self.kept(state)?
+            {
+                let mut text = declared.text.clone();
+                earlier.open_text(&mut text);
+                kept.add_earlier(before, text);
             }
             let mut clear = Vec::new();
             if !values.is_empty() {
                 clear.push((VALUES_SECRET, serde_json::to_vec(&values)?));
             }
-            if let Some(sources) = sources {
-                let json = serde_json::to_vec(sources)?;
-                anyhow::ensure!(json.len() <= SOURCES_MAX_BYTES, "its source files are too large");
-                clear.push((SOURCES_SECRET, json));
+            if let Some(kept) = kept {
+                let fits = serde_json::to_vec(&sources)?.len() <= SOURCES_MAX_BYTES;
+                anyhow::ensure!(fits, "its source files are too large");
+                clear.push((SOURCES_SECRET, serde_json::to_vec(&kept)?));
             }
             let sealed =
                 |(name, json): (&str, Vec<u8>)| Ok((name.into(), home_keys::seal(&self.node, name, &json)?));
@@ -136,19 +144,35 @@ impl SealedDeclaration {
         opened.inspect_err(|e| warn!(service = %name, "{e}")).ok()?.app.map(|app| *app)
     }
 
-    /// The state as commands see it: with the declaration as it was applied, as far as this member can open it.
-    pub fn opened_state(&self, state: &State) -> State {
-        let (values, mut opened) = (self.values(state), state.clone());
-        opened.secrets.retain(|name, _| !is_declarations_secret(name));
-        if let Some(declared) = &mut opened.declared {
-            // Placeholders stay on a witness. Commands that need the values ask for the sources, and are refused.
-            values.open_text(&mut declared.text).unwrap_or_default();
-            for service in declared.spec.services.values_mut() {
-                if let Ok(clear) = values.open(service) {
-                    *service = clear;
-                }
+    fn kept(&self, state: &State) -> anyhow::Result<Option<KeptSources>> {
+        state.secrets.get(SOURCES_SECRET).map(|sealed| self.open(SOURCES_SECRET, sealed)).transpose()
+    }
+
+    /// The declaration as it was applied, as far as this member can open it, and its source files.
+    fn opened(&self, state: &State) -> Option<(Declared, anyhow::Result<Option<SourceFiles>>)> {
+        let (values, mut declared) = (self.values(state), state.declared.clone()?);
+        values.open_text(&mut declared.text);
+        for service in declared.spec.services.values_mut() {
+            if let Ok(clear) = values.open(service) {
+                *service = clear;
             }
         }
+        let in_force = |kept: KeptSources| {
+            let (sources, earlier_text) = kept.of(&declared.spec);
+            if let Some(text) = earlier_text {
+                declared.text = text;
+            }
+            sources
+        };
+        let sources = self.kept(state).map(|kept| kept.map(in_force));
+        Some((declared, sources))
+    }
+
+    /// The state as commands see it. On a witness the placeholders stay.
+    pub fn opened_state(&self, state: &State) -> State {
+        let mut opened = state.clone();
+        opened.secrets.retain(|name, _| !is_declarations_secret(name));
+        opened.declared = self.opened(state).map(|(declared, _)| declared);
         opened
     }
 
@@ -161,7 +185,7 @@ impl SealedDeclaration {
             if let Some(sealed) = state.secrets.get(VALUES_SECRET) {
                 self.open::<SealedValues>(VALUES_SECRET, sealed)?;
             }
-            state.secrets.get(SOURCES_SECRET).map(|sealed| self.open(SOURCES_SECRET, sealed)).transpose()
+            self.opened(state).map_or(Ok(None), |(_, sources)| sources)
         };
         open().map_err(|e| {
             CommandError::new(format!("this radiator can't open what was applied last: {e:#}"))
@@ -180,10 +204,9 @@ impl SealedDeclaration {
     }
 
     fn mask_of(&self, state: &State) -> ValueMask {
-        let opened = self.opened_state(state);
-        let Some(spec) = opened.spec() else { return ValueMask::default() };
+        let Some((Declared { spec, .. }, sources)) = self.opened(state) else { return ValueMask::default() };
         // What this radiator can't open it has not given to its engine either.
-        let variables = self.sources(state).ok().flatten().unwrap_or_default().variables;
+        let variables = sources.ok().flatten().unwrap_or_default().variables;
         let of_services = spec.services.values().flat_map(|service| service.environment.values());
         let of_services = of_services.filter_map(|value| match value {
             EnvValue::Secret(name) => Some(name),
@@ -192,7 +215,7 @@ impl SealedDeclaration {
         let of_apps = spec.services.values().flat_map(|service| &service.app).flat_map(|app| app.secrets());
         let secrets =
             of_services.chain(of_apps).filter_map(|name| home_keys::open_named(&self.node, state, name).ok());
-        ValueMask::of(spec, &variables, secrets.collect())
+        ValueMask::of(&spec, &variables, secrets.collect())
     }
 }
 

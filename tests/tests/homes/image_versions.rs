@@ -122,6 +122,11 @@ fn check_that_it_went_back(home: &Home, starts_before: usize) -> Result<()> {
     let set_aside = in_volume(home, ".thermidor-before/volumes/data/starts")?;
     assert!(set_aside.contains("=bad"), "{set_aside}");
     assert!(!home.run_here(&["volume", "snapshots", "notes"])?.contains("update-"));
+
+    let folder = in_salon(home, &format!("written-{starts_before}"))?;
+    let file = home.run_here(&["home-yaml", "--to", &folder.to_string_lossy()])?;
+    assert!(fs::read_to_string(folder.join("notes/compose.yaml"))?.contains("TAG=latest"));
+    assert_eq!(home.run_here(&["apply", file.trim(), "--dry-run"])?.trim(), "nothing changes");
     Ok(())
 }
 

@@ -3,6 +3,8 @@
 
 use anyhow::{Context, Result, ensure};
 use std::fs;
+use std::process::Command;
+use thermidor_lab::command::output;
 use thermidor_lab::home::{Home, Status};
 use thermidor_lab::{Lab, Options};
 use thermidor_tests::homes::apps::{
@@ -116,8 +118,14 @@ fn the_witness_has_no_password(home: &Home) -> Result<()> {
         has_declaration |= text.contains("debian:bookworm-slim");
     }
     ensure!(has_declaration, "the log was not found, or is not plain text");
-    let said = home.expect_refusal_on(WITNESS, &["home-yaml"])?;
-    ensure!(said.contains("it is sealed"), "{said}");
+    let printed = home.run_on(WITNESS, &["home-yaml"])?;
+    ensure!(printed.contains("compose: ./apps/wiki") && !printed.contains(PASSWORD), "{printed}");
+    let copy = home.lab.radiator(WITNESS)?.dir().to_owned();
+    let salon = home.lab.radiator("salon")?.dir();
+    output(Command::new("cp").arg("-a").args([salon.join("home.yaml"), salon.join("apps")]).arg(&copy))?;
+    let file = copy.join("home.yaml");
+    let shown = home.run_on(WITNESS, &["apply", &file.to_string_lossy(), "--dry-run"])?;
+    ensure!(shown.trim() == "nothing changes", "{shown}");
     Ok(())
 }
 

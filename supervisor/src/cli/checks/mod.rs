@@ -15,6 +15,8 @@ use serde::Serialize;
 use std::path::{Path, PathBuf};
 use thermidor_host::disk_space::{DiskSpace, FILES_LOW};
 use thermidor_host::memory_cgroup;
+use thermidor_model::state::Role;
+use thermidor_raft::Identity;
 use thermidor_services::docker::podman_socket;
 use thermidor_services::ingress::PortHolder;
 
@@ -68,6 +70,10 @@ pub fn print_obstacle(words: &str) {
 /// The socket of the engine that the daemon would use.
 pub fn own_engine() -> PathBuf {
     engine_socket(std::env::var("THERMIDOR_DOCKER").ok().as_deref())
+}
+
+pub fn is_witness(paths: &Paths) -> bool {
+    Identity::load(&paths.data).is_ok_and(|identity| identity.own.role == Role::Witness)
 }
 
 /// What can be checked without a home. `engine` is the container engine's socket; a witness has none.
