@@ -62,3 +62,26 @@ async fn after_a_kill_only_those_get_a_message_who_do_not_have_it() {
     send_to_zoe(ip).await;
     until(&stage, "a known Message-ID is forwarded too", async || has("paul") == 4).await;
 }
+
+#[tokio::test]
+async fn a_forwarded_copy_does_not_prove_that_the_inbox_has_the_message() {
+    let Some(stage) = TestEngine::set("a_forwarded_copy_does_not_prove").await else { return };
+    let mut config = household(&paper());
+    config.accounts.insert("zoe".into(), account("forwards", &[]));
+    let ip = serve(&stage, &config).await;
+    let has = |account: &str| messages_on_disk(&stage.folder("volume"), account);
+    shell(&stage, &ZOE_FORWARDS.replace("redirect", r#"require "copy"; redirect :copy"#)).await;
+    shell(&stage, include_str!("freeze-delivery")).await;
+    send_to_zoe(ip).await;
+    until(&stage, "Zoe has forwarded and kept it", async || {
+        has("zoe") == 1 && shell(&stage, "postqueue -j").await.contains(r#""sender": "zoe@"#)
+    })
+    .await;
+    // As if the power had failed just before the inbox got it.
+    shell(&stage, "rm /srv/mail/boxes/zoe/Maildir/new/*").await;
+    stage.engine.kill(&name("mail")).await.unwrap();
+    stage.engine.remove(&name("mail")).await.unwrap();
+
+    serve(&stage, &config).await;
+    until(&stage, "Zoe has it", async || has("zoe") == 1).await;
+}
