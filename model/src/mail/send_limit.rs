@@ -40,7 +40,7 @@ impl LimitRefusal {
         let (what, remedy) = match client {
             Some(client) => (format!("a message of {account} from {client} was refused"), "change it"),
             None => (
-                format!("the Sieve script of {account} can't forward or answer more mail for now"),
+                format!("what the Sieve script of {account} sends goes into its folder `Not sent` for now"),
                 "change it and the script",
             ),
         };

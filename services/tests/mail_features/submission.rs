@@ -121,7 +121,7 @@ async fn a_sieve_script_forwards_up_to_the_limit_and_loses_no_message() {
         let count = "postqueue -j | grep -oE '\"address\": \"[a-z]+' | cut -d'\"' -f4 | sort | xargs";
         until(&stage, wanted, async || shell(&stage, count).await.trim() == wanted).await;
     };
-    for (account, script) in [("marie", "redirect"), ("paul", "keep; redirect")] {
+    for (account, script) in [("marie", "redirect"), ("paul", "require \"copy\"; redirect :copy")] {
         let put =
             format!("echo '{script} \"far@elsewhere.example\";' | doveadm sieve put -u {account} -a all");
         shell(&stage, &put).await;
@@ -137,12 +137,12 @@ async fn a_sieve_script_forwards_up_to_the_limit_and_loses_no_message() {
         let noted = std::fs::read_to_string(refusal).unwrap();
         assert_eq!(LimitRefusal::read(account, &noted).unwrap().client, None);
     }
-    is_queued("far far far far marie").await;
-    let kept = shell(&stage, "doveadm search -u paul all | wc -l").await;
-    assert_eq!(kept.trim(), "3", "paul has each message once");
-
-    shell(&stage, ": > /srv/mail/people/sieve-marie; postqueue -f").await;
-    is_queued("far far far far far").await;
+    is_queued("far far far far").await;
+    let folders =
+        "for name in marie paul; do doveadm mailbox status -u $name messages INBOX 'Not sent' | sort; done";
+    let kept = "INBOX messages=0\nNot sent messages=1\nINBOX messages=3\nNot sent messages=1";
+    assert_eq!(shell(&stage, folders).await.trim(), kept);
+    assert!(shell(&stage, "doveadm mailbox list -s -u marie").await.contains("Not sent"));
     assert_eq!(send(&mut log_in(ip, &paper, MARIE).await, 2).await, TAKEN, "her own count is untouched");
 }
 
