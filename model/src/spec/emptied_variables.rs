@@ -1,6 +1,7 @@
 //! Variables that had a value at the last `apply` and would lose it, as when a fresh clone of a project lacks its `.env`.
 
 use super::diff::{Change, Difference, Kind};
+use super::masks::has_login;
 use super::used_variables::{MISSING_FILE, OF_HOME, UsedVariable, UsedVariables, names_a_secret};
 use super::{HomeSpec, ServiceSpec};
 use std::collections::BTreeMap;
@@ -39,10 +40,8 @@ impl FormerDeclaration<'_> {
                     }));
                     continue;
                 }
-                let had_value = matches!(
-                    before.flatten().and_then(|before| before.get(name)),
-                    Some(UsedVariable::Set(value)) if !value.is_empty()
-                );
+                let had = before.flatten().and_then(|before| value_of(before, name));
+                let is_secret = names_a_secret(name) || had.is_some_and(has_login);
                 let variable = format!("the variable {name} of {of_whom}");
                 let mut show = |had: &str| {
                     let consequence = format!("{had} a value and is not set now, so it becomes empty");
@@ -53,13 +52,13 @@ impl FormerDeclaration<'_> {
                         from: String::new(),
                         to: String::new(),
                         consequence: format!("it {consequence}"),
-                        loses: names_a_secret(name),
+                        loses: is_secret,
                     });
                 };
                 match used {
                     UsedVariable::Unset if has_lost_text => show("may have had"),
-                    _ if !had_value => {}
-                    UsedVariable::Unset | UsedVariable::Defaulted if names_a_secret(name) => {
+                    _ if had.is_none() => {}
+                    UsedVariable::Unset | UsedVariable::Defaulted if is_secret => {
                         out.refusals.push(format!(
                             "{variable} had a value and is not set now: {KEPT}. If it is meant to be empty, write \
                              `{name}=` in the .env"
@@ -78,7 +77,7 @@ impl FormerDeclaration<'_> {
                 }
             }
         }
-        warnings.extend(self.emptied_in_containers(new, now));
+        warnings.extend(self.emptied_in_containers(new, now, out));
         warnings
     }
 
@@ -118,25 +117,50 @@ impl FormerDeclaration<'_> {
         })
     }
 
-    /// Variables of containers that become empty and that no `${NAME}` of the same name explains: those of env files.
-    fn emptied_in_containers(&self, new: &HomeSpec, used: &UsedVariables) -> Vec<String> {
+    /// Variables of containers that become empty although no `${NAME}` of the same name has lost its value: those of env
+    /// files, and those that were spelled out before. A password is refused if a new `${NAME}` is not set.
+    fn emptied_in_containers(
+        &self,
+        new: &HomeSpec,
+        used: &UsedVariables,
+        out: &mut Difference,
+    ) -> Vec<String> {
         let (mut warnings, none) = (Vec::new(), BTreeMap::new());
         for (name, [was, now]) in self.in_both(new) {
             let owner = if now.app.is_some() { name } else { OF_HOME };
-            let explained = used.get(owner).filter(|_| self.variables.is_some()).unwrap_or(&none);
+            let before = self.variables.map(|all| all.get(owner).unwrap_or(&none));
+            let used = used.get(owner).unwrap_or(&none);
+            let is_new = |variable: &str| before.is_some_and(|before| !before.contains_key(variable));
+            let unset = used.iter().find(|(variable, it)| **it == UsedVariable::Unset && is_new(variable));
             let was = was.values();
-            for (place, value) in now.values() {
-                let is_emptied = value.is_empty() && was.get(&place).is_some_and(|was| !was.is_empty());
-                let is_explained = match explained.get(&place.name) {
-                    Some(UsedVariable::Set(value)) => value.is_empty(),
-                    other => other.is_some(),
+            for (place, value) in now.values().into_iter().filter(|(place, _)| !place.is_word) {
+                let Some(had) = was.get(&place).filter(|had| !had.is_empty() && value.is_empty()) else {
+                    continue;
                 };
-                if is_emptied && !is_explained && !place.is_word {
-                    warnings
-                        .push(format!("`{name}.{}.{}` had a value and becomes empty", place.key, place.name));
+                let emptied = format!("`{name}.{}.{}` had a value and becomes empty", place.key, place.name);
+                let is_reported = before.is_some_and(|before| value_of(before, &place.name).is_some())
+                    && used.contains_key(&place.name)
+                    && value_of(used, &place.name).is_none();
+                match unset {
+                    _ if is_reported => {}
+                    Some((unset, _)) if names_a_secret(&place.name) || has_login(had) => {
+                        out.refusals.push(format!(
+                            "{emptied}, and {unset} is not set: {KEPT}. If it is meant to be empty, write `{unset}=` in \
+                             the .env"
+                        ));
+                    }
+                    _ => warnings.push(emptied),
                 }
             }
         }
         warnings
+    }
+}
+
+/// The value of a variable, unless it is empty.
+fn value_of<'v>(variables: &'v BTreeMap<String, UsedVariable>, name: &str) -> Option<&'v str> {
+    match variables.get(name)? {
+        UsedVariable::Set(value) if !value.is_empty() => Some(value),
+        _ => None,
     }
 }

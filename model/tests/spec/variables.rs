@@ -112,3 +112,28 @@ fn a_home_that_an_earlier_version_has_declared_is_asked_too() {
         "~ apps.wiki.${DB_PASSWORD}  (it may have had a value and is not set now, so it becomes empty)";
     assert!(out.needs_consent() && out.to_string().contains(line), "{out}");
 }
+
+#[test]
+fn a_password_is_also_known_by_its_url_and_when_it_was_spelled_out_before() {
+    let refusals = |before: (&str, &str), after: &str| {
+        let read = |(environment, dotenv): (&str, &str)| {
+            let files = |path: &str| match path {
+                "wiki/compose.yaml" => {
+                    Ok(format!("services: {{ a: {{ image: x, environment: {{ {environment} }} }} }}"))
+                }
+                "wiki/.env" => Ok(dotenv.to_string()),
+                _ => Err("it is not there".to_string()),
+            };
+            parse_with_variables(HOME, "home.yaml", &BTreeMap::new(), &files).unwrap()
+        };
+        let ((old, _, before), (new, _, now)) = (read(before), read((after, "")));
+        let mut out = difference(Some(&old), &new, &State::default());
+        FormerDeclaration { spec: &old, variables: Some(&before) }.guard_variables(&new, &now, &mut out);
+        out.refusals.len()
+    };
+    assert_eq!(refusals(("DB_PASSWORD: hunter2", ""), "DB_PASSWORD: $DB_PASSWORD"), 1);
+    assert_eq!(refusals(("DB_PASSWORD: hunter2", ""), "DB_PASSWORD: $OTHER"), 1);
+    assert_eq!(refusals(("URL: $URL", "URL=pg://me:hunter2@db"), "URL: $URL"), 1);
+    assert_eq!(refusals(("DB_PASSWORD: hunter2", ""), "DB_PASSWORD: ''"), 0);
+    assert_eq!(refusals(("TITLE: wiki", ""), "TITLE: $TITLE"), 0);
+}
