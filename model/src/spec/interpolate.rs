@@ -1,6 +1,7 @@
 //! Compose's `${VAR}` in values.
 
 use super::diagnostics::{Findings, Place};
+use super::sealed_text::HIDDEN;
 use super::yaml_tree::{Node, Value};
 use std::collections::BTreeMap;
 
@@ -33,6 +34,13 @@ pub(super) fn expand_counted(
 pub(super) fn interpolate(node: &mut Node, env: &BTreeMap<String, String>, findings: &mut Findings) {
     match &mut node.value {
         Value::Null => {}
+        Value::Text(text)
+            if text.strip_suffix(HIDDEN).is_some_and(|name| name.is_empty() || name.ends_with('=')) =>
+        {
+            findings
+                .error(node.place, "a witness has printed this file, and has left this value out")
+                .help("run `thermidor home-yaml` on a radiator");
+        }
         Value::Text(text) if text.contains('$') => match expand_counted(text, env, findings) {
             Ok(expanded) => {
                 findings.variables.note(text, env, &expanded.unset);

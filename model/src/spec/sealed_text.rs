@@ -8,14 +8,19 @@ use std::collections::BTreeMap;
 pub(super) const SEALED_TEXT_START: &str =
     "# The variables of this file are sealed; only a radiator can print them. ";
 
-/// Stands for a value. `apply` refuses it, so such a copy can't replace a password.
-const HIDDEN: &str = "${SEALED:?print this file on a radiator}";
+/// Stands for a value. The reader refuses it, so such a copy can't replace a password.
+pub(super) const HIDDEN: &str = "(sealed)";
+
+/// The keys of a service or an app whose values are sealed.
+const KEYS: [&[&str]; 5] =
+    [&["environment"], &["build", "args"], &["command"], &["entrypoint"], &["healthcheck", "test"]];
 
 pub fn is_sealed_text(text: &str) -> bool {
     text.starts_with(SEALED_TEXT_START)
 }
 
-/// `None` if the text spells out no variable. It is empty if a value can't be cut out, such as one of several lines.
+/// `None` if the text spells out no sealed value. Comments go too, since they often have former passwords. The result is
+/// empty if a value can't be cut out, such as one of several lines.
 pub(super) fn without_variables(text: &str) -> Option<String> {
     let values = spelled_out(text).filter(|values| !values.is_empty())?;
     let mut rest = text.to_owned();
@@ -25,21 +30,33 @@ pub(super) fn without_variables(text: &str) -> Option<String> {
             rest.replace_range(span, &serde_json::Value::from(name + HIDDEN).to_string());
         }
     }
+    let rest: String = rest.lines().flat_map(|line| [without_comment(line), "\n"]).collect();
     Some(if spelled_out(&rest).is_some_and(|left| left.is_empty()) { rest } else { String::new() })
 }
 
-/// The values in an `environment:` other than `secret:NAME` and `${NAME}`; each with its `NAME=`, if it is in a list.
+fn without_comment(line: &str) -> &str {
+    let begins = |(at, _): &(usize, &str)| *at == 0 || line[..*at].ends_with(char::is_whitespace);
+    line.match_indices('#').find(begins).map_or(line, |(at, _)| line[..at].trim_end())
+}
+
+/// The values under [`KEYS`] other than `secret:NAME` and `${NAME}`; each with its `NAME=`, if it is written so.
 fn spelled_out(text: &str) -> Option<BTreeMap<Place, String>> {
     let root = yaml_tree::parse(text, &mut Findings::default())?;
     let owners = ["apps", "services"].into_iter().flat_map(|key| below(&root, Some(key)));
-    let environments = owners.flat_map(|all| below(all, None)).flat_map(|it| below(it, Some("environment")));
     let mut values = BTreeMap::new();
-    for all in environments {
-        let lines = if let Value::List(lines) = &all.value { lines.as_slice() } else { &[] };
-        for (node, is_line) in lines.iter().map(|it| (it, true)).chain(below(all, None).map(|it| (it, false)))
-        {
+    for (owner, path) in owners.flat_map(|all| below(all, None)).flat_map(|it| KEYS.map(|path| (it, path))) {
+        let Some(all) = path.iter().try_fold(owner, |node, key| below(node, Some(key)).next()) else {
+            continue;
+        };
+        let are_variables = KEYS[..2].contains(&path);
+        let (nodes, have_names): (Vec<&Node>, bool) = match &all.value {
+            Value::Map(entries) => (entries.iter().map(|(_, node)| node).collect(), false),
+            Value::List(lines) => (lines.iter().collect(), are_variables),
+            _ => (vec![all], are_variables),
+        };
+        for node in nodes {
             let Value::Text(written) = &node.value else { continue };
-            let name_end = if is_line { written.find('=').map(|at| at + 1) } else { Some(0) };
+            let name_end = if have_names { written.find('=').map(|at| at + 1) } else { Some(0) };
             let Some((name, value)) = name_end.map(|end| written.split_at(end)) else { continue };
             values.extend((!is_reference(value)).then(|| (node.place, name.to_owned())));
         }

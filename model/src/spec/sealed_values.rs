@@ -124,8 +124,9 @@ impl HomeSpec {
                 )
             }));
         }
-        for (name, radiator) in &self.radiators {
-            if has_login(&json_of(radiator)) {
+        let radiators = self.radiators.iter().map(|(name, radiator)| (name.as_str(), json_of(radiator)));
+        for (name, stored) in radiators.chain([("the home's sensors", json_of(&self.heating))]) {
+            if has_login(&stored) {
                 warnings.push(format!(
                     "a witness can read the password in a URL of {name}: use `token: secret:NAME` if the device takes one"
                 ));

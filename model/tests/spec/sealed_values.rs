@@ -78,6 +78,8 @@ fn home_yaml_itself_is_sealed_if_it_spells_out_a_variable() {
         ("apps: { a: { environment: { PW: hunter2 } } }", true),
         ("apps: { a: { environment: { PW: \"${PW:-hunter2}\" } } }", true),
         ("services: { a: { environment: [ PW=hunter2 ] } }", true),
+        ("services: { a: { environment: PW=hunter2 } }", true),
+        ("services: { a: { command: [ serve, hunter2 ], build: { args: { PW: hunter2 } } } }", true),
         ("services: { a: { environment: [ \"PW=secret:pw\", TZ ] } }", false),
         ("x-all: &all { environment: { PW: hunter2 } }\napps: { a: { <<: *all } }", true),
         ("apps: { a: { environment: { PW: \"secret:pw\", TZ: \"${TZ}\" } }, b: ./b }", false),
@@ -96,7 +98,7 @@ fn home_yaml_itself_is_sealed_if_it_spells_out_a_variable() {
 fn a_witness_has_the_rest_of_the_text_and_cannot_apply_it() {
     let shown = |environment: &str| {
         let mut text = format!(
-            "home: maison # été\nradiators: {{ salon: {{ heats: room, power: 250 }} }}\nx-pw: &pw hunter2\n\
+            "home: maison # été: hunter0\nradiators: {{ salon: {{ heats: room, power: 250 }} }}\nx-pw: &pw hunter2\n\
              services:\n  a:\n    image: n\n    environment:\n      {environment}\n      Z: *pw\n"
         );
         SealedValues::take(&mut text, &mut home("a"), &[1; 32]);
@@ -105,10 +107,10 @@ fn a_witness_has_the_rest_of_the_text_and_cannot_apply_it() {
     };
     for line in ["PW: hunter2", "PW: 'hunter''2' # mine", "PW: \"hunter2\"", "PW: 1234\n      B: hunter3"] {
         let text = shown(line);
-        assert!(text.contains("home: maison # été\n") && text.contains("PW: \"${SEALED"), "{text}");
+        assert!(text.contains("home: maison\n") && text.contains("PW: \"(sealed)\""), "{text}");
         let read =
             thermidor_model::spec::parse(&text, "home.yaml", &BTreeMap::new(), &|_| Err(String::new()));
-        assert!(read.unwrap_err().render(false).contains("print this file on a radiator"));
+        assert!(read.unwrap_err().render(false).contains("a witness has printed this file"));
     }
     for line in [
         "PW: |\n        hunter1\n        hunter2",
