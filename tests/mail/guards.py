@@ -1,9 +1,10 @@
-"""A sender that runs into its limit, and one that delivers by MTA-STS. See programs.py."""
+"""A sender that runs into its limit, one that delivers by MTA-STS, and a reader that idles. See programs.py."""
 
+import contextlib
 import smtplib
 import ssl
 
-from programs import DOMAIN, ROOT, STRANGER, arrived, as_person, eventually, letter, look_up, main, run
+from programs import DOMAIN, ROOT, STRANGER, arrived, as_person, eventually, letter, look_up, mailbox, main, run
 
 POLICY = f"https://mta-sts.{DOMAIN}/.well-known/mta-sts.txt"
 
@@ -21,6 +22,19 @@ def send_to_two(code: str) -> None:
         except smtplib.SMTPDataError as refusal:
             answer = refusal.smtp_code
     assert answer == int(code), answer
+
+
+def idle_until_reset() -> None:
+    """Waits in IMAP IDLE, and sends nothing by which it could notice that the server is gone."""
+    imap = eventually("a login", lambda: mailbox("marie"))
+    imap.select()
+    imap.send(b"a IDLE\r\n")
+    assert imap.readline().startswith(b"+")
+    print("idling", flush=True)
+    imap.sock.settimeout(None)
+    with contextlib.suppress(ConnectionResetError):
+        while imap.readline():
+            pass
 
 
 def deliver_by_policy(host: str) -> None:

@@ -10,7 +10,7 @@ use std::process::{Command, Stdio};
 use std::time::Instant;
 use thermidor_lab::command::output;
 use thermidor_lab::home::Home;
-use thermidor_lab::{Lab, Options, home_images, switch};
+use thermidor_lab::{Lab, Options, Radiator, home_images, switch};
 
 pub const MAIL: &str = "mail";
 const FILES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/mail");
@@ -191,13 +191,23 @@ impl ProviderHome {
 
     /// Cuts the power of mail's radiator until mail runs elsewhere.
     pub fn pull_plug(&self) -> Result<()> {
+        let active = self.active_to_unplug()?;
+        active.power_off()?;
+        self.power_on_after_failover(active)
+    }
+
+    /// Mail's radiator, once that is not the one on which commands are run, and the others have all mail.
+    pub fn active_to_unplug(&self) -> Result<&Radiator> {
         if radiator_of(&self.home, MAIL)?.name() == RADIATORS[0] {
             self.move_mail()?;
         }
         wait_until_whole(&self.home, MAIL)?;
         let active = radiator_of(&self.home, MAIL)?;
         println!("  {} loses its power", active.name());
-        active.power_off()?;
+        Ok(active)
+    }
+
+    pub fn power_on_after_failover(&self, active: &Radiator) -> Result<()> {
         let elsewhere =
             self.home.wait(120, "a failover", |s| s.runs_on(MAIL).is_some_and(|on| on != active.name()));
         active.power_on()?;

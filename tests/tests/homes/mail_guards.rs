@@ -3,6 +3,9 @@
 
 use crate::mail_upkeep::END_CERTIFICATE;
 use anyhow::{Context, Result, ensure};
+use std::io::{BufRead, BufReader};
+use std::process::Stdio;
+use std::time::Instant;
 use thermidor_lab::command::output;
 use thermidor_lab::switch;
 use thermidor_tests::homes::apps::{eventually, radiator_of};
@@ -50,6 +53,20 @@ fn short_password(home: &ProviderHome) -> Result<()> {
     Ok(())
 }
 
+/// The reader ends only when its connection is reset.
+fn pull_plug_under_idle_reader(home: &ProviderHome) -> Result<()> {
+    let active = home.active_to_unplug()?;
+    let mut reader =
+        home.client_command("guards.py", &["idle_until_reset"], 120).stdout(Stdio::piped()).spawn()?;
+    let said = BufReader::new(reader.stdout.take().context("its output")?).lines().next().transpose()?;
+    ensure!(said.as_deref() == Some("idling") && reader.try_wait()?.is_none(), "the reader does not idle");
+    active.power_off()?;
+    let (cut, ended) = (Instant::now(), reader.wait()?);
+    println!("  the IDLE session ended {:.1} s after the power cut", cut.elapsed().as_secs_f64());
+    ensure!(ended.success(), "the IDLE session was not reset: {ended}");
+    home.power_on_after_failover(active)
+}
+
 fn limit(home: &ProviderHome) -> Result<()> {
     home.add_setting("send_limit: 3")?;
     eventually("the limit in the container", || {
@@ -58,7 +75,7 @@ fn limit(home: &ProviderHome) -> Result<()> {
         Ok(radiator_of(&home.home, "mail")?.run("docker", &grep)?)
     })?;
     home.client("guards.py", &["send_to_two", "250"])?;
-    home.pull_plug()?;
+    pull_plug_under_idle_reader(home)?;
     home.client("guards.py", &["send_to_two", "421"])?;
     eventually("a mailed event", || {
         let events = home.home.lab.radiator(RADIATORS[0])?.thermidor(&["events", "-o", "json"], 30)?.stdout;
