@@ -73,7 +73,7 @@ fn apply(
 ) -> Result<(), CommandError> {
     let mut proposal = Proposal::of(paths, file, read(file)?, consent.keep_overrides)?;
     proposal.show(&[]);
-    let updates = ChangedImages::shown(&proposal.state, &proposal.spec, images)?;
+    let updates = proposal.changed_images(images)?;
     if consent.dry_run {
         return proposal.ensure_not_refused();
     }
@@ -163,7 +163,9 @@ impl Proposal {
         let keys = certificates::read_keys(file, &text, &spec)?;
         let kept_sources = if is_witness(paths) { None } else { kept_sources(paths, &state)? };
         if state.declared.as_mut().is_some_and(|declared| declared.spec.assume_values_of(&spec)) {
-            eprintln!("warning: a witness can't see whether the value of a variable or a command changes");
+            eprintln!(
+                "warning: a witness can't see or apply a changed variable or command: do that on a radiator"
+            );
         }
         if state.members.values().any(|member| member.role == Role::Witness) {
             spec.unsealed_passwords(&variables).iter().for_each(|words| eprintln!("warning: {words}"));
@@ -217,6 +219,11 @@ impl Proposal {
         self.spec.exposure_warnings(self.state.spec()).iter().for_each(|words| eprintln!("warning: {words}"));
         self.blocked_ports().iter().for_each(|words| eprintln!("warning: {words}"));
         self.difference.refusals.iter().for_each(|words| eprintln!("! {words}"));
+    }
+
+    /// Says what happens to the services whose images it changes.
+    pub fn changed_images(&self, args: &ChangedImageArgs) -> Result<ChangedImages, CommandError> {
+        ChangedImages::shown(&self.state, &self.spec, args)
     }
 
     /// New ports that another program has on this machine. `status` shows those of all radiators later.

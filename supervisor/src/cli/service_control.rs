@@ -56,7 +56,8 @@ pub fn main(paths: &Paths, verb: ServiceVerb) -> Result<(), CommandError> {
             eprintln!("{}", needless.unwrap_or_else(|| starts(&name)));
         }
         ServiceVerb::Restart { name } => {
-            let waits = would_wait(paths, &name);
+            let home = client::ask_for(paths, &Request::Status).ok();
+            let waits = home.and_then(|home| would_wait(&home, &name));
             if let Some(why) = &waits {
                 eprintln!("warning: {why}");
                 if std::io::stdin().is_terminal() && !confirmed(&format!("Stop {name} anyway?"))? {
@@ -91,11 +92,10 @@ fn starts(service: &ServiceName) -> String {
     format!("{service} starts. `thermidor status` shows where.")
 }
 
-/// Why a running service could not start again at once, if that can be found out.
-fn would_wait(paths: &Paths, service: &ServiceName) -> Option<String> {
-    let home: HomeStatus = client::ask_for(paths, &Request::Status).ok()?;
-    let line = home.services.into_iter().find(|line| line.name == service.as_str())?;
-    (line.state == "runs" && line.ready.is_empty()).then(|| {
+/// Why a running service could not start again at once.
+fn would_wait(home: &HomeStatus, service: &ServiceName) -> Option<String> {
+    let line = home.services.iter().find(|line| line.name == service.as_str())?;
+    (home.quorum && line.active.is_some() && line.ready.is_empty()).then(|| {
         format!("no radiator is ready to start {service} again: `thermidor explain {service}` says why")
     })
 }
@@ -151,4 +151,18 @@ async fn wait_until_stopped(paths: &Paths, service: &ServiceName) -> Result<(), 
 pub fn misplaced_verb(verb: &str, name: Option<&str>) -> CommandError {
     let hint = format!("to {verb} a service, run `thermidor service {verb} {}`", name.unwrap_or("NAME"));
     CommandError { exit: 2, ..CommandError::new(format!("there is no command `{verb}`")).with_hint(hint) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use thermidor_model::testing::{mail, serving_home};
+
+    #[test]
+    fn a_restart_warns_only_if_no_radiator_could_start_the_service() {
+        let mut home = HomeStatus { quorum: true, ..HomeStatus::of(&serving_home(3, 1), None) };
+        assert!(would_wait(&home, &mail()).unwrap().contains("no radiator is ready"));
+        home.services[0].ready.push("cave".into());
+        assert_eq!(would_wait(&home, &mail()), None);
+    }
 }

@@ -43,14 +43,23 @@ pub struct UpdateArgs {
     output: Output,
 }
 
+const WAIT_DEFAULT: &str = "1m";
+const TIMEOUT_DEFAULT: &str = "10m";
+
 #[derive(Debug, Args)]
 pub struct UpdateLimits {
     /// How long the new version must stay healthy.
-    #[arg(long, value_name = "DURATION", default_value = "1m")]
+    #[arg(long, value_name = "DURATION", default_value = WAIT_DEFAULT)]
     wait: String,
     /// How long the new version may take to become healthy.
-    #[arg(long, value_name = "DURATION", default_value = "10m")]
+    #[arg(long, value_name = "DURATION", default_value = TIMEOUT_DEFAULT)]
     timeout: String,
+}
+
+impl Default for UpdateLimits {
+    fn default() -> Self {
+        Self { wait: WAIT_DEFAULT.into(), timeout: TIMEOUT_DEFAULT.into() }
+    }
 }
 
 impl UpdateLimits {

@@ -2,6 +2,7 @@
 
 use crate::api::sources::{SOURCES_MAX_BYTES, SourceFiles};
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
 use thermidor_model::spec::HomeSpec;
 
 /// A script may apply several times while an update waits.
@@ -10,7 +11,7 @@ const EARLIER_MAX: usize = 3;
 #[derive(Serialize, Deserialize)]
 pub struct KeptSources {
     last: AppliedFiles,
-    /// The newest first, each with its text of home.yaml. The last one's text is in the state.
+    /// The most needed first, each with its text of home.yaml. The last one's text is in the state.
     earlier: Vec<(AppliedFiles, String)>,
 }
 
@@ -30,9 +31,14 @@ impl KeptSources {
         Self { last: AppliedFiles { declaration: hash_of(opened), sources }, earlier: Vec::new() }
     }
 
-    /// Keeps what was there before too, as far as it fits. `text` is that of its last `apply`.
-    pub fn add_earlier(&mut self, before: Self, text: String) {
-        self.earlier = [(before.last, text)].into_iter().chain(before.earlier).take(EARLIER_MAX).collect();
+    /// Keeps what was there before too, as far as it fits, and above all the files of the declaration that is in force.
+    /// `text` is that of the last `apply`.
+    pub fn add_earlier(&mut self, before: Self, text: String, in_force: &HomeSpec) {
+        let in_force = hash_of(in_force);
+        self.earlier = [(before.last, text)].into_iter().chain(before.earlier).collect();
+        self.earlier.sort_by_key(|(files, _)| files.declaration != in_force);
+        let mut seen = BTreeSet::new();
+        self.earlier.retain(|(files, _)| seen.len() < EARLIER_MAX && seen.insert(files.declaration.clone()));
         let fits = |it: &Self| serde_json::to_vec(it).is_ok_and(|json| json.len() <= SOURCES_MAX_BYTES);
         while !fits(self) && self.earlier.pop().is_some() {}
     }
@@ -45,5 +51,30 @@ impl KeptSources {
             Some((files, text)) if !is_wanted(&self.last) => (files.sources, Some(text)),
             _ => (self.last.sources, None),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use thermidor_model::testing::{home_spec, mail};
+
+    fn version(tag: u32) -> (HomeSpec, SourceFiles) {
+        let mut spec = home_spec(1);
+        spec.services.get_mut(&mail()).unwrap().image = Some(format!("mail:{tag}"));
+        (spec, SourceFiles { name: tag.to_string(), ..SourceFiles::default() })
+    }
+
+    #[test]
+    fn the_files_of_the_version_that_runs_outlast_any_number_of_failed_ones() {
+        let (running, sources) = version(0);
+        let mut kept = KeptSources::new(&running, sources.clone());
+        for tag in 1..10 {
+            let (failing, its_sources) = version(tag);
+            let before = std::mem::replace(&mut kept, KeptSources::new(&failing, its_sources));
+            kept.add_earlier(before, format!("text {}", tag - 1), &running);
+        }
+        assert_eq!(kept.earlier.len(), EARLIER_MAX);
+        assert_eq!(kept.of(&running), (sources, Some("text 0".into())));
     }
 }

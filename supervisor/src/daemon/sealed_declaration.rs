@@ -76,11 +76,11 @@ impl SealedDeclaration {
             let ways_back = state.ways_back(spec);
             ways_back.iter().for_each(|former| values.keep(&earlier, former));
             if let (Some(kept), Some(declared), false) = (&mut kept, &state.declared, ways_back.is_empty())
-                && let Some(before) = self.kept(state)?
+                && let Some((before, (in_force, _))) = self.kept(state)?.zip(self.opened(state))
             {
                 let mut text = declared.text.clone();
                 earlier.open_text(&mut text);
-                kept.add_earlier(before, text);
+                kept.add_earlier(before, text, &in_force.spec);
             }
             let mut clear = Vec::new();
             if !values.is_empty() {

@@ -58,6 +58,7 @@ impl<'a> HomeFile<'a> {
             return Err(CommandError::new(text).with_hint("run it again"));
         }
         let draft = Draft::of(file, text)?;
+        let updates = proposal.changed_images(&Default::default())?;
         let copies = std::mem::take(&mut proposal.copies);
         carry_out(paths, proposal, text, secrets)?;
         if let Some((login, password)) = drawn(secrets) {
@@ -66,7 +67,7 @@ impl<'a> HomeFile<'a> {
         }
         draft.save()?;
         print_step(&format!("declared, and written to {name}"));
-        copies.run(paths)
+        updates.follow(paths, || copies.run(paths))
     }
 }
 

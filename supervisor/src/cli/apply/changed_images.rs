@@ -11,7 +11,7 @@ use thermidor_model::spec::HomeSpec;
 use thermidor_model::update::UpdateOrder;
 use thermidor_model::{ServiceName, State};
 
-#[derive(Debug, Args)]
+#[derive(Debug, Default, Args)]
 pub struct ChangedImageArgs {
     /// Wait for a changed image to prove healthy, and go back if it does not; the default on a terminal.
     #[arg(long)]
