@@ -37,22 +37,20 @@ impl LimitRefusal {
     /// The event, unless it is too late for one. Its key is the same on every radiator, and no other refusal has it.
     pub fn event(&self, service: &ServiceName, now_ms: UnixMs) -> Option<MailEvent> {
         let Self { account, at_ms, limit, client } = self;
-        let (what, remedy) = match client {
-            Some(client) => (format!("a message of {account} from {client} was refused"), "change it"),
-            None => (
-                format!("what the Sieve script of {account} sends goes into its folder `Not sent` for now"),
-                "change it and the script",
+        let text = match client {
+            Some(client) => format!(
+                "{service}: a message of {account} from {client} was refused, because the account may write to only \
+                 {limit} recipients an hour. If its owner did not send that much, the password is stolen: change it, and \
+                 look through `thermidor mail queue`. Otherwise raise `send_limit` in home.yaml"
+            ),
+            None => format!(
+                "{service}: the Sieve script of {account} has forwarded or answered {limit} messages in an hour, so \
+                 further ones stay in its folder `Not sent`. If its owner did not write that script, the password is \
+                 stolen: change both. Otherwise raise `send_limit` in home.yaml"
             ),
         };
-        (now_ms.abs_diff(*at_ms) < REPORTED_FOR_MS).then(|| MailEvent {
-            weight: Weight::Mail,
-            key: format!("send-limit/{service}/{account}/{at_ms}"),
-            text: format!(
-                "{service}: {what}, because the account may write to only {limit} recipients an hour. If its owner did \
-                 not send that much, the password is stolen: {remedy}, and look through `thermidor mail queue`. Otherwise \
-                 raise `send_limit` in home.yaml"
-            ),
-        })
+        let key = format!("send-limit/{service}/{account}/{at_ms}");
+        (now_ms.abs_diff(*at_ms) < REPORTED_FOR_MS).then_some(MailEvent { weight: Weight::Mail, key, text })
     }
 }
 

@@ -117,6 +117,7 @@ async fn a_sieve_script_forwards_up_to_the_limit_and_loses_no_message() {
     config.files.extend(people.files().unwrap().into_iter().chain(closed_relay()));
     let ip = serve(&stage, &config).await;
     let mut stranger = Sender::connect(SocketAddr::new(ip, 25), None).await.unwrap();
+    stranger.send("EHLO client.example").await.unwrap();
     let is_queued = async |wanted: &str| {
         let count = "postqueue -j | grep -oE '\"address\": \"[a-z]+' | cut -d'\"' -f4 | sort | xargs";
         until(&stage, wanted, async || shell(&stage, count).await.trim() == wanted).await;
@@ -142,6 +143,8 @@ async fn a_sieve_script_forwards_up_to_the_limit_and_loses_no_message() {
         "for name in marie paul; do doveadm mailbox status -u $name messages INBOX 'Not sent' | sort; done";
     let kept = "INBOX messages=0\nNot sent messages=1\nINBOX messages=3\nNot sent messages=1";
     assert_eq!(shell(&stage, folders).await.trim(), kept);
+    let kept = shell(&stage, "doveadm fetch -u marie hdr mailbox 'Not sent'").await;
+    assert!(kept.contains("X-Not-Sent-To: far@elsewhere.example"), "{kept}");
     assert!(shell(&stage, "doveadm mailbox list -s -u marie").await.contains("Not sent"));
     assert_eq!(send(&mut log_in(ip, &paper, MARIE).await, 2).await, TAKEN, "her own count is untouched");
 }
