@@ -253,7 +253,10 @@ impl Update {
             if self.applied.is_some() { ". The next `apply` of the same files tries again" } else { "" };
         match self.stage {
             UpdateStage::Fetching if self.applied.is_some() => {
-                format!("{service} is being updated: its new version waits for the images and for a snapshot")
+                format!(
+                    "{service} is being updated: its new version waits for the images and for a snapshot. `thermidor \
+                     update {service} --cancel` keeps the old version"
+                )
             }
             UpdateStage::Fetching => {
                 format!("{service} is being updated: the radiators get the new images while it runs")

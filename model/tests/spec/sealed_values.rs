@@ -129,7 +129,7 @@ fn a_witness_sees_every_change_but_that_of_a_sealed_value() {
         difference(Some(&old), new, &State::default()).to_string()
     };
     let mut new = home("b");
-    assert_eq!(changes(&new), "nothing changes");
+    assert_eq!(changes(&new), "nothing changes\n");
     new.services.get_mut("notes").unwrap().environment.remove("MODE");
     assert!(changes(&new).contains("MODE"), "{}", changes(&new));
 }

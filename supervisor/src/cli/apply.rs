@@ -164,7 +164,7 @@ impl Proposal {
         let kept_sources = if is_witness(paths) { None } else { kept_sources(paths, &state)? };
         if state.declared.as_mut().is_some_and(|declared| declared.spec.assume_values_of(&spec)) {
             eprintln!(
-                "warning: a witness can't see or apply a changed variable or command: do that on a radiator"
+                "warning: a witness can't see whether a variable or a command has changed, and applies nothing: run this on a radiator"
             );
         }
         if state.members.values().any(|member| member.role == Role::Witness) {

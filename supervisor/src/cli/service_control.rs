@@ -6,7 +6,6 @@ use crate::api::status::HomeStatus;
 use crate::api::{CommandError, Request, client};
 use crate::paths::Paths;
 use clap::Subcommand;
-use std::io::IsTerminal;
 use std::time::Duration;
 use thermidor_model::{RadiatorName, ServiceName, State};
 use tokio::signal::unix::{SignalKind, signal};
@@ -57,19 +56,18 @@ pub fn main(paths: &Paths, verb: ServiceVerb) -> Result<(), CommandError> {
         }
         ServiceVerb::Restart { name } => {
             let home = client::ask_for(paths, &Request::Status).ok();
-            let waits = home.and_then(|home| would_wait(&home, &name));
-            if let Some(why) = &waits {
+            if let Some(why) = home.and_then(|home| would_wait(&home, &name)) {
                 eprintln!("warning: {why}");
-                if std::io::stdin().is_terminal() && !confirmed(&format!("Stop {name} anyway?"))? {
-                    return Err(CommandError::new("nothing was changed"));
+                if !confirmed(&format!("Stop {name} anyway?"))? {
+                    eprintln!(
+                        "{name} was not restarted. `thermidor service stop {name}` stops it in any case."
+                    );
+                    return Ok(());
                 }
             }
             let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
             runtime.map_err(refused)?.block_on(restart(paths, &name))?;
-            match waits {
-                Some(_) => eprintln!("{name} has stopped, and starts once a radiator is ready for it."),
-                None => eprintln!("{}", starts(&name)),
-            }
+            eprintln!("{}", starts(&name));
         }
         ServiceVerb::AcceptFolders { name } => {
             let changes: Vec<String> = client::ask_for(paths, &Request::AcceptFolders { app: name.clone() })?;
@@ -95,7 +93,7 @@ fn starts(service: &ServiceName) -> String {
 /// Why a running service could not start again at once.
 fn would_wait(home: &HomeStatus, service: &ServiceName) -> Option<String> {
     let line = home.services.iter().find(|line| line.name == service.as_str())?;
-    (home.quorum && line.active.is_some() && line.ready.is_empty()).then(|| {
+    (["runs", "sick"].contains(&line.state.as_str()) && line.ready.is_empty()).then(|| {
         format!("no radiator is ready to start {service} again: `thermidor explain {service}` says why")
     })
 }
@@ -160,7 +158,9 @@ mod tests {
 
     #[test]
     fn a_restart_warns_only_if_no_radiator_could_start_the_service() {
-        let mut home = HomeStatus { quorum: true, ..HomeStatus::of(&serving_home(3, 1), None) };
+        let mut home = HomeStatus::of(&serving_home(3, 1), None);
+        assert_eq!(would_wait(&home, &mail()), None, "nothing is known of it");
+        home.services[0].state = "runs".into();
         assert!(would_wait(&home, &mail()).unwrap().contains("no radiator is ready"));
         home.services[0].ready.push("cave".into());
         assert_eq!(would_wait(&home, &mail()), None);

@@ -155,7 +155,17 @@ fn who_waits_gets_the_way_of_update(home: &Home) -> Result<()> {
     write_project(home, &["app", "cron"], "mistyped")?;
     let told = home.expect_refusal_on("salon", &apply)?;
     assert!(told.contains("notes was not updated, and is as before"), "{told}");
-    assert_eq!((running()?, start_count(home)?), (containers, before));
+    assert_eq!((&running()?, start_count(home)?), (&containers, before));
+
+    home.apply(HOME_YAML)?;
+    eventually("the tag that can't be had", || {
+        ensure!(home.run_here(&["status"])?.contains("`thermidor update notes --cancel`"), "not yet");
+        ensure!(home.run_here(&["service", "ls", "-o", "json"])?.contains(r#""ready": []"#), "it is ready");
+        Ok(())
+    })?;
+    home.run_here(&["service", "restart", "notes"])?;
+    assert_eq!(running()?, containers, "a script has stopped it");
+    home.run_here(&["update", "notes", "--cancel"])?;
 
     write_project(home, &["app", "cron"], "bad")?;
     let told = home.expect_refusal_on("salon", &apply)?;
