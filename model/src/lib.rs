@@ -21,6 +21,7 @@ pub mod heat;
 pub mod host_needs;
 pub mod image_name;
 pub mod invariants;
+mod known_since;
 pub mod lease;
 pub mod mail;
 pub mod name;
@@ -48,5 +49,6 @@ pub mod voters;
 mod weight;
 
 pub use command::{Command, Outcome, Proposal, Refusal};
+pub use known_since::KnownSince;
 pub use name::{NodeId, RadiatorName, ReplicaId, ServiceName, SnapshotName, VolumeName};
 pub use state::State;

@@ -2,8 +2,8 @@
 
 use crate::app_start::PartReport;
 use crate::folder_look::FolderLook;
+use crate::known_since::KnownSince;
 use crate::name::{NodeId, ServiceName, UnixMs, VolumeName};
-use crate::placement::KnownSince;
 use crate::replica::ResyncMode;
 use crate::spec::{PartName, ServiceSpec};
 use serde::{Deserialize, Serialize};
@@ -291,3 +291,13 @@ pub struct LeaseGrant {
     /// The leader's wall clock.
     pub at_ms: UnixMs,
 }
+
+/// How often an instance may crash before another radiator is tried.
+pub const CRASHES_MAX: u32 = 5;
+
+/// After so long without an answer from the container engine, a service leaves a radiator although its container still
+/// runs there, ms. An upgrade of the engine takes less, and must move nothing.
+pub const ENGINE_AWAY_MAX_MS: u64 = 60_000;
+
+/// The same for a service whose container has ended meanwhile, ms.
+pub const ENGINE_RESTART_MAX_MS: u64 = 10_000;

@@ -1,5 +1,8 @@
 //! Numbers as people read them.
 
+use jiff::Timestamp;
+use thermidor_model::name::UnixMs;
+
 /// A size in the largest unit that fits.
 pub fn bytes(n: u64) -> String {
     const UNITS: [&str; 5] = ["B", "KiB", "MiB", "GiB", "TiB"];
@@ -10,4 +13,9 @@ pub fn bytes(n: u64) -> String {
         unit += 1;
     }
     if unit == 0 { format!("{n} B") } else { format!("{value:.1} {}", UNITS[unit]) }
+}
+
+/// A time from the home's state; `None` if no calendar can represent it.
+pub fn timestamp(ms: UnixMs) -> Option<Timestamp> {
+    Timestamp::from_millisecond(i64::try_from(ms).ok()?).ok()
 }

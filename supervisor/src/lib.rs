@@ -10,22 +10,26 @@ mod advice;
 pub mod api;
 mod app_data;
 pub mod cli;
-mod clock;
 mod context_files;
 pub mod daemon;
 pub mod element;
 pub mod filler;
+mod filler_floors;
 pub(crate) mod format;
 pub mod guard;
+mod kit_connection;
 pub mod mail_notifications;
 mod membership;
 pub mod mqtt;
 pub mod paths;
 pub mod priority;
+pub mod processes;
 pub mod program;
 pub mod replaced_program;
 pub mod sensor;
 mod systemd;
 #[cfg(test)]
 mod testing;
+mod ticks;
 mod upgrade;
+

@@ -4,10 +4,10 @@
 
 use clap::Parser;
 use std::process::ExitCode;
-use thermidor_supervisor::{cli, program};
+use thermidor_supervisor::{cli, processes, program};
 
 fn main() -> ExitCode {
     let arguments = cli::Cli::parse();
     program::begin();
-    program::end(cli::main(arguments).map(|()| ExitCode::SUCCESS))
+    program::end(cli::main(arguments, processes::run).map(|()| ExitCode::SUCCESS))
 }

@@ -11,10 +11,10 @@ use std::time::{Duration, Instant};
 use thermidor_model::spec::{FillerSpec, SecretName};
 use thermidor_model::testing::home_spec;
 use thermidor_services::docker::{Engine, EngineConfig};
+use thermidor_supervisor::sensor::Measured;
 use thermidor_supervisor::element::Switch;
 use thermidor_supervisor::filler::{Filler, Filling, Wanted};
 use thermidor_supervisor::paths::Paths;
-use thermidor_supervisor::sensor::Measured;
 
 const THERMIDOR: &str = env!("CARGO_BIN_EXE_thermidor");
 const PATIENCE: Duration = Duration::from_secs(60);

@@ -200,11 +200,11 @@ fn the_ends_of_a_part_are_counted_while_it_runs_again() {
 fn crashes_count_for_a_move_if_no_part_works() {
     let mut tried = TriedApp::of([("web", part(Restart::Always, &[]))]);
     tried.obey();
-    for _ in 0..crate::placement::CRASHES_MAX {
+    for _ in 0..crate::telemetry::CRASHES_MAX {
         assert_eq!(tried.decide().crashes, 0);
         tried.crash("web");
     }
-    assert_eq!(tried.decide().crashes, crate::placement::CRASHES_MAX);
+    assert_eq!(tried.decide().crashes, crate::telemetry::CRASHES_MAX);
 }
 
 #[test]

@@ -81,16 +81,18 @@ mod tests {
     use super::*;
     use crate::build_contexts::FILES_FROM;
     use crate::command::Proposal;
-    use crate::testing::{declare, done, joined};
+    use crate::spec::{BuildSpec, ServiceSpec};
+    use crate::testing::{declare, done, home_spec, joined};
 
     /// A home.yaml with a build, and its context of several pieces.
     fn built() -> (HomeSpec, BTreeMap<String, SharedBytes>) {
-        let text = "home: maison\nradiators: { salon: { heats: room, power: 250 } }\nservices: { web: { build: site } }";
-        let mut spec =
-            crate::spec::parse(text, "home.yaml", &BTreeMap::new(), &|_| Err("gone".into())).unwrap().0;
         let bytes: Vec<u8> = (0..12 * PIECE_BYTES + 7).map(|at| (at % 251) as u8).collect();
         let hash = blake3::hash(&bytes).to_hex().to_string();
-        spec.services.get_mut("web").unwrap().build.as_mut().unwrap().hash = Some(hash.clone());
+        let (context, dockerfile) = ("site".into(), "Dockerfile".into());
+        let build = BuildSpec { context, dockerfile, args: BTreeMap::new(), hash: Some(hash.clone()) };
+        let mut spec = home_spec(1);
+        spec.services
+            .insert("web".parse().unwrap(), ServiceSpec { build: Some(build), ..ServiceSpec::bare() });
         (spec, [(hash, bytes.into())].into())
     }
 

@@ -10,7 +10,6 @@ mod feasible;
 mod floating_address;
 mod heat_move;
 mod host_folders;
-mod known_since;
 mod members;
 mod rank;
 mod replicas;
@@ -20,7 +19,6 @@ mod view;
 mod volume_change;
 
 pub use floating_address::moves_with_address;
-pub use known_since::KnownSince;
 pub use rank::{Rank, worth_w};
 pub use replicas::replica_id;
 pub use requests::{MoveObstacle, confined_services, move_obstacle};
@@ -46,16 +44,6 @@ pub const UNREACHABLE_MAX_MS: u64 = 10_000;
 
 /// An active that loses its lease again within this time is replaced by another radiator, ms.
 pub const REPEATED_LOSS_MS: u64 = 30_000;
-
-/// How often an instance may crash before another radiator is tried.
-pub const CRASHES_MAX: u32 = 5;
-
-/// After so long without an answer from the container engine, a service leaves a radiator although its container still
-/// runs there, ms. An upgrade of the engine takes less, and must move nothing.
-pub const ENGINE_AWAY_MAX_MS: u64 = 60_000;
-
-/// The same for a service whose container has ended meanwhile, ms.
-pub const ENGINE_RESTART_MAX_MS: u64 = 10_000;
 
 /// After so long a service, or the floating address, leaves a radiator on which a port is not open, ms. A restart of the
 /// ingress takes less, and must move nothing.

@@ -5,8 +5,8 @@ use super::heat_move::{REST_DAYS, Restraint, restraint};
 use super::rank::{rank, ranks, worth_on};
 use super::view::{View, within};
 use super::{
-    AVOID_MS, Action, CRASHES_MAX, ENGINE_AWAY_MAX_MS, PORT_BLOCKED_MAX_MS, Plan, RankedRadiator, Reason,
-    explanation, failover, requests, volume_change,
+    AVOID_MS, Action, PORT_BLOCKED_MAX_MS, Plan, RankedRadiator, Reason, explanation, failover, requests,
+    volume_change,
 };
 use crate::command::{ActivationReason, Command};
 use crate::host_needs::tie;
@@ -14,7 +14,7 @@ use crate::name::{NodeId, ServiceName};
 use crate::spec::ServiceSpec;
 use crate::state::{Phase, Service};
 use crate::superseded::NewerGeneration;
-use crate::telemetry::{LeaseState, Readiness};
+use crate::telemetry::{CRASHES_MAX, ENGINE_AWAY_MAX_MS, LeaseState, Readiness};
 
 /// A service and what the decision about it depends on.
 pub(super) struct ServiceCase<'a> {

@@ -1,14 +1,11 @@
 //! `comfort:` of a radiator.
 
-use super::day_spans;
 use super::diagnostics::{Findings, Place};
 use super::fields::{Fields, duration, fahrenheit_hint, from_fahrenheit, number, temperature};
 use super::yaml_tree::Node;
-use super::{ComfortSpan, ComfortSpec, Heats, RadiatorHeating};
+use super::{ComfortSpan, ComfortSpec, Heats, RadiatorHeating, day_spans};
+use crate::spec::ROOM_MAX_C;
 use std::ops::RangeInclusive;
-
-/// No room is heated further, °C.
-pub const ROOM_MAX_C: f64 = 30.0;
 
 /// Allowed targets of a room, °C: from frost protection to a hot bathroom.
 const ROOM_C: RangeInclusive<f64> = 5.0..=ROOM_MAX_C;

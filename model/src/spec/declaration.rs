@@ -248,7 +248,7 @@ pub struct ServiceSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lan: Option<bool>,
     /// Whether it has a network of its own instead of the engine's default bridge. No key of home.yaml:
-    /// [`HomeSpec::separate_networks`] sets it.
+    /// `separate_networks` sets it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub own_network: bool,
     /// Set for an entry of `apps:`. Its containers are described here; of the fields above it has only `heat`, `place`,
@@ -559,3 +559,6 @@ pub struct SmtpSpec {
     pub user: Option<String>,
     pub password: Option<SecretName>,
 }
+
+/// Port of a vault, to which friends' homes connect.
+pub const VAULT_PORT: u16 = 7746;

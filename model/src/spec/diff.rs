@@ -12,9 +12,9 @@ mod sites;
 mod value_text;
 mod volumes;
 
-pub use apps::unknown_apps;
+use crate::spec::older_members::unknown_apps;
 pub use heating::unknown_to_a_member;
-pub use mail_refusals::unknown_mail_features;
+pub use networks::separate_networks;
 
 use super::units::{clock_text, duration_text, exact_size_text, size_text};
 use super::{BackupSpec, Heats, HomeSpec, PortSpec, RadiatorSpec, RecipeSpec, ServiceSpec};

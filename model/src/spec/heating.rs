@@ -183,3 +183,6 @@ pub struct RoomSpec {
     /// Heat of people and appliances, W.
     pub gains_w: f64,
 }
+
+/// No room is heated further, °C.
+pub const ROOM_MAX_C: f64 = 30.0;

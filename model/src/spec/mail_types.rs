@@ -114,3 +114,29 @@ impl super::MailSpec {
         std::iter::once(&self.domain).chain(&self.features.domains).map(String::as_str)
     }
 }
+
+/// The mailbox to which the mail probe sends its test messages; no account may have this name.
+pub const PROBE_ACCOUNT: &str = "thermidor-probe";
+
+/// A domain as it is used; `None` if the text is not a valid domain.
+pub fn mail_domain(given: &str) -> Option<String> {
+    let given = given.trim().trim_end_matches('.').to_ascii_lowercase();
+    let label_good = |l: &str| {
+        (1..=63).contains(&l.len())
+            && !l.starts_with('-')
+            && !l.ends_with('-')
+            && l.chars().all(|c| c.is_ascii_alphanumeric() || c == '-')
+    };
+    let sound = given.len() <= 253 && given.contains('.') && given.split('.').all(label_good);
+    sound.then_some(given)
+}
+
+/// Whether a mail account can have this name, the part of its address before the `@`.
+pub fn is_account_name(given: &str) -> bool {
+    let good = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || matches!(c, '.' | '-' | '_');
+    (1..=64).contains(&given.len())
+        && given.chars().all(good)
+        && given.starts_with(|c: char| c.is_ascii_alphanumeric())
+        && !given.ends_with('.')
+        && !given.contains("..")
+}

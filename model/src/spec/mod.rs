@@ -3,9 +3,11 @@
 mod addition;
 mod air;
 mod app;
+mod app_paths;
 mod app_types;
 mod backup;
 mod backup_checks;
+mod bare_service;
 mod build;
 mod certificate_file;
 mod comfort;
@@ -26,13 +28,17 @@ mod filler;
 mod heat_checks;
 mod heating;
 mod home;
+mod host_folders;
 mod interpolate;
 mod mail;
+mod mail_site_checks;
 mod mail_sites;
 mod mail_types;
 mod masks;
+mod mount_places;
 mod mqtt;
 mod new_keys;
+mod older_members;
 mod ports;
 mod radiator;
 mod recipe;
@@ -45,6 +51,7 @@ mod sensor;
 mod sensor_list;
 mod service;
 mod suggest;
+mod system_paths;
 mod units;
 mod used_variables;
 mod volumes;
@@ -60,35 +67,36 @@ pub use app_types::{
     Dependency, DeviceMapping, DeviceRequestSpec, EngineOptions, Hook, MountSource, Origin, PartMount,
     PartName, PartNetwork, PartSpec, Restart, WebSite,
 };
-pub use comfort::{ROOM_MAX_C, tank_notice, target_refusal};
+pub use comfort::{tank_notice, target_refusal};
 pub(crate) use declaration::is_default;
 pub use declaration::{
     AddressSpec, BuildSpec, CertificateSpec, ComfortSpan, ComfortSpec, EnvValue, HealthSpec, HeatClass,
     Heats, HomeSpec, MailAccountSpec, MailSpec, MountSpec, NotifySpec, OnDegraded, PROBE_EVERY_DEFAULT_S,
     PlaceSpec, PlacementSpec, PortSpec, RadiatorSpec, RecipeSpec, RegistrySpec, SecretName, SensorSpec,
-    ServiceSpec, SmtpSpec, VaultSpec, VaultTermsSpec, VolumeDriver, VolumeSpec, YacySpec,
+    ServiceSpec, SmtpSpec, VAULT_PORT, VaultSpec, VaultTermsSpec, VolumeDriver, VolumeSpec, YacySpec,
 };
 pub use diagnostics::{Notice, Place, Problem, SpecErrors};
-pub use diff::{
-    Change, Difference, Kind, difference, unknown_apps, unknown_mail_features, unknown_to_a_member,
-};
+pub use diff::{Change, Difference, Kind, difference, separate_networks, unknown_to_a_member};
 pub use emptied_variables::FormerDeclaration;
 pub use env_file::parse_env_file;
 pub use heating::{
-    AirMailSpec, AirSpec, ElementSpec, EnergySpec, FillerSpec, HomeHeating, MqttSpec, PriceSpec,
+    AirMailSpec, AirSpec, ElementSpec, EnergySpec, FillerSpec, HomeHeating, MqttSpec, PriceSpec, ROOM_MAX_C,
     RadiatorHeating, RoomSpec, SwitchSpec,
 };
 pub use home::{parse, parse_with_variables};
-pub use mail::{CERTIFICATE_KEYS, PROBE_ACCOUNT, SIEVE_PORT, is_account_name, mail_domain, relay_address};
+pub use mail::{CERTIFICATE_KEYS, SIEVE_PORT, relay_address};
 pub use mail_sites::{MailSite, MailSiteRole};
-pub use mail_types::{DnsProviderSpec, MailDnsSpec, MailFeatures, RelayLogin, RelaySpec, RelayUse};
+pub use mail_types::{
+    DnsProviderSpec, MailDnsSpec, MailFeatures, PROBE_ACCOUNT, RelayLogin, RelaySpec, RelayUse,
+    is_account_name, mail_domain,
+};
 pub use masks::ValueMask;
 pub use new_keys::{NewKey, with_keys, written_keys};
-pub use recipe::VAULT_PORT;
+pub use older_members::{unknown_apps, unknown_mail_features};
 pub use schema::schema;
-pub use sealed_text::is_sealed_text;
+pub use sealed_text::without_variables;
 pub use sealed_values::{
-    SOURCES_SECRET, SealedValues, UnknownPlaceholder, VALUES_SECRET, is_declarations_secret,
+    SOURCES_SECRET, SealedValues, UnknownPlaceholder, VALUES_SECRET, is_declarations_secret, is_sealed_text,
 };
 pub use suggest::{nearest, unknown_name, unknown_name_hint};
 pub use units::{exact_size_text, size_bytes};

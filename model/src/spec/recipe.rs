@@ -4,13 +4,15 @@ use super::certificate_file::certificate_file;
 use super::diagnostics::Findings;
 use super::environment::password;
 use super::fields::{Fields, boolean, items, name as name_of, non_empty_text, size, text};
-use super::mail::{self, mail_domain};
 use super::service::{SpecInputs, choice};
 use super::yaml_tree::{Key, Node, Value};
-use super::{PortSpec, RecipeSpec, VaultSpec, VaultTermsSpec, WEB_DATA, WebSpec, YacySpec};
+use super::{
+    PortSpec, RecipeSpec, VaultSpec, VaultTermsSpec, WEB_DATA, WebSpec, YacySpec, mail, mail_domain,
+};
 use crate::friends::ADDRESSES_MAX;
 use crate::name::HomeName;
 use crate::restore::MAIL_DATA;
+use crate::spec::VAULT_PORT;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// What a recipe fills in where home.yaml sets nothing.
@@ -27,9 +29,6 @@ impl Default for Defaults {
         Self { ports: Vec::new(), volume_path: None, brings_volume: false, stop_grace_s: 10 }
     }
 }
-
-/// Port of a vault, to which friends' homes connect.
-pub const VAULT_PORT: u16 = 7746;
 
 /// Longest address of a vault, bytes.
 const ADDRESS_MAX: usize = 255;

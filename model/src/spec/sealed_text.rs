@@ -4,10 +4,6 @@ use super::diagnostics::{Findings, Place};
 use super::yaml_tree::{self, Node, Value};
 use std::collections::BTreeMap;
 
-/// Such a text's first line. It ends with a hash, and is the placeholder of the whole text.
-pub(super) const SEALED_TEXT_START: &str =
-    "# The variables of this file are sealed; only a radiator can print them. ";
-
 /// Stands for a value. The reader refuses it, so such a copy can't replace a password.
 pub(super) const HIDDEN: &str = "(sealed)";
 
@@ -15,13 +11,9 @@ pub(super) const HIDDEN: &str = "(sealed)";
 const KEYS: [&[&str]; 5] =
     [&["environment"], &["build", "args"], &["command"], &["entrypoint"], &["healthcheck", "test"]];
 
-pub fn is_sealed_text(text: &str) -> bool {
-    text.starts_with(SEALED_TEXT_START)
-}
-
 /// `None` if the text spells out no sealed value. Comments go too, since they often have former passwords. The result is
 /// empty if a value can't be cut out, such as one of several lines.
-pub(super) fn without_variables(text: &str) -> Option<String> {
+pub fn without_variables(text: &str) -> Option<String> {
     let values = spelled_out(text).filter(|values| !values.is_empty())?;
     let mut rest = text.to_owned();
     for (place, name) in values.into_iter().rev() {

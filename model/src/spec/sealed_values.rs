@@ -2,7 +2,6 @@
 //! The state has a placeholder for each, and their table as a secret, so a witness can't read them.
 
 use super::masks::has_login;
-use super::sealed_text::{SEALED_TEXT_START, is_sealed_text, without_variables};
 use super::used_variables::{OF_HOME, UsedVariable, UsedVariables, names_a_secret};
 use super::{BuildSpec, EnvValue, HealthSpec, HomeSpec, MountSource, Origin, PartSpec, ServiceSpec};
 use serde::{Deserialize, Serialize};
@@ -38,24 +37,27 @@ pub struct SealedValues(BTreeMap<String, String>);
 pub struct UnknownPlaceholder;
 
 impl SealedValues {
-    /// Replaces the values by placeholders, and takes the variables out of the text of home.yaml. Under one `key` the
-    /// same value gets the same placeholder, so sealed declarations can be compared.
-    pub fn take(text: &mut String, spec: &mut HomeSpec, key: &[u8; 32]) -> Self {
-        let mut table = BTreeMap::new();
-        let mut seal = |start: &str, owner: &str, value: &mut String| {
-            let hash = blake3::keyed_hash(key, format!("{owner}\0{value}").as_bytes()).to_hex();
-            let placeholder = format!("{start}{}", &hash[..32]);
-            table.insert(placeholder.clone(), std::mem::replace(value, placeholder));
-        };
+    /// Replaces the values by placeholders. Under one `key` the same value gets the same placeholder, so sealed
+    /// declarations can be compared.
+    pub fn take(spec: &mut HomeSpec, key: &[u8; 32]) -> Self {
+        let mut table = Self::default();
         for (name, service) in &mut spec.services {
             let values = service.private_values().into_iter().filter(|(_, value)| !value.is_empty());
-            values.for_each(|(_, value)| seal(PLACEHOLDER_START, name.as_str(), value));
+            values.for_each(|(_, value)| table.seal(PLACEHOLDER_START, name.as_str(), value, key));
         }
-        if let Some(rest) = without_variables(text) {
-            seal(SEALED_TEXT_START, "", text);
-            text.extend(["\n", &rest]);
-        }
-        Self(table)
+        table
+    }
+
+    /// Replaces the text of home.yaml by its placeholder and `public`, which is what a witness may read of it.
+    pub fn take_text(&mut self, text: &mut String, public: &str, key: &[u8; 32]) {
+        self.seal(SEALED_TEXT_START, "", text, key);
+        text.extend(["\n", public]);
+    }
+
+    fn seal(&mut self, start: &str, owner: &str, value: &mut String, key: &[u8; 32]) {
+        let hash = blake3::keyed_hash(key, format!("{owner}\0{value}").as_bytes()).to_hex();
+        let placeholder = format!("{start}{}", &hash[..32]);
+        self.0.insert(placeholder.clone(), std::mem::replace(value, placeholder));
     }
 
     /// Takes over from an earlier table what a service needs that may be declared again.
@@ -107,7 +109,7 @@ impl HomeSpec {
     /// Warnings of the passwords that a witness could still read in this declaration once it is sealed.
     pub fn unsealed_passwords(&self, variables: &UsedVariables) -> Vec<String> {
         let mut sealed = self.clone();
-        SealedValues::take(&mut String::new(), &mut sealed, &[0; 32]);
+        SealedValues::take(&mut sealed, &[0; 32]);
         let has = |stored: &str, value: &str| stored.contains(json_of(&value).trim_matches('"'));
         let mut warnings = Vec::new();
         for (owner, used) in variables {
@@ -237,4 +239,12 @@ impl ServiceSpec {
     pub fn has_variables(&self) -> bool {
         self.values().values().any(|value| !value.is_empty())
     }
+}
+
+/// Such a text's first line. It ends with a hash, and is the placeholder of the whole text.
+pub(super) const SEALED_TEXT_START: &str =
+    "# The variables of this file are sealed; only a radiator can print them. ";
+
+pub fn is_sealed_text(text: &str) -> bool {
+    text.starts_with(SEALED_TEXT_START)
 }

@@ -1,45 +1,15 @@
 //! One entry of `services:`: fields of the Compose Specification, Thermidor's own, and defaults of its recipe.
 
-use super::compose;
 use super::diagnostics::{Findings, Place};
 use super::fields::{Fields, duration, items, name, non_empty_text, number, size, text};
 use super::suggest::{nearest, split_shell};
 use super::yaml_tree::{Key, Node, Value};
-use super::{HealthSpec, HeatClass, MountSpec, PlaceSpec, PortSpec, ServiceSpec};
-use super::{backup, build, environment, mail, ports, recipe, volumes};
+use super::{
+    HealthSpec, HeatClass, MountSpec, PlaceSpec, PortSpec, ServiceSpec, backup, build, compose, environment,
+    mail, ports, recipe, volumes,
+};
 use crate::name::RadiatorName;
 use std::collections::{BTreeMap, BTreeSet};
-
-impl ServiceSpec {
-    /// An entry without any key.
-    pub(crate) fn bare() -> Self {
-        Self {
-            recipe: None,
-            image: None,
-            build: None,
-            command: None,
-            entrypoint: None,
-            environment: BTreeMap::new(),
-            ports: Vec::new(),
-            volumes: Vec::new(),
-            healthcheck: None,
-            user: None,
-            working_dir: None,
-            init: false,
-            memory_max_bytes: None,
-            cpus_max: None,
-            stop_grace_s: recipe::Defaults::default().stop_grace_s,
-            restart: true,
-            heat: HeatClass::Steady,
-            place: PlaceSpec::default(),
-            backup: None,
-            lan: None,
-            own_network: false,
-            app: None,
-            web: Vec::new(),
-        }
-    }
-}
 
 /// What reading a service needs besides the file.
 pub(super) struct SpecInputs<'a> {

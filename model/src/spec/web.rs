@@ -1,16 +1,17 @@
 //! The sites of the whole home: the web server that they bring, the ports that it needs, and their inner ports.
 
 use super::diagnostics::{Findings, Place};
-use super::mail_sites;
 use super::web_sites::{self, SiteDraft};
+use super::web_types::INNER_PORT_FIRST;
 use super::web_types::is_lan_name;
 use super::yaml_tree::{Node, Value};
 use super::{
     AppPort, HomeSpec, MountSpec, OnDegraded, PortSpec, RecipeSpec, ServiceSpec, VolumeDriver, VolumeSpec,
-    WEB_DATA, WEB_HTTP, WEB_HTTPS, WebSite, WebSpec,
+    WEB_DATA, WEB_HTTP, WEB_HTTPS, WebSpec,
 };
 use crate::name::{ServiceName, VolumeName};
-use std::collections::{BTreeMap, BTreeSet};
+use crate::spec::web_types::published;
+use std::collections::BTreeSet;
 
 /// The name of the web server, unless home.yaml declares one.
 const SERVER: &str = "web";
@@ -18,16 +19,13 @@ const SERVER: &str = "web";
 const VOLUME: &str = "web-certificates";
 const VOLUME_BYTES: u64 = 64 << 20;
 
-/// Inner ports lie from here up: above Linux' ports for outgoing connections.
-const INNER_PORT_FIRST: u16 = 61_000;
-
 /// Domains that are usual in a LAN without being reserved for that.
 const PRIVATE_BY_HABIT: [&str; 5] = [".corp", ".fritz.box", ".home", ".localdomain", ".test"];
 
 /// Reads every `web:` of the file into the declaration, and adds what the web server needs.
 pub(super) fn complete(spec: &mut HomeSpec, root: &Node, findings: &mut Findings) {
     let drafts = read_sites(spec, root, findings);
-    let of_mail = mail_sites::add(spec, &drafts, root, findings);
+    let of_mail = crate::spec::mail_site_checks::add(spec, &drafts, root, findings);
     let first_site = drafts.first().map(|draft| draft.place).or(of_mail);
     let Some((server, place)) = server(spec, root, first_site, findings) else { return };
     complete_server(spec, &server, root, place, findings);
@@ -36,7 +34,7 @@ pub(super) fn complete(spec: &mut HomeSpec, root: &Node, findings: &mut Findings
         choose_authorities(settings, &drafts, findings);
         open_to_internet(settings, &drafts, findings);
     }
-    mail_sites::check_authority(spec, root, findings);
+    crate::spec::mail_site_checks::check_authority(spec, root, findings);
     spec.keep_inner_ports(None);
     if spec.sites().any(|(_, site)| site.inner_port == 0) {
         findings
@@ -225,15 +223,6 @@ fn free_ports(spec: &mut HomeSpec, server: &ServiceName, root: &Node, findings: 
     }
 }
 
-/// Each published port, with its part if it is an app's.
-fn published(service: &ServiceSpec) -> Vec<(Option<String>, AppPort)> {
-    let tcp = |port: &PortSpec| AppPort { published: port.published, target: port.target, udp: false };
-    match &service.app {
-        Some(app) => app.ports().map(|(part, port)| (Some(part.clone()), port)).collect(),
-        None => service.ports.iter().map(|port| (None, tcp(port))).collect(),
-    }
-}
-
 fn unpublish(service: &mut ServiceSpec, port: AppPort) {
     service.ports.retain(|other| port.udp || other.published != port.published);
     for part in service.app.iter_mut().flat_map(|app| app.parts.values_mut()) {
@@ -267,40 +256,6 @@ fn open_to_internet(settings: &mut WebSpec, drafts: &[SiteDraft], findings: &mut
                     .help("write `authority: home`: then it answers only the LAN");
             }
             _ => {}
-        }
-    }
-}
-
-impl HomeSpec {
-    /// The service that has `recipe: web`, and its settings.
-    pub fn web_server(&self) -> Option<(&ServiceName, &ServiceSpec, &WebSpec)> {
-        self.services.iter().find_map(|(name, service)| match &service.recipe {
-            Some(RecipeSpec::Web(settings)) => Some((name, service, settings)),
-            _ => None,
-        })
-    }
-
-    /// Every site, with the service or app that it shows.
-    pub fn sites(&self) -> impl Iterator<Item = (&ServiceName, &WebSite)> {
-        self.services.iter().flat_map(|(name, service)| service.web.iter().map(move |site| (name, site)))
-    }
-
-    /// Sets the inner ports. A site keeps the one that it has in `old`; a new one gets the first free one from the hash
-    /// of its name on, or 0 if there is none. The ingress and the web server learn a change at different moments, so a
-    /// port must not pass from one site to another.
-    pub fn keep_inner_ports(&mut self, old: Option<&HomeSpec>) {
-        let mut taken: BTreeSet<u16> =
-            self.services.values().flat_map(published).map(|(_, port)| port.published).collect();
-        let had = old.into_iter().flat_map(|old| old.sites()).map(|(_, site)| (&site.name, site.inner_port));
-        let had: BTreeMap<&String, u16> = had.filter(|(_, port)| !taken.contains(port)).collect();
-        taken.extend(had.values());
-        for site in self.services.values_mut().flat_map(|service| &mut service.web) {
-            let [high, low, ..] = *blake3::hash(site.name.as_bytes()).as_bytes();
-            let first = INNER_PORT_FIRST + u16::from_be_bytes([high, low]) % (u16::MAX - INNER_PORT_FIRST);
-            let free =
-                || (first..=u16::MAX).chain(INNER_PORT_FIRST..first).find(|port| !taken.contains(port));
-            site.inner_port = had.get(&site.name).copied().or_else(free).unwrap_or(0);
-            taken.insert(site.inner_port);
         }
     }
 }

@@ -2,11 +2,10 @@
 
 use super::diagnostics::{Findings, Place};
 use super::fields::{Fields, boolean, non_empty_text, whole};
-use super::mail::mail_domain;
 use super::service::choice;
 use super::web_types::LAN_DOMAINS;
 use super::yaml_tree::{Node, Value};
-use super::{PartName, PartNetwork, ServiceSpec, WebSite};
+use super::{PartName, PartNetwork, ServiceSpec, WebSite, mail_domain};
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 

@@ -1,7 +1,9 @@
 //! The settings of the recipe `web`, and which names belong to a home's own network.
 
+use crate::name::ServiceName;
+use crate::spec::{AppPort, HomeSpec, PortSpec, RecipeSpec, ServiceSpec, WebSite};
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The web server's port for plain HTTP, in its container.
 pub const WEB_HTTP: u16 = 80;
@@ -46,4 +48,50 @@ impl WebSpec {
 
 pub fn is_lan_name(name: &str) -> bool {
     LAN_DOMAINS.iter().any(|domain| name.strip_suffix(domain).is_some_and(|rest| rest.ends_with('.')))
+}
+
+/// Inner ports lie from here up: above Linux' ports for outgoing connections.
+pub(super) const INNER_PORT_FIRST: u16 = 61_000;
+
+/// Each published port, with its part if it is an app's.
+pub(super) fn published(service: &ServiceSpec) -> Vec<(Option<String>, AppPort)> {
+    let tcp = |port: &PortSpec| AppPort { published: port.published, target: port.target, udp: false };
+    match &service.app {
+        Some(app) => app.ports().map(|(part, port)| (Some(part.clone()), port)).collect(),
+        None => service.ports.iter().map(|port| (None, tcp(port))).collect(),
+    }
+}
+
+impl HomeSpec {
+    /// The service that has `recipe: web`, and its settings.
+    pub fn web_server(&self) -> Option<(&ServiceName, &ServiceSpec, &WebSpec)> {
+        self.services.iter().find_map(|(name, service)| match &service.recipe {
+            Some(RecipeSpec::Web(settings)) => Some((name, service, settings)),
+            _ => None,
+        })
+    }
+
+    /// Every site, with the service or app that it shows.
+    pub fn sites(&self) -> impl Iterator<Item = (&ServiceName, &WebSite)> {
+        self.services.iter().flat_map(|(name, service)| service.web.iter().map(move |site| (name, site)))
+    }
+
+    /// Sets the inner ports. A site keeps the one that it has in `old`; a new one gets the first free one from the hash
+    /// of its name on, or 0 if there is none. The ingress and the web server learn a change at different moments, so a
+    /// port must not pass from one site to another.
+    pub fn keep_inner_ports(&mut self, old: Option<&HomeSpec>) {
+        let mut taken: BTreeSet<u16> =
+            self.services.values().flat_map(published).map(|(_, port)| port.published).collect();
+        let had = old.into_iter().flat_map(|old| old.sites()).map(|(_, site)| (&site.name, site.inner_port));
+        let had: BTreeMap<&String, u16> = had.filter(|(_, port)| !taken.contains(port)).collect();
+        taken.extend(had.values());
+        for site in self.services.values_mut().flat_map(|service| &mut service.web) {
+            let [high, low, ..] = *blake3::hash(site.name.as_bytes()).as_bytes();
+            let first = INNER_PORT_FIRST + u16::from_be_bytes([high, low]) % (u16::MAX - INNER_PORT_FIRST);
+            let free =
+                || (first..=u16::MAX).chain(INNER_PORT_FIRST..first).find(|port| !taken.contains(port));
+            site.inner_port = had.get(&site.name).copied().or_else(free).unwrap_or(0);
+            taken.insert(site.inner_port);
+        }
+    }
 }

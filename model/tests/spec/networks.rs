@@ -25,7 +25,7 @@ fn apply(state: &mut State, text: &str) -> Difference {
 fn apply_with(state: &mut State, text: &str, is_terminal: bool) -> (Difference, Option<&'static str>) {
     let mut new = spec(text);
     let mut plan = difference(state.spec(), &new, state);
-    let warning = new.separate_networks(state, &mut plan, is_terminal);
+    let warning = thermidor_model::spec::separate_networks(&mut new, state, &mut plan, is_terminal);
     if plan.refusals.is_empty() {
         let declared = declare(state, new);
         done(state, declared);

@@ -39,8 +39,16 @@ fn home(password: &str) -> HomeSpec {
 }
 
 fn sealed(mut spec: HomeSpec, key: u8) -> (HomeSpec, SealedValues) {
-    let values = SealedValues::take(&mut String::new(), &mut spec, &[key; 32]);
+    let values = SealedValues::take(&mut spec, &[key; 32]);
     (spec, values)
+}
+
+fn seal_text(text: &mut String) -> SealedValues {
+    let mut values = SealedValues::default();
+    if let Some(public) = thermidor_model::spec::without_variables(text) {
+        values.take_text(text, &public, &[1; 32]);
+    }
+    values
 }
 
 #[test]
@@ -86,7 +94,7 @@ fn home_yaml_itself_is_sealed_if_it_spells_out_a_variable() {
     ];
     for (given, is_sealed) in cases {
         let mut text = given.to_string();
-        let values = SealedValues::take(&mut text, &mut home("a"), &[1; 32]);
+        let values = seal_text(&mut text);
         assert_eq!(is_sealed_text(&text), is_sealed, "{given}");
         assert!(!text.contains("hunter2"), "{text}");
         values.open_text(&mut text);
@@ -101,7 +109,7 @@ fn a_witness_has_the_rest_of_the_text_and_cannot_apply_it() {
             "home: maison # été: hunter0\nradiators: {{ salon: {{ heats: room, power: 250 }} }}\nx-pw: &pw hunter2\n\
              services:\n  a:\n    image: n\n    environment:\n      {environment}\n      Z: *pw\n"
         );
-        SealedValues::take(&mut text, &mut home("a"), &[1; 32]);
+        seal_text(&mut text);
         assert!(!text.contains("hunter"), "{text}");
         text
     };

@@ -5,8 +5,8 @@ use super::image_context::{Asset, image};
 use super::{RecipeError, ResolveInputs, compose, demand_volume_at};
 use crate::docker::{BindMount, ContainerSpec, ImageSource};
 use std::collections::BTreeMap;
-use thermidor_model::ServiceName;
 use thermidor_model::spec::{MailSpec, PortSpec, ServiceSpec};
+use thermidor_model::{ServiceName, State};
 
 pub use super::mail_calendars::calendar_files;
 pub use super::mail_config::{
@@ -143,4 +143,10 @@ pub(super) fn resolve(
     plan.capabilities = CAPABILITIES.map(String::from).to_vec();
     plan.read_only_root = true;
     Ok(plan)
+}
+
+/// The authorities that may have signed the certificate which the mail server shows, PEM.
+pub fn mail_authority(state: &State, settings: &MailSpec) -> String {
+    let declared = settings.certificate.as_ref().map_or(&state.authority_pem, |given| &given.chain_pem);
+    format!("{declared}{}", state.acme_chains(settings))
 }

@@ -28,6 +28,6 @@ impl PeerReport {
             ahead_ms: check.ahead_ms,
             blocked: check.blocked_here,
         };
-        Self { now_ms: crate::clock::unix_ms(), peers: checks.into_iter().map(line).collect() }
+        Self { now_ms: thermidor_host::clock::unix_ms(), peers: checks.into_iter().map(line).collect() }
     }
 }

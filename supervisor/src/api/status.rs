@@ -3,12 +3,13 @@
 pub use super::leader_view::LeaderView;
 pub use super::recovery::{KitLine, KitPrint, KitReplaced, RestoreLine};
 use super::scrub::ScrubStatus;
-use crate::clock::{timestamp, unix_ms};
+use crate::format::timestamp;
 pub use apps::{AppLine, PartLine, app_obstacles};
 pub use no_majority::MissingVoters;
 pub use radiators::{RadiatorLine, has_filler};
 use serde::{Deserialize, Serialize};
 pub use snapshots::{SnapshotLine, SnapshotList};
+use thermidor_host::clock::unix_ms;
 use thermidor_model::heat::{Mode, ModeOverride};
 use thermidor_model::mail::home_address::{NO_FLOATING_ADDRESS, lacks_floating_address};
 use thermidor_model::name::UnixMs;

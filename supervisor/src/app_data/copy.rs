@@ -3,11 +3,11 @@
 use super::protocol::{CopyAnswer, CopyOrder};
 use super::sender::{CopyInterrupted, Destination, RECENT_S, send};
 use super::source::{DataSource, SourceSurvey};
-use crate::clock::unix_ms;
 use crate::format::bytes;
 use anyhow::{bail, ensure};
 use std::collections::BTreeSet;
 use std::path::PathBuf;
+use thermidor_host::clock::unix_ms;
 use thermidor_model::ServiceName;
 
 /// How often a pass is made over sources that should be at rest and are not.

@@ -181,7 +181,9 @@ impl Proposal {
             let warnings = former.guard_variables(&spec, &variables, &mut difference);
             warnings.iter().for_each(|words| eprintln!("warning: {words}"));
         }
-        if let Some(words) = spec.separate_networks(&state, &mut difference, std::io::stdin().is_terminal()) {
+        if let Some(words) =
+            spec::separate_networks(&mut spec, &state, &mut difference, std::io::stdin().is_terminal())
+        {
             eprintln!("warning: {words}");
         }
         let copies = folders.copies;

@@ -23,7 +23,7 @@ fn given(spec: &HomeSpec) -> impl Iterator<Item = (&str, &MailSpec, &Certificate
 /// Reads the key files beside home.yaml, and checks that each key fits its certificate, and that the certificate is
 /// valid today and for the server's name. Errors are printed with their line in home.yaml.
 pub fn read_keys(file: &Path, text: &str, spec: &HomeSpec) -> Result<PrivateKeys, CommandError> {
-    let now_ms = crate::clock::unix_ms();
+    let now_ms = thermidor_host::clock::unix_ms();
     let folder = file.parent().map(Path::to_path_buf).unwrap_or_default();
     let mut keys = PrivateKeys::new();
     for (service, mail, given) in given(spec) {

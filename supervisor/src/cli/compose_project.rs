@@ -1,13 +1,12 @@
 //! The Compose project of an app, in the container engine of this machine.
 
 use super::arguments::runtime;
-use super::processes::engine_socket;
 use crate::paths::Paths;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use thermidor_model::spec::{AppSpec, Origin, PartName};
 use thermidor_services::docker::compose_project::{ComposeProject, RanImage};
-use thermidor_services::docker::{Engine, EngineConfig, ImageSource};
+use thermidor_services::docker::{Engine, EngineConfig, ImageSource, usual_socket};
 use tokio::runtime::Runtime;
 
 /// The daemon's engine, unless Docker's own commands are told another one of this machine.
@@ -56,4 +55,9 @@ impl ProjectEngine {
         }
         Ok(all)
     }
+}
+
+/// The container engine's socket: the given one, or the default.
+pub fn engine_socket(named: Option<&str>) -> PathBuf {
+    named.map_or_else(usual_socket, |named| PathBuf::from(named.trim_start_matches("unix://")))
 }

@@ -4,7 +4,6 @@ use super::arguments::{name_here, refused, runtime};
 use super::checks::{own_engine, print_step};
 use super::listen_address::{save_address, saved_address};
 use super::output::confirmed;
-use super::processes;
 use super::system::stop::end_containers;
 use crate::api::status::HomeStatus;
 use crate::api::{CommandError, Request, client, refusal};
@@ -122,7 +121,7 @@ pub fn take_identity(
 ) -> Result<bool, CommandError> {
     if !has_earlier {
         paths.create().map_err(|e| refused(format!("can't create {}: {e}", paths.data.display())))?;
-        let awaited = processes::daemon_is_waiting(paths);
+        let awaited = crate::cli::waiting_daemon::daemon_is_waiting(paths);
         save_address(&paths.data, listen)?;
         return create(&paths.data).map(|()| awaited);
     }

@@ -7,13 +7,13 @@ use crate::api::friends::{FriendInvitation, FriendLine, FriendList, PairedHome, 
 use crate::api::status::VERSION;
 use crate::api::{CommandError, Request, client};
 use crate::cli::output::{Format, Output, confirmed, local_time, print, print_line, table};
-use crate::clock::unix_ms;
 use crate::format::bytes;
 use crate::paths::Paths;
 use clap::Subcommand;
 use serde::Serialize;
 use std::io::IsTerminal;
 use thermidor_backup::pairing::Code;
+use thermidor_host::clock::unix_ms;
 use thermidor_model::name::HomeName;
 
 #[derive(Debug, Subcommand)]

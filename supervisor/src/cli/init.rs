@@ -4,8 +4,8 @@ use crate::api::{CommandError, Request, client};
 use crate::cli::arguments::{duration_s, refused, runtime};
 use crate::cli::checks::{self, clock, firewall, print_obstacle, print_step};
 use crate::cli::earlier_home::{EarlierHome, choose_name, confirm_start_over, take_identity};
+use crate::cli::join_code;
 use crate::cli::listen_address::{choose_address, print_ports, try_address};
-use crate::cli::{join_code, processes};
 use crate::paths::Paths;
 use clap::Args;
 use std::time::{Duration, Instant};
@@ -74,7 +74,11 @@ pub fn init(paths: &Paths, args: InitArgs) -> Result<(), CommandError> {
         thermidor_raft::init(&options).map_err(refused)
     })?;
     print_step(&format!("created the home {home} with {radiator} as its first radiator, at {listen}"));
-    match processes::wait_for_daemon(paths, awaited, "run `thermidor invite` for each further machine") {
+    match crate::cli::waiting_daemon::wait_for_daemon(
+        paths,
+        awaited,
+        "run `thermidor invite` for each further machine",
+    ) {
         Some(words) => eprintln!("{words}"),
         None => invite_the_next(paths),
     }

@@ -6,8 +6,8 @@ use crate::cli::checks::{self, clock, firewall, print_obstacle, print_step};
 use crate::cli::earlier_home::{
     EarlierHome, LocalMembership, choose_name, confirm_start_over, take_identity,
 };
+use crate::cli::join_code;
 use crate::cli::listen_address::{choose_address, is_own_port, print_ports, try_address};
-use crate::cli::{join_code, processes};
 use crate::paths::Paths;
 use clap::Args;
 use std::net::SocketAddr;
@@ -80,7 +80,7 @@ pub fn join(paths: &Paths, args: JoinArgs) -> Result<(), CommandError> {
     })?;
     let role = if witness { " as a witness" } else { "" };
     print_step(&format!("{radiator} has joined the home {}{role}, at {listen}", token.home));
-    match processes::wait_for_daemon(paths, awaited, "see `thermidor status`") {
+    match crate::cli::waiting_daemon::wait_for_daemon(paths, awaited, "see `thermidor status`") {
         Some(words) => {
             clock::check(&[]).print();
             eprintln!("{words}");

@@ -8,7 +8,7 @@ use std::io::ErrorKind;
 use std::net::{SocketAddr, TcpListener};
 use std::path::Path;
 use thermidor_host::durable_file;
-use thermidor_raft::listening_ip;
+use thermidor_raft::{Identity, listening_ip};
 use thermidor_services::ingress::PortHolder;
 
 const FILE: &str = "listen";
@@ -81,4 +81,13 @@ fn cannot_listen(listen: SocketAddr, error: &std::io::Error) -> CommandError {
         }
         _ => CommandError::new(format!("can't listen on {listen}: {error}")),
     }
+}
+
+/// Tries the address and stores it for the daemon, before a machine gets its home.
+pub fn save_listen_address(paths: &Paths, listen: SocketAddr) -> Result<(), CommandError> {
+    if Identity::exists(&paths.data) {
+        return Ok(());
+    }
+    try_address(listen, None)?;
+    save_address(&paths.data, listen)
 }

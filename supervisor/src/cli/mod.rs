@@ -7,7 +7,7 @@ mod backup;
 mod backup_history;
 mod certificates;
 mod checks;
-mod compose_project;
+pub(crate) mod compose_project;
 mod data_copy;
 mod details;
 mod doctor;
@@ -27,13 +27,13 @@ mod kit;
 mod kit_split;
 pub mod lab;
 mod leave;
-mod listen_address;
+pub(crate) mod listen_address;
 mod mail;
 mod mode;
 mod month;
 pub(crate) mod output;
 mod problems;
-mod processes;
+pub(crate) mod process_commands;
 mod question;
 mod radiator_control;
 mod recover;
@@ -52,12 +52,14 @@ mod update;
 mod upgrade;
 mod volume_check;
 mod volume_control;
+pub(crate) mod waiting_daemon;
 mod web;
 
 use crate::api::CommandError;
 use crate::cli::output::Output;
 use crate::paths::{DATA_DEFAULT, Paths};
 use clap::{Args, CommandFactory, Parser, Subcommand};
+use process_commands::{ProcessCommand, RunProcess};
 use std::path::PathBuf;
 use thermidor_model::{RadiatorName, ServiceName, SnapshotName, VolumeName};
 
@@ -264,41 +266,8 @@ enum CliCommand {
         /// Name of the service.
         name: Option<String>,
     },
-    /// Run this radiator's daemon.
-    Run(processes::RunArgs),
-    /// Run the guard, which stops this radiator's services when their lease ends.
-    Guard,
-    /// Run the ingress, which forwards connections to the radiator on which a service runs.
-    Ingress {
-        /// Take the listening sockets of the previous ingress from standard input.
-        #[arg(long, hide = true)]
-        inherit: bool,
-    },
-    /// Install the package that `thermidor upgrade` has sent; the daemon starts it.
-    #[command(hide = true)]
-    InstallPackage {
-        /// Name of this member.
-        member: String,
-    },
-    /// Run the process of one local replica; the daemon starts it.
-    #[command(hide = true)]
-    VolumeProcess(processes::VolumeArgs),
-    /// Run the vault, inside its container.
-    #[command(hide = true)]
-    VaultProcess,
-    /// Abort a volume process that hangs; the volume process starts it.
-    #[command(hide = true)]
-    VolumeWatchdog {
-        /// What to watch, as the volume process describes it.
-        arguments: Vec<std::ffi::OsString>,
-    },
-    /// End filler when the daemon's orders stop; the daemon starts it.
-    #[command(hide = true)]
-    Filler {
-        /// Make plain load.
-        #[arg(long)]
-        load: bool,
-    },
+    #[command(flatten)]
+    Process(ProcessCommand),
     /// Print the completion script of a shell.
     Completions {
         /// Name of the shell.
@@ -450,11 +419,11 @@ enum SecretCommand {
 }
 
 /// Runs the command; the error holds the exit code.
-pub fn main(cli: Cli) -> Result<(), CommandError> {
-    run(&Paths::of(&cli.data), cli.verb)
+pub fn main(cli: Cli, run_process: RunProcess) -> Result<(), CommandError> {
+    run(&Paths::of(&cli.data), cli.verb, run_process)
 }
 
-fn run(paths: &Paths, verb: CliCommand) -> Result<(), CommandError> {
+fn run(paths: &Paths, verb: CliCommand, run_process: RunProcess) -> Result<(), CommandError> {
     match verb {
         CliCommand::Lab(command) => Err(command.hand_over()),
         CliCommand::Doctor(output) => doctor::main(paths, output.format),
@@ -515,16 +484,7 @@ fn run(paths: &Paths, verb: CliCommand) -> Result<(), CommandError> {
         CliCommand::On { radiator } => radiator_control::on(paths, radiator),
         CliCommand::Target { radiator, celsius } => radiator_control::target(paths, radiator, &celsius),
         CliCommand::Mode(args) => mode::main(paths, &args),
-        CliCommand::Run(args) => processes::run(paths, args),
-        CliCommand::Guard => processes::guard(paths),
-        CliCommand::Ingress { inherit } => processes::ingress(paths, inherit),
-        CliCommand::InstallPackage { member } => {
-            crate::upgrade::installer::run(paths, &member).map_err(arguments::refused)
-        }
-        CliCommand::VolumeProcess(args) => processes::volume(paths, args),
-        CliCommand::VaultProcess => processes::vault(),
-        CliCommand::VolumeWatchdog { arguments } => processes::volume_watchdog(&arguments),
-        CliCommand::Filler { load } => crate::filler::process::run(load).map_err(arguments::refused),
+        CliCommand::Process(process) => run_process(paths, process),
         CliCommand::Completions { shell } => {
             let mut text = Vec::new();
             clap_complete::generate(shell, &mut Cli::command(), "thermidor", &mut text);

@@ -4,10 +4,10 @@ use crate::api::status::VERSION;
 use crate::api::{CommandError, Request, client};
 use crate::cli::arguments::moment_ms;
 use crate::cli::output::{Format, Output, local_time, print, print_line};
-use crate::clock::unix_ms;
 use crate::paths::Paths;
 use clap::Args;
 use serde_json::json;
+use thermidor_host::clock::unix_ms;
 use thermidor_model::State;
 use thermidor_model::heat::{Mode, ModeOverride};
 

@@ -2,7 +2,7 @@
 
 use crate::api::CommandError;
 use crate::api::status::{Listing, VERSION};
-use crate::clock::timestamp;
+use crate::format::timestamp;
 use clap::{Args, ValueEnum};
 use comfy_table::{ContentArrangement, Table, presets};
 use serde::Serialize;

@@ -6,10 +6,9 @@ use crate::api::CommandError;
 use crate::cli::arguments::{listen_address, refused};
 use crate::cli::output::print_line;
 use crate::cli::restore::mail_devices;
-use crate::cli::{processes, text_file};
-use crate::clock::unix_ms;
+use crate::cli::text_file;
 use crate::context_files::ContextFiles;
-use crate::daemon::friends::vault_connection::{KitConnector, VaultConnection};
+use crate::kit_connection::{KitConnector, VaultConnection};
 use crate::paths::Paths;
 use clap::Args;
 use std::cell::Cell;
@@ -23,6 +22,7 @@ use thermidor_backup::recovery_kit::{EnteredKit, Friend, Kit};
 use thermidor_backup::restic::{Repository, Restic, ResticError, ResticSettings, Restore, Snapshot};
 use thermidor_backup::transport::{ConnectError, DialError};
 use thermidor_backup::vault::{Folder, VaultClient};
+use thermidor_host::clock::unix_ms;
 use thermidor_model::friends::ADDRESSES_MAX;
 use thermidor_model::name::{HomeName, UnixMs};
 use thermidor_model::spec::VolumeDriver;
@@ -93,11 +93,18 @@ pub fn main(paths: &Paths, args: &RecoverArgs) -> Result<(), CommandError> {
         listen,
         is_asked: std::io::stdin().is_terminal(),
     };
-    let awaited = processes::daemon_is_waiting(paths);
-    processes::save_listen_address(paths, listen)?;
+    let awaited = crate::cli::waiting_daemon::daemon_is_waiting(paths);
+    crate::cli::listen_address::save_listen_address(paths, listen)?;
     let done = crate::cli::arguments::runtime()?.block_on(recover(paths, wanted))?;
     print_line(&done);
-    eprintln!("{}", processes::next_steps(paths, awaited, "run `thermidor invite` for each further machine"));
+    eprintln!(
+        "{}",
+        crate::cli::waiting_daemon::next_steps(
+            paths,
+            awaited,
+            "run `thermidor invite` for each further machine"
+        )
+    );
     Ok(())
 }
 

@@ -367,7 +367,7 @@ pub fn moment_s(text: &str) -> Result<u64, CommandError> {
 /// The same for the start of a period that lasts until now: a day means its beginning.
 fn past_start_s(text: &str) -> Result<u64, CommandError> {
     let start = parse_moment_s(text, jiff::civil::Time::midnight())?;
-    if start > crate::clock::unix_ms() / 1000 {
+    if start > thermidor_host::clock::unix_ms() / 1000 {
         return Err(
             CommandError::new(format!("`{text}` is in the future")).with_hint("give a time in the past")
         );

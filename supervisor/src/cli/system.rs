@@ -4,8 +4,8 @@ mod locations;
 pub(super) mod stop;
 
 use self::locations::Locations;
+use super::compose_project::engine_socket;
 use super::lab;
-use super::processes::engine_socket;
 use crate::api::CommandError;
 use crate::paths::{DATA_DEFAULT, Paths, this_program};
 use clap::{Args, Subcommand};

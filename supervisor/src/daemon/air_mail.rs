@@ -1,7 +1,7 @@
 //! The mails that this radiator's `air.mail` asks for: stale or damp air, a window left open, somebody in the room.
 
 use super::leader::now;
-use crate::clock::within;
+use crate::ticks::within;
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 use thermidor_model::heat::{Air, Mode};

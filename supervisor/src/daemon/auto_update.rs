@@ -4,11 +4,12 @@
 
 use super::command_support::propose_command;
 use super::node::containers::Containers;
-use crate::clock::{tick, unix_ms};
+use crate::ticks::tick;
 use bytes::Bytes;
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::{Duration, Instant};
+use thermidor_host::clock::unix_ms;
 use thermidor_model::auto_update::{
     AutoUpdateChange, Packages, PreparedImage, REBUILD_EVERY_MS, changed_packages, installed_packages,
 };

@@ -2,11 +2,12 @@
 
 use super::no_quorum;
 use crate::api::{CommandError, Reply};
-use crate::clock::{unix_ms, within};
+use crate::ticks::within;
 use anyhow::Context as _;
 use futures::SinkExt;
 use serde_json::{Value, json};
 use std::time::Duration;
+use thermidor_host::clock::unix_ms;
 use thermidor_model::name::UnixMs;
 use thermidor_model::state::Volume;
 use thermidor_model::timing::CLOCKS_APART_MAX_MS;

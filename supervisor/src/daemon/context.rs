@@ -3,15 +3,17 @@
 
 use super::backups::{Backups, Holds};
 use super::build_contexts::BuildContexts;
+use super::friends::vault_config;
 use super::image_handover::ImageHandover;
 use super::leader::Leader;
-use super::mail::MailParts;
-use super::node::container_specs::ContainerSpecs;
+use super::mail::{MailConfigs, MailParts};
+use super::node::container_specs::{ContainerSpecs, WriteFiles};
 use super::node::containers::Containers;
 use super::node::guard_client::GuardConnection;
 use super::node::lease_page::GuardLeasePage;
 use super::node::observed::{AppRuns, SharedObserved};
-use super::restores::Restores;
+use super::node::web_config;
+use super::restores::{self, Restores};
 use super::updates::Updates;
 use super::upgrade::Upgrades;
 use super::volumes::Volumes;
@@ -19,6 +21,7 @@ use crate::paths::Paths;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
+use thermidor_model::spec::RecipeSpec;
 use thermidor_raft::Node;
 use thermidor_services::docker::{Engine, EngineConfig};
 
@@ -51,12 +54,23 @@ pub struct Context {
     pub build_contexts: BuildContexts,
     pub images: Arc<ImageHandover>,
     pub updates: Updates,
+    mail_configs: MailConfigs,
+}
+
+/// Each feature writes the files of its recipe.
+fn recipe_files(node: Node, mail: MailConfigs) -> Arc<WriteFiles> {
+    Arc::new(move |state, name, recipe, folder| match recipe {
+        RecipeSpec::Mail(settings) => mail.write_mail_config(state, name, settings, folder),
+        RecipeSpec::Vault(settings) => vault_config::write(&node, state, name, settings, folder),
+        RecipeSpec::Web(_) => web_config::write(&node, state, folder),
+        RecipeSpec::Yacy(_) => Ok(()),
+    })
 }
 
 impl Context {
     pub fn mail(&self) -> MailParts {
-        let Self { node, paths, engine, shared, containers, .. } = self.clone();
-        MailParts { node, paths, engine, shared, specs: containers.specs }
+        let Self { node, paths, engine, shared, mail_configs, .. } = self.clone();
+        MailParts { node, paths, engine, shared, configs: mail_configs }
     }
 
     pub fn new(options: RunOptions, node: Node) -> anyhow::Result<Self> {
@@ -66,7 +80,9 @@ impl Context {
         let shared = SharedObserved::default();
         shared.lock().apps = AppRuns::load(&paths.run);
         let build_contexts = BuildContexts::new(node.clone(), &paths);
-        let specs = ContainerSpecs::new(node.clone(), paths.clone(), build_contexts.clone());
+        let mail_configs = MailConfigs::new(node.clone(), paths.clone());
+        let write_files = recipe_files(node.clone(), mail_configs.clone());
+        let specs = ContainerSpecs::new(node.clone(), paths.clone(), build_contexts.clone(), write_files);
         let sealed = specs.sealed.clone();
         let engine = engine.with_mask(move || sealed.mask());
         let volumes = Volumes::new(node.id(), paths.clone(), shared.clone(), node.state());
@@ -80,7 +96,9 @@ impl Context {
             guard: GuardConnection::new(paths.run.clone(), shared.clone()),
             page: Arc::new(GuardLeasePage::new(paths.lease_page())),
             shared: shared.clone(),
+            hooks: restores::HOOKS,
         };
+        let mail = mail_configs.clone();
         let backups = Backups {
             node: node.clone(),
             leader: leader.clone(),
@@ -89,6 +107,7 @@ impl Context {
             refused: Arc::default(),
             engine: engine.clone(),
             specs,
+            mail_config: Arc::new(move |state, name, settings| mail.mail_config(state, name, settings)),
             build_contexts: build_contexts.clone(),
             holds: Holds::new(node.clone(), paths.clone(), shared.clone()),
         };
@@ -114,6 +133,7 @@ impl Context {
             build_contexts,
             images,
             updates,
+            mail_configs,
         })
     }
 

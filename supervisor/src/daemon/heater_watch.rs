@@ -4,8 +4,8 @@
 use super::home_keys::open_named;
 use super::node::observed::SharedObserved;
 use super::notifier;
-use crate::clock::{tick, within};
 use crate::element::{ForeignPlug, Switch};
+use crate::ticks::{tick, within};
 use anyhow::Context as _;
 use bytes::Bytes;
 use futures::future::join_all;

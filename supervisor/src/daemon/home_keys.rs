@@ -5,6 +5,12 @@ use thermidor_model::spec::SecretName;
 use thermidor_model::state::{Sealed, State};
 use thermidor_raft::Node;
 
+/// `None` if the secret is not set, or can't be opened here, which is logged.
+pub fn open_if_set(node: &Node, state: &State, name: &SecretName) -> Option<String> {
+    let opened = open(node, &name.0, state.secrets.get(&name.0)?);
+    opened.inspect_err(|e| tracing::warn!("can't open the secret {}: {e:#}", name.0)).ok()
+}
+
 /// The number of the key that seals secrets now.
 fn in_force(node: &Node) -> u64 {
     node.state().borrow().keys.sealed_under

@@ -20,7 +20,7 @@ mod leader;
 mod mail;
 mod mode;
 mod no_quorum;
-mod node;
+pub(crate) mod node;
 mod notifier;
 mod placement_changes;
 mod probes;
@@ -59,7 +59,7 @@ use tracing::{info, warn};
 /// Runs until a signal ends it. Services go on without it for as long as their leases can be renewed.
 pub async fn run(options: RunOptions) -> anyhow::Result<()> {
     options.paths.create().with_context(|| options.paths.data.display().to_string())?;
-    if let Err(e) = crate::filler::throttle_left_over(&options.paths.run) {
+    if let Err(e) = crate::filler_floors::throttle_left_over(&options.paths.run) {
         warn!("the previous daemon's filler may keep its quota: {e:#}");
     }
     let here: Arc<OnceLock<Arc<Context>>> = Arc::default();
@@ -120,6 +120,7 @@ fn start_radiator(tasks: &mut JoinSet<()>, context: Context, thermostat_stop: &T
         build_contexts,
         images,
         updates,
+        ..
     } = context;
     engine.use_supply(images);
     let guard = containers.guard.clone();
@@ -154,7 +155,9 @@ fn start_radiator(tasks: &mut JoinSet<()>, context: Context, thermostat_stop: &T
     let (reports, last_report) = watch::channel(None);
     tasks.spawn(air_mail::run(node.clone(), last_report.clone()));
     tasks.spawn(home_assistant::run(node.clone(), leader.clone(), shared.clone(), last_report));
-    tasks.spawn(node::reporter::run(node, leader, paths.run, shared, thermostat, reports));
+    // The two loops share a task, so a tick wakes one thread.
+    let reporter = node::reporter::run(node, leader, paths.run, shared, thermostat.dial(), reports);
+    tasks.spawn(futures::future::join(thermostat.run(), reporter).map(drop));
 }
 
 /// The requests that this member answers for others, besides consensus.

@@ -1,10 +1,11 @@
 //! Sends mail notifications: the home's events, by one member, and what a radiator has to say without a majority.
 
-use crate::clock::{tick, unix_ms, within};
 use crate::daemon::home_keys::open_named;
 use crate::daemon::leader::Leader;
 use crate::mail_notifications::{self, Digest};
+use crate::ticks::{tick, within};
 use std::time::Duration;
+use thermidor_host::clock::unix_ms;
 use thermidor_model::state::Role;
 use thermidor_model::{Command, NodeId, State};
 use thermidor_raft::Node;

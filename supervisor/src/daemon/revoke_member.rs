@@ -3,8 +3,8 @@
 use super::command_support::{COMMAND_TIMEOUT, member, to_json};
 use crate::api::CommandError;
 use crate::api::status::{RemovedStolenRadiator, VERSION, members_without_keys};
-use crate::clock::within;
 use crate::daemon::leader::Leader;
+use crate::ticks::within;
 use serde_json::Value;
 use std::time::Duration;
 use thermidor_model::mail::acme::ACME_SECRETS;

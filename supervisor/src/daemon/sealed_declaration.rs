@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 use thermidor_model::spec::{
     AppSpec, EnvValue, HomeSpec, SOURCES_SECRET, SealedValues, ServiceSpec, UnknownPlaceholder,
-    VALUES_SECRET, ValueMask, is_declarations_secret,
+    VALUES_SECRET, ValueMask, is_declarations_secret, without_variables,
 };
 use thermidor_model::state::{Declared, Role, Sealed};
 use thermidor_model::{ServiceName, State};
@@ -66,7 +66,10 @@ impl SealedDeclaration {
             let key = home_keys::derive(&self.node, "placeholders of a declaration")?;
             let (earlier, held) = (self.values(state), self.held_by_updates(state, spec));
             let mut kept = sources.map(|sources| KeptSources::new(spec, sources.clone()));
-            let mut values = SealedValues::take(text, spec, &key);
+            let mut values = SealedValues::take(spec, &key);
+            if let Some(public) = without_variables(text) {
+                values.take_text(text, &public, &key);
+            }
             for (name, stored) in held {
                 spec.services.entry(name.clone()).and_modify(|service| {
                     (service.app, service.build) = (stored.app.clone(), stored.build.clone());
@@ -243,7 +246,12 @@ mod tests {
     async fn sealing_what_an_earlier_version_has_declared_changes_no_container() {
         let home = SmallHome::new().await;
         let contexts = BuildContexts::new(home.node.clone(), &home.paths);
-        let specs = ContainerSpecs::new(home.node.clone(), home.paths.clone(), contexts);
+        let specs = ContainerSpecs::new(
+            home.node.clone(),
+            home.paths.clone(),
+            contexts,
+            Arc::new(|_, _, _, _| Ok(())),
+        );
         let hashes = || {
             let app = specs.app_plans()["wiki"].as_ref().unwrap().hash();
             (app, specs.plans()["notes"].as_ref().unwrap().hash())

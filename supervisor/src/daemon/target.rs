@@ -2,8 +2,8 @@
 
 use super::command_support::{propose_command, with_warnings};
 use crate::api::CommandError;
-use crate::clock::unix_ms;
 use serde_json::Value;
+use thermidor_host::clock::unix_ms;
 use thermidor_model::heat::{FROST_C, Mode, target_in_mode};
 use thermidor_model::spec::{Heats, RadiatorSpec, tank_notice, target_refusal};
 use thermidor_model::{Command, RadiatorName, State};

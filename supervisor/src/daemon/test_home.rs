@@ -1,9 +1,9 @@
 //! For tests: a home with one radiator, without the tasks of its daemon.
 
-use crate::clock::within;
 use crate::daemon::recovery_kit::ensure_kit;
 use crate::paths::Paths;
 use crate::testing::Friend;
+use crate::ticks::within;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,8 +1,8 @@
 //! The plug of another radiator, which has fallen silent. It is only ever switched off.
 
 use super::{Plug, Switch};
-use crate::clock::within;
 use crate::mqtt::{Broker, Message};
+use crate::ticks::within;
 use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout_at};

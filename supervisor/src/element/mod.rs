@@ -4,9 +4,9 @@ mod foreign;
 
 pub use foreign::ForeignPlug;
 
-use crate::clock::within;
 use crate::mqtt::{Broker, Link, Login, PublishError, Will};
 use crate::sensor::{SensorError, bearer_header, external};
+use crate::ticks::within;
 use anyhow::Context as _;
 use reqwest::header::{AUTHORIZATION, CONTENT_TYPE, HeaderMap};
 use serde::{Deserialize, Serialize};

@@ -1,10 +1,10 @@
 //! Plugs that follow, fail and are replaced.
 
 use super::{Element, ElementState, ForeignPlug, Plug, Switch, drive};
-use crate::clock::within;
 use crate::mqtt::mosquitto::Mosquitto;
 use crate::mqtt::{Broker, Message};
 use crate::testing::{eventually, http_device};
+use crate::ticks::within;
 use parking_lot::Mutex;
 use std::path::Path;
 use std::sync::Arc;

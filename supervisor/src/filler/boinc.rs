@@ -2,11 +2,11 @@
 //! home.yaml no longer names it. What needs the container engine happens in the background.
 
 use super::feedback::{Appetite, Consumer};
-use super::floors::SILENCE_MAX;
 use super::usage::CpuUsage;
 use super::wanted::Wanted;
+use crate::daemon::node::thermostat_dial::Measured;
+use crate::filler_floors::SILENCE_MAX;
 use crate::paths::Paths;
-use crate::sensor::Measured;
 use anyhow::Context as _;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};

@@ -5,7 +5,6 @@ mod boinc;
 mod child;
 mod elastic;
 mod feedback;
-mod floors;
 mod load;
 mod order;
 pub mod process;
@@ -13,15 +12,14 @@ mod process_stat;
 mod usage;
 mod wanted;
 
-pub use floors::{FloorsWatch, throttle_left_over};
 pub use wanted::{Filling, RunningService, Wanted};
 
+use crate::filler_floors::FloorsFile;
 use crate::paths::Paths;
 use boinc::Boinc;
 use child::{ChildRole, FillerChild};
 use elastic::ElasticServices;
 use feedback::{Appetite, Consumer, Feedback, Moment};
-use floors::FloorsFile;
 use order::FillerOrder;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
@@ -182,7 +180,7 @@ fn given(wanted: &Wanted<'_>, boinc_w: f64, load_w: f64) -> ByClass {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::sensor::Measured;
+    use crate::daemon::node::thermostat_dial::Measured;
     use thermidor_model::spec::SecretName;
     use thermidor_model::testing::home_spec;
 

@@ -1,7 +1,7 @@
 //! What the daemon sends to `thermidor filler`: one line of JSON for each round. The answer is an empty line.
 
-use super::floors::{Floor, SILENCE_MAX};
 use crate::element::Switch;
+use crate::filler_floors::{Floor, SILENCE_MAX};
 use serde::{Deserialize, Serialize};
 use std::path::PathBuf;
 use std::time::Duration;

@@ -1,8 +1,8 @@
 //! `thermidor filler`: obeys the daemon's orders, and ends filler when they stop. The dead man's switch.
 
-use super::floors;
 use super::load::PlainLoad;
 use super::order::FillerOrder;
+use crate::filler_floors;
 use anyhow::{Context as _, bail};
 use std::io::{self, IsTerminal, Write};
 use thermidor_host::durable_file;
@@ -57,7 +57,7 @@ async fn end(order: FillerOrder) -> anyhow::Result<()> {
     if let Some(Err(e)) = order.lease.as_deref().map(durable_file::remove_if_there) {
         failures.push(format!("can't remove BOINC's lease: {e}"));
     }
-    failures.extend(floors::throttle(order.floors));
+    failures.extend(filler_floors::throttle(order.floors));
     if let Some(switch) = order.element
         && let Err(why) = switch.switch_off().await
     {

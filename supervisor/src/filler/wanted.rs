@@ -1,7 +1,7 @@
 //! What the daemon asks of filler, and what it gets.
 
+use crate::daemon::node::thermostat_dial::Measured;
 use crate::element::Switch;
-use crate::sensor::Measured;
 use thermidor_model::ServiceName;
 use thermidor_model::heat::ByClass;
 use thermidor_model::spec::{HomeSpec, RadiatorSpec};

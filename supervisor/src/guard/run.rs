@@ -4,7 +4,7 @@ use super::fence_targets::{FenceRegistry, RegisteredService};
 use super::protocol::{Call, GuardReply, StatusLease, StatusReply};
 use super::socket::{self, PendingCall};
 use super::{GuardOptions, SOCKET_FILE};
-use crate::filler::{FloorsWatch, throttle_left_over};
+use crate::filler_floors::{FloorsWatch, throttle_left_over};
 use std::fmt::Display;
 use std::future::Future;
 use std::io;

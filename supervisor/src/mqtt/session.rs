@@ -3,7 +3,7 @@
 use super::login::Login;
 use super::message::{Link, Message, Will, is_filter, is_match};
 use super::wire::{Incoming, KEEP_ALIVE, LinkError, Wire};
-use crate::clock::within;
+use crate::ticks::within;
 use rumqttc::{Packet, Publish, QoS, Subscribe, SubscribeReasonCode, Unsubscribe};
 use std::collections::BTreeMap;
 use std::io;

@@ -1,7 +1,7 @@
 //! Whether the machine itself forbids heat: a chip near its critical temperature, or a battery that runs down.
 
 use super::sysfs::{attribute, devices, inputs};
-use crate::clock::tick;
+use crate::ticks::tick;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 use tokio::sync::watch;

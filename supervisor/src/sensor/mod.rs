@@ -19,7 +19,8 @@ mod sysfs;
 
 pub(crate) use error::SensorError;
 pub(crate) use headers::bearer_header;
-pub use power::{Measured, PowerMeter};
+pub use crate::daemon::node::thermostat_dial::Measured;
+pub use power::PowerMeter;
 pub use readings::{Readings, Sensors};
 pub use simulated::{CONTROL_FILE, Control, SimulatedRoom};
 

@@ -2,6 +2,7 @@
 //! the declared idle and full power and the share of its cores that is busy. All of it becomes heat.
 
 use super::counter_check::CounterCheck;
+use crate::daemon::node::thermostat_dial::Measured;
 use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -144,23 +145,6 @@ pub struct PowerMeter {
     last_cpu: Option<(Instant, BTreeMap<ServiceName, Duration>)>,
     /// The number of cores, and when they were counted.
     cores: Option<(u32, Instant)>,
-}
-
-/// What a radiator's computing takes, and what is left of its memory and cores.
-#[derive(Debug, Clone, Default, PartialEq)]
-pub struct Measured {
-    /// W
-    pub power_w: f64,
-    /// False at the first measurement, and if it has failed.
-    pub is_known: bool,
-    /// How many cores were busy on average.
-    pub busy_cores: f64,
-    /// The share of each service, W.
-    pub service_w: BTreeMap<ServiceName, f64>,
-    pub memory_free_bytes: u64,
-    pub cores: u32,
-    /// What could not be measured, in words.
-    pub trouble: Option<String>,
 }
 
 #[derive(Debug)]
@@ -312,7 +296,7 @@ impl PowerMeter {
     }
 }
 
-fn memory_free_bytes(path: &Path) -> Result<u64, PowerError> {
+pub(crate) fn memory_free_bytes(path: &Path) -> Result<u64, PowerError> {
     let text = read(path)?;
     let kib = text.lines().find_map(|l| l.strip_prefix("MemAvailable:")?.split_whitespace().next());
     let kib: Option<u64> = kib.and_then(|k| k.parse().ok());

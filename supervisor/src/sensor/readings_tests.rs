@@ -3,7 +3,6 @@
 use super::device_tests::device;
 use super::external::ANSWER_MAX;
 use super::readings::{Readings, Sensors};
-use crate::clock::unix_ms;
 use crate::mqtt::MESSAGE_MAX;
 use crate::mqtt::mosquitto::Mosquitto;
 use crate::testing::{eventually, http_device};
@@ -14,6 +13,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant, SystemTime};
 use tempfile::TempDir;
+use thermidor_host::clock::unix_ms;
 use thermidor_model::heat::Prices;
 use thermidor_model::spec::{
     EnvValue, Heats, HomeHeating, PriceSpec, RadiatorHeating, RadiatorSpec, SecretName, SensorSpec,

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use thermidor_lab::command::until;
 use thermidor_lab::home::{Member, Status};
 use thermidor_lab::radiator::ENGINE;
-use thermidor_model::placement::ENGINE_RESTART_MAX_MS;
+use thermidor_model::telemetry::ENGINE_RESTART_MAX_MS;
 use thermidor_tests::homes::three_radiators::{RADIATORS, RecordHome, SERVICE};
 
 /// A service that exits with code 3 at once.

@@ -1,8 +1,7 @@
 //! Radiators whose container engine does not answer.
 
 use super::fixture::*;
-use crate::placement::ENGINE_AWAY_MAX_MS;
-use crate::telemetry::Readiness;
+use crate::telemetry::{ENGINE_AWAY_MAX_MS, Readiness};
 
 #[test]
 fn a_service_leaves_a_radiator_whose_engine_has_stopped_unless_its_container_still_runs() {

@@ -2,7 +2,7 @@
 
 use super::fixture::*;
 use crate::command::Command;
-use crate::placement::CRASHES_MAX;
+use crate::telemetry::CRASHES_MAX;
 
 #[test]
 fn a_service_that_stays_ended_moves_on_request_but_not_for_crashes_or_heat() {

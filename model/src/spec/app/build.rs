@@ -1,9 +1,9 @@
 //! What a part runs: `image:`, `build:`, or both.
 
 use super::environment::plain_pairs;
-use super::paths::{below, resolve};
 use super::project::ComposeProject;
 use super::values::{child, close, no_effect, pass_over, placed_word, refuse, word};
+use crate::spec::app_paths::{below, resolve};
 use crate::spec::diagnostics::{Findings, Place};
 use crate::spec::fields::Fields;
 use crate::spec::{BuildSpec, PartSpec};

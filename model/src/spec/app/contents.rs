@@ -3,11 +3,11 @@
 use super::entry::{AppEntry, SOCKET_CONSENT};
 use super::mounts::{DraftSource, MountDraft};
 use super::part::PartDraft;
-use super::paths::{below, clean, overlap, resolve};
 use super::project::{ComposeProject, MachinePath};
-use super::system_paths::{PathKind, has_engine_socket, kind_of};
 use super::variables::with_example;
+use crate::spec::app_paths::{below, clean, overlap, resolve};
 use crate::spec::diagnostics::Findings;
+use crate::spec::system_paths::{PathKind, has_engine_socket, kind_of};
 use crate::spec::{Arrival, Content, MountSource, Origin, PartMount, PartName};
 use std::collections::BTreeMap;
 

@@ -2,12 +2,12 @@
 
 use super::entry::AppEntry;
 use super::merge::{SERVICE, merge, remove_reset, unify};
-use super::paths::{parent, resolve};
 use super::project::{ComposeProject, FileScope};
 use super::tree::{as_text, empty_map, entries, get, get_mut, remove, retain, services_mut};
 use super::values::{close, needed_word, placed_words, word};
 use super::variables::{Variables, interpolate, of_process, refuse_secrets, unset_in_source};
 use super::yaml;
+use crate::spec::app_paths::{parent, resolve};
 use crate::spec::diagnostics::{Findings, Place};
 use crate::spec::fields::{Fields, items};
 use crate::spec::service::SpecInputs;

@@ -1,12 +1,12 @@
 //! The items of a part's `volumes:`, in the short and the long form.
 
-use super::paths::{clean, is_rooted};
 use super::project::ComposeProject;
 use super::tree::as_text;
 use super::values::{
     child, close, flag, integer, needed_word, no_effect, pass_over, placed_word, size, word,
 };
 use super::variables::with_example;
+use crate::spec::app_paths::{clean, is_rooted};
 use crate::spec::diagnostics::{Findings, Place};
 use crate::spec::fields::{Fields, items};
 use crate::spec::yaml_tree::Node;

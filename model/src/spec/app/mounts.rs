@@ -1,13 +1,13 @@
 //! `volumes:`, `configs:` and `secrets:` of a part, and the top-level sections that they refer to.
 
 use super::mount_lines::{self, MountKind, MountLine};
-use super::paths::{is_compose_name, resolve};
 use super::project::{ComposeProject, MachinePath};
 use super::tree::{as_text, get};
 use super::values::{
     OVERRIDE_FILE, child, close, external, flag, needed_word, pass_over, placed_word, refuse, word,
 };
 use super::variables::env_value;
+use crate::spec::app_paths::{is_compose_name, resolve};
 use crate::spec::diagnostics::{Findings, Place};
 use crate::spec::fields::{Fields, items, text};
 use crate::spec::yaml_tree::Node;

@@ -1,11 +1,11 @@
 //! The keys of a part that are handed to the engine as they are.
 
 use super::environment::pairs;
-use super::paths::clean;
 use super::project::ComposeProject;
 use super::tree::as_text;
 use super::values::{child, close, flag, integer, needed_word, placed_words, whole_number, word, words};
 use super::variables::Variables;
+use crate::spec::app_paths::clean;
 use crate::spec::diagnostics::Findings;
 use crate::spec::fields::{Fields, items};
 use crate::spec::yaml_tree::Node;

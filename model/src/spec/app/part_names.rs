@@ -1,11 +1,11 @@
 //! Which services of a project run, and what the names mean by which they refer to one another.
 
 use super::entry::AppEntry;
-use super::paths::is_compose_name;
 use super::project::ComposeProject;
 use super::tree::{as_text, entries, get, get_mut, retain};
 use super::values::whole_number;
 use crate::spec::PartName;
+use crate::spec::app_paths::is_compose_name;
 use crate::spec::diagnostics::{Findings, Place};
 use crate::spec::fields::items;
 use crate::spec::suggest::nearest;

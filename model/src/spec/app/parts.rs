@@ -3,12 +3,12 @@
 use super::entry::AppEntry;
 use super::part::{self, PartDraft};
 use super::part_names::PartNames;
-use super::paths::resolve;
 use super::project::ComposeProject;
 use super::tree::{entries, entries_mut};
 use super::values::{child, close, refuse};
 use super::variables::refuse_secrets;
 use super::{contents, load, ports};
+use crate::spec::app_paths::resolve;
 use crate::spec::diagnostics::{Findings, Place};
 use crate::spec::fields::Fields;
 use crate::spec::service::SpecInputs;

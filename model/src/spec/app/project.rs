@@ -1,9 +1,11 @@
 //! A Compose project whose files are merged into one tree, and what each position in it refers to.
 
-use super::paths::{clean, is_compose_name, is_rooted, place_of_relative, place_of_rooted, resolve};
 use super::tree::{empty_map, entries, get};
 use super::variables::{Variables, read_env_text};
 use super::yaml::YamlMarks;
+use crate::spec::app_paths::{
+    clean, is_compose_name, is_rooted, place_of_relative, place_of_rooted, resolve,
+};
 use crate::spec::diagnostics::{Findings, Place};
 use crate::spec::fields::Fields;
 use crate::spec::service::SpecInputs;

@@ -2,13 +2,12 @@
 //! file may put a password from its `.env` anywhere else.
 
 use super::super::{
-    AppPort, AppSpec, Arrival, DeviceMapping, HomeSpec, MountSource, Origin, PartMount, PartSpec, RecipeSpec,
-    ServiceSpec,
+    AppPort, AppSpec, Arrival, DeviceMapping, HomeSpec, MountSource, Origin, PartMount, PartSpec, ServiceSpec,
 };
 use super::{Difference, Kind, backup_text, set, value_text};
 use crate::app_data::is_within;
 use crate::name::ServiceName;
-use crate::state::{APPS_ARE_KNOWN, SAFEGUARDS_ARE_KNOWN, State};
+use crate::state::State;
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -29,37 +28,6 @@ const KEYS: [(&str, &str); 12] = [
     ("stop_grace_s", "stop_grace_period"),
     ("options", ""),
 ];
-
-/// Why apps and web sites can't be used yet, during an upgrade.
-pub fn unknown_apps(new: &HomeSpec, state: &State) -> Option<String> {
-    if state.home.is_none() || state.feature_level >= SAFEGUARDS_ARE_KNOWN {
-        return None;
-    }
-    let first =
-        |has: fn(&ServiceSpec) -> bool| new.services.iter().find(|(_, s)| has(s)).map(|(name, _)| name);
-    let of_safeguards = first(|s| s.app.as_ref().is_some_and(|app| app.sync_writes))
-        .map(|name| format!("apps.{name}.sync_writes"))
-        .or_else(|| {
-            first(|s| s.app.as_ref().is_some_and(|app| !app.shared_paths.is_empty()))
-                .map(|name| format!("apps.{name}.host.shared"))
-        })
-        .or_else(|| {
-            let (name, ..) = new.web_server().filter(|(.., web)| web.auto_update_off)?;
-            Some(format!("services.{name}.settings.auto_update"))
-        });
-    let path = first(|s| s.app.is_some())
-        .map(|name| format!("apps.{name}"))
-        .or_else(|| first(|s| !s.web.is_empty()).map(|name| format!("services.{name}.web")))
-        .or_else(|| {
-            first(|s| matches!(s.recipe, Some(RecipeSpec::Web(_))))
-                .map(|name| format!("services.{name}.recipe"))
-        })
-        .filter(|_| state.feature_level < APPS_ARE_KNOWN)
-        .or(of_safeguards)?;
-    Some(format!(
-        "`{path}`: a radiator with an older version does not know it: upgrade those that `thermidor status` names"
-    ))
-}
 
 /// Adds the changes of all apps, and of services that become apps or were such.
 pub(super) fn of_home(old: Option<&HomeSpec>, new: &HomeSpec, state: &State, out: &mut Difference) {
@@ -309,6 +277,8 @@ fn mounts(
 mod tests {
     use super::super::difference;
     use super::*;
+    use crate::spec::unknown_apps;
+    use crate::state::APPS_ARE_KNOWN;
     use crate::spec::{EnvValue, WebSite};
     use crate::testing::{app_with_contents, declare, done, home_spec, home_with_app, joined, mail};
 

@@ -1,83 +1,10 @@
 //! Settings of mail that only the home's state shows to be wrong.
 
-use super::super::{HomeSpec, MailFeatures, MailSpec, RecipeSpec, nearest};
-use crate::name::ServiceName;
-use crate::state::{MAIL_FEATURES_ARE_KNOWN, MailAccount, SAFEGUARDS_ARE_KNOWN, State};
+use super::super::{HomeSpec, MailFeatures, MailSpec, nearest};
+use crate::spec::older_members::mail_of;
+use crate::spec::unknown_mail_features;
+use crate::state::{MailAccount, State};
 use std::collections::BTreeMap;
-
-fn mail_of(spec: &HomeSpec) -> impl Iterator<Item = (&ServiceName, &MailSpec)> {
-    spec.services.iter().filter_map(|(name, service)| match &service.recipe {
-        Some(RecipeSpec::Mail(settings)) => Some((name, settings)),
-        _ => None,
-    })
-}
-
-/// Why the newer settings of mail can't be used yet, during an upgrade.
-pub fn unknown_mail_features(new: &HomeSpec, state: &State) -> Option<String> {
-    if state.home.is_none() || state.feature_level >= SAFEGUARDS_ARE_KNOWN {
-        return None;
-    }
-    let unknown = |settings: &MailSpec| {
-        let feature = first_new_key(settings).filter(|_| state.feature_level < MAIL_FEATURES_ARE_KNOWN);
-        feature.or_else(|| first_send_limit(&settings.features))
-    };
-    let (name, key) = mail_of(new).find_map(|(name, settings)| Some((name, unknown(settings)?)))?;
-    Some(format!(
-        "`services.{name}.settings.{key}`: a radiator with an older version does not know it: upgrade those that \
-         `thermidor status` names"
-    ))
-}
-
-fn first_send_limit(features: &MailFeatures) -> Option<String> {
-    let own = features.send_limits.keys().next().map(|name| format!("accounts.{name}.send_limit"));
-    features.send_limit.map(|_| "send_limit".to_owned()).or(own)
-}
-
-pub(super) fn first_new_key(settings: &MailSpec) -> Option<String> {
-    let MailFeatures {
-        domains,
-        aliases,
-        catch_all,
-        quota_bytes,
-        quotas,
-        sieve,
-        dkim,
-        spam_filter,
-        relays,
-        dns,
-        pages,
-        acme,
-        calendars,
-        held_by,
-        holds_for,
-        auto_update,
-        send_limit: _,
-        send_limits: _,
-    } = &*settings.features;
-    let used = [
-        ("domains", !domains.is_empty()),
-        ("aliases", !aliases.is_empty()),
-        ("catch_all", !catch_all.is_empty()),
-        ("quota", quota_bytes.is_some()),
-        ("sieve", *sieve),
-        ("dkim", *dkim),
-        ("spam_filter", *spam_filter),
-        ("relay", !relays.is_empty()),
-        ("dns", dns.is_some()),
-        ("pages", *pages),
-        ("certificate", *acme),
-        ("calendars", *calendars),
-        ("held_by", !held_by.is_empty()),
-        ("holds_for", !holds_for.is_empty()),
-        ("auto_update", *auto_update),
-    ];
-    let with_address =
-        settings.accounts.iter().find(|(_, account)| account.aliases.iter().any(|a| a.contains('@')));
-    used.iter()
-        .find_map(|(key, is_used)| is_used.then(|| key.to_string()))
-        .or_else(|| quotas.keys().next().map(|name| format!("accounts.{name}.quota")))
-        .or_else(|| with_address.map(|(name, _)| format!("accounts.{name}.aliases")))
-}
 
 pub(super) fn of_home(new: &HomeSpec, state: &State) -> Vec<String> {
     let mut refusals = Vec::from_iter(unknown_mail_features(new, state));

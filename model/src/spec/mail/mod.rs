@@ -9,7 +9,6 @@ mod relays;
 
 pub use certificate::CERTIFICATE_KEYS;
 pub(super) use holding::check_holding;
-pub use names::{PROBE_ACCOUNT, is_account_name, mail_domain};
 pub use relays::relay_address;
 
 use super::diagnostics::{Findings, Place};

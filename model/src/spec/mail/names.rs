@@ -3,9 +3,7 @@
 use crate::spec::diagnostics::{Findings, Place};
 use crate::spec::fields::non_empty_text;
 use crate::spec::yaml_tree::Node;
-
-/// The mailbox to which the mail probe sends its test messages; no account may have this name.
-pub const PROBE_ACCOUNT: &str = "thermidor-probe";
+use crate::spec::{PROBE_ACCOUNT, is_account_name, mail_domain};
 
 pub(super) fn host_name(node: &Node, path: &str, findings: &mut Findings) -> Option<String> {
     let given = non_empty_text(node, path, findings)?;
@@ -17,29 +15,6 @@ pub(super) fn host_name(node: &Node, path: &str, findings: &mut Findings) -> Opt
             .help("write it as in `example.org`");
     }
     domain
-}
-
-/// A domain as it is used; `None` if the text is not a valid domain.
-pub fn mail_domain(given: &str) -> Option<String> {
-    let given = given.trim().trim_end_matches('.').to_ascii_lowercase();
-    let label_good = |l: &str| {
-        (1..=63).contains(&l.len())
-            && !l.starts_with('-')
-            && !l.ends_with('-')
-            && l.chars().all(|c| c.is_ascii_alphanumeric() || c == '-')
-    };
-    let sound = given.len() <= 253 && given.contains('.') && given.split('.').all(label_good);
-    sound.then_some(given)
-}
-
-/// Whether a mail account can have this name, the part of its address before the `@`.
-pub fn is_account_name(given: &str) -> bool {
-    let good = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || matches!(c, '.' | '-' | '_');
-    (1..=64).contains(&given.len())
-        && given.chars().all(good)
-        && given.starts_with(|c: char| c.is_ascii_alphanumeric())
-        && !given.ends_with('.')
-        && !given.contains("..")
 }
 
 pub(super) fn local_part(given: &str, place: Place, findings: &mut Findings) -> bool {

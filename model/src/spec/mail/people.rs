@@ -1,12 +1,12 @@
 //! Who gets which mail, and how much: `accounts`, `aliases`, `catch_all`, `quota` and `send_limit`.
 
-use super::names::{local_part, mail_domain};
+use super::names::local_part;
 use crate::spec::diagnostics::{Findings, Place};
 use crate::spec::environment::password;
 use crate::spec::fields::{Fields, items, size, text};
 use crate::spec::suggest::nearest;
 use crate::spec::yaml_tree::{Key, Node, Value};
-use crate::spec::{MailAccountSpec, MailFeatures};
+use crate::spec::{MailAccountSpec, MailFeatures, mail_domain};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 

@@ -1,6 +1,6 @@
 //! `relay:`: one server that sends in the home's place, or a list of them.
 
-use super::names::{host_name, mail_domain};
+use super::names::host_name;
 use crate::spec::certificate_file::certificate_file;
 use crate::spec::diagnostics::{Findings, Place};
 use crate::spec::environment::password;
@@ -8,7 +8,7 @@ use crate::spec::fields::{Fields, items, non_empty_text};
 use crate::spec::service::SpecInputs;
 use crate::spec::suggest::nearest;
 use crate::spec::yaml_tree::{Node, Value};
-use crate::spec::{RelayLogin, RelaySpec, RelayUse};
+use crate::spec::{RelayLogin, RelaySpec, RelayUse, mail_domain};
 use std::collections::BTreeSet;
 
 const PORT_DEFAULT: u16 = 587;

@@ -3,10 +3,10 @@
 
 use crate::api::CommandError;
 use crate::cli::update::{UpdateLimits, follow_order, send_order};
-use crate::clock::unix_ms;
 use crate::paths::Paths;
 use clap::Args;
 use std::io::IsTerminal;
+use thermidor_host::clock::unix_ms;
 use thermidor_model::spec::HomeSpec;
 use thermidor_model::update::UpdateOrder;
 use thermidor_model::{ServiceName, State};

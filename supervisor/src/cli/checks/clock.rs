@@ -3,9 +3,9 @@
 use super::Finding;
 use crate::api::peers::PeerLine;
 use crate::cli::output::local_time;
-use crate::clock::unix_ms;
 use crate::paths::this_program;
 use std::time::UNIX_EPOCH;
+use thermidor_host::clock::unix_ms;
 
 const MINUTE_MS: u64 = 60_000;
 const HOUR_MS: u64 = 60 * MINUTE_MS;

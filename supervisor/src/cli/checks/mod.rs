@@ -6,7 +6,7 @@ pub mod clock;
 mod engine;
 pub mod firewall;
 
-use super::processes::engine_socket;
+use super::compose_project::engine_socket;
 use crate::api::peers::PeerReport;
 use crate::api::{Request, client};
 use crate::format::bytes;

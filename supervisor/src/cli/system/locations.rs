@@ -2,7 +2,7 @@
 //! apt nor a shell has them in its environment.
 
 use super::UNITS;
-use crate::cli::processes::engine_socket;
+use crate::cli::compose_project::engine_socket;
 use crate::paths::{DATA_DEFAULT, Paths};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};

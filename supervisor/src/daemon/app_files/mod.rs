@@ -1,9 +1,9 @@
 //! The daemon's side of [`crate::app_data`]: delivers an app's files before it starts, and takes what is copied once.
 
-mod deliver;
+pub(super) mod deliver;
 mod mounted_volume;
 mod receive;
-mod relay;
+pub(super) mod relay;
 
 pub use deliver::{apps_here, deliver, kept_warnings};
 pub use receive::{KIND, answer, tell_restored};

@@ -2,9 +2,9 @@
 
 use super::receive::KIND;
 use crate::app_data::protocol::{CopyAnswer, MESSAGE_MAX, ORDER_MAX};
-use crate::clock::within;
 use crate::daemon::command_support::{ApiConnection, COMMAND_TIMEOUT};
 use crate::daemon::leader::Leader;
+use crate::ticks::within;
 use bytes::Bytes;
 use futures::{SinkExt, StreamExt};
 use thermidor_model::telemetry::Readiness;

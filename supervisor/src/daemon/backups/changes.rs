@@ -7,8 +7,9 @@ use super::wanted::{backup_candidates, home_backup_radiator, records, wanted_bac
 use crate::api::CommandError;
 use crate::api::backup_change::{BackupChange, ChangeRequest};
 use crate::api::backups::StartedTasks;
-use crate::clock::{timestamp, within};
 use crate::daemon::command_support::{ensure_clock_agrees, to_json};
+use crate::format::timestamp;
+use crate::ticks::within;
 use serde_json::Value;
 use std::collections::BTreeSet;
 use std::time::Duration;

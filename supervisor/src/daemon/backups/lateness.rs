@@ -2,10 +2,11 @@
 
 use super::commands::running;
 use super::wanted::{home_backup_radiator, records, wanted_backups};
-use crate::clock::{unix_ms, within};
+use crate::ticks::within;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use thermidor_backup::schedule::{BackupSchedule, JobKey, age_max, summarize};
+use thermidor_host::clock::unix_ms;
 use thermidor_model::Command;
 use thermidor_model::backup::{HOME_EVERY_MS, Subject};
 use thermidor_model::name::{HomeName, UnixMs};

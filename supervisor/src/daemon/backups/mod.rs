@@ -21,11 +21,11 @@ pub(super) use folder_copy::copy_folder;
 pub use holds::Holds;
 pub(super) use wanted::{home_backup_radiator, retry_ms, subjects_at};
 
-use crate::clock::{tick, unix_ms};
 use crate::daemon::build_contexts::BuildContexts;
 use crate::daemon::leader::Leader;
 use crate::daemon::node::container_specs::ContainerSpecs;
 use crate::paths::Paths;
+use crate::ticks::tick;
 use due::ScheduleInputs;
 use queue::BackupQueue;
 use std::collections::BTreeSet;
@@ -33,11 +33,14 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use thermidor_backup::schedule::JobKey;
+use thermidor_host::clock::unix_ms;
 use thermidor_model::name::HomeName;
+use thermidor_model::spec::MailSpec;
 use thermidor_model::state::State;
 use thermidor_model::{NodeId, ServiceName};
 use thermidor_raft::Node;
 use thermidor_services::docker::Engine;
+use thermidor_services::recipe::mail::MailConfig;
 use tokio::sync::Notify;
 use tokio::task::JoinSet;
 use wanted::{declared, service_backers};
@@ -89,6 +92,9 @@ pub async fn run(backups: Backups) {
     }
 }
 
+/// The configuration that a mail service has.
+pub type MailConfigOf = dyn Fn(&State, &ServiceName, &MailSpec) -> anyhow::Result<MailConfig> + Send + Sync;
+
 /// The backups that this radiator makes. Cheap to clone.
 #[derive(Clone)]
 pub struct Backups {
@@ -101,6 +107,7 @@ pub struct Backups {
     /// For test restores.
     pub engine: Engine,
     pub specs: ContainerSpecs,
+    pub mail_config: Arc<MailConfigOf>,
     pub build_contexts: BuildContexts,
     pub holds: Holds,
 }

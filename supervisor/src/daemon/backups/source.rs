@@ -4,13 +4,13 @@
 use super::holds::HoldClaim;
 use super::queue::BackupQueue;
 use super::{Backups, folder_copy};
-use crate::clock::unix_ms;
 use crate::daemon::volumes::write_back;
 use anyhow::Context as _;
 use futures::future::join_all;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
+use thermidor_host::clock::unix_ms;
 use thermidor_model::backup::{BackupMode, Subject};
 use thermidor_model::state::State;
 use thermidor_model::{ServiceName, SnapshotName, VolumeName};

@@ -1,8 +1,8 @@
 //! Which backups the home's state asks for, and which radiator makes each.
 
-use crate::clock::unix_ms;
 use std::collections::{BTreeMap, BTreeSet};
 use thermidor_backup::schedule::{BackupSchedule, JobKey};
+use thermidor_host::clock::unix_ms;
 use thermidor_model::backup::{BackupRecord, BackupSpec, HOME_EVERY_MS, RETRY_DEFAULT_MS, Subject};
 use thermidor_model::friends::Friend;
 use thermidor_model::name::HomeName;

@@ -7,10 +7,10 @@ mod transfer;
 
 use super::command_support::COMMAND_TIMEOUT;
 use super::node::observed::SharedObserved;
-use crate::clock::within;
 use crate::context_files::ContextFiles;
 use crate::membership::former::Former;
 use crate::paths::Paths;
+use crate::ticks::within;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};

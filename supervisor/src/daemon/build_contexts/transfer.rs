@@ -3,10 +3,10 @@
 
 use super::BuildContexts;
 use crate::api::CommandError;
-use crate::clock::within;
 use crate::context_files::has_hash;
 use crate::daemon::command_support::COMMAND_TIMEOUT;
 use crate::daemon::no_quorum;
+use crate::ticks::within;
 use anyhow::ensure;
 use bytes::Bytes;
 use futures::StreamExt;

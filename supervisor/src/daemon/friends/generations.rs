@@ -5,8 +5,8 @@
 use super::super::backups::{home_backup_radiator, retry_ms};
 use super::transport_identity;
 use super::vault_connection::pinned_key;
-use crate::clock::within;
 use crate::daemon::recovery_kit::kit_for;
+use crate::ticks::within;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,16 +1,17 @@
 //! Friends: pairing, what is known of each friend, and the status of the vaults.
 
 pub(in crate::daemon) mod generations;
-mod list;
+pub(super) mod list;
 mod pairing;
 mod remove;
+pub(super) mod vault_config;
 pub mod vault_connection;
 mod vaults;
 
 pub(super) use list::list;
 pub(super) use pairing::{accept_friend, invite_friend};
 pub(super) use remove::removal_command;
-pub(super) use vaults::{answer, run, run_folder, vault_status, vault_status_of};
+pub(super) use vaults::{answer, run, vault_status, vault_status_of};
 
 use anyhow::Context as _;
 use std::time::Duration;

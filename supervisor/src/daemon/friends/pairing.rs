@@ -5,10 +5,9 @@ use super::super::command_support::{COMMAND_TIMEOUT, propose_command, propose_co
 use super::{FRAME_MAX, introduction, own_addresses, vault_of};
 use crate::api::CommandError;
 use crate::api::friends::{FriendInvitation, PairedHome};
-use crate::clock::unix_ms;
-use crate::clock::within;
 use crate::daemon::home_keys;
 use crate::daemon::recovery_kit::{ensure_kit, kit};
+use crate::ticks::within;
 use serde_json::Value;
 use std::io;
 use std::sync::Arc;
@@ -18,6 +17,7 @@ use thermidor_backup::pairing::{
     self, Code, Introduction, IntroductionError, Invitation, Objection, Paired, PairingError,
 };
 use thermidor_backup::transport::dial_pairing;
+use thermidor_host::clock::unix_ms;
 use thermidor_model::friends::{ADDRESSES_MAX, FriendIdentity, PairingInvitation, PublicKey};
 use thermidor_model::name::HomeName;
 use thermidor_model::state::{State, Weight};

@@ -2,19 +2,19 @@
 
 use super::pairing::receive_guest;
 use super::vault_of;
-use crate::clock::unix_ms;
-use crate::clock::{next_tick, tick, within};
+use crate::daemon::node::container_specs::run_folder;
 use crate::daemon::node::observed::SharedObserved;
 use crate::paths::Paths;
+use crate::ticks::{next_tick, tick, within};
 use bytes::Bytes;
 use std::collections::BTreeMap;
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 use thermidor_backup::generation_claim::HomeAndVault;
 use thermidor_backup::recovery_kit::rotation::NewKeys;
 use thermidor_backup::vault::HomeKey;
 use thermidor_backup::vault_process::{PAIRING_SOCKET, Status};
+use thermidor_host::clock::unix_ms;
 use thermidor_host::durable_file;
 use thermidor_model::friends::{Friend, KIT_CLAIMS_MAX, KitClaim, PublicKey};
 use thermidor_model::name::{HomeName, UnixMs};
@@ -49,11 +49,6 @@ fn quiet(friend: &HomeName, newest: Option<UnixMs>, now: UnixMs) -> Option<Strin
     let age = now.saturating_sub(newest?);
     (age > QUIET_MS)
         .then(|| format!("{friend} has sent no backup for {} days: ask somebody there", age / DAY_MS))
-}
-
-/// The folder for the sockets between the daemon and a service's container.
-pub(in crate::daemon) fn run_folder(paths: &Paths, service: &ServiceName) -> PathBuf {
-    paths.run.join("services").join(service.as_str())
 }
 
 fn vaults(state: &State) -> impl Iterator<Item = &ServiceName> {

@@ -3,10 +3,10 @@
 use super::{Leader, now};
 use crate::api::CommandError;
 use crate::api::status::LeaderView;
-use crate::clock::unix_ms;
 use crate::daemon::command_support::{ensure_clock_agrees, member, propose_command, with_warnings};
 use serde_json::Value;
 use std::time::{Duration, Instant};
+use thermidor_host::clock::unix_ms;
 use thermidor_model::placement::{MoveObstacle, confined_services, move_obstacle};
 use thermidor_model::state::Off;
 use thermidor_model::telemetry::Observed;

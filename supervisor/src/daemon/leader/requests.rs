@@ -2,8 +2,8 @@
 
 use super::Leader;
 use crate::api::status::LeaderView;
-use crate::clock::within;
 use crate::daemon::command_support::COMMAND_TIMEOUT;
+use crate::ticks::within;
 use bytes::Bytes;
 use std::time::Duration;
 use thermidor_model::NodeId;

@@ -1,8 +1,8 @@
 //! The parts of the daemon that the work for mail uses.
 
+use super::config::MailConfigs;
 use crate::api::CommandError;
 use crate::daemon::command_support::{older_member, propose_command};
-use crate::daemon::node::container_specs::ContainerSpecs;
 use crate::daemon::node::observed::SharedObserved;
 use crate::paths::Paths;
 use serde_json::Value;
@@ -18,7 +18,7 @@ pub struct MailParts {
     pub paths: Paths,
     pub engine: Engine,
     pub shared: SharedObserved,
-    pub specs: ContainerSpecs,
+    pub configs: MailConfigs,
 }
 
 impl MailParts {

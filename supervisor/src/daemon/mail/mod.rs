@@ -1,6 +1,7 @@
 //! What the daemon does for mail services besides running them.
 
 pub(super) mod acme;
+pub(super) mod config;
 mod daemon_parts;
 mod dkim;
 mod dns;
@@ -17,6 +18,7 @@ mod send_limit;
 mod troubles;
 mod turns;
 
+pub(super) use config::MailConfigs;
 pub(super) use daemon_parts::MailParts;
 pub(super) use in_container::{KIND, answer_member};
 

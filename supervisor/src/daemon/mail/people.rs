@@ -156,7 +156,7 @@ async fn check_password(
     password: &str,
 ) -> Result<(), PasswordRefusal> {
     let state = parts.node.state().borrow().clone();
-    let hash = parts.specs.account_hash(&state, service, account).map_err(failed)?;
+    let hash = parts.configs.account_hash(&state, service, account).map_err(failed)?;
     let (hash, password) = (hash.unwrap_or_else(|| NOBODYS_HASH.to_owned()), password.to_owned());
     let is_right =
         tokio::task::spawn_blocking(move || is_password_of(&hash, &password)).await.map_err(failed)?;

@@ -4,13 +4,13 @@
 use super::daemon_parts::MailParts;
 use super::troubles::LastTroubles;
 use super::turns::{next_turn, propose};
-use crate::clock::unix_ms;
 use anyhow::Context as _;
 use std::collections::BTreeSet;
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 use thermidor_backup::restore::OpenFolder;
+use thermidor_host::clock::unix_ms;
 use thermidor_model::mail::MailEvent;
 use thermidor_model::mail::send_limit::LimitRefusal;
 use thermidor_model::{Command, ServiceName, State};

@@ -2,8 +2,8 @@
 
 use super::daemon_parts::MailParts;
 use crate::api::CommandError;
-use crate::clock::tick;
 use crate::daemon::command_support::propose_command;
+use crate::ticks::tick;
 use serde_json::Value;
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,7 +1,5 @@
 //! The configuration of each container: what home.yaml declares, with this radiator's folders, secrets and images.
 
-use super::super::friends::run_folder;
-use super::web_config;
 use crate::daemon::build_contexts::BuildContexts;
 use crate::daemon::home_keys;
 use crate::daemon::sealed_declaration::SealedDeclaration;
@@ -9,7 +7,7 @@ use crate::paths::{Paths, this_program};
 use anyhow::Context as _;
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use thermidor_model::spec::{RecipeSpec, SecretName, ServiceSpec};
 use thermidor_model::state::State;
@@ -18,7 +16,6 @@ use thermidor_raft::Node;
 use thermidor_services::docker::{AppPlan, ContainerSpec};
 use thermidor_services::network::{LanPrefix, lan_prefixes};
 use thermidor_services::recipe::{self, ResolveInputs, VolumePlace};
-use tracing::warn;
 
 /// The configuration of each declared service's container, or why there is none.
 pub type ContainerPlans = BTreeMap<ServiceName, Result<ContainerSpec, String>>;
@@ -32,6 +29,9 @@ type PlanGround = (u64, Option<BTreeSet<LanPrefix>>);
 /// The configurations for one applied state.
 type PlansOfState = (Arc<State>, PlanGround, Arc<ContainerPlans>, Arc<AppPlans>);
 
+/// Writes the files that the container of a recipe reads, into a folder.
+pub type WriteFiles = dyn Fn(&State, &ServiceName, &RecipeSpec, &Path) -> anyhow::Result<()> + Send + Sync;
+
 /// Computes the configurations, once for each applied state. Cheap to clone.
 #[derive(Clone)]
 pub struct ContainerSpecs {
@@ -40,14 +40,18 @@ pub struct ContainerSpecs {
     pub(in crate::daemon) build_contexts: BuildContexts,
     pub(in crate::daemon) sealed: SealedDeclaration,
     plans: Arc<Mutex<Option<PlansOfState>>>,
-    /// Hashes of the passwords that home.yaml refers to.
-    pub(super) hashes: Arc<Mutex<BTreeMap<String, (String, String)>>>,
+    write_files: Arc<WriteFiles>,
 }
 
 impl ContainerSpecs {
-    pub fn new(node: Node, paths: Paths, build_contexts: BuildContexts) -> Self {
+    pub fn new(
+        node: Node,
+        paths: Paths,
+        build_contexts: BuildContexts,
+        write_files: Arc<WriteFiles>,
+    ) -> Self {
         let sealed = SealedDeclaration::new(node.clone());
-        Self { node, paths, build_contexts, sealed, plans: Arc::default(), hashes: Arc::default() }
+        Self { node, paths, build_contexts, sealed, plans: Arc::default(), write_files }
     }
 
     /// The configurations of the services for the present state.
@@ -138,16 +142,23 @@ impl ContainerSpecs {
         let config = self.paths.service(name.as_str()).join("config");
         std::fs::create_dir_all(&config).with_context(|| config.display().to_string())?;
         let run = run_folder(&self.paths, name);
-        match &spec.recipe {
-            Some(RecipeSpec::Mail(settings)) => self.write_mail_config(state, name, settings, &config)?,
-            Some(RecipeSpec::Vault(settings)) => {
-                std::fs::create_dir_all(&run).with_context(|| run.display().to_string())?;
-                self.write_vault_config(state, name, settings, &config)?;
-            }
-            Some(RecipeSpec::Web(_)) => web_config::write(&self.node, state, &config)?,
-            _ => {}
+        if matches!(spec.recipe, Some(RecipeSpec::Vault(_))) {
+            std::fs::create_dir_all(&run).with_context(|| run.display().to_string())?;
+        }
+        if let Some(recipe) = &spec.recipe {
+            self.write_files(state, name, recipe, &config)?;
         }
         self.plan_on(state, name, spec, &volumes, [&config, &run])
+    }
+
+    pub fn write_files(
+        &self,
+        state: &State,
+        name: &ServiceName,
+        recipe: &RecipeSpec,
+        folder: &Path,
+    ) -> anyhow::Result<()> {
+        (self.write_files)(state, name, recipe, folder)
     }
 
     /// The container's configuration on these volumes, with these folders for its files and its sockets.
@@ -194,7 +205,11 @@ impl ContainerSpecs {
     }
 
     pub(in crate::daemon) fn secret(&self, state: &State, name: &SecretName) -> Option<String> {
-        let opened = home_keys::open(&self.node, &name.0, state.secrets.get(&name.0)?);
-        opened.inspect_err(|e| warn!("can't open the secret {}: {e:#}", name.0)).ok()
+        home_keys::open_if_set(&self.node, state, name)
     }
+}
+
+/// The folder for the sockets between the daemon and a service's container.
+pub(in crate::daemon) fn run_folder(paths: &Paths, service: &ServiceName) -> PathBuf {
+    paths.run.join("services").join(service.as_str())
 }

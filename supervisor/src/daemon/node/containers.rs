@@ -7,17 +7,17 @@ use super::guard_client::GuardConnection;
 use super::lease_page::GuardLeasePage;
 use super::observed::{ObservedContainer, SharedObserved, uptime_ms};
 use super::own_volumes;
+use super::service_hooks::ServiceHooks;
 use super::shared_listing::{ListingEnd, SharedListing, list_after_events};
-use crate::clock::unix_ms;
-use crate::clock::{next_tick, within};
 use crate::daemon::build_contexts::ON_ITS_WAY;
 use crate::guard::FenceRegistry;
 use crate::paths::Paths;
+use crate::ticks::{next_tick, within};
 use anyhow::{Context as _, bail};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-use thermidor_host::clock::boottime_ns;
+use thermidor_host::clock::{boottime_ns, unix_ms};
 use thermidor_host::slowness;
 use thermidor_model::host_needs::is_lack;
 use thermidor_model::telemetry::Readiness;
@@ -132,6 +132,7 @@ pub struct Containers {
     /// The guard's lease page.
     pub page: Arc<GuardLeasePage>,
     pub shared: SharedObserved,
+    pub hooks: ServiceHooks,
 }
 
 impl Containers {

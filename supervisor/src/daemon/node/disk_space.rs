@@ -3,11 +3,11 @@
 
 use super::observed::SharedObserved;
 use super::volume_space;
-use crate::clock::tick;
 use crate::daemon::app_files::{apps_here, kept_warnings};
 use crate::daemon::volumes::former_images;
 use crate::daemon::volumes::write_back::served_by;
 use crate::paths::Paths;
+use crate::ticks::tick;
 use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;

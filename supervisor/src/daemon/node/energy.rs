@@ -2,7 +2,7 @@
 //! and into that state four times a day.
 
 use super::observed::SharedObserved;
-use crate::clock::within;
+use crate::ticks::within;
 use anyhow::Context as _;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};

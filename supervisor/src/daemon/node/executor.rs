@@ -2,9 +2,8 @@
 
 use super::containers::{Containers, KILL_MAX};
 use super::{app_steps, networks};
-use crate::clock::within;
-use crate::daemon::restores::{start_covered, uncover_volume};
 use crate::daemon::volumes::{VolumeError, Volumes};
+use crate::ticks::within;
 use anyhow::{Context as _, bail};
 use futures::future::join_all;
 use std::collections::BTreeMap;
@@ -94,7 +93,14 @@ pub async fn execute(
                     None => start(containers, service, *epoch, began).await,
                 }
             };
-            start_covered(&containers.paths, &containers.shared, &state, service, starting).await?;
+            (containers.hooks.around_start)(
+                &containers.paths,
+                &containers.shared,
+                &state,
+                service,
+                Box::pin(starting),
+            )
+            .await?;
         }
         Step::StopParts { epoch } => app_steps::stop_parts(containers, service, *epoch).await?,
         Step::Stop { epoch } if containers.runs_as_app(service) => {
@@ -108,7 +114,7 @@ pub async fn execute(
                 end_unlisted(containers, service).await?;
             }
             for volume in unwanted {
-                if !force && let Err(e) = uncover_volume(&containers.paths, volume).await {
+                if !force && let Err(e) = (containers.hooks.before_detach)(&containers.paths, volume).await {
                     tracing::warn!(%service, "can't uncover the folders of its restore: {e:#}");
                 }
                 let detached = volumes.detach(volume, *force).await;

@@ -3,8 +3,8 @@
 
 use super::address_release::AddressRelease;
 use super::observed::SharedObserved;
-use crate::clock::{next_tick, within};
 use crate::guard::{Call, GuardClient, GuardReply, StatusReply, end_unguarded};
+use crate::ticks::{next_tick, within};
 use anyhow::{Context as _, bail};
 use std::collections::BTreeMap;
 use std::path::PathBuf;

@@ -3,9 +3,9 @@
 
 use super::containers::Containers;
 use crate::api::CommandError;
-use crate::clock::{tick, within};
 use crate::daemon::command_support::{COMMAND_TIMEOUT, older_member, propose_command};
 use crate::daemon::no_quorum;
+use crate::ticks::{tick, within};
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -1,9 +1,9 @@
 //! Kills an ingress that hangs; systemd starts the next one. Its heartbeat alone does not tell a hang from a busy
 //! machine, which is why this is not left to systemd's watchdog: the kernel is asked what keeps its threads.
 
-use crate::clock::tick;
 use crate::paths::Paths;
 use crate::replaced_program::running_process;
+use crate::ticks::tick;
 use rustix::process::{Pid, Signal, kill_process};
 use std::fs;
 use std::time::Duration;

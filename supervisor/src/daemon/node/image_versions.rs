@@ -4,11 +4,11 @@
 use super::containers::Containers;
 use super::observed::ObservedContainer;
 use crate::api::{CommandError, Reply};
-use crate::clock::within;
 use crate::daemon::command_support::{
     ApiConnection, COMMAND_TIMEOUT, older_member, propose_command, send_reply,
 };
 use crate::daemon::no_quorum;
+use crate::ticks::within;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 use thermidor_model::spec::PartName;

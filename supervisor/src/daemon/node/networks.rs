@@ -2,7 +2,7 @@
 //! the networks of services that have left.
 
 use super::containers::Containers;
-use crate::clock::{next_tick, tick};
+use crate::ticks::{next_tick, tick};
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::time::Duration;

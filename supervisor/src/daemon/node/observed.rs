@@ -5,7 +5,7 @@ mod started;
 
 pub use apps::{AppRuns, seen_parts, uptime_ms};
 
-use super::super::probes::health::Health;
+use super::probe_health::Health;
 use parking_lot::{Mutex, MutexGuard};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -13,9 +13,10 @@ use std::time::{Duration, Instant};
 use thermidor_host::disk_space::DiskSpace;
 use thermidor_model::energy_ledger::Ledger;
 use thermidor_model::folder_look::FolderLook;
-use thermidor_model::placement::{ENGINE_AWAY_MAX_MS, ENGINE_RESTART_MAX_MS};
 use thermidor_model::reconcile::{Actual, Container, Device};
-use thermidor_model::telemetry::{Instance, MissingGuard, Readiness, ReplicaReport};
+use thermidor_model::telemetry::{
+    ENGINE_AWAY_MAX_MS, ENGINE_RESTART_MAX_MS, Instance, MissingGuard, Readiness, ReplicaReport,
+};
 use thermidor_model::{NodeId, ServiceName, State, VolumeName};
 use thermidor_services::docker;
 use thermidor_services::ingress::LeavingAddress;

@@ -1,15 +1,15 @@
 //! This radiator's reports to the leader: twice a second, and when something has happened.
 
 use super::blocked_ports::BlockedPorts;
-use super::image_age;
 use super::observed::{Observed, SharedObserved};
-use super::own_volumes;
-use super::thermostat::{Measurements, Thermostat, ThermostatDial};
-use crate::clock::{next_tick, unix_ms, within};
+use super::thermostat_dial::{Measurements, ThermostatDial};
+use super::{image_age, own_volumes};
 use crate::daemon::leader::Leader;
+use crate::ticks::{next_tick, within};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
+use thermidor_host::clock::unix_ms;
 use thermidor_host::slowness;
 use thermidor_model::telemetry::{Readiness, Report};
 use thermidor_model::{NodeId, ServiceName, State};
@@ -22,22 +22,8 @@ const REPORT_MAX: Duration = Duration::from_millis(800);
 /// How soon a new report is sent after a failure.
 const AGAIN: Duration = Duration::from_millis(100);
 
-/// Regulates and reports for as long as the daemon lives. The two loops share a task, so a tick wakes one thread.
-/// `reports` gets each report, whether or not a leader does.
+/// Reports for as long as the daemon lives. `reports` gets each report, whether or not a leader does.
 pub async fn run(
-    node: Node,
-    leader: Leader,
-    run_dir: PathBuf,
-    shared: SharedObserved,
-    thermostat: Thermostat,
-    reports: watch::Sender<Option<Report>>,
-) {
-    let dial = thermostat.dial();
-    futures::future::join(thermostat.run(), keep_reporting(node, leader, run_dir, shared, dial, reports))
-        .await;
-}
-
-async fn keep_reporting(
     node: Node,
     leader: Leader,
     run_dir: PathBuf,

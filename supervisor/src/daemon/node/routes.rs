@@ -2,15 +2,14 @@
 
 use super::address_release::EarlyDrain;
 use super::guard_client::GuardConnection;
-use super::hung_ingress;
 use super::missing_ingress::MissingIngress;
 use super::observed::SharedObserved;
-use super::older_ingress;
 use super::part_routes::{PartRoutes, RunningPart};
-use crate::clock::tick;
+use super::{hung_ingress, older_ingress};
 use crate::daemon::placement_changes::placement_changed;
 use crate::paths::{Paths, TUNNEL_PORT};
 use crate::replaced_program::running_process;
+use crate::ticks::tick;
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 use thermidor_model::placement::moves_with_address;

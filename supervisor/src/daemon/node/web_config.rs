@@ -1,8 +1,8 @@
 //! The files of the web server, and the authority that signs the names of the LAN.
 
 use crate::api::CommandError;
-use crate::clock::within;
 use crate::daemon::home_keys;
+use crate::ticks::within;
 use anyhow::Context as _;
 use std::path::Path;
 use std::time::Duration;

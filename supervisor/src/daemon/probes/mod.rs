@@ -1,20 +1,19 @@
 //! Probes the services that are active here as a client would: through their published ports, at the home's address. A
 //! change of health becomes an event and is shown in `status`; nothing moves because of it.
 
-pub(in crate::daemon) mod health;
 pub(in crate::daemon) mod vault;
 mod web;
 
-use crate::clock::unix_ms;
-use crate::clock::{tick, within};
-use crate::daemon::node::mail_config::{mail_authority, probe_password};
+use crate::daemon::mail::config::probe_password;
 use crate::daemon::node::observed::SharedObserved;
+use crate::daemon::node::probe_health::{Health, ProbeSchedule};
 use crate::paths::Paths;
+use crate::ticks::{tick, within};
 use anyhow::Context as _;
-use health::{Health, ProbeSchedule};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 use std::time::{Duration, Instant};
+use thermidor_host::clock::unix_ms;
 use thermidor_host::slowness;
 use thermidor_model::spec::{
     MailSpec, PROBE_ACCOUNT, PROBE_EVERY_DEFAULT_S, RecipeSpec, ServiceSpec, WEB_HTTPS,
@@ -24,6 +23,7 @@ use thermidor_model::{Command, ServiceName, State};
 use thermidor_raft::Node;
 use thermidor_services::docker::{self, Engine};
 use thermidor_services::probe::{MailProbe, Probe, Probed};
+use thermidor_services::recipe::mail::mail_authority;
 use thermidor_services::recipe::{self, certificate, mail, yacy};
 use tokio::sync::mpsc;
 use tracing::{debug, info, warn};

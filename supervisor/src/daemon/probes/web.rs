@@ -1,9 +1,9 @@
 //! The probe of the web server: every site must show a certificate that is renewed in time.
 
-use crate::clock::unix_ms;
 use futures::StreamExt;
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
+use thermidor_host::clock::unix_ms;
 use thermidor_host::slowness;
 use thermidor_model::spec::{MailSiteRole, WebSpec};
 use thermidor_model::{ServiceName, State};

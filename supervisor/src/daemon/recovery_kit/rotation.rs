@@ -2,13 +2,13 @@
 //! confirmed it, signs again what the previous kit had signed and removes the previous key.
 
 use super::super::backups::{challenge_file, home_backup_radiator, subjects_at};
-use super::super::friends::vault_connection::{VaultConnection, connect_with_kit, pinned_key};
+use super::super::friends::vault_connection::{connect_with_kit, pinned_key};
 use super::{kit, previous_kit};
-use crate::clock::unix_ms;
-use crate::clock::{tick, within};
 use crate::daemon::backups::queue::BackupQueue;
 use crate::daemon::friends::transport_identity;
+use crate::kit_connection::VaultConnection;
 use crate::paths::Paths;
+use crate::ticks::{tick, within};
 use anyhow::Context as _;
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -19,6 +19,7 @@ use thermidor_backup::recovery_kit::rotation::Announcement;
 use thermidor_backup::restic::Restic;
 use thermidor_backup::transport::{VaultStream, dial_vault};
 use thermidor_backup::vault::{VaultClient, VaultClientError};
+use thermidor_host::clock::unix_ms;
 use thermidor_model::backup::{BackupFailure, Subject};
 use thermidor_model::friends::{Friend, PublicKey};
 use thermidor_model::name::HomeName;

@@ -6,9 +6,9 @@ use super::{ensure_kit, printed_friends, record_printed, today};
 use crate::api::CommandError;
 use crate::api::recovery::{KitShares, SharePage};
 use crate::api::status::VERSION;
-use crate::clock::unix_ms;
 use serde_json::Value;
 use thermidor_backup::recovery_kit::{SplitTerms, check_names};
+use thermidor_host::clock::unix_ms;
 use thermidor_model::friends::KitSplit;
 use thermidor_raft::Node;
 

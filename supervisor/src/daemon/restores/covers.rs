@@ -4,6 +4,7 @@
 use super::daemon_parts::Restores;
 use super::stages::{Place, finish_exchanges, places, renew_rewound_mail};
 use crate::daemon::node::observed::SharedObserved;
+use crate::daemon::node::service_hooks::ServiceHooks;
 use crate::paths::Paths;
 use anyhow::{Context as _, ensure};
 use std::path::Path;
@@ -23,6 +24,13 @@ const REPEATS_MAX: u32 = 3;
 
 /// While this is held the service does not start. It counts the starts that have covered something.
 type NoStart = OwnedMutexGuard<u64>;
+
+pub const HOOKS: ServiceHooks = ServiceHooks {
+    around_start: |paths, shared, state, service, start| {
+        Box::pin(start_covered(paths, shared, state, service, start))
+    },
+    before_detach: |paths, volume| Box::pin(uncover_volume(paths, volume)),
+};
 
 /// Starts a service's container, on files that are not half moved and with the folders of its restore covered.
 pub async fn start_covered(

@@ -8,8 +8,8 @@ pub use missing_path::MissingPath;
 
 use super::daemon_parts::Restores;
 use super::friend_backups::{BackupPlace, FriendBackups, ReadPurpose, tree_of};
-use crate::clock::timestamp;
 use crate::daemon::friends::vault_connection::connect_to_vault;
+use crate::format::timestamp;
 use anyhow::{Context as _, bail};
 use jiff::{SignedDuration, Timestamp};
 use std::collections::BTreeSet;

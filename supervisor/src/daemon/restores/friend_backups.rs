@@ -1,7 +1,6 @@
 //! The backups that one friend has of a service, and the connection through which they are read.
 
-use crate::clock::unix_ms;
-use crate::daemon::friends::vault_connection::VaultConnection;
+use crate::kit_connection::VaultConnection;
 use anyhow::Context as _;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -10,6 +9,7 @@ use thermidor_backup::restic::{Repository, Restic, ResticError, ResticSettings, 
 use thermidor_backup::restore::{Contents, Selection};
 use thermidor_backup::schedule::{FailureEnds, passes};
 use thermidor_backup::vault::{BlobName, Folder, VaultClient};
+use thermidor_host::clock::unix_ms;
 use thermidor_model::State;
 use thermidor_model::backup::Subject;
 use thermidor_model::name::UnixMs;

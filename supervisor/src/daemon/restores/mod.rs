@@ -14,16 +14,16 @@ mod history;
 mod plan;
 mod progress;
 mod stages;
-mod to_folder;
+pub(super) mod to_folder;
 
 pub use commands::{resolve_request, validate_request};
-pub use covers::{start_covered, uncover_volume};
+pub use covers::HOOKS;
 pub use daemon_parts::Restores;
 pub use progress::answer;
 pub use to_folder::to_folder;
 
 use super::backups::retry_ms;
-use crate::clock::within;
+use crate::ticks::within;
 use find_snapshot::{ChoiceNeeded, MissingPath};
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -2,9 +2,9 @@
 
 use super::tests::MailHome;
 use super::*;
-use crate::clock::unix_ms;
 use crate::testing::Friend;
 use thermidor_backup::restore::STAGING;
+use thermidor_host::clock::unix_ms;
 use thermidor_model::backup::{BackupRecord, Subject};
 use thermidor_model::backup_order::BackupOrder;
 use thermidor_model::restore::{RestoreOptions, RestoreSource};

@@ -3,10 +3,10 @@
 use super::tests::MailHome;
 use super::*;
 use crate::api::RestoreRequest;
-use crate::clock::unix_ms;
 use crate::daemon::friends::vault_connection::connect_to_vault;
 use crate::testing::Friend;
 use thermidor_backup::vault::{BlobKind, BlobName, Statement, StatementBody, VERSION, VaultClient};
+use thermidor_host::clock::unix_ms;
 use thermidor_model::backup::Subject;
 use thermidor_model::restore::RestoreOptions;
 use thermidor_model::testing::{box_volume, declare, home_spec, mail, mail_on};

@@ -2,13 +2,14 @@
 
 use super::daemon_parts::Restores;
 use super::find_snapshot::ALL_VOLUMES;
-use crate::clock::{timestamp, unix_ms};
 use crate::daemon::app_files::tell_restored;
+use crate::format::timestamp;
 use crate::paths::Paths;
 use anyhow::Context as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 use thermidor_backup::restore::{self, OpenFolder, PresentMail};
+use thermidor_host::clock::unix_ms;
 use thermidor_model::reconcile::Device;
 use thermidor_model::restore::{Restore, RestoreStage};
 use thermidor_model::{ServiceName, State, VolumeName};

@@ -13,7 +13,7 @@ pub use daemon_parts::Updates;
 pub use images::KIND;
 
 use super::command_support::COMMAND_TIMEOUT;
-use crate::clock::within;
+use crate::ticks::within;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use thermidor_model::state::{Phase, Weight};

@@ -1,10 +1,10 @@
 //! Decides whether the new version is good: it has to be healthy for a while, without a start in between.
 
 use super::daemon_parts::Updates;
-use crate::clock::unix_ms;
 use std::time::{Duration, Instant};
+use thermidor_host::clock::unix_ms;
 use thermidor_model::app_start::PartState;
-use thermidor_model::placement::CRASHES_MAX;
+use thermidor_model::telemetry::CRASHES_MAX;
 use thermidor_model::update::{StageResult, Update, UpdateWish};
 use thermidor_model::{ServiceName, State};
 use thermidor_services::docker::{ContainerStatus, EngineError};

@@ -1,9 +1,9 @@
 //! Deletes the images of volumes that somebody removed. Each radiator deletes its own and reports it; one that was away
 //! does so when it returns.
 
-use crate::clock::within;
 use crate::membership::former::Former;
 use crate::paths::Paths;
+use crate::ticks::within;
 use anyhow::Context as _;
 use std::time::Duration;
 use thermidor_model::state::{RemovedImage, Weight};

@@ -4,9 +4,9 @@
 use super::super::command_support::{find_volume, to_json};
 use crate::api::CommandError;
 use crate::api::scrub::StartedCheck;
-use crate::clock::{tick, within};
 use crate::daemon::node::observed::SharedObserved;
 use crate::paths::Paths;
+use crate::ticks::{tick, within};
 use bytes::Bytes;
 use serde_json::Value;
 use std::collections::BTreeSet;

@@ -1,8 +1,8 @@
 //! Writes back what programs did not fsync: before each snapshot, wherever that is taken, and twice a second. The
 //! kernel alone would keep it in the active radiator's memory for half a minute.
 
-use crate::clock::next_tick;
 use crate::paths::Paths;
+use crate::ticks::next_tick;
 use bytes::Bytes;
 use futures::future::join_all;
 use futures::stream::FuturesUnordered;

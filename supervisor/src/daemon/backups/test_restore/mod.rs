@@ -9,11 +9,8 @@ mod sandbox;
 pub use sandbox::remove_leftovers;
 
 use super::Backups;
-use crate::clock::unix_ms;
-use crate::clock::within;
-use crate::daemon::friends::vault_connection::VaultConnection;
-use crate::daemon::node::mail_config::mail_authority;
-use crate::daemon::node::web_config;
+use crate::kit_connection::VaultConnection;
+use crate::ticks::within;
 use health_check::{ServiceCheck, TestedService};
 use mailboxes::RestoredMailboxes;
 use sandbox::Sandbox;
@@ -21,12 +18,14 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 use thermidor_backup::job::{JobError, VaultJob};
 use thermidor_backup::restore::free_for_test_restore;
+use thermidor_host::clock::unix_ms;
 use thermidor_model::backup::{BackupRecord, FailureEnds, Subject, TestRestore};
 use thermidor_model::name::HomeName;
 use thermidor_model::spec::{AppSpec, RecipeSpec, ServiceSpec};
 use thermidor_model::state::{State, Weight};
 use thermidor_model::{Command, ServiceName, VolumeName};
 use thermidor_services::docker::{ContainerSpec, EngineError};
+use thermidor_services::recipe::mail::mail_authority;
 use thermidor_services::recipe::{VolumePlace, mail};
 
 /// Time limit for recording the result as an event.
@@ -142,7 +141,7 @@ impl RunningTestRestore<'_> {
             Some(RecipeSpec::Mail(settings)) => {
                 let boxes = self.boxes(spec).await?;
                 test_restore.message_files = Some(boxes.message_count());
-                let config = self.backups.specs.mail_config(self.state, service, settings);
+                let config = (self.backups.mail_config)(self.state, service, settings);
                 let config = config.map_err(|e| TestRestoreError::for_a_person(format!("{e:#}")))?;
                 let (config, password) =
                     boxes.with_test_password(config).map_err(TestRestoreError::for_a_person)?;
@@ -156,18 +155,9 @@ impl RunningTestRestore<'_> {
                 test_restore.by_imap = Some(shown.values().sum());
                 boxes.check_shown(&shown).map_err(TestRestoreError::for_a_person)
             }
-            Some(RecipeSpec::Vault(settings)) => {
-                let written = self.backups.specs.write_vault_config(
-                    self.state,
-                    service,
-                    settings,
-                    &self.scratch.config(),
-                );
-                written.map_err(|e| TestRestoreError::for_a_person(format!("{e:#}")))?;
-                self.start(service, &plan, &ServiceCheck::of(spec), test_restore).await.map(drop)
-            }
-            Some(RecipeSpec::Web(_)) => {
-                let written = web_config::write(&self.backups.node, self.state, &self.scratch.config());
+            Some(recipe @ (RecipeSpec::Vault(_) | RecipeSpec::Web(_))) => {
+                let written =
+                    self.backups.specs.write_files(self.state, service, recipe, &self.scratch.config());
                 written.map_err(|e| TestRestoreError::for_a_person(format!("{e:#}")))?;
                 self.start(service, &plan, &ServiceCheck::of(spec), test_restore).await.map(drop)
             }

@@ -5,12 +5,13 @@ mod stored;
 
 use super::daemon_parts::MailParts;
 use super::turns::{propose, record};
-use crate::clock::{tick, unix_ms};
 use crate::daemon::home_keys;
+use crate::ticks::tick;
 use anyhow::Context as _;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
+use thermidor_host::clock::unix_ms;
 use thermidor_model::mail::MailChange;
 use thermidor_model::mail::acme::{ACME_SECRETS, AcmeChange, acme_secret};
 use thermidor_model::spec::WEB_DATA;

@@ -1,11 +1,11 @@
 //! Looks at the home's line and its domains. `thermidor_model::mail::findings` judges what is seen.
 
 use super::lookup;
-use crate::clock::unix_ms;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use thermidor_dns::block_list::{self, ADDRESS_LISTS, DOMAIN_LIST, Listing};
 use thermidor_dns::greeting::{self, SMTP_PORT};
 use thermidor_dns::{DnsError, Kind, Resolver, public_address, registration, router, sts_policy};
+use thermidor_host::clock::unix_ms;
 use thermidor_model::mail::checks::ChecksRecord;
 use thermidor_model::mail::findings::{
     self, AddressFacts, CheckFinding, LineFacts, ListEntry, OtherPolicy, Relayed, ReverseName,

@@ -3,9 +3,9 @@
 use super::zones::MailZones;
 use super::{line, lookup};
 use crate::api::CommandError;
-use crate::clock::within;
 use crate::daemon::command_support::{COMMAND_TIMEOUT, propose_command};
 use crate::daemon::mail::daemon_parts::MailParts;
+use crate::ticks::within;
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 use thermidor_dns::{Resolver, Writer};
@@ -258,7 +258,7 @@ impl<'a> ServiceDns<'a> {
         let state = self.parts.node.state().borrow().clone();
         let mut keys = provider.values.clone();
         for (key, name) in &provider.secrets {
-            let value = self.parts.specs.secret(&state, name).ok_or_else(|| {
+            let value = self.parts.configs.secret(&state, name).ok_or_else(|| {
                 CommandError::new(format!("the secret {} for {} is not set", name.0, provider.name))
                     .with_hint(format!("run `thermidor secret set {}`", name.0))
             })?;

@@ -2,11 +2,13 @@
 
 use super::service_dns::{ServiceDns, WriteScope, inputs_of};
 use crate::api::CommandError;
-use crate::clock::{timestamp, unix_ms, within};
 use crate::daemon::mail::daemon_parts::MailParts;
+use crate::format::timestamp;
+use crate::ticks::within;
 use jiff::tz::TimeZone;
 use std::collections::BTreeMap;
 use std::time::Duration;
+use thermidor_host::clock::unix_ms;
 use thermidor_model::mail::checks::{ChecksChange, certificate_awaits_records};
 use thermidor_model::mail::dns_records::RecordInputs;
 use thermidor_model::name::UnixMs;

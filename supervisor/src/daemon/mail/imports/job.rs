@@ -1,15 +1,16 @@
 //! Carries imports out: a round every few minutes, longer pauses after failures, and the end.
 
 use super::logins::{self, IMAP_PORT};
-use crate::clock::{unix_ms, within};
 use crate::daemon::home_keys;
 use crate::daemon::mail::daemon_parts::MailParts;
 use crate::daemon::mail::dns;
 use crate::daemon::mail::import_login::until_admitted;
+use crate::ticks::within;
 use anyhow::Context as _;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
+use thermidor_host::clock::unix_ms;
 use thermidor_model::mail::MailChange;
 use thermidor_model::mail::imports::{ImportJob, ImportProgress, ImportsChange, import_secret};
 use thermidor_model::{Command, Outcome, ServiceName, State};

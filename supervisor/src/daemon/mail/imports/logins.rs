@@ -1,6 +1,6 @@
 //! The ways into an old mailbox and into an account of the home's own server.
 
-use crate::daemon::node::mail_config::{import_password, mail_authority, probe_password};
+use crate::daemon::mail::config::{import_password, probe_password};
 use anyhow::Context as _;
 use rustls::pki_types::CertificateDer;
 use std::net::SocketAddr;
@@ -10,7 +10,7 @@ use thermidor_model::{ServiceName, State};
 use thermidor_raft::Node;
 use thermidor_services::mail_import::{ImapSession, ImportError, MailboxAccess};
 use thermidor_services::probe::client_config;
-use thermidor_services::recipe::mail::IMPORT_LOGIN;
+use thermidor_services::recipe::mail::{IMPORT_LOGIN, mail_authority};
 
 pub const IMAP_PORT: u16 = 993;
 

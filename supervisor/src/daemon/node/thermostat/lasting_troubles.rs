@@ -1,7 +1,7 @@
 //! Troubles of heating become events, and so mails: each once. The home's events say what was told, so a restart tells
 //! nothing again.
 
-use crate::clock::within;
+use crate::ticks::within;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 use thermidor_model::state::Weight;

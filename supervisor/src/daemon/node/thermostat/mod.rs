@@ -9,12 +9,13 @@ mod room;
 use super::energy::{EnergyRecorder, Metered};
 use super::observed::SharedObserved;
 use crate::api::status::has_filler;
-use crate::clock::tick;
 use crate::daemon::home_keys::open_named;
 use crate::daemon::leader::now;
+use crate::daemon::node::thermostat_dial::{Measurements, ThermostatDial, declared};
 use crate::filler::Filler;
 use crate::paths::Paths;
-use crate::sensor::{Measured, Readings, Sensors};
+use crate::sensor::{Readings, Sensors};
+use crate::ticks::tick;
 use heat_sources::HeatSources;
 use lasting_troubles::{NamedTroubles, TroubleTeller};
 use memory_file::MemoryFile;
@@ -22,9 +23,9 @@ use room::HeatedRoom;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
+use thermidor_model::State;
 use thermidor_model::heat::{Activity, Decision, HeatReport};
-use thermidor_model::spec::{HomeHeating, RadiatorHeating, RadiatorSpec, SecretName, SensorSpec};
-use thermidor_model::{NodeId, RadiatorName, State};
+use thermidor_model::spec::{HomeHeating, RadiatorHeating, SecretName};
 use thermidor_raft::Node;
 use thermidor_services::docker::Engine;
 use tokio::sync::{Notify, watch};
@@ -32,54 +33,8 @@ use tokio::sync::{Notify, watch};
 /// The longest pause between two steps.
 const STEP_MAX: Duration = Duration::from_secs(2);
 
-/// How long a report waits for the first step with a sensor. That step waits half as long for a reading.
-const FIRST_MAX: Duration = Duration::from_secs(1);
-
 /// How long a daemon that stops waits for the element's plug. After that the watch goes on trying.
 const CLOSING_MAX: Duration = Duration::from_secs(6);
-
-/// The result of a step.
-#[derive(Debug, Clone, Default)]
-pub struct Measurements {
-    /// The sensor that was declared then.
-    sensor: Option<SensorSpec>,
-    /// W; `None`: unknown.
-    pub demand_w: Option<f64>,
-    /// °C
-    pub temperature_c: Option<f64>,
-    /// °C
-    pub target_c: Option<f64>,
-    pub machine: Measured,
-    /// `None`: home.yaml does not name this radiator.
-    pub heat: Option<HeatReport>,
-    pub troubles: Vec<String>,
-}
-
-/// The reporter's side of the thermostat.
-pub struct ThermostatDial {
-    node: NodeId,
-    latest: watch::Receiver<Option<Measurements>>,
-    step_now: Arc<Notify>,
-    /// The declaration of a sensor for which it has waited.
-    awaited: Option<Option<SensorSpec>>,
-}
-
-impl ThermostatDial {
-    /// It waits only at the start and once for each new sensor: the first demand decides where new services start.
-    pub async fn read(&mut self, state: &State) -> Measurements {
-        let sensor = declared(state, self.node).and_then(|(_, spec)| spec.sensor.as_ref());
-        if self.awaited.as_ref().map(Option::as_ref) != Some(sensor) {
-            self.awaited = Some(sensor.cloned());
-            self.step_now.notify_one();
-            let is_current =
-                |step: &Option<Measurements>| step.as_ref().is_some_and(|s| s.sensor.as_ref() == sensor);
-            if tokio::time::timeout(FIRST_MAX, self.latest.wait_for(is_current)).await.is_err() {
-                tracing::debug!("the thermostat has not measured yet");
-            }
-        }
-        self.latest.borrow().clone().unwrap_or_default()
-    }
-}
 
 /// The daemon's side of the thermostat.
 #[derive(Default)]
@@ -139,8 +94,7 @@ impl Thermostat {
     }
 
     pub fn dial(&self) -> ThermostatDial {
-        let (latest, step_now) = (self.latest.subscribe(), self.step_now.clone());
-        ThermostatDial { node: self.node.id(), latest, step_now, awaited: None }
+        ThermostatDial::new(self.node.id(), self.latest.subscribe(), self.step_now.clone())
     }
 
     /// Runs until it is stopped, at the ticks of the reports.
@@ -284,8 +238,4 @@ impl Thermostat {
 
 fn trouble_name(what: &str) -> String {
     format!("the trouble with {what}")
-}
-
-fn declared(state: &State, node: NodeId) -> Option<(&RadiatorName, &RadiatorSpec)> {
-    state.spec()?.radiators.get_key_value(&state.members.get(&node)?.name)
 }

@@ -1,9 +1,15 @@
 //! The configuration files of a mail container: accounts, certificate, names.
 
-use super::container_specs::ContainerSpecs;
+mod filter;
+mod people;
+mod routes;
+
 use crate::daemon::home_keys;
+use crate::paths::Paths;
 use anyhow::Context as _;
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use thermidor_host::durable_file;
 use thermidor_model::ServiceName;
 use thermidor_model::mail::acme::acme_secret;
@@ -13,7 +19,24 @@ use thermidor_raft::Node;
 use thermidor_services::recipe::{certificate, mail};
 use tracing::info;
 
-impl ContainerSpecs {
+/// Makes the configurations from the home's state. Cheap to clone.
+#[derive(Clone)]
+pub struct MailConfigs {
+    node: Node,
+    paths: Paths,
+    /// Hashes of the passwords that home.yaml refers to.
+    hashes: Arc<Mutex<BTreeMap<String, (String, String)>>>,
+}
+
+impl MailConfigs {
+    pub fn new(node: Node, paths: Paths) -> Self {
+        Self { node, paths, hashes: Arc::default() }
+    }
+
+    pub fn secret(&self, state: &State, name: &SecretName) -> Option<String> {
+        home_keys::open_if_set(&self.node, state, name)
+    }
+
     /// Writes the accounts of YAML and CLI, and the certificate.
     pub(in crate::daemon) fn write_mail_config(
         &self,
@@ -147,12 +170,6 @@ impl ContainerSpecs {
         durable_file::write_atomic(&pem, pem_text.as_bytes())?;
         Ok((pem_text, key_text))
     }
-}
-
-/// The authorities that may have signed the certificate which the mail server shows, PEM.
-pub(in crate::daemon) fn mail_authority(state: &State, settings: &MailSpec) -> String {
-    let declared = settings.certificate.as_ref().map_or(&state.authority_pem, |given| &given.chain_pem);
-    format!("{declared}{}", state.acme_chains(settings))
 }
 
 /// The probe's password: derived from the home key, so that every radiator knows it and none stores it.

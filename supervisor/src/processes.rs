@@ -2,29 +2,27 @@
 
 use crate::api::CommandError;
 use crate::cli::arguments::refused;
-use crate::cli::listen_address::{save_address, saved_address, try_address};
+use crate::cli::compose_project::engine_socket;
+use crate::cli::listen_address::saved_address;
+use crate::cli::process_commands::{ProcessCommand, RunArgs, VolumeArgs};
+use crate::cli::waiting_daemon::{HOME_AGAIN, waiting_file};
 use crate::daemon::{self, RunOptions};
 use crate::guard::{self, GuardOptions};
 use crate::paths::{HOME_PORT, Paths, TUNNEL_PORT};
 use crate::replaced_program::{change_to, new_program, terminate, when_replaced};
 use crate::{membership, priority, systemd};
-use clap::Args;
 use futures::FutureExt;
 use rustix::fs::{FlockOperation, flock};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
-use std::os::unix::net::UnixStream;
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 use thermidor_backup::vault_process;
 use thermidor_host::clock::boottime_ns;
 use thermidor_host::{descriptors, memory_cgroup};
-use thermidor_model::VolumeName;
 use thermidor_model::scrub::Pace;
 use thermidor_model::telemetry::LeaseGrant;
 use thermidor_raft::{HomeClient, Identity, listening_ip};
-use thermidor_services::docker::usual_socket;
 use thermidor_services::ingress::{self, Handover, IngressOptions};
 use thermidor_services::lease_page::LeasePage;
 use thermidor_services::peer_tls::PeerTls;
@@ -42,12 +40,6 @@ const TRIM_EVERY: Duration = Duration::from_secs(24 * 3600);
 /// How often a process looks for the list of members while its radiator's daemon has never run.
 const MEMBERS_AGAIN: Duration = Duration::from_millis(200);
 
-/// How often a process looks for a home while this machine belongs to none.
-const HOME_AGAIN: Duration = Duration::from_millis(300);
-
-/// How long a daemon that waited for a home may take to start.
-const START_MAX: Duration = Duration::from_secs(30);
-
 /// How long a process that fails waits before it exits: systemd restarts it at once, for ever.
 const REST: Duration = Duration::from_secs(1);
 
@@ -55,20 +47,19 @@ const REST: Duration = Duration::from_secs(1);
 const PREVIOUS_ENDS_MAX: Duration = Duration::from_secs(1);
 const PREVIOUS_AGAIN: Duration = Duration::from_millis(5);
 
-#[derive(Debug, Args)]
-pub struct RunArgs {
-    /// Address and port to listen on; those given to `init` or `join` if omitted.
-    #[arg(long, value_name = "IP:PORT")]
-    listen: Option<SocketAddr>,
-    /// Socket of the container engine; Docker's if omitted, or Podman's if Docker is not installed.
-    #[arg(long, env = "THERMIDOR_DOCKER", hide_env_values = true, value_name = "SOCKET")]
-    docker: Option<String>,
-}
-
-#[derive(Debug, Args)]
-pub struct VolumeArgs {
-    /// Name of the volume.
-    name: VolumeName,
+pub fn run(paths: &Paths, process: ProcessCommand) -> Result<(), CommandError> {
+    match process {
+        ProcessCommand::Run(args) => rested(run_daemon(paths, args)),
+        ProcessCommand::Guard => guard(paths),
+        ProcessCommand::Ingress { inherit } => ingress(paths, inherit),
+        ProcessCommand::InstallPackage { member } => {
+            crate::upgrade::installer::run(paths, &member).map_err(refused)
+        }
+        ProcessCommand::VolumeProcess(args) => volume(paths, args),
+        ProcessCommand::VaultProcess => vault(),
+        ProcessCommand::VolumeWatchdog { arguments } => volume_watchdog(&arguments),
+        ProcessCommand::Filler { load } => crate::filler::process::run(load).map_err(refused),
+    }
 }
 
 /// Loads this member's identity, and fits the process to the speed of the home's machines.
@@ -96,37 +87,6 @@ fn wait_for_home(paths: &Paths) {
     }
 }
 
-/// A file that is locked while a daemon waits for a home.
-fn waiting_file(paths: &Paths) -> PathBuf {
-    paths.run.join("waits-for-home")
-}
-
-/// Whether a daemon waits here for a home, and starts as soon as there is one.
-pub fn daemon_is_waiting(paths: &Paths) -> bool {
-    let file = std::fs::File::open(waiting_file(paths));
-    file.is_ok_and(|file| flock(file, FlockOperation::NonBlockingLockShared).is_err())
-}
-
-/// Waits until the daemon that `awaited` this machine's home answers. If none does: how to start it, `then` the rest.
-pub fn wait_for_daemon(paths: &Paths, awaited: bool, then: &str) -> Option<String> {
-    if !awaited {
-        return Some(format!("Next: start it with `thermidor system install`, then {then}."));
-    }
-    let began = Instant::now();
-    while UnixStream::connect(paths.api_socket()).is_err() {
-        if began.elapsed() > START_MAX {
-            return Some("Its daemon does not answer yet: `journalctl -u thermidor` shows why.".into());
-        }
-        std::thread::sleep(HOME_AGAIN);
-    }
-    None
-}
-
-/// What to do after this machine got a home: start its daemon if none `awaited` it, `then` the rest.
-pub fn next_steps(paths: &Paths, awaited: bool, then: &str) -> String {
-    wait_for_daemon(paths, awaited, then).unwrap_or_else(|| format!("It is running. Next: {then}."))
-}
-
 /// An identity that follows its files: the daemon rewrites them when members or keys change.
 fn followed_identity(paths: &Paths) -> Result<Arc<Identity>, CommandError> {
     let identity = identity(paths)?;
@@ -144,7 +104,7 @@ fn small_runtime() -> Result<tokio::runtime::Runtime, CommandError> {
 }
 
 /// TLS configuration for connections between the home's processes.
-pub fn link(identity: &Identity) -> Result<PeerTls, CommandError> {
+fn link(identity: &Identity) -> Result<PeerTls, CommandError> {
     let papers = identity.credentials().clone();
     Ok(PeerTls {
         until_refused: Arc::new(move |certificate| papers.until_refused(certificate)),
@@ -159,24 +119,6 @@ pub fn link(identity: &Identity) -> Result<PeerTls, CommandError> {
 /// The address given to `init` or `join`.
 fn listener(paths: &Paths, identity: &Identity) -> SocketAddr {
     saved_address(paths).unwrap_or((identity.own.advertise_ip, HOME_PORT).into())
-}
-
-/// Tries the address and stores it for the daemon, before a machine gets its home.
-pub fn save_listen_address(paths: &Paths, listen: SocketAddr) -> Result<(), CommandError> {
-    if Identity::exists(&paths.data) {
-        return Ok(());
-    }
-    try_address(listen, None)?;
-    save_address(&paths.data, listen)
-}
-
-/// The container engine's socket: the given one, or the default.
-pub fn engine_socket(named: Option<&str>) -> PathBuf {
-    named.map_or_else(usual_socket, |named| PathBuf::from(named.trim_start_matches("unix://")))
-}
-
-pub fn run(paths: &Paths, args: RunArgs) -> Result<(), CommandError> {
-    rested(run_daemon(paths, args))
 }
 
 fn run_daemon(paths: &Paths, args: RunArgs) -> Result<(), CommandError> {
@@ -248,7 +190,7 @@ fn rested(ended: Result<(), CommandError>) -> Result<(), CommandError> {
     ended.inspect_err(|_| std::thread::sleep(REST))
 }
 
-pub fn guard(paths: &Paths) -> Result<(), CommandError> {
+fn guard(paths: &Paths) -> Result<(), CommandError> {
     rested(run_guard(paths))
 }
 
@@ -295,7 +237,7 @@ fn run_guard(paths: &Paths) -> Result<(), CommandError> {
     })
 }
 
-pub fn ingress(paths: &Paths, inherit: bool) -> Result<(), CommandError> {
+fn ingress(paths: &Paths, inherit: bool) -> Result<(), CommandError> {
     rested(run_ingress(paths, inherit))
 }
 
@@ -331,7 +273,7 @@ fn usable_addresses(wanted: &[IpAddr], all: IpAddr) -> Vec<IpAddr> {
     wanted.iter().copied().filter(|ip| ip.is_ipv4() || all.is_ipv6()).collect()
 }
 
-pub fn volume(paths: &Paths, args: VolumeArgs) -> Result<(), CommandError> {
+fn volume(paths: &Paths, args: VolumeArgs) -> Result<(), CommandError> {
     for word in volume_process::prepare(&args.name) {
         tracing::warn!("{word}");
     }
@@ -372,7 +314,7 @@ pub fn volume(paths: &Paths, args: VolumeArgs) -> Result<(), CommandError> {
 }
 
 /// Runs the vault, inside its container.
-pub fn vault() -> Result<(), CommandError> {
+fn vault() -> Result<(), CommandError> {
     runtime(2)?.block_on(async {
         vault_process::run(vault_process::ProcessPaths::in_container(), ending().cancelled_owned())
             .await
@@ -381,7 +323,7 @@ pub fn vault() -> Result<(), CommandError> {
 }
 
 /// Aborts a volume's FUSE connection when its process hangs or its lease has long ended.
-pub fn volume_watchdog(arguments: &[std::ffi::OsString]) -> Result<(), CommandError> {
+fn volume_watchdog(arguments: &[std::ffi::OsString]) -> Result<(), CommandError> {
     let watch = watchdog::Watch::from_arguments(arguments).ok_or_else(|| CommandError {
         exit: 2,
         ..CommandError::new("only volume processes run this command")

@@ -1,6 +1,6 @@
 //! Which of an app's paths on its radiator hold data: those that `host:` names, as opposed to those of the system.
 
-use super::paths::below;
+use super::app_paths::below;
 use super::system_paths::{PathKind, kind_of};
 use crate::spec::{AppSpec, MountSource};
 use std::collections::BTreeSet;

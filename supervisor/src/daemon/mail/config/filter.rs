@@ -1,6 +1,6 @@
 //! The files of a mail container for signing and for the spam filter.
 
-use super::container_specs::ContainerSpecs;
+use super::MailConfigs;
 use crate::daemon::home_keys;
 use anyhow::Context as _;
 use std::collections::BTreeMap;
@@ -9,7 +9,7 @@ use thermidor_model::spec::MailSpec;
 use thermidor_model::state::State;
 use thermidor_services::recipe::mail_filter::{self, SigningKey};
 
-impl ContainerSpecs {
+impl MailConfigs {
     pub(super) fn filter_files(
         &self,
         state: &State,

@@ -1,7 +1,6 @@
 //! The files that tell a mail container of addresses, quotas and further passwords.
 
-use super::container_specs::ContainerSpecs;
-use super::mail_config::import_password;
+use super::{MailConfigs, import_password};
 use anyhow::Context as _;
 use std::collections::BTreeMap;
 use thermidor_model::ServiceName;
@@ -11,7 +10,7 @@ use thermidor_model::spec::MailSpec;
 use thermidor_model::state::State;
 use thermidor_services::recipe::mail::{IMPORT_LOGIN, ImportClient, PeopleConfig};
 
-impl ContainerSpecs {
+impl MailConfigs {
     pub(super) fn people_files(
         &self,
         state: &State,

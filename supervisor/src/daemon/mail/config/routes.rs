@@ -1,6 +1,6 @@
 //! The files of a mail container for relays, and for mail that friends hold.
 
-use super::container_specs::ContainerSpecs;
+use super::MailConfigs;
 use std::collections::BTreeMap;
 use thermidor_model::ServiceName;
 use thermidor_model::friends::Friend;
@@ -9,7 +9,7 @@ use thermidor_model::spec::{MailSpec, SecretName};
 use thermidor_model::state::State;
 use thermidor_services::recipe::mail_routes::MailRoutes;
 
-impl ContainerSpecs {
+impl MailConfigs {
     pub(super) fn route_files(
         &self,
         state: &State,

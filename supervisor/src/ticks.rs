@@ -1,17 +1,8 @@
-//! Times that people read, deadlines, and the common instants at which periodic work is done.
+//! Deadlines, and the common instants at which periodic work is done.
 
-use jiff::Timestamp;
 use std::sync::LazyLock;
 use std::time::Duration;
-use thermidor_model::name::UnixMs;
 use tokio::time::Instant;
-
-pub use thermidor_host::clock::unix_ms;
-
-/// A time from the home's state; `None` if no calendar can represent it.
-pub fn timestamp(ms: UnixMs) -> Option<Timestamp> {
-    Timestamp::from_millisecond(i64::try_from(ms).ok()?).ok()
-}
 
 /// A moment from now.
 pub fn within(span: Duration) -> Instant {

@@ -1,7 +1,7 @@
 //! Keeps a path of the machine at the place that it has in an app's volume, however it is written later and whatever is
 //! mounted around it. At another place the app would find nothing, or a new copy of a folder that has grown old.
 
-use super::paths::{below, clean, parent, place_of_rooted};
+use super::app_paths::{below, clean, parent, place_of_rooted};
 use crate::app_data::is_within;
 use crate::spec::{AppSpec, Arrival, MountSource, Origin};
 use std::collections::BTreeMap;

@@ -1,6 +1,5 @@
 //! The configuration file of a vault's container: this home's friends and the terms agreed with each.
 
-use super::container_specs::ContainerSpecs;
 use crate::daemon::recovery_kit::{kit, previous_kit};
 use std::collections::BTreeMap;
 use thermidor_backup::transport::TransportKey;
@@ -11,43 +10,42 @@ use thermidor_model::friends::Friend;
 use thermidor_model::name::HomeName;
 use thermidor_model::spec::VaultSpec;
 use thermidor_model::state::State;
+use thermidor_raft::Node;
 use tracing::info;
 
 /// How long data that a friend has announced for deletion is kept, s.
 const KEEP_S: u64 = 14 * 86_400;
 
-impl ContainerSpecs {
-    /// Writes the confirmed friends and this home's key. Without a recovery kit there is neither a key nor a friend,
-    /// and the vault waits for its first file.
-    pub(in crate::daemon) fn write_vault_config(
-        &self,
-        state: &State,
-        name: &ServiceName,
-        settings: &VaultSpec,
-        folder: &std::path::Path,
-    ) -> anyhow::Result<()> {
-        let (Some(kit), Some(home)) = (kit(&self.node)?, state.home.clone()) else { return Ok(()) };
-        write_local_time(folder)?;
-        let friends = lent(state, settings);
-        let gone = state.parted.keys().filter(|home| !friends.contains_key(*home)).cloned().collect();
-        let mut config =
-            VaultConfig::new(home, state.generation, &kit.transport()?, friends).with_removed_homes(gone);
-        if let Some(before) = previous_kit(&self.node, state)? {
-            config = config.with_previous_key(&before.transport()?);
-        }
-        for (service, mail) in state.mail_services() {
-            let holding = state.mail.get(service).map(|records| records.holding.clone()).unwrap_or_default();
-            for friend in &mail.features.holds_for {
-                if let Some(offer) = holding.offer(mail, friend) {
-                    config.hold_offers.entry(friend.clone()).or_insert(offer);
-                }
+/// Writes the confirmed friends and this home's key. Without a recovery kit there is neither a key nor a friend,
+/// and the vault waits for its first file.
+pub(in crate::daemon) fn write(
+    node: &Node,
+    state: &State,
+    name: &ServiceName,
+    settings: &VaultSpec,
+    folder: &std::path::Path,
+) -> anyhow::Result<()> {
+    let (Some(kit), Some(home)) = (kit(node)?, state.home.clone()) else { return Ok(()) };
+    write_local_time(folder)?;
+    let friends = lent(state, settings);
+    let gone = state.parted.keys().filter(|home| !friends.contains_key(*home)).cloned().collect();
+    let mut config =
+        VaultConfig::new(home, state.generation, &kit.transport()?, friends).with_removed_homes(gone);
+    if let Some(before) = previous_kit(node, state)? {
+        config = config.with_previous_key(&before.transport()?);
+    }
+    for (service, mail) in state.mail_services() {
+        let holding = state.mail.get(service).map(|records| records.holding.clone()).unwrap_or_default();
+        for friend in &mail.features.holds_for {
+            if let Some(offer) = holding.offer(mail, friend) {
+                config.hold_offers.entry(friend.clone()).or_insert(offer);
             }
         }
-        if config.write(folder)? {
-            info!(service = %name, "wrote the vault's configuration, with {} friends", config.friends.len());
-        }
-        Ok(())
     }
+    if config.write(folder)? {
+        info!(service = %name, "wrote the vault's configuration, with {} friends", config.friends.len());
+    }
+    Ok(())
 }
 
 /// The friends that space is lent to, with their terms.

@@ -1,6 +1,6 @@
 //! Which absolute paths belong to a machine's system, so that a copy of them would be useless.
 
-use super::paths::below;
+use super::app_paths::below;
 
 /// These, but not what is below them.
 const EXACTLY: &str = "/ /etc /etc/docker /tmp /var /var/lib /usr/local /usr/share /var/lib/docker/volumes";
