@@ -8,11 +8,11 @@ KILLS ?= 200
 # Not from the environment, where kernel builds have another one.
 ARCH =
 
-.PHONY: all check lints fix demo test faults soak mutants bench layout package apt-repository clean
+.PHONY: all check lints fix demo test t faults soak mutants bench package apt-repository clean
 
-# With --examples the libraries get the features that they have in the tests, so neither builds them again for the other.
+# tests/libraries says why it is selected too.
 all:
-	cargo build --workspace --bins --examples
+	cargo build -p thermidor -p thermidor-lab -p thermidor-libraries
 
 # Changes nothing.
 check:
@@ -37,6 +37,15 @@ demo:
 test:
 	scripts/test $(TIER)
 
+# The short loop: the tests of one crate, as CRATE=mail, or those with real radiators, as CRATE=homes FILTER=partitions.
+t:
+ifeq ($(CRATE),homes)
+	$(MAKE) all
+	cargo test -p thermidor-tests -p thermidor-libraries --test homes -- --test-threads=1 $(FILTER)
+else
+	cargo test -p thermidor$(if $(filter-out supervisor,$(CRATE)),-$(subst _,-,$(CRATE))) -p thermidor-libraries $(FILTER)
+endif
+
 # Real radiators are cut off, frozen, killed and filled up, and up to three at a time under mail load (SEED=n draws
 # other faults).
 faults:
@@ -56,14 +65,8 @@ mutants:
 bench:
 	scripts/setup etcd:etcd-server etcdctl:etcd-client /usr/bin/time:time glusterd:glusterfs-server fio:fio haproxy:haproxy
 	scripts/setup --only pg_createcluster:postgresql socat:socat
-	scripts/release
+	cargo build --release -p thermidor -p thermidor-lab -p thermidor-bench
 	target/release/thermidor-bench $(BENCH)
-
-# Records which functions a radiator calls, for scripts/release. Run it when `idle_rss` has grown.
-layout:
-	scripts/setup patchelf:patchelf
-	scripts/release
-	packaging/layout/record.py
 
 # A Debian package, in target/package/, for this architecture or ARCH=arm64; PROFILE=dev builds faster.
 package:

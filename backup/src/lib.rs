@@ -12,5 +12,6 @@ pub mod restore;
 pub mod schedule;
 pub mod transport;
 pub mod vault;
+pub mod vault_connection;
 pub mod vault_process;
 mod word_list;

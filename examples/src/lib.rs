@@ -17,7 +17,8 @@ pub const EXAMPLES: &[(&str, &str)] = &[
 mod tests {
     use super::EXAMPLES;
     use std::collections::{BTreeMap, BTreeSet};
-    use thermidor_model::spec::{EnvValue, parse};
+    use thermidor_model::spec::EnvValue;
+    use thermidor_yaml::parse;
 
     #[test]
     fn every_example_is_a_home_without_anything_to_say() {

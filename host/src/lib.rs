@@ -4,12 +4,20 @@
 
 pub mod cgroup;
 pub mod clock;
+pub mod container_netns;
 pub mod cpu_cgroup;
 pub mod descriptors;
 pub mod disk_space;
 pub mod durable_file;
+pub mod error_chain;
 pub mod ip_routes;
 pub mod limited_file;
 pub mod memory_cgroup;
+pub mod mountinfo;
+pub mod owned_descriptor;
+pub mod paths;
+pub mod priority;
 pub mod slowness;
 pub mod tcp_sockets;
+pub mod threads;
+pub mod ticks;

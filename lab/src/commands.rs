@@ -4,8 +4,8 @@ use crate::{Lab, Options, client, demo, home_images, registry};
 use anyhow::Result;
 use std::path::PathBuf;
 use std::process::ExitCode;
-use thermidor_supervisor::cli::lab::LabCommand;
-use thermidor_supervisor::paths::this_program;
+use thermidor_cli::lab::LabCommand;
+use thermidor_host::paths::this_program;
 
 /// Runs a command. `thermidor` is the program for the radiators; the one beside this program if `None`.
 pub fn run(command: LabCommand, thermidor: Option<PathBuf>) -> Result<ExitCode> {

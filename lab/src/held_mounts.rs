@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use thermidor_services::mountinfo;
+use thermidor_host::mountinfo;
 
 /// Open mount namespaces, and the FUSE file systems that were mounted in them.
 #[derive(Debug, Default)]

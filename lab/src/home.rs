@@ -8,9 +8,9 @@ use serde::Deserialize;
 use std::io::Write;
 use std::process::{Output, Stdio};
 use std::time::Duration;
+use thermidor_api::{Reply, Request, client};
 use thermidor_model::heat::HeatReport;
-use thermidor_model::voters::VOTERS_MAX;
-use thermidor_supervisor::api::{Reply, Request, client};
+use thermidor_planner::voters::VOTERS_MAX;
 
 /// The port of a member's listener.
 const HOME_PORT: u16 = 7470;

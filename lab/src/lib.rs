@@ -41,7 +41,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::Arc;
 use switch::{Port, Switch};
-use thermidor_supervisor::cli::lab::PROGRAM;
+use thermidor_cli::lab::PROGRAM;
 
 /// The floating address of a lab's home.
 pub const FLOATING: Port = 50;

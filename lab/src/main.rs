@@ -5,9 +5,9 @@
 use clap::Parser;
 use std::path::PathBuf;
 use std::process::ExitCode;
-use thermidor_supervisor::api::CommandError;
-use thermidor_supervisor::cli::lab::LabCommand;
-use thermidor_supervisor::program;
+use thermidor_api::CommandError;
+use thermidor_cli::lab::LabCommand;
+use thermidor_cli::program;
 
 /// Run a home of several radiators on this machine, for the demo and the tests.
 #[derive(Debug, Parser)]
@@ -34,7 +34,7 @@ fn main() -> ExitCode {
 mod tests {
     use super::*;
     use clap::CommandFactory;
-    use thermidor_supervisor::cli::Cli;
+    use thermidor_cli::Cli;
 
     #[test]
     fn every_line_that_thermidor_hands_over_is_understood() {

@@ -3,14 +3,12 @@
 
 use super::cgroup::Cgroup;
 use super::command::{LabError, at, output, output_and_status, until};
-use super::disk;
-use super::freeze;
-use super::gateway;
 use super::images::Seed;
 use super::namespaces::{Machine, OwnNamespaces};
 use super::registry::REGISTRY;
 use super::supervised_process::Unit;
 use super::switch::{OTHER_PORT, PREFIX, Port, Switch, address};
+use super::{disk, freeze, gateway};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::fs::{self, OpenOptions};
@@ -21,7 +19,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
 use std::sync::Arc;
 use std::time::Duration;
-use thermidor_supervisor::paths::Paths;
+use thermidor_host::paths::Paths;
 
 /// The name of the engine's unit.
 pub const ENGINE: &str = "dockerd";

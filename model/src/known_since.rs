@@ -36,13 +36,13 @@ impl KnownSince {
     }
 
     /// How long the present home.yaml has been known, ms.
-    pub(super) fn declared_ms(&self, state: &State) -> u64 {
+    pub fn declared_ms(&self, state: &State) -> u64 {
         let (known, since_ms) = self.declared;
         if known == revision(state) { self.now_ms - since_ms } else { 0 }
     }
 
     /// How long the volume's present set has been known, ms.
-    pub(super) fn set_ms(&self, name: &VolumeName, volume: &Volume) -> u64 {
+    pub fn set_ms(&self, name: &VolumeName, volume: &Volume) -> u64 {
         match self.sets.get(name) {
             Some((known, since_ms)) if *known == volume.set_version => self.now_ms - since_ms,
             _ => 0,

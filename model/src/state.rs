@@ -494,14 +494,14 @@ pub struct Event {
 }
 
 /// The key of the event that home.yaml was applied. The planner searches for it, so it stays.
-pub(crate) const APPLIED_EVENT: &str = "apply";
+pub const APPLIED_EVENT: &str = "apply";
 
 fn uses(service: &ServiceSpec, volume: &VolumeName) -> bool {
     service.volumes.iter().any(|mount| mount.volume == *volume)
 }
 
 /// The service that uses a volume, according to a declaration.
-pub(crate) fn declared_service_of<'a>(spec: &'a HomeSpec, volume: &VolumeName) -> Option<&'a ServiceName> {
+pub fn declared_service_of<'a>(spec: &'a HomeSpec, volume: &VolumeName) -> Option<&'a ServiceName> {
     spec.services.iter().find(|(_, service)| uses(service, volume)).map(|(name, _)| name)
 }
 

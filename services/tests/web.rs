@@ -12,7 +12,7 @@ use std::os::unix::net::UnixListener;
 use std::path::PathBuf;
 use std::process::{Child, ChildStdout, Command, Stdio};
 use std::time::{Duration, Instant};
-use thermidor_model::spec::{HomeSpec, parse};
+use thermidor_model::spec::HomeSpec;
 use thermidor_model::telemetry::Readiness;
 use thermidor_services::docker::{BindMount, ContainerSpec};
 use thermidor_services::probe::web::{SiteCertificate, certificate};
@@ -20,6 +20,7 @@ use thermidor_services::recipe::mail_pages::FORM_SOCKET;
 use thermidor_services::recipe::web::web_image;
 use thermidor_services::recipe::web_authority::WebAuthority;
 use thermidor_services::recipe::{ResolveInputs, VolumePlace, resolve, web_config};
+use thermidor_yaml::parse;
 
 /// A program of the test; it ends when it goes out of scope.
 struct Program(Child, BufReader<ChildStdout>);

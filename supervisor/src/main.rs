@@ -4,10 +4,11 @@
 
 use clap::Parser;
 use std::process::ExitCode;
-use thermidor_supervisor::{cli, processes, program};
+use thermidor_cli::program;
+use thermidor_supervisor::processes;
 
 fn main() -> ExitCode {
-    let arguments = cli::Cli::parse();
+    let arguments = thermidor_cli::Cli::parse();
     program::begin();
-    program::end(cli::main(arguments, processes::run).map(|()| ExitCode::SUCCESS))
+    program::end(thermidor_cli::main(arguments, processes::run).map(|()| ExitCode::SUCCESS))
 }

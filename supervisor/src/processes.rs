@@ -1,33 +1,33 @@
 //! Starts the processes of a radiator (daemon, guard, ingress, volumes, vault) and connects each to the home.
 
-use crate::api::CommandError;
-use crate::cli::arguments::refused;
-use crate::cli::compose_project::engine_socket;
-use crate::cli::listen_address::saved_address;
-use crate::cli::process_commands::{ProcessCommand, RunArgs, VolumeArgs};
-use crate::cli::waiting_daemon::{HOME_AGAIN, waiting_file};
 use crate::daemon::{self, RunOptions};
-use crate::guard::{self, GuardOptions};
-use crate::paths::{HOME_PORT, Paths, TUNNEL_PORT};
-use crate::replaced_program::{change_to, new_program, terminate, when_replaced};
-use crate::{membership, priority, systemd};
 use futures::FutureExt;
 use rustix::fs::{FlockOperation, flock};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
+use thermidor_api::CommandError;
 use thermidor_backup::vault_process;
+use thermidor_cli::arguments::refused;
+use thermidor_cli::compose_project::engine_socket;
+use thermidor_cli::listen_address::saved_address;
+use thermidor_cli::process_commands::{ProcessCommand, RunArgs, VolumeArgs};
+use thermidor_cli::waiting_daemon::{HOME_AGAIN, waiting_file};
+use thermidor_fence::lease_page::LeasePage;
+use thermidor_fence::peer_tls::PeerTls;
 use thermidor_host::clock::boottime_ns;
-use thermidor_host::{descriptors, memory_cgroup};
+use thermidor_host::paths::{HOME_PORT, Paths, TUNNEL_PORT};
+use thermidor_host::{descriptors, memory_cgroup, priority};
+use thermidor_ingress::{Handover, IngressOptions};
+use thermidor_machine::guard::GuardOptions;
+use thermidor_machine::replaced_program::{change_to, new_program, terminate, when_replaced};
+use thermidor_machine::{guard, membership, systemd};
 use thermidor_model::scrub::Pace;
 use thermidor_model::telemetry::LeaseGrant;
 use thermidor_raft::{HomeClient, Identity, listening_ip};
-use thermidor_services::ingress::{self, Handover, IngressOptions};
-use thermidor_services::lease_page::LeasePage;
-use thermidor_services::peer_tls::PeerTls;
-use thermidor_services::volume::process::{self as volume_process, VolumeOptions};
-use thermidor_services::volume::{self, watchdog};
+use thermidor_volume::process::VolumeOptions;
+use thermidor_volume::{process as volume_process, watchdog};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
@@ -53,12 +53,12 @@ pub fn run(paths: &Paths, process: ProcessCommand) -> Result<(), CommandError> {
         ProcessCommand::Guard => guard(paths),
         ProcessCommand::Ingress { inherit } => ingress(paths, inherit),
         ProcessCommand::InstallPackage { member } => {
-            crate::upgrade::installer::run(paths, &member).map_err(refused)
+            thermidor_machine::upgrade::installer::run(paths, &member).map_err(refused)
         }
         ProcessCommand::VolumeProcess(args) => volume(paths, args),
         ProcessCommand::VaultProcess => vault(),
         ProcessCommand::VolumeWatchdog { arguments } => volume_watchdog(&arguments),
-        ProcessCommand::Filler { load } => crate::filler::process::run(load).map_err(refused),
+        ProcessCommand::Filler { load } => thermidor_heat::filler::process::run(load).map_err(refused),
     }
 }
 
@@ -258,7 +258,7 @@ fn run_ingress(paths: &Paths, inherit: bool) -> Result<(), CommandError> {
         let requested = handover.requested.clone();
         when_replaced(paths, "ingress", move || idle.load(Ordering::Relaxed), move || requested.cancel())
             .map_err(refused)?;
-        let Some(sockets) = ingress::run_until_handover(options, ending(), handover).await else {
+        let Some(sockets) = thermidor_ingress::run_until_handover(options, ending(), handover).await else {
             return Ok(());
         };
         let mut next = new_program(paths, "ingress").map_err(refused)?;
@@ -290,7 +290,7 @@ fn volume(paths: &Paths, args: VolumeArgs) -> Result<(), CommandError> {
                 let proposed = client.propose(command, Instant::now() + PROPOSE_MAX).await;
                 proposed.map_err(|e| {
                     tracing::warn!("no confirmed result for a change of the in-sync set: {e}");
-                    volume::Unknown
+                    thermidor_volume::Unknown
                 })
             }
             .boxed()

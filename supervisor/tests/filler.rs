@@ -8,13 +8,13 @@ use std::io::{Read, Write};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
+use thermidor_heat::element::Switch;
+use thermidor_heat::filler::{Filler, Filling, Wanted};
+use thermidor_host::paths::Paths;
 use thermidor_model::spec::{FillerSpec, SecretName};
 use thermidor_model::testing::home_spec;
+use thermidor_radiator::Measured;
 use thermidor_services::docker::{Engine, EngineConfig};
-use thermidor_supervisor::sensor::Measured;
-use thermidor_supervisor::element::Switch;
-use thermidor_supervisor::filler::{Filler, Filling, Wanted};
-use thermidor_supervisor::paths::Paths;
 
 const THERMIDOR: &str = env!("CARGO_BIN_EXE_thermidor");
 const PATIENCE: Duration = Duration::from_secs(60);

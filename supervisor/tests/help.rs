@@ -10,7 +10,7 @@ use snapshot::difference;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::{env, fs};
-use thermidor_supervisor::cli::Cli;
+use thermidor_cli::Cli;
 
 /// What `thermidor PATH --help` prints.
 fn help(path: &[&str]) -> String {

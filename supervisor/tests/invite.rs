@@ -10,8 +10,8 @@ use std::process::{Child, Command, Stdio};
 use std::sync::{Arc, Mutex};
 use std::thread::sleep;
 use std::time::Duration;
-use thermidor_supervisor::api::friends::{FriendInvitation, FriendLine, FriendList, InvitationLine};
-use thermidor_supervisor::api::{Reply, Request};
+use thermidor_api::friends::{FriendInvitation, FriendLine, FriendList, InvitationLine};
+use thermidor_api::{Reply, Request};
 
 const UNTIL_MS: u64 = u64::MAX;
 

@@ -9,7 +9,7 @@ use serde_json::Value;
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
-use thermidor_supervisor::cli::Cli;
+use thermidor_cli::Cli;
 
 /// A name that is one of a radiator, a service, a volume and a snapshot.
 const NAME: &str = "salon";
@@ -187,7 +187,7 @@ fn keys(schema: &Value) -> BTreeSet<String> {
 
 #[test]
 fn every_key_of_home_yaml_of_released_versions_is_known() {
-    let now = keys(&serde_json::to_value(thermidor_model::spec::schema()).unwrap());
+    let now = keys(&serde_json::to_value(thermidor_yaml::schema()).unwrap());
     for version in versions() {
         let schema: Value = serde_json::from_slice(&fs::read(version.join("schema.json")).unwrap()).unwrap();
         let then = keys(&schema);

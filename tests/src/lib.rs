@@ -3,7 +3,6 @@
 
 #![forbid(unsafe_code)]
 
-pub mod bench;
 pub mod homes;
 pub mod image_registry;
 pub mod mail_load;
@@ -12,7 +11,7 @@ pub mod programs;
 pub mod replicas;
 pub mod silent_engine;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, bail};
 use std::path::{Path, PathBuf};
 use thermidor_lab::images::Image;
 use thermidor_lab::{Lab, Options, registry};
@@ -65,4 +64,19 @@ pub fn traces(lab: &str, dir: &Path) -> Vec<String> {
     let loops = registry::orphaned_loops().expect("the loop devices of this computer");
     found.extend(loops.iter().map(|device| device.display().to_string()));
     found
+}
+
+/// A setting from the environment, or its default.
+///
+/// # Errors
+/// If the setting has an invalid value.
+pub fn setting<T: std::str::FromStr>(name: &str, otherwise: T) -> Result<T> {
+    match std::env::var(name) {
+        Err(std::env::VarError::NotPresent) => Ok(otherwise),
+        Err(e) => Err(e).context(name.to_owned()),
+        Ok(text) => match text.parse() {
+            Ok(value) => Ok(value),
+            Err(_) => bail!("{name}={text} is invalid"),
+        },
+    }
 }

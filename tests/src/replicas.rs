@@ -10,8 +10,8 @@ use std::time::Duration;
 use thermidor_lab::Lab;
 use thermidor_lab::command::{LabError, until};
 use thermidor_lab::promise::{broken, ensure_kept};
-use thermidor_services::volume::image::header::DATA_OFFSET;
-use thermidor_services::volume::loop_device::VolumePaths;
+use thermidor_volume::image::header::DATA_OFFSET;
+use thermidor_volume::loop_device::VolumePaths;
 
 /// Size of the compared blocks, bytes.
 const PIECE_BYTES: u64 = 1 << 20;

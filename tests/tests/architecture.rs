@@ -3,6 +3,8 @@
 
 #![forbid(unsafe_code)]
 
+#[path = "architecture/crates.rs"]
+mod crates;
 #[path = "architecture/deleting_hints.rs"]
 mod deleting_hints;
 #[path = "architecture/import_circles.rs"]
@@ -11,26 +13,6 @@ mod import_circles;
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
-
-/// The crates of this workspace on which each crate may depend: `model, host, tls <- raft, services, backup <-
-/// supervisor <- lab <- tests`, and `supervisor <- examples`. raft, services and backup never depend on one another;
-/// what several of them need is in host and tls. model and dns depend on none of ours.
-const ARROWS: [(&str, &[&str]); 14] = [
-    ("model", &[]),
-    ("model/replication", &["model"]),
-    ("host", &[]),
-    ("tls", &[]),
-    ("dns", &[]),
-    ("dns/native_tls", &[]),
-    ("raft", &["model", "host", "tls"]),
-    ("raft/histogram", &[]),
-    ("services", &["model", "replication", "host", "tls"]),
-    ("backup", &["model", "host", "tls"]),
-    ("supervisor", &["model", "host", "dns", "raft", "services", "backup"]),
-    ("lab", &["model", "host", "services", "supervisor"]),
-    ("tests", &["model", "host", "raft", "services", "backup", "supervisor", "lab"]),
-    ("examples", &["model", "raft", "services", "backup", "supervisor"]),
-];
 
 /// Names of crates and modules that do not describe their contents.
 const EMPTY_WORDS: [&str; 12] =
@@ -41,10 +23,10 @@ const EMPTY_WORDS: [&str; 12] =
 const COMPOSITION: [&str; 4] = ["api_server.rs", "commands.rs", "context.rs", "mod.rs"];
 
 /// Its types are published in the schema of home.yaml under these names.
-const PUBLISHED: &str = "model/src/spec/schema";
+const PUBLISHED: &str = "model/yaml/src/schema";
 
 /// People change the simulated rooms in a file.
-const SIMULATED_ROOM: &str = "supervisor/src/sensor/simulated.rs";
+const SIMULATED_ROOM: &str = "supervisor/heat/src/sensor/simulated.rs";
 
 /// A file longer than this should be split; one longer than the second number fails the test.
 const LINES_WISHED: usize = 350;
@@ -53,24 +35,6 @@ const LINES_MAX: usize = 600;
 fn root() -> PathBuf {
     let tests = Path::new(env!("CARGO_MANIFEST_DIR"));
     tests.parent().unwrap().to_owned()
-}
-
-/// Names of our crates in all dependency tables of a manifest.
-fn dependencies(manifest: &str) -> Vec<String> {
-    let mut inside = false;
-    let mut found = Vec::new();
-    for line in manifest.lines().map(str::trim) {
-        if let Some(table) = line.strip_prefix('[').and_then(|l| l.strip_suffix(']')) {
-            inside = table.ends_with("dependencies");
-            // `[dependencies.thermidor-raft]`
-            found.extend(
-                table.split('.').filter_map(|part| part.strip_prefix("thermidor-")).map(str::to_owned),
-            );
-        } else if inside && let Some(rest) = line.strip_prefix("thermidor-") {
-            found.push(rest.split(['.', ' ', '=']).next().unwrap_or_default().to_owned());
-        }
-    }
-    found
 }
 
 fn files(dir: &Path, found: &mut Vec<PathBuf>) {
@@ -102,31 +66,6 @@ fn rust() -> impl Iterator<Item = (PathBuf, String)> {
         let text = fs::read_to_string(&path).unwrap();
         (path.strip_prefix(root()).unwrap().to_owned(), text)
     })
-}
-
-#[test]
-fn every_arrow_points_the_way_the_design_says() {
-    let mut wrong = Vec::new();
-    for (name, may) in ARROWS {
-        let manifest = fs::read_to_string(root().join(name).join("Cargo.toml")).unwrap();
-        for used in dependencies(&manifest) {
-            if !may.contains(&used.as_str()) {
-                wrong.push(format!("{name} uses {used}"));
-            }
-        }
-    }
-    assert_eq!(wrong, Vec::<String>::new());
-    let workspace = fs::read_to_string(root().join("Cargo.toml")).unwrap();
-    let members = workspace.lines().find(|l| l.starts_with("members")).unwrap();
-    assert_eq!(members.matches('"').count() / 2, ARROWS.len(), "a crate that no arrow names: {members}");
-}
-
-#[test]
-fn a_forbidden_arrow_would_be_seen_however_it_is_written() {
-    let manifest = "[dependencies]\nserde = \"1\"\nthermidor-raft.workspace = true\n\
-        [dev-dependencies]\nthermidor-backup = { path = \"../backup\" }\n\
-        [dependencies.thermidor-supervisor]\npath = \"../supervisor\"\n";
-    assert_eq!(dependencies(manifest), ["raft", "backup", "supervisor"]);
 }
 
 #[test]
@@ -183,13 +122,14 @@ fn only_what_starts_tasks_or_passes_requests_on_sees_the_whole_daemon() {
     for (path, text) in rust() {
         let Ok(file) = path.strip_prefix("supervisor/src/daemon") else { continue };
         seen += 1;
-        let may_see = COMPOSITION.iter().any(|name| file == Path::new(name)) || file.ends_with("tests.rs");
+        let may_see = COMPOSITION.iter().any(|name| file == Path::new(name))
+            || file.to_string_lossy().ends_with("tests.rs");
         let extends = file != Path::new("context.rs") && text.contains("impl Context {");
         if extends || (!may_see && text.lines().any(names_it)) {
             reaching.push(path);
         }
     }
-    assert!(seen > 50, "only {seen} files were found");
+    assert!(seen > 15, "only {seen} files were found");
     assert_eq!(reaching, Vec::<PathBuf>::new(), "take the parts that are used, not `Context`");
 }
 
@@ -202,9 +142,9 @@ fn every_file_opens_with_what_lives_there() {
 #[test]
 fn unsafe_code_is_forbidden_or_the_crate_says_why_not() {
     let mut open = Vec::new();
-    for (name, _) in ARROWS {
+    for name in crates::members() {
         for file in ["lib.rs", "main.rs"] {
-            let path = root().join(name).join("src").join(file);
+            let path = root().join(&name).join("src").join(file);
             let Ok(text) = fs::read_to_string(&path) else { continue };
             let said =
                 text.contains("#![forbid(unsafe_code)]") || text.contains("Unsafe code is allowed here");
@@ -241,7 +181,7 @@ fn every_lock_outlives_a_panic() {
 #[test]
 fn a_record_of_the_next_version_can_be_read() {
     let strict: Vec<_> = rust()
-        .filter(|(path, _)| !path.starts_with("model/src/spec") && path != Path::new(SIMULATED_ROOM))
+        .filter(|(path, _)| !path.starts_with("model/yaml") && path != Path::new(SIMULATED_ROOM))
         .filter(|(_, text)| {
             text.lines().any(|l| l.starts_with("#[serde(") && l.contains("deny_unknown_fields"))
         })

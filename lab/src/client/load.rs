@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
-pub use thermidor_supervisor::cli::lab::Load;
+pub use thermidor_cli::lab::Load;
 
 /// How long a connection waits before it tries again.
 const RETRY: Duration = Duration::from_millis(100);

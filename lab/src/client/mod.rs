@@ -14,7 +14,7 @@ use std::io::Read;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
-use thermidor_supervisor::cli::lab::ClientCommand;
+use thermidor_cli::lab::ClientCommand;
 
 /// Set when the client must stop.
 pub type Stop = Arc<AtomicBool>;

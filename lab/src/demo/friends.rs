@@ -8,7 +8,7 @@ use anyhow::{Context, Result, ensure};
 use serde::Deserialize;
 use std::fs;
 use std::time::{Duration, Instant};
-use thermidor_supervisor::api::backups::BackupLine;
+use thermidor_api::backups::BackupLine;
 
 /// The friends' homes, and the radiator of each.
 pub(super) const ALPES: &str = "alpes";

@@ -20,14 +20,14 @@ impl State {
     }
 
     /// Whether home.yaml asks for backups of a service, or there were some.
-    pub(crate) fn is_backed_up(&self, service: &ServiceName) -> bool {
+    pub fn is_backed_up(&self, service: &ServiceName) -> bool {
         let declared = self.spec().and_then(|spec| spec.services.get(service));
         let known = self.backups.get(&Subject::Service(service.clone()));
         declared.is_some_and(|spec| spec.backup.is_some()) || known.is_some_and(|all| !all.is_empty())
     }
 
     /// The renamed services whose backups follow them, old name to new.
-    pub(crate) fn renamed_with_backups(&self, spec: &HomeSpec) -> BTreeMap<ServiceName, ServiceName> {
+    pub fn renamed_with_backups(&self, spec: &HomeSpec) -> BTreeMap<ServiceName, ServiceName> {
         if self.feature_level < BACKUPS_FOLLOW {
             return BTreeMap::new();
         }

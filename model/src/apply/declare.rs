@@ -13,7 +13,7 @@ use crate::state::{
 use std::collections::{BTreeMap, BTreeSet};
 
 /// TCP port of the first volume process; each volume takes the lowest free one from here on.
-pub(crate) const VOLUME_PORT_FIRST: u16 = 7500;
+pub const VOLUME_PORT_FIRST: u16 = 7500;
 
 /// Largest packed build context, bytes: every radiator has it in memory, and every backup of the home contains it.
 pub const CONTEXT_MAX_BYTES: usize = 4 << 20;
@@ -127,7 +127,7 @@ impl State {
 
     /// Services that were renamed, old name to new: all volumes of a service that left the file now belong to one
     /// service that is new in it.
-    pub(crate) fn renamed(&self, spec: &HomeSpec) -> BTreeMap<ServiceName, ServiceName> {
+    pub fn renamed(&self, spec: &HomeSpec) -> BTreeMap<ServiceName, ServiceName> {
         let mut heirs: BTreeMap<&ServiceName, BTreeSet<&ServiceName>> = BTreeMap::new();
         for (name, volume) in &self.volumes {
             let before = self.service_of_volume(name).unwrap_or(&volume.service);
@@ -176,7 +176,7 @@ impl State {
 
     /// Why volumes can't change their service now: a restore goes by the service's name, at home and in the friends'
     /// vaults, so a volume stays with its service until the restore is done.
-    pub(crate) fn interrupted_restores(&self, spec: &HomeSpec) -> Vec<String> {
+    pub fn interrupted_restores(&self, spec: &HomeSpec) -> Vec<String> {
         let torn = |(name, volume): (&VolumeName, &Volume)| {
             let service = &volume.service;
             // A restore that has changed nothing yet is given up with its service.
@@ -201,7 +201,7 @@ impl State {
 
     /// Services that would get volumes of several others while no radiator has all of them in sync. Further replicas
     /// are made only of attached volumes, so such a service could never start.
-    pub(crate) fn services_without_complete_radiator(&self, spec: &HomeSpec) -> Vec<String> {
+    pub fn services_without_complete_radiator(&self, spec: &HomeSpec) -> Vec<String> {
         let scattered = |(service, declared): (&ServiceName, &ServiceSpec)| {
             let known = declared.volumes.iter().filter_map(|m| self.volumes.get_key_value(&m.volume));
             let volumes: Vec<(&VolumeName, &Volume)> = known.filter(|(_, v)| v.epoch > 0).collect();

@@ -12,7 +12,7 @@ const KNOWN_FROM: u32 = 3;
 impl State {
     /// Why a declaration with this `home:` can't be applied here. A file of another home must not pass for a renaming,
     /// so that has to name the present name too.
-    pub(crate) fn name_refusal(&self, spec: &HomeSpec) -> Option<String> {
+    pub fn name_refusal(&self, spec: &HomeSpec) -> Option<String> {
         let new = &spec.home;
         let Some(old) = &self.home else {
             return Some(format!("this home is not created yet, but the file declares {new}"));

@@ -81,7 +81,7 @@ impl State {
     }
 
     /// The event that a radiator joined. The planner searches for it.
-    pub(crate) fn joined_event(&self, node: NodeId) -> String {
+    pub fn joined_event(&self, node: NodeId) -> String {
         format!("{} joined", self.name_of(node))
     }
 

@@ -31,8 +31,7 @@ mod update;
 mod volume_deletion;
 
 pub use context_pieces::context_pieces;
-pub use declare::CONTEXT_MAX_BYTES;
-pub(crate) use declare::VOLUME_PORT_FIRST;
+pub use declare::{CONTEXT_MAX_BYTES, VOLUME_PORT_FIRST};
 
 use crate::command::{Command, Outcome, Proposal, Refusal};
 use crate::name::UnixMs;

@@ -70,7 +70,7 @@ impl State {
 
     /// The event that a replica was removed. The planner searches for it before it creates the replica again, so the
     /// text stays.
-    pub(crate) fn replica_removed_event(&self, volume: &VolumeName, node: NodeId) -> String {
+    pub fn replica_removed_event(&self, volume: &VolumeName, node: NodeId) -> String {
         format!("{volume} is kept on {} no more", self.name_of(node))
     }
 

@@ -135,7 +135,7 @@ impl State {
 
     /// Why a declaration can't be applied now: an update needs its service as it is until it is decided. Going back
     /// would delete files that have arrived since the snapshot, and it can't undo another tag.
-    pub(crate) fn interrupted_updates(&self, spec: &HomeSpec) -> Vec<String> {
+    pub fn interrupted_updates(&self, spec: &HomeSpec) -> Vec<String> {
         let differ = |was: &ServiceSpec, now: &ServiceSpec| {
             (&was.app, &was.image, &was.build) != (&now.app, &now.image, &now.build)
                 || !applied::has_same_volumes(was, now)

@@ -1,12 +1,12 @@
 //! Paths as Compose resolves them: by their text, without asking the disk.
 
 /// Whether it begins at `/` or `~`.
-pub(super) fn is_rooted(path: &str) -> bool {
+pub fn is_rooted(path: &str) -> bool {
     path.starts_with(['/', '~'])
 }
 
 /// Without empty parts and `.`, and with `..` only at the beginning of a relative path.
-pub(super) fn clean(path: &str) -> String {
+pub fn clean(path: &str) -> String {
     let is_absolute = path.starts_with('/');
     let mut parts: Vec<&str> = Vec::new();
     for part in path.split('/').filter(|part| !matches!(*part, "" | ".")) {
@@ -25,7 +25,7 @@ pub(super) fn clean(path: &str) -> String {
 }
 
 /// Where `path` leads from `folder`.
-pub(super) fn resolve(folder: &str, path: &str) -> String {
+pub fn resolve(folder: &str, path: &str) -> String {
     match path.strip_prefix('~') {
         Some(rest) => clean(&format!("~/{rest}")),
         None if path.starts_with('/') => clean(path),
@@ -33,12 +33,12 @@ pub(super) fn resolve(folder: &str, path: &str) -> String {
     }
 }
 
-pub(super) fn parent(path: &str) -> String {
+pub fn parent(path: &str) -> String {
     resolve(path, "..")
 }
 
 /// The rest of `inner`, if it is `outer` or lies below it. Both are clean.
-pub(super) fn below<'p>(outer: &str, inner: &'p str) -> Option<&'p str> {
+pub fn below<'p>(outer: &str, inner: &'p str) -> Option<&'p str> {
     let rest = match outer {
         _ if outer == inner => "",
         "/" => inner.strip_prefix('/')?,
@@ -49,13 +49,13 @@ pub(super) fn below<'p>(outer: &str, inner: &'p str) -> Option<&'p str> {
 }
 
 /// Whether one of them is the other, or contains it.
-pub(super) fn overlap(a: &str, b: &str) -> bool {
+pub fn overlap(a: &str, b: &str) -> bool {
     below(a, b).is_some() || below(b, a).is_some()
 }
 
 /// The place in the app's volume of a path that was written relative to the project. It stays the same when the project
 /// moves to another folder.
-pub(super) fn place_of_relative(folder: &str, path: &str) -> String {
+pub fn place_of_relative(folder: &str, path: &str) -> String {
     if let Some(rest) = below(folder, path) {
         return clean(&format!("folder/{rest}"));
     }
@@ -67,13 +67,13 @@ pub(super) fn place_of_relative(folder: &str, path: &str) -> String {
     outside.unwrap_or_else(|| place_of_rooted(path))
 }
 
-pub(super) fn place_of_rooted(path: &str) -> String {
+pub fn place_of_rooted(path: &str) -> String {
     let parts: Vec<&str> = path.split('/').map(|part| if part == ".." { "%2E%2E" } else { part }).collect();
     clean(&format!("paths/{}", parts.join("/")))
 }
 
 /// Whether Compose allows it as the name of a service, a volume, a network, a config or a secret.
-pub(super) fn is_compose_name(name: &str) -> bool {
+pub fn is_compose_name(name: &str) -> bool {
     !matches!(name, "" | "." | "..")
         && name.chars().all(|c| c.is_ascii_alphanumeric() || matches!(c, '.' | '_' | '-'))
 }

@@ -1,11 +1,14 @@
 //! A service without any key, from which the others are made.
 
-use crate::spec::{HeatClass, PlaceSpec, ServiceSpec, recipe};
+use crate::spec::{HeatClass, PlaceSpec, ServiceSpec};
 use std::collections::BTreeMap;
+
+/// As in Compose, s.
+pub const STOP_GRACE_DEFAULT_S: u64 = 10;
 
 impl ServiceSpec {
     /// An entry without any key.
-    pub(crate) fn bare() -> Self {
+    pub fn bare() -> Self {
         Self {
             recipe: None,
             image: None,
@@ -21,7 +24,7 @@ impl ServiceSpec {
             init: false,
             memory_max_bytes: None,
             cpus_max: None,
-            stop_grace_s: recipe::Defaults::default().stop_grace_s,
+            stop_grace_s: STOP_GRACE_DEFAULT_S,
             restart: true,
             heat: HeatClass::Steady,
             place: PlaceSpec::default(),

@@ -520,7 +520,7 @@ impl VolumeDriver {
     }
 
     /// The refusal to change the driver of a volume that has data.
-    pub(crate) fn driver_change_refusal(&self, wanted: &Self, volume: &VolumeName) -> String {
+    pub fn driver_change_refusal(&self, wanted: &Self, volume: &VolumeName) -> String {
         format!(
             "volume {volume} is {self} and can't become {wanted}: declare another volume, copy the data, and remove this one"
         )

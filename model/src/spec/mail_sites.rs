@@ -61,6 +61,6 @@ impl MailSpec {
     }
 }
 
-pub(super) fn has_content(settings: &MailSpec) -> bool {
+pub fn has_content(settings: &MailSpec) -> bool {
     settings.features.pages || settings.features.calendars
 }

@@ -122,11 +122,11 @@ fn without_login(url: &str) -> &str {
 }
 
 /// Whether a text has a URL with a login, or `password=` with a value.
-pub(super) fn has_login(text: &str) -> bool {
+pub fn has_login(text: &str) -> bool {
     without_passwords(&with_urls(text, without_login)) != text
 }
 
 /// A text whose URLs have neither login nor query, as in the troubles of sensors and plugs, and no `password=`.
-pub(super) fn with_bare_urls(text: &str) -> String {
+pub fn with_bare_urls(text: &str) -> String {
     without_passwords(&with_urls(text, |url| without_login(url).split('?').next().unwrap_or_default()))
 }

@@ -4,7 +4,7 @@ use crate::name::ServiceName;
 use crate::spec::{HomeSpec, MailFeatures, MailSpec, RecipeSpec, ServiceSpec};
 use crate::state::{APPS_ARE_KNOWN, MAIL_FEATURES_ARE_KNOWN, SAFEGUARDS_ARE_KNOWN, State};
 
-pub(super) fn mail_of(spec: &HomeSpec) -> impl Iterator<Item = (&ServiceName, &MailSpec)> {
+pub fn mail_of(spec: &HomeSpec) -> impl Iterator<Item = (&ServiceName, &MailSpec)> {
     spec.services.iter().filter_map(|(name, service)| match &service.recipe {
         Some(RecipeSpec::Mail(settings)) => Some((name, settings)),
         _ => None,
@@ -32,7 +32,7 @@ fn first_send_limit(features: &MailFeatures) -> Option<String> {
     features.send_limit.map(|_| "send_limit".to_owned()).or(own)
 }
 
-pub(super) fn first_new_key(settings: &MailSpec) -> Option<String> {
+pub fn first_new_key(settings: &MailSpec) -> Option<String> {
     let MailFeatures {
         domains,
         aliases,

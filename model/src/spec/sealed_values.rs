@@ -144,7 +144,7 @@ fn json_of(value: &impl Serialize) -> String {
 
 /// Where a value is in its service.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct ValuePlace {
+pub struct ValuePlace {
     /// Its key, after the name of its part: `db.environment`.
     pub key: String,
     /// Its name in a mapping, or its position in a list.
@@ -230,7 +230,7 @@ impl ServiceSpec {
     }
 
     /// Copies of the values that are sealed in the state.
-    pub(super) fn values(&self) -> BTreeMap<ValuePlace, String> {
+    pub fn values(&self) -> BTreeMap<ValuePlace, String> {
         let mut copy = self.clone();
         copy.private_values().into_iter().map(|(place, value)| (place, std::mem::take(value))).collect()
     }

@@ -4,7 +4,7 @@ use super::{HomeSpec, PriceSpec, SensorSpec};
 
 impl HomeSpec {
     /// Each sensor with its path, such as `radiators.salon.air.co2`.
-    pub(super) fn sensors(&self) -> Vec<(String, &SensorSpec)> {
+    pub fn sensors(&self) -> Vec<(String, &SensorSpec)> {
         let home = &self.heating;
         let price = match &home.energy.price {
             Some(PriceSpec::Read { from, .. }) => Some(from),
@@ -34,7 +34,7 @@ impl HomeSpec {
 
 impl SensorSpec {
     /// The sensor without its `unit:` and `factor:`.
-    pub(super) fn source(&self) -> &Self {
+    pub fn source(&self) -> &Self {
         match self {
             Self::Converted { sensor, .. } => sensor.source(),
             other => other,

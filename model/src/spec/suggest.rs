@@ -33,7 +33,7 @@ pub fn unknown_name<'a>(kind: &str, given: &str, known: impl IntoIterator<Item =
 }
 
 /// Splits a line as a shell would, without expanding anything. An error names the open quote.
-pub(super) fn split_shell(line: &str) -> Result<Vec<String>, &'static str> {
+pub fn split_shell(line: &str) -> Result<Vec<String>, &'static str> {
     let mut words = Vec::new();
     let mut word: Option<String> = None;
     let mut chars = line.chars();

@@ -24,7 +24,7 @@ const SOCKET_FOLDERS: &str =
 const TIME_ZONE: &str = "/etc/localtime /etc/timezone /etc/TZ /usr/share/zoneinfo";
 
 #[derive(Clone, Copy, PartialEq)]
-pub(super) enum PathKind {
+pub enum PathKind {
     Data,
     System,
     /// Such as `/var/log/nginx`: the app's own if it writes there, else that of a program on the machine.
@@ -34,7 +34,7 @@ pub(super) enum PathKind {
 }
 
 /// `path` is absolute and clean.
-pub(super) fn kind_of(path: &str) -> PathKind {
+pub fn kind_of(path: &str) -> PathKind {
     let is_one_of = |list: &str| list.split(' ').any(|known| known == path);
     let is_in = |list: &str| list.split(' ').any(|tree| below(tree, path).is_some());
     if path.ends_with("/docker.sock") || path.ends_with("/podman.sock") || path.ends_with("/docker.sock.raw")
@@ -59,6 +59,6 @@ pub(super) fn kind_of(path: &str) -> PathKind {
     }
 }
 
-pub(super) fn has_engine_socket(path: &str) -> bool {
+pub fn has_engine_socket(path: &str) -> bool {
     SOCKET_FOLDERS.split(' ').any(|folder| folder == path)
 }

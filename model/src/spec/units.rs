@@ -3,11 +3,11 @@
 use crate::backup::Window;
 
 /// Each unit of a sensor's temperature, with the factor and the offset that lead to °C.
-pub(super) const TEMPERATURE_UNITS: &[(&str, f64, f64)] =
+pub const TEMPERATURE_UNITS: &[(&str, f64, f64)] =
     &[("C", 1.0, 0.0), ("F", 1.0 / 1.8, -32.0 / 1.8), ("K", 1.0, -273.15), ("mC", 0.001, 0.0)];
 
 /// Reads `1h30m`, `500ms`, `10s`; ms. `None` if it is not a duration with units.
-pub(super) fn duration_ms(text: &str) -> Option<u64> {
+pub fn duration_ms(text: &str) -> Option<u64> {
     let mut rest = text.trim();
     if rest.is_empty() {
         return None;
@@ -52,7 +52,7 @@ pub fn size_bytes(text: &str) -> Option<u64> {
 }
 
 /// Bytes for people: `50 GiB`, `512 MiB`, `1000 bytes`.
-pub(super) fn size_text(bytes: u64) -> String {
+pub fn size_text(bytes: u64) -> String {
     for (shift, unit) in [(40, "TiB"), (30, "GiB"), (20, "MiB"), (10, "KiB")] {
         let one = 1u64 << shift;
         if bytes >= one {
@@ -75,7 +75,7 @@ pub fn exact_size_text(bytes: u64) -> String {
 }
 
 /// Reads `22:00-06:00`; minutes of the day.
-pub(super) fn span_minutes(text: &str) -> Option<(u16, u16)> {
+pub fn span_minutes(text: &str) -> Option<(u16, u16)> {
     let (from, until) = text.split_once('-')?;
     Some((clock_minutes(from)?, clock_minutes(until)?))
 }
@@ -95,17 +95,17 @@ fn clock_minutes(text: &str) -> Option<u16> {
 }
 
 /// Minutes of the day as `22:00`.
-pub(super) fn clock_text(minute: u16) -> String {
+pub fn clock_text(minute: u16) -> String {
     format!("{:02}:{:02}", minute / 60, minute % 60)
 }
 
 /// A span of the day as `22:00-06:00`.
-pub(super) fn span_text(span: Window) -> String {
+pub fn span_text(span: Window) -> String {
     format!("{}-{}", clock_text(span.from), clock_text(span.to))
 }
 
 /// Milliseconds for people: `1h30m`, `500ms`.
-pub(super) fn duration_text(ms: u64) -> String {
+pub fn duration_text(ms: u64) -> String {
     let (h, m, s, rest) = (ms / 3_600_000, ms / 60_000 % 60, ms / 1000 % 60, ms % 1000);
     let parts: String = [(h, "h"), (m, "m"), (s, "s"), (rest, "ms")]
         .iter()

@@ -7,10 +7,10 @@ use std::collections::BTreeMap;
 pub const SHELL_FILE: &str = ".thermidor.env";
 
 /// The key in [`UsedVariables`] of those of home.yaml itself.
-pub(super) const OF_HOME: &str = "";
+pub const OF_HOME: &str = "";
 
 /// Before the path of an optional env file that is missing, as a key among the variables. No name has a space.
-pub(super) const MISSING_FILE: &str = "missing ";
+pub const MISSING_FILE: &str = "missing ";
 
 /// By the name of the app, then of the variable.
 pub type UsedVariables = BTreeMap<String, BTreeMap<String, UsedVariable>>;
@@ -25,7 +25,7 @@ pub enum UsedVariable {
 }
 
 /// Whether the name of a variable suggests a password or a key.
-pub(super) fn names_a_secret(name: &str) -> bool {
+pub fn names_a_secret(name: &str) -> bool {
     name.to_ascii_uppercase().split(|c: char| !c.is_ascii_alphabetic()).any(|word| {
         ["PASS", "SECRET", "TOKEN", "SALT"].iter().any(|piece| word.contains(piece))
             || ["KEY", "PW", "PWD"].iter().any(|end| word.ends_with(end))
@@ -45,7 +45,7 @@ fn names_in(text: &str) -> Vec<&str> {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct VariableLog {
+pub struct VariableLog {
     /// Those of the app that is being read.
     open: BTreeMap<String, UsedVariable>,
     pub all: UsedVariables,

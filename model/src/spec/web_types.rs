@@ -51,10 +51,10 @@ pub fn is_lan_name(name: &str) -> bool {
 }
 
 /// Inner ports lie from here up: above Linux' ports for outgoing connections.
-pub(super) const INNER_PORT_FIRST: u16 = 61_000;
+pub const INNER_PORT_FIRST: u16 = 61_000;
 
 /// Each published port, with its part if it is an app's.
-pub(super) fn published(service: &ServiceSpec) -> Vec<(Option<String>, AppPort)> {
+pub fn published(service: &ServiceSpec) -> Vec<(Option<String>, AppPort)> {
     let tcp = |port: &PortSpec| AppPort { published: port.published, target: port.target, udp: false };
     match &service.app {
         Some(app) => app.ports().map(|(part, port)| (Some(part.clone()), port)).collect(),

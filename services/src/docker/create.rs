@@ -5,14 +5,13 @@ use super::{
     BindMount, ContainerSpec, ContainerStatus, Engine, EngineConfig, EngineError, LABEL_HOME,
     LABEL_IMAGE_VERSION, LABEL_INHERITS, LABEL_INIT, LABEL_MOUNTS, LABEL_NETWORK, LABEL_PLAN, LABEL_SERVICE,
 };
-use crate::mountinfo;
 use bollard::models::{
     ContainerCreateBody, HealthConfig, HostConfig, HostConfigLogConfig, Mount, MountBindOptions,
     MountBindOptionsPropagationEnum, MountType, RestartPolicy, RestartPolicyNameEnum,
 };
 use bollard::query_parameters::{CreateContainerOptionsBuilder, RenameContainerOptionsBuilder};
 use std::collections::HashMap;
-use thermidor_host::memory_cgroup;
+use thermidor_host::{memory_cgroup, mountinfo};
 use thermidor_model::ServiceName;
 use thermidor_model::telemetry::Readiness;
 

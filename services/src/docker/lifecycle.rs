@@ -5,8 +5,6 @@ use super::{
     BindMount, Engine, EngineError, LABEL_IMAGE_VERSION, LABEL_MOUNTS, LABEL_PART, LABEL_PLAN, OwnVolume,
     populate_volume, subpath,
 };
-use crate::mountinfo;
-use crate::threads::blocking;
 use bollard::query_parameters::{
     KillContainerOptionsBuilder, RemoveContainerOptionsBuilder, StartContainerOptions,
     StopContainerOptionsBuilder,
@@ -15,6 +13,8 @@ use std::collections::{BTreeMap, HashMap};
 use std::net::IpAddr;
 use std::path::Path;
 use std::time::Duration;
+use thermidor_host::mountinfo;
+use thermidor_host::threads::blocking;
 use thermidor_model::ServiceName;
 use thermidor_model::spec::PartName;
 

@@ -1,9 +1,9 @@
 //! The parts of the engine's list of networks that are used.
 
-use crate::network::Subnet;
 use serde::Deserialize;
 use std::collections::HashMap;
 use std::net::Ipv4Addr;
+use thermidor_network::Subnet;
 
 /// A network as the engine lists it.
 #[derive(Debug, Default, Deserialize)]

@@ -4,7 +4,6 @@ use super::inspect::Inspected;
 use super::lifecycle::ignore_statuses;
 use super::listed_network::ListedNetwork;
 use super::{Engine, EngineError, LABEL_HOME, LABEL_NETWORK, LABEL_SERVICE};
-use crate::network::{KernelRoute, Subnet, bridge_name, free_subnet, kernel_routes};
 use bollard::models::{Ipam, IpamConfig, NetworkCreateRequest};
 use serde::de::IgnoredAny;
 use serde_json::{Value, json};
@@ -12,6 +11,7 @@ use std::collections::{BTreeSet, HashMap};
 use std::fmt::Display;
 use thermidor_model::ServiceName;
 use thermidor_model::spec::{AppNetwork, AppSubnet};
+use thermidor_network::{KernelRoute, Subnet, bridge_name, free_subnet, kernel_routes};
 
 const OPTION_BRIDGE_NAME: &str = "com.docker.network.bridge.name";
 const OPTION_MTU: &str = "com.docker.network.driver.mtu";

@@ -4,7 +4,6 @@
 use super::image_owners::ImageOwners;
 use super::inspect::Inspected;
 use super::{BindMount, Engine, EngineError};
-use crate::threads::blocking;
 use bollard::models::ContainerCreateBody;
 use bollard::query_parameters::{CreateContainerOptionsBuilder, DownloadFromContainerOptionsBuilder};
 use bytes::Bytes;
@@ -12,9 +11,9 @@ use futures::StreamExt;
 use serde::de::IgnoredAny;
 use serde_json::json;
 use std::collections::HashMap;
-use std::fs;
-use std::io;
 use std::path::{Component, Path, PathBuf};
+use std::{fs, io};
+use thermidor_host::threads::blocking;
 
 /// A marker that lies in the volume while it is being filled; a fill that was interrupted starts again.
 const FILLING: &str = ".thermidor-filling";

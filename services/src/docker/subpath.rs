@@ -55,8 +55,8 @@ fn create_in(at: &OwnedFd, name: &OsStr) -> io::Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::mountinfo::set_immutable;
     use std::fs;
+    use thermidor_host::mountinfo::set_immutable;
 
     #[test]
     fn a_missing_folder_is_created_and_one_that_is_there_stays() {

@@ -8,13 +8,13 @@
 
 use super::web_authority::{WebAuthority, WebRoot};
 use super::{config_files, mail_pages};
-use crate::network::{LanPrefix, lan_prefixes};
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::Path;
 use thermidor_model::ServiceName;
 use thermidor_model::spec::{HomeSpec, LAN_DOMAINS, MailSiteRole, WEB_HTTPS, WebSpec};
+use thermidor_network::{LanPrefix, lan_prefixes};
 
 /// Where the container sees the files.
 const CURRENT: &str = "/etc/thermidor/current";
@@ -277,7 +277,7 @@ mod tests {
              notes: {{ image: notes, ports: [ \"8080:80\" ], web: {sites} }}\n"
         );
         let no_file = |name: &str| Err(format!("no {name}"));
-        let (home, _) = thermidor_model::spec::parse(&text, "home.yaml", &BTreeMap::new(), &no_file).unwrap();
+        let (home, _) = thermidor_yaml::parse(&text, "home.yaml", &BTreeMap::new(), &no_file).unwrap();
         render(&home, authority, &MailFacts::default()).unwrap()
     }
 
@@ -344,8 +344,7 @@ mod tests {
                     services: { mail: { recipe: mail, volumes: [ \"mail:/srv/mail\" ], \
                     settings: { domain: example.org, pages: true } } }\n";
         let (home, _) =
-            thermidor_model::spec::parse(text, "home.yaml", &BTreeMap::new(), &|_| Err(String::new()))
-                .unwrap();
+            thermidor_yaml::parse(text, "home.yaml", &BTreeMap::new(), &|_| Err(String::new())).unwrap();
         let files = render(&home, None, &MailFacts::default()).unwrap();
         assert_eq!(keeper_tls(&files)["certificates"]["automate"], json!(["mail.example.org"]));
         assert_eq!(

@@ -9,6 +9,7 @@ use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
+use thermidor_fence::FenceTarget;
 use thermidor_model::spec::{
     AppNetwork, AppSpec, AppSubnet, Arrival, Attachment, Condition, Content, Dependency, DeviceMapping,
     EnvValue, HealthSpec, Hook, MountSource, Origin, PartMount, PartNetwork, PartSpec,
@@ -16,7 +17,6 @@ use thermidor_model::spec::{
 use thermidor_model::telemetry::Readiness;
 use thermidor_model::testing::{box_volume, service_on};
 use thermidor_services::docker::{AppPlan, ContainerStatus, Engine, EngineError, ImageSource, cgroup_of};
-use thermidor_services::fence::FenceTarget;
 use thermidor_services::recipe::{self, ResolveInputs, VolumePlace};
 
 fn joined(part: &str, networks: &[&str]) -> PartNetwork {

@@ -6,20 +6,19 @@ mod filler;
 mod networks;
 mod own_volumes;
 
-use crate::engine;
 use crate::engine::{PATIENCE, name, script};
-use crate::{TELLS_OOM, set};
+use crate::{TELLS_OOM, engine, set};
 use bytes::Bytes;
 use futures::StreamExt;
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Duration;
+use thermidor_fence::FenceTarget;
+use thermidor_host::container_netns::ContainerNetns;
 use thermidor_model::telemetry::Readiness;
-use thermidor_services::container_netns::ContainerNetns;
 use thermidor_services::docker::{
     BindMount, ContainerSpec, Engine, EngineConfig, EngineError, ImageSource, cgroup_of,
 };
-use thermidor_services::fence::FenceTarget;
 use thermidor_services::probe::page;
 use tokio::net::{UnixListener, UnixStream};
 
@@ -234,7 +233,7 @@ async fn a_control_group_is_killed_and_measured_without_docker() {
     }
     let usage = stage.engine.usage(&busy).await.unwrap();
     assert!(usage.cpu_ns >= 50_000_000 && usage.memory_bytes > 0);
-    thermidor_services::fence::kill(group.folder(), PATIENCE).unwrap();
+    thermidor_fence::kill(group.folder(), PATIENCE).unwrap();
     assert_eq!(group.processes().unwrap(), []);
     let ended = stage.until(&busy, "seen as ended", |found| !found.running).await;
     assert_eq!((ended.exit_code, ended.pid), (Some(137), None));

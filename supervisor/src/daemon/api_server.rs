@@ -1,25 +1,23 @@
 //! The Unix socket of the CLI: one request for each connection, limited in size and number.
 
-use super::app_files;
-use super::command_support::{ApiConnection, send_reply};
 use super::commands;
-use super::node::image_versions;
-use super::node::service_logs::{LINES_MAX, LogRequest, lines};
-use super::restores::{to_folder, validate_request};
-use crate::api::status::{EventLine, VERSION};
-use crate::api::{CommandError, LINE_MAX, Reply, Request};
 use crate::daemon::context::Context;
-use crate::daemon::restores::Restores;
-use crate::paths::Paths;
 use anyhow::Context as _;
 use futures::StreamExt;
 use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
+use thermidor_api::status::{EventLine, VERSION};
+use thermidor_api::{CommandError, LINE_MAX, Reply, Request};
+use thermidor_friends::restores::{Restores, to_folder, validate_request};
+use thermidor_host::paths::Paths;
 use thermidor_model::ServiceName;
 use thermidor_model::restore::RestoreOptions;
 use thermidor_model::state::Weight;
+use thermidor_radiator::command_support::{ApiConnection, send_reply};
+use thermidor_radiator::service_logs::{LINES_MAX, LogRequest, lines};
+use thermidor_radiator::{app_files, image_versions};
 use thermidor_raft::Node;
 use thermidor_services::docker::Engine;
 use tokio::net::{UnixListener, UnixStream};

@@ -2,20 +2,20 @@
 //! active radiator begins an update to that image in a quiet night; `daemon/updates` hands it on, watches the probe, and
 //! goes back.
 
-use super::command_support::propose_command;
-use super::node::containers::Containers;
-use crate::ticks::tick;
 use bytes::Bytes;
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::{Duration, Instant};
 use thermidor_host::clock::unix_ms;
+use thermidor_host::ticks::tick;
 use thermidor_model::auto_update::{
     AutoUpdateChange, Packages, PreparedImage, REBUILD_EVERY_MS, changed_packages, installed_packages,
 };
 use thermidor_model::state::Phase;
 use thermidor_model::update::{UpdateOrder, UpdateWish, VersionChange, WHOLE_SERVICE};
 use thermidor_model::{Command, NodeId, ServiceName, State};
+use thermidor_radiator::command_support::propose_command;
+use thermidor_radiator::containers::Containers;
 use thermidor_services::docker::ImageSource;
 use tracing::{info, warn};
 

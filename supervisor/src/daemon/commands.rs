@@ -1,34 +1,37 @@
 //! Requests of the CLI, turned into commands for the home.
 
-use super::command_support::{find_volume, member, older_member, propose_command, to_json};
-use super::leader::Leader;
-use super::mode::{set_mode, turn_on};
 use super::readdress::try_address;
 use super::revoke_member::leave_stolen;
-use super::target::set_target;
-use super::volumes::failed_volume;
-use super::volumes::scrub::check_volume;
-use super::volumes::snapshots::snapshot;
-use super::volumes::trim::trim;
-use super::{backups, energy_report, friends, home_keys, no_quorum, recovery_kit, restores, upgrade};
-use crate::api::peers::PeerReport;
-use crate::api::status::{AccountLine, Explanation, HomeStatus, LeaderView, VERSION};
-use crate::api::{CommandError, Request, RestoreRequest, refusal};
+use super::upgrade;
 use crate::daemon::context::Context;
-use crate::daemon::node::web_config;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::time::Duration;
+use thermidor_api::leader_view::LeaderView;
+use thermidor_api::peers::PeerReport;
+use thermidor_api::status::{AccountLine, Explanation, HomeStatus, VERSION};
+use thermidor_api::{CommandError, Request, RestoreRequest, refusal};
+use thermidor_friends::{backups, friends, recovery_kit, restores};
+use thermidor_heat::energy_report;
+use thermidor_heat::mode::{set_mode, turn_on};
+use thermidor_heat::target::set_target;
 use thermidor_model::apply::context_pieces;
-use thermidor_model::spec::unknown_name;
 use thermidor_model::spec::{
-    HomeSpec, PROBE_ACCOUNT, RecipeSpec, unknown_apps, unknown_mail_features, unknown_to_a_member,
+    HomeSpec, PROBE_ACCOUNT, RecipeSpec, unknown_apps, unknown_mail_features, unknown_name,
 };
 use thermidor_model::state::{MailAccount, Off};
 use thermidor_model::telemetry::ReplicaState;
 use thermidor_model::{Command, NodeId, RadiatorName, ServiceName, State, VolumeName};
+use thermidor_radiator::command_support::{find_volume, member, older_member, propose_command, to_json};
+use thermidor_radiator::leader::Leader;
+use thermidor_radiator::volumes::failed_volume;
+use thermidor_radiator::volumes::scrub::check_volume;
+use thermidor_radiator::volumes::snapshots::snapshot;
+use thermidor_radiator::volumes::trim::trim;
+use thermidor_radiator::{home_keys, no_quorum, web_config};
 use thermidor_raft::Node;
 use thermidor_services::docker::Engine;
+use thermidor_yaml::unknown_to_a_member;
 
 /// A radiator that was silent for longer does not count as a holder of data when another one leaves, ms.
 const HOLDER_SILENT_MAX_MS: u64 = 10_000;
@@ -168,7 +171,7 @@ async fn execute(context: &Context, request: Request) -> Result<Value, CommandEr
                 Command::Declare { revision_was, text, spec, keep_overrides, contexts, not_grown, sealed };
             propose_command(node, declare).await
         }
-        Request::Mail { service, ask } => super::mail::answer(&context.mail(), service, ask).await,
+        Request::Mail { service, ask } => thermidor_mail::answer(&context.mail(), service, ask).await,
         Request::Update { ask } => context.updates.answer(&state, ask).await,
         Request::Upgrade { radiator, step } => upgrade::forward(node, radiator, step).await,
         Request::Put { value } => propose_command(node, Command::Put { value: value.into_bytes() }).await,
@@ -179,7 +182,9 @@ async fn execute(context: &Context, request: Request) -> Result<Value, CommandEr
         Request::On { radiator } => turn_on(node, radiator).await,
         Request::Target { radiator, celsius } => set_target(node, radiator, celsius).await,
         Request::SetMode { mode } => set_mode(node, mode).await,
-        Request::AcceptFolders { app } => super::node::host_folders::accept(&context.containers, app).await,
+        Request::AcceptFolders { app } => {
+            thermidor_radiator::host_folders::accept(&context.containers, app).await
+        }
         Request::Trim { volume } => trim(node, &state, &volume).await,
         Request::Snapshot { volume, on, order } => snapshot(node, &state, &volume, on.as_ref(), order).await,
         Request::Logs { .. } | Request::Events { .. } | Request::RestoreTo { .. } | Request::RenewImages => {
@@ -302,7 +307,7 @@ async fn explain(
                 service: service.to_string(),
                 reason: reason.clone(),
                 containers,
-                obstacles: crate::api::status::app_obstacles(state, &view, &service),
+                obstacles: thermidor_api::status::app_obstacles(state, &view, &service),
             })
         }
         None => {

@@ -1,27 +1,28 @@
 //! The parts of the daemon, put together. Only what starts tasks or passes requests on sees all of them; each part has
 //! what it uses.
 
-use super::backups::{Backups, Holds};
-use super::build_contexts::BuildContexts;
-use super::friends::vault_config;
-use super::image_handover::ImageHandover;
-use super::leader::Leader;
-use super::mail::{MailConfigs, MailParts};
-use super::node::container_specs::{ContainerSpecs, WriteFiles};
-use super::node::containers::Containers;
-use super::node::guard_client::GuardConnection;
-use super::node::lease_page::GuardLeasePage;
-use super::node::observed::{AppRuns, SharedObserved};
-use super::node::web_config;
-use super::restores::{self, Restores};
 use super::updates::Updates;
 use super::upgrade::Upgrades;
-use super::volumes::Volumes;
-use crate::paths::Paths;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
+use thermidor_friends::backups::{Backups, Holds};
+use thermidor_friends::friends::vault_config;
+use thermidor_friends::restores;
+use thermidor_friends::restores::Restores;
+use thermidor_host::paths::Paths;
+use thermidor_mail::{MailConfigs, MailParts};
 use thermidor_model::spec::RecipeSpec;
+use thermidor_radiator::build_contexts::BuildContexts;
+use thermidor_radiator::container_specs::{ContainerSpecs, WriteFiles};
+use thermidor_radiator::containers::Containers;
+use thermidor_radiator::guard_client::GuardConnection;
+use thermidor_radiator::image_handover::ImageHandover;
+use thermidor_radiator::leader::Leader;
+use thermidor_radiator::lease_page::GuardLeasePage;
+use thermidor_radiator::observed::{AppRuns, SharedObserved};
+use thermidor_radiator::volumes::Volumes;
+use thermidor_radiator::web_config;
 use thermidor_raft::Node;
 use thermidor_services::docker::{Engine, EngineConfig};
 

@@ -1,54 +1,30 @@
 //! The daemon: decides, reconciles, stores. `run` starts its tasks, one module each.
 
-mod air_mail;
 mod api_server;
-mod app_files;
 mod auto_update;
-mod backups;
-mod build_contexts;
-mod command_support;
+#[cfg(test)]
+mod build_context_tests;
 mod commands;
 mod context;
-mod energy_report;
-pub(crate) mod friends;
-mod heater_watch;
-mod home_assistant;
-mod home_keys;
-mod image_handover;
-mod kept_sources;
-mod leader;
-mod mail;
-mod mode;
-mod no_quorum;
-pub(crate) mod node;
-mod notifier;
-mod placement_changes;
 mod probes;
 mod readdress;
-mod recovery_kit;
-mod restores;
 mod revoke_member;
-mod sealed_declaration;
 mod step_down;
-mod target;
-#[cfg(test)]
-mod test_home;
 mod updates;
 mod upgrade;
-mod volumes;
 
-use crate::api::refusal;
-use crate::paths::Paths;
 use anyhow::Context as _;
 use bytes::Bytes;
 use context::Context;
 pub use context::RunOptions;
 use futures::FutureExt;
-use node::thermostat::{Thermostat, ThermostatStop};
 use probes::Probes;
 use std::collections::BTreeMap;
 use std::future::ready;
 use std::sync::{Arc, OnceLock};
+use thermidor_api::refusal;
+use thermidor_heat::thermostat::{Thermostat, ThermostatStop};
+use thermidor_host::paths::Paths;
 use thermidor_model::NodeId;
 use thermidor_model::state::Role;
 use thermidor_raft::{Handler, Node, StartOptions};
@@ -59,7 +35,7 @@ use tracing::{info, warn};
 /// Runs until a signal ends it. Services go on without it for as long as their leases can be renewed.
 pub async fn run(options: RunOptions) -> anyhow::Result<()> {
     options.paths.create().with_context(|| options.paths.data.display().to_string())?;
-    if let Err(e) = crate::filler_floors::throttle_left_over(&options.paths.run) {
+    if let Err(e) = thermidor_machine::filler_floors::throttle_left_over(&options.paths.run) {
         warn!("the previous daemon's filler may keep its quota: {e:#}");
     }
     let here: Arc<OnceLock<Arc<Context>>> = Arc::default();
@@ -82,8 +58,8 @@ pub async fn run(options: RunOptions) -> anyhow::Result<()> {
     let mut tasks = JoinSet::new();
     tasks.spawn(context.leader.clone().run());
     tasks.spawn(api_server::run(context.clone(), listener));
-    tasks.spawn(notifier::run(node.clone(), context.leader.clone()));
-    tasks.spawn(crate::systemd::run(node.clone()));
+    tasks.spawn(thermidor_radiator::notifier::run(node.clone(), context.leader.clone()));
+    tasks.spawn(thermidor_machine::systemd::run(node.clone()));
     tasks.spawn(context.upgrades().run());
     let thermostat_stop = ThermostatStop::default();
     if node.identity().own.role == Role::Radiator {
@@ -94,7 +70,7 @@ pub async fn run(options: RunOptions) -> anyhow::Result<()> {
         why = must_end(&node, &paths) => Err(anyhow::anyhow!(why)),
         Some(task) = tasks.join_next() => Err(anyhow::anyhow!("a task of the daemon ended unexpectedly: {task:?}")),
     };
-    crate::systemd::notify("STOPPING=1");
+    thermidor_machine::systemd::notify("STOPPING=1");
     thermostat_stop.end_heat().await;
     if ended.is_ok() {
         step_down::step_down(&node).await;
@@ -106,7 +82,7 @@ pub async fn run(options: RunOptions) -> anyhow::Result<()> {
 
 /// Starts the tasks that a witness does not have.
 fn start_radiator(tasks: &mut JoinSet<()>, context: Context, thermostat_stop: &ThermostatStop) {
-    tasks.spawn(mail::run(context.mail()));
+    tasks.spawn(thermidor_mail::run(context.mail()));
     let Context {
         node,
         leader,
@@ -127,68 +103,101 @@ fn start_radiator(tasks: &mut JoinSet<()>, context: Context, thermostat_stop: &T
     tasks.spawn(guard.clone().run(node.id(), node.state(), node.leadership()));
     tasks.spawn(volumes.clone().run());
     tasks.spawn(build_contexts.run(shared.clone()));
-    tasks.spawn(node::containers::run(containers.clone()));
-    tasks.spawn(node::networks::keep_rules(containers.clone()));
-    tasks.spawn(node::networks::remove_unused(containers.clone()));
+    tasks.spawn(thermidor_radiator::containers::run(containers.clone()));
+    tasks.spawn(thermidor_radiator::networks::keep_rules(containers.clone()));
+    tasks.spawn(thermidor_radiator::networks::remove_unused(containers.clone()));
     tasks.spawn(auto_update::run(containers.clone()));
-    tasks.spawn(node::host_folders::run(containers.clone()));
-    tasks.spawn(node::image_age::run(containers.clone()));
-    tasks.spawn(node::image_versions::run(containers.clone()));
-    tasks.spawn(node::routes::run(node.clone(), paths.clone(), shared.clone(), guard));
-    tasks.spawn(node::reconciler::run(containers, volumes));
-    tasks.spawn(node::disk_space::run(node.clone(), paths.clone(), shared.clone()));
+    tasks.spawn(thermidor_radiator::host_folders::run(containers.clone()));
+    tasks.spawn(thermidor_radiator::image_age::run(containers.clone()));
+    tasks.spawn(thermidor_radiator::image_versions::run(containers.clone()));
+    tasks.spawn(thermidor_radiator::routes::run(node.clone(), paths.clone(), shared.clone(), guard));
+    tasks.spawn(thermidor_radiator::reconciler::run(containers, volumes));
+    tasks.spawn(thermidor_radiator::disk_space::run(node.clone(), paths.clone(), shared.clone()));
     let thermostat = Thermostat::new(node.clone(), engine.clone(), &paths, shared.clone(), thermostat_stop);
     let probes = Probes { node: node.clone(), paths: paths.clone(), engine, shared: shared.clone() };
     tasks.spawn(probes::run(probes));
-    tasks.spawn(node::web_config::keep_authority(node.clone()));
-    tasks.spawn(volumes::deletion::run(node.clone(), paths.clone()));
-    tasks.spawn(volumes::scrub::run(node.clone(), shared.clone()));
-    tasks.spawn(volumes::write_back::run(node.clone(), paths.clone()));
-    tasks.spawn(restores::run(restores));
+    tasks.spawn(thermidor_radiator::web_config::keep_authority(node.clone()));
+    tasks.spawn(thermidor_radiator::volumes::deletion::run(node.clone(), paths.clone()));
+    tasks.spawn(thermidor_radiator::volumes::scrub::run(node.clone(), shared.clone()));
+    tasks.spawn(thermidor_radiator::volumes::write_back::run(node.clone(), paths.clone()));
+    tasks.spawn(thermidor_friends::restores::run(restores));
     tasks.spawn(updates::run(updates));
-    tasks.spawn(friends::run(node.clone(), paths.clone(), shared.clone()));
-    tasks.spawn(friends::generations::run(node.clone(), backups.refused.clone()));
-    tasks.spawn(recovery_kit::rotation::run(node.clone(), paths.clone(), backups.queue.clone()));
-    tasks.spawn(backups::lateness::run(node.clone()));
-    tasks.spawn(backups::run(backups));
-    tasks.spawn(heater_watch::run(node.clone(), shared.clone()));
+    tasks.spawn(thermidor_friends::friends::run(node.clone(), paths.clone(), shared.clone()));
+    tasks.spawn(thermidor_friends::friends::generations::run(node.clone(), backups.refused.clone()));
+    tasks.spawn(thermidor_friends::recovery_kit::rotation::run(
+        node.clone(),
+        paths.clone(),
+        backups.queue.clone(),
+    ));
+    tasks.spawn(thermidor_friends::backups::lateness::run(node.clone()));
+    tasks.spawn(thermidor_friends::backups::run(backups));
+    tasks.spawn(thermidor_heat::heater_watch::run(node.clone(), shared.clone()));
     let (reports, last_report) = watch::channel(None);
-    tasks.spawn(air_mail::run(node.clone(), last_report.clone()));
-    tasks.spawn(home_assistant::run(node.clone(), leader.clone(), shared.clone(), last_report));
+    tasks.spawn(thermidor_heat::air_mail::run(node.clone(), last_report.clone()));
+    tasks.spawn(thermidor_heat::home_assistant::run(
+        node.clone(),
+        leader.clone(),
+        shared.clone(),
+        last_report,
+    ));
     // The two loops share a task, so a tick wakes one thread.
-    let reporter = node::reporter::run(node, leader, paths.run, shared, thermostat.dial(), reports);
+    let reporter =
+        thermidor_radiator::reporter::run(node, leader, paths.run, shared, thermostat.dial(), reports);
     tasks.spawn(futures::future::join(thermostat.run(), reporter).map(drop));
 }
 
 /// The requests that this member answers for others, besides consensus.
 fn handlers(here: &Arc<OnceLock<Arc<Context>>>) -> BTreeMap<&'static str, Handler> {
-    use node::service_logs;
-    use volumes::{failed_volume, scrub, snapshots, trim, write_back};
+    use thermidor_radiator::service_logs;
+    use thermidor_radiator::volumes::{failed_volume, scrub, snapshots, trim, write_back};
     BTreeMap::from([
         ("lease", handler(here, |c, from, body| async move { c.leader.answer_lease(from, body).await })),
         ("report", handler(here, |c, from, body| async move { c.leader.answer_report(from, body) })),
         ("leave", handler(here, |c, _, body| async move { c.leader.answer_removal(body).await })),
         ("view", handler(here, |c, _, _| async move { c.leader.answer_view() })),
-        ("backup", handler(here, |c, _, body| async move { backups::answer(&c.backups.queue, body) })),
+        (
+            "backup",
+            handler(
+                here,
+                |c, _, body| async move { thermidor_friends::backups::answer(&c.backups.queue, body) },
+            ),
+        ),
         ("backup-hold", handler(here, |c, _, body| async move { c.backups.holds.answer(body).await })),
-        ("restore", handler(here, |c, _, body| async move { restores::answer(&c.restores, &body) })),
-        ("vault", handler(here, |c, _, body| async move { friends::answer(&c.paths, body).await })),
+        (
+            "restore",
+            handler(
+                here,
+                |c, _, body| async move { thermidor_friends::restores::answer(&c.restores, &body) },
+            ),
+        ),
+        (
+            "vault",
+            handler(
+                here,
+                |c, _, body| async move { thermidor_friends::friends::answer(&c.paths, body).await },
+            ),
+        ),
         (upgrade::KIND, handler(here, |c, from, body| async move { c.upgrades().answer(from, body).await })),
         (
-            build_contexts::KIND,
+            thermidor_radiator::build_contexts::KIND,
             handler(here, |c, from, body| async move { c.build_contexts.answer(from, body).await }),
         ),
         (
-            app_files::KIND,
-            handler(
-                here,
-                |c, _, body| async move { app_files::answer(&c.node, &c.paths, &c.shared, body).await },
-            ),
+            thermidor_radiator::app_files::KIND,
+            handler(here, |c, _, body| async move {
+                thermidor_radiator::app_files::answer(&c.node, &c.paths, &c.shared, body).await
+            }),
         ),
-        (heater_watch::KIND, handler(here, |c, _, _| async move { heater_watch::answer(&c.shared) })),
-        (energy_report::KIND, handler(here, |c, _, _| async move { energy_report::answer(&c.shared) })),
         (
-            image_handover::KIND,
+            thermidor_heat::heater_watch::KIND,
+            handler(here, |c, _, _| async move { thermidor_heat::heater_watch::answer(&c.shared) }),
+        ),
+        (
+            thermidor_heat::energy_report::KIND,
+            handler(here, |c, _, _| async move { thermidor_heat::energy_report::answer(&c.shared) }),
+        ),
+        (
+            thermidor_radiator::image_handover::KIND,
             handler(here, |c, from, body| async move { c.images.answer(from, body).await }),
         ),
         (
@@ -196,7 +205,10 @@ fn handlers(here: &Arc<OnceLock<Arc<Context>>>) -> BTreeMap<&'static str, Handle
             handler(here, |c, _, body| async move { auto_update::answer(&c.containers, &body).await }),
         ),
         (updates::KIND, handler(here, |c, _, body| async move { c.updates.answer_member(&body).await })),
-        (mail::KIND, handler(here, |c, _, body| async move { mail::answer_member(&c.mail(), body).await })),
+        (
+            thermidor_mail::KIND,
+            handler(here, |c, _, body| async move { thermidor_mail::answer_member(&c.mail(), body).await }),
+        ),
         ("trim", handler(here, |c, _, body| async move { trim::answer(&c.paths, body).await })),
         ("snapshot", handler(here, |c, _, body| async move { snapshots::answer(&c.paths, body).await })),
         ("write-back", handler(here, |c, _, body| async move { write_back::answer(&c.paths, body).await })),

@@ -1,12 +1,12 @@
 //! `radiator readdress`: a person says where another member is, in a network that passes no announcements on.
 
-use super::command_support::member;
-use super::leader::Leader;
-use crate::api::CommandError;
-use crate::api::status::LeaderView;
 use serde_json::Value;
 use std::net::{IpAddr, SocketAddr, UdpSocket};
+use thermidor_api::CommandError;
+use thermidor_api::leader_view::LeaderView;
 use thermidor_model::{NodeId, RadiatorName, State};
+use thermidor_radiator::command_support::member;
+use thermidor_radiator::leader::Leader;
 use thermidor_raft::Node;
 
 /// A member that was silent for longer may have lost its address to another one, ms.

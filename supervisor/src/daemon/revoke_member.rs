@@ -1,16 +1,16 @@
 //! `leave --stolen`: removes the radiator from the home, then replaces the keys that are on its disk.
 
-use super::command_support::{COMMAND_TIMEOUT, member, to_json};
-use crate::api::CommandError;
-use crate::api::status::{RemovedStolenRadiator, VERSION, members_without_keys};
-use crate::daemon::leader::Leader;
-use crate::ticks::within;
 use serde_json::Value;
 use std::time::Duration;
+use thermidor_api::CommandError;
+use thermidor_api::status::{RemovedStolenRadiator, VERSION, members_without_keys};
+use thermidor_host::ticks::within;
 use thermidor_model::mail::acme::ACME_SECRETS;
 use thermidor_model::mail::dkim::DKIM_SECRETS;
 use thermidor_model::state::Role;
 use thermidor_model::{Command, NodeId, Outcome, Proposal, RadiatorName, State};
+use thermidor_radiator::command_support::{COMMAND_TIMEOUT, member, to_json};
+use thermidor_radiator::leader::Leader;
 use thermidor_raft::Node;
 
 /// How long the caller waits until the secrets are sealed again; that continues without the caller.

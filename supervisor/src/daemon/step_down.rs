@@ -1,8 +1,8 @@
 //! A leader that is asked to stop passes the leadership on first. An election takes most of a lease, so on a busy machine
 //! an upgrade or a reboot of the leader could end services on every radiator.
 
-use crate::ticks::within;
 use std::time::Duration;
+use thermidor_host::ticks::within;
 use thermidor_raft::Node;
 use tracing::{info, warn};
 

@@ -1,19 +1,6 @@
 //! This member's part in `thermidor upgrade`: it receives a package, starts the installer, and restarts what still runs
 //! a replaced program.
 
-use super::command_support::{member, propose_command, to_json};
-use super::node::containers::Containers;
-use super::volumes::Volumes;
-use crate::api::CommandError;
-use crate::api::upgrade::{Installation, InstallationStage, NO_ANSWER, Software, UpgradeStep};
-use crate::paths::{Paths, this_program};
-use crate::replaced_program::{
-    QUIET_HOUR, outdated_process, running_process, runs_replaced_program, terminate,
-};
-use crate::systemd;
-use crate::upgrade::dpkg::{self, PackageFile};
-use crate::upgrade::installer;
-use crate::upgrade::record::{self, InstallationRecord};
 use anyhow::{Context as _, Result, bail, ensure};
 use bytes::Bytes;
 use rustix::fs::{Access, access};
@@ -25,11 +12,24 @@ use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::process::Stdio;
 use std::time::Duration;
+use thermidor_api::CommandError;
+use thermidor_api::upgrade::{Installation, InstallationStage, NO_ANSWER, Software, UpgradeStep};
 use thermidor_host::disk_space::DiskSpace;
 use thermidor_host::durable_file::{make_dir, remove_if_there, sync_dir};
+use thermidor_host::paths::{Paths, this_program};
+use thermidor_machine::replaced_program::{
+    QUIET_HOUR, outdated_process, running_process, runs_replaced_program, terminate,
+};
+use thermidor_machine::systemd;
+use thermidor_machine::upgrade::dpkg::PackageFile;
+use thermidor_machine::upgrade::record::InstallationRecord;
+use thermidor_machine::upgrade::{dpkg, installer, record};
 use thermidor_model::state::{FEATURE_LEVEL, Phase, Role, Weight};
 use thermidor_model::telemetry::Readiness;
 use thermidor_model::{Command, NodeId, RadiatorName, ServiceName};
+use thermidor_radiator::command_support::{member, propose_command, to_json};
+use thermidor_radiator::containers::Containers;
+use thermidor_radiator::volumes::Volumes;
 use thermidor_raft::{CallError, Node};
 use tokio::task::spawn_blocking;
 

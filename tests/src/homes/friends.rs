@@ -7,10 +7,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::thread::{Scope, ScopedJoinHandle, sleep};
 use std::time::Duration;
+use thermidor_api::backups::BackupLine;
 use thermidor_lab::command::until;
 use thermidor_lab::home::{Home, Status};
 use thermidor_lab::{Lab, Options, Radiator};
-use thermidor_supervisor::api::backups::BackupLine;
 
 /// Maison's radiators; commands are run on the first.
 pub const MAISON: [&str; 2] = ["salon", "bureau"];

@@ -9,5 +9,5 @@ pub mod provider;
 pub mod recovery;
 pub mod thief;
 pub mod three_radiators;
-pub(crate) mod timeline;
+pub mod timeline;
 pub mod uploads;

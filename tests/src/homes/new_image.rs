@@ -8,15 +8,15 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
+use thermidor_api::status::HomeStatus;
+use thermidor_api::upgrade::UpgradeStep;
+use thermidor_api::{Request, client};
 use thermidor_lab::command::until;
 use thermidor_lab::home::{Home, Status};
 use thermidor_lab::images::Image;
 use thermidor_lab::{Lab, Options};
 use thermidor_services::docker::ImageSource;
 use thermidor_services::recipe::mail::mail_image;
-use thermidor_supervisor::api::status::HomeStatus;
-use thermidor_supervisor::api::upgrade::UpgradeStep;
-use thermidor_supervisor::api::{Request, client};
 
 const RADIATORS: [&str; 3] = ["salon", "bureau", "cave"];
 /// Those that may run mail.

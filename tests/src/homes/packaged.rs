@@ -9,7 +9,7 @@ use std::process::Command;
 use thermidor_lab::command::output;
 use thermidor_lab::home::Home;
 use thermidor_lab::{Lab, home_images};
-use thermidor_supervisor::replaced_program::runs_replaced_program;
+use thermidor_machine::replaced_program::runs_replaced_program;
 
 pub const RADIATORS: [&str; 3] = ["salon", "bureau", "ballon"];
 /// How long an upgrade may take, s.

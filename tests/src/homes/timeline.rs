@@ -2,9 +2,9 @@
 
 use jiff::Timestamp;
 use std::fs;
+use thermidor_api::status::EventLine;
 use thermidor_lab::client::connect_probe::FailedConnection;
 use thermidor_lab::{Lab, Radiator};
-use thermidor_supervisor::api::status::EventLine;
 
 /// How much is shown before the connection began and after it ended, ms.
 const BEFORE_MS: i64 = 15_000;

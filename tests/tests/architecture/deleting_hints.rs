@@ -10,12 +10,12 @@ const DELETING: [&str; 5] = ["volume rm", "rm -r`", "--delete-data", "down --vol
 /// The files that may name them, and why.
 const ALLOWED: [(&str, &str); 7] = [
     ("model/src/apply/volume_deletion.rs", "it answers that command"),
-    ("supervisor/src/cli/volume_control.rs", "it answers that command"),
-    ("supervisor/src/cli/friends/remove.rs", "it answers that command, or says that backups are kept"),
-    ("model/src/spec/diff/mounts.rs", "it says that the data is kept until then"),
-    ("model/src/spec/diff/volumes.rs", "it says that the data is kept until then"),
-    ("supervisor/src/daemon/node/own_volumes.rs", "it says first how to get the data back"),
-    ("supervisor/src/daemon/node/set_aside.rs", "it says first how to get the data back"),
+    ("supervisor/cli/src/volume_control.rs", "it answers that command"),
+    ("supervisor/cli/src/friends/remove.rs", "it answers that command, or says that backups are kept"),
+    ("model/yaml/src/diff/mounts.rs", "it says that the data is kept until then"),
+    ("model/yaml/src/diff/volumes.rs", "it says that the data is kept until then"),
+    ("supervisor/radiator/src/own_volumes.rs", "it says first how to get the data back"),
+    ("supervisor/radiator/src/set_aside.rs", "it says first how to get the data back"),
 ];
 
 #[test]

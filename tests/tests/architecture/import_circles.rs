@@ -8,7 +8,7 @@ use std::path::Path;
 /// one that imports none of them.
 const CIRCLE_MAX: usize = 5;
 const LARGER: [(&str, usize); 4] =
-    [("model", 22), ("model/replication", 8), ("services", 10), ("supervisor", 7)];
+    [("model", 22), ("model/replication", 8), ("services", 10), ("supervisor/friends", 7)];
 
 /// The files of a crate, by their modules: what each imports, by the names that this has there, and the paths in its code.
 /// All paths begin with `crate`.

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use thermidor_model::spec::{HOME_FOLDER_VARIABLE, parse, parse_env_file};
+use thermidor_yaml::{HOME_FOLDER_VARIABLE, parse, parse_env_file};
 
 /// What `~` is to both.
 const HOME: &str = "/home/anna";

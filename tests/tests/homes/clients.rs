@@ -6,12 +6,12 @@ use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::mpsc;
 use std::time::{Duration, Instant};
+use thermidor_ingress::IngressStatus;
 use thermidor_lab::client::Stop;
 use thermidor_lab::client::connect_probe::{self, ConnectReport};
 use thermidor_lab::client::line_protocol::Lines;
 use thermidor_lab::command::until;
 use thermidor_lab::home::Status;
-use thermidor_services::ingress::IngressStatus;
 use thermidor_tests::homes::three_radiators::{RADIATORS, RecordHome, SERVICE};
 
 const PATIENCE: Duration = Duration::from_secs(90);

@@ -3,17 +3,17 @@
 use anyhow::{Result, ensure};
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
+use thermidor_api::peers::PeerReport;
+use thermidor_api::{Request, client};
 use thermidor_lab::Radiator;
 use thermidor_lab::command::until;
 use thermidor_lab::home::Status;
+use thermidor_machine::guard::{Call, GuardClient, GuardReply};
 use thermidor_model::command::ActivationReason;
 use thermidor_model::{Command, NodeId, Outcome, Refusal, ReplicaId, ServiceName, State, VolumeName};
 use thermidor_raft::HomeClient;
-use thermidor_services::volume::control::{ControlError, VolumeControl};
-use thermidor_supervisor::api::peers::PeerReport;
-use thermidor_supervisor::api::{Request, client};
-use thermidor_supervisor::guard::{Call, GuardClient, GuardReply};
 use thermidor_tests::homes::three_radiators::{RADIATORS, RecordHome, SERVICE};
+use thermidor_volume::control::{ControlError, VolumeControl};
 
 const HOUR_S: i64 = 3_600;
 const YEARS_S: i64 = 5 * 365 * 24 * HOUR_S;

@@ -8,8 +8,8 @@ use inbox::Inbox;
 use std::collections::BTreeSet;
 use std::io::Write;
 use std::path::PathBuf;
+use thermidor_api::recovery::RestoreLine;
 use thermidor_lab::home_images;
-use thermidor_supervisor::api::recovery::RestoreLine;
 use thermidor_tests::homes::friends::{
     FriendHomes, MAISON, files, form_maison, radiators_yaml, wait_until_in_sync,
 };

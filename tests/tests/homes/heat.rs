@@ -13,7 +13,7 @@ use thermidor_lab::home::{Home, Member};
 use thermidor_lab::{CLIENT, Radiator, home_images, switch};
 use thermidor_model::heat::{Activity, HeatReport};
 use thermidor_services::docker::cgroup_of;
-use thermidor_supervisor::mqtt::mosquitto::Mosquitto;
+use thermidor_testing::mosquitto::Mosquitto;
 use thermidor_tests::lab;
 
 const PATIENCE_S: u64 = 60;

@@ -6,7 +6,7 @@ use std::time::Duration;
 use thermidor_lab::command::{output_and_status, until};
 use thermidor_lab::home::Home;
 use thermidor_lab::{CLIENT, switch};
-use thermidor_supervisor::mqtt::mosquitto::Mosquitto;
+use thermidor_testing::mosquitto::Mosquitto;
 use thermidor_tests::lab;
 
 const SUMMER: &str = "homeassistant/switch/thermidor_maison/thermidor_maison_summer/config";

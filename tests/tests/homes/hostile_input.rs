@@ -6,9 +6,9 @@ use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
+use thermidor_api::{Request, client};
 use thermidor_lab::Radiator;
 use thermidor_model::State;
-use thermidor_supervisor::api::{Request, client};
 use thermidor_tests::homes::three_radiators::{RADIATORS, RecordHome};
 use thermidor_tests::malformed_input;
 

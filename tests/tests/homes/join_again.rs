@@ -6,8 +6,8 @@ use std::time::Duration;
 use thermidor_lab::command::until;
 use thermidor_lab::home::Status;
 use thermidor_model::replica::ResyncMode;
-use thermidor_services::volume::control::VolumeControl;
 use thermidor_tests::homes::three_radiators::{RADIATORS, RecordHome, SERVICE};
+use thermidor_volume::control::VolumeControl;
 
 const YEAR_S: i64 = 365 * 24 * 3_600;
 /// What the volume holds besides the lines, in extents of 1 MiB.

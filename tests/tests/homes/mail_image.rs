@@ -10,6 +10,7 @@ use serde_json::json;
 use std::os::unix::fs::PermissionsExt;
 use std::process::Command;
 use std::time::Duration;
+use thermidor_api::{Request, client};
 use thermidor_lab::command::until;
 use thermidor_lab::home::Home;
 use thermidor_lab::images::BASE;
@@ -21,7 +22,6 @@ use thermidor_model::{ServiceName, State};
 use thermidor_services::docker::ImageSource;
 use thermidor_services::recipe::mail::mail_image;
 use thermidor_services::recipe::web::web_image;
-use thermidor_supervisor::api::{Request, client};
 use thermidor_tests::homes::mail_clients::{MAIL_SERVICE, MailClients, set_password};
 use thermidor_tests::image_registry::{ImageRegistry, stdout};
 

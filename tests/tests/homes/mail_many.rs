@@ -4,9 +4,9 @@
 use anyhow::{Result, anyhow};
 use std::time::Duration;
 use thermidor_lab::command::output;
-use thermidor_tests::bench::setting;
 use thermidor_tests::homes::apps::eventually;
 use thermidor_tests::homes::provider::{ProviderHome, TestSteps, finish};
+use thermidor_tests::setting;
 
 /// Moves and pulled plugs in turn, evenly spread over the messages.
 const FAULTS: usize = 8;

@@ -2,12 +2,12 @@
 
 use anyhow::{Context, Result, ensure};
 use std::cell::Cell;
+use thermidor_api::{Request, client};
 use thermidor_lab::command::output;
 use thermidor_model::State;
 use thermidor_model::mail::MailRecords;
 use thermidor_model::mail::imports::{ImportJob, import_secret};
 use thermidor_model::state::Weight;
-use thermidor_supervisor::api::{Request, client};
 use thermidor_tests::homes::apps::{eventually, move_app, radiator_of};
 use thermidor_tests::homes::provider::{MAIL, ProviderHome, TestSteps};
 use thermidor_tests::homes::three_radiators::RADIATORS;

@@ -4,7 +4,7 @@ use anyhow::{Result, ensure};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use thermidor_lab::Radiator;
-use thermidor_supervisor::replaced_program::runs_replaced_program;
+use thermidor_machine::replaced_program::runs_replaced_program;
 use thermidor_tests::homes::packaged::PackagedHome;
 
 fn a_broken_version_is_put_back_and_reaches_no_other_member(home: &PackagedHome) -> Result<()> {

@@ -7,8 +7,8 @@ use thermidor_lab::client::load::DeliveryReport;
 use thermidor_lab::command::until;
 use thermidor_lab::home::Status;
 use thermidor_lab::promise::ensure_kept;
-use thermidor_model::placement::START_GUARD;
 use thermidor_model::timing::Timing;
+use thermidor_planner::placement::START_GUARD;
 use thermidor_tests::homes::three_radiators::{RADIATORS, RecordHome};
 
 fn is_record(words: &[String]) -> bool {

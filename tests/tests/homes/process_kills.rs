@@ -9,7 +9,7 @@ use thermidor_lab::Radiator;
 use thermidor_lab::client::load::DeliveryReport;
 use thermidor_lab::command::until;
 use thermidor_lab::held_mounts::Loop;
-use thermidor_supervisor::guard::REGISTRY_FILE;
+use thermidor_machine::guard::REGISTRY_FILE;
 use thermidor_tests::homes::three_radiators::{RADIATORS, RecordHome};
 use thermidor_tests::silent_engine::EngineProxy;
 

@@ -3,11 +3,11 @@
 
 use anyhow::{Context, Result, ensure};
 use std::time::Duration;
+use thermidor_api::{Request, client};
+use thermidor_host::paths::Paths;
 use thermidor_lab::command::until;
 use thermidor_lab::home::Status;
 use thermidor_model::timing::Timing;
-use thermidor_supervisor::api::{Request, client};
-use thermidor_supervisor::paths::Paths;
 use thermidor_tests::homes::three_radiators::{RADIATORS, RecordHome, SERVICE};
 
 /// More entries than the log keeps after a snapshot.

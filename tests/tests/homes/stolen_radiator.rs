@@ -3,10 +3,10 @@
 
 use anyhow::{Result, ensure};
 use std::time::Duration;
+use thermidor_api::{Request, client};
+use thermidor_host::paths::{HOME_PORT, TUNNEL_PORT};
 use thermidor_lab::client::load::DeliveryReport;
 use thermidor_model::State;
-use thermidor_supervisor::api::{Request, client};
-use thermidor_supervisor::paths::{HOME_PORT, TUNNEL_PORT};
 use thermidor_tests::homes::thief::{TAKEN_AFTER, copied, taken_at};
 use thermidor_tests::homes::three_radiators::{RADIATORS, RecordHome, SERVICE};
 

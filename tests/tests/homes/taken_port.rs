@@ -4,7 +4,7 @@
 use std::net::TcpListener;
 use std::time::Duration;
 use thermidor_lab::home::Status;
-use thermidor_model::placement::PORT_BLOCKED_MAX_MS;
+use thermidor_planner::placement::PORT_BLOCKED_MAX_MS;
 use thermidor_tests::homes::three_radiators::{RADIATORS, RecordHome, SERVICE};
 
 const WEB: &str = "  web:\n    image: thermidor/record:1\n    command: [ sleep, infinity ]\n    \

@@ -3,7 +3,6 @@
 use super::memory::EngineFacts;
 use super::plan::AppPlan;
 use crate::docker::{Engine, EngineError};
-use crate::host_path::look_at;
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
@@ -12,6 +11,7 @@ use thermidor_model::ServiceName;
 use thermidor_model::folder_look::FolderLook;
 use thermidor_model::host_needs::{host_paths, lack_words};
 use thermidor_model::spec::{AppSpec, DeviceRequestSpec, MountSource};
+use thermidor_volume::host_path::look_at;
 
 /// How long the engine's description of itself is believed.
 const FACTS_KEPT: Duration = Duration::from_secs(60);

@@ -4,10 +4,10 @@ use super::plan::AppPlan;
 use crate::docker::listed_network::ListedNetwork;
 use crate::docker::network::{NewNetwork, routes, used_subnets, with_gateway};
 use crate::docker::{Engine, EngineError, LABEL_PLAN};
-use crate::network::{KernelRoute, Subnet, free_subnet_of};
 use std::collections::BTreeMap;
 use thermidor_model::ServiceName;
 use thermidor_model::spec::{AppNetwork, AppSubnet};
+use thermidor_network::{KernelRoute, Subnet, free_subnet_of};
 
 /// What the bridges of restore tests begin with. They lead nowhere, and the firewall does not know which of them exist.
 const TRIAL_BRIDGES: &str = "br-try";

@@ -9,11 +9,11 @@ use crate::docker::create::{older_one_runs, readiness};
 use crate::docker::inspect::quoted;
 use crate::docker::lifecycle::{not_prepared, planned_mounts};
 use crate::docker::{ContainerStatus, Engine, EngineError};
-use crate::threads::blocking;
 use bollard::models::NetworkConnectRequest;
 use serde::de::IgnoredAny;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
+use thermidor_host::threads::blocking;
 use thermidor_model::spec::{MountSource, PartName};
 use thermidor_model::telemetry::Readiness;
 

@@ -6,7 +6,6 @@ use super::label::FoundPart;
 use super::plan::{AppPlan, short_hash};
 use crate::docker::subpath::create_below;
 use crate::docker::{BindMount, Engine, EngineError};
-use crate::threads::blocking;
 use bollard::query_parameters::DownloadFromContainerOptionsBuilder;
 use bytes::{Buf, Bytes};
 use futures::StreamExt;
@@ -15,6 +14,7 @@ use std::collections::HashMap;
 use std::fs;
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
+use thermidor_host::threads::blocking;
 use thermidor_model::spec::APP_RECORDS;
 use tokio::sync::mpsc;
 

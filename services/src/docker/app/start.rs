@@ -6,12 +6,12 @@ use super::label::FoundPart;
 use super::plan::AppPlan;
 use crate::docker::lifecycle::{demand_lease, demand_mounted, not_prepared, planned_mounts};
 use crate::docker::{BindMount, ContainerStatus, Engine, EngineError};
-use crate::fence::reset_app_group;
-use crate::threads::blocking;
-use crate::volume::file_system::set_sync_writes;
 use std::collections::BTreeMap;
 use std::time::Duration;
+use thermidor_fence::reset_app_group;
+use thermidor_host::threads::blocking;
 use thermidor_model::ServiceName;
+use thermidor_volume::file_system::set_sync_writes;
 
 /// How long a start waits for the commands of `post_start:`.
 const POST_START_MAX: Duration = Duration::from_secs(120);

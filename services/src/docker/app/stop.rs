@@ -4,14 +4,14 @@ use super::label::FoundPart;
 use crate::docker::epoch_file::files;
 use crate::docker::inspect::Inspected;
 use crate::docker::{Engine, EngineError};
-use crate::fence::remove_app_group;
-use crate::threads::blocking;
 use futures::StreamExt;
 use futures::future::{BoxFuture, FutureExt, join_all};
 use futures::stream::FuturesUnordered;
 use std::collections::BTreeSet;
 use std::time::Duration;
+use thermidor_fence::remove_app_group;
 use thermidor_host::durable_file::{remove_if_there, write_atomic};
+use thermidor_host::threads::blocking;
 use thermidor_model::ServiceName;
 use thermidor_model::spec::{AppSpec, PartName};
 

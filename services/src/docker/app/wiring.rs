@@ -3,12 +3,12 @@
 use super::plan::{AppPlan, PartPlan};
 use crate::docker::EngineError;
 use crate::docker::listed_network::ListedNetwork;
-use crate::network::Subnet;
 use bollard::models::{EndpointIpamConfig, EndpointSettings};
 use serde::Serialize;
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 use thermidor_model::spec::{Attachment, PartName, PartNetwork};
+use thermidor_network::Subnet;
 
 /// In `extra_hosts:`, the radiator.
 const HOST_GATEWAY: &str = "host-gateway";

@@ -4,27 +4,27 @@
 pub(in crate::daemon) mod vault;
 mod web;
 
-use crate::daemon::mail::config::probe_password;
-use crate::daemon::node::observed::SharedObserved;
-use crate::daemon::node::probe_health::{Health, ProbeSchedule};
-use crate::paths::Paths;
-use crate::ticks::{tick, within};
 use anyhow::Context as _;
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::{IpAddr, SocketAddr};
 use std::time::{Duration, Instant};
 use thermidor_host::clock::unix_ms;
+use thermidor_host::paths::Paths;
 use thermidor_host::slowness;
+use thermidor_host::ticks::{tick, within};
+use thermidor_mail::config::probe_password;
 use thermidor_model::spec::{
     MailSpec, PROBE_ACCOUNT, PROBE_EVERY_DEFAULT_S, RecipeSpec, ServiceSpec, WEB_HTTPS,
 };
 use thermidor_model::state::Weight;
 use thermidor_model::{Command, ServiceName, State};
+use thermidor_radiator::client_address::client_address;
+use thermidor_radiator::observed::SharedObserved;
+use thermidor_radiator::probe_health::{Health, ProbeSchedule};
 use thermidor_raft::Node;
 use thermidor_services::docker::{self, Engine};
 use thermidor_services::probe::{MailProbe, Probe, Probed};
 use thermidor_services::recipe::mail::mail_authority;
-use thermidor_services::recipe::{self, certificate, mail, yacy};
+use thermidor_services::recipe::{certificate, mail, yacy};
 use tokio::sync::mpsc;
 use tracing::{debug, info, warn};
 
@@ -128,18 +128,6 @@ fn rhythm(spec: &ServiceSpec) -> Option<ProbeSchedule> {
             })
         }
     }
-}
-
-/// Where clients reach a port of the container: at the home's address if it has one, else at this radiator's.
-pub(super) fn client_address(
-    state: &State,
-    own: IpAddr,
-    spec: &ServiceSpec,
-    targets: &[u16],
-) -> Option<SocketAddr> {
-    let published = recipe::ports(spec).into_iter().find(|p| targets.contains(&p.target))?.published;
-    let ip = state.spec().and_then(|s| s.address).map_or(own, |a| a.ip);
-    Some(SocketAddr::new(ip, published))
 }
 
 /// What the last event about a service's health said: whether it is healthy.
@@ -362,6 +350,8 @@ impl Probes {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::net::IpAddr;
+    use std::net::SocketAddr;
     use thermidor_model::Proposal;
     use thermidor_model::testing::{mail as service, serving_home};
 

@@ -1,18 +1,19 @@
 //! Probes the home's own vault: connects through the published port as a friend would, and checks that each friend's
 //! space is open.
 
-use super::super::friends::vault_status_of;
-use super::{Probes, client_address};
-use crate::daemon::recovery_kit::kit;
+use super::Probes;
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 use thermidor_backup::transport::{
     ConnectError, DialError, OwnCertificate, Pin, TransportKeyPair, dial_vault,
 };
 use thermidor_backup::vault_process::Status;
+use thermidor_friends::friends::vault_status_of;
+use thermidor_friends::recovery_kit::kit;
 use thermidor_model::ServiceName;
 use thermidor_model::spec::{ServiceSpec, VAULT_PORT, VaultSpec};
 use thermidor_model::state::State;
+use thermidor_radiator::client_address::client_address;
 use thermidor_services::probe::{Leg, Probed};
 
 /// How long the vault may take to answer: longer than connections are parked during a move.
@@ -96,12 +97,12 @@ fn all_open(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::{Friend as Lender, free_port};
     use std::collections::BTreeMap;
     use thermidor_backup::recovery_kit::Kit;
     use thermidor_backup::vault_process::FriendStatus;
     use thermidor_model::friends::{Friend, FriendIdentity, PublicKey};
     use thermidor_model::name::HomeName;
+    use thermidor_testing::{Friend as Lender, free_port};
 
     const SOON: Duration = Duration::from_millis(500);
 

@@ -2,20 +2,20 @@
 
 use super::daemon_parts::Updates;
 use super::prepared::PreparedQuestion;
-use crate::api::CommandError;
-use crate::api::updates::{UpdateLine, UpdateOffer, UpdateRequest};
-use crate::daemon::command_support::{COMMAND_TIMEOUT, older_member, propose_command, to_json};
-use crate::daemon::no_quorum;
-use crate::daemon::node::image_versions::images_of;
-use crate::ticks::within;
 use futures::future::join_all;
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use thermidor_api::CommandError;
+use thermidor_api::updates::{UpdateLine, UpdateOffer, UpdateRequest};
 use thermidor_host::clock::unix_ms;
+use thermidor_host::ticks::within;
 use thermidor_model::state::{APPS_ARE_KNOWN, Role, SAFEGUARDS_ARE_KNOWN};
 use thermidor_model::update::{UpdateOrder, VersionChange};
 use thermidor_model::{Command, ServiceName, State};
+use thermidor_radiator::command_support::{COMMAND_TIMEOUT, older_member, propose_command, to_json};
+use thermidor_radiator::image_versions::images_of;
+use thermidor_radiator::no_quorum;
 use thermidor_services::docker::ImageSource;
 
 impl Updates {

@@ -1,12 +1,12 @@
 //! The parts of the daemon that updates use.
 
-use crate::daemon::node::containers::Containers;
-use crate::daemon::restores::Restores;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use thermidor_friends::restores::Restores;
 use thermidor_model::{ServiceName, State};
+use thermidor_radiator::containers::Containers;
 
 /// How far a radiator is with the images of an update.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

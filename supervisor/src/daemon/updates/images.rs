@@ -2,12 +2,12 @@
 
 use super::daemon_parts::{ImageProgress, Updates};
 use super::prepared::PreparedQuestion;
-use crate::daemon::node::image_versions::images_of;
 use bytes::Bytes;
 use futures::future::join_all;
 use std::time::Duration;
 use thermidor_model::update::{StageResult, Update, UpdateEnd};
 use thermidor_model::{NodeId, ServiceName, State};
+use thermidor_radiator::image_versions::images_of;
 use tracing::{debug, info};
 
 /// The name of the request between members. Its body is an update's number, and its answer an [`ImageProgress`]; or the

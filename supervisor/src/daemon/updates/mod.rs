@@ -12,13 +12,13 @@ mod verdict;
 pub use daemon_parts::Updates;
 pub use images::KIND;
 
-use super::command_support::COMMAND_TIMEOUT;
-use crate::ticks::within;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
+use thermidor_host::ticks::within;
 use thermidor_model::state::{Phase, Weight};
 use thermidor_model::update::{IF_FULL, StageResult, Update, UpdateOrder, UpdateStage};
 use thermidor_model::{Command, ServiceName, State};
+use thermidor_radiator::command_support::COMMAND_TIMEOUT;
 use tokio::task::JoinHandle;
 use tracing::{info, warn};
 

@@ -2,7 +2,6 @@
 //! for that before its snapshot, and `import` before it stops the project.
 
 use super::daemon_parts::Updates;
-use crate::daemon::node::image_versions::images_of;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -11,6 +10,7 @@ use thermidor_model::spec::PartName;
 use thermidor_model::state::ImageVersion;
 use thermidor_model::telemetry::Readiness;
 use thermidor_model::update::{StageResult, Update};
+use thermidor_radiator::image_versions::images_of;
 
 const LOOK_EVERY: Duration = Duration::from_millis(100);
 

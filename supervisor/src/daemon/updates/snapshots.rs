@@ -1,18 +1,18 @@
 //! The snapshots of an update: taken on every replica, copied back from the active's own, and removed at the end.
 
 use super::daemon_parts::Updates;
-use crate::api::SnapshotCommand;
-use crate::daemon::command_support::propose_command;
-use crate::daemon::volumes::snapshots::snapshots_after;
-use crate::daemon::volumes::write_back;
 use anyhow::{Context as _, anyhow, bail, ensure};
 use futures::future::join_all;
 use std::collections::BTreeSet;
 use std::time::Duration;
+use thermidor_api::SnapshotCommand;
 use thermidor_model::update::{StageResult, Update, UpdateEnd};
 use thermidor_model::{Command, NodeId, ServiceName, SnapshotName, State, VolumeName};
-use thermidor_services::volume::control::VolumeControl;
-use thermidor_services::volume::snapshot::SnapshotView;
+use thermidor_radiator::command_support::propose_command;
+use thermidor_radiator::volumes::snapshots::snapshots_after;
+use thermidor_radiator::volumes::write_back;
+use thermidor_volume::control::VolumeControl;
+use thermidor_volume::snapshot::SnapshotView;
 use tracing::{info, warn};
 
 /// How long a move to a radiator that has the snapshots may take to begin.

@@ -9,7 +9,7 @@ use thermidor_replication::Rules;
 
 /// Number of seeds in `make test`; `make soak` runs more.
 const SEEDS: u64 = 10_000;
-const REPLAY: &str = "cargo test -p thermidor-model --test replication whatever -- --nocapture";
+const REPLAY: &str = "cargo test --workspace --test replication whatever -- --nocapture";
 
 fn number(name: &str) -> Option<u64> {
     std::env::var(name).ok().and_then(|text| text.parse().ok())

@@ -1,0 +1,74 @@
+//! The connection to a vault for restic: a local port that forwards to the vault while this is held.
+
+use crate::recovery_kit::Kit;
+use crate::transport::{Forwarder, OwnCertificate, Pin, Throttle, Welcome, dial_vault};
+use crate::vault_process::RECOVERING_GENERATION;
+use anyhow::Context as _;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+use thermidor_model::name::HomeName;
+
+/// Time limit for each address of a friend.
+const PATIENCE: Duration = Duration::from_secs(15);
+
+/// A connection to a friend's vault. Clones share it.
+#[derive(Clone)]
+pub struct VaultConnection {
+    /// The home whose vault it is.
+    pub vault: HomeName,
+    /// The name of this home there.
+    pub home: HomeName,
+    /// The kit that identifies this home there.
+    pub kit: Kit,
+    /// Whether the vault accepts no writes, because nobody there has confirmed this home's generation yet.
+    pub read_only: bool,
+    forwarder: Arc<Forwarder>,
+}
+
+impl VaultConnection {
+    /// The local address for restic.
+    pub fn local_address(&self) -> SocketAddr {
+        self.forwarder.at()
+    }
+
+    /// Why the last connection failed; restic reports only that the vault is unreachable.
+    pub fn last_error(&self) -> Option<String> {
+        self.forwarder.last_error().map(|why| format!("{} {why}", self.vault))
+    }
+
+    /// Waits until the vault refuses this home after having accepted it; returns the reason.
+    pub async fn wait_for_refusal(&self) -> String {
+        format!("{} {}", self.vault, self.forwarder.wait_for_refusal().await)
+    }
+}
+
+/// Connects once, to learn who answers and to get the reason of a refusal, then opens the local port.
+pub async fn open(
+    addresses: &[String],
+    kit: &Kit,
+    generation: u64,
+    pin: Pin,
+    throttle: Throttle,
+) -> anyhow::Result<VaultConnection> {
+    let own = OwnCertificate::new(&kit.transport()?, generation)?;
+    let met = dial_vault(addresses, &own, pin, PATIENCE).await?;
+    // From here on only the vault that answered is accepted.
+    let (pin, welcome) = (Pin::Key(met.key), met.welcome);
+    let forwarder = Forwarder::open_throttled(addresses.to_vec(), own, pin, PATIENCE, throttle)
+        .await
+        .context("opening a local port for the vault")?;
+    let Welcome { vault, home, read_only, .. } = welcome;
+    Ok(VaultConnection { vault, home, kit: kit.clone(), read_only, forwarder: Arc::new(forwarder) })
+}
+
+/// The connection of a home that has nothing but its recovery kit. No key is pinned, because the kit authenticates what
+/// is restored.
+pub struct KitConnector<'a>(pub &'a Kit);
+
+impl KitConnector<'_> {
+    /// Connects to the vault that answers at one of these addresses.
+    pub async fn open(&self, addresses: &[String]) -> anyhow::Result<VaultConnection> {
+        open(addresses, self.0, RECOVERING_GENERATION, Pin::Anybody, Throttle::unlimited()).await
+    }
+}

@@ -1,0 +1,166 @@
+//! The text of the planner's reasons, as `status` and `explain` show them.
+
+use super::feasible::{Remedy, feasible};
+use super::rank::{unlimited_worth_on, worth_on};
+use super::view::{View, is_avoided};
+use super::{RankedRadiator, Reason};
+use thermidor_model::telemetry::without_last_output;
+use thermidor_model::{NodeId, ServiceName};
+
+/// A duration, rounded down.
+pub(super) fn rounded_duration(ms: u64) -> String {
+    match ms / 1000 {
+        s if s < 120 => format!("{s} s"),
+        s if s < 7200 => format!("{} min", s / 60),
+        s => format!("{} h", s / 3600),
+    }
+}
+
+/// How much heat a radiator wants, once what other services give there is taken off.
+pub(super) fn heat_text(view: &View<'_>, service: &ServiceName, node: NodeId) -> String {
+    let rounded = |w: f64| w.round() as i64;
+    let worth = worth_on(view, service, node).map(rounded);
+    match worth.zip(unlimited_worth_on(view, service, node).map(rounded)) {
+        None => "its heat demand is unknown".into(),
+        Some((w, wanted)) if w < wanted => format!("wants {wanted} W but its limit leaves {w} W"),
+        Some((w, _)) if w < 0 => format!("has {} W of excess heat", -w),
+        Some((0, _)) => "wants no heat".into(),
+        Some((w, _)) => format!("wants {w} W"),
+    }
+}
+
+/// Puts a subject before the text of [`heat_text`] or [`rank_text`]: "it wants 40 W". "Its heat demand is unknown" has one.
+pub(super) fn with_subject(words: &str) -> String {
+    if words.starts_with("its ") { words.into() } else { format!("it {words}") }
+}
+
+/// All that decides a radiator's rank, for `explain`.
+pub(super) fn rank_text(view: &View<'_>, service: &ServiceName, node: NodeId) -> String {
+    let mut words = heat_text(view, service, node);
+    if let Some((wanted_w, now_w)) = view.wanted_w(node).zip(view.report(node).and_then(|r| r.demand_w))
+        && wanted_w.round() != now_w.round()
+    {
+        let now_w = now_w.round() as i64;
+        words.push_str(&format!(" over the next hours (its demand is {now_w} W now)"));
+    }
+    let member = view.state.members.get(&node);
+    let present = view.state.services.get(service);
+    if member.is_some_and(|m| m.off.is_some()) {
+        words.push_str(", is off");
+    }
+    if let Some(why) = view.broken_volume(service, node) {
+        words.push_str(&format!(", {why}"));
+    }
+    if let Some(blocked) = view.blocked_port(service, node) {
+        words.push_str(&format!(", port {} is not open ({})", blocked.port, blocked.why));
+    }
+    if let Some(until) = present.and_then(|s| s.avoid.get(&node)).filter(|u| is_avoided(view.now, **u)) {
+        words.push_str(&format!(
+            ", {service} kept crashing there: avoided for another {}",
+            rounded_duration(until - view.now.unix_ms)
+        ));
+    }
+    if present.is_some_and(|s| s.active == Some(node)) {
+        words.push_str(", runs it now");
+    }
+    words
+}
+
+/// How much better one radiator is than the present one: "bureau wants 40 W more".
+pub(super) fn gain_text(view: &View<'_>, service: &ServiceName, node: NodeId, gain_w: f64) -> String {
+    let name = view.name(node);
+    let watts = gain_w.round() as i64;
+    match worth_on(view, service, node) {
+        Some(w) if w < 0.0 => format!("{name} has {watts} W less excess heat"),
+        _ => format!("{name} wants {watts} W more"),
+    }
+}
+
+/// Why the other radiators can't run it, each reason once: "bureau, salon: image is being built; cave: not in sync for
+/// mail".
+pub(super) fn obstacles(ranks: &[RankedRadiator], but: Option<NodeId>) -> String {
+    let mut reasons: Vec<(&str, Vec<String>)> = Vec::new();
+    let is_hindered = |r: &RankedRadiator| r.rank.as_ref().is_none_or(|rank| rank.port_blocked);
+    for ranked in ranks.iter().filter(|r| is_hindered(r) && Some(r.node) != but) {
+        let (name, words) = (ranked.name.to_string(), ranked.words.as_str());
+        match reasons.iter_mut().find(|(known, _)| without_last_output(known) == without_last_output(words)) {
+            Some((_, names)) => names.push(name),
+            None => reasons.push((words, vec![name])),
+        }
+    }
+    let text: Vec<String> =
+        reasons.iter().map(|(words, names)| format!("{}: {words}", names.join(", "))).collect();
+    if text.is_empty() { "there is no other radiator".into() } else { text.join("; ") }
+}
+
+/// Why a service runs nowhere. If no radiator with the latest data is reachable, it names them.
+pub(super) fn why_not_running(view: &View<'_>, service: &ServiceName, ranks: Vec<RankedRadiator>) -> Reason {
+    // The active keeps its rank although it could not start the service now.
+    let with_obstacle = |ranked: &RankedRadiator| {
+        let spec = view.spec.services.get(service).filter(|_| ranked.rank.is_some());
+        match spec.and_then(|spec| feasible(view, service, spec, ranked.node).err()) {
+            Some(obstacle) => RankedRadiator { rank: None, words: obstacle.words, ..ranked.clone() },
+            None => ranked.clone(),
+        }
+    };
+    let unable: Vec<RankedRadiator> = ranks.iter().map(with_obstacle).collect();
+    let mut sentence = format!("{service} is down: {}", obstacles(&unable, None));
+    let mut remedy = None;
+    for (volume, v) in view.state.volumes_of(service) {
+        if !v.in_sync.is_empty() && !v.in_sync.iter().any(|n| view.is_reachable(*n)) {
+            let who: Vec<String> = v.in_sync.iter().map(|n| view.name(*n)).collect();
+            sentence.push_str(&format!(
+                "; {} {} the latest data of {volume}: bring {} back, or see `thermidor volume promote`",
+                who.join(", "),
+                if who.len() == 1 { "alone has" } else { "have" },
+                if who.len() == 1 { "it" } else { "one of them" },
+            ));
+            remedy = Some(String::new());
+        }
+    }
+    let remedy = remedy.or_else(|| Some(remedy_of(view, service, &ranks)));
+    Reason { sentence, ranks, remedy }
+}
+
+/// What a person can do for a service that no radiator can run. The radiators that have its data are nearest to it.
+fn remedy_of(view: &View<'_>, service: &ServiceName, ranks: &[RankedRadiator]) -> String {
+    let Some(spec) = view.spec.services.get(service) else { return String::new() };
+    let holders = view.state.members_with_data(service);
+    let obstacle = |ranked: &RankedRadiator| {
+        let obstacle = feasible(view, service, spec, ranked.node).err()?;
+        Some((!holders.contains(&ranked.node), obstacle.remedy))
+    };
+    // The radiator with an app's disk may never return, and then waiting does not help.
+    let for_folder = Some((false, Remedy::Provide { has_folders: true }));
+    let lacks_folder = ranks.iter().any(|ranked| obstacle(ranked) == for_folder);
+    let counted = ranks.iter().filter(|ranked| !lacks_folder || view.is_reachable(ranked.node));
+    let nearest = counted.filter_map(obstacle).min();
+    nearest.map_or_else(
+        || "Add a radiator with `thermidor invite`".into(),
+        |(_, remedy)| remedy.describe(service),
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_build_that_fails_alike_on_several_radiators_is_one_obstacle() {
+        let ranks = [
+            (1, "salon", "code 7; last output: Running in 3f2a"),
+            (2, "bureau", "code 7; last output: Running in 91bc"),
+            (3, "cave", "code 1; last output: no space"),
+        ]
+        .map(|(node, name, words)| RankedRadiator {
+            node,
+            name: name.parse().unwrap(),
+            rank: None,
+            words: words.into(),
+        });
+        assert_eq!(
+            obstacles(&ranks, None),
+            "salon, bureau: code 7; last output: Running in 3f2a; cave: code 1; last output: no space"
+        );
+    }
+}

@@ -1,0 +1,132 @@
+//! Failover: the active's lease has ended. The service starts again on the same radiator if that is reachable and well,
+//! else on another. Heat decides which of the others, but no failover waits for heat.
+
+use super::service::{ServiceCase, ServiceDecision};
+use super::view::within;
+use super::{REPEATED_LOSS_MS, START_GRACE_MS, START_GUARD, UNREACHABLE_MAX_MS};
+use thermidor_model::command::ActivationReason;
+use thermidor_model::state::Phase;
+use thermidor_model::{Command, NodeId};
+
+/// Decides for a service whose active has surely lost its lease. An empty sentence: the service is down.
+pub(super) fn decide(case: &ServiceCase<'_>, active: NodeId) -> ServiceDecision {
+    let view = case.view;
+    let (name, here) = (case.name, view.name(active));
+    let here_is_lively = view.answered_just_now(active);
+    if here_is_lively && view.lacks_guard(active) {
+        return end_without_guard(case, active);
+    }
+    if let Phase::Stop { next } = case.service.phase {
+        if here_is_lively && view.broken_volume(name, active).is_none() {
+            return (vec![], format!("{name} is stopping on {here}"));
+        }
+        let to = next.filter(|n| case.feasible(*n)).or_else(|| best_other(case, active));
+        return to.map_or_else(|| record_stop_when_lost(case, active), |to| failover(case, active, to));
+    }
+    if !here_is_lively {
+        return best_other(case, active)
+            .map_or_else(|| record_stop_when_lost(case, active), |to| failover(case, active, to));
+    }
+    if within(view.now, case.service.since_ms, START_GRACE_MS) {
+        return (vec![], format!("{name} is starting on {here}"));
+    }
+    let able = case.feasible(active);
+    let steady = !within(view.now, case.service.since_ms, REPEATED_LOSS_MS);
+    if able && steady && !case.must_leave(active) {
+        return restart(case, active);
+    }
+    match (case.better_than(active), best_other(case, active)) {
+        (Some(to), _) => failover(case, active, to),
+        (None, _) if able => restart(case, active),
+        (None, Some(to)) => failover(case, active, to),
+        (None, None) => record_stop_when_lost(case, active),
+    }
+}
+
+/// The active is reachable, but no guard there has killed what lost its lease. A container without a volume, or with a
+/// shared folder, could still work. So the radiator's daemon has to end the service, and it starts elsewhere only once
+/// that is reported.
+fn end_without_guard(case: &ServiceCase<'_>, active: NodeId) -> ServiceDecision {
+    let (view, name, here) = (case.view, case.name, case.view.name(active));
+    let (service, epoch_was) = (name.clone(), case.service.epoch);
+    let place = format!("{here}, whose guard does not answer: run `{START_GUARD}` there");
+    match case.service.phase {
+        Phase::Stop { .. } if view.has_ended_unguarded(name, active) => {
+            let stopped = Command::Stopped { service, epoch_was, node: active };
+            (vec![stopped], format!("{name} has stopped on {here}"))
+        }
+        Phase::Stop { .. } => (vec![], format!("{name} is stopping on {place}")),
+        Phase::Run if case.others(active).next().is_some() => {
+            let reason = format!("{name} leaves {place}");
+            let stop = Command::Stop { service, epoch_was, next: None, reason: reason.clone() };
+            (vec![stop], reason)
+        }
+        Phase::Run => record_stop_when_lost(case, active),
+    }
+}
+
+/// The best other radiator. One that answered just now comes first: the others may have failed too.
+fn best_other(case: &ServiceCase<'_>, active: NodeId) -> Option<NodeId> {
+    let lively = case.others(active).find(|r| case.view.answered_just_now(r.node));
+    lively.or_else(|| case.others(active).next()).map(|r| r.node)
+}
+
+/// No other radiator can run the service. Once the active has been unreachable for long, or its replica is unusable, it
+/// is recorded as stopped. The service then starts when a radiator with the data returns, or when a person promotes an
+/// older replica.
+fn record_stop_when_lost(case: &ServiceCase<'_>, active: NodeId) -> ServiceDecision {
+    let (view, name) = (case.view, case.name);
+    let broken = broken_replica(case, active);
+    let down_ms = match broken {
+        // A time in the future was written by a clock that was ahead.
+        Some(_) => view.now.unix_ms.checked_sub(case.service.since_ms).unwrap_or(u64::MAX),
+        None => view.silence_ms(active),
+    };
+    if down_ms.min(view.observed.leading_ms) < UNREACHABLE_MAX_MS {
+        return ServiceDecision::default();
+    }
+    let (service, epoch_was) = (name.clone(), case.service.epoch);
+    let command = match case.service.phase {
+        Phase::Run => {
+            let here = view.name(active);
+            let why = broken
+                .map_or_else(|| format!("{here} is unreachable"), |broken| format!("on {here} {broken}"));
+            let reason = format!("{name} is down: {why}, and no other radiator can run it");
+            Command::Stop { service, epoch_was, next: None, reason }
+        }
+        Phase::Stop { .. } => Command::Stopped { service, epoch_was, node: active },
+    };
+    (vec![command], String::new())
+}
+
+/// What is broken on an active that is reachable. Shared folders are left out: their radiator tries again, and they
+/// have no older replica.
+fn broken_replica(case: &ServiceCase<'_>, active: NodeId) -> Option<String> {
+    let view = case.view;
+    let has_folder = view.state.volumes_of(case.name).any(|(_, volume)| volume.driver.is_folder());
+    view.broken_volume(case.name, active).filter(|_| view.answered_just_now(active) && !has_folder)
+}
+
+fn restart(case: &ServiceCase<'_>, active: NodeId) -> ServiceDecision {
+    let text = format!("{} starts on {} again: it had lost its lease", case.name, case.view.name(active));
+    case.activate(active, ActivationReason::Again, text)
+}
+
+fn failover(case: &ServiceCase<'_>, from: NodeId, to: NodeId) -> ServiceDecision {
+    let (view, name) = (case.view, case.name);
+    let here = view.name(from);
+    // A replica that may be out of date is compared with the others before it serves: also with the old active's, which
+    // therefore stays in the in-sync sets.
+    let asks = view.may_be_old(name, to);
+    let why = if view.answered_just_now(from) || asks {
+        ActivationReason::Unfit
+    } else {
+        ActivationReason::Failover
+    };
+    let because = match view.broken_volume(name, from) {
+        _ if !view.answered_just_now(from) => format!("{here} is unreachable"),
+        Some(broken) => format!("on {here} {broken}"),
+        None => format!("{here} lost its lease and can't renew it"),
+    };
+    case.activate(to, why, format!("{name} fails over to {}: {because}", view.name(to)))
+}

@@ -1,0 +1,63 @@
+//! Before an app first uses a folder under `host:`, the radiators report what they have there, and the home records the
+//! one that looks most like the real folder. Otherwise the app could begin on an empty mount point, and that would count.
+
+use super::Action;
+use super::view::View;
+use thermidor_model::folder_look::{FolderLook, KnownFolder};
+use thermidor_model::spec::ServiceSpec;
+use thermidor_model::{Command, NodeId, ServiceName};
+
+/// What the radiators on which an app may run have reported about one folder.
+struct FolderSurvey<'a> {
+    best: Option<&'a FolderLook>,
+    /// Radiators whose report is still needed.
+    awaited: Vec<NodeId>,
+}
+
+fn survey<'a>(view: &View<'a>, app: &ServiceName, spec: &ServiceSpec, path: &str) -> FolderSurvey<'a> {
+    let reported = |node| view.report(node)?.host_folders.get(app)?.get(path);
+    let allowed = view.radiators().filter(|(_, member)| view.forbidden(spec, member).is_none());
+    let allowed: Vec<NodeId> = allowed.map(|(node, _)| node).collect();
+    let looks = allowed.iter().filter_map(|node| reported(*node)?.as_ref());
+    let best = looks.max_by_key(|look| look.evidence());
+    // A radiator that is away may have the disk. But an app that is in service and gets a new folder is not kept down.
+    let active = view.state.services.get(app).and_then(|service| service.active);
+    let needs_all =
+        best.is_none_or(FolderLook::is_bare) && !active.is_some_and(|node| view.is_reachable(node));
+    let is_awaited = |node: &NodeId| reported(*node).is_none() && (needs_all || view.is_reachable(*node));
+    FolderSurvey { best, awaited: allowed.iter().copied().filter(is_awaited).collect() }
+}
+
+fn unknown_folders<'a>(view: &View<'a>, app: &ServiceName) -> impl Iterator<Item = &'a str> + use<'a> {
+    view.state.host_folders_of(app).into_iter().filter(|(_, known)| known.is_none()).map(|(path, _)| path)
+}
+
+/// Records each unknown folder whose survey is complete.
+pub(super) fn reconcile(view: &View<'_>, actions: &mut Vec<Action>) {
+    for (app, spec) in view.spec.services.iter().filter(|(_, spec)| spec.app.is_some()) {
+        for path in unknown_folders(view, app) {
+            let FolderSurvey { best, awaited } = survey(view, app, spec, path);
+            let Some(best) = best.filter(|_| awaited.is_empty() && view.enough_reports(app)) else {
+                continue;
+            };
+            actions.push(Action::Propose(Command::NoteHostFolder {
+                app: app.clone(),
+                path: path.to_owned(),
+                was: None,
+                now: KnownFolder::first(best),
+                accepted_on: None,
+            }));
+        }
+    }
+}
+
+/// Whose report an app waits for, in words.
+pub(super) fn awaited_report(view: &View<'_>, app: &ServiceName, spec: &ServiceSpec) -> Option<String> {
+    spec.app.as_ref()?;
+    unknown_folders(view, app).find_map(|path| {
+        let names: Vec<String> =
+            survey(view, app, spec, path).awaited.into_iter().map(|node| view.name(node)).collect();
+        (!names.is_empty())
+            .then(|| format!("it is not known yet what {path} holds on {}", names.join(" and ")))
+    })
+}

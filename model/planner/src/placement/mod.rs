@@ -1,0 +1,147 @@
+//! The leader's decisions: what the home should do next, and why, in one sentence per service.
+//!
+//! [`plan`] is pure: the same state, reports and time give the same actions. The leader calls it several times a
+//! second, so it proposes only what is due now. Every command names the epoch or set version it was computed from, so a
+//! repeated or late one is refused.
+
+mod explanation;
+mod failover;
+mod feasible;
+mod floating_address;
+mod heat_move;
+mod host_folders;
+mod members;
+mod rank;
+mod replicas;
+mod requests;
+mod service;
+mod view;
+mod volume_change;
+
+pub use floating_address::moves_with_address;
+pub use rank::{Rank, worth_w};
+pub use replicas::replica_id;
+pub use requests::{MoveObstacle, confined_services, move_obstacle};
+pub(crate) use view::{principal, silence_ms};
+
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+use thermidor_model::name::UnixMs;
+use thermidor_model::telemetry::Observed;
+use thermidor_model::{Command, NodeId, RadiatorName, ServiceName, State};
+use view::View;
+
+/// How long a new leader waits for reports of all radiators before it starts a service for the first time, ms: so that
+/// the coldest room is chosen, and not the first that reported.
+pub const FIRST_START_WAIT_MS: u64 = 3_000;
+
+/// How long a new active may take to ask for its lease, ms.
+pub const START_GRACE_MS: u64 = 2_000;
+
+/// After so long an unreachable active is recorded as stopped if no other radiator can run the service, ms.
+pub const UNREACHABLE_MAX_MS: u64 = 10_000;
+
+/// An active that loses its lease again within this time is replaced by another radiator, ms.
+pub const REPEATED_LOSS_MS: u64 = 30_000;
+
+/// After so long a service, or the floating address, leaves a radiator on which a port is not open, ms. A restart of the
+/// ingress takes less, and must move nothing.
+pub const PORT_BLOCKED_MAX_MS: u64 = 10_000;
+
+/// How long a service avoids a radiator on which it kept crashing, ms.
+pub const AVOID_MS: u64 = 10 * 60 * 1000;
+
+/// Pause before a removed replica is created again on the same radiator, ms. Each further removal there within a day
+/// makes it four times as long, because every copy takes the whole volume. Applying home.yaml ends the pause.
+pub const REPLICA_RETRY_MS: u64 = 10_000;
+
+/// The longest such pause, ms.
+pub const REPLICA_RETRY_MAX_MS: u64 = 3_600_000;
+
+const DAY_MS: u64 = 24 * 3600 * 1000;
+
+/// The time for which is planned.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Now {
+    /// The leader's wall clock, ms. It measures waits of minutes; safety never depends on it.
+    pub unix_ms: UnixMs,
+    /// Minute of the local day, 0..1440, for comfort schedules.
+    pub minute_of_day: u16,
+}
+
+/// Something for the leader to do.
+#[derive(Debug, Clone, PartialEq)]
+#[expect(clippy::large_enum_variant, reason = "a plan has few, and lives for one tick")]
+pub enum Action {
+    Propose(Command),
+    SetVoters(BTreeSet<NodeId>),
+    /// Hand leadership over to this voter.
+    TransferLeader(NodeId),
+}
+
+#[derive(Debug, Clone, Default, PartialEq)]
+pub struct Plan {
+    /// In the order in which to carry them out.
+    pub actions: Vec<Action>,
+    pub reasons: BTreeMap<ServiceName, Reason>,
+}
+
+/// [`Reason::remedy`] where waiting is enough.
+pub const REMEDY_WAIT: &str = "It starts automatically as soon as a radiator can run it";
+
+/// Starts a guard that does not run, on its radiator.
+pub const START_GUARD: &str = "systemctl start thermidor-guard";
+
+/// Why a service is where it is, or what is being done with it.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct Reason {
+    /// The same sentence in the log and the command line.
+    pub sentence: String,
+    /// All radiators: first those that can run the service, the best first.
+    pub ranks: Vec<RankedRadiator>,
+    /// Set if no radiator can run the service: what a person can do; empty if the sentence says it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub remedy: Option<String>,
+}
+
+/// How suitable one radiator is for one service.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct RankedRadiator {
+    pub node: NodeId,
+    pub name: RadiatorName,
+    /// Its rank; `None` where the service can't run there now.
+    pub rank: Option<Rank>,
+    /// What the rank depends on, or why the service can't run there.
+    pub words: String,
+}
+
+pub fn plan(state: &State, observed: &Observed, now: Now) -> Plan {
+    let mut plan = Plan::default();
+    members::members(state, observed, now, &mut plan.actions);
+    let Some(spec) = state.spec() else { return plan };
+    let view = View::new(state, observed, now, spec);
+    if let Some(outlived) = state.superseded_by() {
+        service::stand_down(&view, outlived, &mut plan);
+        return plan;
+    }
+    service::reconcile(&view, &mut plan);
+    host_folders::reconcile(&view, &mut plan.actions);
+    replicas::reconcile(&view, &mut plan.actions);
+    floating_address::reconcile(&view, &mut plan.actions);
+    plan
+}
+
+/// If this is false, [`plan`] moves no service for heat. It takes a small part of a plan's time.
+pub(crate) fn may_move_for_heat(state: &State, observed: &Observed, now: Now) -> bool {
+    state.spec().is_some_and(|spec| heat_move::is_due(&View::new(state, observed, now, spec)))
+}
+
+/// Warnings about radiators whose disks are too small for replicas that the home lacks.
+pub fn small_disks(state: &State, observed: &Observed, now: Now) -> Vec<String> {
+    // A home that stands down creates no replicas.
+    let spec = state.spec().filter(|_| state.superseded_by().is_none());
+    spec.map_or_else(Vec::new, |spec| replicas::small_disks(&View::new(state, observed, now, spec)))
+}
+
+#[cfg(test)]
+mod tests;

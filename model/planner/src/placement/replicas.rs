@@ -1,0 +1,356 @@
+//! Decides which radiators hold replicas. At most one command per volume and plan: each command raises the set version
+//! that the next one must name.
+
+use super::feasible::feasible;
+use super::rank::rank;
+use super::view::{View, within};
+use super::{Action, DAY_MS, REPLICA_RETRY_MAX_MS, REPLICA_RETRY_MS};
+use std::collections::BTreeSet;
+use thermidor_model::host_needs::has_needs;
+use thermidor_model::spec::ServiceSpec;
+use thermidor_model::state::{APPLIED_EVENT, Event, Volume};
+use thermidor_model::telemetry::{Readiness, ReplicaState};
+use thermidor_model::{Command, NodeId, ReplicaId, ServiceName, State, VolumeName};
+
+/// A new replica needs free space for the volume and this fraction (1/16) more.
+const ROOM_BESIDE_SHARE: u64 = 16;
+
+/// A new replica needs room for this many files: its image, and what lies beside it.
+const FILES_MIN: u64 = 16;
+
+/// Decides about every declared volume's replicas. A volume whose service gets a new active in this plan waits for the
+/// next plan: each of the two commands would make the other stale.
+pub(super) fn reconcile(view: &View<'_>, actions: &mut Vec<Action>) {
+    let activated: BTreeSet<ServiceName> = actions
+        .iter()
+        .filter_map(|action| match action {
+            Action::Propose(Command::Activate { service, .. }) => Some(service.clone()),
+            _ => None,
+        })
+        .collect();
+    let mut filled = BTreeSet::new();
+    for (name, volume) in view.state.volumes.iter().filter(|(_, v)| !activated.contains(&v.service)) {
+        let Some(declared) = DeclaredVolume::of(view, name, volume) else { continue };
+        // A shared folder that can't be reached is tried again: there is no replica to create again.
+        let broken = if volume.driver.is_folder() { None } else { declared.remove_broken() };
+        let command = broken.or_else(|| declared.add_missing()).or_else(|| declared.remove_surplus());
+        // How much space a new replica will take is known only in the next plan, so a disk gets one at a time.
+        let waits = matches!(&command, Some(Command::AddReplica { node, .. })
+            if view.report(*node).is_some_and(|r| r.disk_free_bytes.is_some()) && !filled.insert(*node));
+        actions.extend(command.filter(|_| !waits).map(Action::Propose));
+    }
+}
+
+/// The identity of a new replica. A plan has no randomness, so it is a hash of what makes this replica unique: the home
+/// (by its authority), generation, volume, member, set version and event number. Set version or event number grows
+/// before the same member can get another replica of the same volume.
+pub fn replica_id(state: &State, volume: &VolumeName, node: NodeId, set_version: u64) -> ReplicaId {
+    let mut hasher = blake3::Hasher::new();
+    hasher.update(state.authority_pem.as_bytes());
+    hasher.update(&[0]);
+    hasher.update(volume.as_str().as_bytes());
+    for number in [state.generation, node, set_version, state.next_event] {
+        hasher.update(&number.to_le_bytes());
+    }
+    let mut id = [0; 8];
+    hasher.finalize_xof().fill(&mut id);
+    ReplicaId(u64::from_le_bytes(id))
+}
+
+/// Warnings about disks that are too small for replicas that the home lacks and can create nowhere else.
+pub(super) fn small_disks(view: &View<'_>) -> Vec<String> {
+    let mut warnings = Vec::new();
+    for (name, volume) in &view.state.volumes {
+        let Some(declared) = DeclaredVolume::of(view, name, volume) else { continue };
+        if !declared.lacks_replicas() || !declared.candidates(false).is_empty() {
+            continue;
+        }
+        let small = view.radiators().filter(|(id, _)| declared.may_hold(*id)).filter_map(|(id, member)| {
+            let why = why_too_small(view, name, volume, id)?;
+            let radiator = &member.name;
+            let has_spare = view.state.spare_images.iter().any(|i| i.node == id && i.volume == *name);
+            let room = match has_spare {
+                true => format!("Make room there (its data folder has an earlier replica in volumes/{name})"),
+                false => "Make room there".into(),
+            };
+            Some(format!(
+                "{radiator}'s disk is too small for another replica of {name}: {why}. {room}, or lower `replicas` of \
+                 {name} in home.yaml"
+            ))
+        });
+        warnings.extend(small);
+    }
+    warnings
+}
+
+/// Why a radiator's disk is too small for a replica that it does not hold yet. Space that other unfinished replicas
+/// there still need does not count as free.
+pub(super) fn why_too_small(
+    view: &View<'_>,
+    name: &VolumeName,
+    volume: &Volume,
+    node: NodeId,
+) -> Option<String> {
+    if volume.driver.is_folder() || volume.replicas.contains_key(&node) {
+        return None;
+    }
+    let report = view.report(node)?;
+    if report.disk_free_files.is_some_and(|files| files < FILES_MIN) {
+        return Some("it has no room for more files".into());
+    }
+    let reusable = report.reusable_bytes.get(name).copied().unwrap_or(0);
+    let free = report.disk_free_bytes?.saturating_add(reusable).saturating_sub(view.load(node).awaited_bytes);
+    let used = view.used_bytes(name, volume);
+    // The volume grows while it is copied.
+    let needed = used + used / ROOM_BESIDE_SHARE;
+    (free < needed).then(|| {
+        format!(
+            "{} MiB are needed, a sixteenth more than {name} takes, and {} MiB are free",
+            needed.div_ceil(1 << 20),
+            free >> 20
+        )
+    })
+}
+
+/// Within this time every radiator has sent a new report.
+const REPORTED_AGAIN_MS: u64 = 3_000;
+
+struct DeclaredVolume<'a> {
+    view: &'a View<'a>,
+    name: &'a VolumeName,
+    volume: &'a Volume,
+    spec: &'a ServiceSpec,
+}
+
+impl<'a> DeclaredVolume<'a> {
+    /// `None`: home.yaml does not declare the volume.
+    fn of(view: &'a View<'a>, name: &'a VolumeName, volume: &'a Volume) -> Option<Self> {
+        let spec =
+            view.spec.services.get(&volume.service).filter(|_| view.spec.volumes.contains_key(name))?;
+        Some(Self { view, name, volume, spec })
+    }
+}
+
+impl DeclaredVolume<'_> {
+    fn state_on(&self, node: NodeId) -> Option<&ReplicaState> {
+        Some(&self.view.report(node)?.replicas.get(self.name)?.state)
+    }
+
+    fn failed_on(&self, node: NodeId) -> bool {
+        matches!(self.state_on(node), Some(ReplicaState::Failed(_)))
+    }
+
+    fn service(&self) -> &ServiceName {
+        &self.volume.service
+    }
+
+    /// Whether another in-sync replica is reachable, well and known to be current. No replica is dropped otherwise: after
+    /// a power cut, the other disk may be the older one.
+    fn has_current_copy_besides(&self, node: NodeId) -> bool {
+        // Without an entry in the report, its process has not looked at the disk yet.
+        let proved =
+            |n| self.view.report(n).and_then(|r| r.replicas.get(self.name)).is_some_and(|r| !r.unproved);
+        let well = |n| self.view.is_reachable(n) && !self.failed_on(n) && proved(n);
+        self.volume.in_sync.iter().any(|n| *n != node && well(*n))
+    }
+
+    /// A failed replica leaves the in-sync set, then the volume; `add_missing` then creates a new one.
+    fn remove_broken(&self) -> Option<Command> {
+        let volume = self.volume;
+        let node = *volume.replicas.keys().find(|n| {
+            let dispensable = volume.active != Some(**n) && !volume.passed_over.contains_key(*n);
+            let broken = dispensable && self.failed_on(**n) && self.has_current_copy_besides(**n);
+            broken && !self.left_set_just_now(**n) && !self.is_worth_waiting_for(**n)
+        })?;
+        Some(if volume.in_sync.contains(&node) {
+            Command::DropFromSet {
+                volume: self.name.clone(),
+                epoch: volume.epoch,
+                set_was: volume.set_version,
+                node,
+                passed_over_at: None,
+            }
+        } else {
+            self.remove(node)
+        })
+    }
+
+    /// Whether an in-sync replica only waits for room, and the service may run nowhere else where its data is. Out of
+    /// the set it could never return: only a radiator that runs the service can resync it.
+    fn is_worth_waiting_for(&self, node: NodeId) -> bool {
+        let replica = self.view.report(node).and_then(|report| report.replicas.get(self.name));
+        replica.is_some_and(|replica| replica.waits_for_room())
+            && self.volume.in_sync.iter().filter(|n| self.is_allowed(**n)).eq([&node])
+    }
+
+    /// Whether the replica left the in-sync set so recently that its radiator's last report may be older than that.
+    /// Outside of the set, a full disk or an old image is no reason to delete the replica.
+    fn left_set_just_now(&self, node: NodeId) -> bool {
+        let known_ms = self.view.observed.known.set_ms(self.name, self.volume);
+        !self.volume.in_sync.contains(&node) && known_ms < REPORTED_AGAIN_MS
+    }
+
+    fn remove(&self, node: NodeId) -> Command {
+        Command::RemoveReplica { volume: self.name.clone(), set_was: self.volume.set_version, node }
+    }
+
+    fn is_allowed(&self, node: NodeId) -> bool {
+        let member = self.view.state.members.get(&node);
+        member.is_some_and(|m| self.view.forbidden(self.spec, m).is_none())
+    }
+
+    /// Whether a replica can count towards `replicas_wanted`.
+    fn is_counted(&self, node: NodeId) -> bool {
+        // Its image stays, because it may have later writes. But it can't become a replica that counts.
+        let stays = self.volume.passed_over.get(&node);
+        if stays.is_some_and(|other| other.is_later || self.failed_on(node)) {
+            return false;
+        }
+        let (view, is_active) = (self.view, self.volume.active == Some(node));
+        // A new leader has not had reports from all radiators yet, so it counts those that are missing.
+        let fresh = view.observed.leading_ms < view.state.timing.forget_after_ms;
+        let is_there = is_active
+            || view.silence_ms(node) <= view.state.timing.forget_after_ms.max(1)
+            || (fresh && !view.observed.silent_ms.contains_key(&node));
+        // A folder stays where it is. A replica on a radiator that the service must leave needs a successor first.
+        is_there && (self.is_allowed(node) || (is_active && self.volume.driver.is_folder()))
+    }
+
+    fn counted(&self) -> Vec<NodeId> {
+        self.volume.replicas.keys().copied().filter(|n| self.is_counted(*n)).collect()
+    }
+
+    fn lacks_replicas(&self) -> bool {
+        self.counted().len() < self.volume.replicas_wanted as usize
+    }
+
+    /// Whether a radiator may get a replica, as far as people decide that.
+    fn may_hold(&self, node: NodeId) -> bool {
+        let member = self.view.state.members.get(&node);
+        self.is_allowed(node) && !member.and_then(|m| m.off).is_some_and(|off| off.power_off)
+    }
+
+    fn add_missing(&self) -> Option<Command> {
+        let (view, volume) = (self.view, self.volume);
+        if !self.lacks_replicas() {
+            return None;
+        }
+        let first = volume.replicas.is_empty() && volume.epoch == 0;
+        if first && !view.enough_reports(self.service()) {
+            return None;
+        }
+        let node = self.candidates(first).into_iter().next()?;
+        let id = replica_id(view.state, self.name, node, volume.set_version);
+        Some(Command::AddReplica { volume: self.name.clone(), set_was: volume.set_version, node, id })
+    }
+
+    /// Radiators that could take a replica, the best first. The first replica is in sync automatically, so the service
+    /// starts there: it goes where the service is wanted most, and where its other volumes are. Further replicas go to
+    /// radiators that are on: one to a tank, for the summer, the others to those with the fewest replicas.
+    fn candidates(&self, first: bool) -> Vec<NodeId> {
+        let view = self.view;
+        let mut able: Vec<NodeId> = view
+            .radiators()
+            .filter(|(id, _)| {
+                !self.volume.replicas.contains_key(id)
+                    && self.may_hold(*id)
+                    && view.is_reachable(*id)
+                    && !self.failed_on(*id)
+                    && !self.was_removed_recently(*id)
+                    && why_too_small(view, self.name, self.volume, *id).is_none()
+            })
+            .map(|(id, _)| id)
+            .collect();
+        let siblings = self.radiators_with_other_volumes();
+        let held = |n: NodeId| view.state.volumes.values().filter(|v| v.replicas.contains_key(&n)).count();
+        let is_off = |n: NodeId| view.state.members.get(&n).is_some_and(|m| m.off.is_some());
+        let alone = |n: NodeId| siblings.as_ref().is_some_and(|s| !s.contains(&n));
+        if first {
+            let unready = |n: NodeId| self.never_ready(n);
+            // A running service gets the volume where it runs. If its volumes were on different radiators, none could
+            // run it.
+            let active = view.state.services.get(self.service()).and_then(|s| s.active);
+            let elsewhere = |n: NodeId| active.is_some_and(|a| a != n);
+            able.retain(|n| !alone(*n) && self.meets_needs(*n));
+            able.sort_by_key(|n| (elsewhere(*n), unready(*n), rank(view, self.service(), self.spec, *n)));
+        } else {
+            let is_tank = |n: NodeId| view.heats_water(n) && view.heat(n).is_some();
+            let lacks_tank = !self.volume.replicas.keys().any(|n| is_tank(*n));
+            let lacks = |n: NodeId| view.lack(self.service(), n).is_some();
+            able.sort_by_key(|n| {
+                (is_off(*n), alone(*n), lacks(*n), !(lacks_tank && is_tank(*n)), held(*n), *n)
+            });
+        }
+        able
+    }
+
+    /// Whether a radiator is known to have the devices and paths that an app needs. A first replica elsewhere would stay
+    /// the only one in sync: only a radiator that runs the app resyncs the others.
+    fn meets_needs(&self, node: NodeId) -> bool {
+        let readiness = self.view.report(node).and_then(|report| report.images.get(self.service()));
+        self.spec.app.as_deref().is_none_or(|app| !has_needs(app)) || readiness == Some(&Readiness::Ready)
+    }
+
+    /// Whether the service can't run on a radiator for a lasting reason other than this volume.
+    fn never_ready(&self, node: NodeId) -> bool {
+        let report = self.view.report(node);
+        let failed = report.and_then(|r| r.images.get(self.service()));
+        matches!(failed, Some(Readiness::Failed(_)))
+            || feasible(self.view, self.service(), self.spec, node).is_err_and(|o| !o.passing)
+    }
+
+    /// Whether its last replica there was removed recently. Without this pause a disk that keeps failing would be
+    /// written all the time. Only removals since home.yaml was last applied count: a person who wants a replica again
+    /// need not wait, whether the home or an earlier home.yaml had removed it. Nor do removals from before the radiator
+    /// joined, since it may have another disk.
+    fn was_removed_recently(&self, node: NodeId) -> bool {
+        let view = self.view;
+        let text = view.state.replica_removed_event(self.name, node);
+        let joined = view.state.joined_event(node);
+        let counts = |e: &&Event| e.key != APPLIED_EVENT && e.text != joined;
+        let taken_out = view.state.events.iter().rev().take_while(counts).filter(|e| e.text == text);
+        let mut today = taken_out.map(|e| e.at_ms).take_while(|at_ms| within(view.now, *at_ms, DAY_MS));
+        let Some(last_ms) = today.next() else { return false };
+        let pause_ms = today.fold(REPLICA_RETRY_MS, |pause_ms, _| (pause_ms * 4).min(REPLICA_RETRY_MAX_MS));
+        within(view.now, last_ms, pause_ms)
+    }
+
+    /// Radiators that hold all other volumes of the service; `None` if it has no others with replicas.
+    fn radiators_with_other_volumes(&self) -> Option<BTreeSet<NodeId>> {
+        let others = self.view.state.volumes_of(self.service());
+        let mut sets = others
+            .filter(|(name, v)| *name != self.name && !v.replicas.is_empty())
+            .map(|(_, v)| v.in_sync.clone());
+        let first = sets.next()?;
+        Some(sets.fold(first, |all, set| all.intersection(&set).copied().collect()))
+    }
+
+    /// Removes one replica too many: first one that home.yaml excludes, then one not in sync, then one about to lose
+    /// power.
+    fn remove_surplus(&self) -> Option<Command> {
+        let (view, volume) = (self.view, self.volume);
+        let wanted = volume.replicas_wanted as usize;
+        let in_sync_wanted = (wanted as u32).min(volume.durability.max(1)) as usize;
+        // A replica that was passed over may be the only one with the latest writes.
+        let passed_over = |n: NodeId| volume.passed_over.contains_key(&n);
+        if volume.replicas.keys().filter(|n| !passed_over(**n)).count() <= wanted {
+            return None;
+        }
+        let well = |n: NodeId| view.is_reachable(n) && !self.failed_on(n);
+        let rest = |n: NodeId| volume.in_sync.iter().filter(|m| **m != n && well(**m)).count();
+        // A replica that is being made to replace another one is not the one too many.
+        let counted = self.counted();
+        let is_needed = |n: &NodeId| counted.len() <= wanted && counted.contains(n);
+        let node = volume
+            .replicas
+            .keys()
+            .copied()
+            .filter(|n| !is_needed(n))
+            .filter(|n| volume.active != Some(*n) && !passed_over(*n) && rest(*n) >= in_sync_wanted)
+            .max_by_key(|n| {
+                let away = view.state.members.get(n).is_some_and(|m| m.off.is_some_and(|o| o.power_off));
+                (!self.is_allowed(*n), !volume.in_sync.contains(n), away, *n)
+            })?;
+        Some(self.remove(node))
+    }
+}

@@ -1,0 +1,492 @@
+//! Starts and moves services, and explains why one stays. What follows a lost lease is in `failover`.
+
+use super::feasible::{feasible, feasible_on_request};
+use super::heat_move::{REST_DAYS, Restraint, restraint};
+use super::rank::{rank, ranks, worth_on};
+use super::view::{View, within};
+use super::{
+    AVOID_MS, Action, PORT_BLOCKED_MAX_MS, Plan, RankedRadiator, Reason, explanation, failover, requests,
+    volume_change,
+};
+use thermidor_model::command::ActivationReason;
+use thermidor_model::host_needs::tie;
+use thermidor_model::spec::ServiceSpec;
+use thermidor_model::state::{Phase, Service};
+use thermidor_model::superseded::NewerGeneration;
+use thermidor_model::telemetry::{CRASHES_MAX, ENGINE_AWAY_MAX_MS, LeaseState, Readiness};
+use thermidor_model::{Command, NodeId, ServiceName};
+
+/// A service and what the decision about it depends on.
+pub(super) struct ServiceCase<'a> {
+    pub view: &'a View<'a>,
+    pub name: &'a ServiceName,
+    pub service: &'a Service,
+    pub spec: &'a ServiceSpec,
+    pub ranks: Vec<RankedRadiator>,
+}
+
+/// The commands to propose for a service, and the sentence that explains them.
+pub(super) type ServiceDecision = (Vec<Command>, String);
+
+impl ServiceCase<'_> {
+    /// Radiators that could run it, the best first, without the given one.
+    pub fn others(&self, but: NodeId) -> impl Iterator<Item = &RankedRadiator> {
+        self.ranks.iter().filter(move |r| r.rank.is_some() && r.node != but)
+    }
+
+    /// Whether the service should leave this radiator as soon as another can run it.
+    pub fn must_leave(&self, node: NodeId) -> bool {
+        self.ranks.iter().any(|r| r.node == node && r.rank.as_ref().is_some_and(|rank| rank.must_leave))
+    }
+
+    pub fn feasible(&self, node: NodeId) -> bool {
+        feasible(self.view, self.name, self.spec, node).is_ok()
+    }
+
+    /// The best other radiator that the service would not have to leave again at once.
+    pub fn better_than(&self, node: NodeId) -> Option<NodeId> {
+        self.others(node).find(|r| !self.must_leave(r.node)).map(|r| r.node)
+    }
+
+    /// Whether the service would stay on this radiator, and has its ports there.
+    fn is_suitable(&self, node: NodeId) -> bool {
+        !self.must_leave(node) && self.view.blocked_port(self.name, node).is_none()
+    }
+
+    pub fn activate(&self, to: NodeId, why: ActivationReason, reason: String) -> ServiceDecision {
+        let sets = self.view.state.volumes_of(self.name).map(|(n, v)| (n.clone(), v.set_version)).collect();
+        let command = Command::Activate {
+            service: self.name.clone(),
+            epoch_was: self.service.epoch,
+            to,
+            sets,
+            why,
+            reason: reason.clone(),
+        };
+        (vec![command], reason)
+    }
+
+    pub fn stop(&self, next: NodeId, reason: String) -> ServiceDecision {
+        let command = Command::Stop {
+            service: self.name.clone(),
+            epoch_was: self.service.epoch,
+            next: Some(next),
+            reason: reason.clone(),
+        };
+        (vec![command], reason)
+    }
+
+    pub fn stay(&self, node: NodeId, because: String) -> ServiceDecision {
+        (vec![], format!("{} stays on {}: {because}", self.name, self.view.name(node)))
+    }
+
+    fn radiator(&self, node: NodeId) -> String {
+        self.view.name(node)
+    }
+}
+
+pub(super) fn reconcile(view: &View<'_>, plan: &mut Plan) {
+    let mut moving = view.state.services.values().any(|s| s.moving.is_some());
+    for (name, service) in &view.state.services {
+        let Some(spec) = view.spec.services.get(name) else {
+            end_removed(view, name, service, plan);
+            continue;
+        };
+        if view.state.overrides.stopped.contains(name) {
+            stop_as_requested(view, name, service, plan);
+            continue;
+        }
+        let case = ServiceCase { view, name, service, spec, ranks: ranks(view, name, spec) };
+        let lease = view.observed.leases.get(name).copied().unwrap_or_default();
+        let (commands, sentence) = match (service.active, lease) {
+            (None, _) => decide_start(&case),
+            (Some(active), LeaseState::Ended) => failover::decide(&case, active),
+            (Some(active), LeaseState::MayBeHeld) => decide_running(&case, active, moving),
+        };
+        moving |= commands.iter().any(|c| matches!(c, Command::Stop { .. }));
+        let reason = if sentence.is_empty() {
+            explanation::why_not_running(view, name, case.ranks)
+        } else {
+            Reason { sentence, ranks: case.ranks, remedy: None }
+        };
+        plan.actions.extend(commands.into_iter().map(Action::Propose));
+        plan.reasons.insert(name.clone(), reason);
+    }
+}
+
+/// A person has stopped the service: it ends where it runs, and starts nowhere.
+fn stop_as_requested(view: &View<'_>, name: &ServiceName, service: &Service, plan: &mut Plan) {
+    let sentence = match service.active {
+        None => format!("{name} was stopped by command: `thermidor service start {name}` starts it"),
+        Some(active) => {
+            let sentence = format!("{name} is stopping on {}: it was stopped by command", view.name(active));
+            match service.phase {
+                Phase::Run => plan.actions.push(Action::Propose(Command::Stop {
+                    service: name.clone(),
+                    epoch_was: service.epoch,
+                    next: None,
+                    reason: sentence.clone(),
+                })),
+                Phase::Stop { .. } => record_stop_if_gone(view, name, service, active, plan),
+            }
+            sentence
+        }
+    };
+    plan.reasons.insert(name.clone(), Reason { sentence, ranks: vec![], remedy: None });
+}
+
+/// The radiator of a service that is no longer declared stops it. If that radiator or its guard is gone, the leader
+/// records the stop for it, once the lease has surely ended.
+fn end_removed(view: &View<'_>, name: &ServiceName, service: &Service, plan: &mut Plan) {
+    let Some(active) = service.active else { return };
+    record_stop_if_gone(view, name, service, active, plan);
+    let sentence = format!("{name} was removed from home.yaml and is stopping on {}", view.name(active));
+    plan.reasons.insert(name.clone(), Reason { sentence, ranks: vec![], remedy: None });
+}
+
+fn record_stop_if_gone(
+    view: &View<'_>,
+    name: &ServiceName,
+    service: &Service,
+    active: NodeId,
+    plan: &mut Plan,
+) {
+    let ended = view.observed.leases.get(name) == Some(&LeaseState::Ended);
+    if ended && (!view.answered_just_now(active) || view.has_ended_unguarded(name, active)) {
+        let command = Command::Stopped { service: name.clone(), epoch_was: service.epoch, node: active };
+        plan.actions.push(Action::Propose(command));
+    }
+}
+
+/// A newer generation of this home exists: all services stop, the floating address is released, nothing starts. Volumes
+/// stay as they are.
+pub(super) fn stand_down(view: &View<'_>, outlived: &NewerGeneration, plan: &mut Plan) {
+    for (name, service) in &view.state.services {
+        let generation = outlived.generation;
+        let sentence = match service.active {
+            Some(active) => {
+                record_stop_if_gone(view, name, service, active, plan);
+                let here = view.name(active);
+                format!(
+                    "{name} is stopping on {here}: a newer copy of this home exists (generation {generation})"
+                )
+            }
+            None => format!("{name} is stopped: a newer copy of this home exists (generation {generation})"),
+        };
+        plan.reasons.insert(name.clone(), Reason { sentence, ranks: vec![], remedy: None });
+    }
+    let address = &view.state.address;
+    if address.holder.is_some() {
+        let nobody = Command::HoldAddress { epoch_was: address.epoch, to: None };
+        plan.actions.push(Action::Propose(nobody));
+    }
+}
+
+/// Starts a service that runs nowhere: where a person asked for, else where it was moving to, else on the best
+/// radiator.
+fn decide_start(case: &ServiceCase<'_>) -> ServiceDecision {
+    let name = case.name;
+    let mut forgotten = vec![];
+    if let Some(wish) = case.service.wish {
+        let to = case.radiator(wish);
+        match feasible(case.view, name, case.spec, wish) {
+            Ok(()) => {
+                return case.activate(
+                    wish,
+                    ActivationReason::Planned,
+                    format!("{name} starts on {to}, as requested"),
+                );
+            }
+            Err(obstacle) => forgotten.push(cancel_request(
+                case,
+                wish,
+                format!("{name} can't move to {to}: {}", obstacle.words),
+            )),
+        }
+    }
+    let going =
+        case.service.moving.and_then(|m| m.to).filter(|to| case.feasible(*to) && !case.must_leave(*to));
+    let (mut commands, sentence) = match (going, case.ranks.first().filter(|r| r.rank.is_some())) {
+        (Some(to), _) => {
+            let heat = explanation::with_subject(&explanation::heat_text(case.view, name, to));
+            case.activate(to, why_moving(case), format!("{name} starts on {}: {heat}", case.radiator(to)))
+        }
+        (None, Some(_)) if case.service.epoch == 0 && !case.view.enough_reports(name) => {
+            (vec![], format!("{name} waits for all radiators to report before its first start"))
+        }
+        (None, Some(best)) => {
+            let why = if case.service.moving.is_some() {
+                ActivationReason::Planned
+            } else {
+                ActivationReason::Start
+            };
+            let heat = explanation::with_subject(&explanation::heat_text(case.view, name, best.node));
+            case.activate(best.node, why, format!("{name} starts on {}: {heat}", best.name))
+        }
+        (None, None) => (vec![], String::new()),
+    };
+    commands.splice(0..0, forgotten);
+    (commands, sentence)
+}
+
+/// Why the service moves, decided again after its stop: if it could no longer stay on the old radiator, this is not a
+/// heat move, whatever the stop recorded.
+fn why_moving(case: &ServiceCase<'_>) -> ActivationReason {
+    let left = case.service.moving.filter(|m| m.why == ActivationReason::Heat).map(|m| m.from);
+    match left.and_then(|from| rank(case.view, case.name, case.spec, from)) {
+        Some(rank) if !rank.must_leave && !rank.port_blocked => ActivationReason::Heat,
+        _ => ActivationReason::Planned,
+    }
+}
+
+/// The lease may be valid: the service stays, or is stopped for a move.
+fn decide_running(case: &ServiceCase<'_>, active: NodeId, moving: bool) -> ServiceDecision {
+    let name = case.name;
+    if let Phase::Stop { next } = case.service.phase {
+        let next = next.filter(|n| *n != active);
+        let then = next.map_or(String::new(), |n| format!(", then it moves to {}", case.radiator(n)));
+        return (vec![], format!("{name} is stopping on {}{then}", case.radiator(active)));
+    }
+    let Some(report) = case.view.report(active) else {
+        return case
+            .stay(active, "the daemon there does not report, but the lease may still be valid".into());
+    };
+    if let Some(decided) = volume_change::decide(case, active) {
+        return decided;
+    }
+    // Its other parts may go on running without the device.
+    if let Some(lack) = case.view.lack(name, active)
+        && let Some(to) = case.better_than(active)
+    {
+        let (from, to_name) = (case.radiator(active), case.radiator(to));
+        return case.stop(to, format!("{name} leaves {from} for {to_name}: it can't run on {from} ({lack})"));
+    }
+    let instance = report.instances.get(name).filter(|i| i.epoch == case.service.epoch);
+    // Any move would run it again, so it makes only those that it has to.
+    if instance.is_some_and(|i| i.stays_ended(case.spec, case.service.epoch)) && !case.must_leave(active) {
+        return requested_move(case, active).unwrap_or_else(|| {
+            let why = match case.spec.app {
+                Some(_) => "its parts have ended, and none is to start again",
+                None => "it has ended, and is not started again (`restart: no`)",
+            };
+            case.stay(active, why.into())
+        });
+    }
+    if let Some(i) = instance.filter(|i| i.ended_count >= CRASHES_MAX && i.healthy != Some(true))
+        // A new version that crashes goes back instead.
+        && !case.view.state.is_between_versions(name)
+    {
+        return move_after_crashes(case, active, &i.detail);
+    }
+    // Without a report about its container it may still run.
+    if report.instances.get(name).is_some_and(|i| !i.running)
+        && let Some(Readiness::Failed(why)) = report.images.get(name)
+        && let Some(to) = case.better_than(active)
+    {
+        let (from, to_name) = (case.radiator(active), case.radiator(to));
+        return case
+            .stop(to, format!("{name} leaves {from} for {to_name}: it can't start on {from} ({why})"));
+    }
+    // It may still serve, but nothing there would start it again.
+    if instance.is_some()
+        && report.engine_away_ms >= ENGINE_AWAY_MAX_MS
+        && let Some(to) = case.better_than(active)
+    {
+        let (from, to_name) = (case.radiator(active), case.radiator(to));
+        let away = explanation::rounded_duration(ENGINE_AWAY_MAX_MS);
+        let why = format!("the container engine on {from} has not answered for {away}");
+        return case.stop(to, format!("{name} leaves {from} for {to_name}: {why}"));
+    }
+    if let Some(decided) = requested_move(case, active) {
+        return decided;
+    }
+    if case.must_leave(active) {
+        let now = explanation::with_subject(&explanation::rank_text(case.view, name, active));
+        return match case.better_than(active) {
+            Some(to) => {
+                let (from, to_name) = (case.radiator(active), case.radiator(to));
+                case.stop(
+                    to,
+                    format!("{name} leaves {from} for {to_name}: {from} {}", why_must_leave(case, active)),
+                )
+            }
+            None if must_end_before_power_off(case, active) => {
+                let here = case.radiator(active);
+                let reason = format!(
+                    "{name} stops: {here} is being powered off, and home.yaml allows it no other radiator"
+                );
+                let stop = Command::Stop {
+                    service: name.clone(),
+                    epoch_was: case.service.epoch,
+                    next: None,
+                    reason: reason.clone(),
+                };
+                (vec![stop], reason)
+            }
+            None => case.stay(
+                active,
+                format!(
+                    "{now}, but no other radiator is suitable ({})",
+                    explanation::obstacles(&case.ranks, Some(active))
+                ),
+            ),
+        };
+    }
+    // A move would interrupt the copy, and the project that is imported still has the ports.
+    if let Some(words) = case.view.state.awaited_data_text(name) {
+        return case.stay(active, format!("it {words}"));
+    }
+    leave_blocked_port(case, active).unwrap_or_else(|| move_for_heat(case, active, moving))
+}
+
+/// One of the service's ports has not been open here for a while: moves it to a radiator on which all are.
+fn leave_blocked_port(case: &ServiceCase<'_>, active: NodeId) -> Option<ServiceDecision> {
+    let (view, name, here) = (case.view, case.name, case.radiator(active));
+    let why = view.blocked_port(name, active).filter(|blocked| view.has_lasted(blocked))?.describe(&here);
+    let Some(to) = case.others(active).find(|r| case.is_suitable(r.node)) else {
+        return Some(case.stay(active, format!("{why}; no other radiator is better")));
+    };
+    if view.state.is_being_restored(name) {
+        return Some(case.stay(active, format!("{why}; it leaves once its data is restored")));
+    }
+    // It may just have failed over from the radiator that looks better.
+    if within(view.now, case.service.since_ms, PORT_BLOCKED_MAX_MS) {
+        return Some(case.stay(active, format!("{why}; it has only just started, and leaves in a moment")));
+    }
+    Some(case.stop(to.node, format!("{name} leaves {here} for {}: {why}", to.name)))
+}
+
+/// Whether a person waits to pull the plug of the only radiator on which the service may run.
+fn must_end_before_power_off(case: &ServiceCase<'_>, active: NodeId) -> bool {
+    let off = case.view.state.members.get(&active).and_then(|member| member.off);
+    off.is_some_and(|off| off.power_off) && requests::is_confined(case.view, case.spec, active)
+}
+
+fn why_must_leave(case: &ServiceCase<'_>, node: NodeId) -> String {
+    let Some(member) = case.view.state.members.get(&node) else { return "left the home".into() };
+    if member.off.is_some() {
+        return "is off".into();
+    }
+    if let Some(broken) = case.view.broken_volume(case.name, node) {
+        return format!("can't run it ({broken})");
+    }
+    match case.view.forbidden(case.spec, member) {
+        Some(why) => format!("may not run it: {why}"),
+        None => format!("is avoided because {} kept crashing there", case.name),
+    }
+}
+
+/// The instance keeps crashing: moves it to another radiator, if one is suitable.
+fn move_after_crashes(case: &ServiceCase<'_>, active: NodeId, detail: &str) -> ServiceDecision {
+    let name = case.name;
+    let here = case.radiator(active);
+    let Some(to) = case.better_than(active) else {
+        let why = explanation::obstacles(&case.ranks, Some(active));
+        return case.stay(
+            active,
+            format!("it keeps crashing ({detail}), and no other radiator is suitable ({why})"),
+        );
+    };
+    let avoid = Command::Avoid {
+        service: name.clone(),
+        epoch_was: case.service.epoch,
+        node: active,
+        until_ms: case.view.now.unix_ms + AVOID_MS,
+    };
+    let text =
+        format!("{name} leaves {here} for {}: it keeps crashing on {here} ({detail})", case.radiator(to));
+    let (stop, sentence) = case.stop(to, text);
+    (std::iter::once(avoid).chain(stop).collect(), sentence)
+}
+
+/// A move that a person asked for: carried out, postponed while the obstacle may pass, or given up.
+fn requested_move(case: &ServiceCase<'_>, active: NodeId) -> Option<ServiceDecision> {
+    let name = case.name;
+    let wish = case.service.wish?;
+    let to = case.radiator(wish);
+    if wish == active {
+        let done = Command::ForgetWish { service: name.clone(), to: wish, why: None };
+        return Some((vec![done], format!("{name} stays on {to}, as requested")));
+    }
+    let give_up = |why: &str| {
+        let words = format!("{name} can't move to {to}: {why}");
+        (vec![cancel_request(case, wish, words.clone())], words)
+    };
+    Some(match feasible_on_request(case.view, name, case.spec, wish) {
+        Ok(()) if case.must_leave(wish) => give_up(&why_must_leave(case, wish)),
+        Ok(()) => {
+            case.stop(wish, format!("{name} moves from {} to {to}, as requested", case.radiator(active)))
+        }
+        Err(obstacle) if obstacle.passing => {
+            (vec![], format!("{name} will move to {to} as requested, but has to wait: {}", obstacle.words))
+        }
+        Err(obstacle) => give_up(&obstacle.words),
+    })
+}
+
+/// Gives up a requested move; the reason becomes an event, for the person who asked.
+fn cancel_request(case: &ServiceCase<'_>, to: NodeId, why: String) -> Command {
+    Command::ForgetWish { service: case.name.clone(), to, why: Some(why) }
+}
+
+/// Nothing forces the service to leave: it moves only if the gain in heat is worth a move.
+fn move_for_heat(case: &ServiceCase<'_>, active: NodeId, moving: bool) -> ServiceDecision {
+    let (view, name, policy) = (case.view, case.name, &case.view.spec.placement);
+    if view.state.is_being_restored(name) {
+        // After a move the restore would read again all that it has fetched.
+        return case.stay(active, "its data is being restored".into());
+    }
+    if view.state.open_update(name).is_some() {
+        return case.stay(active, "it is being updated".into());
+    }
+    if let Some(app) = case.spec.app.as_deref()
+        && let Some(tie) = tie(app)
+    {
+        let member = view.state.members.get(&active).filter(|_| app.uses_host_network());
+        let at =
+            member.map(|member| format!(" and is reached at {}", member.address.ip())).unwrap_or_default();
+        return case.stay(active, format!("it {tie}{at}, so it moves only after a failure or by command"));
+    }
+    let Some(here_w) = worth_on(view, name, active) else {
+        return case.stay(active, "its heat demand is unknown".into());
+    };
+    let known = |r: &&RankedRadiator| worth_on(view, name, r.node).is_some();
+    let best = case.others(active).filter(|r| case.is_suitable(r.node)).find(known);
+    let Some(best) = best else {
+        let why = explanation::obstacles(&case.ranks, Some(active));
+        return case.stay(active, format!("it {}; {why}", explanation::heat_text(view, name, active)));
+    };
+    let gain_w = worth_on(view, name, best.node).unwrap_or(here_w) - here_w;
+    let more = explanation::gain_text(view, name, best.node, gain_w);
+    let but = match restraint(view, (name, case.service), best.node, gain_w) {
+        Some(Restraint::NoGain) => {
+            let heat = explanation::heat_text(view, name, active);
+            return case.stay(active, format!("it {heat}, no other radiator is better"));
+        }
+        Some(Restraint::SmallGain) => {
+            format!("a move needs {} W (`move_gain_w`)", policy.move_gain_w.round())
+        }
+        Some(Restraint::HeatOff(off)) => {
+            format!("the heat of {} is off, which moves nothing", view.name(off))
+        }
+        Some(Restraint::HeatedAnyway) => format!("it heats without {name}, whose heat is of use here"),
+        Some(Restraint::Resting) => {
+            format!("it heats without {name}, which has moved in the last {REST_DAYS} days")
+        }
+        Some(Restraint::MissingReports) => "not all radiators have reported yet".into(),
+        Some(Restraint::MinimumStay) => {
+            let stay = explanation::rounded_duration(policy.minimum_stay_s * 1000);
+            format!("it stays for {stay} after a start (`minimum_stay`)")
+        }
+        Some(Restraint::MovedToday(today)) => {
+            let times = if today == 1 { "once".to_owned() } else { format!("{today} times") };
+            format!("heat has moved it {times} in 24 hours (`moves_per_day`)")
+        }
+        None if moving => "another service is moving".into(),
+        None => {
+            let from = case.radiator(active);
+            return case.stop(best.node, format!("{name} moves from {from} to {}: {more}", best.name));
+        }
+    };
+    case.stay(active, format!("{more}, but {but}"))
+}

@@ -1,0 +1,144 @@
+//! `place:` in home.yaml, and what comes of `move` and `off`.
+
+use super::fixture::*;
+use crate::placement::{MoveObstacle, confined_services, move_obstacle};
+use thermidor_model::spec::HomeSpec;
+use thermidor_model::state::Off;
+use thermidor_model::telemetry::{Readiness, ReplicaState};
+use thermidor_model::{Command, NodeId};
+
+fn placed(only: &[&str], never: &[&str], replicas: u32) -> HomeSpec {
+    let mut spec = home_spec();
+    let place = &mut spec.services.get_mut(&mail()).unwrap().place;
+    place.only = only.iter().copied().map(radiator).collect();
+    place.never = never.iter().copied().map(radiator).collect();
+    spec.volumes.insert(maildir(), thermidor_model::testing::volume_spec(1 << 30, replicas));
+    spec
+}
+
+/// Salon wants most heat.
+fn running(spec: HomeSpec) -> Home {
+    let mut home = Home::of_three();
+    home.declare(spec);
+    home.demand_w.insert(SALON, 100.0);
+    home.run(10_000);
+    home
+}
+
+fn holders(home: &Home) -> Vec<NodeId> {
+    home.state.volumes[&maildir()].replicas.keys().copied().collect()
+}
+
+#[test]
+fn place_limits_where_a_service_runs_and_where_its_data_is() {
+    let outcome = |only, never, replicas| {
+        let home = running(placed(only, never, replicas));
+        assert!(home.state.volumes[&maildir()].in_sync.iter().eq(&holders(&home)));
+        assert_eq!(home.commands(), []);
+        (home.active().unwrap(), holders(&home))
+    };
+    assert_eq!(outcome(&["cave"], &[], 3), (CAVE, vec![CAVE]));
+    assert_eq!(outcome(&["cave"], &[], 1), (CAVE, vec![CAVE]));
+    assert_eq!(outcome(&["salon", "cave"], &[], 2), (SALON, vec![SALON, CAVE]));
+    assert_eq!(outcome(&[], &["bureau"], 3), (SALON, vec![SALON, CAVE]));
+}
+
+#[test]
+fn a_service_with_one_replica_follows_a_change_of_its_place() {
+    for (only, never) in [(&["cave"][..], &[][..]), (&[], &["salon", "bureau"])] {
+        let mut home = running(placed(&[], &[], 1));
+        assert_eq!(holders(&home), [SALON]);
+        home.declare(placed(only, never, 1));
+        home.run(10_000);
+        assert_eq!((home.active(), holders(&home)), (Some(CAVE), vec![CAVE]));
+    }
+}
+
+#[test]
+fn a_replica_that_replaces_another_is_not_removed_during_its_resync() {
+    let mut home = running(placed(&["salon", "bureau"], &[], 2));
+    home.declare(placed(&["salon", "cave"], &[], 2));
+    for _ in 0..5 {
+        home.decide();
+        assert_eq!(holders(&home), [SALON, BUREAU, CAVE]);
+    }
+    home.run(1_000);
+    assert_eq!(holders(&home), [SALON, CAVE]);
+}
+
+#[test]
+fn the_full_disk_of_the_only_allowed_radiator_stays_in_sync() {
+    let drops = |disk_full| {
+        let mut home = running(placed(&[], &[], 3));
+        home.declare(placed(&["salon"], &[], 3));
+        let epoch_was = home.state.services[&mail()].epoch;
+        home.apply(Command::Stop { service: mail(), epoch_was, next: None, reason: "full".into() });
+        home.apply(Command::Stopped { service: mail(), epoch_was, node: SALON });
+        home.observe();
+        let replica = home.observed.reports.get_mut(&SALON).unwrap().replicas.get_mut(&maildir()).unwrap();
+        (replica.state, replica.disk_full) = (ReplicaState::Failed("it can't write".into()), disk_full);
+        home.commands().iter().any(|command| matches!(command, Command::DropFromSet { node: SALON, .. }))
+    };
+    assert!(!drops(true) && drops(false));
+}
+
+#[test]
+fn a_service_that_may_run_nowhere_else_stops_only_for_a_power_off() {
+    let mut home = running(placed(&[], &[], 3));
+    home.declare(placed(&["salon"], &[], 3));
+    let warnings = |home: &Home, node, power_off| confined_services(&home.state, home.now(), node, power_off);
+    assert!(warnings(&home, SALON, false)[0].starts_with("mail goes on running on salon"));
+    assert!(warnings(&home, SALON, true)[0].starts_with("mail stops until salon is on again"));
+    assert!(warnings(&home, BUREAU, false).is_empty());
+    assert!(warnings(&Home::running_in(SALON), SALON, false).is_empty());
+
+    home.apply(Command::Off { node: SALON, off: Off { until_ms: None, power_off: false } });
+    home.run(5_000);
+    assert_eq!(home.active(), Some(SALON));
+    home.apply(Command::Off { node: SALON, off: Off { until_ms: None, power_off: true } });
+    home.run(5_000);
+    assert_eq!(home.active(), None);
+    assert_eq!(home.remedy().unwrap(), "Run `thermidor on salon`");
+    home.apply(Command::On { node: SALON });
+    home.run(5_000);
+    assert_eq!(home.active(), Some(SALON));
+}
+
+#[test]
+fn a_move_that_cannot_happen_has_its_reason() {
+    let obstacle = |change: fn(&mut Home)| {
+        let mut home = Home::running_in(SALON);
+        change(&mut home);
+        home.observe();
+        match move_obstacle(&home.state, &home.observed, home.now(), &mail(), CAVE) {
+            None => "none".to_string(),
+            Some(MoveObstacle::Image(why)) => format!("image: {why}"),
+            Some(MoveObstacle::Passing { why, .. }) => format!("passing: {why}"),
+            Some(MoveObstacle::Lasting { why, .. }) => format!("lasting: {why}"),
+        }
+    };
+    assert_eq!(obstacle(|_| {}), "none");
+    assert_eq!(
+        obstacle(|h| h.declare(placed(&["salon"], &[], 3))),
+        "lasting: excluded by `place: only` in home.yaml"
+    );
+    assert_eq!(
+        obstacle(|h| h.images.extend([(CAVE, Readiness::Failed("no image".into()))])),
+        "lasting: no image"
+    );
+    assert_eq!(obstacle(|h| h.images.extend([(CAVE, Readiness::Preparing("pull".into()))])), "image: pull");
+    let without_engine = |h: &mut Home| {
+        h.images.insert(CAVE, Readiness::Preparing("no engine".into()));
+        h.engine_away_ms.insert(CAVE, 2_000);
+    };
+    assert_eq!(obstacle(without_engine), "passing: no engine");
+    let silent = |h: &mut Home| {
+        h.alive.remove(&CAVE);
+        h.observed.silent_ms.insert(CAVE, 5_000);
+    };
+    assert_eq!(obstacle(silent), "passing: no recent report");
+    assert_eq!(obstacle(|h| h.state.overrides.stopped.extend([mail()])), "lasting: mail is stopped");
+    let crashed =
+        |h: &mut Home| h.state.services.get_mut(&mail()).unwrap().avoid.extend([(CAVE, h.now_ms + 1)]);
+    assert_eq!(obstacle(crashed), "lasting: it kept crashing there a short while ago");
+}

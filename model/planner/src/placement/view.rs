@@ -1,0 +1,254 @@
+//! What the planner asks about the state and the reports.
+
+use super::{AVOID_MS, Now, PORT_BLOCKED_MAX_MS};
+use std::collections::BTreeMap;
+use thermidor_model::heat::HeatReport;
+use thermidor_model::host_needs::is_lack;
+use thermidor_model::name::UnixMs;
+use thermidor_model::spec::{HeatClass, Heats, HomeSpec, RadiatorSpec, RecipeSpec, ServiceSpec};
+use thermidor_model::state::{Member, Role, Volume};
+use thermidor_model::telemetry::{BlockedPort, Observed, Readiness, ReplicaState, Report};
+use thermidor_model::{NodeId, ServiceName, State, VolumeName};
+
+pub(super) struct View<'a> {
+    pub state: &'a State,
+    pub observed: &'a Observed,
+    pub now: Now,
+    pub spec: &'a HomeSpec,
+    /// Whether no radiator that is on is known to want heat, and at least one is known to want none.
+    pub is_summer: bool,
+    loads: BTreeMap<NodeId, Load>,
+}
+
+/// Sums over all services or volumes of a radiator. They are made once for a plan, because every rank needs them.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Load {
+    /// How many services are active there.
+    pub services: usize,
+    /// The heat that they give, W.
+    pub heat_w: f64,
+    /// The part of it that yields to a steady service, W.
+    pub elastic_w: f64,
+    /// Space that its unfinished replicas still need, bytes.
+    pub awaited_bytes: u64,
+}
+
+/// Whether less than `span_ms` has passed since `since`. A time in the future (the clock was set back) counts as long
+/// ago, so that no wait lasts longer than its span.
+pub(super) fn within(now: Now, since: UnixMs, span_ms: u64) -> bool {
+    now.unix_ms.checked_sub(since).is_some_and(|passed| passed < span_ms)
+}
+
+/// Whether a service avoids a radiator until then. A time further away than any such wait was written by a clock that was
+/// ahead.
+pub(super) fn is_avoided(now: Now, until: UnixMs) -> bool {
+    until.checked_sub(now.unix_ms).is_some_and(|left| left > 0 && left <= AVOID_MS)
+}
+
+/// Milliseconds since a member last answered. If it never answered this leader: longer than the leader has led.
+pub(crate) fn silence_ms(observed: &Observed, node: NodeId) -> u64 {
+    if node == observed.leader {
+        return 0;
+    }
+    observed.silent_ms.get(&node).copied().unwrap_or(observed.leading_ms.max(1) + 3_600_000)
+}
+
+impl<'a> View<'a> {
+    pub fn new(state: &'a State, observed: &'a Observed, now: Now, spec: &'a HomeSpec) -> Self {
+        let view = Self { state, observed, now, spec, is_summer: false, loads: BTreeMap::new() };
+        Self { is_summer: view.nobody_wants_heat(), loads: view.sum_loads(), ..view }
+    }
+
+    fn nobody_wants_heat(&self) -> bool {
+        let mut known = self
+            .radiators()
+            .filter(|(_, m)| m.off.is_none())
+            .filter_map(|(id, _)| self.wanted_w(id))
+            .peekable();
+        known.peek().is_some() && known.all(|w| w <= 0.0)
+    }
+
+    fn sum_loads(&self) -> BTreeMap<NodeId, Load> {
+        let mut loads = BTreeMap::<NodeId, Load>::new();
+        for (name, service) in &self.state.services {
+            let Some(node) = service.active else { continue };
+            let load = loads.entry(node).or_default();
+            load.services += 1;
+            let heat_w = self.heat_w(name, node);
+            load.heat_w += heat_w;
+            load.elastic_w += if self.yields(name, node) { heat_w } else { 0.0 };
+        }
+        for (name, volume) in self.state.volumes.iter().filter(|(_, v)| !v.driver.is_folder()) {
+            let used = self.used_bytes(name, volume);
+            for node in volume.replicas.keys() {
+                let there = self.report(*node).and_then(|r| r.replicas.get(name)).map_or(0, |r| r.used_bytes);
+                let load = loads.entry(*node).or_default();
+                load.awaited_bytes = load.awaited_bytes.saturating_add(used.saturating_sub(there));
+            }
+        }
+        loads
+    }
+
+    pub fn load(&self, node: NodeId) -> Load {
+        self.loads.get(&node).copied().unwrap_or_default()
+    }
+
+    /// The heat that a service gives on a radiator, W; 0 unless it is active there.
+    pub fn heat_w(&self, service: &ServiceName, node: NodeId) -> f64 {
+        let is_active = self.state.services.get(service).is_some_and(|s| s.active == Some(node));
+        let reported = self.report(node).and_then(|report| report.service_w.get(service));
+        reported.copied().filter(|w| is_active && w.is_finite()).unwrap_or(0.0)
+    }
+
+    /// Whether a radiator would throttle the service when less heat is wanted.
+    pub fn yields(&self, service: &ServiceName, node: NodeId) -> bool {
+        self.spec.services.get(service).is_some_and(|spec| spec.heat == HeatClass::Elastic)
+            && self.heat(node).is_some()
+    }
+
+    /// How a radiator heats; `None` from a version that makes no heat.
+    pub fn heat(&self, node: NodeId) -> Option<&'a HeatReport> {
+        self.report(node)?.heat.as_ref()
+    }
+
+    /// The heat that a radiator wants, W: the mean of the next hours if it reports that, else its demand now.
+    pub fn wanted_w(&self, node: NodeId) -> Option<f64> {
+        let report = self.report(node)?;
+        let outlook_w = report.heat.as_ref().and_then(|heat| heat.outlook_w);
+        outlook_w.filter(|w| w.is_finite()).or(report.demand_w).filter(|w| w.is_finite())
+    }
+
+    /// What home.yaml says about a member.
+    pub fn declared(&self, node: NodeId) -> Option<&'a RadiatorSpec> {
+        self.spec.radiators.get(&self.state.members.get(&node)?.name)
+    }
+
+    pub fn heats_water(&self, node: NodeId) -> bool {
+        self.declared(node).is_some_and(|spec| matches!(spec.heats, Heats::Water { .. }))
+    }
+
+    /// Disk space that a volume takes, as its in-sync replicas report it; 0 if unknown.
+    pub fn used_bytes(&self, name: &VolumeName, volume: &Volume) -> u64 {
+        let used = |node: &NodeId| Some(self.report(*node)?.replicas.get(name)?.used_bytes);
+        volume.in_sync.iter().filter_map(used).max().unwrap_or(0)
+    }
+
+    /// All radiators that have joined the home.
+    pub fn radiators(&self) -> impl Iterator<Item = (NodeId, &'a Member)> + use<'a> {
+        self.state.members.iter().filter(|(_, m)| m.role == Role::Radiator).map(|(id, m)| (*id, m))
+    }
+
+    pub fn name(&self, node: NodeId) -> String {
+        self.state.name_of(node)
+    }
+
+    /// The last report, unless it is too old.
+    pub fn report(&self, node: NodeId) -> Option<&'a Report> {
+        self.observed.reports.get(&node)
+    }
+
+    /// Whether the radiator has reported, and answered within two report periods.
+    pub fn is_reachable(&self, node: NodeId) -> bool {
+        self.report(node).is_some() && self.silence_ms(node) <= 2 * self.state.timing.report_ms
+    }
+
+    /// Whether the radiator answered so recently that a lost connection can't be why a lease ended.
+    pub fn answered_just_now(&self, node: NodeId) -> bool {
+        self.silence_ms(node) <= self.state.timing.lease_ms / 2
+    }
+
+    pub fn silence_ms(&self, node: NodeId) -> u64 {
+        silence_ms(self.observed, node)
+    }
+
+    /// Whether a radiator reports that its guard does not answer.
+    pub fn lacks_guard(&self, node: NodeId) -> bool {
+        self.report(node).is_some_and(|report| report.missing_guard.is_some())
+    }
+
+    /// Whether a radiator without its guard reports that nothing of the service's present epoch runs there any more.
+    pub fn has_ended_unguarded(&self, service: &ServiceName, node: NodeId) -> bool {
+        let missing = self.report(node).and_then(|report| report.missing_guard.as_ref());
+        let ended = missing.and_then(|missing| missing.ended.get(service));
+        ended.is_some() && ended == self.state.services.get(service).map(|present| &present.epoch)
+    }
+
+    /// Whether all radiators that are on have reported.
+    pub fn all_have_reported(&self) -> bool {
+        self.radiators().filter(|(_, m)| m.off.is_none()).all(|(id, _)| self.report(id).is_some())
+    }
+
+    /// Whether enough radiators have reported to choose the first place of a service. Reports from before it was
+    /// declared don't count: those radiators did not know yet what they heat.
+    pub fn enough_reports(&self, service: &ServiceName) -> bool {
+        let knows = |node| self.report(node).is_some_and(|report| report.images.contains_key(service));
+        let known_ms = self.observed.known.declared_ms(self.state).min(self.observed.leading_ms);
+        known_ms >= super::FIRST_START_WAIT_MS
+            || self.radiators().filter(|(_, m)| m.off.is_none()).all(|(id, _)| knows(id))
+    }
+
+    /// Why the service may not run on a radiator, if home.yaml excludes that.
+    pub fn forbidden(&self, spec: &ServiceSpec, member: &Member) -> Option<String> {
+        if !self.spec.radiators.contains_key(&member.name) {
+            return Some("it is not in home.yaml".into());
+        }
+        if spec.place.never.contains(&member.name) {
+            return Some("excluded by `place: never` in home.yaml".into());
+        }
+        if !spec.place.only.is_empty() && !spec.place.only.contains(&member.name) {
+            return Some("excluded by `place: only` in home.yaml".into());
+        }
+        None
+    }
+
+    /// The first of the service's volumes that a radiator can't use, and why.
+    pub fn broken_volume(&self, service: &ServiceName, node: NodeId) -> Option<String> {
+        let report = self.report(node)?;
+        self.state.volumes_of(service).find_map(|(name, _)| match report.replicas.get(name)?.state {
+            ReplicaState::Failed(ref why) => Some(format!("volume {name} is unusable: {why}")),
+            _ => None,
+        })
+    }
+
+    /// Which devices or paths of an app a radiator lacks, in words.
+    pub fn lack(&self, service: &ServiceName, node: NodeId) -> Option<&'a str> {
+        match self.report(node)?.images.get(service)? {
+            Readiness::Failed(why) if is_lack(why) => Some(why),
+            _ => None,
+        }
+    }
+
+    /// A port of the service that is not open on a radiator. Nothing goes there by choice then.
+    pub fn blocked_port(&self, service: &ServiceName, node: NodeId) -> Option<&'a BlockedPort> {
+        self.report(node)?.blocked_ports.get(service)
+    }
+
+    /// Whether a port has been blocked for so long that what is there already should leave.
+    pub fn has_lasted(&self, blocked: &BlockedPort) -> bool {
+        blocked.blocked_ms >= PORT_BLOCKED_MAX_MS * u64::from(self.state.timing.slowness())
+    }
+
+    /// Whether a replica there may be out of date: its image was opened, and has not been proved current since.
+    pub fn may_be_old(&self, service: &ServiceName, node: NodeId) -> bool {
+        let Some(report) = self.report(node) else { return false };
+        let mut volumes = self.state.volumes_of(service);
+        volumes.any(|(name, _)| report.replicas.get(name).is_some_and(|replica| replica.unproved))
+    }
+
+    /// The service that decides where the floating address is, and which of two radiators votes. Of the services with
+    /// ports: mail, else the first by name.
+    pub fn principal(&self) -> Option<&'a ServiceName> {
+        principal(self.spec)
+    }
+}
+
+/// See [`View::principal`].
+pub(crate) fn principal(spec: &HomeSpec) -> Option<&ServiceName> {
+    let is_mail = |s: &ServiceSpec| matches!(s.recipe, Some(RecipeSpec::Mail(_)));
+    let answers = |s: &ServiceSpec| s.recipe.is_some() || !s.ports.is_empty();
+    spec.services
+        .iter()
+        .filter(|(_, s)| answers(s))
+        .min_by_key(|(name, s)| (!is_mail(s), *name))
+        .map(|(name, _)| name)
+}

@@ -1,0 +1,83 @@
+//! home.yaml gives a running service other volumes. The service keeps its old volumes until a radiator has all the new
+//! ones in sync; then it is stopped and started with them.
+
+use super::feasible::feasible;
+use super::service::{ServiceCase, ServiceDecision};
+use super::view::View;
+use std::collections::BTreeSet;
+use thermidor_model::{NodeId, ServiceName};
+
+/// Decides for a service whose volumes are to change; `None`: it has those that home.yaml gives it.
+pub(super) fn decide(case: &ServiceCase<'_>, active: NodeId) -> Option<ServiceDecision> {
+    let (view, name) = (case.view, case.name);
+    if !view.state.is_to_change_volumes(name) {
+        return None;
+    }
+    let here = view.name(active);
+    let good = |node: &NodeId| !case.must_leave(*node);
+    let stays = could_restart_here(case, active).then_some(active);
+    let wish = case.service.wish.filter(|to| case.feasible(*to)).filter(good);
+    let to = wish.or(stays.filter(good)).or_else(|| case.better_than(active)).or(stays);
+    Some(match to.or_else(|| case.others(active).next().map(|r| r.node)) {
+        Some(to) if to == active => {
+            case.stop(to, format!("{name} restarts on {here}: its volumes changed in home.yaml"))
+        }
+        Some(to) => {
+            let there = view.name(to);
+            case.stop(to, format!("{name} moves from {here} to {there}: its volumes changed in home.yaml"))
+        }
+        None => {
+            let obstacle = feasible(view, name, case.spec, active).err();
+            if view.report(active).is_some_and(|report| report.awaited_images.contains(name)) {
+                return Some(
+                    case.stay(active, "it keeps its old volumes until its new image is there".into()),
+                );
+            }
+            let why = obstacle.map_or_else(|| "they are not ready".into(), |o| o.words);
+            case.stay(
+                active,
+                format!("no radiator has all the volumes that home.yaml gives it ({here}: {why})"),
+            )
+        }
+    })
+}
+
+/// Whether the service could start again where it is, with its new volumes.
+fn could_restart_here(case: &ServiceCase<'_>, active: NodeId) -> bool {
+    let view = case.view;
+    let may_stay = view.state.members.get(&active).is_some_and(|member| {
+        view.forbidden(case.spec, member).is_none() && !member.off.is_some_and(|off| off.power_off)
+    });
+    let Some(report) = view.report(active) else { return false };
+    let is_ready = view
+        .state
+        .volumes_of(case.name)
+        .all(|(name, volume)| volume.in_sync.contains(&active) && report.replicas.contains_key(name));
+    let waits = other_users(view, case.name).next().is_some() && !is_circular(view, case.name);
+    let has_image = !report.awaited_images.contains(case.name);
+    may_stay && is_ready && has_image && !waits && view.broken_volume(case.name, active).is_none()
+}
+
+/// Services that still use volumes which now belong to this one.
+fn other_users<'a>(
+    view: &View<'a>,
+    name: &'a ServiceName,
+) -> impl Iterator<Item = &'a ServiceName> + use<'a> {
+    let volumes = view.state.volumes_of(name).filter(move |(_, v)| v.service != *name && v.active.is_some());
+    volumes.map(|(_, volume)| &volume.service)
+}
+
+/// Whether services exchange volumes in a circle: each waits for the next, so all of them have to stop first.
+fn is_circular(view: &View<'_>, name: &ServiceName) -> bool {
+    let mut met = BTreeSet::new();
+    let mut ahead: Vec<&ServiceName> = other_users(view, name).collect();
+    while let Some(other) = ahead.pop() {
+        if other == name {
+            return true;
+        }
+        if met.insert(other) {
+            ahead.extend(other_users(view, other));
+        }
+    }
+    false
+}

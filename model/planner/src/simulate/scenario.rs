@@ -1,0 +1,127 @@
+//! What is simulated, and what is assumed where home.yaml says nothing.
+
+use super::weather::{Draws, WeatherYear, YEAR_HOURS};
+use serde::Serialize;
+use std::ops::Range;
+use thermidor_model::heat::Prices;
+use thermidor_model::spec::{FillerSpec, HomeSpec, PriceSpec};
+
+const MONTH_DAYS: [usize; 12] = [31, 28, 31, 30, 31, 30, 31, 31, 30, 31, 30, 31];
+
+const PRICE_EUR_PER_KWH: f64 = 0.25;
+const CO2_G_PER_KWH: f64 = 300.0;
+
+/// A data centre's power for each watt of its servers.
+pub(super) const DATA_CENTRE_FACTOR: f64 = 1.5;
+
+/// What a roof gives of its peak power for each W/m² of sun.
+const ROOF_SHARE_PER_SUN: f64 = 0.85 / 1000.0;
+
+/// What the rest of the house takes from the roof first, W.
+const HOUSE_W: f64 = 300.0;
+
+#[derive(Debug, Clone, Copy, PartialEq, Serialize)]
+pub struct Assumptions {
+    /// The power of each steady service.
+    pub service_w: f64,
+    /// How long a move interrupts a service such as mail; docs/benchmarks.md has the measurement.
+    pub move_s: f64,
+    /// The rent of a server that runs all services.
+    pub server_eur_per_month: f64,
+    /// Peak power of solar panels.
+    pub roof_kw: f64,
+    /// Unless home.yaml has fixed prices.
+    pub price_eur_per_kwh: f64,
+    pub co2_g_per_kwh: f64,
+}
+
+impl Assumptions {
+    pub fn of(spec: &HomeSpec) -> Self {
+        let energy = &spec.heating.energy;
+        Self {
+            service_w: 10.0,
+            move_s: 2.07,
+            server_eur_per_month: 10.0,
+            roof_kw: 0.0,
+            price_eur_per_kwh: match energy.price {
+                Some(PriceSpec::Fixed { usual, .. }) => usual,
+                _ => PRICE_EUR_PER_KWH,
+            },
+            co2_g_per_kwh: energy.co2_g_per_kwh.unwrap_or(CO2_G_PER_KWH),
+        }
+    }
+
+    /// The roof's power that the rest of the house leaves, W; negative while the house buys.
+    pub(super) fn spare_w(&self, sun_w_per_m2: f64) -> f64 {
+        self.roof_kw * 1000.0 * ROOF_SHARE_PER_SUN * sun_w_per_m2 - HOUSE_W
+    }
+}
+
+#[derive(Debug, Clone, Copy)]
+pub struct Scenario<'a> {
+    pub spec: &'a HomeSpec,
+    pub weather: &'a WeatherYear,
+    /// Shared among the tanks by their size; `None`: each has the same draws every day.
+    pub draws: Option<&'a Draws>,
+    /// 1 to 12; `None`: the year.
+    pub month: Option<u8>,
+    pub assumptions: Assumptions,
+}
+
+/// How the house is heated.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Heating {
+    AsDeclared,
+    /// The regulators know neither prices nor the roof.
+    IgnoringPrices,
+    /// Each radiator is an electric heater with the power of its computer and element, which ignores prices too. The
+    /// services run on a rented server.
+    ElectricHeaters,
+}
+
+impl<'a> Scenario<'a> {
+    /// A year with the usual assumptions.
+    pub fn new(spec: &'a HomeSpec, weather: &'a WeatherYear) -> Self {
+        Self { spec, weather, draws: None, month: None, assumptions: Assumptions::of(spec) }
+    }
+
+    /// The hours of the year that count.
+    pub fn hours(&self) -> Range<usize> {
+        let until = |month: u8| 24 * MONTH_DAYS.iter().take(month.into()).sum::<usize>();
+        self.month.map_or(0..YEAR_HOURS, |month| until(month.saturating_sub(1))..until(month))
+    }
+
+    /// Whether power costs less at some times than at others.
+    pub fn has_cheap_hours(&self) -> bool {
+        self.assumptions.roof_kw > 0.0
+            || matches!(self.prices(), Prices::Daily { hours, .. } if !hours.is_empty())
+    }
+
+    pub(super) fn prices(&self) -> Prices {
+        let hours = match &self.spec.heating.energy.price {
+            Some(PriceSpec::Fixed { hours, .. }) => hours.clone(),
+            _ => Vec::new(),
+        };
+        Prices::Daily { usual: self.assumptions.price_eur_per_kwh, hours }
+    }
+
+    /// The home as it is simulated: without what needs files or a network.
+    pub(super) fn home(&self, heating: Heating) -> HomeSpec {
+        let mut spec = HomeSpec { formerly: None, address: None, ..self.spec.clone() };
+        for service in spec.services.values_mut() {
+            service.build = None;
+            service.app.iter_mut().flat_map(|app| app.parts.values_mut()).for_each(|part| part.build = None);
+        }
+        if heating == Heating::ElectricHeaters {
+            spec.services.clear();
+            spec.volumes.clear();
+            spec.heating.filler = vec![FillerSpec::Load];
+            for radiator in spec.radiators.values_mut() {
+                let heating = &mut radiator.heating;
+                radiator.power_w += heating.element.take().map_or(0.0, |element| element.power_w);
+                (heating.idle_w, heating.limit_w, heating.quiet) = (0.0, None, Vec::new());
+            }
+        }
+        spec
+    }
+}

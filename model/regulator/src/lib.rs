@@ -1,0 +1,36 @@
+//! How much heat a radiator wants, and how rooms and tanks react.
+
+#![forbid(unsafe_code)]
+
+mod cadence;
+mod controller;
+mod disinfection;
+mod element;
+mod estimator;
+mod heater_watch;
+mod hot_water;
+mod limits;
+mod loose_probe;
+mod open_window;
+mod outlook;
+mod plausibility;
+mod preheating;
+pub mod reference;
+mod regulator;
+pub mod simulation;
+mod store;
+mod surplus;
+mod targets;
+mod tariff;
+
+pub use controller::{Controller, Sample};
+pub use estimator::{LearnedRoom, RoomEstimator};
+pub use heater_watch::{HeaterDuties, HeaterMessage, HeaterNews, HeaterNotice, HeaterWatch};
+pub use plausibility::SensorDoubts;
+pub use preheating::RampLessons;
+pub use regulator::{Memory, Regulator};
+pub use surplus::{SurplusTurn, surplus_share};
+pub use targets::{FROST_C, target_in_mode};
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,210 @@
+//! One radiator's thermostat: it checks the readings, finds the heat that is wanted (`demand`), and divides that between
+//! computer and element within the limits (`supply`).
+
+mod demand;
+mod supply;
+
+use super::controller::{Controller, LOSS_PER_W};
+use super::element::ElementCycle;
+use super::estimator::{LearnedRoom, RoomEstimator};
+use super::hot_water::HotWater;
+use super::limits::{Overheating, element_w};
+use super::open_window::OpenWindow;
+use super::outlook::Outlook;
+use super::plausibility::{Plausibility, SensorDoubts};
+use super::preheating::{Preheating, RampLessons};
+use super::store::HeatStore;
+use super::tariff::PriceComparison;
+use serde::{Deserialize, Serialize};
+use std::sync::Arc;
+use thermidor_model::heat::{Activity, Decision, Inputs};
+use thermidor_model::name::UnixMs;
+use thermidor_model::spec::{Heats, RadiatorSpec, SensorSpec};
+
+/// How long a demand is kept unless it changes much, s.
+const HOLD_S: f64 = 300.0;
+/// Assumed heat capacity per heat loss, until it is learned, s: 2.4 MJ/K with 18 W/K.
+const TIME_CONSTANT_S: f64 = 2.4e6 / 18.0;
+/// The home is away once nobody was there for this long, s: telephones sleep, and people fetch bread.
+const ABSENT_S: f64 = 900.0;
+/// A warmer room is more likely a cold one in °F, °C.
+const LIKELY_MAX_C: f64 = 40.0;
+
+/// What a regulator keeps over a restart. The learned room changes every quarter of an hour: store it now and then.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Memory {
+    pub room: Option<LearnedRoom>,
+    pub ramps: RampLessons,
+    pub sensor: SensorDoubts,
+    /// The end of a tank's last disinfection.
+    pub disinfected_ms: Option<UnixMs>,
+}
+
+impl Memory {
+    pub fn disinfected_ms(&self) -> Option<UnixMs> {
+        self.disinfected_ms
+    }
+
+    /// Whether it has news for `stored` that a power cut must not lose: a disinfection, or a condemned sensor.
+    pub fn is_urgent(&self, stored: &Self) -> bool {
+        self.disinfected_ms != stored.disinfected_ms || self.sensor.condemn_beyond(&stored.sensor)
+    }
+}
+
+#[derive(Debug, Clone)]
+pub struct Regulator {
+    spec: Arc<RadiatorSpec>,
+    /// Whether it has an element or was seen to have filler. Without either it only tells its demand.
+    makes_heat: bool,
+    absent_s: f64,
+    /// The computer's limit in this step, W.
+    limit_w: f64,
+    /// Whether the last step stored surplus.
+    stored: bool,
+    plausibility: Plausibility,
+    overheating: Overheating,
+    controller: Controller,
+    room: RoomEstimator,
+    tank: Option<HotWater>,
+    window: OpenWindow,
+    preheating: Preheating,
+    prices: PriceComparison,
+    outlook: Outlook,
+    element: ElementCycle,
+}
+
+/// The heat that is to be made, before any limit.
+#[derive(Debug, Clone, Copy, Default)]
+struct HeatOrder {
+    heat_w: f64,
+    /// The element may help up to this much heat in all, W.
+    with_element_w: f64,
+    activity: Activity,
+}
+
+impl Regulator {
+    pub fn new(spec: &RadiatorSpec, memory: Memory) -> Self {
+        let full_w = (spec.power_w + element_w(spec)).max(1.0);
+        let assumed = (full_w * LOSS_PER_W, full_w * LOSS_PER_W * TIME_CONSTANT_S);
+        let (loss_w_per_k, capacity_j_per_k) =
+            spec.heating.room.map_or(assumed, |room| (room.loss_w_per_k, room.capacity_kj_per_k * 1e3));
+        let mut controller = Controller::new(full_w, HOLD_S);
+        controller.set_loss(loss_w_per_k);
+        let tank = match spec.heats {
+            Heats::Room => None,
+            Heats::Water { tank_l } => Some(HotWater::new(spec, tank_l, memory.disinfected_ms)),
+        };
+        Self {
+            spec: Arc::new(spec.clone()),
+            makes_heat: spec.heating.element.is_some(),
+            absent_s: 0.0,
+            limit_w: 0.0,
+            stored: false,
+            plausibility: Plausibility::new(tank.is_some(), memory.sensor),
+            overheating: Overheating::default(),
+            controller,
+            room: RoomEstimator::new(loss_w_per_k, capacity_j_per_k, memory.room.filter(|_| tank.is_none())),
+            tank,
+            window: OpenWindow::default(),
+            preheating: Preheating::new(memory.ramps),
+            prices: PriceComparison::default(),
+            outlook: Outlook::default(),
+            element: ElementCycle::default(),
+        }
+    }
+
+    pub fn memory(&self) -> Memory {
+        Memory {
+            room: self.room.learned(),
+            ramps: self.preheating.lessons,
+            sensor: self.plausibility.doubts(),
+            disinfected_ms: self.tank.as_ref().and_then(|tank| tank.disinfection.last_ms()),
+        }
+    }
+
+    /// A room's heat loss, W/K, and heat capacity, kJ/K, once both are learned.
+    pub fn learned(&self) -> Option<(f64, f64)> {
+        let room = self.room.learned()?;
+        Some((room.loss_w_per_k?, room.capacity_kj_per_k))
+    }
+
+    /// A silent sensor is not among the troubles: whoever reads it knows why, and tells.
+    pub fn step(&mut self, inputs: &Inputs<'_>) -> Decision {
+        let inputs = &self.usable(inputs);
+        self.makes_heat |= inputs.reachable_w > inputs.steady_w + 0.5;
+        self.absent_s = if inputs.anybody_home == Some(false) { self.absent_s + inputs.seconds } else { 0.0 };
+        let mut decision = Decision::default();
+        decision.temperature_c = self.believe(inputs, &mut decision.troubles);
+        // It stays believed: if it is true, a fallback would heat a room that is far too hot.
+        if self.tank.is_none()
+            && !self.is_simulated()
+            && decision.temperature_c.is_some_and(|c| c > LIKELY_MAX_C)
+        {
+            decision.troubles.push(format!(
+                "the room's sensor reads more than {LIKELY_MAX_C} °C, so nothing heats, not even against frost: if it reports °F, give it `unit: F`"
+            ));
+        }
+        let may_be_hot = self.plausibility.may_be_hot() && !self.is_simulated();
+        let allowance = self.overheating.check(&self.spec, inputs, may_be_hot);
+        self.limit_w = allowance.computer_w;
+        let order = self.order(inputs, &mut decision);
+        self.supply(inputs, order, allowance, &mut decision);
+        decision
+    }
+
+    /// What is no number counts as unknown. The weather says nothing about a tank.
+    fn usable<'a>(&self, inputs: &Inputs<'a>) -> Inputs<'a> {
+        let within = |value: Option<f64>, low: f64, high: f64| value.filter(|v| (low..=high).contains(v));
+        let amount = |value: f64| within(Some(value), 0.0, 1e9).unwrap_or(0.0);
+        Inputs {
+            seconds: amount(inputs.seconds),
+            outdoor_c: within(inputs.outdoor_c, -70.0, 60.0).filter(|_| self.tank.is_none()),
+            case_c: within(inputs.case_c, -30.0, f64::MAX),
+            override_c: within(inputs.override_c, -100.0, 100.0),
+            computer_w: amount(inputs.computer_w),
+            steady_w: amount(inputs.steady_w),
+            reachable_w: amount(inputs.reachable_w),
+            element_w: amount(inputs.element_w),
+            surplus_w: amount(inputs.surplus_w),
+            ..*inputs
+        }
+    }
+
+    fn believe(&mut self, inputs: &Inputs<'_>, troubles: &mut Vec<String>) -> Option<f64> {
+        let mut expected_k = 0.0;
+        if let Some((last_c, _)) = self.plausibility.last_believed() {
+            let store = self.store(last_c);
+            let spare_w = inputs.computer_w + inputs.element_w - store.holding_w;
+            let capacity_j_per_k =
+                if self.tank.is_some() { store.capacity_j_per_k } else { self.room.wary_capacity_j_per_k() };
+            expected_k = spare_w * inputs.seconds / capacity_j_per_k;
+        }
+        match self.plausibility.check(inputs.temperature_c, inputs.seconds, expected_k) {
+            Ok(temperature_c) => temperature_c,
+            Err(_) if self.is_simulated() => inputs.temperature_c.filter(|c| c.is_finite()),
+            Err(why) => {
+                troubles.push(why.text().to_owned());
+                None
+            }
+        }
+    }
+
+    fn is_simulated(&self) -> bool {
+        matches!(self.spec.sensor, Some(SensorSpec::Simulated { .. }))
+    }
+
+    fn store(&self, temperature_c: f64) -> HeatStore {
+        match &self.tank {
+            Some(tank) => tank.store(temperature_c),
+            None => HeatStore {
+                temperature_c,
+                capacity_j_per_k: self.room.capacity_j_per_k(),
+                loss_w_per_k: self.room.loss_w_per_k(),
+                holding_w: self.room.holding_w(temperature_c),
+                air_k_per_w: self.room.air_k_per_w(),
+                lift_k: self.room.air_k_per_w() * (self.room.recent_w() - self.room.holding_w(temperature_c)),
+            },
+        }
+    }
+}

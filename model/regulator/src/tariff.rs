@@ -1,0 +1,53 @@
+//! Whether power is cheap or dear now, compared with the hours to come.
+
+use super::targets::DAY_MINUTES;
+use thermidor_model::heat::Inputs;
+
+/// A smaller difference does not pay for the loss of stored heat, as a share of the price.
+const DIFFERENCE_MIN: f64 = 0.1;
+/// The hours to come are looked at again after this time, or when the price changes, s.
+const VALID_S: f64 = 1800.0;
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(super) enum PriceLevel {
+    Cheap,
+    #[default]
+    Usual,
+    Dear,
+}
+
+#[derive(Debug, Clone, Default)]
+pub(super) struct PriceComparison {
+    price: Option<f64>,
+    age_s: f64,
+    level: PriceLevel,
+}
+
+impl PriceComparison {
+    /// `hours` is how long stored heat lasts.
+    pub fn level(&mut self, inputs: &Inputs<'_>, hours: u32) -> PriceLevel {
+        let price = inputs.prices.at(inputs.unix_ms, inputs.minute_of_day);
+        self.age_s += inputs.seconds;
+        if price != self.price || self.age_s >= VALID_S {
+            let level = price.map_or(PriceLevel::Usual, |price| compare(price, inputs, hours));
+            *self = Self { price, age_s: 0.0, level };
+        }
+        self.level
+    }
+}
+
+fn compare(price: f64, inputs: &Inputs<'_>, hours: u32) -> PriceLevel {
+    let later = |hour: u32| {
+        let minute = (u32::from(inputs.minute_of_day) + hour * 60) % DAY_MINUTES;
+        inputs.prices.at(inputs.unix_ms.saturating_add(u64::from(hour) * 3_600_000), minute as u16)
+    };
+    let mean = (1..=hours).map(|hour| later(hour).unwrap_or(price)).sum::<f64>() / f64::from(hours);
+    let margin = DIFFERENCE_MIN * mean.abs();
+    if price < mean - margin {
+        PriceLevel::Cheap
+    } else if price > mean + margin {
+        PriceLevel::Dear
+    } else {
+        PriceLevel::Usual
+    }
+}

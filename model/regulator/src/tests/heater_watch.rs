@@ -1,0 +1,181 @@
+//! Three radiators that ask one another every 2 s. The first, salon, has a heater.
+
+use super::*;
+use crate::heater_watch::HeaterNotice::{Back, Cold, MayBeOn, SentOff};
+use std::collections::{BTreeMap, BTreeSet};
+use thermidor_model::spec::FillerSpec;
+use thermidor_model::state::Off;
+use thermidor_model::state::Weight;
+use thermidor_model::testing::home_of;
+use thermidor_model::{NodeId, State};
+
+const ALL: [NodeId; 3] = [1, 2, 3];
+
+/// What was done, and by which radiator.
+#[derive(Debug, PartialEq)]
+enum Deed {
+    Off(NodeId),
+    Mailed(NodeId, HeaterNotice),
+    Noted(NodeId, HeaterNotice),
+}
+use Deed::{Mailed, Noted};
+
+struct Watchers {
+    state: State,
+    watches: BTreeMap<NodeId, HeaterWatch>,
+    now_ms: i64,
+    /// Pairs that can't reach each other, the lower number first.
+    cut: Vec<(NodeId, NodeId)>,
+    reach_the_plug: Vec<NodeId>,
+    mailed_keys: BTreeSet<String>,
+}
+
+impl Watchers {
+    fn of(salon: RadiatorSpec) -> Self {
+        let mut state = home_of(3);
+        let home = &mut state.declared.as_mut().unwrap().spec;
+        home.heating.filler = vec![FillerSpec::Load];
+        *home.radiators.get_mut("salon").unwrap() = salon;
+        let watches = ALL.map(|id| (id, HeaterWatch::default())).into();
+        let mut all = Self {
+            state,
+            watches,
+            now_ms: 0,
+            cut: Vec::new(),
+            reach_the_plug: ALL.to_vec(),
+            mailed_keys: BTreeSet::new(),
+        };
+        assert_eq!(all.run(60, &ALL), []);
+        all
+    }
+
+    fn with_plug(host: &str) -> Self {
+        let (on, off) = (format!("http://{host}/on"), format!("http://{host}/off"));
+        let switch = SwitchSpec::Http { on, off, body: None, token: None };
+        let mut spec = salon();
+        spec.heating.element = Some(ElementSpec { power_w: 1000.0, switch });
+        Self::of(spec)
+    }
+
+    /// No two clocks agree.
+    fn clock_ms(&self, radiator: NodeId) -> i64 {
+        self.now_ms + radiator as i64 * 7_777_777
+    }
+
+    fn run(&mut self, seconds: u32, alive: &[NodeId]) -> Vec<Deed> {
+        let mut deeds = Vec::new();
+        for _ in 0..seconds / 2 {
+            self.now_ms += 2000;
+            for &me in alive {
+                let is_reached =
+                    |to: &NodeId| alive.contains(to) && !self.cut.contains(&(me.min(*to), me.max(*to)));
+                let answer = |to: NodeId| (to, Some(self.watches[&to].news(self.clock_ms(to))));
+                let answers = HeaterWatch::to_ask(&self.state, me).into_iter().filter(is_reached).map(answer);
+                let (answers, at_ms) = (answers.collect(), self.clock_ms(me));
+                let watch = self.watches.get_mut(&me).unwrap();
+                watch.hear(&self.state, at_ms, answers);
+                let duties = watch.duties(&self.state, me);
+                for id in duties.switch_off.into_iter().filter(|_| self.reach_the_plug.contains(&me)) {
+                    watch.note_off(id, at_ms);
+                    deeds.push(Deed::Off(me));
+                }
+                for (id, HeaterMessage { notice, weight, key, .. }) in duties.tell {
+                    assert!(weight != Weight::Mail || self.mailed_keys.insert(key), "it would be held back");
+                    watch.note_told(id, at_ms, notice);
+                    deeds.push(if weight == Weight::Mail { Mailed(me, notice) } else { Noted(me, notice) });
+                }
+            }
+        }
+        deeds
+    }
+
+    fn warnings(&self) -> Vec<String> {
+        self.watches[&3].warnings(&self.state, 3)
+    }
+}
+
+#[test]
+fn each_silence_brings_one_off_and_one_mail_and_a_restart_brings_none() {
+    let mut home = Watchers::with_plug("plug.lan");
+    assert_eq!(home.run(6, &[2, 3]), []);
+    assert_eq!(home.run(60, &ALL), []);
+    for _ in 0..2 {
+        assert_eq!(home.run(10, &[2, 3]), [Deed::Off(2)]);
+        assert_eq!(home.run(3600, &[2, 3]), [Mailed(2, SentOff)]);
+        home.watches.insert(2, HeaterWatch::default());
+        assert_eq!(home.run(3600, &[2, 3]), [], "the other one remembers");
+        assert_eq!(
+            home.warnings(),
+            [
+                "salon is silent, so its room has no frost protection. Another radiator has sent `off` to its heater"
+            ]
+        );
+        assert_eq!(home.run(60, &ALL), [Noted(2, Back)]);
+        assert_eq!(home.warnings(), Vec::<String>::new());
+    }
+}
+
+#[test]
+fn the_last_radiator_does_it_alone_also_if_it_has_just_started() {
+    let mut home = Watchers::with_plug("plug.lan");
+    home.watches.insert(3, HeaterWatch::default());
+    assert_eq!(home.run(3600, &[3]), [Deed::Off(3), Mailed(3, SentOff)]);
+}
+
+#[test]
+fn off_is_tried_by_all_until_it_has_succeeded() {
+    let mut home = Watchers::with_plug("plug.lan");
+    home.reach_the_plug.clear();
+    assert_eq!(home.run(3600, &[2, 3]), [Mailed(2, MayBeOn)]);
+    assert!(home.warnings()[0].contains("may still be on, because no `off` has reached the plug"));
+    home.reach_the_plug = vec![3];
+    assert_eq!(home.run(3600, &[2, 3]), [Deed::Off(3), Noted(2, SentOff)]);
+}
+
+#[test]
+fn a_radiator_that_any_other_hears_is_not_silent() {
+    let mut home = Watchers::with_plug("plug.lan");
+    home.cut = vec![(1, 2)];
+    assert_eq!(home.run(3600, &ALL), []);
+}
+
+#[test]
+fn an_off_from_before_the_radiator_was_last_heard_does_not_count() {
+    let mut home = Watchers::with_plug("plug.lan");
+    home.cut = vec![(1, 3), (2, 3)];
+    assert_eq!(home.run(20, &ALL), [Deed::Off(3)]);
+    home.cut.clear();
+    assert_eq!(home.run(20, &[2, 3]), [Deed::Off(2)]);
+}
+
+#[test]
+fn a_radiator_that_has_slept_does_not_take_that_for_silence() {
+    let mut home = Watchers::with_plug("plug.lan");
+    assert_eq!(home.run(3600, &[1, 3]), []);
+    assert_eq!(home.run(4, &[2]), []);
+}
+
+#[test]
+fn a_switch_on_the_radiator_itself_is_not_used_elsewhere() {
+    for mut home in [Watchers::with_plug("localhost:8080"), Watchers::of(with_element(salon(), 1000.0))] {
+        assert_eq!(home.run(3600, &[2, 3]), [Mailed(2, MayBeOn)]);
+        assert!(home.warnings()[0].contains("only salon can switch it"));
+    }
+}
+
+#[test]
+fn a_room_that_filler_heats_is_told_of_later_and_one_that_nothing_heats_never() {
+    let mut home = Watchers::of(salon());
+    assert_eq!(home.run(300, &[2, 3]), []);
+    assert_eq!(home.run(3600, &[2, 3]), [Mailed(2, Cold)]);
+    home.state.declared.as_mut().unwrap().spec.heating.filler.clear();
+    assert!(HeaterWatch::to_ask(&home.state, 2).is_empty() && home.warnings().is_empty());
+}
+
+#[test]
+fn a_power_cut_that_was_announced_brings_an_off_but_no_mail() {
+    let mut home = Watchers::with_plug("plug.lan");
+    home.state.members.get_mut(&1).unwrap().off = Some(Off { until_ms: None, power_off: true });
+    assert_eq!(home.run(3600, &[2, 3]), [Deed::Off(2), Noted(2, SentOff)]);
+    assert_eq!(home.warnings(), Vec::<String>::new());
+}

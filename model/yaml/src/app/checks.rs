@@ -1,0 +1,59 @@
+//! Checks across apps: UDP ports, the home's own ports, and the size of all together.
+
+use crate::diagnostics::{Findings, Place};
+use crate::service::Draft;
+use std::collections::{BTreeMap, BTreeSet};
+use thermidor_model::ServiceName;
+use thermidor_model::apply::VOLUME_PORT_FIRST;
+use thermidor_model::spec::units::size_text;
+
+/// The ports of the home's own traffic and of its tunnels.
+const OWN_PORTS: [u16; 2] = [7470, 7471];
+
+/// Most bytes of all apps as they are stored: every `apply` sends them through the home's log.
+const STORED_MAX_BYTES: usize = 4 << 20;
+
+/// `volumes` is how many the home has. TCP ports that are published twice are found with those of services.
+pub(crate) fn check(services: &BTreeMap<ServiceName, Draft>, volumes: usize, findings: &mut Findings) {
+    let mut udp: BTreeMap<u16, (&ServiceName, Place)> = BTreeMap::new();
+    let mut sizes: Vec<(usize, &ServiceName, Place)> = Vec::new();
+    for (name, draft) in services {
+        let Some(app) = &draft.spec.app else { continue };
+        for (port, place) in draft.ports.iter().map(|(port, place)| (port.published, *place)) {
+            let is_of_volume = port.checked_sub(VOLUME_PORT_FIRST).is_some_and(|n| usize::from(n) < volumes);
+            if OWN_PORTS.contains(&port) || is_of_volume {
+                findings
+                    .error(place, format!("port {port} of {name} is one that Thermidor itself needs"))
+                    .help(format!("give `apps.{name}` another with `ports: {{ {port}: OTHER }}`"));
+            }
+        }
+        let mut reported = BTreeSet::new();
+        for port in app.ports().filter(|(_, port)| port.udp).map(|(_, port)| port.published) {
+            let Some((other, first)) = udp.insert(port, (name, draft.place)) else { continue };
+            if !reported.insert(other) {
+                continue;
+            }
+            if other == name {
+                findings.error(draft.place, format!("UDP port {port} is published twice by {name}"));
+            } else {
+                findings
+                    .error(draft.place, format!("UDP port {port} is published by {other} and by {name}"))
+                    .also(first, format!("{other} is here"))
+                    .help(format!(
+                        "all share the home's address: give one of them `ports: {{ {port}/udp: OTHER }}`, or `none`"
+                    ));
+            }
+        }
+        sizes.push((serde_json::to_vec(app).map_or(usize::MAX, |json| json.len()), name, draft.place));
+    }
+    let all_bytes = sizes.iter().fold(0usize, |sum, (bytes, ..)| sum.saturating_add(*bytes));
+    if let Some((_, name, place)) = sizes.into_iter().max().filter(|_| all_bytes > STORED_MAX_BYTES) {
+        let (all, most) = (size_text(all_bytes as u64), size_text(STORED_MAX_BYTES as u64));
+        findings
+            .error(
+                place,
+                format!("the apps' settings have {all}, at most {most} are possible; {name} has the most"),
+            )
+            .help("mount long texts as files instead of `content:` or variables");
+    }
+}

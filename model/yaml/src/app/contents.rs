@@ -1,0 +1,170 @@
+//! Where each mount of an app lies: on the radiator, or at which place in the app's volume.
+
+use super::entry::{AppEntry, SOCKET_CONSENT};
+use super::mounts::{DraftSource, MountDraft};
+use super::part::PartDraft;
+use super::project::{ComposeProject, MachinePath};
+use super::variables::with_example;
+use crate::diagnostics::Findings;
+use std::collections::BTreeMap;
+use thermidor_model::spec::app_paths::{below, clean, overlap, resolve};
+use thermidor_model::spec::system_paths::{PathKind, has_engine_socket, kind_of};
+use thermidor_model::spec::{Arrival, Content, MountSource, Origin, PartMount, PartName};
+
+/// Sets the mounts of all parts, and returns the contents of the volume.
+pub(super) fn place(
+    drafts: &mut BTreeMap<PartName, PartDraft>,
+    entry: &AppEntry,
+    project: &ComposeProject<'_>,
+    findings: &mut Findings,
+) -> BTreeMap<String, Content> {
+    let mut mounts: Vec<(PartName, MountDraft)> = Vec::new();
+    for (name, draft) in drafts.iter_mut() {
+        mounts.extend(std::mem::take(&mut draft.mounts).into_iter().map(|mount| (name.clone(), mount)));
+    }
+    settle_those_of_the_radiator(&mut mounts, entry, project, findings);
+    let data: Vec<(String, String)> = mounts
+        .iter()
+        .filter_map(|(_, mount)| path_of(mount))
+        .map(|path| (path.whole.clone(), path.at.clone()))
+        .collect();
+
+    let mut contents: BTreeMap<String, Content> = BTreeMap::new();
+    let mut add = |at: &str, origin: Origin| {
+        let arrival = if matches!(origin, Origin::Text(_)) { Arrival::File } else { Arrival::Empty };
+        contents.entry(at.to_string()).or_insert(Content { origin, read_only: true, arrival });
+    };
+    let (mut written, mut configs): (Vec<String>, Vec<String>) = (Vec::new(), Vec::new());
+    for (name, MountDraft { source, target, read_only, place }) in mounts {
+        let source = match source {
+            DraftSource::Settled(source) => source,
+            DraftSource::Stored { at, origin, seed, subpath: None } => {
+                add(&at, origin);
+                MountSource::Volume { at, seed }
+            }
+            DraftSource::Stored { at, origin, seed, subpath: Some(subpath) } => {
+                add(&at, origin);
+                let at = format!("{at}/{subpath}");
+                add(&at, Origin::Nothing);
+                MountSource::Volume { at, seed }
+            }
+            DraftSource::Path { path, seed, propagation, is_config } => {
+                if propagation.is_some() {
+                    let sentence =
+                        "mounts below % are not passed on: name it under the app's `host:` for that";
+                    findings.sum_up(place, sentence, path.origin.as_str());
+                }
+                let at = place_in_volume(&path, &data);
+                add(&at, Origin::Path(path.origin));
+                configs.extend(is_config.then(|| at.clone()));
+                MountSource::Volume { at, seed }
+            }
+        };
+        match &source {
+            MountSource::Volume { at, .. } if !read_only => written.push(at.clone()),
+            MountSource::EngineSocket if !entry.may_use_socket => {
+                findings.error(place, format!("`services.{name}` asks for Docker's socket")).help(format!(
+                    "that makes it root on every radiator on which it runs; to allow it write `docker_socket: \
+                     {SOCKET_CONSENT}` at the app in home.yaml"
+                ));
+            }
+            MountSource::Host { path, .. } if !entry.may_use_socket && has_engine_socket(path) => {
+                let sentence = "Docker's socket lies in %, so the app is root on every radiator on which it runs, also \
+                                with `:ro`; mount less, or agree with the app's `docker_socket:`";
+                findings.sum_up(place, sentence, path.as_str());
+            }
+            _ => {}
+        }
+        if let Some(draft) = drafts.get_mut(&name) {
+            draft.spec.mounts.push(PartMount { source, path: target, read_only });
+        }
+    }
+    for (at, content) in &mut contents {
+        content.read_only = !written.iter().any(|other| overlap(at, other));
+        if configs.contains(at) {
+            content.arrival = Arrival::File;
+        }
+    }
+    contents
+}
+
+fn path_of(mount: &MountDraft) -> Option<&MachinePath> {
+    match &mount.source {
+        DraftSource::Path { path, .. } => Some(path),
+        _ => None,
+    }
+}
+
+/// The place of the outermost of the app's paths that contains this one, and the rest. `data` has each path's absolute
+/// form and its own place.
+fn place_in_volume(path: &MachinePath, data: &[(String, String)]) -> String {
+    let around = data.iter().filter_map(|(outer, at)| Some((outer.len(), at, below(outer, &path.whole)?)));
+    around.min().map_or_else(|| path.at.clone(), |(_, at, rest)| clean(&format!("{at}/{rest}")))
+}
+
+/// Settles the paths of the system, and those that `host:` names.
+fn settle_those_of_the_radiator(
+    mounts: &mut [(PartName, MountDraft)],
+    entry: &AppEntry,
+    project: &ComposeProject<'_>,
+    findings: &mut Findings,
+) {
+    let kind = |path: &MachinePath| if path.is_absolute { kind_of(&path.origin) } else { PathKind::Data };
+    let written: Vec<String> = mounts
+        .iter()
+        .filter_map(|(_, mount)| path_of(mount).filter(|_| !mount.read_only))
+        .filter(|path| kind(path) == PathKind::DataIfWritten)
+        .map(|path| path.origin.clone())
+        .collect();
+    let mut kept: Vec<String> = Vec::new();
+    for (given, place) in &entry.host {
+        let whole = project.whole(&resolve(&project.own.folder, given));
+        let mut paths = mounts.iter().filter_map(|(_, mount)| path_of(mount));
+        if !paths.any(|path| below(&whole, &path.whole).is_some()) {
+            findings
+                .error(
+                    *place,
+                    format!("`apps.{}.host`: no part mounts {given}, or a path below it", entry.name),
+                )
+                .help("write it as the Compose file does, before the colon");
+        } else if !whole.starts_with('/') {
+            findings
+                .error(
+                    *place,
+                    format!("`apps.{}.host`: where {given} is on a radiator is not known", entry.name),
+                )
+                .help("write the path of the Compose file from `/` on");
+        }
+        kept.push(whole);
+    }
+    for (_, mount) in mounts {
+        let DraftSource::Path { path, propagation, .. } = &mount.source else { continue };
+        let of_radiator = MountSource::Host { path: path.whole.clone(), propagation: propagation.clone() };
+        let source = match kind(path) {
+            PathKind::EngineSocket => MountSource::EngineSocket,
+            PathKind::TimeZone => MountSource::HostIfThere(path.origin.clone()),
+            PathKind::System => of_radiator,
+            PathKind::DataIfWritten if !written.iter().any(|other| overlap(other, &path.origin)) => {
+                of_radiator
+            }
+            _ if kept.iter().any(|outer| below(outer, &path.whole).is_some()) => of_radiator,
+            PathKind::Data | PathKind::DataIfWritten => continue,
+        };
+        if let Some(name) = path.unset.first()
+            && matches!(source, MountSource::Host { .. })
+            && kind(path) != PathKind::Data
+        {
+            let help = format!(
+                "set it in the project's .env, or in the app's `environment:` in home.yaml; if that path is meant, \
+                 set `{name}=` to nothing"
+            );
+            findings
+                .error(
+                    mount.place,
+                    format!("${{{name}}} is not set, so this would mount {} of the radiator", path.origin),
+                )
+                .help(with_example(&help, project.env_example.as_deref()));
+        }
+        mount.source = DraftSource::Settled(source);
+    }
+}

@@ -1,0 +1,179 @@
+//! What an entry of `apps:` in home.yaml says about its Compose project.
+
+use super::values::{child, is_udp, placed_words, port_range};
+use super::variables::{Variables, secret_marker};
+use crate::diagnostics::{Findings, Place};
+use crate::environment::secret_name;
+use crate::fields::{Fields, boolean, items, non_empty_text, text};
+use crate::yaml_tree::{Key, Node, Value};
+use std::ops::RangeInclusive;
+use thermidor_model::spec::VolumeSpec;
+
+pub(super) const SOCKET_CONSENT: &str = "root-on-every-radiator";
+
+pub(super) struct AppEntry {
+    pub name: String,
+    pub place: Place,
+    /// `compose:`
+    pub files: Vec<(String, Place)>,
+    pub profiles: Vec<(String, Place)>,
+    /// Instead of `.env`.
+    pub env_files: Vec<(String, Place)>,
+    /// `environment:`
+    pub variables: Variables,
+    pub host: Vec<(String, Place)>,
+    /// Those of `host` with `shared: true`.
+    pub shared: Vec<String>,
+    /// Where `sync_writes: true` is.
+    pub sync_writes: Option<Place>,
+    pub may_use_socket: bool,
+    pub ports: Vec<PortChange>,
+}
+
+/// An entry of the app's `ports:`.
+pub(super) struct PortChange {
+    /// As the Compose file has them.
+    pub from: RangeInclusive<u16>,
+    /// `None`: both protocols.
+    pub udp: Option<bool>,
+    /// Where the first of them is published.
+    pub to: Option<u16>,
+    pub place: Place,
+}
+
+impl PortChange {
+    pub fn names(&self, port: u16, udp: bool) -> bool {
+        self.from.contains(&port) && self.udp.is_none_or(|only| only == udp)
+    }
+}
+
+impl AppEntry {
+    pub fn take(name: &str, files: Option<&Node>, fields: &mut Fields<'_>, findings: &mut Findings) -> Self {
+        let host = host_paths(fields, findings);
+        Self {
+            name: name.to_string(),
+            place: fields.place,
+            files: files.map_or_else(Vec::new, |node| file_list(node, &fields.at("compose"), findings)),
+            profiles: placed_words(fields, "profiles", findings),
+            env_files: placed_words(fields, "env_file", findings),
+            variables: variables(fields, findings),
+            shared: host.iter().filter(|given| given.is_shared).map(|given| given.path.clone()).collect(),
+            host: host.into_iter().map(|given| (given.path, given.place)).collect(),
+            sync_writes: place_if_true(fields, "sync_writes", findings),
+            may_use_socket: may_use_socket(fields, findings),
+            ports: port_changes(fields, findings),
+        }
+    }
+
+    /// `sync_writes` is an option of a mount, and a folder has no file system of its own.
+    pub fn refuse_sync_writes_to_a_folder(&self, volume: Option<&VolumeSpec>, findings: &mut Findings) {
+        if let Some(place) =
+            self.sync_writes.filter(|_| volume.is_some_and(|volume| volume.driver.is_folder()))
+        {
+            findings
+                .error(place, format!("`apps.{}` has both `sync_writes` and `replication: none`", self.name))
+                .help("keep one of them; for a volume on a single radiator write `replicas: 1`");
+        }
+    }
+}
+
+/// An entry of the app's `host:`.
+struct HostEntry {
+    path: String,
+    place: Place,
+    is_shared: bool,
+}
+
+/// Each entry is a path, or `{ path: PATH, shared: true }`.
+fn host_paths(fields: &mut Fields<'_>, findings: &mut Findings) -> Vec<HostEntry> {
+    let at = fields.at("host");
+    let given = fields.take("host").map(|node| items(node, &at, findings)).unwrap_or_default();
+    let read = |item: &Node| {
+        if !matches!(item.value, Value::Map(_)) {
+            let path = text(item, &at, findings).filter(|path| !path.is_empty())?;
+            return Some(HostEntry { path: path.to_owned(), place: item.place, is_shared: false });
+        }
+        let mut long = Fields::of(item, item.place, &at, findings)?;
+        let path = long.need("path", "/mnt/nas", findings);
+        let is_shared = place_if_true(&mut long, "shared", findings).is_some();
+        long.finish(&["path", "shared"], findings);
+        let node = path?;
+        let path = non_empty_text(node, &format!("{at}.path"), findings)?;
+        Some(HostEntry { path: path.to_owned(), place: node.place, is_shared })
+    };
+    given.iter().filter_map(read).collect()
+}
+
+fn place_if_true(fields: &mut Fields<'_>, key: &str, findings: &mut Findings) -> Option<Place> {
+    let node = fields.take(key)?;
+    boolean(node, &fields.at(key), findings)?.then_some(node.place)
+}
+
+fn file_list(node: &Node, path: &str, findings: &mut Findings) -> Vec<(String, Place)> {
+    if matches!(&node.value, Value::List(list) if list.is_empty()) {
+        findings.error(node.place, format!("`{path}` names no file"));
+    }
+    items(node, path, findings)
+        .iter()
+        .filter_map(|item| Some((non_empty_text(item, path, findings)?.to_string(), item.place)))
+        .collect()
+}
+
+fn variables(fields: &mut Fields<'_>, findings: &mut Findings) -> Variables {
+    let mut given = child(fields, "environment", findings);
+    let mut variables = Variables::new();
+    for (key, node) in given.take_all() {
+        let Some(value) = text(node, &given.at(&key.text), findings) else { continue };
+        let value = match value.starts_with("secret:") {
+            true => secret_name(value, node.place, findings).map(|name| secret_marker(&name)),
+            false => Some(value.to_string()),
+        };
+        variables.extend(value.map(|value| (key.text.clone(), value)));
+    }
+    variables
+}
+
+fn may_use_socket(fields: &mut Fields<'_>, findings: &mut Findings) -> bool {
+    let Some(node) = fields.take("docker_socket") else { return false };
+    let path = fields.at("docker_socket");
+    if text(node, &path, findings).is_some_and(|given| given != SOCKET_CONSENT) {
+        findings
+            .error(node.place, format!("`{path}` must be `{SOCKET_CONSENT}`"))
+            .help("whoever commands Docker is root on the machine; leave the key out to refuse that");
+    }
+    true
+}
+
+fn port_changes(fields: &mut Fields<'_>, findings: &mut Findings) -> Vec<PortChange> {
+    let path = fields.at("ports");
+    let Some((key, node)) = fields.take_entry("ports") else { return Vec::new() };
+    if !matches!(node.value, Value::Map(_)) {
+        findings.error(key.place, format!("`{path}` must be a mapping, not {}", node.value.kind())).help(
+            "it changes the ports of the Compose file: if that has `8080:80`, `ports: { 8080: 8082 }` publishes it at 8082",
+        );
+        return Vec::new();
+    }
+    let all =
+        Fields::of(node, key.place, &path, findings).map_or_else(Vec::new, |mut ports| ports.take_all());
+    all.into_iter().filter_map(|(key, node)| port_change(key, node, &path, findings)).collect()
+}
+
+fn port_change(key: &Key, node: &Node, path: &str, findings: &mut Findings) -> Option<PortChange> {
+    let given = text(node, path, findings)?;
+    let read = || {
+        let (from, udp) = match key.text.split_once('/') {
+            Some((from, protocol)) => (port_range(from)?, Some(is_udp(protocol)?)),
+            None => (port_range(&key.text)?, None),
+        };
+        let fits = |first: &u16| *first > 0 && first.checked_add(from.end() - from.start()).is_some();
+        let to = if given == "none" { None } else { Some(given.parse::<u16>().ok().filter(fits)?) };
+        Some(PortChange { from, udp, to, place: key.place })
+    };
+    let change = read();
+    if change.is_none() {
+        findings
+            .error(key.place, format!("`{path}`: `{}: {given}` is not a change of a port", key.text))
+            .help("write the file's port and the home's, as in `{ 80: 8081, 443: none, 53/udp: 5300 }`");
+    }
+    change
+}

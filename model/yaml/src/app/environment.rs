@@ -1,0 +1,146 @@
+//! `environment:` and `env_file:` of a part, and the other keys that have names with values.
+
+use super::merge::list_to_map;
+use super::project::ComposeProject;
+use super::tree::{as_text, entries};
+use super::values::{close, needed_word, parsed, yes_or_no};
+use super::variables::{Variables, env_value, has_nul, read_env_text, without_secret};
+use crate::diagnostics::{Findings, Place};
+use crate::fields::{Fields, items, text};
+use crate::yaml_tree::{Node, Value};
+use std::collections::BTreeMap;
+use thermidor_model::spec::EnvValue;
+
+/// A name, and its value if it has one.
+pub(super) struct NamedValue {
+    pub name: String,
+    pub value: Option<String>,
+    pub place: Place,
+}
+
+/// Reads a mapping, or a list of `NAME=value`.
+pub(super) fn pairs(
+    fields: &mut Fields<'_>,
+    key: &str,
+    project: &ComposeProject<'_>,
+    findings: &mut Findings,
+) -> Vec<NamedValue> {
+    let Some(mut node) = fields.take(key).cloned() else { return Vec::new() };
+    let path = fields.at(key);
+    list_to_map(&mut node, &path, findings);
+    let mut all = Vec::new();
+    for (name, given) in entries(&node) {
+        let value = match (&given.value, project.marks.respelled.get(&given.place)) {
+            (Value::Null, _) => None,
+            (_, Some(spelled)) => {
+                if !matches!(spelled.as_str(), "true" | "false") {
+                    let sentence = "read as numbers, as in Compose: %; quotes keep a value as it is written";
+                    findings.sum_up(given.place, sentence, format!("{} is {spelled}", name.text));
+                }
+                Some(spelled.clone())
+            }
+            (_, None) => text(given, &format!("{path}.{}", name.text), findings).map(str::to_string),
+        };
+        all.push(NamedValue { name: name.text.clone(), value, place: given.place });
+    }
+    all
+}
+
+/// The same where a name alone passes that variable on, if it is set.
+fn passed_on(
+    fields: &mut Fields<'_>,
+    key: &str,
+    project: &ComposeProject<'_>,
+    findings: &mut Findings,
+) -> Vec<NamedValue> {
+    let mut all = pairs(fields, key, project, findings);
+    for pair in all.iter_mut().filter(|pair| pair.value.is_none()) {
+        let variables = &project.scope(pair.place).variables;
+        findings.variables.note_passed_on(&pair.name, variables);
+        pair.value = variables.get(&pair.name).cloned();
+    }
+    all
+}
+
+/// The same where no sealed secret may stand.
+pub(super) fn plain_pairs(
+    fields: &mut Fields<'_>,
+    key: &str,
+    project: &ComposeProject<'_>,
+    findings: &mut Findings,
+) -> BTreeMap<String, String> {
+    let all = passed_on(fields, key, project, findings).into_iter();
+    all.filter_map(|pair| Some((pair.name, without_secret(pair.value?, pair.place, findings)))).collect()
+}
+
+pub(super) fn read(
+    fields: &mut Fields<'_>,
+    project: &ComposeProject<'_>,
+    findings: &mut Findings,
+) -> BTreeMap<String, EnvValue> {
+    let declared = passed_on(fields, "environment", project, findings);
+    let path = fields.at("env_file");
+    let mut of_files = Variables::new();
+    let mut places: BTreeMap<String, Place> = BTreeMap::new();
+    for item in fields.take("env_file").map(|node| items(node, &path, findings)).unwrap_or_default() {
+        // As in Compose, a variable in a file comes from the project, else from `environment:`, else from earlier lines.
+        let mut outer: Variables =
+            declared.iter().filter_map(|pair| Some((pair.name.clone(), pair.value.clone()?))).collect();
+        outer.extend(project.scope(item.place).variables.clone());
+        let own = env_file(item, &path, &outer, &of_files, project, findings).unwrap_or_default();
+        places.extend(own.keys().map(|name| (name.clone(), item.place)));
+        of_files.extend(own);
+    }
+    let mut merged = BTreeMap::new();
+    for (name, value) in of_files.iter().filter(|(name, _)| declared.iter().all(|pair| pair.name != **name)) {
+        // Many projects hand their `.env` to a part and use it for `${NAME}` too: both must see what home.yaml gives.
+        let value = project.given.get(name).unwrap_or(value);
+        merged.insert(name.clone(), env_value(value, places[name], findings));
+    }
+    for pair in declared {
+        let Some(value) = pair.value else { continue };
+        merged.insert(pair.name, env_value(&value, pair.place, findings));
+    }
+    merged
+}
+
+fn env_file(
+    item: &Node,
+    path: &str,
+    outer: &Variables,
+    earlier: &Variables,
+    project: &ComposeProject<'_>,
+    findings: &mut Findings,
+) -> Option<Variables> {
+    let (written, is_required, is_raw) = match as_text(item) {
+        Some(written) => (written.to_string(), true, false),
+        None => {
+            let mut fields = Fields::of(item, item.place, path, findings)?;
+            let written = needed_word(&mut fields, "path", findings);
+            let is_required = yes_or_no(&mut fields, "required", findings).unwrap_or(true);
+            let raw =
+                parsed(&mut fields, "format", "`raw`", |given| (given == "raw").then_some(()), findings);
+            close(fields, "path required format", findings);
+            (written?.0, is_required, raw.is_some())
+        }
+    };
+    let file = project.path(&written, item.place);
+    if !is_required && !project.has_file(&file) {
+        findings.variables.note_missing_file(&file);
+        return None;
+    }
+    let text = project.read(&file, item.place, findings)?;
+    if !is_raw {
+        return Some(read_env_text(&file, &text, item.place, outer, earlier, findings));
+    }
+    if has_nul(&file, &text, item.place, findings) {
+        return None;
+    }
+    let lines = text.trim_start_matches('\u{feff}').lines().map(str::trim_start);
+    let variables =
+        lines.filter(|line| !line.starts_with('#')).filter_map(|line| match line.split_once('=') {
+            Some((name, value)) => Some((name.to_string(), value.to_string())),
+            None => Some((line.to_string(), outer.get(line)?.clone())),
+        });
+    Some(variables.collect())
+}

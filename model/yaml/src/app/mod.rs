@@ -1,0 +1,158 @@
+//! `apps:`: a Compose project, as its authors ship it, becomes one service with one volume.
+//!
+//! `entry` reads what home.yaml says. `load` makes one tree of the project's files, `parts` reads it.
+
+mod build;
+mod checks;
+mod command_line;
+mod contents;
+mod entry;
+mod environment;
+mod load;
+mod merge;
+mod mount_lines;
+mod mounts;
+mod networks;
+mod options;
+mod part;
+mod part_names;
+mod parts;
+mod port_lines;
+mod ports;
+pub(crate) mod project;
+mod resources;
+mod tree;
+mod values;
+mod variables;
+mod yaml;
+
+pub(super) use checks::check;
+
+use super::diagnostics::Findings;
+use super::fields::{Fields, boolean, name, unknown};
+use super::service::{Draft, SpecInputs, heat_class, read_place, refuse_reserved_name};
+use super::yaml_tree::{Key, Node, Value};
+use super::{backup, volumes};
+use entry::AppEntry;
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use thermidor_model::spec::{HeatClass, MountSpec, PortSpec, ServiceSpec, VolumeSpec};
+use thermidor_model::{ServiceName, VolumeName};
+
+/// Default size of an app's volume, bytes. An image takes only what is written to it, but `apply` refuses a size above
+/// the largest disk, which may be a card of 32 GB.
+const SIZE_DEFAULT_BYTES: u64 = 25 << 30;
+
+const KEYS: &[&str] = &[
+    "compose",
+    "profiles",
+    "env_file",
+    "environment",
+    "host",
+    "docker_socket",
+    "ports",
+    "web",
+    "size",
+    "replicas",
+    "durability",
+    "on_degraded",
+    "replication",
+    "sync_writes",
+    "heat",
+    "place",
+    "backup",
+    "lan",
+];
+
+/// What reading an app needs from the rest of home.yaml.
+pub(super) struct HomeFacts<'a> {
+    pub inputs: &'a SpecInputs<'a>,
+    pub radiators: u32,
+    /// The floating address.
+    pub ip: Option<IpAddr>,
+}
+
+/// Reads one entry of `apps:`, and adds its service and its volume.
+pub(super) fn add<'n>(
+    key: &'n Key,
+    node: &Node,
+    home: &HomeFacts<'_>,
+    services: &mut BTreeMap<ServiceName, Draft>,
+    volumes: &mut BTreeMap<VolumeName, (&'n Key, Option<VolumeSpec>)>,
+    findings: &mut Findings,
+) {
+    let Some(service) = name::<ServiceName>(&key.text, key.place, findings) else { return };
+    let Some(volume) = name::<VolumeName>(&key.text, key.place, findings) else { return };
+    refuse_reserved_name(key, findings);
+    let as_service = services.get(&service).map(|draft| ("service", draft.place));
+    if let Some((kind, place)) = as_service.or(volumes.get(&volume).map(|(key, _)| ("volume", key.place))) {
+        findings
+            .error(key.place, format!("`{service}` is the name of an app and of a {kind}"))
+            .also(place, format!("the {kind} is here"))
+            .help("an app is a service with a volume of the same name: rename one of them");
+        return;
+    }
+    if let Some((draft, spec)) = read(key, node, &volume, home, findings) {
+        services.insert(service, draft);
+        volumes.insert(volume, (key, spec));
+    }
+}
+
+fn read(
+    key: &Key,
+    node: &Node,
+    volume_name: &VolumeName,
+    home: &HomeFacts<'_>,
+    findings: &mut Findings,
+) -> Option<(Draft, Option<VolumeSpec>)> {
+    let path = format!("apps.{}", key.text);
+    let (mut fields, files) = match node.value {
+        Value::Text(_) | Value::List(_) => (Fields::empty(key.place, &path), Some(node)),
+        Value::Map(_) | Value::Null => {
+            let mut fields = Fields::of(node, key.place, &path, findings)?;
+            let files = fields.need("compose", &format!("./{}/compose.yaml", key.text), findings);
+            (fields, files)
+        }
+    };
+    let entry = AppEntry::take(&key.text, files, &mut fields, findings);
+    // An app's volume is never a shared folder.
+    for of_shared in ["driver", "path"] {
+        if let Some((key, _)) = fields.take_entry(of_shared) {
+            unknown(key, &path, KEYS, findings);
+        }
+    }
+    let volume = volumes::take_volume(key, &mut fields, SIZE_DEFAULT_BYTES, home.radiators, findings);
+    entry.refuse_sync_writes_to_a_folder(volume.as_ref(), findings);
+    let heat = fields.take("heat").and_then(|n| heat_class(n, &path, findings));
+    let (place, radiators) = fields.take("place").map(|n| read_place(n, &path, findings)).unwrap_or_default();
+    let backup = fields.take_entry("backup").and_then(|(k, n)| backup::read(k, n, &path, findings));
+    let lan = fields.take("lan").and_then(|n| boolean(n, &fields.at("lan"), findings));
+    // Keys that were not reached after an error are known all the same.
+    for known in KEYS {
+        fields.take(known);
+    }
+    fields.finish(KEYS, findings);
+
+    // An app that can't be read is still declared, so that what names it has no error too.
+    let app = parts::read(&entry, home.inputs, home.ip, findings).unwrap_or_default();
+    findings.end_sums(&key.text);
+    findings.variables.end(&key.text);
+    let tcp = app.ports.iter().filter(|(port, _)| !port.udp).map(|(port, place)| {
+        (PortSpec { published: port.published, target: port.target, proxy_protocol: false }, *place)
+    });
+    let ports: Vec<_> = tcp.collect();
+    let mount = MountSpec { volume: volume_name.clone(), path: "/".into(), read_only: false, subpath: None };
+    let spec = ServiceSpec {
+        ports: ports.iter().map(|(port, _)| *port).collect(),
+        volumes: vec![mount.clone()],
+        stop_grace_s: app.stop_grace_s,
+        heat: heat.unwrap_or(HeatClass::Steady),
+        place,
+        backup,
+        lan: Some(lan.unwrap_or(true)),
+        own_network: true,
+        app: Some(Box::new(app.spec)),
+        ..ServiceSpec::bare()
+    };
+    Some((Draft { spec, ports, mounts: vec![(mount, key.place)], radiators, place: key.place }, volume))
+}

@@ -1,0 +1,163 @@
+//! `network_mode:` and `networks:` of a part, and the top-level `networks:`.
+
+use super::part_names::PartNames;
+use super::project::ComposeProject;
+use super::values::{
+    OVERRIDE_FILE, child, children, close, external, flag, integer, no_effect, parsed, pass_over,
+    placed_word, word, words, yes_or_no,
+};
+use crate::diagnostics::{Findings, Place};
+use crate::fields::Fields;
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use thermidor_model::spec::{AppNetwork, AppSubnet, Attachment, EngineOptions, PartNetwork};
+
+const EXTERNAL: &str =
+    "these networks join only this app's parts: %; other apps are reached at the home's address";
+
+/// Adds the networks that the part joins to `networks`.
+pub(super) fn read(
+    name: &str,
+    service: &mut Fields<'_>,
+    project: &ComposeProject<'_>,
+    names: &PartNames,
+    options: &mut EngineOptions,
+    networks: &mut BTreeMap<String, AppNetwork>,
+    findings: &mut Findings,
+) -> PartNetwork {
+    let mut own_names = BTreeSet::from([name.to_string()]);
+    own_names.extend(word(service, "container_name", findings));
+    own_names.extend(options.hostname.clone());
+    let mut listed = child(service, "networks", findings);
+    let entries = listed.take_all();
+    if let Some((mode, place)) = placed_word(service, "network_mode", findings) {
+        let path = service.at("network_mode");
+        if !entries.is_empty() {
+            findings
+                .error(place, format!("`{}` has both `network_mode:` and `networks:`", service.path))
+                .also(listed.place, "`networks:` is here")
+                .help("keep one of them; `networks: !reset []` takes those of an earlier file away");
+        }
+        match mode.as_str() {
+            "host" => return PartNetwork::Host,
+            "none" => return PartNetwork::Off,
+            "bridge" | "default" => {}
+            _ if mode.starts_with("service:") || mode.starts_with("container:") => {
+                return names
+                    .sharing(&mode, place, &path, findings)
+                    .map_or(PartNetwork::Off, PartNetwork::OfPart);
+            }
+            // The name of a network in Docker.
+            other => findings.sum_up(place, EXTERNAL, other),
+        }
+    }
+
+    let mut joined = BTreeMap::new();
+    if entries.is_empty() {
+        declare("default", service.place, project, networks, findings);
+        joined
+            .insert("default".to_string(), Attachment { names: own_names.clone(), ..Attachment::default() });
+    }
+    for (key, node) in entries {
+        let network = declare(&key.text, key.place, project, networks, findings);
+        let Some(mut fields) = Fields::of(node, key.place, &listed.at(&key.text), findings) else { continue };
+        let mut attachment = attachment(&mut fields, network, findings);
+        attachment.names.extend(own_names.iter().cloned());
+        options.mac_address = word(&mut fields, "mac_address", findings).or(options.mac_address.take());
+        let others = "priority gw_priority interface_name link_local_ips driver_opts";
+        pass_over(&mut fields, others, "the engine sets up a part's interfaces", findings);
+        close(fields, "aliases ipv4_address ipv6_address mac_address", findings);
+        joined.insert(key.text.clone(), attachment);
+    }
+    PartNetwork::Joined(joined)
+}
+
+fn attachment(fields: &mut Fields<'_>, network: &AppNetwork, findings: &mut Findings) -> Attachment {
+    // The engine takes a fixed address only in a subnet that was declared.
+    for (key, is_ipv6) in [("ipv4_address", false), ("ipv6_address", true)] {
+        if !network.subnets.iter().any(|subnet| subnet.subnet.contains(':') == is_ipv6) {
+            pass_over(fields, key, "its network has no `subnet:` in this project", findings);
+        }
+    }
+    Attachment {
+        names: words(fields, "aliases", findings).into_iter().collect(),
+        ipv4_address: parsed(fields, "ipv4_address", "an address", |a| a.parse::<Ipv4Addr>().ok(), findings),
+        ipv6_address: parsed(fields, "ipv6_address", "an address", |a| a.parse::<Ipv6Addr>().ok(), findings),
+    }
+}
+
+fn declare<'n>(
+    name: &str,
+    place: Place,
+    project: &ComposeProject<'_>,
+    networks: &'n mut BTreeMap<String, AppNetwork>,
+    findings: &mut Findings,
+) -> &'n AppNetwork {
+    networks.entry(name.to_string()).or_insert_with(|| {
+        if name == "default" && project.declared("networks").iter().all(|(key, _)| *key != name) {
+            return AppNetwork::default();
+        }
+        let fields = project.definition("networks", name, place, findings);
+        fields.map(|fields| network(name, fields, findings)).unwrap_or_default()
+    })
+}
+
+fn network(name: &str, mut fields: Fields<'_>, findings: &mut Findings) -> AppNetwork {
+    let (is_external, in_docker) = external(&mut fields, findings);
+    let driver = placed_word(&mut fields, "driver", findings);
+    let of_host = (is_external && in_docker.as_deref().unwrap_or(name) == "host").then(|| "host".to_string());
+    match driver.or(of_host.map(|host| (host, fields.place))) {
+        Some((driver, place)) if !matches!(driver.as_str(), "bridge" | "overlay" | "default") => {
+            findings.error(place, format!("`{}`: a network of the kind `{driver}` is refused", fields.path)).help(
+                format!(
+                    "an app is reached by its `ports:` at the home's address, which moves with it: write `{name}: \
+                     !override {{}}` under `networks:` {OVERRIDE_FILE}; or give the service `network_mode: host`"
+                ),
+            );
+        }
+        _ if is_external => findings.sum_up(fields.place, EXTERNAL, name),
+        _ => {}
+    }
+    let mut driver_options = child(&mut fields, "driver_opts", findings);
+    let mut ipam = child(&mut fields, "ipam", findings);
+    let mut subnets = Vec::new();
+    for config in children(&mut ipam, "config", findings) {
+        subnets.extend(subnet(config, findings));
+    }
+    let network = AppNetwork {
+        internal: flag(&mut fields, "internal", findings),
+        ipv6: flag(&mut fields, "enable_ipv6", findings),
+        subnets,
+        mtu: integer(&mut driver_options, "com.docker.network.driver.mtu", findings),
+    };
+    let why = "Thermidor sets up an app's networks";
+    for (key, _) in driver_options.take_all() {
+        no_effect(key.place, &key.text, why, findings);
+    }
+    if yes_or_no(&mut fields, "enable_ipv4", findings) == Some(false) {
+        no_effect(fields.place, "enable_ipv4", why, findings);
+    }
+    if word(&mut ipam, "driver", findings).is_some_and(|driver| driver != "default") {
+        no_effect(ipam.place, "ipam.driver", why, findings);
+    }
+    pass_over(&mut ipam, "options", why, findings);
+    pass_over(&mut fields, "attachable labels", why, findings);
+    close(ipam, "driver config", findings);
+    close(fields, "name driver driver_opts ipam external internal enable_ipv6", findings);
+    network
+}
+
+fn subnet(mut fields: Fields<'_>, findings: &mut Findings) -> Option<AppSubnet> {
+    let range = |given: &str| {
+        let (ip, prefix) = given.split_once('/')?;
+        let bits = if ip.parse::<IpAddr>().ok()?.is_ipv4() { 32 } else { 128 };
+        (prefix.parse::<u8>().ok()? <= bits).then(|| given.to_string())
+    };
+    let address = |given: &str| given.parse::<IpAddr>().ok().map(|_| given.to_string());
+    let subnet = parsed(&mut fields, "subnet", "a range such as `172.28.0.0/16`", range, findings);
+    let ip_range = parsed(&mut fields, "ip_range", "a range such as `172.28.5.0/24`", range, findings);
+    let gateway = parsed(&mut fields, "gateway", "an address", address, findings);
+    pass_over(&mut fields, "aux_addresses", "nothing else is on an app's network", findings);
+    close(fields, "subnet ip_range gateway", findings);
+    Some(AppSubnet { subnet: subnet?, gateway, ip_range })
+}

@@ -1,0 +1,189 @@
+//! The keys of a part that are handed to the engine as they are.
+
+use super::environment::pairs;
+use super::project::ComposeProject;
+use super::tree::as_text;
+use super::values::{child, close, flag, integer, needed_word, placed_words, whole_number, word, words};
+use super::variables::Variables;
+use crate::diagnostics::Findings;
+use crate::fields::{Fields, items};
+use crate::yaml_tree::Node;
+use std::collections::BTreeMap;
+use thermidor_model::spec::app_paths::clean;
+use thermidor_model::spec::{DeviceMapping, DeviceRequestSpec, EngineOptions};
+
+pub(super) fn read(
+    fields: &mut Fields<'_>,
+    project: &ComposeProject<'_>,
+    findings: &mut Findings,
+) -> EngineOptions {
+    let mut options = EngineOptions {
+        user: word(fields, "user", findings),
+        working_dir: word(fields, "working_dir", findings),
+        hostname: word(fields, "hostname", findings),
+        domainname: word(fields, "domainname", findings),
+        init: flag(fields, "init", findings),
+        tty: flag(fields, "tty", findings),
+        stdin_open: flag(fields, "stdin_open", findings),
+        read_only: flag(fields, "read_only", findings),
+        privileged: flag(fields, "privileged", findings),
+        stop_signal: word(fields, "stop_signal", findings),
+        platform: word(fields, "platform", findings),
+        runtime: word(fields, "runtime", findings),
+        mac_address: word(fields, "mac_address", findings),
+        labels: labels(fields, project, findings),
+        cap_add: words(fields, "cap_add", findings),
+        cap_drop: words(fields, "cap_drop", findings),
+        security_opt: security_options(fields, project, findings),
+        group_add: words(fields, "group_add", findings),
+        device_cgroup_rules: words(fields, "device_cgroup_rules", findings),
+        sysctls: texts(fields, "sysctls", project, findings),
+        ulimits: ulimits(fields, findings),
+        tmpfs: words(fields, "tmpfs", findings)
+            .iter()
+            .map(|line| line.split_once(':').unwrap_or((line.as_str(), "")))
+            .map(|(path, options)| (clean(path), options.to_string()))
+            .collect(),
+        extra_hosts: extra_hosts(fields, findings),
+        dns: words(fields, "dns", findings),
+        dns_search: words(fields, "dns_search", findings),
+        dns_opt: words(fields, "dns_opt", findings),
+        uts: word(fields, "uts", findings),
+        userns_mode: word(fields, "userns_mode", findings),
+        cgroup: word(fields, "cgroup", findings),
+        ..EngineOptions::default()
+    };
+    let path = fields.at("devices");
+    for item in fields.take("devices").map(|node| items(node, &path, findings)).unwrap_or_default() {
+        let Some(device) = device(item, &path, findings) else { continue };
+        if device.host.starts_with('/') {
+            options.devices.retain(|earlier| earlier.path != device.path);
+            options.devices.push(device);
+        } else if device.host.contains('=') {
+            // A name of the Container Device Interface: `nvidia.com/gpu=all`.
+            let (driver, device_ids) = (Some("cdi".to_string()), vec![device.host]);
+            options.device_requests.push(DeviceRequestSpec { driver, device_ids, ..Default::default() });
+        } else {
+            findings
+                .error(item.place, format!("`{path}`: `{}` is not a device", device.host))
+                .help("write its path on the radiator, as in `/dev/ttyUSB0:/dev/ttyUSB0`");
+        }
+    }
+    options
+}
+
+fn texts(
+    fields: &mut Fields<'_>,
+    key: &str,
+    project: &ComposeProject<'_>,
+    findings: &mut Findings,
+) -> BTreeMap<String, String> {
+    let all = pairs(fields, key, project, findings).into_iter();
+    all.map(|pair| (pair.name, pair.value.unwrap_or_default())).collect()
+}
+
+fn labels(
+    fields: &mut Fields<'_>,
+    project: &ComposeProject<'_>,
+    findings: &mut Findings,
+) -> BTreeMap<String, String> {
+    let files = placed_words(fields, "label_file", findings);
+    let files: Vec<_> = files.iter().map(|(file, place)| (project.path(file, *place), *place)).collect();
+    let mut labels = project.read_env_files(&files, &Variables::new(), findings);
+    labels.extend(texts(fields, "labels", project, findings));
+    labels
+}
+
+/// The engine takes the content of a seccomp profile, not its path.
+fn security_options(
+    fields: &mut Fields<'_>,
+    project: &ComposeProject<'_>,
+    findings: &mut Findings,
+) -> Vec<String> {
+    let mut options = Vec::new();
+    for (option, place) in placed_words(fields, "security_opt", findings) {
+        let file = match option.split_once(['=', ':']) {
+            Some(("seccomp", file)) if !matches!(file, "unconfined" | "builtin") => project.path(file, place),
+            _ => {
+                options.push(option);
+                continue;
+            }
+        };
+        let Some(text) = project.read(&file, place, findings) else { continue };
+        match serde_json::from_str::<serde_json::Value>(text.trim_start_matches('\u{feff}')) {
+            Ok(profile) => options.push(format!("seccomp={profile}")),
+            Err(why) => {
+                findings.error(place, format!("{file} is not a seccomp profile: {why}"));
+            }
+        }
+    }
+    options
+}
+
+fn ulimits(service: &mut Fields<'_>, findings: &mut Findings) -> BTreeMap<String, (i64, i64)> {
+    let mut all = child(service, "ulimits", findings);
+    let mut limits = BTreeMap::new();
+    for (key, node) in all.take_all() {
+        let path = all.at(&key.text);
+        let limit = match as_text(node) {
+            Some(both) => whole_number(both.trim()).map(|both| (both, both)),
+            None => {
+                let Some(mut fields) = Fields::of(node, key.place, &path, findings) else { continue };
+                let soft = integer::<i64>(&mut fields, "soft", findings);
+                let hard = integer::<i64>(&mut fields, "hard", findings);
+                close(fields, "soft hard", findings);
+                soft.zip(hard)
+            }
+        };
+        if let Some(limit) = limit {
+            limits.insert(key.text.clone(), limit);
+        } else {
+            findings.error(key.place, format!("`{path}` must be a whole number, or `soft:` and `hard:`"));
+        }
+    }
+    limits
+}
+
+fn extra_hosts(fields: &mut Fields<'_>, findings: &mut Findings) -> Vec<String> {
+    let mut hosts = Vec::new();
+    for (line, place) in placed_words(fields, "extra_hosts", findings) {
+        let pair = line.split_once('=').or(line.split_once(':'));
+        let Some((name, addresses)) =
+            pair.filter(|(name, addresses)| !name.is_empty() && !addresses.is_empty())
+        else {
+            findings
+                .error(
+                    place,
+                    format!("`{}`: `{line}` is not a name with an address", fields.at("extra_hosts")),
+                )
+                .help("write `nas.lan=192.168.1.5`");
+            continue;
+        };
+        for address in addresses.split(',') {
+            hosts.push(format!("{name}:{}", address.trim().trim_matches(['[', ']'])));
+        }
+    }
+    hosts
+}
+
+fn device(item: &Node, path: &str, findings: &mut Findings) -> Option<DeviceMapping> {
+    let (host, inside, permissions) = match as_text(item) {
+        Some(line) => {
+            let mut pieces = line.splitn(3, ':').map(str::to_string);
+            match (pieces.next()?, pieces.next(), pieces.next()) {
+                (host, Some(second), None) if !second.starts_with('/') => (host, None, Some(second)),
+                all => all,
+            }
+        }
+        None => {
+            let mut fields = Fields::of(item, item.place, path, findings)?;
+            let host = needed_word(&mut fields, "source", findings);
+            let inside = word(&mut fields, "target", findings);
+            let permissions = word(&mut fields, "permissions", findings);
+            close(fields, "source target permissions", findings);
+            (host?.0, inside, permissions)
+        }
+    };
+    let permissions = permissions.filter(|given| !given.is_empty()).unwrap_or_else(|| "rwm".into());
+    Some(DeviceMapping { path: inside.unwrap_or_else(|| host.clone()), host, permissions })
+}

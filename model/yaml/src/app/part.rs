@@ -1,0 +1,290 @@
+//! One service of a Compose file. Every key is read, has no effect for a reason that is said, or is refused.
+
+use super::command_line::command;
+use super::environment::{self, plain_pairs};
+use super::mounts::{self, MountDraft};
+use super::part_names::PartNames;
+use super::project::ComposeProject;
+use super::values::{
+    OVERRIDE_FILE, child, children, close, duration, flag, integer, no_effect, parsed, pass_over,
+    placed_word, placed_words, refuse, word, yes_or_no,
+};
+use super::{build, networks, options, port_lines, resources};
+use crate::diagnostics::{Findings, Place};
+use crate::fields::Fields;
+use crate::service::{STOP_MAX_MS, argv};
+use crate::yaml_tree::{Key, Node, Value};
+use std::collections::BTreeMap;
+use thermidor_model::spec::{
+    AppNetwork, Condition, Dependency, HealthSpec, Hook, PartName, PartNetwork, PartSpec, Restart,
+};
+
+pub(super) const RUN_IT_ITSELF: &str =
+    "that needs a plugin of Docker's: run it as a service with an `image:`";
+
+/// For suggestions.
+const KEYS: &str = "build cap_add cap_drop cgroup command configs container_name cpu_shares cpus cpuset depends_on \
+    deploy device_cgroup_rules devices dns dns_opt dns_search domainname entrypoint env_file environment expose extends \
+    extra_hosts gpus group_add healthcheck hostname image init ipc label_file labels links logging mac_address mem_limit \
+    mem_reservation mem_swappiness memswap_limit network_mode networks oom_kill_disable oom_score_adj pid pids_limit \
+    platform ports post_start pre_stop privileged profiles pull_policy read_only restart runtime scale secrets \
+    security_opt shm_size stdin_open stop_grace_period stop_signal sysctls tmpfs tty ulimits user userns_mode uts volumes \
+    volumes_from working_dir";
+
+const WITHOUT_EFFECT: &[(&str, &str)] = &[
+    ("logging attach", "logs are kept bounded and shown by `thermidor logs`"),
+    ("develop", "that is for development"),
+    ("annotations", "they are not passed on"),
+    ("external_links", "other apps are reached at the home's address"),
+    ("cgroup_parent", "an app's control group is how its lease is enforced"),
+    ("blkio_config", "disk bandwidth is not shared out"),
+    ("storage_opt", "the app's `size:` limits its data"),
+    ("cpu_rt_period cpu_rt_runtime", "no part is scheduled in real time"),
+    ("cpu_count cpu_percent credential_spec isolation", "that is for Windows"),
+];
+
+/// Compose's default of `stop_grace_period`.
+const STOP_DEFAULT_MS: u64 = 10_000;
+
+/// A part, and what of it is settled only once all parts are read.
+pub(super) struct PartDraft {
+    pub spec: PartSpec,
+    pub place: Place,
+    /// The name that Compose would give the image that it builds.
+    pub built_as: Option<String>,
+    pub ports: Vec<port_lines::FilePort>,
+    pub mounts: Vec<MountDraft>,
+    /// Each with whether it is read-only.
+    pub volumes_from: Vec<(PartName, bool)>,
+    /// Other parts, each with a further name.
+    pub links: Vec<(PartName, String)>,
+}
+
+/// Adds the networks that it joins to `networks`.
+pub(super) fn read(
+    key: &Key,
+    node: &Node,
+    project: &ComposeProject<'_>,
+    names: &PartNames,
+    networks: &mut BTreeMap<String, AppNetwork>,
+    findings: &mut Findings,
+) -> Option<PartDraft> {
+    let mut fields = Fields::of(node, key.place, &format!("services.{}", key.text), findings)?;
+    let mut spec = PartSpec {
+        command: command(&mut fields, "command", findings),
+        entrypoint: command(&mut fields, "entrypoint", findings),
+        environment: environment::read(&mut fields, project, findings),
+        inner_ports: port_lines::exposed(&mut fields, findings),
+        healthcheck: health(&mut fields, findings),
+        depends_on: dependencies(&mut fields, names, findings),
+        stop_grace_s: stop_grace_s(&mut fields, findings),
+        post_start: hooks(&mut fields, "post_start", project, findings),
+        pre_stop: hooks(&mut fields, "pre_stop", project, findings),
+        options: options::read(&mut fields, project, findings),
+        ..PartSpec::default()
+    };
+    let built_as = build::read(&key.text, &mut fields, project, &mut spec, findings);
+    deployment(&mut fields, &mut spec, findings);
+    spec.network =
+        networks::read(&key.text, &mut fields, project, names, &mut spec.options, networks, findings);
+    let mut draft = PartDraft {
+        ports: port_lines::read(&mut fields, findings),
+        mounts: mounts::read(&key.text, &mut fields, project, &mut spec.options.tmpfs, findings),
+        spec,
+        place: key.place,
+        built_as,
+        volumes_from: Vec::new(),
+        links: Vec::new(),
+    };
+    implied_dependencies(&mut fields, names, &mut draft, findings);
+    for (keys, why) in WITHOUT_EFFECT {
+        pass_over(&mut fields, keys, why, findings);
+    }
+    refuse(&mut fields, "provider models", RUN_IT_ITSELF, findings);
+    let instead = "make it a service, and wait for it with `condition: service_completed_successfully`";
+    refuse(&mut fields, "pre_start", instead, findings);
+    fields.take("profiles");
+    close(fields, KEYS, findings);
+    Some(draft)
+}
+
+fn stop_grace_s(fields: &mut Fields<'_>, findings: &mut Findings) -> u64 {
+    let place = fields.place_of("stop_grace_period").unwrap_or(fields.place);
+    let given_ms = duration(fields, "stop_grace_period", findings).unwrap_or(STOP_DEFAULT_MS);
+    if given_ms > STOP_MAX_MS {
+        findings.notice(place, "`stop_grace_period` counts as 1h, the longest that a move may wait");
+    }
+    given_ms.min(STOP_MAX_MS).div_ceil(1000)
+}
+
+fn health(service: &mut Fields<'_>, findings: &mut Findings) -> Option<HealthSpec> {
+    let (key, node) = service.take_entry("healthcheck")?;
+    let mut fields = Fields::of(node, key.place, &service.at("healthcheck"), findings)?;
+    let test = match fields.take("test") {
+        None => Vec::new(),
+        Some(Node { value: Value::Text(line), .. }) => vec!["CMD-SHELL".to_string(), line.clone()],
+        Some(node) => {
+            let test = argv(node, &fields.at("test"), findings).unwrap_or_default();
+            if test.first().is_some_and(|first| !matches!(first.as_str(), "CMD" | "CMD-SHELL" | "NONE")) {
+                findings
+                    .error(
+                        node.place,
+                        format!("`{}` must begin with CMD, CMD-SHELL or NONE", fields.at("test")),
+                    )
+                    .help("write [\"CMD\", \"program\", \"argument\"], or one line of shell");
+            }
+            test
+        }
+    };
+    let spec = HealthSpec {
+        test: if flag(&mut fields, "disable", findings) { vec!["NONE".to_string()] } else { test },
+        interval_ms: duration(&mut fields, "interval", findings).unwrap_or(0),
+        timeout_ms: duration(&mut fields, "timeout", findings).unwrap_or(0),
+        start_period_ms: duration(&mut fields, "start_period", findings).unwrap_or(0),
+        retries: integer(&mut fields, "retries", findings).unwrap_or(0),
+    };
+    pass_over(&mut fields, "start_interval", "it is not passed on", findings);
+    close(fields, "test interval timeout retries start_period start_interval disable", findings);
+    Some(spec)
+}
+
+fn hooks(
+    service: &mut Fields<'_>,
+    key: &str,
+    project: &ComposeProject<'_>,
+    findings: &mut Findings,
+) -> Vec<Hook> {
+    let mut hooks = Vec::new();
+    for mut fields in children(service, key, findings) {
+        if fields.place_of("command").is_none() {
+            findings.error(fields.place, format!("`{}` needs `command:`", fields.path));
+        }
+        hooks.push(Hook {
+            command: command(&mut fields, "command", findings).unwrap_or_default(),
+            user: word(&mut fields, "user", findings),
+            privileged: flag(&mut fields, "privileged", findings),
+            working_dir: word(&mut fields, "working_dir", findings),
+            environment: plain_pairs(&mut fields, "environment", project, findings),
+        });
+        close(fields, "command user privileged working_dir environment", findings);
+    }
+    hooks
+}
+
+/// `restart:`, `scale:`, `deploy:` and the limits, which may stand there too.
+fn deployment(fields: &mut Fields<'_>, spec: &mut PartSpec, findings: &mut Findings) {
+    let mut deploy = child(fields, "deploy", findings);
+    resources::read(fields, &mut deploy, &mut spec.options, findings);
+    one_instance(fields, "scale", findings);
+    one_instance(&mut deploy, "replicas", findings);
+    let restart =
+        parsed(fields, "restart", "no, always, on-failure or unless-stopped", restart_named, findings);
+
+    let has_policy = deploy.place_of("restart_policy").is_some();
+    let mut policy = child(&mut deploy, "restart_policy", findings);
+    let condition = parsed(&mut policy, "condition", "none, on-failure or any", restart_named, findings);
+    spec.restart = match (condition.or(restart), integer::<u32>(&mut policy, "max_attempts", findings)) {
+        (Some(Restart::OnFailure), Some(attempts @ 1..)) => Restart::OnFailureUpTo(attempts),
+        (Some(restart), _) => restart,
+        (None, _) if has_policy => Restart::Always,
+        (None, _) => Restart::default(),
+    };
+    pass_over(&mut policy, "delay window", "Thermidor has its own pauses", findings);
+    close(policy, "condition max_attempts delay window", findings);
+    let of_swarm = "mode endpoint_mode labels placement update_config rollback_config";
+    for (key, _) in of_swarm.split(' ').filter_map(|key| deploy.take_entry(key)) {
+        no_effect(key.place, &format!("deploy.{}", key.text), "that is for Swarm", findings);
+    }
+    close(deploy, "replicas resources restart_policy", findings);
+}
+
+fn restart_named(given: &str) -> Option<Restart> {
+    match given {
+        "no" | "none" | "false" => Some(Restart::No),
+        "always" | "unless-stopped" | "any" => Some(Restart::Always),
+        "on-failure" | "on-failure:0" => Some(Restart::OnFailure),
+        _ => given.strip_prefix("on-failure:")?.trim().parse().ok().map(Restart::OnFailureUpTo),
+    }
+}
+
+fn one_instance(fields: &mut Fields<'_>, key: &str, findings: &mut Findings) {
+    let place = fields.place_of(key).unwrap_or(fields.place);
+    if let Some(count @ 2..) = integer::<u32>(fields, key, findings) {
+        findings
+            .error(place, format!("`{}` is {count}, but a part is one container", fields.at(key)))
+            .help(format!("write `{key}: 1` {OVERRIDE_FILE}; further services can `extends:` this one"));
+    }
+}
+
+fn dependencies(
+    service: &mut Fields<'_>,
+    names: &PartNames,
+    findings: &mut Findings,
+) -> BTreeMap<PartName, Dependency> {
+    let mut all = child(service, "depends_on", findings);
+    let condition_named = |given: &str| match given {
+        "service_started" => Some(Condition::Started),
+        "service_healthy" => Some(Condition::Healthy),
+        "service_completed_successfully" => Some(Condition::Completed),
+        _ => None,
+    };
+    let expected = "service_started, service_healthy or service_completed_successfully";
+    let mut found = BTreeMap::new();
+    for (key, node) in all.take_all() {
+        let Some(mut fields) = Fields::of(node, key.place, &all.at(&key.text), findings) else { continue };
+        let condition = parsed(&mut fields, "condition", expected, condition_named, findings);
+        let dependency = Dependency {
+            condition: condition.unwrap_or(Condition::Started),
+            is_optional: yes_or_no(&mut fields, "required", findings) == Some(false),
+            restarts: flag(&mut fields, "restart", findings),
+        };
+        close(fields, "condition required restart", findings);
+        let is_off = names.without_instance.contains(&key.text)
+            || (dependency.is_optional && names.of_other_profiles.contains_key(&key.text));
+        if !is_off && let Some(name) = names.part(&key.text, key.place, &all.path, findings) {
+            found.insert(name, dependency);
+        }
+    }
+    found
+}
+
+/// Reads `links:`, `volumes_from:`, `pid:` and `ipc:`. The part starts after those that these name.
+fn implied_dependencies(
+    fields: &mut Fields<'_>,
+    names: &PartNames,
+    draft: &mut PartDraft,
+    findings: &mut Findings,
+) {
+    let started = |restarts: bool| Dependency { condition: Condition::Started, is_optional: false, restarts };
+    for (link, place) in placed_words(fields, "links", findings) {
+        let (name, alias) = link.split_once(':').unwrap_or((link.as_str(), link.as_str()));
+        let Some(other) = names.part(name, place, &fields.at("links"), findings) else { continue };
+        draft.spec.depends_on.entry(other.clone()).or_insert(started(true));
+        draft.links.push((other, alias.to_string()));
+    }
+    let path = fields.at("volumes_from");
+    for (line, place) in placed_words(fields, "volumes_from", findings) {
+        let name = line.trim_end_matches(":ro").trim_end_matches(":rw");
+        let other = match name.strip_prefix("container:") {
+            Some(container) => names.container(container, place, &path, findings),
+            None => names.part(name.trim_start_matches("service:"), place, &path, findings),
+        };
+        let Some(other) = other else { continue };
+        draft.spec.depends_on.entry(other.clone()).or_insert(started(false));
+        draft.volumes_from.push((other, line.ends_with(":ro")));
+    }
+    let mut shared = Vec::new();
+    if let PartNetwork::OfPart(other) = &draft.spec.network {
+        shared.push(other.clone());
+    }
+    for (key, mode) in [("pid", &mut draft.spec.options.pid), ("ipc", &mut draft.spec.options.ipc)] {
+        let Some((given, place)) = placed_word(fields, key, findings) else { continue };
+        let other = names.sharing(&given, place, &fields.at(key), findings);
+        *mode = Some(other.as_ref().map_or(given, |other| format!("service:{other}")));
+        shared.extend(other);
+    }
+    for other in shared {
+        // A name space ends with its container, so this holds whatever `depends_on:` says.
+        draft.spec.depends_on.entry(other).or_insert(started(true)).restarts = true;
+    }
+}

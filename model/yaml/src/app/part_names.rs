@@ -1,0 +1,127 @@
+//! Which services of a project run, and what the names mean by which they refer to one another.
+
+use super::entry::AppEntry;
+use super::project::ComposeProject;
+use super::tree::{as_text, entries, get, get_mut, retain};
+use super::values::whole_number;
+use crate::diagnostics::{Findings, Place};
+use crate::fields::items;
+use crate::yaml_tree::Node;
+use std::collections::{BTreeMap, BTreeSet};
+use thermidor_model::spec::app_paths::is_compose_name;
+use thermidor_model::spec::{PartName, nearest};
+
+#[derive(Default)]
+pub(super) struct PartNames {
+    active: BTreeSet<PartName>,
+    /// With `scale: 0`.
+    pub without_instance: BTreeSet<PartName>,
+    /// Those that are in no active profile, each with one of its own.
+    pub of_other_profiles: BTreeMap<PartName, String>,
+    /// By the names that Compose gives their containers.
+    containers: BTreeMap<String, PartName>,
+}
+
+impl PartNames {
+    /// Takes the services that do not run out of the project.
+    pub fn select(
+        project: &mut ComposeProject<'_>,
+        entry: &AppEntry,
+        findings: &mut Findings,
+    ) -> Option<Self> {
+        let listed = project.own.variables.get("COMPOSE_PROFILES").map_or("", String::as_str);
+        let wanted: Vec<&str> = match entry.profiles.is_empty() {
+            true => listed.split(',').map(str::trim).collect(),
+            false => entry.profiles.iter().map(|(name, _)| name.as_str()).collect(),
+        };
+        let services = get(&project.root, "services").map(entries).unwrap_or_default();
+        if services.is_empty() {
+            findings
+                .error(project.root.place, format!("the Compose file of {} has no services", entry.name))
+                .help("they stand in a mapping below `services:`");
+            return None;
+        }
+        let mut names = Self::default();
+        let mut known = BTreeSet::new();
+        for (key, service) in services {
+            let name = key.text.clone();
+            let profiles = get(service, "profiles").map(|node| items(node, "profiles", findings));
+            let profiles: Vec<&str> = profiles.unwrap_or_default().iter().filter_map(as_text).collect();
+            known.extend(profiles.iter().copied());
+            let is_wanted = wanted.iter().any(|wanted| *wanted == "*" || profiles.contains(wanted));
+            if !is_compose_name(&name) {
+                let message = format!("`{name}` is not a valid name: use letters, digits, `.`, `_` and `-`");
+                findings.error(key.place, message);
+            } else if let (false, Some(first)) = (is_wanted, profiles.first()) {
+                names.of_other_profiles.insert(name, first.to_string());
+            } else if instances(service).and_then(whole_number) == Some(0) {
+                names.without_instance.insert(name);
+            } else {
+                let usual = format!("{}-{name}-1", project.name);
+                let container =
+                    get(service, "container_name").and_then(as_text).map_or(usual, str::to_string);
+                names.containers.insert(container, name.clone());
+                names.active.insert(name);
+            }
+        }
+        let all = known.iter().copied().collect::<Vec<&str>>().join(", ");
+        let help = if all.is_empty() { "it has none".to_string() } else { format!("its profiles: {all}") };
+        for (name, place) in entry.profiles.iter().filter(|(name, _)| name != "*") {
+            if !known.contains(name.as_str()) {
+                findings.error(*place, format!("{} has no profile `{name}`", entry.name)).help(help.as_str());
+            }
+        }
+        if names.active.is_empty() && !names.of_other_profiles.is_empty() {
+            findings
+                .error(entry.place, format!("no service of {} runs without a profile", entry.name))
+                .help(format!("choose with `profiles: [ NAME ]` at the app; {help}"));
+        } else if names.active.is_empty() && !names.without_instance.is_empty() {
+            findings.error(entry.place, format!("no service of {} has an instance to run", entry.name));
+        }
+        retain(get_mut(&mut project.root, "services")?, |key, _| names.active.contains(&key.text));
+        Some(names)
+    }
+
+    /// The part that a service's key at `path` names.
+    pub fn part(&self, name: &str, place: Place, path: &str, findings: &mut Findings) -> Option<PartName> {
+        if self.active.contains(name) {
+            return Some(name.to_string());
+        }
+        let problem = findings.error(place, format!("`{path}`: no service `{name}` runs in this app"));
+        let near = nearest(name, self.active.iter().map(String::as_str));
+        match (self.of_other_profiles.get(name), near) {
+            (Some(profile), _) => {
+                problem.help(format!("write `profiles: [ {profile} ]` at the app in home.yaml"))
+            }
+            (None, Some(near)) => problem.help(format!("did you mean `{near}`?")),
+            (None, None) => problem
+                .help("what belongs together is one app: list the other project's file too under `compose:`"),
+        };
+        None
+    }
+
+    /// The same for the name of a container.
+    pub fn container(
+        &self,
+        name: &str,
+        place: Place,
+        path: &str,
+        findings: &mut Findings,
+    ) -> Option<PartName> {
+        self.part(self.containers.get(name).map_or(name, String::as_str), place, path, findings)
+    }
+
+    /// The part that `service:NAME` or `container:NAME` means; `None` also for any other mode.
+    pub fn sharing(&self, mode: &str, place: Place, path: &str, findings: &mut Findings) -> Option<PartName> {
+        match mode.split_once(':')? {
+            ("service", name) => self.part(name, place, path, findings),
+            ("container", name) => self.container(name, place, path, findings),
+            _ => None,
+        }
+    }
+}
+
+/// `scale:` or `deploy.replicas:`
+fn instances(service: &Node) -> Option<&str> {
+    get(service, "scale").or_else(|| get(get(service, "deploy")?, "replicas")).and_then(as_text)
+}

@@ -1,0 +1,186 @@
+//! A whole project: its parts, and what ties them together.
+
+use super::entry::AppEntry;
+use super::part::{self, PartDraft};
+use super::part_names::PartNames;
+use super::project::ComposeProject;
+use super::tree::{entries, entries_mut};
+use super::values::{child, close, refuse};
+use super::variables::refuse_secrets;
+use super::{contents, load, ports};
+use crate::diagnostics::{Findings, Place};
+use crate::fields::Fields;
+use crate::service::SpecInputs;
+use crate::yaml_tree::Node;
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use thermidor_model::spec::app_paths::resolve;
+use thermidor_model::spec::{AppPort, AppSpec, PartMount, PartName, PartNetwork};
+
+#[derive(Default)]
+pub(super) struct AppDraft {
+    pub spec: AppSpec,
+    /// Those that the home publishes.
+    pub ports: Vec<(AppPort, Place)>,
+    /// How long stopping all its parts may take.
+    pub stop_grace_s: u64,
+}
+
+pub(super) fn read(
+    entry: &AppEntry,
+    inputs: &SpecInputs<'_>,
+    home_ip: Option<IpAddr>,
+    findings: &mut Findings,
+) -> Option<AppDraft> {
+    let mut project = load::load(entry, inputs, findings)?;
+    let names = PartNames::select(&mut project, entry, findings)?;
+    refuse_misplaced_secrets(&mut project.root, findings);
+    let mut top = Fields::of(&project.root, project.root.place, "", findings)?;
+    let services = child(&mut top, "services", findings).take_all();
+    for section in ["networks", "volumes", "configs", "secrets"] {
+        child(&mut top, section, findings);
+    }
+    refuse(&mut top, "models", part::RUN_IT_ITSELF, findings);
+    close(top, "name include services networks volumes configs secrets", findings);
+
+    let mut networks = BTreeMap::new();
+    let mut drafts: BTreeMap<PartName, PartDraft> = BTreeMap::new();
+    for (key, node) in services {
+        let draft = part::read(key, node, &project, &names, &mut networks, findings);
+        drafts.extend(draft.map(|draft| (key.text.clone(), draft)));
+    }
+    share_builds(&mut drafts);
+    let contents = contents::place(&mut drafts, entry, &project, findings);
+    let order = start_order(&drafts, findings);
+    for name in &order {
+        inherit_mounts(name, &mut drafts);
+    }
+    let ports = ports::publish(&mut drafts, &networks, entry, home_ip, findings);
+    let links: Vec<(PartName, String)> = drafts.values().flat_map(|draft| draft.links.clone()).collect();
+    let mut spec = AppSpec {
+        project: project.name.clone(),
+        folder: project.own.folder.clone(),
+        parts: drafts.into_iter().map(|(name, draft)| (name, draft.spec)).collect(),
+        networks,
+        contents,
+        shared_paths: entry
+            .shared
+            .iter()
+            .map(|path| project.whole(&resolve(&project.own.folder, path)))
+            .collect(),
+        sync_writes: entry.sync_writes.is_some(),
+        ..AppSpec::default()
+    };
+    add_link_names(&mut spec, links);
+    say_what_is_not_used(&project, entry, findings);
+    Some(AppDraft { stop_grace_s: stop_grace_s(&spec, &order), spec, ports })
+}
+
+/// Everywhere but in a service's `environment:`, which checks its values itself.
+fn refuse_misplaced_secrets(root: &mut Node, findings: &mut Findings) {
+    for (section, node) in entries_mut(root) {
+        if section.text != "services" || entries(node).is_empty() {
+            refuse_secrets(node, findings);
+            continue;
+        }
+        let keys = entries_mut(node).iter_mut().flat_map(|(_, service)| entries_mut(service));
+        for (key, value) in keys {
+            if key.text != "environment" && !key.text.starts_with("x-") {
+                refuse_secrets(value, findings);
+            }
+        }
+    }
+}
+
+/// A part may run the image that another one builds.
+fn share_builds(drafts: &mut BTreeMap<PartName, PartDraft>) {
+    let with_tag = |image: &str| match image.rsplit('/').next().is_some_and(|last| last.contains(':')) {
+        true => image.to_string(),
+        false => format!("{image}:latest"),
+    };
+    let built: BTreeMap<_, _> = drafts
+        .values()
+        .filter_map(|draft| {
+            let build = (draft.spec.build.clone(), draft.spec.build_target.clone());
+            Some((with_tag(draft.built_as.as_deref()?), build))
+        })
+        .collect();
+    for part in drafts.values_mut().map(|draft| &mut draft.spec) {
+        if let Some((build, target)) = part.image.as_deref().and_then(|image| built.get(&with_tag(image))) {
+            part.image = None;
+            part.build = build.clone();
+            part.build_target = target.clone();
+        }
+    }
+}
+
+/// Each part after those on which it depends. Parts in a circle are reported and left out.
+fn start_order(drafts: &BTreeMap<PartName, PartDraft>, findings: &mut Findings) -> Vec<PartName> {
+    let mut order: Vec<PartName> = Vec::new();
+    let mut waiting: BTreeMap<&PartName, &PartDraft> = drafts.iter().collect();
+    loop {
+        let is_free =
+            |draft: &PartDraft| draft.spec.depends_on.keys().all(|other| !waiting.contains_key(other));
+        let Some(name) = waiting.iter().find_map(|(name, draft)| is_free(draft).then_some(*name)) else {
+            break;
+        };
+        waiting.remove(name);
+        order.push(name.clone());
+    }
+    if let Some(first) = waiting.values().next() {
+        let names: Vec<&str> = waiting.keys().map(|name| name.as_str()).collect();
+        findings
+            .error(
+                first.place,
+                format!("these services wait for one another in a circle: {}", names.join(", ")),
+            )
+            .help("`links:`, `volumes_from:` and `service:NAME` count as `depends_on:` too");
+    }
+    order
+}
+
+/// `volumes_from:`. A part's own mounts win, then those of the last one that it names.
+fn inherit_mounts(name: &str, drafts: &mut BTreeMap<PartName, PartDraft>) {
+    let Some(draft) = drafts.get(name) else { return };
+    let (mut mounts, mut sources) = (draft.spec.mounts.clone(), Vec::new());
+    for (other, read_only) in draft.volumes_from.iter().rev() {
+        let Some(source) = drafts.get(other) else { continue };
+        sources.insert(0, (other.clone(), *read_only));
+        for mount in &source.spec.mounts {
+            let is_taken = mounts.iter().any(|own| own.path == mount.path);
+            if !is_taken && !draft.spec.options.tmpfs.contains_key(&mount.path) {
+                mounts.push(PartMount { read_only: mount.read_only || *read_only, ..mount.clone() });
+            }
+        }
+    }
+    if let Some(draft) = drafts.get_mut(name) {
+        (draft.spec.mounts, draft.spec.volumes_from) = (mounts, sources);
+    }
+}
+
+fn add_link_names(spec: &mut AppSpec, links: Vec<(PartName, String)>) {
+    for (linked, alias) in links {
+        let owner = spec.network_owner(&linked).clone();
+        if let Some(PartNetwork::Joined(joined)) = spec.parts.get_mut(&owner).map(|part| &mut part.network) {
+            for attachment in joined.values_mut() {
+                attachment.names.insert(alias.clone());
+            }
+        }
+    }
+}
+
+/// A part stops after those that depend on it, so the longest chain counts.
+fn stop_grace_s(spec: &AppSpec, order: &[PartName]) -> u64 {
+    let mut chains: BTreeMap<&PartName, u64> = BTreeMap::new();
+    for (name, part) in order.iter().filter_map(|name| spec.parts.get_key_value(name)) {
+        let after = part.depends_on.keys().filter_map(|other| chains.get(other).copied()).max();
+        chains.insert(name, part.stop_grace_s + after.unwrap_or(0));
+    }
+    chains.into_values().max().unwrap_or(0)
+}
+
+fn say_what_is_not_used(project: &ComposeProject<'_>, entry: &AppEntry, findings: &mut Findings) {
+    for name in project.unnamed.borrow().iter().filter(|name| !name.starts_with("COMPOSE_")) {
+        findings.sum_up(entry.place, "no file of the project uses these of `environment:`: %", name.as_str());
+    }
+}

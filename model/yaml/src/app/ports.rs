@@ -1,0 +1,134 @@
+//! Which ports of an app the home publishes: those that its files open to everybody, as home.yaml changes them.
+
+use super::entry::AppEntry;
+use super::part::PartDraft;
+use super::port_lines::FilePort;
+use crate::diagnostics::{Findings, Place};
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+use thermidor_model::spec::{AppNetwork, AppPort, PartName, PartNetwork};
+
+/// Most ports that one app publishes: every radiator has a socket for each.
+const PORTS_MAX: usize = 1024;
+
+/// The UDP ports of DHCP clients, for IPv4 and IPv6. A radiator that can't open them may lose its address.
+const DHCP_CLIENT: [u16; 2] = [68, 546];
+
+const OF_RADIATORS: &str = "not published, since the radiators renew their own addresses there: %; DHCP needs \
+                            `network_mode: host`";
+const OF_ONE_ADDRESS: &str = "not published, since they are for one address of a machine: %; the app's `web:` shows one \
+                              under a name, and its `ports: { PORT: PORT }` publishes it";
+const WITHOUT_NUMBER: &str = "not published, since the file gives them no port outside: %; the app's `ports: { PORT: \
+                              PORT }` publishes one";
+const OF_HOST: &str =
+    "the `ports:` of % have no effect: with `network_mode: host` it listens on its radiator's address";
+const CUT_OFF: &str = "the `ports:` of % are not published: it has no network that leads outside";
+
+/// How the file publishes a port. A change in home.yaml means the first kind that has its number.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum PortReach {
+    Everybody,
+    OneAddress,
+    NoNumber,
+}
+
+/// The number by which home.yaml names it.
+fn number(port: &FilePort) -> u16 {
+    port.published.unwrap_or(port.target)
+}
+
+/// Sets `ports` and `inner_ports` of all parts, and returns the published ones.
+pub(super) fn publish(
+    drafts: &mut BTreeMap<PartName, PartDraft>,
+    networks: &BTreeMap<String, AppNetwork>,
+    entry: &AppEntry,
+    home_ip: Option<IpAddr>,
+    findings: &mut Findings,
+) -> Vec<(AppPort, Place)> {
+    let reach = |port: &FilePort| match port.published {
+        None => PortReach::NoNumber,
+        Some(_) if port.ip.is_none() || port.ip == home_ip => PortReach::Everybody,
+        Some(_) => PortReach::OneAddress,
+    };
+    let mut changes = Vec::new();
+    for change in &entry.ports {
+        let usable = drafts.values().filter(|draft| obstacle(&draft.spec.network, networks).is_none());
+        let named = usable.flat_map(|draft| &draft.ports).filter(|port| change.names(number(port), port.udp));
+        match named.map(reach).min() {
+            Some(kind) => changes.push((change, kind)),
+            None => {
+                let first = change.from.start();
+                findings
+                    .error(
+                        change.place,
+                        format!("{} has no port {first} that the home can publish", entry.name),
+                    )
+                    .help("name it by the number before the colon in the `ports:` of its Compose file");
+            }
+        }
+    }
+
+    let mut all = Vec::new();
+    for (name, draft) in drafts {
+        let obstacle = obstacle(&draft.spec.network, networks);
+        let (mut said, mut taken) = (BTreeSet::new(), BTreeSet::new());
+        for port in &draft.ports {
+            let kind = reach(port);
+            let change =
+                changes.iter().find(|(change, of)| *of == kind && change.names(number(port), port.udp));
+            let published = match (obstacle, change, kind) {
+                (Some(sentence), ..) => {
+                    findings.sum_up(port.place, sentence, name.as_str());
+                    None
+                }
+                (None, Some((change, _)), _) => {
+                    change.to.map(|first| (first + (number(port) - change.from.start()), change.place))
+                }
+                (None, None, PortReach::Everybody) => Some((number(port), port.place)),
+                (None, None, _) => {
+                    let sentence = if kind == PortReach::NoNumber { WITHOUT_NUMBER } else { OF_ONE_ADDRESS };
+                    // One number stands for a whole range.
+                    if said.insert(port.place) {
+                        findings.sum_up(port.place, sentence, format!("{} of {name}", number(port)));
+                    }
+                    None
+                }
+            };
+            match published {
+                Some((published, place)) if port.udp && DHCP_CLIENT.contains(&published) => {
+                    findings.sum_up(place, OF_RADIATORS, format!("{published}/udp of {name}"));
+                }
+                Some((published, place)) => {
+                    let port = AppPort { published, target: port.target, udp: port.udp };
+                    if taken.insert(port) {
+                        draft.spec.ports.push(port);
+                        all.push((port, place));
+                    }
+                }
+                None if port.udp => {}
+                None => draft.spec.inner_ports.push(port.target),
+            }
+        }
+        let open = draft.spec.ports.iter().filter(|port| !port.udp);
+        let mut known: BTreeSet<u16> = open.map(|port| port.target).collect();
+        draft.spec.inner_ports.retain(|port| known.insert(*port));
+    }
+    if let Some((_, place)) = all.get(PORTS_MAX) {
+        findings
+            .error(*place, format!("{} publishes {} ports; at most {PORTS_MAX} are possible", entry.name, all.len()))
+            .help("leave most of a range out with the app's `ports: { FIRST-LAST: none }`, or use `network_mode: host`");
+        return Vec::new();
+    }
+    all
+}
+
+/// Why no port of a part can be published.
+fn obstacle(network: &PartNetwork, networks: &BTreeMap<String, AppNetwork>) -> Option<&'static str> {
+    let is_internal = |name: &String| networks.get(name).is_some_and(|network| network.internal);
+    match network {
+        PartNetwork::Host => Some(OF_HOST),
+        PartNetwork::Off => Some(CUT_OFF),
+        PartNetwork::Joined(joined) if joined.keys().all(is_internal) => Some(CUT_OFF),
+        PartNetwork::Joined(_) | PartNetwork::OfPart(_) => None,
+    }
+}

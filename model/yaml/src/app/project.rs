@@ -1,0 +1,187 @@
+//! A Compose project whose files are merged into one tree, and what each position in it refers to.
+
+use super::tree::{empty_map, entries, get};
+use super::variables::{Variables, read_env_text};
+use super::yaml::YamlMarks;
+use crate::diagnostics::{Findings, Place};
+use crate::fields::Fields;
+use crate::service::SpecInputs;
+use crate::yaml_tree::Node;
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
+use thermidor_model::spec::app_paths::{
+    clean, is_compose_name, is_rooted, place_of_relative, place_of_rooted, resolve,
+};
+use thermidor_model::spec::nearest;
+
+/// The variable that tells the reader of home.yaml the absolute path of that file's folder. Without it an app's `host:`
+/// takes no relative path, and a relative and an absolute path are never the same.
+pub const HOME_FOLDER_VARIABLE: &str = "THERMIDOR_HOME_FOLDER";
+
+/// What the paths and variables of one file mean.
+#[derive(Default)]
+pub(super) struct FileScope {
+    /// Relative to home.yaml, or absolute.
+    pub folder: String,
+    pub variables: Variables,
+}
+
+/// A file or folder of the machine, which a Compose file names.
+pub(super) struct MachinePath {
+    /// Absolute, below `~`, or relative to home.yaml.
+    pub origin: String,
+    /// The same as an absolute path, if that is known.
+    pub whole: String,
+    /// Whether it was written from `/` on.
+    pub is_absolute: bool,
+    /// Its place in the app's volume, unless another of the app's paths contains it.
+    pub at: String,
+    /// The variables in it that are not set and have no default.
+    pub unset: Vec<String>,
+}
+
+pub(super) struct ComposeProject<'a> {
+    inputs: &'a SpecInputs<'a>,
+    pub name: String,
+    pub root: Node,
+    pub marks: YamlMarks,
+    /// That of the files which home.yaml names.
+    pub own: Rc<FileScope>,
+    /// By [`Place::file`].
+    pub scopes: BTreeMap<usize, Rc<FileScope>>,
+    /// The variables that home.yaml gives.
+    pub given: Variables,
+    /// Those of them that no file has named yet.
+    pub unnamed: RefCell<BTreeSet<String>>,
+    /// [`MachinePath::unset`], by the position of the mount.
+    pub unset_in_sources: BTreeMap<Place, Vec<String>>,
+    /// The example of a `.env` that the project lacks.
+    pub env_example: Option<String>,
+}
+
+impl<'a> ComposeProject<'a> {
+    pub fn new(inputs: &'a SpecInputs<'a>, given: &Variables) -> Self {
+        Self {
+            inputs,
+            name: String::new(),
+            root: empty_map(Place::START),
+            marks: YamlMarks::default(),
+            own: Rc::default(),
+            scopes: BTreeMap::new(),
+            given: given.clone(),
+            unnamed: RefCell::new(given.keys().cloned().collect()),
+            unset_in_sources: BTreeMap::new(),
+            env_example: None,
+        }
+    }
+
+    pub fn scope(&self, place: Place) -> &FileScope {
+        self.scopes.get(&place.file).unwrap_or(&self.own)
+    }
+
+    /// The path from home.yaml of one that is written at `place`.
+    pub fn path(&self, written: &str, place: Place) -> String {
+        resolve(&self.scope(place).folder, written)
+    }
+
+    pub fn without_tilde(&self, path: &str) -> String {
+        match (path.strip_prefix('~'), self.inputs.env.get("HOME")) {
+            (Some(rest), Some(home)) => clean(&format!("{home}/{rest}")),
+            _ => clean(path),
+        }
+    }
+
+    /// A path from home.yaml as an absolute one, if that is known.
+    pub fn whole(&self, path: &str) -> String {
+        let folder = self.inputs.env.get(HOME_FOLDER_VARIABLE).map_or(".", String::as_str);
+        resolve(folder, &self.without_tilde(path))
+    }
+
+    pub fn machine_path(&self, written: &str, place: Place) -> MachinePath {
+        let origin = self.path(written, place);
+        let at = match is_rooted(written) {
+            true => place_of_rooted(&origin),
+            false => place_of_relative(&self.own.folder, &origin),
+        };
+        let unset = self.unset_in_sources.get(&place).cloned().unwrap_or_default();
+        MachinePath { whole: self.whole(&origin), is_absolute: written.starts_with('/'), origin, at, unset }
+    }
+
+    fn text(&self, path: &str) -> Result<String, String> {
+        let text = (self.inputs.files)(&self.without_tilde(path))?;
+        self.unnamed.borrow_mut().retain(|name| !text.contains(name.as_str()));
+        Ok(text)
+    }
+
+    /// Whether there is such a file, even one that can't be read.
+    pub fn has_file(&self, path: &str) -> bool {
+        let why = (self.inputs.files)(&self.without_tilde(path)).err();
+        why.is_none_or(|why| ["UTF-", "Permission denied", "the limit of"].iter().any(|it| why.contains(it)))
+    }
+
+    /// Reads a file that is named at `place`.
+    pub fn read(&self, path: &str, place: Place, findings: &mut Findings) -> Option<String> {
+        match self.text(path) {
+            Ok(text) => Some(text),
+            Err(why) => {
+                let why = why.split_once(&format!("{path}: ")).map_or(why.as_str(), |(_, reason)| reason);
+                let problem = findings.error(place, format!("{path} can't be read: {why}"));
+                if !self.has_file(path) && path.contains("env") {
+                    problem.help("many projects ship an example of it, which is to be copied and filled in");
+                }
+                None
+            }
+        }
+    }
+
+    /// The variables of env files, of which a later one wins. Their values may use those of `outer`.
+    pub fn read_env_files(
+        &self,
+        files: &[(String, Place)],
+        outer: &Variables,
+        findings: &mut Findings,
+    ) -> Variables {
+        let mut all = Variables::new();
+        for (path, place) in files.iter().filter(|(path, _)| path != "/dev/null") {
+            let Some(text) = self.read(path, *place, findings) else { continue };
+            let own = read_env_text(path, &text, *place, outer, &all, findings);
+            all.extend(own);
+        }
+        all
+    }
+
+    /// The entries of the top-level `volumes:`, `networks:`, `configs:` or `secrets:`.
+    pub fn declared(&self, section: &str) -> Vec<(&str, &Node)> {
+        let all = get(&self.root, section).map(entries).unwrap_or_default();
+        all.iter().map(|(key, node)| (key.text.as_str(), node)).collect()
+    }
+
+    /// One of them, which is named at `place`.
+    pub fn definition(
+        &self,
+        section: &str,
+        name: &str,
+        place: Place,
+        findings: &mut Findings,
+    ) -> Option<Fields<'_>> {
+        let all = get(&self.root, section).map(entries).unwrap_or_default();
+        let Some((key, node)) = all.iter().find(|(key, _)| key.text == name) else {
+            let help = match nearest(name, all.iter().map(|(key, _)| key.text.as_str())) {
+                Some(near) => format!("did you mean `{near}`?"),
+                None if section == "volumes" => format!("declare it there, or write `./{name}` for a folder"),
+                None => "declare it there".to_string(),
+            };
+            findings.error(place, format!("the top-level `{section}:` has no `{name}`")).help(help);
+            return None;
+        };
+        if section != "networks" && !is_compose_name(name) {
+            findings.error(
+                key.place,
+                format!("`{name}` is not a valid name: use letters, digits, `.`, `_` and `-`"),
+            );
+            return None;
+        }
+        Fields::of(node, key.place, &format!("{section}.{name}"), findings)
+    }
+}

@@ -1,0 +1,218 @@
+//! Values of a Compose file by type, as leniently as Compose reads them. An empty text, which a variable that is not set
+//! leaves, counts as not given.
+
+use crate::diagnostics::{Findings, Place};
+use crate::fields::{Fields, items, text, unknown};
+use crate::yaml_tree::Value;
+use std::ops::RangeInclusive;
+use thermidor_model::spec::size_bytes;
+use thermidor_model::spec::units::duration_ms;
+
+pub(super) const OVERRIDE_FILE: &str = "in a file of your own that `compose:` lists last";
+
+/// The mapping at a key; it is empty if the key is missing.
+pub(super) fn child<'n>(fields: &mut Fields<'n>, key: &str, findings: &mut Findings) -> Fields<'n> {
+    let path = fields.at(key);
+    let given = fields.take_entry(key).and_then(|(key, node)| Fields::of(node, key.place, &path, findings));
+    given.unwrap_or_else(|| Fields::empty(fields.place, &path))
+}
+
+/// The mappings of the list at a key.
+pub(super) fn children<'n>(fields: &mut Fields<'n>, key: &str, findings: &mut Findings) -> Vec<Fields<'n>> {
+    let path = fields.at(key);
+    let Some(node) = fields.take(key) else { return Vec::new() };
+    items(node, &path, findings)
+        .iter()
+        .filter_map(|item| Fields::of(item, item.place, &path, findings))
+        .collect()
+}
+
+/// Reports all keys that are left as unknown, except extensions. `known` has the others, with spaces between them.
+pub(super) fn close(mut fields: Fields<'_>, known: &str, findings: &mut Findings) {
+    let known: Vec<&str> = known.split_whitespace().collect();
+    for (key, _) in fields.take_all().into_iter().filter(|(key, _)| !key.text.starts_with("x-")) {
+        unknown(key, &fields.path, &known, findings);
+    }
+}
+
+pub(super) fn no_effect(place: Place, what: &str, why: &str, findings: &mut Findings) {
+    findings.sum_up(place, "without effect: %", format!("`{what}` ({why})"));
+}
+
+/// Takes keys that have no effect, with spaces between them, and says why.
+pub(super) fn pass_over(fields: &mut Fields<'_>, keys: &str, why: &str, findings: &mut Findings) {
+    for (key, _) in keys.split_whitespace().filter_map(|key| fields.take_entry(key)) {
+        no_effect(key.place, &key.text, why, findings);
+    }
+}
+
+/// Takes keys that are refused, with spaces between them.
+pub(super) fn refuse(fields: &mut Fields<'_>, keys: &str, instead: &str, findings: &mut Findings) {
+    for name in keys.split_whitespace() {
+        if let Some((key, _)) = fields.take_entry(name) {
+            findings.error(key.place, format!("`{}` is refused", fields.at(name))).help(instead);
+        }
+    }
+}
+
+pub(super) fn placed_word(
+    fields: &mut Fields<'_>,
+    key: &str,
+    findings: &mut Findings,
+) -> Option<(String, Place)> {
+    let node = fields.take(key)?;
+    let given = text(node, &fields.at(key), findings)?;
+    (!given.is_empty()).then(|| (given.to_string(), node.place))
+}
+
+pub(super) fn word(fields: &mut Fields<'_>, key: &str, findings: &mut Findings) -> Option<String> {
+    placed_word(fields, key, findings).map(|(given, _)| given)
+}
+
+/// The same for a key that must be there.
+pub(super) fn needed_word(
+    fields: &mut Fields<'_>,
+    key: &str,
+    findings: &mut Findings,
+) -> Option<(String, Place)> {
+    let before = findings.problems.len();
+    let given = placed_word(fields, key, findings);
+    if given.is_none() && findings.problems.len() == before {
+        findings.error(fields.place, format!("`{}` needs `{key}:`", fields.path));
+    }
+    given
+}
+
+/// A list of texts, each once.
+pub(super) fn placed_words(
+    fields: &mut Fields<'_>,
+    key: &str,
+    findings: &mut Findings,
+) -> Vec<(String, Place)> {
+    let path = fields.at(key);
+    let mut words: Vec<(String, Place)> = Vec::new();
+    for item in fields.take(key).map(|node| items(node, &path, findings)).unwrap_or_default() {
+        if let Some(given) = text(item, &path, findings)
+            && !given.is_empty()
+            && words.iter().all(|(earlier, _)| earlier != given)
+        {
+            words.push((given.to_string(), item.place));
+        }
+    }
+    words
+}
+
+pub(super) fn words(fields: &mut Fields<'_>, key: &str, findings: &mut Findings) -> Vec<String> {
+    placed_words(fields, key, findings).into_iter().map(|(given, _)| given).collect()
+}
+
+/// A value that `read` understands. `expected` is for the error.
+pub(super) fn parsed<T>(
+    fields: &mut Fields<'_>,
+    key: &str,
+    expected: &str,
+    read: impl Fn(&str) -> Option<T>,
+    findings: &mut Findings,
+) -> Option<T> {
+    let (given, place) = placed_word(fields, key, findings)?;
+    let value = read(given.trim());
+    if value.is_none() {
+        findings.error(place, format!("`{}` must be {expected}, not `{given}`", fields.at(key)));
+    }
+    value
+}
+
+fn truth(given: &str) -> Option<bool> {
+    match given.to_ascii_lowercase().as_str() {
+        "true" | "yes" | "y" | "on" => Some(true),
+        "false" | "no" | "n" | "off" => Some(false),
+        _ => None,
+    }
+}
+
+pub(super) fn yes_or_no(fields: &mut Fields<'_>, key: &str, findings: &mut Findings) -> Option<bool> {
+    parsed(fields, key, "true or false", truth, findings)
+}
+
+/// A boolean that is false unless it is given.
+pub(super) fn flag(fields: &mut Fields<'_>, key: &str, findings: &mut Findings) -> bool {
+    yes_or_no(fields, key, findings).unwrap_or(false)
+}
+
+/// Whether a volume, network, config or secret is `external:`, and its name in Docker if that is given.
+pub(super) fn external(fields: &mut Fields<'_>, findings: &mut Findings) -> (bool, Option<String>) {
+    let name = word(fields, "name", findings);
+    let path = fields.at("external");
+    let Some(node) = fields.take("external") else { return (false, name) };
+    if let Value::Text(given) = &node.value {
+        if !given.is_empty() && truth(given).is_none() {
+            findings.error(node.place, format!("`{path}` must be true or false, not `{given}`"));
+        }
+        return (truth(given) == Some(true), name);
+    }
+    let Some(mut older_form) = Fields::of(node, node.place, &path, findings) else { return (true, name) };
+    let name = word(&mut older_form, "name", findings).or(name);
+    close(older_form, "name", findings);
+    (true, name)
+}
+
+/// A whole number of Compose's YAML, where a leading 0 means octal.
+pub(super) fn whole_number(given: &str) -> Option<i64> {
+    let (sign, digits) = match given.strip_prefix('-') {
+        Some(digits) => (-1, digits),
+        None => (1, given.strip_prefix('+').unwrap_or(given)),
+    };
+    let prefixes = [("0x", 16), ("0X", 16), ("0o", 8), ("0b", 2), ("0", 8)];
+    let prefixed =
+        prefixes.into_iter().find_map(|(prefix, radix)| Some((digits.strip_prefix(prefix)?, radix)));
+    let (digits, radix) = prefixed.filter(|_| digits != "0").unwrap_or((digits, 10));
+    i64::from_str_radix(digits, radix).ok().filter(|_| !digits.starts_with(['+', '-'])).map(|n| sign * n)
+}
+
+pub(super) fn integer<T: TryFrom<i64>>(
+    fields: &mut Fields<'_>,
+    key: &str,
+    findings: &mut Findings,
+) -> Option<T> {
+    let read = |given: &str| T::try_from(whole_number(&given.replace('_', ""))?).ok();
+    parsed(fields, key, "a whole number in its range", read, findings)
+}
+
+/// A size in bytes, or -1 for no limit. 0 counts as not given.
+pub(super) fn size_or_unlimited(fields: &mut Fields<'_>, key: &str, findings: &mut Findings) -> Option<i64> {
+    let read = |given: &str| match given {
+        "-1" => Some(-1),
+        _ => i64::try_from(size_bytes(given.trim_end_matches('i'))?).ok(),
+    };
+    parsed(fields, key, "a size such as `512m`", read, findings).filter(|bytes| *bytes != 0)
+}
+
+pub(super) fn size(fields: &mut Fields<'_>, key: &str, findings: &mut Findings) -> Option<u64> {
+    u64::try_from(size_or_unlimited(fields, key, findings)?).ok()
+}
+
+/// A duration, ms.
+pub(super) fn duration(fields: &mut Fields<'_>, key: &str, findings: &mut Findings) -> Option<u64> {
+    let read = |given: &str| match given.strip_suffix("ns").unwrap_or_default().parse::<u64>() {
+        Ok(ns) => Some(ns / 1_000_000),
+        Err(_) if given == "0" => Some(0),
+        Err(_) => duration_ms(&given.replace('µ', "u")),
+    };
+    parsed(fields, key, "a duration such as `30s` or `1m30s`", read, findings)
+}
+
+/// `80`, or `8000-8010`.
+pub(super) fn port_range(given: &str) -> Option<RangeInclusive<u16>> {
+    let (first, last) = given.split_once('-').unwrap_or((given, given));
+    let (first, last) = (first.trim().parse::<u16>().ok()?, last.trim().parse::<u16>().ok()?);
+    (first > 0 && first <= last).then_some(first..=last)
+}
+
+/// `None`: it is neither TCP nor UDP.
+pub(super) fn is_udp(protocol: &str) -> Option<bool> {
+    match protocol.trim().to_ascii_lowercase().as_str() {
+        "" | "tcp" => Some(false),
+        "udp" => Some(true),
+        _ => None,
+    }
+}

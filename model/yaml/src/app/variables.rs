@@ -1,0 +1,186 @@
+//! The variables of a Compose project. One that home.yaml gives as `secret:NAME` has a marker as its value, which no file
+//! can contain; so it is seen wherever the variable is used.
+
+use crate::diagnostics::{Findings, Place};
+use crate::env_file::{EnvFileError, parse_env_file, parse_env_file_after};
+use crate::interpolate::{
+    InterpolationError, escape_lone_dollars, expand, expand_counted, is_cut_hash, report,
+};
+use crate::service::SpecInputs;
+use crate::yaml_tree::{Node, Value};
+use std::collections::BTreeMap;
+use thermidor_model::spec::{EnvValue, SecretName};
+
+pub(super) type Variables = BTreeMap<String, String>;
+
+/// Most colons that are tried as the end of a mount's source.
+const COLONS_MAX: usize = 32;
+
+const UNSET: &str = "not set, so empty: %; set them in the project's .env or in the app's `environment:`";
+
+const NO_ENV_FILE: &str = "there is no .env, but %: copy it to .env and fill it in";
+
+/// The help for a variable that is not set, with the example of the project's missing `.env`.
+pub(super) fn with_example(help: &str, example: Option<&str>) -> String {
+    example.map_or_else(|| help.to_string(), |path| format!("{help}; {}", NO_ENV_FILE.replace('%', path)))
+}
+
+/// The variables without value or default before the first colon of a mount as it is written.
+pub(super) fn unset_in_source(mount: &str, variables: &Variables) -> Vec<String> {
+    // A text that ends within `${A:-b}` does not expand.
+    let ends = mount.match_indices(':').map(|(end, _)| end).chain([mount.len()]);
+    let source =
+        ends.take(COLONS_MAX).find_map(|end| expand(&escape_lone_dollars(&mount[..end]), variables, 0).ok());
+    source.map(|source| source.unset).unwrap_or_default()
+}
+
+pub(super) fn secret_marker(name: &SecretName) -> String {
+    format!("\0{}\0", name.0)
+}
+
+/// The variables of the process that every project sees.
+pub(super) fn of_process(inputs: &SpecInputs<'_>) -> Variables {
+    // The caller has added those of the `.env` beside home.yaml, and has reported its errors.
+    let of_home =
+        (inputs.files)(".env").and_then(|text| parse_env_file(&text, inputs.env)).unwrap_or_default();
+    let mut variables = inputs.env.clone();
+    variables.retain(|name, value| !name.starts_with("COMPOSE_") && of_home.get(name) != Some(&*value));
+    // Compose is run in the project's folder.
+    variables.insert("PWD".into(), ".".into());
+    variables
+}
+
+/// Replaces the variables in every value, but not in keys. `example` is that of a missing `.env`.
+pub(super) fn interpolate(
+    node: &mut Node,
+    variables: &Variables,
+    example: Option<&str>,
+    findings: &mut Findings,
+) {
+    let place = node.place;
+    match &mut node.value {
+        Value::Text(text) if text.contains('$') => {
+            match expand_counted(&escape_lone_dollars(text), variables, findings) {
+                Ok(expanded) if is_cut_hash(text, &expanded) => {
+                    findings
+                        .error(place, "a piece of this hash would be taken for a variable")
+                        .help("write each $ of it as $$");
+                }
+                Ok(expanded) => {
+                    findings.variables.note(text, variables, &expanded.unset);
+                    if let Some(path) = example.filter(|_| !expanded.unset.is_empty()) {
+                        findings.sum_up(place, NO_ENV_FILE, path);
+                    }
+                    expanded.unset.into_iter().for_each(|name| findings.sum_up(place, UNSET, name));
+                    *text = expanded.text;
+                }
+                Err(InterpolationError::Required { name, message }) => {
+                    let why = if message.is_empty() { String::new() } else { format!(": {message}") };
+                    findings.error(place, format!("${{{name}}} must be set{why}")).help(with_example(
+                        "set it in the project's .env, or in the app's `environment:` in home.yaml",
+                        example,
+                    ));
+                }
+                Err(failure) => report(failure, place, findings),
+            }
+        }
+        Value::Null | Value::Text(_) => {}
+        Value::List(items) => {
+            items.iter_mut().for_each(|item| interpolate(item, variables, example, findings))
+        }
+        Value::Map(entries) => {
+            entries.iter_mut().for_each(|(_, node)| interpolate(node, variables, example, findings))
+        }
+    }
+}
+
+/// The variables of an env file that is named at `place`.
+pub(super) fn read_env_text(
+    path: &str,
+    text: &str,
+    place: Place,
+    outer: &Variables,
+    earlier: &Variables,
+    findings: &mut Findings,
+) -> Variables {
+    if has_nul(path, text, place, findings) {
+        return Variables::new();
+    }
+    let (variables, error) = match parse_env_file_after(text, outer, earlier) {
+        Ok(content) => {
+            for line in text.lines().filter(|line| !line.trim_start().starts_with('#')) {
+                findings.variables.note_set(line, outer);
+            }
+            findings.variables.note("", outer, &content.unset);
+            content.unset.into_iter().for_each(|name| findings.sum_up(place, UNSET, name));
+            (content.variables, content.cut_hash)
+        }
+        Err(error) => (Variables::new(), Some(error)),
+    };
+    if let Some(error) = error {
+        report_line(path, text, error, findings);
+    }
+    variables
+}
+
+pub(super) fn has_nul(path: &str, text: &str, place: Place, findings: &mut Findings) -> bool {
+    let has = text.contains('\0');
+    if has {
+        findings.error(place, format!("{path} is not text: it contains the character NUL"));
+    }
+    has
+}
+
+/// Env files have passwords, so only the name in the wrong line is shown.
+fn report_line(path: &str, text: &str, error: EnvFileError, findings: &mut Findings) {
+    let line = text.trim_start_matches('\u{feff}').lines().nth(error.line - 1).unwrap_or_default();
+    let line = match line.split_once(['=', ':']) {
+        Some((name, _)) => format!("{name}=***"),
+        None => "***".to_string(),
+    };
+    let shown = format!("{}{line}\n", "\n".repeat(error.line - 1));
+    let file = findings.add_file(path, &shown);
+    findings.error(Place::in_file(file, &shown, (error.line, 1), None, line.len()), error.message);
+}
+
+/// The value of a variable in a container, or of a secret's file.
+pub(super) fn env_value(text: &str, place: Place, findings: &mut Findings) -> EnvValue {
+    let pieces: Vec<&str> = text.split('\0').collect();
+    match pieces[..] {
+        ["", name, ""] => return EnvValue::Secret(SecretName(name.to_string())),
+        [_, name, ..] => refuse_secret(name, place, findings),
+        _ if text.starts_with("secret:") => findings.sum_up(
+            place,
+            "% is passed on as written; only the app's `environment:` in home.yaml refers to sealed secrets",
+            "a value that begins with `secret:`",
+        ),
+        _ => {}
+    }
+    EnvValue::Plain(text.to_string())
+}
+
+/// Reports every secret in the values below a node.
+pub(super) fn refuse_secrets(node: &mut Node, findings: &mut Findings) {
+    match &mut node.value {
+        Value::Null => {}
+        Value::Text(text) => *text = without_secret(std::mem::take(text), node.place, findings),
+        Value::List(items) => items.iter_mut().for_each(|item| refuse_secrets(item, findings)),
+        Value::Map(entries) => entries.iter_mut().for_each(|(_, node)| refuse_secrets(node, findings)),
+    }
+}
+
+/// Reports a secret in a text, and leaves its name in its place.
+pub(super) fn without_secret(mut text: String, place: Place, findings: &mut Findings) -> String {
+    if let Some(name) = text.split('\0').nth(1) {
+        refuse_secret(name, place, findings);
+    }
+    text.retain(|c| c != '\0');
+    text
+}
+
+fn refuse_secret(name: &str, place: Place, findings: &mut Findings) {
+    findings.error(place, format!("`secret:{name}` can't be used here: the home would have to store it in clear")).help(
+        "a sealed secret can be the whole value of a container's variable, or the `environment:` of a Compose secret; \
+         seal the whole value, or give this variable in the project's .env",
+    );
+}

@@ -1,0 +1,149 @@
+//! `comfort:` of a radiator.
+
+use super::day_spans;
+use super::diagnostics::{Findings, Place};
+use super::fields::{Fields, duration, fahrenheit_hint, from_fahrenheit, number, temperature};
+use super::yaml_tree::Node;
+use std::ops::RangeInclusive;
+use thermidor_model::spec::{ComfortSpan, ComfortSpec, Heats, ROOM_MAX_C, RadiatorHeating};
+
+/// Allowed targets of a room, °C: from frost protection to a hot bathroom.
+const ROOM_C: RangeInclusive<f64> = 5.0..=ROOM_MAX_C;
+
+/// Allowed targets of a tank, °C. Released versions took all of these, although heat stops below the highest.
+const WATER_C: RangeInclusive<f64> = 20.0..=75.0;
+
+/// The highest temperature that a tank can hold without running into the stop, °C.
+const HELD_MAX_C: f64 = 62.0;
+
+const STOP: &str = "all heat stops at 65 °C";
+
+const HOUR_MS: u64 = 3_600_000;
+
+/// Why a target from elsewhere than a home.yaml would be refused there.
+pub fn target_refusal(heats: Heats, target_c: f64) -> Option<String> {
+    let (range, place) = match heats {
+        Heats::Room => (ROOM_C, "room"),
+        Heats::Water { .. } => (WATER_C, "tank"),
+    };
+    if range.contains(&target_c) {
+        return None;
+    }
+    let why =
+        format!("{target_c} °C is out of range: give {} to {} for a {place}", range.start(), range.end());
+    let may_be_fahrenheit = range.contains(&from_fahrenheit(target_c));
+    Some(if may_be_fahrenheit { format!("{why}; {}", fahrenheit_hint(target_c)) } else { why })
+}
+
+/// The notice for a target that a tank can't hold; `what` names it.
+pub fn tank_notice(what: &str, target_c: f64) -> Option<String> {
+    (target_c > HELD_MAX_C)
+        .then(|| format!("{what} is {target_c} °C, but {STOP}: write {HELD_MAX_C} or less"))
+}
+
+/// Reads the targets, and puts the other keys into `heating`. `heats` is `None` if it is wrong.
+pub(super) fn read(
+    node: &Node,
+    path: &str,
+    heats: Option<Heats>,
+    heating: &mut RadiatorHeating,
+    findings: &mut Findings,
+) -> Option<ComfortSpec> {
+    let mut fields = Fields::of(node, node.place, path, findings)?;
+    let is_tank = matches!(heats, Some(Heats::Water { .. }));
+    let wanted = |node: &Node, at: &str, findings: &mut Findings| {
+        let target_c = temperature(node, at, if is_tank { WATER_C } else { ROOM_C }, findings)?;
+        if let Some(notice) = tank_notice(&format!("`{at}`"), target_c) {
+            findings.notice(node.place, notice);
+        }
+        Some(target_c)
+    };
+    let target = fields.need("target", "20", findings);
+    let target = target.and_then(|n| Some((wanted(n, &fields.at("target"), findings)?, n.place)));
+    let spans =
+        fields.take("schedule").and_then(|n| Fields::of(n, n.place, &fields.at("schedule"), findings));
+    let spans = spans.map_or_else(Vec::new, |spans| day_spans::read(spans, "17", "°C", findings, wanted));
+
+    let (others, is, has): (&[&str], _, _) = match is_tank {
+        true => {
+            of_tank(&mut fields, target, heating, findings);
+            (&["band", "away"], "a room", "water")
+        }
+        false => {
+            of_room(&mut fields, target, heating, findings);
+            (&["minimum", "surplus", "disinfect"], "a tank", "a room")
+        }
+    };
+    for other in others {
+        if let Some((key, _)) = fields.take_entry(other).filter(|_| heats.is_some()) {
+            findings
+                .error(
+                    key.place,
+                    format!("`{}` is for {is}, but this radiator heats {has}", fields.at(other)),
+                )
+                .help("leave it out, or correct `heats:`");
+        }
+    }
+    fields.finish(&["target", "schedule", "band", "away", "minimum", "surplus", "disinfect"], findings);
+    let schedule = spans.into_iter().map(|(span, target_c)| ComfortSpan {
+        from_minute: span.from,
+        until_minute: span.to,
+        target_c,
+    });
+    Some(ComfortSpec { target_c: target?.0, schedule: schedule.collect() })
+}
+
+fn of_room(
+    fields: &mut Fields<'_>,
+    target: Option<(f64, Place)>,
+    heating: &mut RadiatorHeating,
+    findings: &mut Findings,
+) {
+    heating.band_k =
+        fields.take("band").and_then(|n| number(n, &fields.at("band"), "in K", 0.0..=3.0, findings));
+    heating.away_c = beside_target(fields, "away", ROOM_C, target, findings);
+}
+
+fn of_tank(
+    fields: &mut Fields<'_>,
+    target: Option<(f64, Place)>,
+    heating: &mut RadiatorHeating,
+    findings: &mut Findings,
+) {
+    heating.minimum_c = beside_target(fields, "minimum", WATER_C, target, findings);
+    heating.surplus_c = beside_target(fields, "surplus", WATER_C, target, findings);
+    let every = fields.take("disinfect");
+    let every_ms =
+        every.and_then(|n| duration(n, &fields.at("disinfect"), HOUR_MS..=744 * HOUR_MS, findings));
+    heating.disinfect_every_s = every_ms.map(|ms| ms / 1000);
+}
+
+/// A temperature on its side of the target: `surplus` is not below it, any other not above.
+fn beside_target(
+    fields: &mut Fields<'_>,
+    key: &str,
+    range: RangeInclusive<f64>,
+    target: Option<(f64, Place)>,
+    findings: &mut Findings,
+) -> Option<f64> {
+    let (node, at) = (fields.take(key)?, fields.at(key));
+    let given_c = temperature(node, &at, range, findings)?;
+    if given_c > HELD_MAX_C {
+        findings
+            .error(node.place, format!("`{at}` is {given_c} °C, but {STOP}"))
+            .help(format!("write {HELD_MAX_C} or less"));
+        return None;
+    }
+    let (target_c, place) = target?;
+    let (is_wrong, side, way) = match key {
+        "surplus" => (given_c < target_c, "below", "more"),
+        _ => (given_c > target_c, "above", "less"),
+    };
+    if is_wrong {
+        findings
+            .error(node.place, format!("`{at}` is {given_c} °C, {side} the target"))
+            .also(place, format!("the target is {target_c} °C here"))
+            .help(format!("write {target_c} or {way}"));
+    }
+    Some(given_c)
+}

@@ -1,0 +1,124 @@
+//! Checks across sections: unknown names, and things that are used twice.
+
+use super::diagnostics::{Findings, Place};
+use super::home::Drafts;
+use super::service::Draft;
+use std::collections::{BTreeMap, BTreeSet};
+use thermidor_model::spec::nearest;
+use thermidor_model::{ServiceName, VolumeName};
+
+pub(super) fn check(drafts: &Drafts<'_>, findings: &mut Findings) {
+    radiators(drafts, findings);
+    volumes(drafts, findings);
+}
+
+fn radiators(drafts: &Drafts<'_>, findings: &mut Findings) {
+    let declared = || drafts.radiators.keys().map(|r| r.as_str());
+    if drafts.radiators.is_empty()
+        && let Some(first) = drafts.services.values().map(|d| d.place).min()
+    {
+        findings
+            .error(first, "services are declared, but no radiator to run them")
+            .help("declare one: `radiators: { salon: { heats: room, power: 250 } }`");
+        return;
+    }
+    for (service, draft) in &drafts.services {
+        let section = if draft.spec.app.is_some() { "apps" } else { "services" };
+        let mut known = true;
+        for (name, place) in &draft.radiators {
+            if !drafts.radiators.contains_key(name) {
+                known = false;
+                let problem = findings
+                    .error(*place, format!("`{section}.{service}.place`: there is no radiator `{name}`"));
+                problem.help(meant(name.as_str(), declared(), "radiators"));
+            }
+        }
+        let place = &draft.spec.place;
+        let allowed = |r: &&thermidor_model::RadiatorName| place.allows(r);
+        let clash = !place.only.is_disjoint(&place.never);
+        if known && !clash && drafts.radiators.keys().filter(allowed).count() == 0 {
+            let at = draft.radiators.first().map_or(draft.place, |(_, place)| *place);
+            findings
+                .error(at, format!("`{section}.{service}.place` leaves no radiator to run it"))
+                .help("leave at least one out of `never`");
+        }
+    }
+}
+
+fn meant<'a>(given: &str, known: impl Iterator<Item = &'a str> + Clone, what: &str) -> String {
+    match nearest(given, known.clone()) {
+        Some(near) => format!("did you mean `{near}`?"),
+        None => {
+            let names: Vec<&str> = known.take(12).collect();
+            if names.is_empty() {
+                format!("no {what} are declared")
+            } else {
+                format!("{what}: {}", names.join(", "))
+            }
+        }
+    }
+}
+
+fn volumes(drafts: &Drafts<'_>, findings: &mut Findings) {
+    let mut users: BTreeMap<&VolumeName, (&ServiceName, Place)> = BTreeMap::new();
+    for (service, draft) in &drafts.services {
+        for (mount, place) in &draft.mounts {
+            let volume = &mount.volume;
+            if !drafts.volumes.contains_key(volume) {
+                let declared = drafts.volumes.keys().map(|v| v.as_str());
+                let help = match nearest(volume.as_str(), declared) {
+                    Some(near) => format!("did you mean `{near}`?"),
+                    None => format!("declare it: `{volume}: {{ size: 10g }}` under the top-level `volumes:`"),
+                };
+                findings
+                    .error(*place, format!("`services.{service}.volumes`: there is no volume `{volume}`"))
+                    .help(help);
+            }
+            match users.get(volume) {
+                Some((other, first)) if *other != service => {
+                    findings
+                        .error(*place, format!("volume `{volume}` is used by {other} and by {service}"))
+                        .also(*first, format!("{other} uses it here"))
+                        .help("a volume belongs to one service: give each its own, or run both in one container");
+                }
+                Some(_) => {}
+                None => drop(users.insert(volume, (service, *place))),
+            }
+        }
+    }
+    for (volume, (key, _)) in &drafts.volumes {
+        if !users.contains_key(volume) {
+            findings.notice(key.place, format!("no service uses volume `{volume}`: it is not created"));
+        }
+    }
+}
+
+pub(super) fn ports(services: &BTreeMap<ServiceName, Draft>, findings: &mut Findings) {
+    let mut all: Vec<(u16, Place, &ServiceName)> = services
+        .iter()
+        .flat_map(|(service, d)| d.ports.iter().map(move |(port, place)| (port.published, *place, service)))
+        .collect();
+    all.sort();
+    // Two ranges that overlap are reported once.
+    let mut reported = BTreeSet::new();
+    for pair in all.windows(2) {
+        let [(port, first, one), (again, second, other)] = pair else { continue };
+        let is_app = |name: &ServiceName| services[name].spec.app.is_some();
+        let app = [*other, *one].into_iter().find(|name| is_app(name));
+        if port == again && (app.is_none() || reported.insert((*first, *second))) {
+            let help = match app {
+                Some(app) if one != other => format!(
+                    "all share the home's address: give `apps.{app}` another with `ports: {{ {port}: OTHER }}`, or a \
+                     name with `web:` and `ports: {{ {port}: none }}`"
+                ),
+                _ => "all services share the home's address: publish one of them on another port".into(),
+            };
+            let who =
+                if one == other { format!("twice by {one}") } else { format!("by {one} and by {other}") };
+            findings
+                .error(*second, format!("port {port} is published {who}"))
+                .also(*first, format!("{one} publishes {port} here"))
+                .help(help);
+        }
+    }
+}

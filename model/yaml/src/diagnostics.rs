@@ -1,0 +1,342 @@
+//! Errors and warnings about a `home.yaml` and the files of its apps, with their positions, and how they are shown.
+
+use miette::{Diagnostic, GraphicalReportHandler, GraphicalTheme, LabeledSpan, NamedSource, SourceCode};
+use std::collections::BTreeSet;
+use std::fmt;
+use std::path::Path;
+
+/// A position in the text of a `home.yaml`, or of a file that it leads to.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Place {
+    /// 0: home.yaml. The other files are counted as they are read.
+    pub file: usize,
+    /// Line, from 1.
+    pub line: usize,
+    /// Column in characters, from 1.
+    pub column: usize,
+    pub offset: usize,
+    /// Length in bytes, within one line.
+    pub len: usize,
+}
+
+impl Place {
+    /// The first character of the file.
+    pub const START: Place = Place { file: 0, line: 1, column: 1, offset: 0, len: 0 };
+
+    /// A position as the parser reports it. For a syntax error it knows only line and column.
+    pub(super) fn of(location: &serde_saphyr::Location, text: &str) -> Self {
+        let number = |n: u64| usize::try_from(n).unwrap_or(usize::MAX);
+        let (line, column) = (number(location.line()).max(1), number(location.column()).max(1));
+        let span = location.span();
+        let len = number(span.byte_len().unwrap_or(0));
+        Self::in_file(0, text, (line, column), span.byte_offset().map(number), len)
+    }
+
+    /// Line and column are counted from 1.
+    pub(super) fn in_file(
+        file: usize,
+        text: &str,
+        (line, column): (usize, usize),
+        offset: Option<usize>,
+        len: usize,
+    ) -> Self {
+        let offset = offset.unwrap_or_else(|| offset_of(line, column, text));
+        Self { file, line, column, offset, len }.within(text)
+    }
+
+    /// The same position, limited to the text and to its first line.
+    fn within(self, text: &str) -> Self {
+        let mut offset = self.offset.min(text.len());
+        while !text.is_char_boundary(offset) {
+            offset -= 1;
+        }
+        let rest = &text[offset..];
+        let line_end = rest.find('\n').unwrap_or(rest.len());
+        let mut len = self.len.min(line_end);
+        while !text.is_char_boundary(offset + len) {
+            len -= 1;
+        }
+        let len = text[offset..offset + len].trim_end().len();
+        Self { offset, len, ..self }
+    }
+}
+
+/// Bytes before a column of a line, both counted from 1.
+fn offset_of(line: usize, column: usize, text: &str) -> usize {
+    let before: usize = text.split_inclusive('\n').take(line - 1).map(str::len).sum();
+    let rest = &text[before..];
+    before + rest.char_indices().nth(column - 1).map_or(rest.len(), |(at, _)| at)
+}
+
+/// An error.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Problem {
+    pub place: Place,
+    pub message: String,
+    /// How to fix it.
+    pub help: Option<String>,
+    /// Other positions that conflict with it, and what is there.
+    pub also: Vec<(Place, String)>,
+}
+
+impl Problem {
+    pub(super) fn help(&mut self, text: impl Into<String>) -> &mut Self {
+        self.help = Some(text.into());
+        self
+    }
+
+    pub(super) fn also(&mut self, place: Place, text: impl Into<String>) -> &mut Self {
+        self.also.push((place, text.into()));
+        self
+    }
+}
+
+/// A warning: something is ignored, or has another effect than written.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Notice {
+    /// The name of the file in which `place` is.
+    pub file: String,
+    pub place: Place,
+    pub message: String,
+}
+
+impl fmt::Display for Notice {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}:{}: {}", self.place.line, self.place.column, self.message)
+    }
+}
+
+/// All errors of a file, in the order of its lines. `Display` prints one line for each; [`SpecErrors::render`] also
+/// shows the lines of the file.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct SpecErrors {
+    pub file_name: String,
+    pub problems: Vec<Problem>,
+    /// By [`Place::file`], with plain-text passwords replaced by stars.
+    sources: Vec<SourceText>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+struct SourceText {
+    name: String,
+    text: String,
+}
+
+impl std::error::Error for SpecErrors {}
+
+impl fmt::Display for SpecErrors {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        for (i, p) in self.problems.iter().enumerate() {
+            let gap = if i == 0 { "" } else { "\n" };
+            let name = &self.sources[p.place.file].name;
+            write!(f, "{gap}{name}:{}:{}: {}", p.place.line, p.place.column, p.message)?;
+            if let Some(help) = &p.help {
+                write!(f, " ({help})")?;
+            }
+        }
+        Ok(())
+    }
+}
+
+impl SpecErrors {
+    /// One error that was found after the file was read, at the value of a path such as `["services", "mail",
+    /// "settings"]`, or at the nearest parent that exists.
+    pub fn at_path(
+        file_name: &str,
+        text: &str,
+        path: &[&str],
+        message: String,
+        help: Option<String>,
+    ) -> Self {
+        let place = super::yaml_tree::place_of(text, path);
+        let problems = vec![Problem { place, message, help, also: Vec::new() }];
+        Findings { problems, ..Findings::default() }.into_errors(file_name, text)
+    }
+
+    /// Shows every error with its line, a caret and how to fix it; `colour` is for terminals.
+    pub fn render(&self, colour: bool) -> String {
+        let theme = if colour { GraphicalTheme::unicode() } else { GraphicalTheme::unicode_nocolor() };
+        let handler = GraphicalReportHandler::new_themed(theme)
+            .with_width(100)
+            .with_wrap_lines(false)
+            .with_context_lines(1)
+            .with_links(false);
+        let mut out = String::new();
+        for problem in &self.problems {
+            let file = &self.sources[problem.place.file];
+            let source = NamedSource::new(&file.name, file.text.clone());
+            let shown = Shown { problem, source: &source };
+            if handler.render_report(&mut out, &shown).is_err() {
+                out.push_str(&problem.message);
+            }
+            out.push('\n');
+        }
+        out
+    }
+}
+
+struct Shown<'a> {
+    problem: &'a Problem,
+    source: &'a NamedSource<String>,
+}
+
+impl fmt::Debug for Shown<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Debug::fmt(self.problem, f)
+    }
+}
+
+impl fmt::Display for Shown<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.problem.message)
+    }
+}
+
+impl std::error::Error for Shown<'_> {}
+
+impl Diagnostic for Shown<'_> {
+    fn source_code(&self) -> Option<&dyn SourceCode> {
+        Some(self.source)
+    }
+
+    fn labels(&self) -> Option<Box<dyn Iterator<Item = LabeledSpan> + '_>> {
+        let own = if self.problem.also.is_empty() { "here" } else { "and here" };
+        let label = |place: &Place, text: &str| {
+            LabeledSpan::new(Some(text.to_string()), place.offset, place.len.max(1))
+        };
+        let others = self.problem.also.iter().map(move |(place, text)| label(place, text));
+        Some(Box::new(others.chain(std::iter::once(label(&self.problem.place, own)))))
+    }
+
+    fn help<'a>(&'a self) -> Option<Box<dyn fmt::Display + 'a>> {
+        self.problem.help.as_ref().map(|h| Box::new(h) as Box<dyn fmt::Display>)
+    }
+}
+
+/// Errors and warnings collected while a file is read.
+#[derive(Debug, Default)]
+pub(super) struct Findings {
+    pub problems: Vec<Problem>,
+    pub notices: Vec<Notice>,
+    /// Positions of plain-text passwords, which must never be shown.
+    concealed: Vec<Place>,
+    /// The files other than home.yaml, by their paths from there.
+    files: Vec<SourceText>,
+    sums: Vec<NoticeSum>,
+    /// The size of all values whose variables were replaced.
+    pub expanded_bytes: usize,
+    pub variables: thermidor_model::spec::used_variables::VariableLog,
+}
+
+/// Like notices, which become one.
+#[derive(Debug)]
+struct NoticeSum {
+    place: Place,
+    sentence: &'static str,
+    items: Vec<String>,
+}
+
+/// Most items that a summed notice lists.
+const ITEMS_MAX: usize = 12;
+
+/// Most errors that are shown: a file with more is probably not a `home.yaml`.
+const PROBLEMS_MAX: usize = 100;
+
+impl Findings {
+    /// Adds an error; the caller may add help and other positions.
+    pub fn error(&mut self, place: Place, message: impl Into<String>) -> &mut Problem {
+        let index = self.problems.len();
+        self.problems.push(Problem { place, message: message.into(), help: None, also: Vec::new() });
+        &mut self.problems[index]
+    }
+
+    pub fn notice(&mut self, place: Place, message: impl Into<String>) {
+        self.notices.push(Notice { file: String::new(), place, message: message.into() });
+    }
+
+    /// Adds an item to the notice with this sentence, in which `%` stands for the list of all.
+    pub fn sum_up(&mut self, place: Place, sentence: &'static str, item: impl Into<String>) {
+        let item = item.into();
+        match self.sums.iter_mut().find(|sum| sum.sentence == sentence) {
+            Some(sum) if sum.items.contains(&item) => {}
+            Some(sum) => sum.items.push(item),
+            None => self.sums.push(NoticeSum { place, sentence, items: vec![item] }),
+        }
+    }
+
+    /// Makes notices of what was summed up, each at its first item.
+    pub fn end_sums(&mut self, subject: &str) {
+        for sum in std::mem::take(&mut self.sums) {
+            let mut list = sum.items[..sum.items.len().min(ITEMS_MAX)].join(", ");
+            if sum.items.len() > ITEMS_MAX {
+                list = format!("{list} and {} more", sum.items.len() - ITEMS_MAX);
+            }
+            self.notice(sum.place, format!("{subject}: {}", sum.sentence.replace('%', &list)));
+        }
+    }
+
+    /// Returns the [`Place::file`] of positions in it.
+    pub fn add_file(&mut self, path: &str, text: &str) -> usize {
+        self.files.push(SourceText { name: path.to_string(), text: text.to_string() });
+        self.files.len()
+    }
+
+    /// Hides a value in everything that is shown.
+    pub fn conceal(&mut self, place: Place) {
+        self.concealed.push(place);
+    }
+
+    fn sources(&self, file_name: &str, text: &str) -> Vec<SourceText> {
+        let home = SourceText { name: file_name.to_string(), text: text.to_string() };
+        let others = self.files.iter().map(|file| SourceText {
+            name: Path::new(file_name).with_file_name(&file.name).display().to_string(),
+            text: file.text.clone(),
+        });
+        std::iter::once(home).chain(others).collect()
+    }
+
+    /// All warnings, in the order of their positions.
+    pub fn into_notices(mut self, file_name: &str) -> Vec<Notice> {
+        let sources = self.sources(file_name, "");
+        self.notices.sort_by_key(|n| (n.place.file, n.place.line, n.place.column));
+        let mut seen = BTreeSet::new();
+        self.notices.retain(|n| is_first(n.place, &n.message, &sources, &mut seen));
+        let named = |n: Notice| Notice { file: sources[n.place.file].name.clone(), ..n };
+        self.notices.into_iter().map(named).collect()
+    }
+
+    /// All errors, in the order of their positions.
+    pub fn into_errors(mut self, file_name: &str, text: &str) -> SpecErrors {
+        let mut sources = self.sources(file_name, text);
+        self.problems.sort_by_key(|p| (p.place.file, p.place.line, p.place.column));
+        let mut seen = BTreeSet::new();
+        self.problems.retain(|p| is_first(p.place, &p.message, &sources, &mut seen));
+        self.problems.truncate(PROBLEMS_MAX);
+        for problem in &mut self.problems {
+            // Only one file is shown with an error.
+            for (place, what) in std::mem::take(&mut problem.also) {
+                if place.file == problem.place.file {
+                    problem.also.push((place, what));
+                } else {
+                    let name = &sources[place.file].name;
+                    problem.message =
+                        format!("{}; {what}: {name}:{}:{}", problem.message, place.line, place.column);
+                }
+            }
+        }
+        for (file, source) in sources.iter_mut().enumerate() {
+            let mut bytes = std::mem::take(&mut source.text).into_bytes();
+            for place in self.concealed.iter().filter(|place| place.file == file) {
+                let end = (place.offset + place.len).min(bytes.len());
+                bytes[place.offset.min(end)..end].fill(b'*');
+            }
+            source.text = String::from_utf8_lossy(&bytes).into_owned();
+        }
+        SpecErrors { file_name: file_name.to_string(), problems: self.problems, sources }
+    }
+}
+
+/// A line of an app's file is read again for each part that uses it, but reported once.
+fn is_first(place: Place, message: &str, sources: &[SourceText], seen: &mut BTreeSet<String>) -> bool {
+    place.file == 0 || seen.insert(format!("{}:{}:{message}", sources[place.file].name, place.offset))
+}

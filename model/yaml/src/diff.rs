@@ -1,0 +1,548 @@
+//! What `apply` would change, shown before it is done.
+
+mod apps;
+pub(crate) mod heating;
+mod mail;
+mod mail_refusals;
+mod mounts;
+pub(crate) mod networks;
+mod registries;
+mod settings;
+mod sites;
+mod value_text;
+mod volumes;
+
+pub use heating::unknown_to_a_member;
+use thermidor_model::spec::{
+    Heats, HomeSpec, PortSpec, RadiatorSpec, RecipeSpec, ServiceSpec, exact_size_text, unknown_apps,
+};
+
+use mounts::{handed_on, hidden_files, mounts, unknown_subpath};
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::net::IpAddr;
+use thermidor_model::backup::{BackupSpec, RETRY_DEFAULT_MS, Subject};
+use thermidor_model::spec::units::{clock_text, duration_text, size_text};
+use thermidor_model::{ServiceName, State};
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Kind {
+    Added,
+    Removed,
+    Changed,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Change {
+    pub kind: Kind,
+    /// Path in the YAML: `volumes.mail.size`.
+    pub what: String,
+    /// The old value; empty if it is new.
+    pub from: String,
+    /// The new value; empty if it is removed.
+    pub to: String,
+    /// The effect on the home, if that is not obvious.
+    pub consequence: String,
+    /// Something is lost, although nothing is removed from the file.
+    pub loses: bool,
+}
+
+impl fmt::Display for Change {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let sign = match self.kind {
+            Kind::Added => '+',
+            Kind::Removed => '-',
+            Kind::Changed => '~',
+        };
+        write!(f, "{sign} {}", self.what)?;
+        match (self.from.as_str(), self.to.as_str()) {
+            ("", "") => {}
+            ("", to) => write!(f, ": {to}")?,
+            (from, "") => write!(f, ": {from}")?,
+            (from, to) => write!(f, ": {from} -> {to}")?,
+        }
+        if !self.consequence.is_empty() {
+            write!(f, "  ({})", self.consequence)?;
+        }
+        Ok(())
+    }
+}
+
+/// `Display` prints the changes, without the refusals.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Difference {
+    /// In the order of the YAML's sections.
+    pub changes: Vec<Change>,
+    /// Why it can't be applied; empty if it can.
+    pub refusals: Vec<String>,
+}
+
+impl fmt::Display for Difference {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if self.is_empty() {
+            return writeln!(f, "nothing changes");
+        }
+        for change in &self.changes {
+            writeln!(f, "{change}")?;
+        }
+        Ok(())
+    }
+}
+
+impl Difference {
+    pub fn is_empty(&self) -> bool {
+        self.changes.is_empty() && self.refusals.is_empty()
+    }
+
+    /// Whether to ask a person first: something is removed or lost, or an override would be cleared.
+    pub fn needs_consent(&self) -> bool {
+        self.changes.iter().any(|c| c.kind == Kind::Removed || c.loses)
+    }
+
+    fn add(&mut self, what: impl Into<String>, to: impl Into<String>, consequence: impl Into<String>) {
+        self.push(Kind::Added, what, String::new(), to, consequence);
+    }
+
+    fn remove(&mut self, what: impl Into<String>, from: impl Into<String>, consequence: impl Into<String>) {
+        self.push(Kind::Removed, what, from, String::new(), consequence);
+    }
+
+    fn push(
+        &mut self,
+        kind: Kind,
+        what: impl Into<String>,
+        from: impl Into<String>,
+        to: impl Into<String>,
+        consequence: impl Into<String>,
+    ) {
+        let (what, consequence) = (what.into(), consequence.into());
+        // The URL of a sensor or a plug may have a password.
+        let [from, to] =
+            [from.into(), to.into()].map(|text| thermidor_model::spec::masks::with_bare_urls(&text));
+        self.changes.push(Change { kind, what, from, to, consequence, loses: false });
+    }
+
+    /// Adds the change of a value by which something is lost.
+    fn lose(
+        &mut self,
+        what: impl Into<String>,
+        from: impl Into<String>,
+        to: impl Into<String>,
+        consequence: impl Into<String>,
+    ) {
+        self.push(Kind::Changed, what, from, to, consequence);
+        if let Some(change) = self.changes.last_mut() {
+            change.loses = true;
+        }
+    }
+
+    /// Compares one field, and adds a change if it differs.
+    fn field(&mut self, what: String, from: String, to: String, consequence: &str) {
+        if from == to {
+            return;
+        }
+        let kind = match (from.is_empty(), to.is_empty()) {
+            (true, _) => Kind::Added,
+            (_, true) => Kind::Removed,
+            _ => Kind::Changed,
+        };
+        self.push(kind, what, from, to, consequence);
+    }
+}
+
+/// Compares the present declaration with a new one, and with the home's state.
+pub fn difference(old: Option<&HomeSpec>, new: &HomeSpec, state: &State) -> Difference {
+    let mut out = Difference::default();
+    if let Some(home) = &state.home
+        && *home != new.home
+    {
+        match state.name_refusal(new) {
+            Some(why) => out.refusals.push(why),
+            None => out.field(
+                "home".into(),
+                home.to_string(),
+                new.home.to_string(),
+                "a vault restarts; friends will know this name",
+            ),
+        }
+    }
+    let address = |spec: Option<&HomeSpec>| {
+        spec.and_then(|s| s.address).map_or_else(String::new, |a| format!("{}/{}", a.ip, a.prefix))
+    };
+    let consequence =
+        foreign_network(new, state).unwrap_or_else(|| "clients must use the new address".into());
+    out.field("address".into(), address(old), address(Some(new)), &consequence);
+    out.refusals.extend(taken_address(new, state));
+    heating::of_home(old, new, &mut out);
+    radiators(old, new, state, &mut out);
+    placement(old, new, &mut out);
+    services(old, new, state, &mut out);
+    apps::of_home(old, new, state, &mut out);
+    sites::sites(old, new, &mut out);
+    volumes::of_home(old, new, state, &mut out);
+    notify(old, new, &mut out);
+    registries::compare(old, new, &mut out);
+    let up = |spec: &HomeSpec| value_text::upload_limits(&spec.backup_up);
+    out.field("backup.up".into(), old.map(up).unwrap_or_default(), up(new), "");
+    overrides(new, state, &mut out);
+    out.refusals.extend(unknown_subpath(new, state));
+    out.refusals.extend(unknown_to_a_member(new, state));
+    out.refusals.extend(unknown_apps(new, state));
+    out.refusals.extend(mail_refusals::of_home(new, state));
+    out.refusals.extend(unknown_lan(new, state));
+    out.refusals.extend(hidden_files(old, new, state));
+    out.refusals.extend(state.interrupted_restores(new).into_iter().chain(state.interrupted_updates(new)));
+    out.refusals.extend(state.services_without_complete_radiator(new));
+    out
+}
+
+/// Why the floating address can't be used: it is a member's own, which would lose it with every move.
+fn taken_address(new: &HomeSpec, state: &State) -> Option<String> {
+    let ip = new.address?.ip;
+    let owner = state.members.values().find(|member| member.address.ip() == ip)?;
+    Some(format!("`address`: {ip} is {}'s own address: choose one that no machine has", owner.name))
+}
+
+/// The warning about a floating address in a network in which no member is known. It is no refusal, because a radiator
+/// may have a second network.
+fn foreign_network(new: &HomeSpec, state: &State) -> Option<String> {
+    let address = new.address?;
+    let network = |ip: IpAddr| match ip {
+        IpAddr::V4(ip) => u128::from(ip.to_bits()) >> (32 - address.prefix.clamp(1, 32)),
+        IpAddr::V6(ip) => ip.to_bits() >> (128 - address.prefix.clamp(1, 128)),
+    };
+    let comparable = |ip: IpAddr| ip.is_ipv4() == address.ip.is_ipv4() && !ip.is_loopback();
+    let members: Vec<_> = state.members.values().filter(|member| comparable(member.address.ip())).collect();
+    let first = members.first()?;
+    members.iter().all(|member| network(member.address.ip()) != network(address.ip)).then(|| {
+        format!(
+            "no radiator is known in that network, and only one that is can answer there; {} has {}",
+            first.name,
+            first.address.ip()
+        )
+    })
+}
+
+fn radiators(old: Option<&HomeSpec>, new: &HomeSpec, state: &State, out: &mut Difference) {
+    let none = BTreeMap::new();
+    let before = old.map_or(&none, |o| &o.radiators);
+    for (name, radiator) in &new.radiators {
+        match before.get(name) {
+            None => {
+                let joined = state.node(name).is_some();
+                let consequence =
+                    if joined { "" } else { "expected: it has not joined yet, see `thermidor invite`" };
+                out.add(format!("radiators.{name}"), radiator_text(radiator), consequence);
+                heating::of_radiator(name, &Default::default(), &radiator.heating, out);
+            }
+            Some(was) => {
+                let what = |key: &str| format!("radiators.{name}.{key}");
+                let fields = |r: &RadiatorSpec| {
+                    [
+                        ("heats", heats_text(&r.heats)),
+                        ("power", format!("{} W", r.power_w)),
+                        ("sensor", r.sensor.as_ref().map_or_else(String::new, value_text::sensor)),
+                        ("comfort", r.comfort.as_ref().map_or_else(String::new, value_text::comfort)),
+                    ]
+                };
+                for ((key, from), (_, to)) in fields(was).into_iter().zip(fields(radiator)) {
+                    out.field(what(key), from, to, "");
+                }
+                heating::of_radiator(name, &was.heating, &radiator.heating, out);
+            }
+        }
+    }
+    for (name, radiator) in before.iter().filter(|(n, _)| !new.radiators.contains_key(*n)) {
+        let consequence = if state.node(name).is_some() {
+            heating::of_removed_member(old, radiator)
+        } else {
+            "no longer expected"
+        };
+        out.remove(format!("radiators.{name}"), radiator_text(radiator), consequence);
+    }
+}
+
+fn radiator_text(radiator: &RadiatorSpec) -> String {
+    format!("{}, {} W", heats_text(&radiator.heats), radiator.power_w)
+}
+
+fn heats_text(heats: &Heats) -> String {
+    match heats {
+        Heats::Room => "room".to_string(),
+        Heats::Water { tank_l } => format!("water of {tank_l} l"),
+    }
+}
+
+fn placement(old: Option<&HomeSpec>, new: &HomeSpec, out: &mut Difference) {
+    let was = old.map(|o| o.placement).unwrap_or_default();
+    let now = new.placement;
+    let watts = |w: f64| format!("{w} W");
+    out.field("placement.move_gain_w".into(), watts(was.move_gain_w), watts(now.move_gain_w), "");
+    let stay = |s: u64| thermidor_model::spec::units::duration_text(s * 1000);
+    out.field("placement.minimum_stay".into(), stay(was.minimum_stay_s), stay(now.minimum_stay_s), "");
+    let moves = |m: u32| m.to_string();
+    out.field("placement.moves_per_day".into(), moves(was.moves_per_day), moves(now.moves_per_day), "");
+}
+
+fn services(old: Option<&HomeSpec>, new: &HomeSpec, state: &State, out: &mut Difference) {
+    let none = BTreeMap::new();
+    let before = old.map_or(&none, |o| &o.services);
+    let (renamed, with_backups) = (state.renamed(new), state.renamed_with_backups(new));
+    for (name, service) in new.services.iter().filter(|(_, service)| service.app.is_none()) {
+        match before.get(name).filter(|was| was.app.is_none()) {
+            None => {
+                let was = renamed.iter().find(|(_, heir)| *heir == name).map(|(was, _)| was);
+                let consequence = match (was, accounts(state, name)) {
+                    (Some(was), _) => format!("it continues with the volumes of {was}"),
+                    (None, Some(accounts)) if is_mail(service) => {
+                        format!("it gets its accounts back: {accounts}")
+                    }
+                    _ => String::new(),
+                };
+                out.add(format!("services.{name}"), source_text(service), consequence);
+            }
+            Some(was) => {
+                service_fields(name, was, service, out);
+                mounts(name, was, service, new, state, out);
+            }
+        }
+    }
+    let is_gone = |name: &ServiceName| new.services.get(name).is_none_or(|now| now.app.is_some());
+    for (name, service) in before.iter().filter(|(name, was)| was.app.is_none() && is_gone(name)) {
+        let consequence = match renamed.get(name) {
+            Some(heir) => {
+                let mut backups = backups_of_renamed(name, heir, with_backups.contains_key(name), state);
+                if new.services[heir].backup.is_none() {
+                    let kept = "are kept under the new name, but no new ones are made";
+                    backups = backups.replace("continue under the new name", kept);
+                    if service.backup.is_some() {
+                        backups =
+                            backups.replace("start again", &format!("end, because {heir} has no `backup:`"));
+                    }
+                }
+                renamed_text(name, heir, is_mail(&new.services[heir]), state) + &backups
+            }
+            None => left_text(name, service, state) + &handed_on(name, service, new, state),
+        };
+        out.remove(format!("services.{name}"), source_text(service), consequence);
+    }
+}
+
+fn is_mail(service: &ServiceSpec) -> bool {
+    matches!(service.recipe, Some(RecipeSpec::Mail(_)))
+}
+
+/// The accounts of a service that were made with `thermidor mail account`.
+fn accounts(state: &State, service: &ServiceName) -> Option<String> {
+    let names: Vec<&str> = state.mail_accounts.get(service)?.keys().map(String::as_str).collect();
+    if names.is_empty() { None } else { Some(names.join(", ")) }
+}
+
+/// What happens to a service that is removed, and to its data.
+fn left_text(name: &ServiceName, service: &ServiceSpec, state: &State) -> String {
+    match (service.volumes.is_empty(), accounts(state, name)) {
+        (true, None) => "it stops".into(),
+        (false, None) => "it stops; its volumes are kept".into(),
+        (_, Some(accounts)) => {
+            format!(
+                "it stops; its volumes and the accounts made by command ({accounts}) are kept in case it returns"
+            )
+        }
+    }
+}
+
+/// What happens to a service that gets another name.
+fn renamed_text(name: &ServiceName, heir: &ServiceName, heir_is_mail: bool, state: &State) -> String {
+    match accounts(state, name) {
+        None => format!("it stops; {heir} continues with its volumes"),
+        Some(accounts) if heir_is_mail => {
+            format!(
+                "it stops; {heir} continues with its volumes and the accounts made by command ({accounts})"
+            )
+        }
+        Some(accounts) => format!(
+            "it stops; {heir} continues with its volumes, but has no use for the accounts made by command ({accounts})"
+        ),
+    }
+}
+
+/// What happens to the backups of a service that gets another name.
+fn backups_of_renamed(name: &ServiceName, heir: &ServiceName, follow: bool, state: &State) -> String {
+    let has_earlier = state.backups.contains_key(&Subject::Service(heir.clone()));
+    match (follow, has_earlier) {
+        (true, false) => "; its backups continue under the new name".into(),
+        (true, true) => format!(
+            "; its backups continue under the new name, and those of an earlier {heir} are kept under the name {name}"
+        ),
+        (false, _) if state.is_backed_up(name) => format!(
+            "; its backups start again: `thermidor restore {name} --to DIR` restores from the earlier ones"
+        ),
+        (false, _) => String::new(),
+    }
+}
+
+fn source_text(service: &ServiceSpec) -> String {
+    match (&service.recipe, &service.image, &service.build) {
+        (Some(RecipeSpec::Mail(mail)), _, _) => format!("mail for {}", mail.domain),
+        (Some(RecipeSpec::Yacy(yacy)), _, _) => format!("yacy in {}", yacy.network),
+        (Some(RecipeSpec::Vault(vault)), _, _) => {
+            format!("vault, {} for each friend", size_text(vault.lend_bytes))
+        }
+        (Some(RecipeSpec::Web(_)), _, _) => "web server".into(),
+        (None, _, Some(build)) => format!("built from {}", build.context),
+        (None, Some(image), None) => image.clone(),
+        (None, None, None) => String::new(),
+    }
+}
+
+/// From this feature level on, every member knows `lan:` and the networks of services.
+const OWN_NETWORKS_FROM: u32 = 6;
+
+const RESTARTS: &str = "the service restarts";
+
+fn lan_field(name: &ServiceName, was: &ServiceSpec, now: &ServiceSpec, out: &mut Difference) {
+    let text = |service: &ServiceSpec| service.lan.map_or_else(String::new, |lan| lan.to_string());
+    let consequence = if was.reaches_lan() == now.reaches_lan() { "" } else { RESTARTS };
+    out.field(format!("services.{name}.lan"), text(was), text(now), consequence);
+}
+
+/// Why `lan:` can't be used yet, during an upgrade.
+fn unknown_lan(new: &HomeSpec, state: &State) -> Option<String> {
+    let (name, _) = new.services.iter().find(|(_, service)| service.lan.is_some())?;
+    (state.home.is_some() && state.feature_level < OWN_NETWORKS_FROM).then(|| {
+        format!(
+            "`services.{name}.lan`: a radiator with an older version does not know it: upgrade those that \
+             `thermidor status` names. Until then every service reaches the LAN"
+        )
+    })
+}
+
+fn service_fields(name: &ServiceName, was: &ServiceSpec, now: &ServiceSpec, out: &mut Difference) {
+    let what = |key: &str| format!("services.{name}.{key}");
+    let optional = |text: &Option<String>| text.clone().unwrap_or_default();
+    out.field(what("image"), optional(&was.image), optional(&now.image), RESTARTS);
+    settings::settings(name, was.recipe.as_ref(), now.recipe.as_ref(), out);
+    out.field(
+        what("build"),
+        words_of(&was.build, value_text::build),
+        words_of(&now.build, value_text::build),
+        RESTARTS,
+    );
+    environment(name, was, now, out);
+    let restarting = |s: &ServiceSpec| {
+        [
+            ("command", words_of(&s.command, |words| value_text::line(words))),
+            ("entrypoint", words_of(&s.entrypoint, |words| value_text::line(words))),
+            ("healthcheck", words_of(&s.healthcheck, value_text::health)),
+            ("user", optional(&s.user)),
+            ("working_dir", optional(&s.working_dir)),
+            ("init", if s.init { "true".to_string() } else { String::new() }),
+            ("mem_limit", s.memory_max_bytes.map_or_else(String::new, exact_size_text)),
+            ("cpus", words_of(&s.cpus_max, f64::to_string)),
+        ]
+    };
+    for ((key, from), (_, to)) in restarting(was).into_iter().zip(restarting(now)) {
+        out.field(what(key), from, to, RESTARTS);
+    }
+    lan_field(name, was, now, out);
+    set(what("ports"), &was.ports, &now.ports, port_text, "", out);
+    let quiet = |s: &ServiceSpec| {
+        [
+            ("stop_grace_period", format!("{}s", s.stop_grace_s)),
+            ("restart", s.restart.to_string()),
+            ("heat", value_text::heat(s.heat).into()),
+            ("place", value_text::place(&s.place)),
+            ("backup", s.backup.as_ref().map_or_else(String::new, backup_text)),
+        ]
+    };
+    for ((key, from), (_, to)) in quiet(was).into_iter().zip(quiet(now)) {
+        out.field(what(key), from, to, if key == "place" { "it may move" } else { "" });
+    }
+}
+
+/// `every 1h to alice, 22:00-06:00, tried every 168h, again after 10m`.
+fn backup_text(backup: &BackupSpec) -> String {
+    let friends: Vec<&str> = backup.to.iter().map(|friend| friend.as_str()).collect();
+    let mut text = format!("every {} to {}", duration_text(backup.every_ms), friends.join(" and "));
+    for window in &backup.windows {
+        text.push_str(&format!(", {}-{}", clock_text(window.from), clock_text(window.to)));
+    }
+    if backup.drill_ms > 0 {
+        text.push_str(&format!(", tried every {}", duration_text(backup.drill_ms)));
+    }
+    if backup.retry_ms != RETRY_DEFAULT_MS {
+        text.push_str(&format!(", again after {}", duration_text(backup.retry_ms)));
+    }
+    if let Some(mode) = backup.mode {
+        text.push_str(&format!(", while {}", mode.as_str()));
+    }
+    text
+}
+
+fn words_of<T>(value: &Option<T>, words: impl Fn(&T) -> String) -> String {
+    value.as_ref().map_or_else(String::new, words)
+}
+
+/// Shows names only: the values may be secret.
+fn environment(name: &ServiceName, was: &ServiceSpec, now: &ServiceSpec, out: &mut Difference) {
+    let names: BTreeSet<&String> = was.environment.keys().chain(now.environment.keys()).collect();
+    for variable in names {
+        let kind = match (was.environment.get(variable), now.environment.get(variable)) {
+            (None, _) => Kind::Added,
+            (_, None) => Kind::Removed,
+            (Some(a), Some(b)) if a == b => continue,
+            _ => Kind::Changed,
+        };
+        out.push(kind, format!("services.{name}.environment.{variable}"), "", "", RESTARTS);
+    }
+}
+
+fn port_text(port: &PortSpec) -> String {
+    format!("{}:{}", port.published, port.target)
+}
+
+/// Compares two lists without regard to their order.
+fn set<T>(
+    what: String,
+    was: &[T],
+    now: &[T],
+    show: fn(&T) -> String,
+    consequence: &str,
+    out: &mut Difference,
+) {
+    let (was, now): (BTreeSet<String>, BTreeSet<String>) =
+        (was.iter().map(show).collect(), now.iter().map(show).collect());
+    for gone in was.difference(&now) {
+        out.remove(what.clone(), gone.clone(), consequence);
+    }
+    for new in now.difference(&was) {
+        out.add(what.clone(), new.clone(), consequence);
+    }
+}
+
+fn notify(old: Option<&HomeSpec>, new: &HomeSpec, out: &mut Difference) {
+    let text = |spec: Option<&HomeSpec>| {
+        spec.and_then(|s| s.notify.as_ref()).map_or_else(String::new, |n| {
+            format!("{} through {}:{}", n.to.join(", "), n.smtp.host, n.smtp.port)
+        })
+    };
+    let (from, to) = (text(old), text(Some(new)));
+    if from == to && old.and_then(|o| o.notify.as_ref()) != new.notify.as_ref() {
+        out.push(Kind::Changed, "notify", "", "", "its login or sender");
+    } else {
+        out.field("notify".into(), from, to, "");
+    }
+}
+
+fn overrides(new: &HomeSpec, state: &State, out: &mut Difference) {
+    for (radiator, by_cli) in &state.overrides.targets_c {
+        let Some(comfort) = new.radiators.get(radiator).and_then(|r| r.comfort.as_ref()) else { continue };
+        out.remove(
+            format!("target of {radiator}"),
+            format!("{by_cli} by CLI, {} in YAML", comfort.target_c),
+            "cleared, unless with --keep-overrides",
+        );
+    }
+}

@@ -1,0 +1,206 @@
+//! Changes of the keys for making heat, each key by itself, and their refusal during an upgrade.
+
+use super::value_text::{line, sensor};
+use super::{Difference, words_of};
+use thermidor_model::backup::Window;
+use thermidor_model::spec::units::{duration_text, span_text};
+use thermidor_model::spec::{
+    AirMailSpec, ElementSpec, FillerSpec, HomeHeating, HomeSpec, MqttSpec, PriceSpec, RadiatorHeating,
+    RadiatorSpec, RoomSpec, SensorSpec, SwitchSpec,
+};
+use thermidor_model::state::HEATING_IS_KNOWN;
+use thermidor_model::{RadiatorName, State};
+
+/// From this feature level on, every member keeps `token:` and `headers:` of a sensor.
+const LOGINS_ARE_KNOWN: u32 = 3;
+
+const LEFT_ALONE: &str = "the heater is no longer switched: see that it is off";
+
+pub(super) fn of_home(old: Option<&HomeSpec>, new: &HomeSpec, out: &mut Difference) {
+    let none = HomeHeating::default();
+    let was = old.map_or(&none, |old| &old.heating);
+    for ((key, from), (_, to)) in home_keys(was).into_iter().zip(home_keys(&new.heating)) {
+        let consequence =
+            if key == "filler" && from.is_empty() { "radiators use power to make heat" } else { "" };
+        out.field(key.into(), from, to, consequence);
+    }
+}
+
+pub(super) fn of_radiator(
+    name: &RadiatorName,
+    was: &RadiatorHeating,
+    now: &RadiatorHeating,
+    out: &mut Difference,
+) {
+    for ((key, from), (_, to)) in radiator_keys(was).into_iter().zip(radiator_keys(now)) {
+        let consequence = if key == "element" && to.is_empty() { LEFT_ALONE } else { "" };
+        out.field(format!("radiators.{name}.{key}"), from, to, consequence);
+    }
+}
+
+/// What follows when the file no longer names a member.
+pub(super) fn of_removed_member(old: Option<&HomeSpec>, radiator: &RadiatorSpec) -> &'static str {
+    if radiator.sensor.is_some() && old.is_some_and(|old| old.makes_heat(radiator)) {
+        "stays a member, but runs no services; its heating and frost protection end"
+    } else {
+        "stays a member, but runs no services"
+    }
+}
+
+/// Why keys can't be used yet, during an upgrade.
+pub fn unknown_to_a_member(new: &HomeSpec, state: &State) -> Option<String> {
+    let is_below = |level: u32| state.home.is_some() && state.feature_level < level;
+    let (path, what) = match first_new_key(new).filter(|_| is_below(HEATING_IS_KNOWN)) {
+        Some(path) => (path, "it"),
+        None if is_below(thermidor_model::state::SAFEGUARDS_ARE_KNOWN) && first_case_limit(new).is_some() => {
+            (first_case_limit(new)?, "it")
+        }
+        None if !new.registries.is_empty() && is_below(thermidor_model::state::APPS_ARE_KNOWN) => {
+            ("registries".into(), "it")
+        }
+        None => (first_login(new).filter(|_| is_below(LOGINS_ARE_KNOWN))?, "`token` and `headers`"),
+    };
+    Some(format!(
+        "`{path}`: a radiator with an older version does not know {what}: upgrade those that `thermidor status` names"
+    ))
+}
+
+fn first_case_limit(spec: &HomeSpec) -> Option<String> {
+    let (name, _) = spec.radiators.iter().find(|(_, radiator)| radiator.heating.case_limit_c.is_some())?;
+    Some(format!("radiators.{name}.case_limit"))
+}
+
+fn first_login(spec: &HomeSpec) -> Option<String> {
+    let (path, _) = spec.sensors().into_iter().find(|(_, sensor)| {
+        matches!(sensor, SensorSpec::Http { token, headers, .. } if token.is_some() || !headers.is_empty())
+    })?;
+    Some(path)
+}
+
+fn first_new_key(spec: &HomeSpec) -> Option<String> {
+    let given = |keys: KeyTexts| keys.into_iter().find(|(_, text)| !text.is_empty()).map(|(key, _)| key);
+    let of_radiators = spec.radiators.iter().find_map(|(name, radiator)| {
+        let of_sensor = radiator.sensor.as_ref().and_then(|sensor| match sensor {
+            SensorSpec::Mqtt { .. } => Some("sensor.mqtt"),
+            SensorSpec::Hwmon { .. } => Some("sensor.hwmon"),
+            SensorSpec::Thermal { .. } => Some("sensor.thermal"),
+            SensorSpec::Converted { .. } => Some("sensor"),
+            SensorSpec::Http { .. }
+            | SensorSpec::Command { .. }
+            | SensorSpec::File { .. }
+            | SensorSpec::Simulated { .. } => None,
+        });
+        let key = of_sensor.or_else(|| given(radiator_keys(&radiator.heating)))?;
+        Some(format!("radiators.{name}.{key}"))
+    });
+    given(home_keys(&spec.heating)).map(str::to_string).or(of_radiators)
+}
+
+/// Each key with the words for its value, which are empty if it is not given.
+type KeyTexts = Vec<(&'static str, String)>;
+
+fn home_keys(heating: &HomeHeating) -> KeyTexts {
+    let HomeHeating { mqtt, outdoor, presence, energy, filler } = heating;
+    vec![
+        ("mqtt", words_of(mqtt, broker)),
+        ("outdoor", words_of(outdoor, sensor)),
+        ("presence", words_of(presence, sensor)),
+        ("energy.price", words_of(&energy.price, price)),
+        ("energy.feed_in", amount(unless_0(energy.feed_in), "€/kWh")),
+        ("energy.surplus", words_of(&energy.surplus, sensor)),
+        ("energy.co2", amount(energy.co2_g_per_kwh, "g/kWh")),
+        ("filler", filler.iter().map(work).collect::<Vec<_>>().join(", ")),
+    ]
+}
+
+fn radiator_keys(heating: &RadiatorHeating) -> KeyTexts {
+    let air = &heating.air;
+    vec![
+        ("idle", amount(unless_0(heating.idle_w), "W")),
+        ("limit", amount(heating.limit_w, "W")),
+        ("quiet", by_hours(&heating.quiet, "W").join(", ")),
+        ("socket", amount(heating.socket_w, "W")),
+        ("fallback", amount(heating.fallback_w, "W")),
+        ("case", words_of(&heating.case, sensor)),
+        ("case_limit", amount(heating.case_limit_c, "°C")),
+        ("element", words_of(&heating.element, element)),
+        ("comfort.band", amount(heating.band_k, "K")),
+        ("comfort.away", amount(heating.away_c, "°C")),
+        ("comfort.minimum", amount(heating.minimum_c, "°C")),
+        ("comfort.surplus", amount(heating.surplus_c, "°C")),
+        ("comfort.disinfect", words_of(&heating.disinfect_every_s, |s| duration_text(s * 1000))),
+        ("air.co2", words_of(&air.co2, sensor)),
+        ("air.humidity", words_of(&air.humidity, sensor)),
+        ("air.window", words_of(&air.window, sensor)),
+        ("air.presence", words_of(&air.presence, sensor)),
+        ("air.mail", mailed(&air.mail)),
+        ("room", words_of(&heating.room, room)),
+    ]
+}
+
+fn unless_0(value: f64) -> Option<f64> {
+    (value != 0.0).then_some(value)
+}
+
+fn amount(value: Option<f64>, unit: &str) -> String {
+    words_of(&value, |value| format!("{value} {unit}"))
+}
+
+fn by_hours(spans: &[(Window, f64)], unit: &str) -> Vec<String> {
+    spans.iter().map(|(span, value)| format!("{value} {unit} at {}", span_text(*span))).collect()
+}
+
+fn broker(mqtt: &MqttSpec) -> String {
+    let mut parts = vec![format!("{}:{}", mqtt.host, mqtt.port)];
+    parts.extend(mqtt.tls.then(|| "TLS".to_string()));
+    parts.extend(mqtt.user.iter().map(|user| format!("user {user}")));
+    parts.extend(mqtt.password.iter().map(|secret| format!("password secret:{}", secret.0)));
+    parts.extend(mqtt.home_assistant.iter().map(|prefix| format!("Home Assistant under {prefix}")));
+    parts.join(", ")
+}
+
+fn price(price: &PriceSpec) -> String {
+    match price {
+        PriceSpec::Fixed { usual, hours } => {
+            [vec![format!("{usual} €/kWh")], by_hours(hours, "€/kWh")].concat().join(", ")
+        }
+        PriceSpec::Read { from, add } if *add == 0.0 => sensor(from),
+        PriceSpec::Read { from, add } => format!("{}, and {add} €/kWh more", sensor(from)),
+    }
+}
+
+fn work(filler: &FillerSpec) -> String {
+    match filler {
+        FillerSpec::Service(name) => name.to_string(),
+        FillerSpec::Boinc { project, key } => format!("boinc for secret:{} with secret:{}", project.0, key.0),
+        FillerSpec::Load => "plain load".into(),
+    }
+}
+
+fn element(element: &ElementSpec) -> String {
+    let switch = match &element.switch {
+        SwitchSpec::Mqtt { topic, on, off } => format!("mqtt {topic}, on {on}, off {off}"),
+        SwitchSpec::Http { on, off, body, token } => {
+            let body = words_of(body, |body| format!(", body {body}"));
+            let token = words_of(token, |secret| format!(", token secret:{}", secret.0));
+            format!("on {on}, off {off}{body}{token}")
+        }
+        SwitchSpec::Command { on, off } => format!("command, on {}, off {}", line(on), line(off)),
+    };
+    format!("{} W, {switch}", element.power_w)
+}
+
+fn mailed(mail: &AirMailSpec) -> String {
+    let mut parts = Vec::new();
+    parts.extend(mail.co2_ppm.map(|ppm| format!("CO2 above {ppm} ppm")));
+    parts.extend(mail.humidity_percent.map(|percent| format!("humidity above {percent} %")));
+    parts.extend(mail.window_s.map(|s| format!("window open for {}", duration_text(s * 1000))));
+    parts.extend(mail.presence_away.then(|| "presence while away".to_string()));
+    parts.extend(mail.presence_hours.iter().map(|span| format!("presence at {}", span_text(*span))));
+    parts.join(", ")
+}
+
+fn room(room: &RoomSpec) -> String {
+    let RoomSpec { loss_w_per_k, capacity_kj_per_k, sun_m2, gains_w } = room;
+    format!("{loss_w_per_k} W/K, {capacity_kj_per_k} kJ/K, sun {sun_m2} m², gains {gains_w} W")
+}

@@ -1,0 +1,75 @@
+//! Changes of `recipe:` and `settings:`, each setting by itself.
+
+use super::value_text::secret;
+use super::{Difference, RESTARTS, mail, value_text};
+use std::collections::BTreeSet;
+use thermidor_model::ServiceName;
+use thermidor_model::spec::{RecipeSpec, VaultSpec, WebSpec, YacySpec, exact_size_text};
+
+pub(super) fn settings(
+    service: &ServiceName,
+    was: Option<&RecipeSpec>,
+    now: Option<&RecipeSpec>,
+    out: &mut Difference,
+) {
+    let path = format!("services.{service}.settings");
+    match (was, now) {
+        (Some(RecipeSpec::Mail(was)), Some(RecipeSpec::Mail(now))) => mail::compare(&path, was, now, out),
+        (Some(RecipeSpec::Vault(was)), Some(RecipeSpec::Vault(now))) => vault(&path, was, now, out),
+        (Some(RecipeSpec::Yacy(was)), Some(RecipeSpec::Yacy(now))) => yacy(&path, was, now, out),
+        (Some(RecipeSpec::Web(was)), Some(RecipeSpec::Web(now))) => web(&path, was, now, out),
+        (was, now) => out.field(format!("services.{service}.recipe"), name(was), name(now), RESTARTS),
+    }
+}
+
+fn name(recipe: Option<&RecipeSpec>) -> String {
+    match recipe {
+        None => "",
+        Some(RecipeSpec::Mail(_)) => "mail",
+        Some(RecipeSpec::Yacy(_)) => "yacy",
+        Some(RecipeSpec::Vault(_)) => "vault",
+        Some(RecipeSpec::Web(_)) => "web",
+    }
+    .into()
+}
+
+fn yacy(path: &str, was: &YacySpec, now: &YacySpec, out: &mut Difference) {
+    let fields = |yacy: &YacySpec| {
+        [
+            ("network", yacy.network.clone()),
+            ("heap", exact_size_text(yacy.heap_mib << 20)),
+            ("password", yacy.password.as_ref().map_or_else(String::new, secret)),
+        ]
+    };
+    for ((key, from), (_, to)) in fields(was).into_iter().zip(fields(now)) {
+        out.field(format!("{path}.{key}"), from, to, RESTARTS);
+    }
+}
+
+fn web(path: &str, was: &WebSpec, now: &WebSpec, out: &mut Difference) {
+    let fields = |web: &WebSpec| {
+        let root = web.acme_root_pem.as_deref().map(value_text::root);
+        [("email", web.email.clone()), ("acme", web.acme.clone()), ("acme_root", root)]
+    };
+    for ((key, from), (_, to)) in fields(was).into_iter().zip(fields(now)) {
+        let (from, to) = (from.unwrap_or_default(), to.unwrap_or_default());
+        out.field(format!("{path}.{key}"), from, to, "open connections to all sites end");
+    }
+    let [from, to] = [was, now].map(|web| (!web.auto_update_off).to_string());
+    let consequence = if now.auto_update_off { "security updates need `thermidor update`" } else { "" };
+    out.field(format!("{path}.auto_update"), from, to, consequence);
+}
+
+/// A vault applies new settings without a restart.
+fn vault(path: &str, was: &VaultSpec, now: &VaultSpec, out: &mut Difference) {
+    let addresses = |vault: &VaultSpec| vault.addresses.join(", ");
+    out.field(format!("{path}.addresses"), addresses(was), addresses(now), "");
+    let lend = |vault: &VaultSpec| exact_size_text(vault.lend_bytes);
+    out.field(format!("{path}.lend"), lend(was), lend(now), "");
+    let friends: BTreeSet<_> = was.friends.keys().chain(now.friends.keys()).collect();
+    for friend in friends {
+        let terms =
+            |vault: &VaultSpec| vault.friends.get(friend).map(value_text::vault_terms).unwrap_or_default();
+        out.field(format!("{path}.friends.{friend}"), terms(was), terms(now), "");
+    }
+}

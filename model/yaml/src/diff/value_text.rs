@@ -1,0 +1,160 @@
+//! Values in the words of home.yaml, as differences show them. Different values have different words: a change without
+//! any would not be shown, and not be applied.
+
+use std::collections::BTreeSet;
+use thermidor_model::RadiatorName;
+use thermidor_model::backup::{UploadLimit, Window};
+use thermidor_model::spec::units::{TEMPERATURE_UNITS, clock_text, duration_text};
+use thermidor_model::spec::{
+    BuildSpec, CertificateSpec, ComfortSpec, EnvValue, HealthSpec, HeatClass, OnDegraded, PlaceSpec,
+    SecretName, SensorSpec, VaultTermsSpec, exact_size_text,
+};
+
+pub(super) fn sensor(sensor: &SensorSpec) -> String {
+    let valid = |stale_s: &u64| format!("valid for {}", duration_text(stale_s * 1000));
+    match sensor {
+        SensorSpec::Http { url, path, stale_s, token, headers } => {
+            let mut parts = vec![if path.is_empty() { url.clone() } else { format!("{path} of {url}") }];
+            parts.extend(token.iter().map(|secret| format!("token secret:{}", secret.0)));
+            parts.extend(headers.iter().map(|(name, value)| match value {
+                EnvValue::Plain(text) => format!("{name}: {text}"),
+                EnvValue::Secret(secret) => format!("{name}: secret:{}", secret.0),
+            }));
+            parts.push(valid(stale_s));
+            parts.join(", ")
+        }
+        SensorSpec::Command { argv, stale_s } => format!("command {}, {}", line(argv), valid(stale_s)),
+        SensorSpec::File { path, stale_s } => format!("file {path}, {}", valid(stale_s)),
+        SensorSpec::Mqtt { topic, path, stale_s } => match path.is_empty() {
+            true => format!("mqtt {topic}, {}", valid(stale_s)),
+            false => format!("{path} of mqtt {topic}, {}", valid(stale_s)),
+        },
+        SensorSpec::Hwmon { chip, input } => match input.is_empty() {
+            true => format!("hwmon {chip}"),
+            false => format!("{input} of hwmon {chip}"),
+        },
+        SensorSpec::Thermal { zone } => format!("thermal {zone}"),
+        SensorSpec::Converted { sensor: inner, factor, offset } => {
+            let conversion =
+                match TEMPERATURE_UNITS.iter().find(|unit| (unit.1, unit.2) == (*factor, *offset)) {
+                    _ if *offset == 0.0 => format!("times {factor}"),
+                    Some((unit, ..)) => format!("in {unit}"),
+                    None => format!("times {factor} plus {offset}"),
+                };
+            format!("{}, {conversion}", self::sensor(inner))
+        }
+        SensorSpec::Simulated { start_c, loss_w_per_k, capacity_kj_per_k, outdoor_c, speed } => format!(
+            "simulated, {start_c} °C at the start and {outdoor_c} °C outdoors, {loss_w_per_k} W/K, \
+             {capacity_kj_per_k} kJ/K, speed {speed}"
+        ),
+    }
+}
+
+/// `20 °C, 17 °C at 22:00-06:00`
+pub(super) fn comfort(comfort: &ComfortSpec) -> String {
+    let mut text = format!("{} °C", comfort.target_c);
+    for span in &comfort.schedule {
+        let (from, until) = (clock_text(span.from_minute), clock_text(span.until_minute));
+        text.push_str(&format!(", {} °C at {from}-{until}", span.target_c));
+    }
+    text
+}
+
+/// A command as typed, with quotes where a word needs them. An empty one takes away the image's.
+pub(super) fn line(words: &[String]) -> String {
+    if words.is_empty() {
+        return "[]".into();
+    }
+    let plain = |c: char| c.is_alphanumeric() || "-_./:=,@%+".contains(c);
+    let word = |word: &String| match !word.is_empty() && word.chars().all(plain) {
+        true => word.clone(),
+        false => format!("{word:?}"),
+    };
+    words.iter().map(word).collect::<Vec<_>>().join(" ")
+}
+
+pub(super) fn build(build: &BuildSpec) -> String {
+    let mut text = format!("{} with {}", build.context, build.dockerfile);
+    build.args.iter().for_each(|(name, value)| text.push_str(&format!(", {name}={value}")));
+    if let Some(hash) = &build.hash {
+        text.push_str(&format!(", content {}", hash.get(..16).unwrap_or(hash)));
+    }
+    text
+}
+
+/// What is not given has the words of Docker's default. Earlier versions stored the default itself, and the same
+/// home.yaml must not differ from what they stored.
+pub(super) fn health(health: &HealthSpec) -> String {
+    let health = health.with_defaults();
+    format!(
+        "{}, every {} for at most {}, {} tries, from {} on",
+        line(&health.test),
+        duration_text(health.interval_ms),
+        duration_text(health.timeout_ms),
+        health.retries,
+        duration_text(health.start_period_ms)
+    )
+}
+
+pub(super) fn place(place: &PlaceSpec) -> String {
+    let names = |names: &BTreeSet<RadiatorName>| {
+        names.iter().map(|name| name.as_str()).collect::<Vec<_>>().join(" or ")
+    };
+    match (place.only.is_empty(), place.never.is_empty()) {
+        (true, true) => "anywhere".into(),
+        (false, true) => format!("only {}", names(&place.only)),
+        (true, false) => format!("never {}", names(&place.never)),
+        (false, false) => format!("only {}, never {}", names(&place.only), names(&place.never)),
+    }
+}
+
+pub(super) fn heat(heat: HeatClass) -> &'static str {
+    match heat {
+        HeatClass::Steady => "steady",
+        HeatClass::Elastic => "elastic",
+    }
+}
+
+pub(super) fn on_degraded(then: OnDegraded) -> &'static str {
+    match then {
+        OnDegraded::Continue => "continue",
+        OnDegraded::Stop => "stop",
+    }
+}
+
+pub(super) fn secret(name: &SecretName) -> String {
+    format!("secret:{}", name.0)
+}
+
+/// A root certificate, by its fingerprint.
+pub(super) fn root(pem: &str) -> String {
+    blake3::hash(pem.as_bytes()).to_hex()[..8].to_string()
+}
+
+/// A person's own certificate, by its fingerprint.
+pub(super) fn certificate(given: &CertificateSpec) -> String {
+    let hash = blake3::hash(given.chain_pem.as_bytes()).to_hex();
+    format!("chain {}, key secret:{}", &hash[..16], given.key.0)
+}
+
+pub(super) fn vault_terms(terms: &VaultTermsSpec) -> String {
+    let bytes = |what: &str, bytes: Option<u64>| Some(format!("{what} {}", exact_size_text(bytes?)));
+    let rate = |what, bytes_s| Some(format!("{}/s", bytes(what, bytes_s)?));
+    let hours = |window: &Window| Some(format!("{}-{}", clock_text(window.from), clock_text(window.to)));
+    let by_hours =
+        (!terms.up_by_hours.is_empty()).then(|| format!("up {}", upload_limits(&terms.up_by_hours)));
+    let up = rate("up", terms.up_bytes_s).or(by_hours);
+    let parts = [bytes("lend", terms.lend_bytes), up, rate("down", terms.down_bytes_s)];
+    let parts: Vec<String> = parts.into_iter().chain(terms.hours.iter().map(hours)).flatten().collect();
+    if parts.is_empty() { "as for any friend".into() } else { parts.join(", ") }
+}
+
+/// `256 KiB/s at 07:00-23:00, 2 MiB/s at 23:00-07:00`
+pub(super) fn upload_limits(limits: &[UploadLimit]) -> String {
+    let words = |limit: &UploadLimit| {
+        let hours =
+            limit.hours.map(|hours| format!(" at {}-{}", clock_text(hours.from), clock_text(hours.to)));
+        format!("{}/s{}", exact_size_text(limit.bytes_s), hours.unwrap_or_default())
+    };
+    limits.iter().map(words).collect::<Vec<_>>().join(", ")
+}

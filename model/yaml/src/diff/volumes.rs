@@ -1,0 +1,71 @@
+//! Changes of volumes.
+
+use super::{Difference, value_text};
+use std::collections::BTreeMap;
+use thermidor_model::spec::units::size_text;
+use thermidor_model::spec::{HomeSpec, VolumeSpec, exact_size_text};
+use thermidor_model::{State, VolumeName};
+
+pub(super) fn of_home(old: Option<&HomeSpec>, new: &HomeSpec, state: &State, out: &mut Difference) {
+    let none = BTreeMap::new();
+    let before = old.map_or(&none, |o| &o.volumes);
+    for (name, volume) in &new.volumes {
+        // A volume that was removed from the YAML earlier still exists with its data.
+        let kept = state.volumes.get(name);
+        if let Some(have) = kept
+            && volume.driver != have.driver
+        {
+            out.refusals.push(have.driver.driver_change_refusal(&volume.driver, name));
+        } else if let Some(have) = kept
+            && volume.size_bytes < have.size_bytes
+        {
+            out.refusals.push(format!(
+                "volume {name} has {} and can't shrink to {}: create one with another name, copy the data, and remove the old one",
+                size_text(have.size_bytes),
+                size_text(volume.size_bytes)
+            ));
+        }
+        match before.get(name) {
+            None => {
+                let consequence =
+                    if kept.is_some() { "the existing volume is used again, with its data" } else { "" };
+                out.add(format!("volumes.{name}"), volume_text(volume), consequence);
+            }
+            Some(was) => volume_fields(name, was, volume, out),
+        }
+    }
+    for (name, volume) in before.iter().filter(|(n, _)| !new.volumes.contains_key(*n)) {
+        let consequence = format!("kept until `thermidor volume rm {name}`");
+        out.remove(format!("volumes.{name}"), volume_text(volume), consequence);
+    }
+}
+
+fn volume_text(volume: &VolumeSpec) -> String {
+    if volume.driver.is_folder() {
+        return format!("a folder, {}", volume.driver);
+    }
+    let replicas = if volume.replicas == 1 { "replica" } else { "replicas" };
+    format!(
+        "{}, {} {replicas}, durability {}",
+        size_text(volume.size_bytes),
+        volume.replicas,
+        volume.durability
+    )
+}
+
+fn volume_fields(name: &VolumeName, was: &VolumeSpec, now: &VolumeSpec, out: &mut Difference) {
+    let what = |key: &str| format!("volumes.{name}.{key}");
+    // A size that was reached can't be taken back: see the refusals.
+    let grows = if now.size_bytes > was.size_bytes { "it grows" } else { "it has not grown to the old size" };
+    out.field(what("size"), exact_size_text(was.size_bytes), exact_size_text(now.size_bytes), grows);
+    let (from, to) = (was.replicas.to_string(), now.replicas.to_string());
+    match was.replicas.saturating_sub(now.replicas) {
+        0 => out.field(what("replicas"), from, to, "its data is copied"),
+        1 => out.lose(what("replicas"), from, to, "one copy of its data is deleted"),
+        fewer => out.lose(what("replicas"), from, to, format!("{fewer} copies of its data are deleted")),
+    }
+    out.field(what("durability"), was.durability.to_string(), now.durability.to_string(), "");
+    let degraded = |volume: &VolumeSpec| value_text::on_degraded(volume.on_degraded).to_string();
+    out.field(what("on_degraded"), degraded(was), degraded(now), "");
+    out.field(what("driver"), was.driver.to_string(), now.driver.to_string(), "");
+}

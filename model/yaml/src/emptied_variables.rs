@@ -1,0 +1,166 @@
+//! Variables that had a value at the last `apply` and would lose it, as when a fresh clone of a project lacks its `.env`.
+
+use super::diff::{Change, Difference, Kind};
+use std::collections::BTreeMap;
+use thermidor_model::spec::masks::has_login;
+use thermidor_model::spec::used_variables::{MISSING_FILE, OF_HOME, names_a_secret};
+use thermidor_model::spec::{HomeSpec, ServiceSpec, UsedVariable, UsedVariables};
+
+const KEPT: &str = "`thermidor home-yaml --to FOLDER` writes out the files that were applied last";
+
+/// The declaration that is in force, opened. `variables` is `None` if an earlier version has applied it.
+pub struct FormerDeclaration<'a> {
+    pub spec: &'a HomeSpec,
+    pub variables: Option<&'a UsedVariables>,
+}
+
+impl FormerDeclaration<'_> {
+    /// Adds each such variable to the difference that `new` makes, and returns warnings. A
+    /// password that is merely missing is refused: the home may have its last copy.
+    pub fn guard_variables(&self, new: &HomeSpec, now: &UsedVariables, out: &mut Difference) -> Vec<String> {
+        let mut warnings = Vec::new();
+        for (owner, variables) in now {
+            let (prefix, of_whom) = match owner.as_str() {
+                OF_HOME => (String::new(), "home.yaml"),
+                app => (format!("apps.{app}."), app),
+            };
+            if !out.changes.iter().any(|change| change.what.starts_with(&prefix)) {
+                continue;
+            }
+            let before = self.variables.map(|all| all.get(owner));
+            let has_lost_text = before.is_none() && self.has_lost_text(owner, new);
+            for (name, used) in variables {
+                if let Some(file) = name.strip_prefix(MISSING_FILE) {
+                    let was_missing = before.flatten().is_some_and(|before| before.contains_key(name));
+                    out.refusals.extend(self.lost_password(owner, new).filter(|_| !was_missing).map(|lost| {
+                        format!(
+                            "the variable {lost} of {of_whom} had a value, and {file} is missing now: {KEPT}. If it \
+                             is meant to be gone, make an empty {file}"
+                        )
+                    }));
+                    continue;
+                }
+                let had = before.flatten().and_then(|before| value_of(before, name));
+                let is_secret = names_a_secret(name) || had.is_some_and(has_login);
+                let variable = format!("the variable {name} of {of_whom}");
+                let mut show = |had: &str| {
+                    let consequence = format!("{had} a value and is not set now, so it becomes empty");
+                    warnings.push(format!("{variable} {consequence}"));
+                    out.changes.push(Change {
+                        kind: Kind::Changed,
+                        what: format!("{prefix}${{{name}}}"),
+                        from: String::new(),
+                        to: String::new(),
+                        consequence: format!("it {consequence}"),
+                        loses: is_secret,
+                    });
+                };
+                match used {
+                    UsedVariable::Unset if has_lost_text => show("may have had"),
+                    _ if had.is_none() => {}
+                    UsedVariable::Unset | UsedVariable::Defaulted if is_secret => {
+                        out.refusals.push(format!(
+                            "{variable} had a value and is not set now: {KEPT}. If it is meant to be empty, write \
+                             `{name}=` in the .env"
+                        ));
+                    }
+                    UsedVariable::Unset => show("had"),
+                    UsedVariable::Defaulted => {
+                        warnings.push(format!(
+                            "{variable} had a value and is not set now, so its default counts"
+                        ));
+                    }
+                    UsedVariable::Set(value) if value.is_empty() => {
+                        warnings.push(format!("{variable} had a value and becomes empty"));
+                    }
+                    UsedVariable::Set(_) => {}
+                }
+            }
+        }
+        warnings.extend(self.emptied_in_containers(new, now, out));
+        warnings
+    }
+
+    fn in_both<'s>(&'s self, new: &'s HomeSpec) -> impl Iterator<Item = (&'s str, [&'s ServiceSpec; 2])> {
+        let both =
+            new.services.iter().filter_map(|(name, now)| Some((name, self.spec.services.get(name)?, now)));
+        both.map(|(name, was, now)| (name.as_str(), [was, now]))
+    }
+
+    /// Whether a value of this app, or of any service for home.yaml, is what it was with pieces left out.
+    fn has_lost_text(&self, owner: &str, new: &HomeSpec) -> bool {
+        let is_cut = |was: &String, now: &String| {
+            let mut rest = was.chars();
+            now.len() < was.len() && now.chars().all(|c| rest.any(|other| other == c))
+        };
+        self.in_both(new).filter(|(name, _)| owner == OF_HOME || owner == *name).any(|(_, [was, now])| {
+            let now = now.values();
+            was.values()
+                .iter()
+                .any(|(place, was)| now.get(place).map_or(place.is_word, |now| is_cut(was, now)))
+        })
+    }
+
+    /// A variable with a password's name that a container of this app, or of a service for home.yaml, no longer gets.
+    fn lost_password(&self, owner: &str, new: &HomeSpec) -> Option<String> {
+        let is_owned =
+            |name: &str, now: &ServiceSpec| owner == if now.app.is_some() { name } else { OF_HOME };
+        self.in_both(new).filter(|(name, [_, now])| is_owned(name, now)).find_map(|(_, [was, now])| {
+            let of_parts = now.app.iter().flat_map(|app| app.parts.values()).map(|part| &part.environment);
+            let is_given =
+                |name: &String| of_parts.clone().chain([&now.environment]).any(|it| it.contains_key(name));
+            let had = was
+                .values()
+                .into_iter()
+                .filter(|(it, value)| it.key.ends_with("environment") && !value.is_empty());
+            had.map(|(place, _)| place.name).find(|name| names_a_secret(name) && !is_given(name))
+        })
+    }
+
+    /// Variables of containers that become empty although no `${NAME}` of the same name has lost its value: those of env
+    /// files, and those that were spelled out before. A password is refused if a new `${NAME}` is not set.
+    fn emptied_in_containers(
+        &self,
+        new: &HomeSpec,
+        used: &UsedVariables,
+        out: &mut Difference,
+    ) -> Vec<String> {
+        let (mut warnings, none) = (Vec::new(), BTreeMap::new());
+        for (name, [was, now]) in self.in_both(new) {
+            let owner = if now.app.is_some() { name } else { OF_HOME };
+            let before = self.variables.map(|all| all.get(owner).unwrap_or(&none));
+            let used = used.get(owner).unwrap_or(&none);
+            let is_new = |variable: &str| before.is_some_and(|before| !before.contains_key(variable));
+            let unset = used.iter().find(|(variable, it)| **it == UsedVariable::Unset && is_new(variable));
+            let was = was.values();
+            for (place, value) in now.values().into_iter().filter(|(place, _)| !place.is_word) {
+                let Some(had) = was.get(&place).filter(|had| !had.is_empty() && value.is_empty()) else {
+                    continue;
+                };
+                let emptied = format!("`{name}.{}.{}` had a value and becomes empty", place.key, place.name);
+                let is_reported = before.is_some_and(|before| value_of(before, &place.name).is_some())
+                    && used.contains_key(&place.name)
+                    && value_of(used, &place.name).is_none();
+                match unset {
+                    _ if is_reported => {}
+                    Some((unset, _)) if names_a_secret(&place.name) || has_login(had) => {
+                        out.refusals.push(format!(
+                            "{emptied}, and {unset} is not set: {KEPT}. If it is meant to be empty, write `{unset}=` in \
+                             the .env"
+                        ));
+                    }
+                    _ => warnings.push(emptied),
+                }
+            }
+        }
+        warnings
+    }
+}
+
+/// The value of a variable, unless it is empty.
+fn value_of<'v>(variables: &'v BTreeMap<String, UsedVariable>, name: &str) -> Option<&'v str> {
+    match variables.get(name)? {
+        UsedVariable::Set(value) if !value.is_empty() => Some(value),
+        _ => None,
+    }
+}

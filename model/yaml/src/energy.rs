@@ -1,0 +1,48 @@
+//! `energy:`: what power costs, and how much of it is one's own.
+
+use super::day_spans;
+use super::diagnostics::Findings;
+use super::fields::{Fields, number};
+use super::sensor::{self, SensorUse};
+use super::yaml_tree::{Node, Value};
+use thermidor_model::spec::{EnergySpec, PriceSpec};
+
+/// The highest price of a kWh, euros: more is a price in cents. Prices may be as far below 0.
+const PRICE_MAX: f64 = 5.0;
+
+pub(super) fn read(node: &Node, findings: &mut Findings) -> Option<EnergySpec> {
+    let mut fields = Fields::of(node, node.place, "energy", findings)?;
+    let energy = EnergySpec {
+        price: fields.take("price").and_then(|n| price(n, findings)),
+        feed_in: fields.take("feed_in").and_then(|n| euros(n, "energy.feed_in", findings)).unwrap_or(0.0),
+        surplus: sensor::take(&mut fields, "surplus", SensorUse::Power, findings),
+        co2_g_per_kwh: fields
+            .take("co2")
+            .and_then(|n| number(n, "energy.co2", "in g/kWh", 0.0..=2000.0, findings)),
+    };
+    fields.finish(&["price", "feed_in", "surplus", "co2"], findings);
+    Some(energy)
+}
+
+fn euros(node: &Node, path: &str, findings: &mut Findings) -> Option<f64> {
+    number(node, path, "in euros for a kWh", -PRICE_MAX..=PRICE_MAX, findings)
+}
+
+fn price(node: &Node, findings: &mut Findings) -> Option<PriceSpec> {
+    const PATH: &str = "energy.price";
+    let Value::Map(entries) = &node.value else {
+        return Some(PriceSpec::Fixed { usual: euros(node, PATH, findings)?, hours: Vec::new() });
+    };
+    let mut fields = Fields::of(node, node.place, PATH, findings)?;
+    if entries
+        .iter()
+        .any(|(key, _)| key.text == "usual" || key.text.starts_with(|c: char| c.is_ascii_digit()))
+    {
+        let usual =
+            fields.need("usual", "0.25", findings).and_then(|n| euros(n, &fields.at("usual"), findings));
+        let hours = day_spans::read(fields, "0.18", "euros", findings, euros);
+        return Some(PriceSpec::Fixed { usual: usual?, hours });
+    }
+    let add = fields.take("add").and_then(|n| euros(n, &fields.at("add"), findings)).unwrap_or(0.0);
+    Some(PriceSpec::Read { from: sensor::read(fields, SensorUse::Price, &["add"], findings)?, add })
+}

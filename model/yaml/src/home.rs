@@ -1,0 +1,275 @@
+//! The file as a whole: `home:`, `address:`, `placement:`, `notify:`, then all other sections.
+
+use super::diagnostics::{Findings, Notice, SpecErrors};
+use super::environment::password;
+use super::fields::{Fields, boolean, duration, items, name, non_empty_text, number, text, whole};
+use super::sensor::SensorUse;
+use super::service::{Draft, SpecInputs};
+use super::yaml_tree::{Key, Node, Value};
+use super::{
+    app, backup, compose, cross_checks, energy, filler, heat_checks, interpolate, mail, mqtt, radiator,
+    sensor, service, volumes, web, yaml_tree,
+};
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use thermidor_model::name::HomeName;
+use thermidor_model::spec::{
+    AddressSpec, HomeHeating, HomeSpec, NotifySpec, PlacementSpec, RadiatorSpec, SmtpSpec, VolumeSpec,
+};
+use thermidor_model::{RadiatorName, ServiceName, VolumeName};
+
+/// Reads a `home.yaml`. `env` contains the variables for `${NAME}`, from the `.env` file and the process; `files` reads
+/// the files that home.yaml leads to, by their paths from there. See also [`super::HOME_FOLDER_VARIABLE`].
+///
+/// Returns all errors at once, with their positions.
+pub fn parse(
+    content: &str,
+    file_name: &str,
+    env: &BTreeMap<String, String>,
+    files: &dyn Fn(&str) -> Result<String, String>,
+) -> Result<(HomeSpec, Vec<Notice>), SpecErrors> {
+    parse_with_variables(content, file_name, env, files).map(|(spec, notices, _)| (spec, notices))
+}
+
+/// The same, with the variables to which the files refer.
+pub fn parse_with_variables(
+    content: &str,
+    file_name: &str,
+    env: &BTreeMap<String, String>,
+    files: &dyn Fn(&str) -> Result<String, String>,
+) -> Result<(HomeSpec, Vec<Notice>, thermidor_model::spec::UsedVariables), SpecErrors> {
+    let mut findings = Findings::default();
+    let spec = yaml_tree::parse(content, &mut findings).and_then(|mut root| {
+        if is_compose_file(&root) {
+            findings.error(root.place, "the file needs `home:`; this looks like a Compose file").help(
+                format!("name it in a home.yaml, as in `apps: {{ NAME: {file_name} }}`, and apply that"),
+            );
+            return None;
+        }
+        interpolate::interpolate(&mut root, env, &mut findings);
+        findings.variables.end(thermidor_model::spec::used_variables::OF_HOME);
+        read(&root, &SpecInputs { env, files }, &mut findings)
+    });
+    let variables = std::mem::take(&mut findings.variables.all);
+    match spec {
+        Some(spec) if findings.problems.is_empty() => Ok((spec, findings.into_notices(file_name), variables)),
+        _ => Err(findings.into_errors(file_name, content)),
+    }
+}
+
+/// Whether it has `services:`, and no key that marks a home.yaml.
+fn is_compose_file(root: &Node) -> bool {
+    let Value::Map(entries) = &root.value else { return false };
+    let has = |name: &str| entries.iter().any(|(key, _)| key.text == name);
+    has("services") && !has("home") && !has("radiators") && !has("apps")
+}
+
+/// All sections as read, with positions for the checks across sections.
+pub(super) struct Drafts<'n> {
+    pub radiators: BTreeMap<RadiatorName, (&'n Key, Option<RadiatorSpec>)>,
+    pub services: BTreeMap<ServiceName, Draft>,
+    pub volumes: BTreeMap<VolumeName, (&'n Key, Option<VolumeSpec>)>,
+}
+
+fn read(root: &Node, outside: &SpecInputs<'_>, findings: &mut Findings) -> Option<HomeSpec> {
+    if !matches!(root.value, Value::Map(_)) {
+        let text = match root.value {
+            Value::Null => "the file is empty".into(),
+            _ => format!("the file is {}, not a mapping", root.value.kind()),
+        };
+        findings.error(root.place, text).help("begin with `home: NAME`");
+        return None;
+    }
+    let mut fields = Fields::of(root, root.place, "", findings)?;
+    let home = fields.need("home", "maison", findings);
+    let home = home.and_then(|n| name::<HomeName>(text(n, "home", findings)?, n.place, findings));
+    let formerly = fields.take("formerly");
+    let formerly = formerly.and_then(|n| name::<HomeName>(text(n, "formerly", findings)?, n.place, findings));
+    let address = fields.take("address").and_then(|n| address(n, findings));
+    let placement = fields.take("placement").map_or_else(PlacementSpec::default, |n| placement(n, findings));
+    let radiators: BTreeMap<RadiatorName, _> = section(&mut fields, "radiators", findings)
+        .into_iter()
+        .filter_map(|(key, node)| {
+            Some((name(&key.text, key.place, findings)?, (key, radiator::read(key, node, findings))))
+        })
+        .collect();
+    let count = u32::try_from(radiators.len()).unwrap_or(u32::MAX);
+    let mut volumes: BTreeMap<VolumeName, _> = section(&mut fields, "volumes", findings)
+        .into_iter()
+        .filter_map(|(key, node)| {
+            Some((
+                name(&key.text, key.place, findings)?,
+                (key, volumes::read_volume(key, node, count, findings)),
+            ))
+        })
+        .collect();
+    let mut services: BTreeMap<ServiceName, Draft> = section(&mut fields, "services", findings)
+        .into_iter()
+        .filter_map(|(key, node)| {
+            let name = name(&key.text, key.place, findings);
+            let draft = service::read(key, node, outside, findings);
+            Some((name?, draft?))
+        })
+        .collect();
+    let home_facts = app::HomeFacts { inputs: outside, radiators: count, ip: address.map(|a| a.ip) };
+    for (key, node) in section(&mut fields, "apps", findings) {
+        app::add(key, node, &home_facts, &mut services, &mut volumes, findings);
+    }
+    let notify = fields.take_entry("notify").and_then(|(k, n)| notify(k, n, findings));
+    let backup_up = fields.take("backup").map_or_else(Vec::new, |n| backup::upload_limits(n, findings));
+    let heating = HomeHeating {
+        mqtt: fields.take_entry("mqtt").and_then(|(k, n)| mqtt::read(k, n, findings)),
+        outdoor: sensor::take(&mut fields, "outdoor", SensorUse::Temperature, findings),
+        presence: sensor::take(&mut fields, "presence", SensorUse::YesOrNo, findings),
+        energy: fields.take("energy").and_then(|n| energy::read(n, findings)).unwrap_or_default(),
+        filler: fields.take("filler").map_or_else(Vec::new, |n| filler::read(n, &services, findings)),
+    };
+    let registries = super::registries::read(section(&mut fields, "registries", findings), findings);
+    compose::report_unread_top_keys(fields, findings);
+    let drafts = Drafts { radiators, services, volumes };
+    cross_checks::check(&drafts, findings);
+    let mut services = drafts.services;
+    let mut spec = HomeSpec {
+        home: home?,
+        formerly,
+        address,
+        radiators: drafts.radiators.into_iter().filter_map(|(n, (_, r))| Some((n, r?))).collect(),
+        placement,
+        services: services.iter().map(|(n, d)| (n.clone(), d.spec.clone())).collect(),
+        volumes: drafts.volumes.into_iter().filter_map(|(n, (_, v))| Some((n, v?))).collect(),
+        notify,
+        backup_up,
+        heating,
+        registries,
+    };
+    mail::check_holding(&spec, root, findings);
+    web::complete(&mut spec, root, findings);
+    // Ports that were left to the web server clash with none.
+    for (name, draft) in &mut services {
+        draft.spec.clone_from(&spec.services[name]);
+        draft.ports.retain(|(port, _)| spec.services[name].ports.contains(port));
+    }
+    cross_checks::ports(&services, findings);
+    app::check(&services, spec.volumes.len(), findings);
+    heat_checks::check(&spec, root, findings);
+    Some(spec)
+}
+
+/// The entries of a top-level section.
+fn section<'n>(fields: &mut Fields<'n>, key: &str, findings: &mut Findings) -> Vec<(&'n Key, &'n Node)> {
+    let Some((key, node)) = fields.take_entry(key) else { return Vec::new() };
+    Fields::of(node, key.place, &key.text, findings).map_or_else(Vec::new, |mut f| f.take_all())
+}
+
+fn address(node: &Node, findings: &mut Findings) -> Option<AddressSpec> {
+    let given = text(node, "address", findings)?;
+    let split = given.split_once('/').and_then(|(ip, prefix)| {
+        let prefix: u8 = prefix.parse().ok()?;
+        Some((ip.parse::<IpAddr>().ok()?, prefix))
+    });
+    let fits = |ip: &IpAddr, prefix: u8| (1..=if ip.is_ipv4() { 32 } else { 128 }).contains(&prefix);
+    let Some((ip, prefix)) = split.filter(|(ip, prefix)| fits(ip, *prefix)) else {
+        let problem = findings.error(
+            node.place,
+            format!("`address` must be an address with the prefix length of its network, not `{given}`"),
+        );
+        match given.parse::<IpAddr>() {
+            Ok(ip) if ip.is_ipv4() => {
+                problem.help(format!("write `{ip}/24` where the netmask is 255.255.255.0"))
+            }
+            Ok(ip) => problem.help(format!("write `{ip}/64`")),
+            Err(_) => problem
+                .help("write it as in `192.168.1.50/24`: a free one, outside of the router's DHCP range"),
+        };
+        return None;
+    };
+    if ip.is_unspecified() || ip.is_loopback() || ip.is_multicast() || is_network(ip, prefix) {
+        findings
+            .error(node.place, format!("`address`: {ip} can't be a machine's address in the home's network"))
+            .help("write a free one, as in `192.168.1.50/24`");
+        return None;
+    }
+    Some(AddressSpec { ip, prefix })
+}
+
+/// Whether an IPv4 address is the network's own address or its broadcast address.
+fn is_network(ip: IpAddr, prefix: u8) -> bool {
+    let IpAddr::V4(ip) = ip else { return false };
+    let host = if prefix >= 31 { return false } else { u32::MAX >> prefix };
+    let bits = ip.to_bits() & host;
+    bits == 0 || bits == host
+}
+
+fn placement(node: &Node, findings: &mut Findings) -> PlacementSpec {
+    let default = PlacementSpec::default();
+    let Some(mut fields) = Fields::of(node, node.place, "placement", findings) else { return default };
+    let move_gain_w = fields
+        .take("move_gain_w")
+        .and_then(|n| number(n, &fields.at("move_gain_w"), "in watts", 0.0..=20_000.0, findings))
+        .unwrap_or(default.move_gain_w);
+    let minimum_stay_s = fields
+        .take("minimum_stay")
+        .and_then(|n| duration(n, &fields.at("minimum_stay"), 0..=7 * 86_400_000, findings))
+        .map_or(default.minimum_stay_s, |ms| ms.div_ceil(1000));
+    let moves_per_day = fields
+        .take("moves_per_day")
+        .and_then(|n| whole(n, &fields.at("moves_per_day"), 0..=1000, findings))
+        .unwrap_or(default.moves_per_day);
+    fields.finish(&["move_gain_w", "minimum_stay", "moves_per_day"], findings);
+    PlacementSpec { move_gain_w, minimum_stay_s, moves_per_day }
+}
+
+fn notify(key: &Key, node: &Node, findings: &mut Findings) -> Option<NotifySpec> {
+    let mut fields = Fields::of(node, key.place, "notify", findings)?;
+    let to = fields.need("to", "[marie@elsewhere.example]", findings);
+    let to: Vec<String> = to.map_or_else(Vec::new, |n| {
+        items(n, "notify.to", findings).iter().filter_map(|i| mailbox(i, "notify.to", findings)).collect()
+    });
+    let from = fields.take("from").and_then(|n| mailbox(n, "notify.from", findings));
+    let smtp = fields.need("smtp", "{ host: smtp.elsewhere.example }", findings);
+    let smtp = smtp.and_then(|n| smtp_server(n, findings));
+    fields.finish(&["to", "from", "smtp"], findings);
+    Some(NotifySpec { to, from, smtp: smtp? })
+}
+
+fn mailbox(node: &Node, path: &str, findings: &mut Findings) -> Option<String> {
+    let given = non_empty_text(node, path, findings)?.trim();
+    let sound = given.split_once('@').is_some_and(|(local, host)| {
+        !local.is_empty() && !host.is_empty() && !host.contains('@') && !given.contains(char::is_whitespace)
+    });
+    if !sound {
+        findings
+            .error(node.place, format!("`{path}`: `{given}` is not a mail address"))
+            .help("write it as in `marie@elsewhere.example`");
+        return None;
+    }
+    Some(given.to_string())
+}
+
+fn smtp_server(node: &Node, findings: &mut Findings) -> Option<SmtpSpec> {
+    let mut fields = Fields::of(node, node.place, "notify.smtp", findings)?;
+    let host = fields.need("host", "smtp.elsewhere.example", findings);
+    let host = host.and_then(|n| non_empty_text(n, "notify.smtp.host", findings)).map(str::to_string);
+    let port =
+        fields.take("port").map_or(Some(465), |n| whole(n, "notify.smtp.port", 1..=u16::MAX, findings));
+    let tls = fields.take("tls").map_or(Some(true), |n| boolean(n, "notify.smtp.tls", findings));
+    let user = fields.take_entry("user");
+    let secret = fields.take_entry("password");
+    match (user, secret) {
+        (Some((key, _)), None) => {
+            findings
+                .error(key.place, "`notify.smtp` has a user without a password")
+                .help("run `thermidor secret set notify` and write `password: secret:notify`");
+        }
+        (None, Some((key, _))) => {
+            findings
+                .error(key.place, "`notify.smtp` has a password without a user")
+                .help("write `user: NAME`");
+        }
+        _ => {}
+    }
+    let user = user.and_then(|(_, n)| non_empty_text(n, "notify.smtp.user", findings)).map(str::to_string);
+    let password = secret.and_then(|(_, n)| password(n, "notify.smtp.password", "notify", findings));
+    fields.finish(&["host", "port", "tls", "user", "password"], findings);
+    Some(SmtpSpec { host: host?, port: port?, tls: tls?, user, password })
+}

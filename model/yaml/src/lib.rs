@@ -1,0 +1,60 @@
+//! Reads home.yaml and Compose files, and says what applying them would change.
+
+#![forbid(unsafe_code)]
+
+mod addition;
+mod air;
+mod app;
+mod backup;
+mod build;
+mod certificate_file;
+mod comfort;
+mod compose;
+mod cross_checks;
+mod day_spans;
+mod diagnostics;
+mod diff;
+mod element;
+mod emptied_variables;
+mod energy;
+mod env_file;
+mod environment;
+mod fields;
+mod filler;
+mod heat_checks;
+mod home;
+mod interpolate;
+mod mail;
+mod mail_site_checks;
+mod mqtt;
+mod new_keys;
+mod ports;
+mod radiator;
+mod recipe;
+mod registries;
+mod schema;
+mod sealed_text;
+mod sensor;
+mod service;
+mod volumes;
+mod web;
+mod web_sites;
+mod yaml_tree;
+
+pub use addition::{Addition, Entry, adds_only, extended};
+pub use app::project::HOME_FOLDER_VARIABLE;
+pub use comfort::{tank_notice, target_refusal};
+pub use diagnostics::{Notice, Place, Problem, SpecErrors};
+pub use diff::heating::unknown_to_a_member;
+pub use diff::networks::separate_networks;
+pub use diff::{Change, Difference, Kind, difference};
+pub use emptied_variables::FormerDeclaration;
+pub use env_file::parse_env_file;
+pub use home::{parse, parse_with_variables};
+pub use mail::SIEVE_PORT;
+pub use mail::certificate::CERTIFICATE_KEYS;
+pub use mail::relays::relay_address;
+pub use new_keys::{NewKey, with_keys, written_keys};
+pub use schema::schema;
+pub use sealed_text::without_variables;
+pub use yaml_tree::TEXT_MAX_BYTES;

@@ -1,0 +1,121 @@
+//! `dns:`: who writes the records, and what the checks ask.
+
+use super::relays::relay_address;
+use crate::diagnostics::Findings;
+use crate::environment::password;
+use crate::fields::{Fields, items, non_empty_text, text, unknown};
+use crate::yaml_tree::{Key, Node, Value};
+use std::collections::BTreeMap;
+use std::net::{IpAddr, SocketAddr};
+use thermidor_model::mail::dns_providers;
+use thermidor_model::mail::dns_providers::{PROVIDERS, Provider};
+use thermidor_model::spec::{DnsProviderSpec, MailDnsSpec, nearest};
+
+const MANUAL: &str = "manual";
+
+pub(super) fn read(key: &Key, node: &Node, path: &str, findings: &mut Findings) -> Option<MailDnsSpec> {
+    if let Value::Text(word) = &node.value {
+        if word != MANUAL {
+            findings.error(node.place, format!("`{path}` must be `manual` or a mapping, not `{word}`")).help(
+                "to have the records written, name the provider, as in `dns: { provider: cloudflare }`",
+            );
+        }
+        return Some(MailDnsSpec::default());
+    }
+    let mut fields = Fields::of(node, key.place, path, findings)?;
+    let addresses = match fields.take("addresses") {
+        Some(node) => addresses(node, &fields.at("addresses"), findings),
+        None => Vec::new(),
+    };
+    let resolver = fields.take("resolver").and_then(|n| resolver(n, &fields.at("resolver"), findings));
+    let mut known = vec!["provider", "addresses", "resolver"];
+    let named = match fields.take("provider") {
+        None => Some(None),
+        Some(node) => named_provider(node, &fields.at("provider"), findings),
+    };
+    let provider = named.flatten().map(|provider| {
+        known.extend(provider.keys.iter().map(|key| key.name));
+        provider_keys(provider, &mut fields, findings)
+    });
+    // What is left may be a token under a wrong key.
+    for (key, node) in fields.take_all() {
+        if matches!(&node.value, Value::Text(value) if !value.starts_with("secret:")) {
+            findings.conceal(node.place);
+        }
+        // The keys of an unknown provider are no further mistakes.
+        if named.is_some() {
+            unknown(key, path, &known, findings);
+        }
+    }
+    Some(MailDnsSpec { provider, addresses, resolver })
+}
+
+/// `Some(None)`: a person writes the records.
+fn named_provider(node: &Node, path: &str, findings: &mut Findings) -> Option<Option<&'static Provider>> {
+    let given = text(node, path, findings)?;
+    let found = dns_providers::provider(given);
+    if found.is_none() && given != MANUAL {
+        let names: Vec<&str> = PROVIDERS.iter().map(|provider| provider.name).collect();
+        let help = match nearest(given, names.iter().copied().chain([MANUAL])) {
+            Some(near) => format!("did you mean `{near}`?"),
+            None => format!("known: {}; with any other write `dns: manual`", names.join(", ")),
+        };
+        findings.error(node.place, format!("`{path}`: unknown provider `{given}`")).help(help);
+        return None;
+    }
+    Some(found)
+}
+
+fn provider_keys(provider: &Provider, fields: &mut Fields<'_>, findings: &mut Findings) -> DnsProviderSpec {
+    let (mut values, mut secrets) = (BTreeMap::new(), BTreeMap::new());
+    for key in provider.keys {
+        let (path, example) = (fields.at(key.name), key.example);
+        let node =
+            if key.required { fields.need(key.name, example, findings) } else { fields.take(key.name) };
+        let Some(node) = node else { continue };
+        if key.secret {
+            let usual = example.trim_start_matches("secret:");
+            secrets.extend(password(node, &path, usual, findings).map(|name| (key.name.to_string(), name)));
+        } else if let Some(value) = non_empty_text(node, &path, findings).map(str::trim) {
+            if value.starts_with("secret:") || value.contains(char::is_control) {
+                findings
+                    .error(node.place, format!("`{path}` must be plain text on one line, and no secret"))
+                    .help(format!("write it as in `{}: {example}`", key.name));
+            }
+            values.insert(key.name.to_string(), value.to_string());
+        }
+    }
+    DnsProviderSpec { name: provider.name.to_string(), values, secrets }
+}
+
+fn addresses(node: &Node, path: &str, findings: &mut Findings) -> Vec<IpAddr> {
+    let mut read = Vec::new();
+    for item in items(node, path, findings) {
+        let Some(given) = text(item, path, findings) else { continue };
+        match given.trim().parse::<IpAddr>().ok().filter(|ip| !ip.is_unspecified() && !ip.is_multicast()) {
+            Some(ip) if read.contains(&ip) => {
+                findings.error(item.place, format!("`{path}` names {ip} twice")).help("keep one of them");
+            }
+            Some(ip) => read.push(ip),
+            None => {
+                findings
+                    .error(item.place, format!("`{path}`: `{given}` is not the IP address of a machine"))
+                    .help("write the router's address in the internet, or leave `addresses` out to have it found");
+            }
+        }
+    }
+    read
+}
+
+fn resolver(node: &Node, path: &str, findings: &mut Findings) -> Option<String> {
+    let given = non_empty_text(node, path, findings)?.trim();
+    let is_host = given.parse::<IpAddr>().is_ok()
+        || given.parse::<SocketAddr>().is_ok()
+        || relay_address(given).is_some();
+    if !is_host {
+        findings
+            .error(node.place, format!("`{path}`: `{given}` is not a host, or a host and a port"))
+            .help("write it as in `192.168.1.1` or `192.168.1.1:53`");
+    }
+    is_host.then(|| given.to_string())
+}

@@ -1,0 +1,163 @@
+//! The settings of the recipe `mail`.
+
+pub(crate) mod certificate;
+mod dns;
+mod holding;
+mod names;
+mod people;
+pub(crate) mod relays;
+
+pub(super) use holding::check_holding;
+
+use super::diagnostics::{Findings, Place};
+use super::fields::{Fields, boolean, duration, items, name, size, text};
+use super::service::SpecInputs;
+use super::yaml_tree::Value;
+use names::host_name;
+use std::collections::BTreeSet;
+use thermidor_model::name::HomeName;
+use thermidor_model::spec::{MailFeatures, MailSpec, PROBE_EVERY_DEFAULT_S, PortSpec, RecipeSpec};
+
+/// SMTP, submissions, submission, IMAPS.
+const PORTS: [u16; 4] = [25, 465, 587, 993];
+
+/// ManageSieve.
+pub const SIEVE_PORT: u16 = 4190;
+
+/// Default size limit of a message, bytes.
+const MESSAGE_DEFAULT_BYTES: u64 = 50 << 20;
+
+const KEYS: [&str; 21] = [
+    "domain",
+    "domains",
+    "hostname",
+    "accounts",
+    "aliases",
+    "catch_all",
+    "quota",
+    "send_limit",
+    "message_max",
+    "certificate",
+    "sieve",
+    "dkim",
+    "spam_filter",
+    "relay",
+    "dns",
+    "pages",
+    "calendars",
+    "held_by",
+    "holds_for",
+    "auto_update",
+    "probe_every",
+];
+
+pub(super) fn read(
+    mut fields: Fields<'_>,
+    outside: &SpecInputs<'_>,
+    findings: &mut Findings,
+) -> Option<MailSpec> {
+    let domain = fields.need("domain", "example.org", findings);
+    let domain = domain.and_then(|n| host_name(n, &fields.at("domain"), findings));
+    let hostname = fields.take("hostname").map(|n| host_name(n, &fields.at("hostname"), findings));
+    let message_max_bytes = fields.take("message_max").map_or(Some(MESSAGE_DEFAULT_BYTES), |n| {
+        size(n, &fields.at("message_max"), 64 << 10..=1 << 30, findings)
+    });
+    let probe_every_s = fields.take("probe_every").map_or(Some(PROBE_EVERY_DEFAULT_S), |n| {
+        duration(n, &fields.at("probe_every"), 5_000..=86_400_000, findings).map(|ms| ms / 1000)
+    });
+    let mut features = switches(&mut fields, findings);
+    features.domains = other_domains(&mut fields, domain.as_deref(), findings);
+    // Without the first domain, no address is reported as foreign.
+    let domains: Vec<String> = match &domain {
+        Some(first) => std::iter::once(first).chain(&features.domains).cloned().collect(),
+        None => Vec::new(),
+    };
+    let accounts = people::read(&mut fields, &domains, &mut features, findings);
+    features.relays = relays::read(&mut fields, &domains, outside, findings);
+    features.dns = fields.take_entry("dns").and_then(|(k, n)| dns::read(k, n, &fields.at("dns"), findings));
+    features.held_by = friends(&mut fields, "held_by", findings);
+    features.holds_for = friends(&mut fields, "holds_for", findings);
+    let certificate = fields.take_entry("certificate").map_or(Some(None), |(key, node)| match &node.value {
+        Value::Text(signer) if signer == "acme" || signer == "home" => {
+            features.acme = signer == "acme";
+            Some(None)
+        }
+        _ => certificate::read(key, node, outside, findings).map(Some),
+    });
+    fields.finish(&KEYS, findings);
+    let domain = domain?;
+    let hostname = hostname.unwrap_or_else(|| Some(format!("mail.{domain}")))?;
+    Some(MailSpec {
+        domain,
+        hostname,
+        accounts,
+        message_max_bytes: message_max_bytes?,
+        certificate: certificate?,
+        probe_every_s: probe_every_s?,
+        features: Box::new(features),
+    })
+}
+
+fn switches(fields: &mut Fields<'_>, findings: &mut Findings) -> MailFeatures {
+    let mut is_on =
+        |key: &str| fields.take(key).and_then(|n| boolean(n, &fields.at(key), findings)) == Some(true);
+    MailFeatures {
+        sieve: is_on("sieve"),
+        dkim: is_on("dkim"),
+        spam_filter: is_on("spam_filter"),
+        pages: is_on("pages"),
+        calendars: is_on("calendars"),
+        auto_update: is_on("auto_update"),
+        ..MailFeatures::default()
+    }
+}
+
+fn other_domains(fields: &mut Fields<'_>, first: Option<&str>, findings: &mut Findings) -> BTreeSet<String> {
+    let (path, mut read) = (fields.at("domains"), BTreeSet::new());
+    let Some(node) = fields.take("domains") else { return read };
+    for item in items(node, &path, findings) {
+        let Some(domain) = host_name(item, &path, findings) else { continue };
+        if first == Some(domain.as_str()) {
+            findings
+                .error(item.place, format!("`{path}` names {domain}, which is the `domain` already"))
+                .help("list only the other domains");
+        } else if !read.insert(domain.clone()) {
+            findings.error(item.place, format!("`{path}` names {domain} twice")).help("keep one of them");
+        }
+    }
+    read
+}
+
+/// Whether they are friends is checked against the home's state.
+fn friends(fields: &mut Fields<'_>, key: &str, findings: &mut Findings) -> BTreeSet<HomeName> {
+    let (path, mut read) = (fields.at(key), BTreeSet::new());
+    let Some(node) = fields.take(key) else { return read };
+    for item in items(node, &path, findings) {
+        let Some(given) = text(item, &path, findings) else { continue };
+        if name::<HomeName>(given, item.place, findings).is_some_and(|friend| !read.insert(friend)) {
+            findings.error(item.place, format!("`{path}` names {given} twice")).help("keep one of them");
+        }
+    }
+    read
+}
+
+fn has_sieve(recipe: Option<&RecipeSpec>) -> bool {
+    matches!(recipe, Some(RecipeSpec::Mail(mail)) if mail.features.sieve)
+}
+
+/// The ports of a service that has no `ports:`.
+pub(super) fn default_ports(recipe: Option<&RecipeSpec>) -> Vec<PortSpec> {
+    let ports = PORTS.into_iter().chain(has_sieve(recipe).then_some(SIEVE_PORT));
+    ports.map(|port| PortSpec { published: port, target: port, proxy_protocol: true }).collect()
+}
+
+/// A service's own `ports:` replace the default ones, also that of `sieve`.
+pub(super) fn check_ports(recipe: Option<&RecipeSpec>, ports: &[(PortSpec, Place)], findings: &mut Findings) {
+    let is_missing = has_sieve(recipe) && ports.iter().all(|(port, _)| port.target != SIEVE_PORT);
+    if let Some((_, place)) = ports.first().filter(|_| is_missing) {
+        findings.notice(
+            *place,
+            format!("no mail program can reach `sieve`: add \"{SIEVE_PORT}:{SIEVE_PORT}\" to `ports`"),
+        );
+    }
+}

@@ -1,0 +1,242 @@
+//! Who gets which mail, and how much: `accounts`, `aliases`, `catch_all`, `quota` and `send_limit`.
+
+use super::names::local_part;
+use crate::diagnostics::{Findings, Place};
+use crate::environment::password;
+use crate::fields::{Fields, items, size, text};
+use crate::yaml_tree::{Key, Node, Value};
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeInclusive;
+use thermidor_model::spec::{MailAccountSpec, MailFeatures, mail_domain, nearest};
+
+const QUOTA_BYTES: RangeInclusive<u64> = 1 << 20..=1 << 50;
+const SEND_LIMITS: RangeInclusive<u32> = 1..=1_000_000;
+
+/// A name that gets mail.
+struct AddressClaim {
+    local: String,
+    /// `None`: in every domain.
+    domain: Option<String>,
+    /// In words: `the account marie`.
+    owner: String,
+    is_account: bool,
+    place: Place,
+}
+
+struct AddressBook<'a> {
+    /// Empty if they could not be read.
+    domains: &'a [String],
+    claims: Vec<AddressClaim>,
+}
+
+/// Returns the accounts, and puts the rest into `features`.
+pub(super) fn read(
+    fields: &mut Fields<'_>,
+    domains: &[String],
+    features: &mut MailFeatures,
+    findings: &mut Findings,
+) -> BTreeMap<String, MailAccountSpec> {
+    let mut book = AddressBook { domains, claims: Vec::new() };
+    let (path, mut accounts) = (fields.at("accounts"), BTreeMap::new());
+    let declared = entries(fields.take("accounts"), &path, findings);
+    book.claims.extend(declared.iter().map(|(key, _)| AddressClaim {
+        local: key.text.clone(),
+        domain: None,
+        owner: format!("the account {}", key.text),
+        is_account: true,
+        place: key.place,
+    }));
+    for (key, node) in declared {
+        let path = format!("{path}.{}", key.text);
+        if let Some(account) = book.account(key, node, &path, features, findings) {
+            accounts.insert(key.text.clone(), account);
+        }
+    }
+    features.aliases = book.shared_aliases(fields, findings);
+    if let Some(node) = fields.take("catch_all") {
+        features.catch_all = book.catch_all(node, &fields.at("catch_all"), findings);
+    }
+    features.quota_bytes = quota(fields, findings);
+    features.send_limit = send_limit(fields, findings);
+    accounts
+}
+
+fn entries<'n>(node: Option<&'n Node>, path: &str, findings: &mut Findings) -> Vec<(&'n Key, &'n Node)> {
+    let all = node.and_then(|node| Fields::of(node, node.place, path, findings));
+    all.map(|mut all| all.take_all()).unwrap_or_default()
+}
+
+fn quota(fields: &mut Fields<'_>, findings: &mut Findings) -> Option<u64> {
+    fields.take("quota").and_then(|n| size(n, &fields.at("quota"), QUOTA_BYTES, findings))
+}
+
+/// `none` is read as 0. The number 0 is refused, because it could also mean that nothing may be sent.
+fn send_limit(fields: &mut Fields<'_>, findings: &mut Findings) -> Option<u32> {
+    let (node, path) = (fields.take("send_limit")?, fields.at("send_limit"));
+    let given = text(node, &path, findings)?.trim();
+    if given == "none" {
+        return Some(0);
+    }
+    let limit = given.parse().ok().filter(|limit| SEND_LIMITS.contains(limit));
+    if limit.is_none() {
+        let (from, to) = SEND_LIMITS.into_inner();
+        findings
+            .error(node.place, format!("`{path}` must be a whole number from {from} to {to}, not `{given}`"))
+            .help("it counts recipients in an hour: write `send_limit: 500`, or `send_limit: none`");
+    }
+    limit
+}
+
+impl AddressBook<'_> {
+    /// Returns an account, and puts its own limits into `features`.
+    fn account(
+        &mut self,
+        key: &Key,
+        node: &Node,
+        path: &str,
+        features: &mut MailFeatures,
+        findings: &mut Findings,
+    ) -> Option<MailAccountSpec> {
+        local_part(&key.text, key.place, findings);
+        let mut fields = Fields::of(node, key.place, path, findings)?;
+        let suggest = format!("mail/{}", key.text);
+        let password = fields
+            .need("password", &format!("secret:{suggest}"), findings)
+            .and_then(|n| password(n, &fields.at("password"), &suggest, findings));
+        let mut aliases = BTreeSet::new();
+        if let Some(node) = fields.take("aliases") {
+            for item in items(node, &fields.at("aliases"), findings) {
+                let Some(alias) = text(item, &fields.at("aliases"), findings) else { continue };
+                let owner = format!("an alias of {}", key.text);
+                aliases.extend(self.claim(alias, item.place, owner, path, findings));
+            }
+        }
+        features.quotas.extend(quota(&mut fields, findings).map(|bytes| (key.text.clone(), bytes)));
+        features.send_limits.extend(send_limit(&mut fields, findings).map(|limit| (key.text.clone(), limit)));
+        fields.finish(&["password", "aliases", "quota", "send_limit"], findings);
+        Some(MailAccountSpec { password: password?, aliases })
+    }
+
+    fn shared_aliases(
+        &mut self,
+        fields: &mut Fields<'_>,
+        findings: &mut Findings,
+    ) -> BTreeMap<String, BTreeSet<String>> {
+        let path = fields.at("aliases");
+        let declared = entries(fields.take("aliases"), &path, findings);
+        // All names come first, so that one alias can't be taken for an account of another.
+        let claim = |(key, _): &(&Key, &Node)| {
+            self.claim(&key.text, key.place, format!("the alias {}", key.text), &path, findings)
+        };
+        let names: Vec<Option<String>> = declared.iter().map(claim).collect();
+        let mut read = BTreeMap::new();
+        for (name, (key, node)) in names.into_iter().zip(declared) {
+            let path = format!("{path}.{}", key.text);
+            let listed = items(node, &path, findings);
+            if listed.is_empty() && !matches!(node.value, Value::Map(_)) {
+                findings
+                    .error(key.place, format!("`{path}` names no account"))
+                    .help(format!("write `{}: [ marie, paul ]`", key.text));
+            }
+            let accounts: BTreeSet<String> =
+                listed.iter().filter_map(|item| self.recipient(item, &path, findings)).collect();
+            read.extend(name.map(|name| (name, accounts)));
+        }
+        read
+    }
+
+    fn catch_all(&self, node: &Node, path: &str, findings: &mut Findings) -> BTreeMap<String, String> {
+        let mut read = BTreeMap::new();
+        if !matches!(node.value, Value::Map(_)) {
+            if let Some(account) = self.recipient(node, path, findings) {
+                read.extend(self.domains.iter().map(|domain| (domain.clone(), account.clone())));
+            }
+            return read;
+        }
+        for (key, node) in entries(Some(node), path, findings) {
+            let domain = self.own_domain(&key.text, key.place, path, findings);
+            let account = self.recipient(node, &format!("{path}.{}", key.text), findings);
+            let Some((domain, account)) = domain.zip(account) else { continue };
+            if read.insert(domain.clone(), account).is_some() {
+                findings.error(key.place, format!("`{path}` names {domain} twice")).help("keep one of them");
+            }
+        }
+        read
+    }
+
+    /// Takes a name or a whole address for an owner. Returns it as it is stored.
+    fn claim(
+        &mut self,
+        given: &str,
+        place: Place,
+        owner: String,
+        path: &str,
+        findings: &mut Findings,
+    ) -> Option<String> {
+        let (local, domain) = match given.split_once('@') {
+            Some(("", _)) => {
+                findings
+                    .error(place, format!("`{path}`: `{given}` has nothing before the @"))
+                    .help("`catch_all:` names the account that gets all other mail of a domain");
+                return None;
+            }
+            Some((local, domain)) => (local, Some(self.own_domain(domain, place, path, findings)?)),
+            None => (given, None),
+        };
+        if !local_part(local, place, findings) {
+            return None;
+        }
+        let clashes = |other: &&AddressClaim| {
+            other.local == local && (other.domain.is_none() || domain.is_none() || other.domain == domain)
+        };
+        if let Some(other) = self.claims.iter().find(clashes) {
+            let help = match other.domain == domain {
+                true => "an address can belong to only one account; `aliases:` beside `accounts:` shares one",
+                false => "a name without @ counts in every domain: write whole addresses in both places",
+            };
+            findings
+                .error(place, format!("`{path}`: the alias `{given}` is taken by {}", other.owner))
+                .also(other.place, format!("{} here", other.owner))
+                .help(help);
+            return None;
+        }
+        let stored = domain.as_ref().map_or_else(|| local.to_string(), |domain| format!("{local}@{domain}"));
+        self.claims.push(AddressClaim { local: local.to_string(), domain, owner, is_account: false, place });
+        Some(stored)
+    }
+
+    fn own_domain(&self, given: &str, place: Place, path: &str, findings: &mut Findings) -> Option<String> {
+        let own =
+            mail_domain(given).filter(|domain| self.domains.is_empty() || self.domains.contains(domain));
+        if own.is_none() {
+            let help = match nearest(given, self.domains.iter().map(String::as_str)) {
+                Some(near) => {
+                    format!("did you mean `{near}`? Another domain must be listed under `domains:`")
+                }
+                None => "list it under `domains:`".to_string(),
+            };
+            findings.error(place, format!("`{path}`: `{given}` is not a domain of this service")).help(help);
+        }
+        own
+    }
+
+    /// The name of an account. It may have been made by command, so only `apply` knows whether it exists.
+    fn recipient(&self, node: &Node, path: &str, findings: &mut Findings) -> Option<String> {
+        let given = text(node, path, findings)?;
+        if given.contains('@') {
+            findings
+                .error(node.place, format!("`{path}` must name an account, not the address `{given}`"))
+                .help("write the account's name, without @; mail is forwarded by a Sieve rule of an account");
+            return None;
+        }
+        let same = |claim: &&AddressClaim| claim.local == given && claim.domain.is_none();
+        if let Some(alias) = self.claims.iter().find(same).filter(|claim| !claim.is_account) {
+            findings
+                .error(node.place, format!("`{path}` must name an account, but `{given}` is {}", alias.owner))
+                .also(alias.place, format!("{} here", alias.owner))
+                .help("name the accounts themselves");
+            return None;
+        }
+        local_part(given, node.place, findings).then(|| given.to_string())
+    }
+}

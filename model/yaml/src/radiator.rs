@@ -1,0 +1,175 @@
+//! One entry of `radiators:`.
+
+use super::diagnostics::{Findings, Place};
+use super::fields::{Fields, number, temperature, text};
+use super::sensor::SensorUse;
+use super::service::choice;
+use super::yaml_tree::{Key, Node};
+use super::{air, comfort, day_spans, element, sensor};
+use thermidor_model::spec::{Heats, RadiatorHeating, RadiatorSpec, RoomSpec};
+
+/// The highest power that may be written, W.
+const POWER_MAX_W: f64 = 20_000.0;
+
+const KEYS: &[&str] = &[
+    "heats",
+    "tank",
+    "power",
+    "sensor",
+    "comfort",
+    "idle",
+    "limit",
+    "quiet",
+    "socket",
+    "fallback",
+    "case",
+    "case_limit",
+    "element",
+    "air",
+    "room",
+];
+
+pub(super) fn read(key: &Key, node: &Node, findings: &mut Findings) -> Option<RadiatorSpec> {
+    let path = format!("radiators.{}", key.text);
+    let mut fields = Fields::of(node, key.place, &path, findings)?;
+    let heats_node = fields.need("heats", "room", findings);
+    let tank = fields.take_entry("tank");
+    let heats = heats_node.and_then(|n| heats(n, tank, &fields, findings));
+    let power = fields.need("power", "250", findings);
+    let power = power.and_then(|n| watts(n, &fields.at("power"), 1.0, findings));
+    let sensor = sensor::take(&mut fields, "sensor", SensorUse::Own, findings);
+    let mut heating = powers(&mut fields, power, findings);
+    let comfort = fields
+        .take("comfort")
+        .and_then(|n| comfort::read(n, &fields.at("comfort"), heats, &mut heating, findings));
+    heating.case_limit_c = case_limit(&mut fields, findings);
+    heating.case = sensor::take(&mut fields, "case", SensorUse::Temperature, findings);
+    if let Some((key, node)) = fields.take_entry("air") {
+        heating.air = air::read(key, node, &fields.at("air"), heats, findings).unwrap_or_default();
+    }
+    heating.room = fields.take("room").and_then(|n| room(n, &fields.at("room"), findings));
+    fields.finish(KEYS, findings);
+    Some(RadiatorSpec { heats: heats?, power_w: power?.0, sensor, comfort, heating })
+}
+
+fn heats(
+    node: &Node,
+    tank: Option<(&Key, &Node)>,
+    fields: &Fields<'_>,
+    findings: &mut Findings,
+) -> Option<Heats> {
+    match (text(node, &fields.at("heats"), findings)?, tank) {
+        ("room", None) => Some(Heats::Room),
+        ("room", Some((key, _))) => {
+            findings
+                .error(key.place, format!("`{}` heats a room, which has no tank", fields.path))
+                .also(node.place, "heats: room")
+                .help("write `heats: water`, or leave `tank:` out");
+            None
+        }
+        ("water", Some((_, tank))) => {
+            let tank_l = number(tank, &fields.at("tank"), "in litres", 1.0..=10_000.0, findings)?;
+            Some(Heats::Water { tank_l })
+        }
+        ("water", None) => {
+            findings
+                .error(node.place, format!("`{}` heats water, but has no `tank:`", fields.path))
+                .help("write `tank: 200`, in litres");
+            None
+        }
+        (other, _) => {
+            choice(node, &fields.at("heats"), other, &["room", "water"], findings);
+            None
+        }
+    }
+}
+
+/// Call it before `case` is taken.
+fn case_limit(fields: &mut Fields<'_>, findings: &mut Findings) -> Option<f64> {
+    let (key, node) = fields.take_entry("case_limit")?;
+    let at = fields.at("case_limit");
+    if fields.place_of("case").is_none() {
+        findings
+            .error(key.place, format!("`{at}` needs `case:`, the sensor that it is the limit of"))
+            .help("write `case: { hwmon: { chip: nct6775, input: SYSTIN } }`, or leave `case_limit:` out");
+    }
+    temperature(node, &at, 25.0..=100.0, findings)
+}
+
+fn watts(node: &Node, path: &str, least_w: f64, findings: &mut Findings) -> Option<(f64, Place)> {
+    Some((number(node, path, "in watts", least_w..=POWER_MAX_W, findings)?, node.place))
+}
+
+/// The element and the keys in watts, checked against one another.
+fn powers(fields: &mut Fields<'_>, power: Option<(f64, Place)>, findings: &mut Findings) -> RadiatorHeating {
+    let [idle, limit, socket, fallback] = [("idle", 0.0), ("limit", 0.0), ("socket", 1.0), ("fallback", 0.0)]
+        .map(|(key, least_w)| fields.take(key).and_then(|n| watts(n, &fields.at(key), least_w, findings)));
+    let quiet = fields.take("quiet").and_then(|node| {
+        let spans = Fields::of(node, node.place, &fields.at("quiet"), findings)?;
+        Some(day_spans::read(spans, "60", "W", findings, |n, at, findings| {
+            Some(watts(n, at, 0.0, findings)?.0)
+        }))
+    });
+    let given = fields.take_entry("element");
+    let element = given.and_then(|(key, node)| element::read(key, node, &fields.at("element"), findings));
+    let idle_w = idle.map_or(0.0, |(idle_w, _)| idle_w);
+    let element_w = element.as_ref().map_or(0.0, |element| element.power_w);
+
+    if let (Some((_, place)), Some((power_w, full))) = (idle, power)
+        && idle_w >= power_w
+    {
+        findings
+            .error(place, format!("`{}` is {idle_w} W: it must be less than `power`", fields.at("idle")))
+            .also(full, format!("`power` is {power_w} W here"))
+            .help("`idle` is the machine's power without any work, `power` that at full load");
+    }
+    if let Some((socket_w, place)) = socket {
+        if let Some((key, _)) = given.filter(|_| element.is_some() && element_w + idle_w > socket_w) {
+            let with_idle =
+                if idle_w > 0.0 { format!(" and the idle machine {idle_w} W") } else { String::new() };
+            let at = fields.at("element");
+            findings
+                .error(key.place, format!("`{at}` takes {element_w} W{with_idle}, more than `socket` allows"))
+                .also(place, format!("`socket` is {socket_w} W here"))
+                .help("it could never be switched on: use a smaller heater");
+        } else if idle_w > socket_w {
+            findings
+                .error(place, format!("`{}` is {socket_w} W, less than `idle`", fields.at("socket")))
+                .help("write what the socket may carry, in watts: 10 A at 230 V are 2300");
+        }
+    }
+    if let (Some((fallback_w, place)), Some((power_w, _))) = (fallback, power)
+        && given.is_some() == element.is_some()
+        && fallback_w > power_w + element_w
+    {
+        let (at, most_w) = (fields.at("fallback"), power_w + element_w);
+        findings
+            .error(place, format!("`{at}` is {fallback_w} W, but the radiator has only {most_w} W"))
+            .help("write a low power: it is given for as long as the temperature is unknown");
+    }
+    RadiatorHeating {
+        idle_w,
+        limit_w: limit.map(|(limit_w, _)| limit_w),
+        quiet: quiet.unwrap_or_default(),
+        socket_w: socket.map(|(socket_w, _)| socket_w),
+        fallback_w: fallback.map(|(fallback_w, _)| fallback_w),
+        element,
+        ..RadiatorHeating::default()
+    }
+}
+
+fn room(node: &Node, path: &str, findings: &mut Findings) -> Option<RoomSpec> {
+    let mut fields = Fields::of(node, node.place, path, findings)?;
+    let loss = fields.need("loss_w_per_k", "18", findings);
+    let loss = loss.and_then(|n| number(n, &fields.at("loss_w_per_k"), "in W/K", 0.1..=10_000.0, findings));
+    let capacity = fields.need("capacity_kj_per_k", "2400", findings);
+    let capacity =
+        capacity.and_then(|n| number(n, &fields.at("capacity_kj_per_k"), "in kJ/K", 1.0..=1e6, findings));
+    let sun_m2 = fields
+        .take("sun")
+        .map_or(Some(0.0), |n| number(n, &fields.at("sun"), "in m²", 0.0..=100.0, findings));
+    let gains = fields.take("gains").and_then(|n| watts(n, &fields.at("gains"), 0.0, findings));
+    fields.finish(&["loss_w_per_k", "capacity_kj_per_k", "sun", "gains"], findings);
+    let gains_w = gains.map_or(0.0, |(gains_w, _)| gains_w);
+    Some(RoomSpec { loss_w_per_k: loss?, capacity_kj_per_k: capacity?, sun_m2: sun_m2?, gains_w })
+}

@@ -1,0 +1,258 @@
+//! `recipe:` and `settings:`.
+
+use super::certificate_file::certificate_file;
+use super::diagnostics::Findings;
+use super::environment::password;
+use super::fields::{Fields, boolean, items, name as name_of, non_empty_text, size, text};
+use super::mail;
+use super::service::{SpecInputs, choice};
+use super::yaml_tree::{Key, Node, Value};
+use std::collections::{BTreeMap, BTreeSet};
+use thermidor_model::friends::ADDRESSES_MAX;
+use thermidor_model::name::HomeName;
+use thermidor_model::restore::MAIL_DATA;
+use thermidor_model::spec::STOP_GRACE_DEFAULT_S;
+use thermidor_model::spec::{
+    PortSpec, RecipeSpec, VAULT_PORT, VaultSpec, VaultTermsSpec, WEB_DATA, WebSpec, YacySpec, mail_domain,
+};
+
+/// What a recipe fills in where home.yaml sets nothing.
+pub struct Defaults {
+    pub ports: Vec<PortSpec>,
+    pub volume_path: Option<&'static str>,
+    /// Whether it gets a volume if it names none.
+    pub brings_volume: bool,
+    pub stop_grace_s: u64,
+}
+
+impl Default for Defaults {
+    fn default() -> Self {
+        Self {
+            ports: Vec::new(),
+            volume_path: None,
+            brings_volume: false,
+            stop_grace_s: STOP_GRACE_DEFAULT_S,
+        }
+    }
+}
+
+/// Longest address of a vault, bytes.
+const ADDRESS_MAX: usize = 255;
+
+/// Allowed space for a friend, bytes.
+const LEND_BYTES: std::ops::RangeInclusive<u64> = 1 << 20..=1 << 50;
+
+/// Allowed upload and download limits, bytes a second.
+const RATE_BYTES_S: std::ops::RangeInclusive<u64> = 1 << 10..=1 << 40;
+
+const YACY_PORT: u16 = 8090;
+
+/// YaCy writes its index to disk when it stops, which takes over half a minute.
+const YACY_STOP_S: u64 = 60;
+
+/// Default Java heap of YaCy, MiB.
+const YACY_HEAP_MIB: u64 = 600;
+
+fn defaults(recipe: &str, spec: Option<&RecipeSpec>) -> Defaults {
+    match recipe {
+        "mail" => Defaults {
+            ports: mail::default_ports(spec),
+            volume_path: Some(MAIL_DATA),
+            brings_volume: false,
+            stop_grace_s: 10,
+        },
+        "vault" => Defaults {
+            ports: vec![PortSpec { published: VAULT_PORT, target: VAULT_PORT, proxy_protocol: false }],
+            volume_path: Some("/srv/vault"),
+            brings_volume: false,
+            stop_grace_s: 10,
+        },
+        "yacy" => Defaults {
+            ports: vec![PortSpec { published: YACY_PORT, target: YACY_PORT, proxy_protocol: false }],
+            volume_path: Some("/opt/yacy_search_server/DATA"),
+            brings_volume: false,
+            stop_grace_s: YACY_STOP_S,
+        },
+        // Its ports and its volume are added when the whole file is read.
+        "web" => Defaults { volume_path: Some(WEB_DATA), brings_volume: true, ..Defaults::default() },
+        _ => Defaults::default(),
+    }
+}
+
+/// Reads `recipe:` and `settings:` of a service. Returns the recipe's defaults even if the settings are wrong, so that
+/// one mistake is not reported as several.
+pub(super) fn read(
+    fields: &mut Fields<'_>,
+    outside: &SpecInputs<'_>,
+    findings: &mut Findings,
+) -> (Option<RecipeSpec>, Defaults) {
+    let recipe = fields.take("recipe");
+    let settings = fields.take_entry("settings");
+    let Some(recipe) = recipe else {
+        if let Some((key, _)) = settings {
+            findings
+                .error(key.place, format!("`{}` needs a `recipe:`", fields.at("settings")))
+                .help("only recipes have settings; configure an image with `environment:`");
+        }
+        return (None, Defaults::default());
+    };
+    let Some(name) = text(recipe, &fields.at("recipe"), findings) else { return (None, Defaults::default()) };
+    let path = fields.at("settings");
+    let inner = match settings {
+        Some((key, node)) => Fields::of(node, key.place, &path, findings),
+        None => Some(Fields::empty(fields.place, &path)),
+    };
+    let spec = inner.and_then(|inner| match name {
+        "mail" => mail::read(inner, outside, findings).map(RecipeSpec::Mail),
+        "vault" => vault(inner, findings).map(RecipeSpec::Vault),
+        "web" => Some(RecipeSpec::Web(web(inner, outside, findings))),
+        "yacy" => yacy(inner, findings).map(RecipeSpec::Yacy),
+        other => {
+            choice(recipe, &fields.at("recipe"), other, &["mail", "vault", "web", "yacy"], findings);
+            None
+        }
+    });
+    let defaults = defaults(name, spec.as_ref());
+    (spec, defaults)
+}
+
+fn yacy(mut fields: Fields<'_>, findings: &mut Findings) -> Option<YacySpec> {
+    const NETWORKS: &[&str] = &["freeworld", "webportal", "intranet"];
+    let network = fields.take("network").map_or(Some("freeworld".to_string()), |n| {
+        let given = text(n, &fields.at("network"), findings)?;
+        if !NETWORKS.contains(&given) {
+            choice(n, &fields.at("network"), given, NETWORKS, findings);
+            return None;
+        }
+        Some(given.to_string())
+    });
+    let heap_mib = fields.take("heap").map_or(Some(YACY_HEAP_MIB), |n| {
+        size(n, &fields.at("heap"), 256 << 20..=256 << 30, findings).map(|bytes| bytes >> 20)
+    });
+    let password = fields
+        .take("password")
+        .map_or(Some(None), |n| password(n, &fields.at("password"), "search", findings).map(Some));
+    fields.finish(&["network", "heap", "password"], findings);
+    Some(YacySpec { network: network?, heap_mib: heap_mib?, password: password? })
+}
+
+fn web(mut fields: Fields<'_>, outside: &SpecInputs<'_>, findings: &mut Findings) -> WebSpec {
+    let mut setting = |key: &str, what: &str, example: &str, is_valid: fn(&str) -> bool| {
+        let node = fields.take(key)?;
+        let given = non_empty_text(node, &fields.at(key), findings)?.trim();
+        // Caddy would replace what stands in braces.
+        if !is_valid(given) || !given.chars().all(|c| c.is_ascii_graphic() && !"{}".contains(c)) {
+            findings
+                .error(node.place, format!("`{}`: `{given}` is not {what}", fields.at(key)))
+                .help(format!("write it as in `{example}`"));
+        }
+        Some(given.to_string())
+    };
+    let email = setting("email", "a mail address", "marie@example.org", |given| {
+        given.split_once('@').is_some_and(|(local, host)| !local.is_empty() && mail_domain(host).is_some())
+    });
+    let acme = setting("acme", "the URL of an ACME directory", "https://ca.example.org/directory", |given| {
+        given.strip_prefix("https://").is_some_and(|rest| !rest.is_empty() && !rest.starts_with('/'))
+    });
+    let acme_root_pem = fields.take("acme_root").and_then(|node| {
+        let path = fields.at("acme_root");
+        if acme.is_none() {
+            findings
+                .error(node.place, format!("`{path}` needs `acme:`"))
+                .help("it is the root for the connection to that directory; Let's Encrypt needs none");
+        }
+        certificate_file(node, &path, "such as the authority's root.crt", outside, findings)
+    });
+    let auto_update =
+        fields.take("auto_update").and_then(|n| boolean(n, &fields.at("auto_update"), findings));
+    fields.finish(&["email", "acme", "acme_root", "auto_update"], findings);
+    WebSpec {
+        email,
+        acme,
+        acme_root_pem,
+        auto_update_off: auto_update == Some(false),
+        home_names: BTreeSet::new(),
+        open_names: BTreeSet::new(),
+    }
+}
+
+fn vault(mut fields: Fields<'_>, findings: &mut Findings) -> Option<VaultSpec> {
+    let lend = fields.need("lend", "50g", findings);
+    let lend_bytes = lend.and_then(|n| size(n, &fields.at("lend"), LEND_BYTES, findings));
+    let addresses = match fields.take("addresses") {
+        Some(node) => addresses(node, &fields.at("addresses"), findings),
+        None => Some(Vec::new()),
+    };
+    let mut friends = BTreeMap::new();
+    if let Some((key, node)) = fields.take_entry("friends")
+        && let Some(mut all) = Fields::of(node, key.place, &fields.at("friends"), findings)
+    {
+        for (key, node) in all.take_all() {
+            let path = all.at(&key.text);
+            let friend = name_of::<HomeName>(&key.text, key.place, findings);
+            let terms = terms(key, node, &path, findings);
+            if let (Some(friend), Some(terms)) = (friend, terms) {
+                friends.insert(friend, terms);
+            }
+        }
+    }
+    fields.finish(&["addresses", "lend", "friends"], findings);
+    Some(VaultSpec { addresses: addresses?, lend_bytes: lend_bytes?, friends })
+}
+
+fn addresses(node: &Node, path: &str, findings: &mut Findings) -> Option<Vec<String>> {
+    let mut read = Vec::new();
+    for item in items(node, path, findings) {
+        let given = non_empty_text(item, path, findings)?.trim();
+        let host = match given.rsplit_once(':') {
+            Some((host, port)) if port.parse::<u16>().is_ok_and(|port| port > 0) => Some(host),
+            Some((host, _)) => Some(given).filter(|_| host.contains(':')),
+            None => Some(given),
+        };
+        let plain = |c: char| c.is_ascii_alphanumeric() || "-._:[]%".contains(c);
+        if given.len() > ADDRESS_MAX || !host.is_some_and(|host| !host.is_empty() && host.chars().all(plain))
+        {
+            findings
+                .error(item.place, format!("`{path}`: `{given}` is not an address"))
+                .help("write a host, or host and port, as in `maison.example.org:7746`");
+            return None;
+        }
+        read.push(given.to_string());
+    }
+    if read.len() > ADDRESSES_MAX {
+        findings.error(node.place, format!("`{path}` names more than {ADDRESSES_MAX} addresses"));
+        return None;
+    }
+    Some(read)
+}
+
+fn terms(key: &Key, node: &Node, path: &str, findings: &mut Findings) -> Option<VaultTermsSpec> {
+    let mut fields = Fields::of(node, key.place, path, findings)?;
+    let mut bytes = |key: &str, range, findings: &mut Findings| {
+        fields.take(key).map(|n| size(n, &format!("{path}.{key}"), range, findings))
+    };
+    let lend_bytes = bytes("lend", LEND_BYTES, findings);
+    let down_bytes_s = bytes("down", RATE_BYTES_S, findings);
+    let (up_bytes_s, up_by_hours) = match fields.take("up") {
+        Some(node) if matches!(node.value, Value::Map(_)) => {
+            (None, super::backup::limits_by_hours(node, &fields.at("up"), findings))
+        }
+        up => (up.map(|node| size(node, &fields.at("up"), RATE_BYTES_S, findings)), Vec::new()),
+    };
+    let hours = match fields.take("hours") {
+        Some(node) => super::backup::windows(node, &fields.at("hours"), findings),
+        None => Vec::new(),
+    };
+    fields.finish(&["lend", "up", "down", "hours"], findings);
+    let given = |read: Option<Option<u64>>| match read {
+        None => Some(None),
+        Some(read) => read.map(Some),
+    };
+    Some(VaultTermsSpec {
+        lend_bytes: given(lend_bytes)?,
+        up_bytes_s: given(up_bytes_s)?,
+        up_by_hours,
+        down_bytes_s: given(down_bytes_s)?,
+        hours,
+    })
+}

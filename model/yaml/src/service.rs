@@ -1,0 +1,272 @@
+//! One entry of `services:`: fields of the Compose Specification, Thermidor's own, and defaults of its recipe.
+
+use super::diagnostics::{Findings, Place};
+use super::fields::{Fields, duration, items, name, non_empty_text, number, size, text};
+use super::yaml_tree::{Key, Node, Value};
+use super::{backup, build, compose, environment, mail, ports, recipe, volumes};
+use std::collections::{BTreeMap, BTreeSet};
+use thermidor_model::RadiatorName;
+use thermidor_model::spec::suggest::split_shell;
+use thermidor_model::spec::{HealthSpec, HeatClass, MountSpec, PlaceSpec, PortSpec, ServiceSpec, nearest};
+
+/// What reading a service needs besides the file.
+pub(super) struct SpecInputs<'a> {
+    pub env: &'a BTreeMap<String, String>,
+    /// Reads a file that home.yaml names.
+    pub files: &'a dyn Fn(&str) -> Result<String, String>,
+}
+
+/// A service as read, with positions for later checks.
+pub(super) struct Draft {
+    pub spec: ServiceSpec,
+    pub ports: Vec<(PortSpec, Place)>,
+    pub mounts: Vec<(MountSpec, Place)>,
+    pub radiators: Vec<(RadiatorName, Place)>,
+    pub place: Place,
+}
+
+/// Longest `stop_grace_period`, ms: a move may not take longer than an hour.
+pub(super) const STOP_MAX_MS: u64 = 3_600_000;
+
+const SECOND_MS: u64 = 1000;
+
+pub(super) fn read(
+    key: &Key,
+    node: &Node,
+    outside: &SpecInputs<'_>,
+    findings: &mut Findings,
+) -> Option<Draft> {
+    let path = format!("services.{}", key.text);
+    let mut fields = Fields::of(node, key.place, &path, findings)?;
+    let before = findings.problems.len();
+    let (recipe, defaults) = recipe::read(&mut fields, outside, findings);
+
+    let image = fields.take_entry("image");
+    let build = fields.take("build").and_then(|n| build::read(n, &path, findings));
+    let image =
+        image.and_then(|(k, n)| Some((k, non_empty_text(n, &fields.at("image"), findings)?.to_string())));
+    let image = match (image, &build) {
+        (Some((key, _)), Some(_)) => {
+            findings.notice(key.place, "`image` is ignored: the image is built, and named after its content");
+            None
+        }
+        (image, _) => image.map(|(_, image)| image),
+    };
+    let has_source = image.is_some() || build.is_some() || recipe.is_some();
+    if !has_source && findings.problems.len() == before {
+        findings
+            .error(key.place, format!("`{path}` has nothing to run"))
+            .help("give it an `image:`, a `build:` folder or a `recipe:` (mail, vault, web, yacy)");
+    }
+    let command = fields.take("command").and_then(|n| argv(n, &fields.at("command"), findings));
+    let entrypoint = fields.take("entrypoint").and_then(|n| argv(n, &fields.at("entrypoint"), findings));
+    let environment = environment::read(&mut fields, outside, findings);
+    let ports = match fields.take("ports") {
+        Some(node) => ports::read(node, &path, &defaults.ports, findings),
+        None => defaults.ports.iter().map(|p| (*p, key.place)).collect(),
+    };
+    mail::check_ports(recipe.as_ref(), &ports, findings);
+    let mounts = match fields.take("volumes") {
+        Some(node) => volumes::read_mounts(node, &path, defaults.volume_path, findings),
+        None => Vec::new(),
+    };
+    if findings.problems.len() == before {
+        volumes::check_recipe_data(key, &path, &defaults, &mounts, findings);
+    }
+    let healthcheck = fields.take("healthcheck").and_then(|n| health(n, &path, findings));
+    let user =
+        fields.take("user").and_then(|n| non_empty_text(n, &fields.at("user"), findings)).map(str::to_string);
+    let working_dir =
+        fields.take("working_dir").and_then(|n| absolute(n, &fields.at("working_dir"), findings));
+    let init = fields.take("init").and_then(|n| super::fields::boolean(n, &fields.at("init"), findings));
+    let memory_max_bytes =
+        fields.take("mem_limit").and_then(|n| size(n, &fields.at("mem_limit"), 6 << 20..=1 << 42, findings));
+    let cpus_max =
+        fields.take("cpus").and_then(|n| number(n, &fields.at("cpus"), "", 0.01..=1024.0, findings));
+    let stop_ms = fields
+        .take("stop_grace_period")
+        .and_then(|n| duration(n, &fields.at("stop_grace_period"), 0..=STOP_MAX_MS, findings));
+    let restart = match fields.take_entry("restart") {
+        Some((key, node)) => compose::restart(node, key, &fields.at("restart"), findings),
+        None => None,
+    };
+    let heat = fields.take("heat").and_then(|n| heat_class(n, &path, findings));
+    let (place, radiators) = match fields.take("place") {
+        Some(node) => read_place(node, &path, findings),
+        None => Default::default(),
+    };
+    let backup = fields.take_entry("backup").and_then(|(k, n)| backup::read(k, n, &path, findings));
+    let lan = fields.take("lan").and_then(|n| super::fields::boolean(n, &fields.at("lan"), findings));
+    // `web::complete` reads it.
+    fields.take("web");
+    refuse_reserved_name(key, findings);
+    compose::report_unread_service_keys(fields, findings);
+    let spec = ServiceSpec {
+        recipe,
+        image,
+        build,
+        command,
+        entrypoint,
+        environment,
+        ports: ports.iter().map(|(p, _)| *p).collect(),
+        volumes: mounts.iter().map(|(m, _)| m.clone()).collect(),
+        healthcheck,
+        user,
+        working_dir,
+        init: init.unwrap_or(false),
+        memory_max_bytes,
+        cpus_max,
+        stop_grace_s: stop_ms.map_or(defaults.stop_grace_s, |ms| ms.div_ceil(SECOND_MS)),
+        restart: restart.unwrap_or(true),
+        heat: heat.unwrap_or(HeatClass::Steady),
+        place,
+        backup,
+        lan,
+        own_network: false,
+        app: None,
+        web: Vec::new(),
+    };
+    Some(Draft { spec, ports, mounts, radiators, place: key.place })
+}
+
+pub(super) fn refuse_reserved_name(key: &Key, findings: &mut Findings) {
+    if key.text == thermidor_model::backup::HOME_ITSELF {
+        findings
+            .error(key.place, format!("`{}` is reserved for the backups of the home itself", key.text))
+            .help("give the service another name");
+    }
+}
+
+/// A command as a list, or as one line that is split as a shell would.
+pub(super) fn argv(node: &Node, path: &str, findings: &mut Findings) -> Option<Vec<String>> {
+    match &node.value {
+        Value::Text(line) => match split_shell(line) {
+            Ok(words) => Some(words),
+            Err(what) => {
+                findings.error(node.place, format!("`{path}`: {what}")).help("or write it as a list");
+                None
+            }
+        },
+        _ => items(node, path, findings)
+            .iter()
+            .map(|item| text(item, path, findings).map(str::to_string))
+            .collect(),
+    }
+}
+
+pub(super) fn absolute(node: &Node, path: &str, findings: &mut Findings) -> Option<String> {
+    let given = non_empty_text(node, path, findings)?;
+    if !given.starts_with('/') {
+        findings
+            .error(node.place, format!("`{path}` must be an absolute path, not `{given}`"))
+            .help(format!("write `/{given}`"));
+        return None;
+    }
+    Some(given.to_string())
+}
+
+pub(super) fn heat_class(node: &Node, path: &str, findings: &mut Findings) -> Option<HeatClass> {
+    match text(node, &format!("{path}.heat"), findings)? {
+        "steady" => Some(HeatClass::Steady),
+        "elastic" => Some(HeatClass::Elastic),
+        other => {
+            choice(node, &format!("{path}.heat"), other, &["steady", "elastic"], findings);
+            None
+        }
+    }
+}
+
+/// Reports a value that is not one of the allowed ones.
+pub(super) fn choice(node: &Node, path: &str, given: &str, words: &[&str], findings: &mut Findings) {
+    let problem =
+        findings.error(node.place, format!("`{path}` must be {}, not `{given}`", words.join(" or ")));
+    if let Some(near) = nearest(given, words.iter().copied()) {
+        problem.help(format!("did you mean `{near}`?"));
+    }
+}
+
+pub(super) fn read_place(
+    node: &Node,
+    path: &str,
+    findings: &mut Findings,
+) -> (PlaceSpec, Vec<(RadiatorName, Place)>) {
+    let path = format!("{path}.place");
+    let mut places = Vec::new();
+    let Some(mut fields) = Fields::of(node, node.place, &path, findings) else { return Default::default() };
+    let mut names = |key: &'static str, fields: &mut Fields<'_>, findings: &mut Findings| {
+        let mut set = BTreeSet::new();
+        let Some(node) = fields.take(key) else { return set };
+        let path = fields.at(key);
+        for item in items(node, &path, findings) {
+            let Some(given) = text(item, &path, findings) else { continue };
+            let Some(name) = name::<RadiatorName>(given, item.place, findings) else { continue };
+            places.push((name.clone(), item.place));
+            set.insert(name);
+        }
+        set
+    };
+    let only = names("only", &mut fields, findings);
+    let never = names("never", &mut fields, findings);
+    for both in only.intersection(&never) {
+        let at: Vec<Place> = places.iter().filter(|(n, _)| n == both).map(|(_, p)| *p).collect();
+        findings
+            .error(at[at.len() - 1], format!("`{path}` lists `{both}` under `only` and `never`"))
+            .also(at[0], "`only` here")
+            .help("keep one of them");
+    }
+    fields.finish(&["only", "never"], findings);
+    (PlaceSpec { only, never }, places)
+}
+
+fn health(node: &Node, path: &str, findings: &mut Findings) -> Option<HealthSpec> {
+    let path = format!("{path}.healthcheck");
+    let mut fields = Fields::of(node, node.place, &path, findings)?;
+    let time = |key: &str, fields: &mut Fields<'_>, findings: &mut Findings| {
+        let range = 0..=24 * STOP_MAX_MS;
+        fields.take(key).and_then(|n| duration(n, &fields.at(key), range, findings)).unwrap_or(0)
+    };
+    let interval_ms = time("interval", &mut fields, findings);
+    let timeout_ms = time("timeout", &mut fields, findings);
+    let start_period_ms = time("start_period", &mut fields, findings);
+    if let Some((key, _)) = fields.take_entry("start_interval") {
+        findings.notice(key.place, "`start_interval` is ignored: `interval` counts from the start");
+    }
+    let retries = fields
+        .take("retries")
+        .and_then(|n| super::fields::whole(n, &fields.at("retries"), 1..=1000u32, findings))
+        .unwrap_or(0);
+    let disable = fields
+        .take("disable")
+        .and_then(|n| super::fields::boolean(n, &fields.at("disable"), findings))
+        .unwrap_or(false);
+    let test = match fields.take("test") {
+        _ if disable => vec!["NONE".to_string()],
+        None => Vec::new(),
+        Some(node) => test_line(node, &fields.at("test"), findings)?,
+    };
+    fields.finish(
+        &["test", "interval", "timeout", "retries", "start_period", "start_interval", "disable"],
+        findings,
+    );
+    Some(HealthSpec { test, interval_ms, timeout_ms, start_period_ms, retries })
+}
+
+fn test_line(node: &Node, path: &str, findings: &mut Findings) -> Option<Vec<String>> {
+    if let Value::Text(line) = &node.value {
+        return Some(vec!["CMD-SHELL".to_string(), line.clone()]);
+    }
+    let test = argv(node, path, findings)?;
+    let sound = match test.first().map(String::as_str) {
+        Some("NONE") => test.len() == 1,
+        Some("CMD") => test.len() > 1,
+        Some("CMD-SHELL") => test.len() == 2,
+        _ => false,
+    };
+    if !sound {
+        findings.error(node.place, format!("`{path}` must begin with CMD, CMD-SHELL or NONE")).help(
+            "write [\"CMD\", \"program\", \"argument\"], [\"CMD-SHELL\", \"line\"] or one line of shell",
+        );
+        return None;
+    }
+    Some(test)
+}

@@ -1,0 +1,466 @@
+//! A service's mounts and the top-level `volumes:`.
+
+use super::compose;
+use super::diagnostics::{Findings, Place};
+use super::fields::{Fields, boolean, items, name, size, text, unknown, whole};
+use super::recipe::Defaults;
+use super::service::choice;
+use super::yaml_tree::{Key, Node, Value};
+use std::path::{Component, Path};
+use thermidor_model::VolumeName;
+use thermidor_model::replica::SIZE_MAX_BYTES;
+use thermidor_model::spec::{MountSpec, OnDegraded, VolumeDriver, VolumeSpec};
+
+/// Default size of a volume, bytes.
+const SIZE_DEFAULT_BYTES: u64 = 10 << 30;
+
+/// Smallest volume, bytes: a smaller one has no space for ext4's journal.
+const SIZE_MIN_BYTES: u64 = 16 << 20;
+
+/// Reads a service's `volumes:`. With a recipe a volume needs no path, because the recipe knows it.
+pub(super) fn read_mounts(
+    node: &Node,
+    service: &str,
+    recipe_path: Option<&str>,
+    findings: &mut Findings,
+) -> Vec<(MountSpec, Place)> {
+    let path = format!("{service}.volumes");
+    let mut mounts: Vec<(MountSpec, Place)> = Vec::new();
+    for item in items(node, &path, findings) {
+        let mount = match &item.value {
+            Value::Map(_) => long(item, &path, recipe_path, findings),
+            _ => text(item, &path, findings).and_then(|t| short(t, item.place, &path, recipe_path, findings)),
+        };
+        let Some(mount) = mount else { continue };
+        if let Some((_, first)) = mounts.iter().find(|(m, _)| m.path == mount.path) {
+            findings
+                .error(item.place, format!("`{path}` mounts two volumes at {}", mount.path))
+                .also(*first, "first here")
+                .help("keep one of them");
+            continue;
+        }
+        mounts.push((mount, item.place));
+    }
+    mounts
+}
+
+/// A recipe starts only with a writable volume for its data. One in the wrong place is a warning, not an error: released
+/// versions accept such a file, and its other services run.
+pub(super) fn check_recipe_data(
+    service: &Key,
+    path: &str,
+    recipe: &Defaults,
+    mounts: &[(MountSpec, Place)],
+    findings: &mut Findings,
+) {
+    let Some(at) = recipe.volume_path else { return };
+    let needs = format!("`{path}` keeps its data in {at}");
+    let there = mounts.iter().find(|(mount, _)| mount.path == at);
+    match (there, mounts.first()) {
+        (Some((mount, place)), _) if mount.read_only => findings.notice(
+            *place,
+            format!("{needs}, which is read-only, so it will not start; remove `:ro` or `read_only`"),
+        ),
+        (None, Some((mount, place))) => findings.notice(
+            *place,
+            format!("{needs}, where no volume is, so it will not start; write `\"{}:{at}\"`", mount.volume),
+        ),
+        (None, None) if !recipe.brings_volume => {
+            findings.error(service.place, format!("{needs}, which needs a volume")).help(format!(
+                "write `volumes: [ \"{}:{at}\" ]` and declare it under the top-level `volumes:`",
+                service.text
+            ));
+        }
+        _ => {}
+    }
+}
+
+fn short(
+    given: &str,
+    place: Place,
+    path: &str,
+    recipe_path: Option<&str>,
+    findings: &mut Findings,
+) -> Option<MountSpec> {
+    let mut parts = given.splitn(3, ':');
+    let source = parts.next().unwrap_or("");
+    let target = parts.next();
+    let mode = parts.next();
+    if source.starts_with(['/', '.', '~']) {
+        match target {
+            Some(_) => bind(source, place, path, findings),
+            None => {
+                findings.error(place, format!("`{path}`: the volume in `{given}` has no name")).help(
+                    format!("give it one: `\"data:{given}\"`, and declare it under the top-level `volumes:`"),
+                );
+            }
+        }
+        return None;
+    }
+    let volume = name::<VolumeName>(source, place, findings)?;
+    let Some(target) = target.or(recipe_path) else {
+        findings
+            .error(place, format!("`{path}`: `{given}` has no path in the container"))
+            .help(format!("write `\"{given}:/path/in/the/container\"`"));
+        return None;
+    };
+    let read_only = mount_mode(mode, place, path, findings)?;
+    mount_at(volume, target, read_only, place, path, findings)
+}
+
+fn mount_mode(mode: Option<&str>, place: Place, path: &str, findings: &mut Findings) -> Option<bool> {
+    let mut read_only = false;
+    for option in mode.unwrap_or("rw").split(',') {
+        match option {
+            "rw" => {}
+            "ro" => read_only = true,
+            "z" | "Z" | "nocopy" => {
+                findings.notice(place, format!("`:{option}` is ignored: no other service uses the volume"));
+            }
+            other => {
+                findings
+                    .error(place, format!("`{path}`: `:{other}` is not a valid option of a mount"))
+                    .help("write `:ro`, or nothing");
+                return None;
+            }
+        }
+    }
+    Some(read_only)
+}
+
+fn mount_at(
+    volume: VolumeName,
+    target: &str,
+    read_only: bool,
+    place: Place,
+    path: &str,
+    findings: &mut Findings,
+) -> Option<MountSpec> {
+    let clean = target.trim_end_matches('/');
+    let inside = clean.starts_with('/') && !clean.split('/').any(|part| part == ".." || part == ".");
+    if !inside {
+        findings
+            .error(place, format!("`{path}`: `{target}` is not a valid path for a volume"))
+            .help("write an absolute path below `/`, as in `/data`");
+        return None;
+    }
+    Some(MountSpec { volume, path: clean.to_string(), read_only, subpath: None })
+}
+
+fn bind(source: &str, place: Place, path: &str, findings: &mut Findings) {
+    let help = if source.ends_with(".sock") {
+        "a service must not control the radiator it runs on: remove this mount"
+    } else if source.starts_with("/etc/localtime") || source.starts_with("/etc/timezone") {
+        "set the time zone with `environment: { TZ: Europe/Paris }`"
+    } else {
+        "name the Compose file under `apps:`, where its folders and files move with it; a service has only named volumes"
+    };
+    findings
+        .error(place, format!("`{path}`: `{source}` is a folder of one machine (a bind mount)"))
+        .help(help);
+}
+
+fn long(node: &Node, path: &str, recipe_path: Option<&str>, findings: &mut Findings) -> Option<MountSpec> {
+    let mut fields = Fields::of(node, node.place, path, findings)?;
+    let kind = fields.take("type").and_then(|n| text(n, path, findings)).unwrap_or("volume");
+    let source = fields.take("source");
+    let target = fields.need("target", "/data", findings);
+    let read_only = fields.take("read_only").and_then(|n| boolean(n, path, findings)).unwrap_or(false);
+    let subpath = match fields.take_entry("volume") {
+        Some((key, node)) => {
+            subpath(node, key.place, &format!("{path}.volume"), recipe_path.is_some(), findings)
+        }
+        None => Some(None),
+    };
+    if let Some((key, _)) = fields.take_entry("consistency") {
+        findings.notice(key.place, "`consistency` is ignored: no other service uses the volume");
+    }
+    // Their `type` is refused below, with a hint.
+    for refused_by_type in ["bind", "tmpfs"] {
+        fields.take(refused_by_type);
+    }
+    fields.finish(&["type", "source", "target", "read_only", "volume"], findings);
+    let target = target?;
+    let target_text = text(target, path, findings)?;
+    match kind {
+        "volume" => {}
+        "bind" => {
+            let source_text = source.and_then(|n| text(n, path, findings)).unwrap_or("");
+            bind(source_text, node.place, path, findings);
+            return None;
+        }
+        other => {
+            findings
+                .error(node.place, format!("`{path}`: type `{other}` is refused"))
+                .help("write `type: volume`; only volumes survive a move anyway");
+            return None;
+        }
+    }
+    let Some(source) = source else {
+        findings
+            .error(node.place, format!("`{path}`: the volume has no name"))
+            .help("write `source: data`, and declare it under the top-level `volumes:`");
+        return None;
+    };
+    let volume = name::<VolumeName>(text(source, path, findings)?, source.place, findings)?;
+    let mount = mount_at(volume, target_text, read_only, target.place, path, findings)?;
+    Some(MountSpec { subpath: subpath?, ..mount })
+}
+
+/// Reads the options of a long mount, of which only `subpath` has an effect. The outer `None`: it is wrong.
+fn subpath(
+    node: &Node,
+    place: Place,
+    path: &str,
+    has_recipe: bool,
+    findings: &mut Findings,
+) -> Option<Option<String>> {
+    let mut fields = Fields::of(node, place, path, findings)?;
+    let entry = fields.take_entry("subpath");
+    for (key, _) in fields.take_all() {
+        let why = match key.text.as_str() {
+            "nocopy" => "an empty volume is filled from the image",
+            "labels" => "labels are not passed on",
+            extension if extension.starts_with("x-") => "only `subpath` has an effect",
+            _ => {
+                unknown(key, path, &["subpath", "nocopy", "labels"], findings);
+                continue;
+            }
+        };
+        findings.notice(key.place, format!("`{}` is ignored: {why}", key.text));
+    }
+    let Some((key, node)) = entry else { return Some(None) };
+    if has_recipe {
+        findings.notice(key.place, "`subpath` is ignored: the recipe uses the whole volume");
+        return Some(None);
+    }
+    let given = text(node, &fields.at("subpath"), findings)?;
+    let parts: Vec<&str> = given.split('/').filter(|part| !matches!(*part, "" | ".")).collect();
+    if given.starts_with('/') || parts.contains(&"..") {
+        findings
+            .error(node.place, format!("`{}`: `{given}` is not a folder in the volume", fields.at("subpath")))
+            .help("write its path from the volume's root, as in `uploads/photos`");
+        return None;
+    }
+    Some(Some(parts.join("/")).filter(|below| !below.is_empty()))
+}
+
+const VOLUME_KEYS: &[&str] =
+    &["size", "replicas", "durability", "on_degraded", "replication", "driver", "path"];
+
+/// Reads one entry of the top-level `volumes:`.
+pub(super) fn read_volume(
+    key: &Key,
+    node: &Node,
+    radiators: u32,
+    findings: &mut Findings,
+) -> Option<VolumeSpec> {
+    let path = format!("volumes.{}", key.text);
+    let mut fields = Fields::of(node, key.place, &path, findings)?;
+    let volume = take_volume(key, &mut fields, SIZE_DEFAULT_BYTES, radiators, findings);
+    // Keys that were not reached after an error are known all the same.
+    for known in VOLUME_KEYS {
+        fields.take(known);
+    }
+    compose_keys(&mut fields, findings);
+    fields.finish(VOLUME_KEYS, findings);
+    volume
+}
+
+/// Takes the keys that say how large a volume is and how it is kept.
+pub(super) fn take_volume(
+    key: &Key,
+    fields: &mut Fields<'_>,
+    default_bytes: u64,
+    radiators: u32,
+    findings: &mut Findings,
+) -> Option<VolumeSpec> {
+    let size_node = fields.take("size");
+    let size_bytes = match size_node {
+        Some(node) => size(node, &fields.at("size"), SIZE_MIN_BYTES..=SIZE_MAX_BYTES, findings),
+        None => Some(default_bytes),
+    };
+    let driver = match fields.take("replication") {
+        Some(node) => match text(node, &fields.at("replication"), findings)? {
+            "none" => VolumeDriver::Local,
+            other => {
+                choice(node, &fields.at("replication"), other, &["none"], findings);
+                return None;
+            }
+        },
+        None => VolumeDriver::Replicated,
+    };
+    let driver = shared(fields, key, driver, findings)?;
+    if let (true, Some(node)) = (driver.is_folder(), size_node) {
+        let path = fields.at("size");
+        findings.notice(node.place, format!("`{path}` is ignored: a folder has no size limit"));
+    }
+    let size_bytes = if driver.is_folder() { Some(0) } else { size_bytes };
+    let on_degraded = fields.take("on_degraded").map_or(Some(OnDegraded::Continue), |n| {
+        match text(n, &fields.at("on_degraded"), findings)? {
+            "continue" => Some(OnDegraded::Continue),
+            "stop" => Some(OnDegraded::Stop),
+            other => {
+                choice(n, &fields.at("on_degraded"), other, &["continue", "stop"], findings);
+                None
+            }
+        }
+    });
+    let (replicas, durability) = counts(fields, &driver, radiators, findings)?;
+    Some(VolumeSpec { size_bytes: size_bytes?, replicas, durability, on_degraded: on_degraded?, driver })
+}
+
+fn counts(
+    fields: &mut Fields<'_>,
+    driver: &VolumeDriver,
+    radiators: u32,
+    findings: &mut Findings,
+) -> Option<(u32, u32)> {
+    let replicas_node = fields.take("replicas");
+    let durability_node = fields.take("durability");
+    if driver.is_folder() {
+        let says = if *driver == VolumeDriver::Local { "replication: none" } else { "driver: shared" };
+        for node in [replicas_node, durability_node].into_iter().flatten() {
+            findings
+                .error(
+                    node.place,
+                    format!("`{}` has `{says}`, so it can't set `replicas` or `durability`", fields.path),
+                )
+                .help("keep one of them");
+        }
+        let everywhere = if *driver == VolumeDriver::Local { 1 } else { radiators.max(1) };
+        return (replicas_node.is_none() && durability_node.is_none()).then_some((everywhere, 1));
+    }
+    let replicas = match replicas_node {
+        Some(node) => whole(node, &fields.at("replicas"), 1..=64, findings)?,
+        None => radiators.clamp(1, 3),
+    };
+    if let Some(node) = replicas_node
+        && replicas > radiators
+    {
+        let are = if radiators == 1 { "radiator is" } else { "radiators are" };
+        let problem = findings.error(
+            node.place,
+            format!("`{}` is {replicas}, but {radiators} {are} declared", fields.at("replicas")),
+        );
+        if radiators > 0 {
+            problem.help(format!("write `replicas: {radiators}`, or declare more radiators"));
+        } else {
+            problem.help("declare the radiators under `radiators:`");
+        }
+        return None;
+    }
+    let durability = match durability_node {
+        Some(node) => whole(node, &fields.at("durability"), 1..=64, findings)?,
+        None => replicas.min(2),
+    };
+    if let Some(node) = durability_node
+        && durability > replicas
+    {
+        let problem = findings.error(
+            node.place,
+            format!("`{}` is {durability}, but replicas is {replicas}", fields.at("durability")),
+        );
+        if let Some(replicas_node) = replicas_node {
+            problem.also(replicas_node.place, format!("replicas: {replicas}"));
+        }
+        problem.help(format!(
+            "a write is stored on at most {replicas} radiators: write `durability: {replicas}` or less"
+        ));
+        return None;
+    }
+    Some((replicas, durability))
+}
+
+fn shared(
+    fields: &mut Fields<'_>,
+    volume: &Key,
+    otherwise: VolumeDriver,
+    findings: &mut Findings,
+) -> Option<VolumeDriver> {
+    let path = fields.take("path");
+    let driver = fields.take_entry("driver");
+    let named = match driver {
+        Some((_, node)) => Some(text(node, &fields.at("driver"), findings)?),
+        None => None,
+    };
+    match (named, driver, path) {
+        (Some("shared"), Some((key, _)), _) if otherwise != VolumeDriver::Replicated => {
+            findings
+                .error(
+                    key.place,
+                    format!("`{}` has both `driver: shared` and `replication: none`", fields.path),
+                )
+                .help("keep one of them");
+            None
+        }
+        (Some("shared"), _, Some(node)) => {
+            let at = fields.at("path");
+            let path = text(node, &at, findings)?;
+            // A marker beside the folder tells it from the empty folder of a file system that is not mounted. So `/`
+            // can't be its parent.
+            let plain = |p: &Path| p.components().skip(1).all(|c| matches!(c, Component::Normal(_)));
+            if Path::new(path).is_absolute()
+                && plain(Path::new(path))
+                && Path::new(path).components().count() > 2
+            {
+                return Some(VolumeDriver::Shared { path: path.trim_end_matches('/').to_string() });
+            }
+            findings.error(node.place, format!("`{at}`: `{path}` is not a folder below a mountpoint")).help(
+                "write the full path of a folder on the shared file system, as in `path: /mnt/ceph/mail`",
+            );
+            None
+        }
+        (Some("shared"), Some((key, _)), None) => {
+            findings
+                .error(key.place, format!("`{}` has `driver: shared`, but no `path:`", fields.path))
+                .help(format!(
+                    "add `path: /mnt/ceph/{}`, a folder that all radiators have mounted",
+                    volume.text
+                ));
+            None
+        }
+        (_, _, Some(node)) => {
+            findings
+                .error(node.place, format!("`{}` is refused", fields.at("path")))
+                .help("only `driver: shared` has a path: the home chooses where it stores other volumes");
+            None
+        }
+        (Some("local"), Some((key, _)), None) => {
+            findings.notice(
+                key.place,
+                "`driver: local` is ignored: volumes are replicated; write `replication: none` for a volume on one radiator",
+            );
+            Some(otherwise)
+        }
+        (Some(other), Some((key, _)), None) => {
+            findings
+                .error(key.place, format!("`{}`: driver `{other}` is refused", fields.path))
+                .help("volumes are replicated by Thermidor: leave `driver:` out, or write `driver: shared` with a `path:`");
+            None
+        }
+        (_, _, None) => Some(otherwise),
+    }
+}
+
+fn compose_keys(fields: &mut Fields<'_>, findings: &mut Findings) {
+    if let Some((key, _)) = fields.take_entry("driver_opts") {
+        findings.error(key.place, format!("`{}` is refused", fields.at("driver_opts"))).help(format!(
+            "for a NAS that all radiators mount write `driver: shared` and `path:`, or {}",
+            compose::AS_APP
+        ));
+    }
+    if let Some(node) = fields.take("external") {
+        compose::must_be_false(
+            node,
+            &fields.at("external"),
+            "the home creates its volumes: set `size:`",
+            findings,
+        );
+    }
+    for (ignored, why) in [("name", "the key is the name"), ("labels", "labels are not passed on")] {
+        if let Some((key, _)) = fields.take_entry(ignored) {
+            findings.notice(key.place, format!("`{ignored}` is ignored: {why}"));
+        }
+    }
+}

@@ -1,0 +1,259 @@
+//! The sites of the whole home: the web server that they bring, the ports that it needs, and their inner ports.
+
+use super::diagnostics::{Findings, Place};
+use super::web_sites::{self, SiteDraft};
+use super::yaml_tree::{Node, Value};
+use std::collections::BTreeSet;
+use thermidor_model::spec::web_types::{INNER_PORT_FIRST, published};
+use thermidor_model::spec::{
+    AppPort, HomeSpec, MountSpec, OnDegraded, PortSpec, RecipeSpec, ServiceSpec, VolumeDriver, VolumeSpec,
+    WEB_DATA, WEB_HTTP, WEB_HTTPS, WebSpec, is_lan_name,
+};
+use thermidor_model::{ServiceName, VolumeName};
+
+/// The name of the web server, unless home.yaml declares one.
+const SERVER: &str = "web";
+/// The name of its volume, unless it declares one. So the certificates stay when it is renamed.
+const VOLUME: &str = "web-certificates";
+const VOLUME_BYTES: u64 = 64 << 20;
+
+/// Domains that are usual in a LAN without being reserved for that.
+const PRIVATE_BY_HABIT: [&str; 5] = [".corp", ".fritz.box", ".home", ".localdomain", ".test"];
+
+/// Reads every `web:` of the file into the declaration, and adds what the web server needs.
+pub(super) fn complete(spec: &mut HomeSpec, root: &Node, findings: &mut Findings) {
+    let drafts = read_sites(spec, root, findings);
+    let of_mail = crate::mail_site_checks::add(spec, &drafts, root, findings);
+    let first_site = drafts.first().map(|draft| draft.place).or(of_mail);
+    let Some((server, place)) = server(spec, root, first_site, findings) else { return };
+    complete_server(spec, &server, root, place, findings);
+    free_ports(spec, &server, root, findings);
+    if let Some(RecipeSpec::Web(settings)) = spec.services.get_mut(&server).and_then(|s| s.recipe.as_mut()) {
+        choose_authorities(settings, &drafts, findings);
+        open_to_internet(settings, &drafts, findings);
+    }
+    crate::mail_site_checks::check_authority(spec, root, findings);
+    spec.keep_inner_ports(None);
+    if spec.sites().any(|(_, site)| site.inner_port == 0) {
+        findings
+            .error(
+                place,
+                format!("the sites need free ports from {INNER_PORT_FIRST} up, and too few are left"),
+            )
+            .help("publish fewer of those ports");
+    }
+}
+
+fn child<'n>(node: &'n Node, key: &str) -> Option<&'n Node> {
+    let Value::Map(entries) = &node.value else { return None };
+    entries.iter().find(|(known, _)| known.text == key).map(|(_, value)| value)
+}
+
+fn section(service: &ServiceSpec) -> &'static str {
+    if service.app.is_some() { "apps" } else { "services" }
+}
+
+fn read_sites(spec: &mut HomeSpec, root: &Node, findings: &mut Findings) -> Vec<SiteDraft> {
+    let mut all: Vec<SiteDraft> = Vec::new();
+    for (name, service) in &mut spec.services {
+        let entry = child(root, section(service)).and_then(|entries| child(entries, name.as_str()));
+        let Some(node) = entry.and_then(|entry| child(entry, "web")) else { continue };
+        let path = format!("{}.{name}.web", section(service));
+        let drafts = web_sites::read(node, &path, findings);
+        // Its Compose file has an error already.
+        if service.app.as_ref().is_some_and(|app| app.parts.is_empty()) {
+            continue;
+        }
+        for draft in drafts {
+            if matches!(service.recipe, Some(RecipeSpec::Mail(_) | RecipeSpec::Vault(_) | RecipeSpec::Web(_)))
+            {
+                findings
+                    .error(draft.place, format!("`{path}`: this recipe has no pages to show"))
+                    .help("write `web:` at the service or app that has them");
+            } else if let Some(first) = all.iter().find(|first| first.name == draft.name) {
+                findings
+                    .error(draft.place, format!("the site {} is given twice", draft.name))
+                    .also(first.place, "also here")
+                    .help("a name leads to one port: give one of them another name");
+            } else if let Some(site) = draft.resolve(service, &path, findings) {
+                service.web.push(site);
+                all.push(draft);
+            }
+        }
+    }
+    all
+}
+
+/// The declared web server, or one that is added for the first site; with the position for errors about it.
+fn server(
+    spec: &mut HomeSpec,
+    root: &Node,
+    first_site: Option<Place>,
+    findings: &mut Findings,
+) -> Option<(ServiceName, Place)> {
+    let is_server = |service: &ServiceSpec| matches!(service.recipe, Some(RecipeSpec::Web(_)));
+    let place_of = |name: &ServiceName| root.key_at(&format!("services.{name}")).unwrap_or(root.place);
+    let declared: Vec<ServiceName> = spec
+        .services
+        .iter()
+        .filter(|(_, service)| is_server(service))
+        .map(|(name, _)| name.clone())
+        .collect();
+    match declared.as_slice() {
+        [only] => Some((only.clone(), place_of(only))),
+        [first, second, ..] => {
+            findings
+                .error(place_of(second), format!("{first} and {second} both have `recipe: web`"))
+                .also(place_of(first), "first here")
+                .help("one web server shows all sites: keep one of them");
+            None
+        }
+        [] => {
+            let (place, name) = (first_site?, ServiceName::new(SERVER).ok()?);
+            if spec.services.contains_key(&name) {
+                findings
+                    .error(
+                        place,
+                        format!("the web server would be called `{SERVER}`, but that name is taken"),
+                    )
+                    .help("give it another one: write `https: { recipe: web }` under `services:`");
+                return None;
+            }
+            spec.services.insert(name.clone(), plain_server());
+            Some((name, place))
+        }
+    }
+}
+
+/// What `{ recipe: web }` gives.
+fn plain_server() -> ServiceSpec {
+    ServiceSpec { recipe: Some(RecipeSpec::Web(WebSpec::default())), ..ServiceSpec::bare() }
+}
+
+/// Gives the web server the ports and the volume that it does not declare.
+fn complete_server(
+    spec: &mut HomeSpec,
+    name: &ServiceName,
+    root: &Node,
+    place: Place,
+    findings: &mut Findings,
+) {
+    let (Some(server), Ok(volume)) = (spec.services.get_mut(name), VolumeName::new(VOLUME)) else { return };
+    let at = |key: &str| root.key_at(&format!("services.{name}.{key}"));
+    for (key, place) in ["image", "build", "user"].into_iter().filter_map(|key| Some((key, at(key)?))) {
+        findings
+            .error(place, format!("`services.{name}.{key}` is refused: the recipe has its own"))
+            .help("leave it out");
+    }
+    if server.ports.is_empty() {
+        let same = |port| PortSpec { published: port, target: port, proxy_protocol: false };
+        server.ports = vec![same(WEB_HTTP), same(WEB_HTTPS)];
+    }
+    let is_known = |port: &PortSpec| [WEB_HTTP, WEB_HTTPS].contains(&port.target) && !port.proxy_protocol;
+    if !server.ports.iter().all(is_known) || !server.ports.iter().any(|port| port.target == WEB_HTTPS) {
+        findings
+            .error(
+                at("ports").unwrap_or(place),
+                format!(
+                    "`services.{name}.ports` must lead to 443 and may lead to 80, without a PROXY header"
+                ),
+            )
+            .help("write them as in `[ \"8080:80\", \"8443:443\" ]`");
+    }
+    if !server.volumes.is_empty() {
+        return;
+    }
+    if spec.volumes.contains_key(&volume) {
+        findings
+            .error(place, format!("the web server would bring a volume `{VOLUME}`, but one is declared"))
+            .help(format!(
+                "name its volume: `{name}: {{ recipe: web, volumes: [ {VOLUME} ] }}` under `services:`"
+            ));
+        return;
+    }
+    let path = WEB_DATA.to_string();
+    server.volumes.push(MountSpec { volume: volume.clone(), path, read_only: false, subpath: None });
+    let replicas = u32::try_from(spec.radiators.len().clamp(1, 3)).unwrap_or(1);
+    let small = VolumeSpec {
+        size_bytes: VOLUME_BYTES,
+        replicas,
+        durability: replicas.min(2),
+        on_degraded: OnDegraded::Continue,
+        driver: VolumeDriver::Replicated,
+    };
+    spec.volumes.insert(volume, small);
+}
+
+/// Takes the web server's ports from those who publish a site there, and refuses all others who publish them.
+fn free_ports(spec: &mut HomeSpec, server: &ServiceName, root: &Node, findings: &mut Findings) {
+    let needed = spec.services.get(server).map(|server| server.ports.clone()).unwrap_or_default();
+    let is_needed = |port: AppPort| {
+        needed.iter().any(|own| own.published == port.published && (!port.udp || own.target == WEB_HTTPS))
+    };
+    for (name, service) in spec.services.iter_mut().filter(|(name, _)| *name != server) {
+        let path = format!("{}.{name}", section(service));
+        let place = root.key_at(&path).unwrap_or(root.place);
+        let mut refused = BTreeSet::new();
+        for (part, port) in published(service).into_iter().filter(|(_, port)| is_needed(*port)) {
+            let number = port.published;
+            match service.web.iter().find(|site| site.part == part && site.port == port.target) {
+                Some(site) => {
+                    let text =
+                        format!("{name} does not publish port {number}: it is reached as {}", site.name);
+                    findings.notice(place, text);
+                }
+                None => drop(refused.insert((number, port.target))),
+            }
+            unpublish(service, port);
+        }
+        for (number, target) in refused {
+            let other = number.checked_add(8000).unwrap_or(8000);
+            let help = match service.app {
+                Some(_) => {
+                    format!("write `ports: {{ {number}: none }}` at the app, or `{{ {number}: {other} }}`")
+                }
+                None => format!("publish it at another one, as in `\"{other}:{target}\"`"),
+            };
+            findings
+                .error(place, format!("`{path}` publishes port {number}, which the web server needs"))
+                .help(help);
+        }
+    }
+}
+
+fn unpublish(service: &mut ServiceSpec, port: AppPort) {
+    service.ports.retain(|other| port.udp || other.published != port.published);
+    for part in service.app.iter_mut().flat_map(|app| app.parts.values_mut()) {
+        if part.ports.contains(&port) && !port.udp && !part.inner_ports.contains(&port.target) {
+            part.inner_ports.push(port.target);
+        }
+        part.ports.retain(|other| *other != port);
+    }
+}
+
+fn choose_authorities(settings: &mut WebSpec, drafts: &[SiteDraft], findings: &mut Findings) {
+    for SiteDraft { name, place, is_signed_at_home, .. } in drafts.iter().filter(|d| !is_lan_name(&d.name)) {
+        if *is_signed_at_home || !name.contains('.') {
+            settings.home_names.insert(name.clone());
+        } else if settings.acme.is_none() && PRIVATE_BY_HABIT.iter().any(|domain| name.ends_with(domain)) {
+            let line = format!("`web: {{ name: {name}, authority: home }}`");
+            findings.notice(*place, format!("Let's Encrypt will not sign {name}: write {line}"));
+        }
+    }
+}
+
+fn open_to_internet(settings: &mut WebSpec, drafts: &[SiteDraft], findings: &mut Findings) {
+    for SiteDraft { name, place, internet, .. } in drafts {
+        match (*internet, settings.is_signed_at_home(name)) {
+            (Some(true), true) => {
+                settings.open_names.insert(name.clone());
+            }
+            (Some(false), false) => {
+                findings
+                    .error(*place, format!("{name} is a public name, which can't have `internet: false`"))
+                    .help("write `authority: home`: then it answers only the LAN");
+            }
+            _ => {}
+        }
+    }
+}

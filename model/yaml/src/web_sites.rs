@@ -1,0 +1,211 @@
+//! One `web:` of a service or an app: its names, and the port that each leads to.
+
+use super::diagnostics::{Findings, Place};
+use super::fields::{Fields, boolean, non_empty_text, whole};
+use super::service::choice;
+use super::yaml_tree::{Node, Value};
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+use thermidor_model::spec::{LAN_DOMAINS, PartName, PartNetwork, ServiceSpec, WebSite, mail_domain};
+
+/// The usual ports of SSH, mail, DNS, directories, shares, brokers, databases, caches, search engines and torrents.
+const NOT_HTTP: [u16; 35] = [
+    21, 22, 25, 53, 110, 139, 143, 389, 445, 465, 587, 636, 993, 995, 1433, 1883, 2222, 3306, 4222, 5432,
+    5672, 6379, 6432, 6881, 7687, 7700, 8883, 9042, 9092, 9200, 9300, 11211, 22000, 27017, 51413,
+];
+
+const USUALLY_TLS: [u16; 3] = [443, 8443, 9443];
+
+/// The web server names files after a site.
+const NAME_MAX: usize = 200;
+
+/// A site as it is written.
+pub(super) struct SiteDraft {
+    pub name: String,
+    pub place: Place,
+    /// `authority: home`
+    pub is_signed_at_home: bool,
+    pub internet: Option<bool>,
+    part: Option<PartName>,
+    port: Option<u16>,
+    tls: Option<bool>,
+}
+
+/// Reads a name, a mapping, or a list of those.
+pub(super) fn read(node: &Node, path: &str, findings: &mut Findings) -> Vec<SiteDraft> {
+    let all = match &node.value {
+        Value::List(items) => items.as_slice(),
+        Value::Null => &[],
+        _ => std::slice::from_ref(node),
+    };
+    all.iter().filter_map(|item| site(item, path, findings)).collect()
+}
+
+fn site(node: &Node, path: &str, findings: &mut Findings) -> Option<SiteDraft> {
+    let before = findings.problems.len();
+    let (mut fields, name) = match &node.value {
+        Value::Map(_) => {
+            let mut fields = Fields::of(node, node.place, path, findings)?;
+            let name = fields.need("name", "cloud.example.org", findings);
+            (fields, name)
+        }
+        _ => (Fields::empty(node.place, path), Some(node)),
+    };
+    let part = fields.take("part").and_then(|n| non_empty_text(n, &fields.at("part"), findings));
+    let port = fields.take("port").and_then(|n| whole(n, &fields.at("port"), 1..=u16::MAX, findings));
+    let tls = fields.take("tls").and_then(|n| boolean(n, &fields.at("tls"), findings));
+    let internet = fields.take("internet").and_then(|n| boolean(n, &fields.at("internet"), findings));
+    let authority = fields.take("authority");
+    if let Some(node) = authority
+        && let Some(given) = non_empty_text(node, &fields.at("authority"), findings)
+        && given != "home"
+    {
+        choice(node, &fields.at("authority"), given, &["home"], findings);
+    }
+    fields.finish(&["name", "part", "port", "tls", "authority", "internet"], findings);
+    let place = name?.place;
+    let given = non_empty_text(name?, path, findings)?.trim();
+    let Some(name) = host_name(given) else {
+        findings.error(place, format!("`{path}`: `{given}` is not a host name")).help(advice(given));
+        return None;
+    };
+    let (part, is_signed_at_home) = (part.map(str::to_string), authority.is_some());
+    (findings.problems.len() == before).then_some(SiteDraft {
+        name,
+        place,
+        is_signed_at_home,
+        internet,
+        part,
+        port,
+        tls,
+    })
+}
+
+/// A host name as it is used; `None` if the text is none, or if nobody signs it.
+fn host_name(given: &str) -> Option<String> {
+    let name = given.strip_suffix('.').unwrap_or(given).to_ascii_lowercase();
+    let last = name.rsplit('.').next().unwrap_or_default();
+    // With a domain behind it, a name without a dot is checked as any other.
+    let is_valid = mail_domain(&format!("{name}.lan")).is_some()
+        && name.len() <= NAME_MAX
+        && !last.bytes().all(|b| b.is_ascii_digit())
+        && last != "localhost"
+        && !LAN_DOMAINS.contains(&name.as_str());
+    is_valid.then_some(name)
+}
+
+/// What to write instead of a text that is no host name.
+fn advice(given: &str) -> String {
+    let address = given.split_once("://").map_or(given, |(_, rest)| rest);
+    let host = address.split(['/', ':', '?', '#']).next().unwrap_or_default();
+    if given.parse::<IpAddr>().is_ok() || host.parse::<IpAddr>().is_ok() {
+        "certificates are for names: write one as in `cloud.lan`, and let it lead to the home's address"
+            .into()
+    } else if given.contains('*') {
+        "there are no certificates for wildcards: list the names, as in `[ a.example.org, b.example.org ]`"
+            .into()
+    } else if !given.is_ascii() {
+        "write it in Punycode, as your registrar shows it: `bücher.example` is `xn--bcher-kva.example`".into()
+    } else if let Some(name) = host_name(host) {
+        format!("write only `{name}`; for a port of the container, `{{ name: {name}, port: 8080 }}`")
+    } else {
+        format!("write up to {NAME_MAX} of a-z, 0-9, `-` and `.`, as in `cloud.example.org` or `cloud.lan`")
+    }
+}
+
+impl SiteDraft {
+    /// The site with its part and port, but without its inner port.
+    pub fn resolve(&self, service: &ServiceSpec, path: &str, findings: &mut Findings) -> Option<WebSite> {
+        match self.target(service) {
+            Ok((part, port)) => {
+                let tls = self.tls.unwrap_or(USUALLY_TLS.contains(&port));
+                Some(WebSite { name: self.name.clone(), part: part.cloned(), port, tls, inner_port: 0 })
+            }
+            Err((what, help)) => {
+                findings.error(self.place, format!("`{path}`: {what}")).help(help);
+                None
+            }
+        }
+    }
+
+    /// The part and the port that answer; else what is wrong, and how to mend it.
+    fn target<'s>(&self, service: &'s ServiceSpec) -> Result<(Option<&'s PartName>, u16), (String, String)> {
+        let name = &self.name;
+        let parts = self.parts(service)?;
+        let mut known = BTreeSet::new();
+        for &part in &parts {
+            known.extend(tcp_ports(service, part).into_iter().map(|port| (part, port)));
+        }
+        let fits = |port: u16| self.port.map_or(!NOT_HTTP.contains(&port), |given| given == port);
+        let mut found: Vec<_> = known.into_iter().filter(|(_, port)| fits(*port)).collect();
+        if let ([], [part], Some(port)) = (found.as_slice(), parts.as_slice(), self.port) {
+            found.push((*part, port));
+        }
+        let line = |part: Option<&PartName>, port: &str| {
+            let part = part.map_or_else(String::new, |part| format!("part: {part}, "));
+            format!("`web: {{ name: {name}, {part}port: {port} }}`")
+        };
+        let (part, port) = match found.as_slice() {
+            [only] => *only,
+            [(part, 80), (same, 443)] if part == same => {
+                (*part, if self.tls == Some(true) { 443 } else { 80 })
+            }
+            [] => {
+                let port = self.port.map_or_else(|| "PORT".to_string(), |port| port.to_string());
+                let lines: Vec<String> = parts.iter().take(6).map(|part| line(*part, &port)).collect();
+                let help = format!("name the port in the container: {}", lines.join(" or "));
+                return Err((format!("no port is known at which {name} is served"), help));
+            }
+            several => {
+                let lines: Vec<String> =
+                    several.iter().take(6).map(|(part, port)| line(*part, &port.to_string())).collect();
+                return Err((
+                    format!("several ports may serve {name}"),
+                    format!("write {}", lines.join(" or ")),
+                ));
+            }
+        };
+        if service.ports.iter().any(|p| p.target == port && p.proxy_protocol) {
+            let help = "the web server sends none: name a port without `proxy_protocol`".to_string();
+            return Err((format!("port {port} expects a PROXY header"), help));
+        }
+        Ok((part, port))
+    }
+
+    /// The parts that may answer; for a service, `None` alone.
+    fn parts<'s>(&self, service: &'s ServiceSpec) -> Result<Vec<Option<&'s PartName>>, (String, String)> {
+        let Some(app) = &service.app else {
+            return match self.part {
+                Some(_) => Err(("only an app has parts".into(), "leave `part:` out".into())),
+                None => Ok(vec![None]),
+            };
+        };
+        let has_network = |name: &&PartName| {
+            app.parts.get(app.network_owner(name)).is_some_and(|p| p.network != PartNetwork::Off)
+        };
+        let reachable: Vec<&PartName> = app.parts.keys().filter(has_network).collect();
+        let is_meant = |name: &&PartName| self.part.as_ref().is_none_or(|given| given == *name);
+        let meant: Vec<_> = reachable.iter().copied().filter(is_meant).map(Some).collect();
+        if meant.is_empty() {
+            let which = self.part.as_ref().map_or_else(String::new, |part| format!(" `{part}`"));
+            let names: Vec<&str> = reachable.iter().map(|name| name.as_str()).collect();
+            let help = match names.is_empty() {
+                true => "leave `network_mode: none` out of its Compose file".to_string(),
+                false => format!("write one of these: {}", names.join(", ")),
+            };
+            return Err((format!("the app has no part{which} with a network"), help));
+        }
+        Ok(meant)
+    }
+}
+
+/// The TCP ports in a container that its declaration names.
+fn tcp_ports(service: &ServiceSpec, part: Option<&PartName>) -> Vec<u16> {
+    match service.app.as_ref().zip(part).and_then(|(app, part)| app.parts.get(part)) {
+        Some(part) => {
+            let published = part.ports.iter().filter(|port| !port.udp).map(|port| port.target);
+            published.chain(part.inner_ports.iter().copied()).collect()
+        }
+        None => service.ports.iter().map(|port| port.target).collect(),
+    }
+}

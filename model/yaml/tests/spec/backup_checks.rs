@@ -1,0 +1,76 @@
+//! What `apply` says about the backups that home.yaml asks for.
+
+use thermidor_model::ServiceName;
+use thermidor_model::backup::BackupMode;
+use thermidor_model::friends::{Friend, FriendIdentity, PublicKey};
+use thermidor_model::name::HomeName;
+use thermidor_model::spec::HomeSpec;
+use thermidor_model::state::State;
+
+fn spec(service: &str, volumes: &str) -> HomeSpec {
+    let text = format!(
+        "home: maison\nradiators: {{ salon: {{ heats: room, power: 250 }} }}\nservices: {{ {service} }}\n\
+             volumes: {{ {volumes} }}\n"
+    );
+    thermidor_yaml::parse(&text, "home.yaml", &Default::default(), &|_| Err("no file".into())).unwrap().0
+}
+
+fn wiki(volumes: &str, keys: &str) -> HomeSpec {
+    let service =
+        format!("wiki: {{ image: x, volumes: [{volumes}], backup: {{ every: 1h, to: [alpes]{keys} }} }}");
+    spec(&service, "a: {}, b: {}, plain: { replication: none }")
+}
+
+#[test]
+fn a_service_is_paused_unasked_only_for_snapshots_of_several_volumes() {
+    let mode = |volumes, keys| wiki(volumes, keys).backup_mode(&ServiceName::new("wiki").unwrap());
+    assert_eq!(mode("'a:/a'", ""), BackupMode::Running);
+    assert_eq!(mode("'a:/a', 'b:/b'", ""), BackupMode::Paused);
+    assert_eq!(mode("'a:/a', 'b:/b'", ", while: running"), BackupMode::Running);
+    assert_eq!(mode("'a:/a', 'plain:/b'", ""), BackupMode::Running);
+    assert_eq!(mode("'plain:/b'", ", while: stopped"), BackupMode::Stopped);
+}
+
+#[test]
+fn a_folder_that_is_read_while_it_changes_is_a_warning_until_a_person_has_chosen() {
+    let warnings = wiki("'a:/a', 'plain:/b'", "").backup_warnings();
+    assert!(warnings.len() == 1 && warnings[0].contains("the volume plain is a folder"), "{warnings:?}");
+    assert_eq!(wiki("'plain:/b'", ", while: running").backup_warnings(), [""; 0]);
+    assert_eq!(wiki("'a:/a'", "").backup_warnings(), [""; 0]);
+    let index = spec("index: { image: x, volumes: ['a:/a'], backup: { every: 1h, to: [alpes] } }", "a: {}");
+    assert!(index.backup_warnings()[0].contains("rename the service"));
+}
+
+#[test]
+fn a_mode_is_refused_until_every_member_stores_it() {
+    let at = |feature_level| State { feature_level, ..State::default() };
+    let paused = wiki("'a:/a'", ", while: paused");
+    assert!(paused.backup_refusals(&at(2))[0].contains("`services.wiki.backup.while` needs this version"));
+    assert!(
+        paused.backup_refusals(&at(3)).is_empty() && wiki("'a:/a'", "").backup_refusals(&at(2)).is_empty()
+    );
+}
+
+#[test]
+fn a_vault_needs_twice_what_it_lends_to_all_friends() {
+    let vault = |terms: &str, volume: &str| {
+        let service =
+            format!("vault: {{ recipe: vault, settings: {{ {terms} }}, volumes: ['vault:/srv/vault'] }}");
+        spec(&service, &format!("vault: {{ {volume} }}"))
+    };
+    let mut state = State::default();
+    assert_eq!(vault("lend: 50g", "size: 99g").lending_warnings(&state).len(), 1, "for the first friend");
+    assert_eq!(vault("lend: 50g", "size: 100g").lending_warnings(&state), [""; 0]);
+    let key = PublicKey([1; 32]);
+    let identity = FriendIdentity { key, transport: key, generation: 1, addresses: vec![], calls_us: None };
+    let words = ["a", "b", "c", "d"].map(String::from);
+    let friend = Friend { identity, words, confirmed_ms: Some(1), claims: None, kit_claims: vec![] };
+    state.friends.insert(HomeName::new("alpes").unwrap(), friend);
+    let two = "lend: 50g, friends: { plaine: { lend: 20g } }";
+    let warnings = vault(two, "size: 120g").lending_warnings(&state);
+    assert!(
+        warnings[0].contains("lends 70 GiB in all") && warnings[0].contains("needs 140 GiB"),
+        "{warnings:?}"
+    );
+    assert_eq!(vault(two, "replication: none").lending_warnings(&state), [""; 0]);
+}

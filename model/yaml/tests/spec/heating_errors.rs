@@ -1,0 +1,172 @@
+//! Mistakes in the keys for making heat: each is one error, at its place, with what to do.
+
+use super::errors::errors;
+
+/// Checks that `text` has one error, at the `@` in it.
+fn marked(text: &str, parts: &[&str]) {
+    let errors = errors(&text.replacen('@', "", 1));
+    let shown = errors.to_string();
+    assert_eq!(errors.problems.len(), 1, "{shown}\nfrom:\n{text}");
+    assert_eq!(Some(errors.problems[0].place.offset), text.find('@'), "{shown}\nfrom:\n{text}");
+    for part in parts {
+        assert!(shown.contains(part), "expected {part:?}: {shown}");
+    }
+}
+
+fn room(keys: &str) -> String {
+    format!("home: a\nmqtt: b\nradiators:\n  r: {{ heats: room, power: 250, {keys} }}\n")
+}
+
+fn tank(keys: &str) -> String {
+    room(keys).replace("heats: room", "heats: water, tank: 200")
+}
+
+fn top(lines: &str) -> String {
+    let services = "services: { web: { image: x }, batch: { image: x, heat: elastic } }";
+    format!("home: a\nradiators: {{ r: {{ heats: room, power: 250 }} }}\n{services}\n{lines}\n")
+}
+
+#[test]
+fn brokers_and_topics() {
+    marked(
+        &top("outdoor: { @mqtt: t, unit: F }\npresence: { mqtt: p }"),
+        &["`outdoor` uses MQTT", "mqtt: broker.lan"],
+    );
+    marked(&room("element: { power: 1, @mqtt: t }").replace("mqtt: b\n", ""), &["has no broker"]);
+    marked(&top("mqtt: @broker.lan:1883\noutdoor: { mqtt: t }"), &["only a host name", "port: 1883"]);
+    marked(&top("mqtt: { host: b, @password: secret:b }"), &["without a user"]);
+    marked(&top("mqtt: { host: b, home_assistant: @off }"), &["true, false or a prefix"]);
+    marked(&room("sensor: { mqtt: @zigbee2mqtt/+ }"), &["has a wildcard"]);
+    marked(&room("element: { power: 1, mqtt: { topic: @\"cmnd/#\" } }"), &["has a wildcard"]);
+}
+
+#[test]
+fn sensors() {
+    marked(&room("case: { @simulated: { start: 1 } }"), &["only a radiator's own `sensor`"]);
+    marked(&top("energy: { price: { @thermal: acpitz } }"), &["give one of http, file, command, mqtt)"]);
+    marked(&room("sensor: { file: /t, unit: @kW }"), &["must be C or F or K or mC"]);
+    marked(&room("case: { hwmon: k10temp, unit: @mC }"), &["always read in °C or W"]);
+    marked(&room("case: { hwmon: @/sys/class/hwmon/hwmon0 }"), &["must be a name"]);
+    marked(&room("sensor: { file: /t, factor: @0 }"), &["every reading 0"]);
+    marked(&room("air: { window: { file: /t, factor: @-1 } }"), &["no number to convert"]);
+    marked(&room("sensor: { mqtt: { topic: t, stale: @25h } }"), &["from 1s to 24h"]);
+    marked(&room("air: { window: { mqtt: { topic: t, stale: @169h } } }"), &["from 1s to 168h"]);
+}
+
+#[test]
+fn limits() {
+    marked(&room("idle: @250"), &["less than `power`"]);
+    marked(&room("limit: @-1"), &["from 0 to 20000"]);
+    marked(&room("idle: 20, socket: @16"), &["less than `idle`", "2300"]);
+    marked(&room("fallback: @251"), &["has only 250 W"]);
+    marked(
+        &room("quiet: { \"22:00-07:00\": 60, @\"06:00-08:00\": 80 }"),
+        &["06:00-08:00 overlaps 22:00-07:00"],
+    );
+    marked(&room("room: { loss_w_per_k: @0, capacity_kj_per_k: 1 }"), &["from 0.1 to 10000"]);
+}
+
+#[test]
+fn case_limits() {
+    marked(&room("@case_limit: 60"), &["needs `case:`"]);
+    marked(&room("case: { file: /t }, case_limit: @140"), &["from 25 to 100"]);
+}
+
+#[test]
+fn elements() {
+    marked(&room("socket: 2300, @element: { power: 2400, mqtt: t }"), &["more than `socket` allows"]);
+    marked(&room("idle: 10, socket: 2300, @element: { power: 2300, mqtt: t }"), &["the idle machine 10 W"]);
+    marked(&room("@element: { power: 1 }"), &["has no switch"]);
+    marked(&room("element: { power: 1, mqtt: t, @command: { on: a, off: b } }"), &["two switches"]);
+    marked(
+        &room("element: { power: 1, @mqtt: { topic: t, on: TOGGLE, off: TOGGLE } }"),
+        &["the same for `on` and `off`"],
+    );
+    marked(&room("element: { power: 1, @command: { on: a } }"), &["needs `off:`"]);
+    marked(&room("element: { power: 1, mqtt: { topic: t, on: @{ state: ON } } }"), &["single quotes"]);
+    marked(
+        &room("element: { power: 1, http: { on: \"http://a\", off: \"http://b\", body: @a=b } }"),
+        &["is not JSON"],
+    );
+}
+
+#[test]
+fn a_plug_has_one_radiator() {
+    let both = |switch: &str| {
+        let element = format!("element: {{ power: 1, {switch} }}");
+        format!("{}  a: {{ heats: room, power: 250, @{element} }}\n", room(&element))
+    };
+    marked(&both("mqtt: t"), &["r and a switch the same plug"]);
+    marked(&both("http: { on: \"http://p/on\", off: \"http://p/off\" }"), &["the same plug"]);
+    for own in
+        ["command: { on: a, off: b }", "http: { on: \"http://localhost/on\", off: \"http://localhost/off\" }"]
+    {
+        let text = both(own).replace('@', "");
+        let read = thermidor_yaml::parse(&text, "home.yaml", &Default::default(), &|_| Err("gone".into()));
+        assert!(read.is_ok(), "{text}");
+    }
+}
+
+#[test]
+fn rooms_and_tanks() {
+    marked(&room("comfort: { target: 20, @minimum: 18 }"), &["is for a tank"]);
+    marked(&room("comfort: { target: 20, @disinfect: 24h }"), &["is for a tank"]);
+    marked(&room("comfort: { target: 20, away: @21 }"), &["above the target"]);
+    marked(&tank("comfort: { target: 55, @band: 1 }"), &["is for a room"]);
+    marked(&tank("@air: { co2: { file: /t } }"), &["is for a room"]);
+    marked(&tank("comfort: { target: 55, minimum: @56 }"), &["above the target", "write 55 or less"]);
+    marked(&tank("comfort: { target: 55, surplus: @54 }"), &["below the target", "write 55 or more"]);
+    marked(&tank("comfort: { target: 55, surplus: @63 }"), &["stops at 65 °C", "write 62 or less"]);
+}
+
+#[test]
+fn mail_about_the_air() {
+    let notified = |keys: &str| room(keys) + "notify: { to: a@b.c, smtp: { host: s.c } }\n";
+    marked(&room("air: { co2: { file: /t }, @mail: { co2: 1400 } }"), &["needs `notify:`"]);
+    marked(
+        &notified("air: { co2: { file: /t }, mail: { @window: 30m } }"),
+        &["needs the sensor `air.window`"],
+    );
+    marked(
+        &notified("air: { presence: { file: /t }, mail: { presence: [@night] } }"),
+        &["neither `away` nor"],
+    );
+}
+
+#[test]
+fn prices() {
+    marked(&top("energy: { price: @25 }"), &["in euros for a kWh", "from -5 to 5"]);
+    marked(&top("energy: { price: @{ \"22:00-06:00\": 0.1 } }"), &["needs `usual:`"]);
+    marked(
+        &top("energy: { price: { usual: 0.2, \"22:00-06:00\": 0.1, @\"21:00-23:00\": 0.3 } }"),
+        &["overlaps"],
+    );
+    marked(&top("energy: { price: @{ add: 0.1 } }"), &["has no source for the price"]);
+}
+
+#[test]
+fn filler() {
+    marked(&top("filler: [@bach]"), &["no service `bach`", "did you mean `batch`?"]);
+    marked(&top("filler: [@crawler]"), &["if it was renamed", "take it out of `filler`"]);
+    marked(&top("filler: [@web]"), &["is steady", "heat: elastic"]);
+    marked(&top("filler: [batch, @{ service: batch }]"), &["names service batch twice"]);
+    marked(&top("filler: [load, @batch]"), &["put `load` last"]);
+    marked(&top("filler: [@boinc]"), &["recipe: boinc"]);
+    marked(&top("filler: [@{ recipe: boinc }]"), &["`recipe:` and `settings:`"]);
+}
+
+#[test]
+fn a_password_in_plain_text_is_never_shown() {
+    let files = [
+        top("mqtt: { host: b, user: u, password: hunter2 }"),
+        top("mqtt: mqtt://u:hunter2@b"),
+        top("filler: [{ recipe: boinc, settings: { project: secret:p, key: hunter2 } }]"),
+        top("filler: [{ recipe: boink, settings: { project: secret:p, key: hunter2 } }]"),
+        top("outdoor: { http: { url: \"http://a\", token: hunter2 }, unit: F }"),
+        room("element: { power: 1, http: { on: \"http://a\", off: \"http://b\", token: hunter2 } }"),
+    ];
+    for text in files {
+        let shown = errors(&text).render(false);
+        assert!(shown.contains("*******") && !shown.contains("hunter2"), "{shown}");
+    }
+}

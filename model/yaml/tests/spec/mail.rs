@@ -1,0 +1,270 @@
+//! The settings of mail: what they mean, their errors, their differences, and what the home's state refuses.
+
+use super::errors::errors;
+use std::collections::BTreeMap;
+use thermidor_model::mail::acme::{AcmeChange, acme_secret};
+use thermidor_model::mail::former_hosts::FormerHostsChange;
+use thermidor_model::mail::{MailChange, sts};
+use thermidor_model::spec::{HomeSpec, MailSpec, RecipeSpec, RelayUse, unknown_mail_features};
+use thermidor_model::state::{MAIL_FEATURES_ARE_KNOWN, SAFEGUARDS_ARE_KNOWN};
+use thermidor_model::state::{MailAccount, Sealed, State};
+use thermidor_model::testing::{declare, done, joined};
+use thermidor_model::{Command, ServiceName};
+use thermidor_yaml::{difference, parse};
+
+const ALL: &str = r#"domains: [ Example.NET ]
+accounts:
+  marie: { password: "secret:mail/marie", aliases: [ contact, info@example.net ], quota: 20g }
+  paul: { password: "secret:mail/paul", aliases: [ info@example.org ] }
+aliases: { family: [ marie, paul ] }
+catch_all: marie
+quota: 10g
+sieve: true
+dkim: true
+spam_filter: true
+relay:
+  - { host: smtp.example.com, user: marie, password: "secret:mail/relay", for: refused, spf: "include:example.com" }
+  - { host: "192.0.2.7:465", for: [ outlook.com ] }
+dns: { provider: inwx, user: marie, password: "secret:mail/dns", addresses: [ 192.0.2.1 ], resolver: "[::1]:53" }
+auto_update: true"#;
+
+/// A file in which these settings begin at line 9.
+fn file(settings: &str) -> String {
+    let lines: String = settings.lines().map(|line| format!("      {line}\n")).collect();
+    format!(
+        "home: maison\nradiators: {{ salon: {{ heats: room, power: 250 }} }}\nvolumes: {{ mail: }}\nservices:\n  mail:\n    \
+         recipe: mail\n    settings:\n      domain: example.org\n{lines}    volumes: [ mail ]\n"
+    )
+}
+
+fn read(text: &str) -> (HomeSpec, Vec<String>) {
+    let read = parse(text, "home.yaml", &BTreeMap::new(), &|_| Err("gone".to_string()));
+    let (spec, notices) = read.unwrap_or_else(|e| panic!("{}", e.render(false)));
+    (spec, notices.iter().map(ToString::to_string).collect())
+}
+
+fn home(settings: &str) -> HomeSpec {
+    read(&file(settings)).0
+}
+
+fn name() -> ServiceName {
+    "mail".parse().unwrap()
+}
+
+fn mail(settings: &str) -> MailSpec {
+    match home(settings).services[&name()].recipe.clone() {
+        Some(RecipeSpec::Mail(mail)) => mail,
+        other => panic!("{other:?}"),
+    }
+}
+
+#[test]
+fn every_setting_is_read() {
+    let MailSpec { accounts, features, .. } = mail(ALL);
+    assert_eq!(Vec::from_iter(&accounts["marie"].aliases), ["contact", "info@example.net"]);
+    assert_eq!(Vec::from_iter(&features.aliases["family"]), ["marie", "paul"]);
+    assert_eq!(Vec::from_iter(features.catch_all.keys()), ["example.net", "example.org"]);
+    assert_eq!((features.quota_bytes, features.quotas["marie"]), (Some(10 << 30), 20 << 30));
+    let relays =
+        features.relays.iter().map(|relay| (relay.host.as_str(), relay.port, relay.used_for.clone()));
+    let outlook = RelayUse::Domains(["outlook.com".to_string()].into());
+    assert_eq!(
+        Vec::from_iter(relays),
+        [("smtp.example.com", 587, RelayUse::Refused), ("192.0.2.7", 465, outlook)]
+    );
+    assert!(
+        features.sieve && features.dkim && features.spam_filter && features.auto_update && !features.pages
+    );
+    assert_eq!(features.dns.unwrap().provider.unwrap().values["user"], "marie");
+    let secrets = ["mail/dns", "mail/marie", "mail/paul", "mail/relay"];
+    assert_eq!(Vec::from_iter(home(ALL).secrets().into_keys()), secrets);
+    assert!(mail("certificate: acme").features.acme);
+    assert_eq!(mail("dns: manual").features.dns, Some(Default::default()));
+    assert_eq!(mail("certificate: home\ndkim: false\nrelay: []"), mail(""));
+}
+
+#[test]
+fn sieve_brings_its_port_unless_the_ports_are_declared() {
+    let ports =
+        |settings| Vec::from_iter(home(settings).services[&name()].ports.iter().map(|port| port.published));
+    assert_eq!(ports("sieve: true"), [25, 465, 587, 993, 4190]);
+    assert_eq!(ports(""), [25, 465, 587, 993]);
+    let (_, notices) = read(&format!("{}    ports: [ \"25:25\" ]\n", file("sieve: true")));
+    assert!(notices.len() == 1 && notices[0].contains("\"4190:4190\""), "{notices:?}");
+}
+
+#[test]
+fn each_mistake_is_one_error_with_its_line_and_a_way_out() {
+    let marie = "accounts: { marie: { password: \"secret:m\", aliases: [ info ] } }\n";
+    let cases = [
+        ("domains: [ example.org ]", "is the `domain` already", "only the other domains"),
+        ("domains: [ a.example, A.example ]", "a.example twice", "keep one"),
+        ("aliases: { info: marie }", "`info` is taken by an alias of marie", "only one account"),
+        ("aliases: { marie@example.org: marie }", "taken by the account marie", "counts in every domain"),
+        ("aliases: { a@exampel.org: marie }", "not a domain of this service", "`example.org`?"),
+        ("aliases: { \"@example.org\": marie }", "nothing before the @", "`catch_all:`"),
+        ("aliases: { family: [] }", "names no account", "`family: [ marie, paul ]`"),
+        ("aliases: { family: [ info ] }", "`info` is an alias of marie", "the accounts themselves"),
+        ("aliases: { family: [ a@b.example ] }", "not the address", "Sieve"),
+        ("catch_all: { example.net: marie }", "not a domain of this service", "`domains:`"),
+        ("quota: 10", "it must be from", "`10g`"),
+        ("send_limit: 0", "from 1 to 1000000", "`send_limit: none`"),
+        ("send_limit: 100/h", "not `100/h`", "`send_limit: 500`"),
+        ("spamfilter: true", "unknown key `spamfilter`", "`spam_filter`"),
+        ("certificate: letsencrypt", "`acme` or `home`", "chain: fullchain.pem"),
+        (
+            "relay: { host: a.example, user: m, password: hunter2 }",
+            "must not be in the file",
+            "secret set mail/relay",
+        ),
+        ("relay: { host: \"smtp://m:hunter2@a.example\" }", "must be a host name", "smtp.example.net:587"),
+        ("relay: { host: a.example, user: m }", "a user without a password", "secret:mail/relay"),
+        ("relay: { host: a.example, for: refuse }", "all, refused or a list", "`refused`?"),
+        ("relay: { host: a.example, for: example.org }", "stays in this home", "recipients"),
+        ("relay: { host: a.example, spf: \"v=spf1 +all\" }", "not one term", "include:"),
+        ("relay: [ { host: a.example }, { host: b.example } ]", "two relays are for all mail", "keep one"),
+        ("dns: cloudflare", "`manual` or a mapping", "provider: cloudflare"),
+        ("dns: { provider: cloudflair, token: hunter2 }", "unknown provider", "`cloudflare`?"),
+        ("dns: { provider: cloudflare }", "needs `token:`", "secret:mail/dns"),
+        ("dns: { provider: cloudflare, token: hunter2 }", "must not be in the file", "secret set mail/dns"),
+        ("dns: { zzzzzzzz: hunter2 }", "unknown key", "provider, addresses, resolver"),
+        ("dns: { addresses: [ home.example ] }", "not the IP address", "router"),
+        ("held_by: [ maison ]", "this home itself", "friend ls"),
+        ("holds_for: [ alpes ]", "needs a vault", "`recipe: vault`"),
+        ("held_by: [ alpes, alpes ]", "alpes twice", "keep one"),
+    ];
+    for (line, message, help) in cases {
+        let errors = errors(&file(&format!("{marie}{line}")));
+        let [problem] = errors.problems.as_slice() else { panic!("{line}: {errors}") };
+        let is_helped = problem.help.as_deref().is_some_and(|said| said.contains(help));
+        assert!(
+            problem.place.line == 10 && problem.message.contains(message) && is_helped,
+            "{line}: {errors}"
+        );
+        assert!(!errors.render(false).contains("hunter2"), "{line}");
+    }
+}
+
+#[test]
+fn the_difference_names_each_setting_and_where_mail_goes_then() {
+    let shown = |was: &str, now: &str| {
+        let changes = difference(Some(&home(was)), &home(now), &State::default()).to_string();
+        changes.replace("services.mail.settings.", "")
+    };
+    let accounts =
+        "accounts: { marie: { password: \"secret:mail/marie\" }, paul: { password: \"secret:mail/paul\" } }";
+    let expected = "\
+- domains: example.net  (mail to addresses at example.net is refused; the mailboxes stay)
+- accounts.marie.aliases: contact  (mail to it goes to paul)
+- accounts.marie.aliases: info@example.net  (mail to it is refused)
+- accounts.marie.quota: 20 GiB
+- accounts.paul.aliases: info@example.org  (mail to it goes to paul)
+- aliases.family: marie, paul  (mail to it goes to paul)
+- catch_all.example.net: marie  (mail to unknown names is refused)
+~ catch_all.example.org: marie -> paul
+~ quota: 10 GiB -> 1 GiB  (a mailbox that is larger keeps its mail, but gets no more)
+- sieve: true  (filters go on working, but can't be changed)
+- dkim: true  (mail is sent without a signature, and more of it lands in junk)
+- spam_filter: true  (spam goes to the inbox; what was learned stays)
+- auto_update: true  (security updates need `thermidor update`)
+- relay: smtp.example.com:587 for refused, as marie with secret:mail/relay, spf include:example.com; 192.0.2.7:465 for \
+outlook.com  (all mail is sent from the home's own address)
+~ dns: inwx, user marie, password secret:mail/dns, address 192.0.2.1, resolver [::1]:53 -> manual  (`thermidor mail dns` \
+shows the records to write)
+- services.mail.ports: 4190:4190
+";
+    assert_eq!(shown(ALL, &format!("{accounts}\ncatch_all: paul\nquota: 1g\ndns: manual")), expected);
+    assert_eq!(shown("held_by: alpes", "held_by: jura"), "- held_by: alpes\n+ held_by: jura\n");
+}
+
+#[test]
+fn a_home_with_an_older_member_refuses_only_the_new_settings() {
+    let at = |feature_level| State { home: "maison".parse().ok(), feature_level, ..State::default() };
+    let older = |settings: &str| unknown_mail_features(&home(settings), &at(MAIL_FEATURES_ARE_KNOWN - 1));
+    let marie = |more: &str| format!("accounts: {{ marie: {{ password: \"secret:m\", {more} }} }}");
+    assert_eq!(older(&marie("aliases: [ info ]")), None);
+    assert!(older(&marie("aliases: [ info@example.org ]")).unwrap().contains("accounts.marie.aliases`"));
+    assert!(older(&marie("quota: 1g")).unwrap().contains("accounts.marie.quota`"));
+    assert!(older("dkim: true").unwrap().starts_with("`services.mail.settings.dkim`"));
+    assert_eq!(unknown_mail_features(&home(ALL), &at(MAIL_FEATURES_ARE_KNOWN)), None);
+}
+
+#[test]
+fn aliases_may_name_accounts_that_were_made_by_command_but_no_others() {
+    let anne = MailAccount { password_hash: "$6$".into(), aliases: ["office".to_string()].into() };
+    let state =
+        State { mail_accounts: [(name(), [("anne".to_string(), anne)].into())].into(), ..State::default() };
+    let refused = |settings: &str| difference(None, &home(settings), &state).refusals.join("\n");
+    assert_eq!(refused("aliases: { family: anne }\ncatch_all: anne"), "");
+    assert!(refused("catch_all: ann").contains("there is no account ann (did you mean `anne`?)"));
+    assert!(refused("aliases: { office: anne }").contains("is taken by the account anne"));
+    assert!(refused("held_by: alpes").contains("alpes is no friend"));
+}
+
+#[test]
+fn send_limits_are_read_and_shown_and_wait_for_every_member() {
+    let marie = |more: &str| format!("accounts: {{ marie: {{ password: \"secret:m\", {more} }} }}");
+    let (own, both) = (marie("send_limit: none"), marie("send_limit: none") + "\nsend_limit: 50");
+    let features = mail(&both).features;
+    assert_eq!((features.send_limit, features.send_limits["marie"]), (Some(50), 0));
+    assert!(!serde_json::to_string(&mail(ALL)).unwrap().contains("send_limit"));
+    let changes = difference(Some(&home(&marie("quota: 1g"))), &home(&both), &State::default()).to_string();
+    assert!(
+        changes.contains("marie.send_limit: none  (whoever") && changes.contains("s.send_limit: 50"),
+        "{changes}"
+    );
+
+    let at = |feature_level| State { home: "maison".parse().ok(), feature_level, ..State::default() };
+    let older =
+        |settings: &str| unknown_mail_features(&home(settings), &at(SAFEGUARDS_ARE_KNOWN - 1)).unwrap();
+    assert!(older(&both).contains("settings.send_limit`") && older(&own).contains("marie.send_limit`"));
+    assert_eq!(unknown_mail_features(&home(&both), &at(SAFEGUARDS_ARE_KNOWN)), None);
+}
+
+#[test]
+fn a_former_host_name_stays_in_the_policy_until_no_mx_record_has_it() {
+    let pages = "certificate: acme\npages: true";
+    let moved = read(
+        &file(&format!("{pages}\ndomains: [ example.org ]"))
+            .replace("domain: example.org", "domain: example.net"),
+    )
+    .0;
+    let declared = |feature_level, homes: &[&HomeSpec]| {
+        let mut state = State { feature_level, ..joined(1) };
+        for home in homes {
+            let command = declare(&state, (*home).clone());
+            done(&mut state, command);
+        }
+        state
+    };
+    let certify = |state: &mut State, host: &str| {
+        let change = AcmeChange { hostname: host.into(), chain_pem: "chain".into() };
+        state.mail.entry(name()).or_default().acme.change(&change);
+        state.secrets.insert(acme_secret(host), Sealed { nonce: [0; 12], bytes: vec![1], key: 0 });
+    };
+    let policy = |state: &State| Vec::from_iter(sts::policy(state, &name()).lines().skip(1)).join(", ");
+    let (first, other) = (home(pages), read(&file(pages).replace("example.org", "example.com")).0);
+    assert!(declared(SAFEGUARDS_ARE_KNOWN - 1, &[&first, &moved]).mail.is_empty());
+    assert!(declared(SAFEGUARDS_ARE_KNOWN, &[&first, &first, &other]).mail.is_empty(), "no domain stays");
+    let back = declared(SAFEGUARDS_ARE_KNOWN, &[&first, &moved, &first]);
+    assert_eq!(back.former_mail_hosts(&name()), ["mail.example.net"]);
+
+    let mut state = declared(SAFEGUARDS_ARE_KNOWN, &[&first, &moved]);
+    certify(&mut state, "mail.example.net");
+    assert!(policy(&state).starts_with("mode: testing"), "the former name has no public certificate");
+    certify(&mut state, "mail.example.org");
+    certify(&mut state, "mail.example.net");
+    assert_eq!(policy(&state), "mode: enforce, mx: mail.example.net, mx: mail.example.org, max_age: 86400");
+    assert_eq!(state.former_acme_hosts(&name()), ["mail.example.org"]);
+
+    state
+        .mail
+        .entry(name())
+        .or_default()
+        .former_hosts
+        .unused_since_ms
+        .insert("mail.example.org".into(), Some(u64::MAX));
+    let look = FormerHostsChange { sought: ["mail.example.org".to_owned()].into(), found: [].into() };
+    done(&mut state, Command::Mail { service: name(), change: Box::new(MailChange::FormerHosts(look)) });
+    assert_eq!(policy(&state), "mode: enforce, mx: mail.example.net, max_age: 86400");
+}

@@ -1,0 +1,112 @@
+//! `lan:`, and when the services of an upgraded home get networks of their own.
+
+use std::collections::BTreeMap;
+use thermidor_model::spec::HomeSpec;
+use thermidor_model::state::State;
+use thermidor_model::testing::{declare, done, joined};
+use thermidor_yaml::{Difference, difference, parse};
+
+const HOME: &str = "
+home: maison
+radiators: { salon: { heats: room, power: 250 } }
+services:
+  notes: { image: notes }
+";
+
+fn spec(text: &str) -> HomeSpec {
+    let read = parse(text, "home.yaml", &BTreeMap::new(), &|_| Err("gone".to_string()));
+    read.unwrap_or_else(|e| panic!("{}", e.render(false))).0
+}
+
+/// Applies a file as `apply` does on a terminal, and returns its plan.
+fn apply(state: &mut State, text: &str) -> Difference {
+    apply_with(state, text, true).0
+}
+
+fn apply_with(state: &mut State, text: &str, is_terminal: bool) -> (Difference, Option<&'static str>) {
+    let mut new = spec(text);
+    let mut plan = difference(state.spec(), &new, state);
+    let warning = thermidor_yaml::separate_networks(&mut new, state, &mut plan, is_terminal);
+    if plan.refusals.is_empty() {
+        let declared = declare(state, new);
+        done(state, declared);
+    }
+    (plan, warning)
+}
+
+fn has_own_network(state: &State) -> bool {
+    state.spec().unwrap().services["notes"].own_network
+}
+
+fn with_lan(lan: bool) -> String {
+    HOME.replace("image: notes", &format!("image: notes, lan: {lan}"))
+}
+
+#[test]
+fn a_new_service_has_its_own_network_and_the_lan_only_as_declared() {
+    let mut state = joined(1);
+    assert!(!apply(&mut state, HOME).needs_consent());
+    assert!(has_own_network(&state) && !state.spec().unwrap().services["notes"].reaches_lan());
+    assert!(apply(&mut state, HOME).is_empty() && has_own_network(&state));
+    assert_eq!(apply(&mut state, &with_lan(false)).to_string(), "+ services.notes.lan: false\n");
+    assert_eq!(
+        apply(&mut state, &with_lan(true)).to_string(),
+        "~ services.notes.lan: false -> true  (the service restarts)\n"
+    );
+    assert!(state.spec().unwrap().services["notes"].reaches_lan());
+}
+
+#[test]
+fn an_upgraded_home_keeps_its_shared_network_until_a_plan_says_otherwise() {
+    let mut state = State { feature_level: 5, ..joined(1) };
+    apply(&mut state, HOME);
+    assert!(!has_own_network(&state), "an older member would run it on the default bridge");
+    assert!(apply(&mut state, &with_lan(true)).refusals[0].contains("an older version"));
+
+    state.feature_level = 6;
+    assert!(apply(&mut state, HOME).is_empty() && !has_own_network(&state));
+    let plan = apply(&mut state, &HOME.replace("250", "300"));
+    assert_eq!(
+        plan.changes[1].to_string(),
+        "~ services.notes: shared network -> its own  (the service restarts, and then reaches only the internet and \
+         published ports; `lan: true` keeps the LAN open. Without `mem_limit` it gets at most three quarters of a \
+         radiator's memory)"
+    );
+    assert!(plan.needs_consent() && has_own_network(&state));
+}
+
+#[test]
+fn a_service_that_loses_the_lan_under_a_new_name_is_listed_too() {
+    let text = HOME.replace("image: notes", "image: notes, mem_limit: 1g, volumes: [\"data:/data\"]")
+        + "volumes: { data: }\n";
+    let mut state = State { feature_level: 5, ..joined(1) };
+    apply(&mut state, &text);
+    state.feature_level = 6;
+    let plan = apply(&mut state, &text.replace("  notes:", "  wiki:")).to_string();
+    assert!(plan.contains("services.wiki: shared network -> its own"), "{plan}");
+    assert!(!plan.contains("three quarters"), "{plan}");
+}
+
+#[test]
+fn a_search_of_the_intranet_reaches_the_lan_unless_it_is_forbidden() {
+    let reaches_lan = |more: &str| {
+        let search =
+            format!("  search: {{ recipe: yacy, volumes: [index], {more} }}\nvolumes: {{ index: }}\n");
+        spec(&format!("{HOME}{search}")).services["search"].reaches_lan()
+    };
+    assert!(reaches_lan("settings: { network: intranet }"));
+    assert!(!reaches_lan("settings: { network: intranet }, lan: false"));
+    assert!(!reaches_lan("settings: { network: freeworld }"));
+}
+
+#[test]
+fn a_script_keeps_the_shared_network_until_its_file_says_otherwise() {
+    let mut state = State { feature_level: 5, ..joined(1) };
+    apply(&mut state, HOME);
+    state.feature_level = 6;
+    let (plan, warning) = apply_with(&mut state, &format!("{HOME}  wiki: {{ image: wiki }}\n"), false);
+    assert!(!plan.needs_consent() && warning.unwrap().contains("still share one network"), "{plan}");
+    assert!(state.spec().unwrap().services.values().all(|service| !service.own_network));
+    let (plan, warning) = apply_with(&mut state, &with_lan(true), false);
+    assert!(plan.needs_consent() && warning.is_none() && has_own_network(&state), "{plan}");
+}

@@ -1,0 +1,152 @@
+//! Kills a container through its cgroup, whatever state Docker is in: with `cgroup.kill` where it exists (version 2),
+//! else with SIGKILL to every listed process until none is left (version 1).
+
+#![forbid(unsafe_code)]
+
+mod app_group;
+pub mod lease_page;
+mod pause;
+pub mod peer_tls;
+mod target;
+pub mod volume_locks;
+
+pub use app_group::{remove_app_group, reset_app_group};
+pub use pause::{PausedCgroup, resume};
+pub use target::FenceTarget;
+
+use rustix::process::{Pid, Signal, kill_process};
+use std::io;
+use std::path::{Component, Path, PathBuf};
+use std::time::{Duration, Instant};
+use thermidor_host::cgroup::{children, is_app, processes};
+use thermidor_host::cpu_cgroup::CpuGroup;
+use thermidor_host::threads::blocking;
+
+/// Pause between two checks of a cgroup that is being emptied.
+const PAUSE: Duration = Duration::from_millis(2);
+
+/// The same while a container has time to end by itself.
+const GRACE_PAUSE: Duration = Duration::from_millis(20);
+
+/// How long the kernel may take to end what was killed after a grace period.
+const KILL_MAX: Duration = Duration::from_secs(2);
+
+/// Why a cgroup is not known to be empty.
+#[derive(Debug, thiserror::Error)]
+pub enum FenceError {
+    #[error(
+        "{0} can't be the cgroup of a container: it must be an absolute path below the root of a cgroup file system"
+    )]
+    NoContainer(PathBuf),
+    #[error("{0:?} is not a container id: it must be 64 hexadecimal digits")]
+    NoId(String),
+    #[error("can't list or kill the processes in {path}")]
+    Kernel {
+        path: PathBuf,
+        #[source]
+        source: io::Error,
+    },
+    #[error("{left} processes in {path} survive SIGKILL: they hang in the kernel")]
+    Alive { path: PathBuf, left: usize },
+}
+
+/// Refuses paths that would kill more than a container: a relative path, one with `..`, the root of a cgroup file
+/// system.
+pub fn check_path(cgroup: &Path) -> Result<(), FenceError> {
+    let plain = cgroup.components().all(|part| matches!(part, Component::RootDir | Component::Normal(_)));
+    let parent = cgroup.parent().is_some_and(|parent| parent.join("cgroup.procs").exists());
+    // A container that has not started yet has no cgroup, and before the first one even the parent may be missing.
+    let absent = !cgroup.exists() && cgroup.starts_with("/sys/fs/cgroup") && cgroup.components().count() > 4;
+    if cgroup.is_absolute() && plain && (parent || absent) && !holds_self(cgroup) {
+        Ok(())
+    } else {
+        Err(FenceError::NoContainer(cgroup.to_path_buf()))
+    }
+}
+
+fn holds_self(cgroup: &Path) -> bool {
+    let me = rustix::process::getpid();
+    processes(cgroup).is_ok_and(|pids| pids.contains(&me))
+}
+
+/// Whether no process runs in this cgroup or below. A missing cgroup is empty.
+pub fn is_empty(cgroup: &Path) -> Result<bool, FenceError> {
+    processes(cgroup)
+        .map(|pids| pids.is_empty())
+        .map_err(|source| FenceError::Kernel { path: cgroup.into(), source })
+}
+
+/// Kills everything in the cgroup and below, and returns once nothing is left. After `within` it returns an error.
+/// Blocks.
+pub fn kill(cgroup: &Path, within: Duration) -> Result<(), FenceError> {
+    let kernel = |source| FenceError::Kernel { path: cgroup.to_path_buf(), source };
+    let deadline = Instant::now() + within;
+    loop {
+        // Version 2 kills all at once, including forks in progress; elsewhere processes are killed one by one.
+        let kill_all = |group: &Path| std::fs::write(group.join("cgroup.kill"), "1").is_ok();
+        // An app's own group may also have Podman's monitors, so those of its parts are killed.
+        let parts = if is_app(cgroup) { children(cgroup).map_err(kernel)? } else { Vec::new() };
+        for part in &parts {
+            kill_all(part);
+        }
+        let at_once = !is_app(cgroup) && kill_all(cgroup);
+        let pids = processes(cgroup).map_err(kernel)?;
+        if pids.is_empty() {
+            return Ok(());
+        }
+        if !at_once {
+            for pid in &pids {
+                match kill_process(*pid, Signal::KILL) {
+                    Ok(()) | Err(rustix::io::Errno::SRCH) => {}
+                    Err(e) => return Err(kernel(e.into())),
+                }
+            }
+            // In version 1 a paused process dies only once it is resumed. If that fails, the time limit reports it.
+            let _ = resume(cgroup);
+            for part in &parts {
+                let _ = resume(part);
+            }
+        }
+        // Dying takes processor time, which filler's quota would withhold. If this fails, the time limit reports it.
+        let _ = CpuGroup::of_container(cgroup).release(None);
+        if Instant::now() >= deadline {
+            return Err(FenceError::Alive { path: cgroup.to_path_buf(), left: pids.len() });
+        }
+        std::thread::sleep(PAUSE);
+    }
+}
+
+/// Stops a container as its engine would: SIGTERM to its first process, in an app to that of each part, and after the
+/// grace period SIGKILL to all that is left. Returns once the cgroup is empty.
+pub async fn stop(cgroup: &Path, first_process: u32, grace: Duration) -> Result<(), FenceError> {
+    check_path(cgroup)?;
+    if let Err(e) = CpuGroup::of_container(cgroup).release(None) {
+        tracing::warn!("can't lift the quota of a container that stops: {e}");
+    }
+    let mut first = processes(cgroup).map_err(|source| FenceError::Kernel { path: cgroup.into(), source })?;
+    if is_app(cgroup) {
+        let all = first.clone();
+        first.retain(|pid| parent_of(*pid).is_some_and(|parent| !all.contains(&parent)));
+    } else {
+        // The number may belong to another process by now.
+        first.retain(|pid| u32::try_from(pid.as_raw_nonzero().get()) == Ok(first_process));
+    }
+    // An error means that it has just ended.
+    first.retain(|pid| kill_process(*pid, Signal::TERM).is_ok());
+    if !first.is_empty() {
+        let began = Instant::now();
+        while began.elapsed() < grace && !is_empty(cgroup)? {
+            tokio::time::sleep(GRACE_PAUSE).await;
+        }
+    }
+    let cgroup = cgroup.to_path_buf();
+    blocking(move || kill(&cgroup, KILL_MAX)).await
+}
+
+fn parent_of(pid: Pid) -> Option<Pid> {
+    let status = std::fs::read_to_string(format!("/proc/{}/status", pid.as_raw_nonzero())).ok()?;
+    Pid::from_raw(status.lines().find_map(|line| line.strip_prefix("PPid:"))?.trim().parse().ok()?)
+}
+
+#[cfg(test)]
+mod tests;

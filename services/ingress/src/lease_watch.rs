@@ -1,0 +1,131 @@
+//! Cuts sessions when their lease ends, without polling. A lease ends in two ways: the guard writes the page, or its
+//! time comes.
+
+use super::kernel_events::KernelEvents;
+use super::routes::Routes;
+use super::session_registry::{Leases, SessionRegistry};
+use std::convert::Infallible;
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+use thermidor_host::slowness;
+use tokio::sync::watch;
+
+/// How often leases are checked if the page can't be watched.
+const LOOK_UNWATCHED: Duration = Duration::from_millis(10);
+
+/// Never returns.
+pub async fn run(cuts: SessionRegistry, leases: Leases, table: watch::Receiver<Arc<Routes>>) {
+    // The table stays borrowed: an older one would cut the sessions of a new service.
+    let sweep = || cuts.sweep(&table.borrow(), &leases);
+    // The page exists once a session has a lease.
+    first_end(&cuts, &sweep).await;
+    let Err(e) = follow(&cuts, leases.path(), &sweep).await;
+    tracing::warn!(error = %e, "can't watch the lease page: polling it");
+    loop {
+        first_end(&cuts, &sweep).await;
+        tokio::time::sleep(slowness::stretched(LOOK_UNWATCHED)).await;
+    }
+}
+
+/// Sweeps, and waits while no session needs a lease. Returns when the first lease will end, CLOCK_BOOTTIME ns.
+async fn first_end(cuts: &SessionRegistry, sweep: &impl Fn() -> Option<u64>) -> u64 {
+    loop {
+        if let Some(until_ns) = sweep() {
+            return until_ns;
+        }
+        cuts.wait_for_first_session().await;
+    }
+}
+
+/// Without sessions nobody reads the events of the page. The kernel merges them then, and wakes nobody.
+async fn follow(
+    cuts: &SessionRegistry,
+    page: &Path,
+    sweep: &impl Fn() -> Option<u64>,
+) -> io::Result<Infallible> {
+    let (writes, alarm) = (KernelEvents::of_writes(page)?, KernelEvents::of_alarm()?);
+    loop {
+        alarm.set_alarm(first_end(cuts, sweep).await)?;
+        tokio::select! {
+            () = cuts.wait_for_first_session() => {}
+            written = writes.wait() => written?,
+            rung = alarm.wait() => rung?,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::routes::Route;
+    use super::super::session_registry::SessionLease;
+    use super::*;
+    use std::cell::Cell;
+    use thermidor_fence::lease_page::{LeasePage, PageLease};
+    use thermidor_host::clock::boottime_ns;
+    use tokio::time::{sleep, timeout};
+
+    const PATIENCE: Duration = Duration::from_secs(20);
+    const A_WHILE: Duration = Duration::from_millis(100);
+
+    #[tokio::test]
+    async fn a_silent_session_is_cut_when_its_lease_is_ended_or_runs_out() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("leases");
+        let under = SessionLease { service: "mail".parse().unwrap(), epoch: 4, leased: true };
+        let name = under.service.clone();
+        let route = Route {
+            name,
+            epoch: 4,
+            active: None,
+            backend: None,
+            ports: vec![],
+            park_max_ms: None,
+            parts: vec![],
+        };
+        let (_publish, table) =
+            watch::channel(Arc::new(Routes { services: vec![route], ..Routes::default() }));
+        let cuts = SessionRegistry::new(dir.path());
+        tokio::spawn(run(cuts.clone(), Leases::new(&path), table));
+        // The ingress may start before the guard.
+        tokio::task::yield_now().await;
+        let page = LeasePage::create(&path).unwrap();
+        for is_ended in [true, false] {
+            page.set("mail", PageLease { epoch: 4, until_ns: u64::MAX }).unwrap();
+            let session = cuts.enter(under.clone()).unwrap();
+            assert!(timeout(A_WHILE, session.wait_for_cut()).await.is_err());
+            let until_ns = if is_ended { 0 } else { boottime_ns() + 100_000_000 };
+            page.set("mail", PageLease { epoch: 4, until_ns }).unwrap();
+            timeout(PATIENCE, session.wait_for_cut()).await.unwrap();
+            assert!(boottime_ns() >= until_ns);
+        }
+    }
+
+    #[tokio::test]
+    async fn renewals_cause_a_sweep_only_while_a_session_needs_a_lease_and_nothing_else_does() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("leases");
+        let (page, cuts) = (LeasePage::create(&path).unwrap(), SessionRegistry::new(dir.path()));
+        for (needed_until_ns, wanted) in [(None, 1), (Some(u64::MAX), 2)] {
+            let sweeps = Cell::new(0);
+            let sweep = || {
+                sweeps.set(sweeps.get() + 1);
+                needed_until_ns
+            };
+            let renew_once = async {
+                page.set("mail", PageLease { epoch: 4, until_ns: u64::MAX }).unwrap();
+                while sweeps.get() < wanted {
+                    sleep(Duration::from_millis(1)).await;
+                }
+                sleep(A_WHILE).await;
+            };
+            tokio::select! {
+                biased;
+                failed = follow(&cuts, &path, &sweep) => panic!("{failed:?}"),
+                renewed = timeout(PATIENCE, renew_once) => renewed.unwrap(),
+            }
+            assert_eq!(sweeps.get(), wanted);
+        }
+    }
+}

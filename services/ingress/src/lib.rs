@@ -1,0 +1,447 @@
+//! The ingress process. Every radiator listens on the services' published ports and forwards connections to the active
+//! radiator. While there is none, connections are parked.
+//!
+//! Unsafe code is allowed here in one place: for `IP_PKTINFO`.
+
+#![deny(unsafe_code)]
+
+mod address_drain;
+mod client_sharing;
+mod client_sources;
+mod connection;
+mod connection_limits;
+mod copy;
+mod dial;
+mod heartbeat;
+mod kernel_events;
+mod lease_watch;
+mod listeners;
+mod open_clients;
+mod outsiders;
+mod part_route;
+mod proxy_protocol;
+mod rare_event;
+mod retry_gate;
+mod routes;
+mod session_registry;
+mod session_threads;
+mod splice_pipes;
+mod tcp;
+mod tickle;
+mod tunnel;
+mod udp;
+
+pub use address_drain::DrainStatus;
+pub use heartbeat::{LastBeat, SILENT_INGRESS};
+pub use part_route::PartRoute;
+pub use routes::{LeavingAddress, PortRoute, ROUTES_FILE, ROUTES_VERSION, Route, Routes, RoutesError};
+
+use address_drain::AddressDrain;
+use client_sharing::ClientSharing;
+use client_sources::{ClientSources, source_towards};
+use heartbeat::Heartbeat;
+use kernel_events::KernelEvents;
+use listeners::{ListenPort, Listeners, is_port};
+use open_clients::OpenClients;
+use retry_gate::Gates;
+use routes::RoutesFile;
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use serde::{Deserialize, Serialize};
+use session_registry::{Leases, SessionRegistry};
+use session_threads::SessionThreads;
+use splice_pipes::{PIPES_MAX, SplicePipes};
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::os::fd::{AsFd, OwnedFd};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
+use thermidor_fence::peer_tls::PeerTls;
+use thermidor_host::durable_file::write_volatile;
+use thermidor_host::slowness;
+use thermidor_model::ServiceName;
+use thermidor_network::DNS_PORT;
+use thermidor_network::floating_address::RemovedAddresses;
+use thermidor_tls::UnfinishedHandshakes;
+use tokio::sync::{Semaphore, watch};
+use tokio::task::JoinSet;
+use tokio_util::sync::CancellationToken;
+use udp::UdpRelay;
+
+/// The file in the run folder with the ingress's status: where it listens and where it cannot.
+pub const STATUS_FILE: &str = "ingress.json";
+
+/// How often everything is checked during a drain or a handover, and without inotify while sessions are open.
+const LOOK_BUSY: Duration = Duration::from_millis(10);
+/// How often the routing table is checked without inotify.
+const LOOK_UNWATCHED: Duration = Duration::from_millis(25);
+/// How often everything is checked when nothing happens.
+const LOOK_IDLE: Duration = Duration::from_secs(1);
+/// How many tunnels may be opened at once. A handshake costs some milliseconds of a slow CPU at either end; if too many
+/// start together, all of them time out.
+const DIALS_MAX: usize = 8;
+
+/// How long open sessions may go on before the next ingress takes the sockets. New connections wait meanwhile.
+const DRAIN_MAX: Duration = Duration::from_secs(3);
+/// How much longer they may once no further client is greeted.
+const LAST_GREETED_MAX: Duration = Duration::from_secs(1);
+
+/// How sockets pass from one ingress to the next, so that no connection is refused in between.
+#[derive(Debug, Default)]
+pub struct Handover {
+    /// The sockets of the previous ingress: its listeners, and the clients that waited there.
+    pub inherited: Vec<OwnedFd>,
+    /// Cancel it to get the sockets for the next one.
+    pub requested: CancellationToken,
+}
+
+#[derive(Clone)]
+pub struct IngressOptions {
+    /// Contains `routes.json`; `ingress.json` is written there. On a memory file system.
+    pub run_dir: PathBuf,
+    pub lease_page: PathBuf,
+    /// The TLS identity for connections to other radiators.
+    pub link: PeerTls,
+    /// The address that accepts tunnels of other radiators.
+    pub tunnel: SocketAddr,
+    /// The addresses on which to listen for the published ports.
+    pub listen: Vec<IpAddr>,
+    /// Limit of connected clients, and of tunnels; more wait in the kernel's backlog. Each port and each source address
+    /// has a share of the clients.
+    pub connections_max: usize,
+    /// Set while nobody is connected.
+    pub idle: Arc<AtomicBool>,
+}
+
+impl IngressOptions {
+    /// Listens on all addresses, with up to 4096 connections.
+    pub fn new(run_dir: &Path, lease_page: &Path, link: PeerTls, tunnel: SocketAddr) -> Self {
+        Self {
+            run_dir: run_dir.to_path_buf(),
+            lease_page: lease_page.to_path_buf(),
+            link,
+            tunnel,
+            listen: vec![Ipv4Addr::UNSPECIFIED.into(), Ipv6Addr::UNSPECIFIED.into()],
+            connections_max: 4096,
+            idle: Arc::default(),
+        }
+    }
+}
+
+/// The status of the ingress.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct IngressStatus {
+    pub listening: Vec<SocketAddr>,
+    /// Addresses on which it cannot listen, and why. It keeps trying.
+    pub failed: BTreeMap<SocketAddr, String>,
+    /// Why the current routing table is unusable; the last valid one stays in use.
+    pub table_fault: Option<String>,
+    /// Set while the routing table names an address that is leaving.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub drain: Option<DrainStatus>,
+    /// Whether this version reads [`Route::parts`].
+    #[serde(default)]
+    pub knows_apps: bool,
+    /// `listening` and `failed` are about TCP.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub listening_udp: Vec<SocketAddr>,
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub failed_udp: BTreeMap<SocketAddr, String>,
+    /// Apps that see the radiator's address in place of a client's, because they did not answer that.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub clients_unseen: BTreeSet<ServiceName>,
+    /// How many clients of the floating address's holder this ingress would reset if it got the address.
+    #[serde(default)]
+    pub clients_elsewhere: usize,
+}
+
+impl IngressStatus {
+    /// Reads what the ingress has written last; `None`: nothing yet, or another version wrote something else.
+    pub fn read(run_dir: &Path) -> Option<Self> {
+        serde_json::from_slice(&std::fs::read(run_dir.join(STATUS_FILE)).ok()?).ok()
+    }
+
+    /// The TCP ports that it can't open, and why: one entry for IPv4 and IPv6.
+    pub fn failed_ports(self) -> BTreeMap<u16, String> {
+        self.failed.into_iter().map(|(at, why)| (at.port(), why)).collect()
+    }
+}
+
+#[derive(Clone)]
+struct Shared {
+    link: PeerTls,
+    leases: Leases,
+    cuts: SessionRegistry,
+    table: watch::Receiver<Arc<Routes>>,
+    threads: Arc<SessionThreads>,
+    gates: Arc<Gates>,
+    pipes: Arc<SplicePipes>,
+    sources: Arc<ClientSources>,
+    udp: Arc<UdpRelay>,
+    clients: Arc<OpenClients>,
+    sharing: Arc<ClientSharing>,
+    /// Cancelled when the waiting clients are to go to the next ingress.
+    handing_over: CancellationToken,
+    dials: Arc<Semaphore>,
+    /// Those on the tunnel port.
+    handshakes: UnfinishedHandshakes,
+    departures: RemovedAddresses,
+    /// [`IngressOptions::idle`]; whoever accepts a connection clears it.
+    idle: Arc<AtomicBool>,
+    ending: CancellationToken,
+}
+
+impl Shared {
+    fn routes(&self) -> Arc<Routes> {
+        self.table.borrow().clone()
+    }
+}
+
+/// Runs the ingress until `ending` is cancelled. It needs no daemon: it follows the last valid table. The runtime needs
+/// only one thread, for the ingress starts others for its sessions.
+pub async fn run(options: IngressOptions, ending: CancellationToken) {
+    run_until_handover(options, ending, Handover::default()).await;
+}
+
+/// Like [`run`]. After a handover was requested it returns the sockets for the next ingress.
+pub async fn run_until_handover(
+    options: IngressOptions,
+    ending: CancellationToken,
+    handover: Handover,
+) -> Option<Vec<Arc<dyn AsFd + Send + Sync>>> {
+    raise_file_limit();
+    let (publish, table) = watch::channel(Arc::new(Routes::default()));
+    let (departures, following) = RemovedAddresses::follow();
+    // In a set, so that the tasks end with this future, in whichever way.
+    let mut followers = JoinSet::new();
+    followers.spawn(following);
+    let (leases, cuts) = (Leases::new(&options.lease_page), SessionRegistry::new(&options.run_dir));
+    // A child token ends the sessions also when this future is dropped.
+    let (sources, sessions) = (Arc::<ClientSources>::default(), ending.child_token());
+    let link = options.link.clone();
+    let udp = UdpRelay::new(
+        link.clone(),
+        leases.clone(),
+        cuts.clone(),
+        table.clone(),
+        sources.clone(),
+        sessions.clone(),
+    );
+    let clients = Arc::<OpenClients>::default();
+    let shared = Shared {
+        sharing: ClientSharing::new(link.clone(), clients.clone()),
+        link,
+        leases,
+        cuts,
+        table,
+        sources,
+        udp,
+        threads: Arc::new(SessionThreads::for_each_core(&sessions)),
+        gates: Arc::default(),
+        pipes: Arc::new(SplicePipes::new(PIPES_MAX)),
+        clients,
+        handing_over: CancellationToken::new(),
+        dials: Arc::new(Semaphore::new(DIALS_MAX)),
+        handshakes: UnfinishedHandshakes::default(),
+        departures,
+        idle: options.idle.clone(),
+        ending: sessions,
+    };
+    followers.spawn(lease_watch::run(shared.cuts.clone(), shared.leases.clone(), shared.table.clone()));
+    followers.spawn(shared.sharing.clone().run(shared.table.clone(), shared.departures.clone()));
+    let _end_sessions = shared.ending.clone().drop_guard();
+    let mut file = RoutesFile::new(&options.run_dir);
+    let (listening, clients): (Vec<OwnedFd>, Vec<OwnedFd>) =
+        handover.inherited.into_iter().partition(is_port);
+    let mut listeners = Listeners::new(options.connections_max, listening);
+    for client in clients {
+        listeners.adopt(&shared, client.into());
+    }
+    let (mut written, mut table_fault, mut drain) = (None, None, None);
+    // Starts before the first read, so that no change is missed between the two.
+    let watch = KernelEvents::of_folder(&options.run_dir)
+        .inspect_err(
+            |e| tracing::warn!(error = %e, "can't watch the run folder: polling for a new routing table"),
+        )
+        .ok();
+    let mut wanted = wanted_ports(&options, &Routes::default());
+    listeners.follow(&shared, &wanted);
+    let mut heartbeat = Heartbeat::new(&options.run_dir);
+    loop {
+        heartbeat.beat(&shared.threads);
+        if let Some(looked) = file.read_if_changed() {
+            match looked {
+                Ok(routes) => {
+                    wanted = wanted_ports(&options, &routes);
+                    publish.send_replace(Arc::new(routes));
+                    listeners.follow(&shared, &wanted);
+                    table_fault = None;
+                }
+                Err(e) => {
+                    let fault = e.to_string();
+                    tracing::warn!(error = %fault, "the new routing table is invalid: keeping the last valid one");
+                    table_fault = Some(fault);
+                }
+            }
+        }
+        listeners.close_unclaimed();
+        if listeners.retry_due() {
+            listeners.follow(&shared, &wanted);
+        }
+        shared.cuts.sweep(&shared.routes(), &shared.leases);
+        drain = drain_address(&shared, &mut listeners, drain);
+        let status = IngressStatus {
+            listening: listeners.listening(false),
+            failed: listeners.failed(false),
+            table_fault: table_fault.clone(),
+            drain: drain.as_ref().map(AddressDrain::status),
+            knows_apps: true,
+            listening_udp: listeners.listening(true),
+            failed_udp: listeners.failed(true),
+            clients_unseen: clients_unseen(&shared),
+            clients_elsewhere: shared.sharing.count(),
+        };
+        write_status(&options.run_dir, status, &mut written);
+        let busy = drain.is_some() || (watch.is_none() && shared.cuts.sessions() > 0);
+        options.idle.store(listeners.are_idle(), Ordering::Relaxed);
+        let pause = match &watch {
+            _ if busy => slowness::stretched(LOOK_BUSY),
+            None => LOOK_UNWATCHED,
+            Some(_) => listeners.retry_in().map_or(LOOK_IDLE, |retry| retry.min(LOOK_IDLE)),
+        };
+        tokio::select! {
+            () = ending.cancelled() => return None,
+            () = handover.requested.cancelled() => break,
+            () = tokio::time::sleep(pause) => {}
+            () = changed(watch.as_ref()) => {}
+        }
+    }
+    let sockets = hand_over(&shared, &mut listeners, &mut file, &publish, &mut heartbeat).await;
+    (!ending.is_cancelled()).then_some(sockets)
+}
+
+/// Begins, goes on with or ends the drain of the floating address, as the routing table says.
+fn drain_address(
+    shared: &Shared,
+    listeners: &mut Listeners,
+    begun: Option<AddressDrain>,
+) -> Option<AddressDrain> {
+    let routes = shared.routes();
+    let Some(address) = routes.leaving_address else {
+        listeners.hold_back(|_| None);
+        return None;
+    };
+    let now = Instant::now();
+    let mut drain =
+        begun.filter(|drain| drain.address == address).unwrap_or_else(|| AddressDrain::begin(address, now));
+    // In the order in which a client passes them, so that none is missed.
+    let has_backlog = listeners.has_backlog();
+    drain.advance(now, &routes, &shared.clients.at(address.ip), has_backlog);
+    listeners.hold_back(|port| drain.holds_back(now, port).then_some(address.ip));
+    Some(drain)
+}
+
+fn clients_unseen(shared: &Shared) -> BTreeSet<ServiceName> {
+    let routes = shared.routes();
+    let silent = shared.sources.silent(|ip| routes.parts().any(|(_, part)| part.backend == Some(ip)));
+    let unseen = routes.parts().filter(|(_, part)| part.backend.is_some_and(|ip| silent.contains(&ip)));
+    unseen.map(|(route, _)| route.name.clone()).collect()
+}
+
+/// Stops accepting, lets open sessions end, and returns the listeners and the clients that still wait.
+async fn hand_over(
+    shared: &Shared,
+    listeners: &mut Listeners,
+    file: &mut RoutesFile,
+    publish: &watch::Sender<Arc<Routes>>,
+    heartbeat: &mut Heartbeat,
+) -> Vec<Arc<dyn AsFd + Send + Sync>> {
+    let mut sockets = listeners.release(false).await;
+    for limit in [DRAIN_MAX, LAST_GREETED_MAX] {
+        let began = Instant::now();
+        while !listeners.are_idle() && began.elapsed() < slowness::stretched_less(limit) {
+            heartbeat.beat(&shared.threads);
+            // An invalid table is reported by the next ingress.
+            if let Some(Ok(routes)) = file.read_if_changed() {
+                publish.send_replace(Arc::new(routes));
+            }
+            shared.cuts.sweep(&shared.routes(), &shared.leases);
+            tokio::time::sleep(slowness::stretched(LOOK_BUSY)).await;
+        }
+        shared.handing_over.cancel();
+    }
+    let clients = loop {
+        if let Some(clients) = shared.clients.take_passed_on() {
+            break clients;
+        }
+        tokio::time::sleep(slowness::stretched(LOOK_BUSY)).await;
+    };
+    tracing::info!(
+        waiting = clients.len(),
+        "handing the listeners and the waiting clients to the next ingress"
+    );
+    for client in clients {
+        sockets.push(Arc::new(client));
+    }
+    // Last, so that datagrams pass while sessions end. Their flows begin anew at the next ingress.
+    sockets.extend(listeners.release(true).await);
+    sockets
+}
+
+/// Returns when something was written into the run folder; never without a watch.
+async fn changed(watch: Option<&KernelEvents>) {
+    let result = match watch {
+        Some(watch) => watch.wait().await,
+        None => std::future::pending().await,
+    };
+    if let Err(e) = result {
+        tracing::warn!(error = %e, "the watch of the run folder failed: a new routing table may be noticed a second late");
+        std::future::pending::<()>().await;
+    }
+}
+
+fn wanted_ports(options: &IngressOptions, routes: &Routes) -> BTreeSet<ListenPort> {
+    let has_family = |ip: &&IpAddr| options.listen.iter().any(|own| own.is_ipv6() == ip.is_ipv6());
+    let for_dns: Vec<IpAddr> = routes.dns_addresses.iter().filter(has_family).copied().collect();
+    let at = |port: u16| {
+        let ips = if port == DNS_PORT && !for_dns.is_empty() { &for_dns } else { &options.listen };
+        ips.iter().map(move |ip| SocketAddr::new(*ip, port))
+    };
+    let tcp = routes.services.iter().flat_map(|route| &route.ports).map(|port| port.published);
+    let udp = routes.parts().flat_map(|(_, part)| part.udp.keys().copied());
+    let mut wanted = BTreeSet::from([ListenPort::Tunnel(options.tunnel)]);
+    wanted.extend(tcp.flat_map(at).map(ListenPort::Published));
+    wanted.extend(udp.flat_map(at).map(ListenPort::Udp));
+    match routes.web_server.map(source_towards) {
+        Some(Ok(gateway)) => {
+            let inner = routes.parts().flat_map(|(_, part)| part.inner.keys());
+            wanted.extend(inner.map(|port| ListenPort::Inner(SocketAddr::new(gateway, *port))));
+        }
+        Some(Err(e)) => tracing::warn!(error = %e, "no route leads to the web server: it reaches no site"),
+        None => {}
+    }
+    wanted
+}
+
+/// Writes [`STATUS_FILE`] if something has changed.
+fn write_status(run_dir: &Path, status: IngressStatus, written: &mut Option<IngressStatus>) {
+    let path = run_dir.join(STATUS_FILE);
+    if written.as_ref() == Some(&status) && path.exists() {
+        return;
+    }
+    let text = serde_json::to_vec(&status).map_err(io::Error::from);
+    match text.and_then(|text| write_volatile(&path, &text)) {
+        Ok(()) => *written = Some(status),
+        Err(e) => tracing::debug!(error = %e, "can't write the status of the ingress"),
+    }
+}
+
+/// Every connection needs two file descriptors.
+fn raise_file_limit() {
+    let limit = getrlimit(Resource::Nofile);
+    if let Err(e) = setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, ..limit }) {
+        tracing::warn!(error = %e, "can't raise the limit of open files: the ingress can serve fewer connections");
+    }
+}

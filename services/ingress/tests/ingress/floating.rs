@@ -1,0 +1,309 @@
+//! A floating address that leaves a radiator, as a client on another machine sees it.
+
+use crate::{Home, PATIENCE, echo, greet_all, port, reads, rest, soon, until};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::process::Command;
+use std::sync::mpsc;
+use std::time::Duration;
+use thermidor_fence::lease_page::PageLease;
+use thermidor_ingress::{DrainStatus, LeavingAddress, PortRoute, Route, Routes};
+use thermidor_network::floating_address::{AddressController, AddressStatus, Floating};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::{TcpListener, TcpStream};
+
+pub fn ip(args: &str) {
+    let done = Command::new("ip").args(args.split(' ')).output().unwrap();
+    assert!(done.status.success(), "ip {args}: {}", String::from_utf8_lossy(&done.stderr));
+}
+
+fn nft(rules: &str) {
+    assert!(Command::new("nft").arg(rules).status().unwrap().success());
+}
+
+/// Another machine, which connects to given addresses.
+struct Neighbour {
+    to: mpsc::Sender<SocketAddr>,
+    connected: mpsc::Receiver<Option<std::net::TcpStream>>,
+}
+
+impl Neighbour {
+    fn connect(&self, to: SocketAddr) -> TcpStream {
+        self.to.send(to).unwrap();
+        let stream = self.connected.recv().unwrap().unwrap();
+        stream.set_nonblocking(true).unwrap();
+        TcpStream::from_std(stream).unwrap()
+    }
+}
+
+/// Moves the calling thread into a new network namespace, which ends with it.
+pub fn leave_the_network() {
+    #[allow(deprecated)] // a thread of our own, which shares no network with what it does
+    rustix::thread::unshare(rustix::thread::UnshareFlags::NEWNET).unwrap();
+    ip("link set lo up");
+}
+
+/// Runs a test on a machine with one neighbour.
+fn on_a_lan(name: &str, test: impl AsyncFnOnce(Neighbour) + Send) {
+    if !rustix::process::geteuid().is_root() {
+        println!("SKIPPED {name}: making a network namespace takes root");
+        return;
+    }
+    let (to, receiver) = mpsc::channel::<SocketAddr>();
+    let (connects, connected) = mpsc::channel();
+    let (is, thread) = mpsc::channel();
+    let (plug, plugged) = mpsc::channel();
+    std::thread::scope(|scope| {
+        scope.spawn(move || {
+            leave_the_network();
+            is.send(rustix::thread::gettid().as_raw_nonzero()).unwrap();
+            plugged.recv().unwrap();
+            ip("addr add 10.99.0.9/24 dev ing1");
+            ip("addr add 2001:db8::9/64 dev ing1 nodad");
+            ip("link set ing1 up");
+            // As a router does for clients in the internet.
+            nft("table inet router { chain in { type filter hook input priority 0; ct state invalid drop; }; }");
+            connects.send(None).unwrap();
+            for to in receiver {
+                connects.send(Some(std::net::TcpStream::connect_timeout(&to, PATIENCE).unwrap())).unwrap();
+            }
+        });
+        let body = scope.spawn(move || {
+            leave_the_network();
+            ip("link add ing0 type veth peer name ing1");
+            ip(&format!("link set ing1 netns {}", thread.recv().unwrap()));
+            ip("addr add 10.99.0.2/24 dev ing0");
+            ip("addr add 2001:db8::2/64 dev ing0 nodad");
+            ip("link set ing0 up");
+            plug.send(()).unwrap();
+            assert!(connected.recv().unwrap().is_none(), "plugged in");
+            let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+            runtime.block_on(test(Neighbour { to, connected }));
+        });
+        body.join().unwrap();
+    });
+}
+
+#[test]
+fn connections_end_when_the_floating_address_moves_away() {
+    on_a_lan("floating-address", async |neighbour| {
+        let (backend, _) = echo("hello").await;
+        let silent = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let mut home = Home::new(backend, false);
+        // Mail runs here. Of the other services one is behind a tunnel, one sends no greeting, and one runs nowhere.
+        let mail = home.table.services[0].clone();
+        for (name, active, target) in [
+            ("through", Some(2), backend.port()),
+            ("silent", Some(1), silent.local_addr().unwrap().port()),
+            ("parked", None, backend.port()),
+        ] {
+            let ports = vec![PortRoute { published: port(), target, proxy_protocol: name == "silent" }];
+            home.table.services.push(Route { name: name.parse().unwrap(), active, ports, ..mail.clone() });
+            for radiator in &home.radiators {
+                radiator.page.set(name, PageLease { epoch: 4, until_ns: u64::MAX }).unwrap();
+            }
+        }
+        home.publish_routes();
+        let everywhere: [IpAddr; 2] = [Ipv4Addr::UNSPECIFIED.into(), Ipv6Addr::UNSPECIFIED.into()];
+        for radiator in &mut home.radiators {
+            radiator.task.take().unwrap().abort();
+            radiator.begin_on(if radiator.node == 1 { everywhere.to_vec() } else { vec![] });
+        }
+        let ports: Vec<u16> = home.table.services.iter().map(|route| route.ports[0].published).collect();
+        let open = |at: IpAddr| ports.iter().map(move |port| SocketAddr::new(at, *port));
+        until("listening", || {
+            let listening = home.radiators[0].status().listening;
+            everywhere.into_iter().flat_map(open).all(|at| listening.contains(&at))
+        })
+        .await;
+
+        for (address, prefix) in [("10.99.0.50", 24), ("2001:db8::50", 64)] {
+            for guard_dies in [false, true] {
+                let floating = Floating { ip: address.parse().unwrap(), prefix, interface: None };
+                let mut keeper = AddressController::start(Some(floating.clone()), Some(1)).unwrap();
+                soon("the address", async { while keeper.changed().await != Some(AddressStatus::There) {} })
+                    .await;
+                let mut clients: Vec<TcpStream> = open(floating.ip).map(|to| neighbour.connect(to)).collect();
+                reads(&mut clients[0], "hello").await;
+                reads(&mut clients[1], "hello").await;
+                let early = tokio::time::timeout(Duration::from_millis(300), clients[3].read_u8()).await;
+                assert!(early.is_err(), "nothing ends while the address is here: {early:?}");
+                if guard_dies {
+                    drop(keeper);
+                } else {
+                    keeper.set_epoch(None);
+                }
+                for client in &mut clients {
+                    let (said, clean) = rest(client).await;
+                    assert!(said.is_empty() && !clean, "not reset: {said:?}");
+                }
+            }
+        }
+    });
+}
+
+/// Lets member 1 listen on all addresses.
+async fn listen_everywhere(home: &mut Home) {
+    let everywhere: [IpAddr; 2] = [Ipv4Addr::UNSPECIFIED.into(), Ipv6Addr::UNSPECIFIED.into()];
+    let (radiator, port) = (&mut home.radiators[0], home.published);
+    radiator.task.take().unwrap().abort();
+    radiator.begin_on(everywhere.to_vec());
+    for radiator in &mut home.radiators[1..] {
+        radiator.task.take().unwrap().abort();
+    }
+    let listens = |ip: &IpAddr| home.radiators[0].status().listening.contains(&SocketAddr::new(*ip, port));
+    until("listening", || everywhere.iter().all(listens)).await;
+}
+
+async fn becomes(keeper: &mut AddressController, wanted: AddressStatus) {
+    soon("the address", async { while keeper.changed().await.as_ref() != Some(&wanted) {} }).await;
+}
+
+#[test]
+fn a_waiting_client_outlasts_a_short_absence_of_the_address() {
+    on_a_lan("short-absence", async |neighbour| {
+        let service = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let mut home = Home::new(service.local_addr().unwrap(), false);
+        listen_everywhere(&mut home).await;
+        let floating = Floating { ip: "10.99.0.50".parse().unwrap(), prefix: 24, interface: None };
+        let mut keeper = AddressController::start(Some(floating.clone()), Some(1)).unwrap();
+        becomes(&mut keeper, AddressStatus::There).await;
+        let mut client = neighbour.connect(SocketAddr::new(floating.ip, home.published));
+        let (mut slow_to_greet, _) = soon("the attempt", service.accept()).await.unwrap();
+        // Meanwhile the ingress learns of each change.
+        let pause = Duration::from_millis(300);
+        tokio::time::sleep(pause).await;
+
+        keeper.set_epoch(None);
+        becomes(&mut keeper, AddressStatus::Gone).await;
+        tokio::time::sleep(pause).await;
+        keeper.set_epoch(Some(2));
+        becomes(&mut keeper, AddressStatus::There).await;
+        slow_to_greet.write_all(b"hello").await.unwrap();
+        reads(&mut client, "hello").await;
+    });
+}
+
+/// Otherwise an old command could undo what its client has done since.
+#[test]
+fn what_a_cut_off_client_has_sent_does_not_arrive_when_the_network_returns() {
+    on_a_lan("late-command", async |neighbour| {
+        let service = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let mut home = Home::new(service.local_addr().unwrap(), false);
+        home.table.services[0].active = Some(2);
+        home.radiators[1].lease(home.table.services[0].epoch, u64::MAX);
+        home.publish_routes();
+        listen_everywhere(&mut home).await;
+        home.radiators[1].begin_on(vec![]);
+        let floating = Floating { ip: "10.99.0.50".parse().unwrap(), prefix: 24, interface: None };
+        let mut keeper = AddressController::start(Some(floating.clone()), Some(1)).unwrap();
+        becomes(&mut keeper, AddressStatus::There).await;
+        let mut client = neighbour.connect(SocketAddr::new(floating.ip, home.published));
+        let (mut session, _) = soon("the attempt", service.accept()).await.unwrap();
+        session.write_all(b"hello").await.unwrap();
+        reads(&mut client, "hello").await;
+
+        // The radiators reach each other on the loopback of this test's own network.
+        nft("table inet cut { chain in { type filter hook input priority 0; iifname \"lo\" drop; }; }");
+        client.write_all(b"MOVE").await.unwrap();
+        tokio::time::sleep(Duration::from_millis(100)).await;
+        keeper.set_epoch(None);
+        assert_eq!(rest(&mut client).await, (vec![], false), "the client is reset");
+        nft("delete table inet cut");
+        let late = tokio::time::timeout(Duration::from_secs(3), session.read_u8()).await;
+        assert!(!matches!(late, Ok(Ok(_))), "the command arrived: {late:?}");
+    });
+}
+
+#[test]
+fn an_address_that_is_leaving_serves_its_waiting_clients_and_holds_new_ones_back() {
+    on_a_lan("address-drain", async |neighbour| {
+        for (address, prefix, own) in [("10.99.0.50", 24, "10.99.0.2"), ("2001:db8::50", 64, "2001:db8::2")] {
+            let service = TcpListener::bind("127.0.0.1:0").await.unwrap();
+            let mut home = Home::new(service.local_addr().unwrap(), false);
+            listen_everywhere(&mut home).await;
+            let floating = Floating { ip: address.parse().unwrap(), prefix, interface: None };
+            let mut keeper = AddressController::start(Some(floating.clone()), Some(1)).unwrap();
+            becomes(&mut keeper, AddressStatus::There).await;
+            let at = SocketAddr::new(floating.ip, home.published);
+            let mut waiting = neighbour.connect(at);
+            let (mut slow_to_greet, _) = soon("the attempt", service.accept()).await.unwrap();
+
+            let leaving = LeavingAddress { ip: floating.ip, epoch: 1 };
+            let drain = |is_done| Some(DrainStatus { address: leaving, is_done });
+            home.table.leaving_address = Some(leaving);
+            home.publish_routes();
+            until("the drain", || home.radiators[0].status().drain.is_some()).await;
+            tokio::time::sleep(Duration::from_secs(1)).await;
+            assert_eq!(home.radiators[0].status().drain, drain(false), "a client waits");
+            slow_to_greet.write_all(b"hello").await.unwrap();
+            reads(&mut waiting, "hello").await;
+            greet_all(service, "hello");
+            until("the end of the drain", || home.radiators[0].status().drain == drain(true)).await;
+
+            let mut late = std::pin::pin!(TcpStream::connect(at));
+            let answer = tokio::time::timeout(Duration::from_millis(300), &mut late).await;
+            assert!(answer.is_err(), "neither accepted nor refused: {answer:?}");
+            reads(&mut neighbour.connect(SocketAddr::new(own.parse().unwrap(), at.port())), "hello").await;
+            // This radiator stands in for the next holder.
+            home.table.leaving_address = None;
+            home.publish_routes();
+            reads(&mut soon("the repeated SYN", late).await.unwrap(), "hello").await;
+        }
+    });
+}
+
+/// Member 1 holds the address and loses its power. Member 2 follows it, or it returns itself and knows nothing.
+#[test]
+fn the_next_holder_resets_the_silent_clients_of_one_that_has_lost_its_power() {
+    const CLIENTS: usize = 8;
+    on_a_lan("tickle", async |neighbour| {
+        for (address, prefix, heir) in [("10.99.0.50", 24, 1), ("2001:db8::50", 64, 1), ("10.99.0.51", 24, 0)]
+        {
+            let (backend, _) = echo("hello").await;
+            let mut home = Home::new(backend, false);
+            listen_everywhere(&mut home).await;
+            home.radiators[1].begin_on(vec![]);
+            // All members share this network, so only the holder may be told the address.
+            let floating = Floating { ip: address.parse().unwrap(), prefix, interface: None };
+            let table = Routes { floating_address: Some(floating.ip), ..home.table.clone() };
+            table.save(home.radiators[0].dir.path()).unwrap();
+            let mut keeper = AddressController::start(Some(floating.clone()), Some(1)).unwrap();
+            becomes(&mut keeper, AddressStatus::There).await;
+            let at = SocketAddr::new(floating.ip, home.published);
+            let mut clients = Vec::from([(); CLIENTS + 1].map(|()| neighbour.connect(at)));
+            for client in &mut clients {
+                reads(client, "hello").await;
+            }
+            until("the list", || home.radiators[1].status().clients_elsewhere == CLIENTS + 1).await;
+            clients.pop();
+            until("the shorter list", || home.radiators[1].status().clients_elsewhere == CLIENTS).await;
+
+            nft(
+                "table inet cut { chain out { type filter hook output priority 0; oifname \"ing0\" drop; }; }",
+            );
+            keeper.set_epoch(None);
+            becomes(&mut keeper, AddressStatus::Gone).await;
+            let sockets =
+                || Command::new("ss").args(["-Htn", "src", &at.to_string()]).output().unwrap().stdout;
+            until("the kernel to forget them", || !String::from_utf8(sockets()).unwrap().contains("ESTAB"))
+                .await;
+            let lost = home.radiators[0].task.take().unwrap();
+            lost.abort();
+            assert!(lost.await.unwrap_err().is_cancelled());
+            nft("delete table inet cut");
+            let early = tokio::time::timeout(Duration::from_millis(300), clients[0].read_u8()).await;
+            assert!(early.is_err(), "the client has noticed nothing: {early:?}");
+
+            table.save(home.radiators[heir].dir.path()).unwrap();
+            if heir == 0 {
+                home.radiators[0].begin_on(vec![Ipv4Addr::UNSPECIFIED.into()]);
+            }
+            keeper.set_epoch(Some(2));
+            for client in &mut clients {
+                assert_eq!(rest(client).await, (vec![], false), "at {address}");
+            }
+            keeper.set_epoch(None);
+            becomes(&mut keeper, AddressStatus::Gone).await;
+        }
+    });
+}

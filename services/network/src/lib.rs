@@ -1,0 +1,28 @@
+//! What a service's container may reach: its bridge and subnet, and the firewall around them.
+//!
+//! Unsafe code is allowed here in one place: the raw socket that announces the floating address.
+
+#![deny(unsafe_code)]
+
+mod dns_addresses;
+mod firewall;
+pub mod floating_address;
+mod lan_prefixes;
+mod part_entrance;
+mod port_holder;
+mod port_ranges;
+mod return_route;
+mod rules;
+mod ruleset_changes;
+mod subnet;
+
+pub use dns_addresses::{DNS_PORT, dns_addresses};
+pub use firewall::{Firewall, FirewallError, RefusedTarget, remove_rules};
+pub use lan_prefixes::{LanPrefix, lan_prefixes};
+pub use part_entrance::{Ipv6Backend, PROBE_PORT, answering_address, give_ipv6};
+pub use port_holder::PortHolder;
+pub use port_ranges::port_range_texts;
+pub use return_route::CLIENT_MARK;
+pub use rules::{AppRules, BRIDGES, FirewallRules, TABLE, bridge_name, bridge_towards};
+pub use ruleset_changes::RulesetChanges;
+pub use subnet::{KernelRoute, Subnet, free_subnet, free_subnet_of, kernel_routes};

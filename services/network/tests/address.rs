@@ -1,0 +1,175 @@
+//! The floating address, in a network namespace of the test's own thread, which ends with it.
+
+use rustix::thread::UnshareFlags;
+use std::process::Command;
+use std::time::{Duration, Instant};
+use thermidor_network::floating_address::{
+    AddressController, AddressError, AddressStatus, Floating, Netlink,
+};
+
+const PATIENCE: Duration = Duration::from_secs(20);
+
+fn ip(args: &str) -> String {
+    let done = Command::new("ip").args(args.split(' ')).output().unwrap();
+    assert!(done.status.success(), "ip {args}: {}", String::from_utf8_lossy(&done.stderr));
+    String::from_utf8(done.stdout).unwrap()
+}
+
+/// Runs a test in a new namespace with the LAN 10.99.0.0/24 on `ing0`, whose other end is `ing1`.
+fn in_a_namespace(name: &str, test: impl AsyncFnOnce() + Send) {
+    if !rustix::process::geteuid().is_root() {
+        println!("SKIPPED {name}: making a network namespace takes root");
+        return;
+    }
+    std::thread::scope(|scope| {
+        let body = scope.spawn(|| {
+            #[allow(deprecated)] // a thread of our own, which shares no network with what it does
+            if let Err(e) = rustix::thread::unshare(UnshareFlags::NEWNET) {
+                println!("SKIPPED {name}: no network namespace to be had: {e}");
+                return;
+            }
+            ip("link add ing0 type veth peer name ing1");
+            ip("addr add 10.99.0.2/24 dev ing0");
+            ip("addr add 2001:db8::2/64 dev ing0 nodad");
+            ip("link set ing0 up");
+            ip("link set ing1 up");
+            let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+            runtime.block_on(test());
+        });
+        body.join().unwrap();
+    });
+}
+
+fn floating(ip: &str, prefix: u8) -> Option<Floating> {
+    Some(Floating { ip: ip.parse().unwrap(), prefix, interface: None })
+}
+
+async fn becomes(keeper: &mut AddressController, wanted: AddressStatus) {
+    let seen = async {
+        while let Some(kept) = keeper.changed().await {
+            if kept == wanted {
+                return;
+            }
+        }
+        panic!("the keeper ended");
+    };
+    tokio::time::timeout(PATIENCE, seen).await.unwrap_or_else(|_| panic!("never {wanted:?}"));
+}
+
+async fn gone(address: &str) {
+    let begun = Instant::now();
+    while ip("-br addr show dev ing0").contains(address) {
+        assert!(begun.elapsed() < PATIENCE, "{address} outlives its keeper");
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    }
+}
+
+#[test]
+fn the_address_is_assigned_and_announced_only_while_held() {
+    in_a_namespace("address-held", async || {
+        let mut all = socket2::Socket::new(socket2::Domain::PACKET, socket2::Type::RAW, None).unwrap();
+        // ETH_P_ARP, in network order.
+        let arp = socket2::Protocol::from(i32::from(0x0806u16.to_be()));
+        all = socket2::Socket::new(socket2::Domain::PACKET, socket2::Type::RAW, Some(arp)).unwrap_or(all);
+        all.set_read_timeout(Some(PATIENCE)).unwrap();
+        let mut keeper = AddressController::start(floating("10.99.0.50", 24), None).unwrap();
+        becomes(&mut keeper, AddressStatus::Gone).await;
+        keeper.set_epoch(Some(3));
+        becomes(&mut keeper, AddressStatus::There).await;
+        let shown = ip("-br addr show dev ing0");
+        assert!(shown.contains("10.99.0.50/32") && shown.contains("10.99.0.2/24"), "{shown}");
+        let frame = tokio::task::spawn_blocking(move || {
+            let mut bytes = [0u8; 2048];
+            loop {
+                use std::io::Read;
+                let count = (&all).read(&mut bytes).unwrap();
+                if count >= 42 && bytes[28..32] == [10, 99, 0, 50] && bytes[38..42] == [10, 99, 0, 50] {
+                    return bytes[..6].to_vec();
+                }
+            }
+        });
+        assert_eq!(frame.await.unwrap(), [0xff; 6], "told to everyone");
+        // Longer than the kernel's lifetime of the address, so it must have been renewed.
+        tokio::time::sleep(Duration::from_millis(3500)).await;
+        assert!(ip("-br addr show dev ing0").contains("10.99.0.50/32"));
+        keeper.set_epoch(None);
+        becomes(&mut keeper, AddressStatus::Gone).await;
+        let shown = ip("-br addr show dev ing0");
+        assert!(!shown.contains("10.99.0.50") && shown.contains("10.99.0.2/24"), "{shown}");
+    });
+}
+
+#[test]
+fn an_address_left_by_a_dead_guard_is_removed_by_the_next() {
+    in_a_namespace("address-left", async || {
+        let mut keeper = AddressController::start(floating("10.99.0.50", 24), Some(3)).unwrap();
+        becomes(&mut keeper, AddressStatus::There).await;
+        drop(keeper);
+        gone("10.99.0.50").await;
+        let mut keeper = AddressController::start(floating("10.99.0.50", 24), Some(4)).unwrap();
+        becomes(&mut keeper, AddressStatus::There).await;
+        drop(keeper);
+        let mut next = AddressController::start(floating("10.99.0.50", 24), None).unwrap();
+        becomes(&mut next, AddressStatus::Gone).await;
+        assert!(!ip("-br addr show dev ing0").contains("10.99.0.50"));
+    });
+}
+
+#[test]
+fn a_new_address_replaces_the_first_and_ipv6_is_usable_at_once() {
+    in_a_namespace("address-changed", async || {
+        let mut keeper = AddressController::start(floating("10.99.0.50", 24), Some(3)).unwrap();
+        becomes(&mut keeper, AddressStatus::There).await;
+        keeper.set_address(floating("2001:db8::50", 64));
+        gone("10.99.0.50").await;
+        becomes(&mut keeper, AddressStatus::There).await;
+        let shown = ip("addr show dev ing0");
+        let line =
+            shown.lines().find(|line| line.contains("2001:db8::50/128")).unwrap_or_else(|| panic!("{shown}"));
+        assert!(!line.contains("tentative"), "{line}");
+        keeper.set_address(None);
+        gone("2001:db8::50").await;
+    });
+}
+
+#[test]
+fn invalid_addresses_are_reported_and_the_radiators_own_one_is_never_removed() {
+    in_a_namespace("address-refused", async || {
+        // As a router gives them.
+        ip("addr add 10.99.0.3/24 dev ing0 valid_lft 3600 preferred_lft 3600");
+        ip("addr add 2001:db8::3/128 dev ing0 nodad valid_lft 3600 preferred_lft 3600");
+        for (address, prefix, why) in [
+            ("10.99.0.3", 24, "own address"),
+            ("2001:db8::3", 64, "own address"),
+            ("192.0.2.9", 24, "no interface has an address in the network"),
+            ("10.99.0.2", 24, "own address"),
+        ] {
+            let mut keeper = AddressController::start(floating(address, prefix), Some(1)).unwrap();
+            let kept = tokio::time::timeout(PATIENCE, keeper.changed()).await.unwrap().unwrap();
+            assert!(matches!(&kept, AddressStatus::Trouble(text) if text.contains(why)), "{kept:?}");
+        }
+        for own in ["10.99.0.2", "10.99.0.3", "2001:db8::3"] {
+            assert!(!Netlink::open().unwrap().remove(own.parse().unwrap()).await.unwrap());
+            assert!(ip("-br addr show dev ing0").contains(&format!("{own}/")));
+        }
+        // If the network of a held address disappears and comes back, the address is added again.
+        let mut keeper = AddressController::start(floating("10.99.0.50", 24), Some(1)).unwrap();
+        becomes(&mut keeper, AddressStatus::There).await;
+        ip("link set ing0 down");
+        ip("addr flush dev ing0");
+        let lost = async { while !matches!(keeper.changed().await, Some(AddressStatus::Trouble(_))) {} };
+        tokio::time::timeout(PATIENCE, lost).await.unwrap();
+        ip("addr add 10.99.0.2/24 dev ing0");
+        ip("link set ing0 up");
+        becomes(&mut keeper, AddressStatus::There).await;
+        assert!(ip("-br addr show dev ing0").contains("10.99.0.50/32"));
+        let none = thermidor_network::floating_address::Interface {
+            index: 0,
+            name: "none".into(),
+            mac: None,
+            addresses: vec![],
+        };
+        let refused = Netlink::open().unwrap().add(&none, "10.99.0.50".parse().unwrap()).await;
+        assert!(matches!(refused, Err(AddressError::Kernel { .. })), "{refused:?}");
+    });
+}

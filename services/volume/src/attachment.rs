@@ -1,0 +1,275 @@
+//! An attached device: FUSE export, watchdog, loop device and mount, created and removed together, whether the device
+//! works or has failed. Everything here blocks.
+
+use super::loop_device::{DeviceError, RELEASE_MAX, VolumePaths, is_formatted};
+use super::primary::Primary;
+use super::resize::Grower;
+use super::watchdog::{BEAT, Watch, Watchdog};
+use super::{fuse_export, loop_device};
+use fuser::BackgroundSession;
+use std::ffi::OsString;
+use std::fs::File;
+use std::io;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread::JoinHandle;
+use std::time::{Duration, Instant};
+use thermidor_host::{mountinfo, slowness};
+use thermidor_model::VolumeName;
+use thermidor_replication::PrimaryEvent;
+
+/// A volume process that is silent for this long is stuck, and its FUSE connection is aborted.
+pub const STALL_MAX: Duration = Duration::from_secs(10);
+/// How long a lease may have ended before the watchdog acts; the process itself should be faster.
+pub const UNLEASED_MAX: Duration = Duration::from_secs(2);
+/// How long a second attempt to detach waits for programs that use the volume; the service is down meanwhile.
+const IN_USE_AGAIN_MAX: Duration = Duration::from_secs(1);
+/// How long the in-sync replicas may take to confirm the last writes when detaching.
+const HAND_OVER_MAX: Duration = Duration::from_secs(20);
+const POLL: Duration = Duration::from_millis(5);
+
+/// What is needed to attach a device.
+pub struct Attachment {
+    pub volume: VolumeName,
+    pub places: VolumePaths,
+    pub lease_page: PathBuf,
+    pub service: String,
+    pub service_epoch: u64,
+    /// The watchdog's command; empty: no watchdog.
+    pub watchdog: Vec<OsString>,
+    /// Whether a file system may be created if there is none.
+    pub may_format: bool,
+}
+
+/// Why attaching or detaching a device failed.
+#[derive(Debug, thiserror::Error)]
+pub enum AttachError {
+    #[error(transparent)]
+    Device(#[from] DeviceError),
+    #[error("can't export the device through FUSE")]
+    Export(#[source] io::Error),
+    #[error("can't start the watchdog")]
+    Watchdog(#[source] io::Error),
+    /// The image contains no file system although one was created.
+    #[error("the volume's file system can't be found: its first block is damaged")]
+    Unformatted,
+    #[error("the device has failed: {0}")]
+    Fenced(String),
+    #[error("not every in-sync replica confirmed the last writes within {HAND_OVER_MAX:?}")]
+    Unconfirmed,
+}
+
+pub struct AttachedDevice {
+    primary: Arc<Primary>,
+    places: VolumePaths,
+    export: Option<BackgroundSession>,
+    minor: u32,
+    beating: Option<(Arc<AtomicBool>, JoinHandle<()>)>,
+    /// A planned detach was refused because a program uses the volume.
+    refused: bool,
+    /// The frozen file system, on which writers wait until the device is cut off.
+    frozen: Option<File>,
+}
+
+impl AttachedDevice {
+    /// Exports the device, creates the file system if allowed, and mounts it. After an error everything is removed
+    /// again.
+    pub fn make(primary: Arc<Primary>, attachment: &Attachment) -> Result<Self, AttachError> {
+        let places = attachment.places.clone();
+        let fuse = places.fuse();
+        let export = fuse_export::serve(primary.clone(), &fuse, attachment.volume.as_str())
+            .map_err(AttachError::Export)?;
+        let minor = mountinfo::mount_at(&fuse)
+            .and_then(|m| m.map(|m| m.minor).ok_or_else(|| io::Error::other("the export is not mounted")))
+            .map_err(AttachError::Export)?;
+        let mut attached = Self {
+            primary,
+            places,
+            export: Some(export),
+            minor,
+            beating: None,
+            refused: false,
+            frozen: None,
+        };
+        match attached.mount(attachment) {
+            Ok(()) => Ok(attached),
+            Err(e) => {
+                if let Err(left) = attached.force_remove(&format!("attaching failed: {e}")) {
+                    tracing::error!(error = %left, "can't clean up after a failed attach");
+                }
+                Err(e)
+            }
+        }
+    }
+
+    fn mount(&mut self, attachment: &Attachment) -> Result<(), AttachError> {
+        self.watch(attachment)?;
+        let mut start = [0; 2048];
+        self.primary.read(&mut start, 0).map_err(|fault| AttachError::Fenced(fault.to_string()))?;
+        let format = !is_formatted(&start);
+        if format && !attachment.may_format {
+            return Err(AttachError::Unformatted);
+        }
+        self.places.attach(self.primary.size_bytes(), format)?;
+        Ok(())
+    }
+
+    fn watch(&mut self, attachment: &Attachment) -> Result<(), AttachError> {
+        if attachment.watchdog.is_empty() {
+            return Ok(());
+        }
+        let Some(abort) = loop_device::abort_file(self.minor) else {
+            tracing::warn!(
+                "the kernel's FUSE control file system is missing: a hung device can't be aborted"
+            );
+            return Ok(());
+        };
+        let watch = Watch {
+            abort,
+            lease_page: attachment.lease_page.clone(),
+            service: attachment.service.clone(),
+            epoch: attachment.service_epoch,
+            stall_max_ms: slowness::stretched(STALL_MAX).as_millis() as u64,
+            unleased_max_ms: UNLEASED_MAX.as_millis() as u64,
+        };
+        let dog = Watchdog::start(&attachment.watchdog, &watch).map_err(AttachError::Watchdog)?;
+        let (ended, primary) = (Arc::new(AtomicBool::new(false)), self.primary.clone());
+        let stop = ended.clone();
+        let thread = std::thread::Builder::new()
+            .name("volume-beat".into())
+            .spawn(move || beat(dog, &primary, &stop))
+            .map_err(AttachError::Watchdog)?;
+        self.beating = Some((ended, thread));
+        Ok(())
+    }
+
+    /// Detaches as planned: unmounts, releases everything, and has the last writes confirmed. If the volume is in use,
+    /// the first call fails and the device stays attached. The next call detaches it anyway, and programs that still
+    /// use it get errors: a forgotten shell must not block a move.
+    pub fn detach(&mut self) -> Result<(), AttachError> {
+        let within = if self.refused { IN_USE_AGAIN_MAX } else { RELEASE_MAX };
+        match self.places.detach_within(within) {
+            Ok(()) => {}
+            Err(e) if e.is_in_use() && self.refused => return self.detach_in_use(&e),
+            Err(e) => {
+                self.refused = e.is_in_use();
+                return Err(e.into());
+            }
+        }
+        self.end_export()?;
+        let outcome = self.confirm_last_writes();
+        self.end_watch();
+        outcome
+    }
+
+    /// Freezes the file system first, so that nothing is written after the last confirmed write. Later writes fail.
+    fn detach_in_use(&mut self, why: &DeviceError) -> Result<(), AttachError> {
+        tracing::warn!(error = %why, "detaching the volume although it is in use");
+        self.frozen = self.places.freeze()?;
+        let outcome = self.confirm_last_writes();
+        self.force_remove("it was detached while it was in use")?;
+        outcome
+    }
+
+    /// Has the last writes confirmed by every member of the in-sync set. From then on the device accepts no writes.
+    fn confirm_last_writes(&self) -> Result<(), AttachError> {
+        self.primary.enqueue(PrimaryEvent::Detach);
+        let since = Instant::now();
+        loop {
+            let view = self.primary.view();
+            match view {
+                _ if view.detached => return Ok(()),
+                _ if view.fenced.is_some() => {
+                    return Err(AttachError::Fenced(view.fenced.unwrap_or_default()));
+                }
+                _ if since.elapsed() > HAND_OVER_MAX => return Err(AttachError::Unconfirmed),
+                _ => std::thread::sleep(POLL),
+            }
+        }
+    }
+
+    /// Whether nothing is mounted any longer, so that only the role has to end.
+    pub fn is_gone(&self) -> bool {
+        self.export.is_none()
+    }
+
+    /// Makes the device fail at once: pending requests get errors. Removes nothing yet.
+    pub fn cut(&self, why: &str) {
+        cut(&self.primary, &self.places, self.minor, why);
+    }
+
+    /// Returns a function that cuts the device off from another thread while this one is busy.
+    pub fn cut_off_handle(&self) -> impl Fn(&str) + Send + Sync + 'static {
+        let (primary, places, minor) = (self.primary.clone(), self.places.clone(), self.minor);
+        move |why| cut(&primary, &places, minor, why)
+    }
+
+    /// Returns what is needed to enlarge the device while it is in use.
+    pub fn grower(&self) -> Option<Grower> {
+        let notifier = self.export.as_ref()?.notifier();
+        Some(Grower { primary: self.primary.clone(), places: self.places.clone(), notifier })
+    }
+
+    /// Cuts off a failed device and removes everything.
+    pub fn force_remove(&mut self, why: &str) -> Result<(), AttachError> {
+        self.cut(why);
+        if let Some(root) = self.frozen.take() {
+            loop_device::thaw(&root);
+        }
+        let loops = self.places.detach_by_force();
+        let export = self.end_export();
+        self.end_watch();
+        match loops {
+            // Harmless after the cut: every access fails, and the device disappears with its last user.
+            Err(e @ DeviceError::Held(_)) => {
+                tracing::warn!(error = %e, "another program still holds a device that was cut off")
+            }
+            other => other?,
+        }
+        export
+    }
+
+    fn end_export(&mut self) -> Result<(), AttachError> {
+        if let Some(export) = self.export.take() {
+            // Lazily, because a loop device that is still held must not block the mountpoint.
+            mountinfo::unmount_all(&self.places.fuse(), true).map_err(AttachError::Export)?;
+            // Its threads end with the connection, which exists as long as that loop device.
+            drop(export);
+        }
+        Ok(())
+    }
+
+    fn end_watch(&mut self) {
+        if let Some((ended, thread)) = self.beating.take() {
+            ended.store(true, Ordering::Release);
+            thread.thread().unpark();
+            if thread.join().is_err() {
+                tracing::error!("the heartbeat thread of the watchdog panicked");
+            }
+        }
+    }
+}
+
+fn cut(primary: &Primary, places: &VolumePaths, minor: u32, why: &str) {
+    primary.fence(why.to_string());
+    if let Err(e) = loop_device::abort(&places.fuse(), minor) {
+        tracing::warn!(error = %e, "can't abort the FUSE connection");
+    }
+}
+
+/// Sends heartbeats to the watchdog while the owner's loop makes progress.
+fn beat(mut dog: Watchdog, primary: &Primary, ended: &AtomicBool) {
+    let mut last = None;
+    while !ended.load(Ordering::Acquire) {
+        let beats = primary.view().beats;
+        if last != Some(beats) {
+            last = Some(beats);
+            if let Err(e) = dog.beat() {
+                tracing::warn!(error = %e, "the watchdog has ended unexpectedly");
+                return;
+            }
+        }
+        std::thread::park_timeout(BEAT);
+    }
+}

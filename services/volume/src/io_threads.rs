@@ -1,0 +1,368 @@
+//! Carries out the protocol's operations on the local image. Stores go to the page cache at once. Everything that waits
+//! for the disk runs on threads of its own and is answered with an event.
+
+use super::image::Image;
+use super::image::direct_read::is_full_disk;
+use super::scrub_progress;
+use bytes::Bytes;
+use parking_lot::Mutex;
+use std::io;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
+use std::thread::JoinHandle;
+use thermidor_model::scrub::ScrubRecord;
+use thermidor_replication::{LocalEffect, LocalEvent};
+
+/// Longest queue of a thread; the protocol has only a few jobs outstanding.
+const JOBS_MAX: usize = 256;
+
+/// After so many bytes without a flush the disk begins to write them, while more arrive.
+const WRITE_OUT_BYTES: u64 = 8 << 20;
+
+/// A job for one of the threads.
+type Job = Box<dyn FnOnce(&Image) + Send>;
+
+#[derive(Debug)]
+pub struct Disk {
+    image: Arc<Image>,
+    /// In this order: `fdatasync`; marks and headers; hashing; the search for bit rot.
+    queues: Vec<SyncSender<Job>>,
+    threads: Vec<JoinHandle<()>>,
+    /// The message of the first error, for the header.
+    words: Arc<Mutex<String>>,
+    /// Whether a write failed because the disk was full.
+    full: Arc<AtomicBool>,
+    headers: Headers,
+    /// Bytes stored since the disk last began to write.
+    unwritten: Arc<AtomicU64>,
+    /// The file with the progress of the search for bit rot.
+    progress: PathBuf,
+}
+
+/// Two threads write headers; an older one must not overwrite a newer one.
+#[derive(Debug, Default)]
+struct Headers {
+    given: AtomicU64,
+    written: Arc<Mutex<u64>>,
+}
+
+impl Headers {
+    /// Returns a function that writes the current header, unless a newer one was written meanwhile.
+    fn writer(&self) -> impl FnOnce(&Image, &mut dyn FnMut() -> io::Result<()>) -> io::Result<()> + use<> {
+        let (stamp, written) = (self.given.fetch_add(1, Ordering::Relaxed) + 1, self.written.clone());
+        move |image, write| {
+            let mut newest = written.lock();
+            if stamp > *newest {
+                *newest = stamp;
+                write()
+            } else {
+                // The newer header must be as durable as this one would have been.
+                image.sync()
+            }
+        }
+    }
+}
+
+const SYNCS: usize = 0;
+const MARKS: usize = 1;
+const HASHES: usize = 2;
+const SCRUBS: usize = 3;
+
+/// The message for a full disk. `Header::clear_full_disk_failure` relies on how it begins.
+pub(super) const FULL: &str = "the disk is full: free some space, and this replica resumes automatically";
+
+/// The message for an error of the disk.
+pub(super) fn error_text(error: &io::Error) -> String {
+    format!("the disk failed: {error}")
+}
+
+/// The protocol's event for an error of the disk.
+pub(super) fn failed(error: &io::Error) -> LocalEvent {
+    LocalEvent::Failed { error: error_text(error) }
+}
+
+/// The event for a failed write or sync. If the disk is full, the image is as after a crash. Marks and headers may fail for
+/// that reason too, on file systems that write everything to a new place.
+fn failed_write(error: &io::Error) -> LocalEvent {
+    if is_full_disk(error) { LocalEvent::Full { error: FULL.into() } } else { failed(error) }
+}
+
+fn work(image: &Image, jobs: &Receiver<Job>) {
+    while let Ok(job) = jobs.recv() {
+        job(image);
+    }
+}
+
+impl Disk {
+    /// Starts the threads for an image; the progress of the search for bit rot is stored in `progress`.
+    pub fn start(image: Arc<Image>, progress: PathBuf) -> io::Result<Self> {
+        let mut disk = Self {
+            image: image.clone(),
+            queues: vec![],
+            threads: vec![],
+            words: Arc::default(),
+            full: Arc::default(),
+            headers: Headers::default(),
+            unwritten: Arc::default(),
+            progress,
+        };
+        for name in ["volume-sync", "volume-mark", "volume-hash", "volume-scrub"] {
+            let (queue, jobs) = sync_channel(JOBS_MAX);
+            let image = image.clone();
+            let thread = std::thread::Builder::new().name(name.into()).spawn(move || work(&image, &jobs))?;
+            disk.queues.push(queue);
+            disk.threads.push(thread);
+        }
+        // Lowest CPU priority; the disk priority follows from it.
+        disk.queue(SCRUBS, |_| {
+            if let Err(e) = rustix::process::setpriority_process(None, 19) {
+                tracing::debug!(error = %e, "can't lower the priority of the search for bit rot");
+            }
+        });
+        Ok(disk)
+    }
+
+    pub fn image(&self) -> &Arc<Image> {
+        &self.image
+    }
+
+    /// The message of the first error; empty: none.
+    pub fn error_text(&self) -> String {
+        self.words.lock().clone()
+    }
+
+    /// Sets the reason for giving up the image, unless an error already did.
+    pub fn set_failure(&self, why: &str) {
+        let mut words = self.words.lock();
+        if words.is_empty() {
+            *words = why.to_string();
+        }
+    }
+
+    /// Whether a write failed because the disk was full. The image is then as after a crash and must be opened again.
+    pub fn is_full(&self) -> bool {
+        self.full.load(Ordering::Acquire)
+    }
+
+    /// Carries out an effect. Returns the result if it is available at once; otherwise passes it to `answer` later.
+    pub fn execute(
+        &self,
+        effect: LocalEffect,
+        payload: &Bytes,
+        answer: impl FnOnce(LocalEvent) + Send + 'static,
+    ) -> Option<LocalEvent> {
+        let (words, full) = (self.words.clone(), self.full.clone());
+        let finish = move |done: io::Result<()>, event| match done {
+            Ok(()) => event,
+            Err(e) => {
+                let event = failed_write(&e);
+                if let LocalEvent::Failed { error } = &event {
+                    let mut words = words.lock();
+                    if words.is_empty() {
+                        words.clone_from(error);
+                    }
+                } else if words.lock().is_empty() {
+                    // After a failure, the write that records it is told of the same error.
+                    full.store(true, Ordering::Release);
+                }
+                event
+            }
+        };
+        let words = self.error_text();
+        match effect {
+            LocalEffect::Store { id, op } => {
+                let stored = self.image.store(&op, payload);
+                self.write_out_if_due(payload.len() as u64);
+                return Some(finish(stored, LocalEvent::Stored { id }));
+            }
+            LocalEffect::Sync { id, header } => {
+                let (writer, unwritten) = (self.headers.writer(), self.unwritten.clone());
+                self.queue(SYNCS, move |image| {
+                    unwritten.store(0, Ordering::Relaxed);
+                    let noted = writer(image, &mut || image.note(|h| h.image = header.clone()));
+                    answer(finish(noted.and_then(|()| image.sync()), LocalEvent::Synced { id }));
+                });
+            }
+            LocalEffect::Mark { mark, unmark, note, forget } => self.queue(MARKS, move |image| {
+                let done = image.set_dirty(&note, &forget).and_then(|()| image.mark(&mark, &unmark));
+                answer(finish(done, LocalEvent::Marked));
+            }),
+            LocalEffect::SaveHeader { header, note } => {
+                let writer = self.headers.writer();
+                self.queue(MARKS, move |image| {
+                    let mut save = || {
+                        if header.torn {
+                            image.invalidate_checksums()?;
+                        }
+                        image.save(&header, &words)
+                    };
+                    let done = image.set_dirty(&note, &[]).and_then(|()| writer(image, &mut save));
+                    answer(finish(done, LocalEvent::HeaderSaved));
+                });
+            }
+            LocalEffect::Scrub { id, extent } => self.queue(SCRUBS, move |image| {
+                answer(LocalEvent::Scrubbed { id, found: image.scrub_extent(extent) });
+            }),
+            LocalEffect::StoreChecksum { extent, hash } => self.queue(MARKS, move |image| {
+                // Without a checksum, the search for bit rot only has less evidence.
+                if let Err(e) = image.store_checksum(extent, &hash) {
+                    tracing::warn!(extent, error = %e, "can't store the checksum of an extent");
+                }
+            }),
+            LocalEffect::Note(record) => {
+                let progress = self.progress.clone();
+                self.queue(SCRUBS, move |_| scrub_progress::save(&progress, &record));
+            }
+        }
+        None
+    }
+
+    /// Otherwise the time of a long stream and that of its flush would add up.
+    fn write_out_if_due(&self, stored_bytes: u64) {
+        let before = self.unwritten.fetch_add(stored_bytes, Ordering::Relaxed);
+        if before < WRITE_OUT_BYTES && before + stored_bytes >= WRITE_OUT_BYTES {
+            let unwritten = self.unwritten.clone();
+            self.queue(SYNCS, move |image| {
+                unwritten.store(0, Ordering::Relaxed);
+                image.begin_to_write_out();
+            });
+        }
+    }
+
+    /// Hashes whole extents of the image.
+    pub fn hash(
+        &self,
+        extents: Vec<u64>,
+        answer: impl FnOnce(io::Result<Vec<(u64, [u8; 32])>>) + Send + 'static,
+    ) {
+        self.queue(HASHES, move |image| {
+            let hashes = extents.into_iter().map(|extent| image.hash(extent).map(|hash| (extent, hash)));
+            answer(hashes.collect());
+        });
+    }
+
+    /// Finds the extents of the image that differ from a replica's, by their hashes.
+    pub fn compare(&self, theirs: Vec<(u64, [u8; 32])>, answer: impl FnOnce(Vec<u64>) + Send + 'static) {
+        self.queue(HASHES, move |image| {
+            let differing = theirs.iter().filter(|(extent, hash)| image.differs(*extent, hash));
+            answer(differing.map(|(extent, _)| *extent).collect());
+        });
+    }
+
+    /// Reads an extent from the disk, past the page cache.
+    pub fn read_extent(&self, extent: u64, answer: impl FnOnce(io::Result<Vec<u8>>) + Send + 'static) {
+        self.queue(SCRUBS, move |image| answer(image.extent_from_disk(extent)));
+    }
+
+    /// The progress of the search for bit rot, whichever primary made it.
+    pub fn progress(&self) -> ScrubRecord {
+        scrub_progress::load(&self.progress)
+    }
+
+    fn queue(&self, queue: usize, job: impl FnOnce(&Image) + Send + 'static) {
+        // The threads live as long as `self`, so this fails only if one of them panicked.
+        if self.queues[queue].send(Box::new(job)).is_err() {
+            tracing::error!("a disk thread of the volume ended unexpectedly");
+        }
+    }
+}
+
+impl Drop for Disk {
+    fn drop(&mut self) {
+        self.queues.clear();
+        for thread in self.threads.drain(..) {
+            if thread.join().is_err() {
+                tracing::error!("a disk thread of the volume panicked");
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::sync::mpsc::channel;
+    use thermidor_model::scrub::{ChecksumState, ExtentScan};
+    use thermidor_model::{ReplicaId, VolumeName};
+    use thermidor_replication::{ImageHeader, Op, OpKind};
+
+    #[test]
+    fn stores_are_acknowledged_before_the_disk_operations_finish() {
+        let dir = tempfile::tempdir().unwrap();
+        let name = VolumeName::new("mail").unwrap();
+        let image = Image::create(&dir.path().join("image"), &name, ReplicaId(1), 1 << 20).unwrap();
+        let disk = Disk::start(Arc::new(image), dir.path().join("scrub")).unwrap();
+        let (sender, receiver) = channel();
+        let op = Op { kind: OpKind::Write, offset: 0, len: 2 };
+        let store = |op| disk.execute(LocalEffect::Store { id: 7, op }, &Bytes::from_static(b"ab"), |_| {});
+        assert_eq!(store(op), Some(LocalEvent::Stored { id: 7 }));
+        let header = ImageHeader { promised: 4, ..ImageHeader::new(name, ReplicaId(1), 1 << 20) };
+        for effect in [
+            LocalEffect::Sync { id: 8, header: header.clone() },
+            LocalEffect::Mark { mark: vec![0], unmark: vec![], note: vec![0], forget: vec![] },
+            LocalEffect::SaveHeader { header, note: vec![] },
+        ] {
+            let sender = sender.clone();
+            let later = disk.execute(effect, &Bytes::new(), move |event| sender.send(event).unwrap());
+            assert_eq!(later, None);
+        }
+        drop(sender);
+        let answers: Vec<_> = receiver.iter().take(3).collect();
+        for answer in [LocalEvent::Synced { id: 8 }, LocalEvent::Marked, LocalEvent::HeaderSaved] {
+            assert!(answers.contains(&answer), "{answer:?} in {answers:?}");
+        }
+        assert_eq!(disk.image().state().header.promised, 4);
+        let outside = store(Op { offset: 1 << 20, ..op });
+        assert!(matches!(outside, Some(LocalEvent::Failed { .. })));
+        assert!(disk.error_text().contains("outside of the device"));
+        let (sender, receiver) = channel();
+        disk.hash(vec![0], move |hashes| sender.send(hashes.unwrap()).unwrap());
+        let mut bytes = vec![0; 1 << 20];
+        bytes[..2].copy_from_slice(b"ab");
+        assert_eq!(receiver.recv().unwrap(), vec![(0, *blake3::hash(&bytes).as_bytes())]);
+        let (sender, receiver) = channel();
+        let look = LocalEffect::Scrub { id: 9, extent: 0 };
+        disk.execute(look, &Bytes::new(), move |event| sender.send(event).unwrap());
+        let hash = Some(*blake3::hash(&bytes).as_bytes());
+        let found = ExtentScan { hash, checksum: ChecksumState::Absent };
+        assert_eq!(receiver.recv().unwrap(), LocalEvent::Scrubbed { id: 9, found });
+        let record = ScrubRecord { pass: 3, ..ScrubRecord::default() };
+        disk.execute(LocalEffect::Note(record.clone()), &Bytes::new(), |_| {});
+        let (sender, receiver) = channel();
+        disk.read_extent(0, move |read| sender.send(read.unwrap()).unwrap());
+        assert_eq!(receiver.recv().unwrap(), bytes);
+        assert_eq!(disk.progress(), record);
+    }
+
+    #[test]
+    fn an_older_header_does_not_undo_a_newer_one() {
+        let dir = tempfile::tempdir().unwrap();
+        let name = VolumeName::new("mail").unwrap();
+        let image = Image::create(&dir.path().join("image"), &name, ReplicaId(1), 1 << 20).unwrap();
+        let headers = Headers::default();
+        let (older, newer) = (headers.writer(), headers.writer());
+        let promise = |epoch| image.update(|h| h.image.promised = epoch);
+        newer(&image, &mut || promise(5)).unwrap();
+        older(&image, &mut || promise(4)).unwrap();
+        assert_eq!(image.state().header.promised, 5);
+        headers.writer()(&image, &mut || promise(6)).unwrap();
+        assert_eq!(image.state().header.promised, 6);
+    }
+
+    #[test]
+    fn a_disk_is_full_and_not_failed_whether_a_write_or_a_sync_notices() {
+        use crate::image::direct_read::sync_error;
+        let full = LocalEvent::Full { error: FULL.into() };
+        let no_space = || std::fs::write("/dev/full", "x").unwrap_err();
+        assert_eq!(failed_write(&no_space()), full);
+        assert_eq!(failed_write(&sync_error(no_space())), full);
+        assert_ne!(
+            sync_error(no_space()).kind(),
+            io::ErrorKind::StorageFull,
+            "a snapshot would repeat the change"
+        );
+        assert!(matches!(failed_write(&sync_error(rustix::io::Errno::IO.into())), LocalEvent::Failed { .. }));
+    }
+}

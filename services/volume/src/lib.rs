@@ -1,0 +1,52 @@
+//! Replicated volumes, with one process per replica. The primary exports the device, the secondaries follow it. The
+//! process is independent of the daemon, so services keep running when the daemon crashes or is upgraded.
+//!
+//! [`process::run`] is the process, [`control::VolumeControl`] its client in the daemon.
+//! [`thermidor_replication`] decides what is replicated, when a flush is answered and which replicas are in
+//! sync. This module contains the disk, the sessions, the kernel's device and the mounts.
+//!
+//! Unsafe code is allowed here in one place: the call that starts writing an image back.
+
+#![deny(unsafe_code)]
+
+mod attachment;
+pub mod control;
+pub mod device;
+pub mod file_system;
+pub mod folder_cover;
+mod framing;
+pub mod fuse_export;
+pub mod host_path;
+pub mod image;
+pub mod image_check;
+pub mod io_threads;
+mod last_copy;
+mod log_limit;
+pub mod loop_device;
+mod owner_lock;
+pub mod primary;
+pub mod process;
+mod replica_connections;
+mod replica_session;
+pub mod resize;
+mod role;
+pub mod scrub;
+mod scrub_progress;
+pub mod secondary;
+pub mod snapshot;
+mod status;
+mod trim;
+pub mod watchdog;
+mod watched;
+
+use futures::future::BoxFuture;
+use std::sync::Arc;
+use thermidor_model::{Command, Outcome};
+
+/// The outcome of a proposal is unknown: it may have been applied, or may still be.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[error("the outcome is unknown")]
+pub struct Unknown;
+
+/// Proposes a command to Raft and returns its outcome.
+pub type Propose = Arc<dyn Fn(Command) -> BoxFuture<'static, Result<Outcome, Unknown>> + Send + Sync>;

@@ -1,0 +1,455 @@
+//! Turns the exported file into a mounted file system (loop device, ext4, mount) and undoes that in the one order that
+//! leaves nothing behind.
+
+use rustix::fs::{FlockOperation, flock};
+use rustix::io::Errno;
+use rustix::mount::{MountFlags, mount};
+use std::ffi::OsStr;
+use std::fs::File;
+use std::io;
+use std::os::fd::AsRawFd;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+use std::time::{Duration, Instant};
+use thermidor_host::mountinfo;
+use thermidor_model::SnapshotName;
+
+/// How long to wait until a loop device is released, or a mount is no longer busy.
+pub(super) const RELEASE_MAX: Duration = Duration::from_secs(5);
+/// The same when a device is removed by force: if it is held, it disappears with its last user.
+const RELEASE_BY_FORCE_MAX: Duration = Duration::from_millis(300);
+const POLL: Duration = Duration::from_millis(5);
+/// Locked while a free loop device is taken.
+const LOOP_CONTROL: &str = "/dev/loop-control";
+/// How long to wait for that lock, and how often to try it: whoever has it may hang on a failed volume.
+const TURN_MAX: Duration = Duration::from_millis(500);
+const TURN_EVERY: Duration = Duration::from_millis(1);
+const MIB: u64 = 1 << 20;
+/// After an error ext4 stops writing.
+const MOUNT_DATA: &std::ffi::CStr = c"errors=remount-ro,data_err=abort";
+const BLOCK: &str = "/sys/block";
+/// Where the kernel lists FUSE connections and offers to abort them.
+const CONNECTIONS: &str = "/sys/fs/fuse/connections";
+
+/// Why a step between exported file and mount failed.
+#[derive(Debug, thiserror::Error)]
+pub enum DeviceError {
+    #[error("{step} failed for {path}")]
+    Step { step: &'static str, path: PathBuf, source: io::Error },
+    #[error("{tool} failed: {words}")]
+    Tool { tool: &'static str, words: String },
+    #[error(
+        "{0} is still in use after unmounting: another mount namespace (a container?) holds a copy of the mount"
+    )]
+    Held(PathBuf),
+}
+
+impl DeviceError {
+    /// Whether the only problem is that a program uses the volume.
+    pub fn is_in_use(&self) -> bool {
+        match self {
+            Self::Step { source, .. } => source.raw_os_error() == Some(libc::EBUSY),
+            Self::Held(_) => true,
+            Self::Tool { .. } => false,
+        }
+    }
+}
+
+pub(super) fn step<'a>(step: &'static str, path: &'a Path) -> impl Fn(io::Error) -> DeviceError + 'a {
+    move |source| DeviceError::Step { step, path: path.into(), source }
+}
+
+/// The paths of one volume on this radiator.
+#[derive(Debug, Clone)]
+pub struct VolumePaths {
+    /// The folder that contains everything of the volume.
+    pub dir: PathBuf,
+}
+
+impl VolumePaths {
+    /// The progress of the search for bit rot.
+    pub fn progress(&self) -> PathBuf {
+        self.dir.join("scrub")
+    }
+
+    pub fn image(&self) -> PathBuf {
+        self.dir.join("image")
+    }
+
+    /// The mountpoint of the export, which contains one file.
+    pub fn fuse(&self) -> PathBuf {
+        self.dir.join("fuse")
+    }
+
+    pub fn exported(&self) -> PathBuf {
+        self.fuse().join(super::fuse_export::FILE)
+    }
+
+    /// The mountpoint of the volume's file system on the primary.
+    pub fn mount(&self) -> PathBuf {
+        self.dir.join("mnt")
+    }
+
+    /// Creates the folders and removes what an earlier process left: mounts, loop devices, a dead FUSE connection.
+    pub fn clean(&self) -> Result<(), DeviceError> {
+        let (fuse, mnt) = (self.fuse(), self.mount());
+        std::fs::create_dir_all(&self.dir).map_err(step("creating the folder", &self.dir))?;
+        // Before anything is mounted below, because this would hide it.
+        mountinfo::make_shared(&self.dir).map_err(step("sharing mounts", &self.dir))?;
+        mount_fusectl();
+        self.remove_leftovers()?;
+        for point in [&mnt, &fuse] {
+            match std::fs::create_dir(point) {
+                Err(e) if e.kind() == io::ErrorKind::AlreadyExists => {}
+                other => other.map_err(step("creating the folder", point))?,
+            }
+        }
+        let held = mountinfo::set_immutable(&mnt, true).map_err(step("protecting the mountpoint", &mnt))?;
+        if !held {
+            tracing::warn!(path = %mnt.display(), "this file system can't make the mountpoint immutable: files written there while the volume is not mounted would be hidden later");
+        }
+        Ok(())
+    }
+
+    /// The paths of a snapshot, laid out like the volume's own.
+    pub fn snapshot(&self, name: &SnapshotName) -> Self {
+        Self { dir: super::snapshot::folder(&self.dir).join(name.as_str()) }
+    }
+
+    fn remove_leftovers(&self) -> Result<(), DeviceError> {
+        let snapshots = super::snapshot::folder(&self.dir);
+        match std::fs::read_dir(&snapshots) {
+            Err(e) if matches!(e.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory) => {}
+            other => {
+                for entry in other.map_err(step("listing snapshots", &snapshots))? {
+                    let dir = entry.map_err(step("listing snapshots", &snapshots))?.path();
+                    Self { dir }.remove_leftovers_here()?;
+                }
+            }
+        }
+        self.remove_leftovers_here()
+    }
+
+    fn remove_leftovers_here(&self) -> Result<(), DeviceError> {
+        let (fuse, mnt) = (self.fuse(), self.mount());
+        // Aborts first: programs that hang in this mount are released, and unmounting cannot hang.
+        if let Some(left) = mountinfo::mount_at(&fuse).map_err(step("reading mounts", &fuse))?
+            && left.kind.starts_with("fuse")
+        {
+            abort(&fuse, left.minor).map_err(step("aborting the old connection", &fuse))?;
+            if let Ok(Some(root)) = self.mounted_root() {
+                thaw(&root);
+            }
+        }
+        mountinfo::unmount_all(&mnt, true).map_err(step("unmounting", &mnt))?;
+        // While the export is mounted, because its path identifies them.
+        for old in loops_of(&self.exported()).map_err(step("listing loop devices", &fuse))? {
+            detach_loop(&old)?;
+        }
+        mountinfo::unmount_all(&fuse, true).map_err(step("unmounting the export", &fuse))
+    }
+
+    /// Removes every mount of this volume when its process ends.
+    pub fn unmount_everything(&self) -> Result<(), DeviceError> {
+        self.remove_leftovers()?;
+        // The folder was bound onto itself if mounts were not shared.
+        mountinfo::unmount_all(&self.dir, true).map_err(step("unmounting", &self.dir))
+    }
+
+    /// Does the same, and removes the mountpoint's protection so that the folder can be deleted.
+    pub fn unprotect(&self) -> Result<(), DeviceError> {
+        self.unmount_everything()?;
+        let mnt = self.mount();
+        if mnt.exists() {
+            mountinfo::set_immutable(&mnt, false).map_err(step("freeing the mountpoint", &mnt))?;
+        }
+        Ok(())
+    }
+
+    /// Creates a loop device on the exported file, a file system if `format` is set, and the mount. The device
+    /// disappears with the mount: once its disk has vanished, no path identifies it any more.
+    pub fn attach(&self, size_bytes: u64, format: bool) -> Result<PathBuf, DeviceError> {
+        let device = self.make_loop()?;
+        if format {
+            make_file_system(&device, size_bytes)?;
+        }
+        self.mount_device(&device, MountFlags::empty())?;
+        detach_loop(&device)?;
+        Ok(device)
+    }
+
+    /// Does the same read-only. The journal is first replayed into the device.
+    pub fn attach_read_only(&self) -> Result<PathBuf, DeviceError> {
+        let device = self.make_loop()?;
+        self.mount_device(&device, MountFlags::RDONLY | MountFlags::NOEXEC)?;
+        detach_loop(&device)?;
+        Ok(device)
+    }
+
+    fn make_loop(&self) -> Result<PathBuf, DeviceError> {
+        let exported = self.exported();
+        let arguments =
+            [OsStr::new("--find"), OsStr::new("--show"), OsStr::new("--direct-io=on"), exported.as_os_str()];
+        // Two that run at once find the same free device, and the one that loses it sleeps for 200 ms.
+        let _turn = take_turn(Path::new(LOOP_CONTROL), TURN_MAX)
+            .inspect_err(|e| tracing::debug!(error = %e, "taking a loop device out of turn"));
+        tool("losetup", arguments).map(PathBuf::from)
+    }
+
+    fn mount_device(&self, device: &Path, more: MountFlags) -> Result<(), DeviceError> {
+        let mnt = self.mount();
+        let flags = more | MountFlags::NOATIME | MountFlags::NODEV | MountFlags::NOSUID;
+        mount(device, &mnt, "ext4", flags, MOUNT_DATA).map_err(|e| step("mounting", &mnt)(io::Error::from(e)))
+    }
+
+    /// Unmounts and releases the loop device, and waits until it is gone. This needs the export, so remove that
+    /// afterwards.
+    pub fn detach(&self) -> Result<(), DeviceError> {
+        self.detach_within(RELEASE_MAX)
+    }
+
+    /// Does the same with another limit for programs that use the volume.
+    pub fn detach_within(&self, within: Duration) -> Result<(), DeviceError> {
+        let mnt = self.mount();
+        let deadline = Instant::now() + within;
+        while let Err(e) = mountinfo::unmount_all(&mnt, false) {
+            if e.raw_os_error() != Some(libc::EBUSY) || Instant::now() > deadline {
+                return Err(step("unmounting", &mnt)(e));
+            }
+            std::thread::sleep(POLL);
+        }
+        self.release_loops(within)
+    }
+
+    /// For a volume that stays in use: writes everything back to the device and makes writers wait until [`thaw`]. If
+    /// only a copy of the mount is left in another namespace, the same file system is mounted here again for that.
+    /// `None`: the last user has just left.
+    pub fn freeze(&self) -> Result<Option<File>, DeviceError> {
+        let (mnt, exported) = (self.mount(), self.exported());
+        if mountinfo::mount_at(&mnt).map_err(step("reading mounts", &mnt))?.is_none() {
+            let left = loops_of(&exported).map_err(step("listing loop devices", &exported))?;
+            let Some(device) = left.first() else { return Ok(None) };
+            self.mount_device(device, MountFlags::empty())?;
+        }
+        let root = self.mounted_root().map_err(step("opening the volume", &mnt))?;
+        if let Some(root) = &root {
+            fsfreeze("--freeze", root)?;
+        }
+        Ok(root)
+    }
+
+    /// The root of the volume's file system. `None`: nothing is mounted, so this is the machine's own file system,
+    /// which must never be frozen.
+    pub(super) fn mounted_root(&self) -> io::Result<Option<File>> {
+        let root = File::open(self.mount())?;
+        let is_mounted = root.metadata()?.dev() != std::fs::metadata(&self.dir)?.dev();
+        Ok(is_mounted.then_some(root))
+    }
+
+    /// Detaches a failed device without waiting for anything that needs it.
+    pub fn detach_by_force(&self) -> Result<(), DeviceError> {
+        let mnt = self.mount();
+        mountinfo::unmount_all(&mnt, true).map_err(step("unmounting", &mnt))?;
+        self.release_loops(RELEASE_BY_FORCE_MAX)
+    }
+
+    fn release_loops(&self, within: Duration) -> Result<(), DeviceError> {
+        let exported = self.exported();
+        let deadline = Instant::now() + within;
+        loop {
+            let left = loops_of(&exported).map_err(step("listing loop devices", &exported))?;
+            let Some(device) = left.first() else { return Ok(()) };
+            for device in &left {
+                detach_loop(device)?;
+            }
+            if Instant::now() > deadline {
+                return Err(DeviceError::Held(device.clone()));
+            }
+            std::thread::sleep(POLL);
+        }
+    }
+}
+
+/// Locks a file until the result is dropped.
+fn take_turn(path: &Path, within: Duration) -> io::Result<File> {
+    let (file, deadline) = (File::open(path)?, Instant::now() + within);
+    loop {
+        match flock(&file, FlockOperation::NonBlockingLockExclusive) {
+            Ok(()) => return Ok(file),
+            Err(Errno::WOULDBLOCK) if Instant::now() < deadline => std::thread::sleep(TURN_EVERY),
+            Err(e) => return Err(e.into()),
+        }
+    }
+}
+
+/// Releases the writers that wait since [`VolumePaths::freeze`]. Only for a device that was cut off, so that they get
+/// errors. A file system that stays frozen would outlive its last user, and the writers would wait forever.
+pub fn thaw(root: &File) {
+    if let Err(e) = fsfreeze("--unfreeze", root) {
+        tracing::debug!(error = %e, "the file system was not frozen");
+    }
+}
+
+/// Uses an open folder, because the path may lead elsewhere by now.
+fn fsfreeze(what: &str, root: &File) -> Result<(), DeviceError> {
+    let path = format!("/proc/{}/fd/{}", std::process::id(), root.as_raw_fd());
+    tool("fsfreeze", [OsStr::new(what), OsStr::new(&path)]).map(drop)
+}
+
+fn make_file_system(device: &Path, size_bytes: u64) -> Result<(), DeviceError> {
+    // Replaying the journal dominates the failover time, so it is kept small.
+    let journal_mib = match size_bytes / MIB {
+        0..256 => 4,
+        256..2048 => 16,
+        2048..16384 => 32,
+        _ => 64,
+    };
+    let journal = format!("size={journal_mib}");
+    let options = "lazy_itable_init=1,lazy_journal_init=1";
+    let fixed = ["-q", "-F", "-m", "0", "-i", "16384", "-e", "remount-ro", "-E", options, "-J", &journal];
+    tool("mkfs.ext4", fixed.iter().map(OsStr::new).chain([device.as_os_str()])).map(|_| ())
+}
+
+/// The search path for system tools.
+pub(super) fn tool_path() -> String {
+    match std::env::var("PATH") {
+        Ok(path) => format!("{path}:/usr/sbin:/sbin"),
+        Err(_) => "/usr/sbin:/sbin:/usr/bin:/bin".to_string(),
+    }
+}
+
+/// Runs a system tool and returns its output.
+pub(super) fn tool<'a>(
+    name: &'static str,
+    arguments: impl IntoIterator<Item = &'a OsStr>,
+) -> Result<String, DeviceError> {
+    let done = Command::new(name)
+        .args(arguments)
+        .env("PATH", tool_path())
+        .env("LC_ALL", "C")
+        .stdin(Stdio::null())
+        .output()
+        .map_err(step("starting", Path::new(name)))?;
+    if done.status.success() {
+        return Ok(String::from_utf8_lossy(&done.stdout).trim().to_string());
+    }
+    Err(DeviceError::Tool { tool: name, words: String::from_utf8_lossy(&done.stderr).trim().to_string() })
+}
+
+/// The loop devices on a file, recognised by the path they were given.
+pub fn loops_of(file: &Path) -> io::Result<Vec<PathBuf>> {
+    let mut found = vec![];
+    for entry in std::fs::read_dir(BLOCK)? {
+        let entry = entry?;
+        if !entry.file_name().as_encoded_bytes().starts_with(b"loop") {
+            continue;
+        }
+        let Ok(backing) = std::fs::read_to_string(entry.path().join("loop/backing_file")) else { continue };
+        let backing = backing.trim_end_matches('\n');
+        if Path::new(backing.strip_suffix(" (deleted)").unwrap_or(backing)) == file {
+            found.push(Path::new("/dev").join(entry.file_name()));
+        }
+    }
+    found.sort();
+    Ok(found)
+}
+
+/// Releases a loop device, at once or when its last user leaves; one that is gone is not an error.
+fn detach_loop(device: &Path) -> Result<(), DeviceError> {
+    // One that was released before may disappear at any moment, and its number may then be another volume's.
+    let flag = Path::new(BLOCK).join(device.file_name().unwrap_or_default()).join("loop/autoclear");
+    match std::fs::read_to_string(&flag) {
+        Ok(is_released) if is_released.trim() == "1" => return Ok(()),
+        Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(()),
+        _ => {}
+    }
+    match tool("losetup", [OsStr::new("-d"), device.as_os_str()]) {
+        Err(DeviceError::Tool { words, .. }) if words.contains("No such device") => Ok(()),
+        other => other.map(|_| ()),
+    }
+}
+
+/// Mounts the kernel's control file system for FUSE connections, if it is not mounted.
+fn mount_fusectl() {
+    let dir = Path::new(CONNECTIONS);
+    if matches!(mountinfo::mount_at(dir), Ok(None))
+        && let Err(e) = mount("fusectl", dir, "fusectl", MountFlags::empty(), None)
+    {
+        tracing::warn!(error = %e, "can't mount the kernel's FUSE control file system: a hung device can't be aborted");
+    }
+}
+
+/// The file that aborts a connection; `None`: the kernel's control file system is not mounted.
+pub fn abort_file(minor: u32) -> Option<PathBuf> {
+    let path = Path::new(CONNECTIONS).join(minor.to_string()).join("abort");
+    path.exists().then_some(path)
+}
+
+/// Aborts a FUSE connection: pending requests get errors.
+pub fn abort(point: &Path, minor: u32) -> io::Result<()> {
+    match abort_file(minor) {
+        Some(path) => std::fs::write(path, "1"),
+        // A forced unmount aborts it too, even if it fails because the mount is busy.
+        None => match rustix::mount::unmount(point, rustix::mount::UnmountFlags::FORCE) {
+            Ok(()) | Err(Errno::BUSY | Errno::INVAL) => Ok(()),
+            Err(e) => Err(e.into()),
+        },
+    }
+}
+
+/// Whether a device begins with an ext4 superblock; `start` is its first 2 KiB.
+pub fn is_formatted(start: &[u8]) -> bool {
+    start.get(1024 + 56..1024 + 58) == Some(&[0x53, 0xef])
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_file_without_a_loop_device_has_none() {
+        assert_eq!(loops_of(Path::new("/nonexistent/device")).unwrap(), Vec::<PathBuf>::new());
+    }
+
+    #[test]
+    fn one_has_the_turn_at_a_time_and_nobody_waits_for_it_forever() {
+        let control = tempfile::NamedTempFile::new().unwrap();
+        let first = take_turn(control.path(), Duration::ZERO).unwrap();
+        let refused = take_turn(control.path(), 3 * TURN_EVERY).unwrap_err();
+        assert_eq!(refused.kind(), io::ErrorKind::WouldBlock);
+        std::thread::scope(|scope| {
+            let second = scope.spawn(|| take_turn(control.path(), Duration::from_secs(60)));
+            drop(first);
+            second.join().unwrap().unwrap();
+        });
+    }
+
+    #[test]
+    fn a_file_system_is_recognized_by_its_magic_number() {
+        let mut start = vec![0; 2048];
+        assert!(!is_formatted(&start));
+        start[1080] = 0x53;
+        start[1081] = 0xef;
+        assert!(is_formatted(&start));
+        assert!(!is_formatted(&[]));
+    }
+
+    #[test]
+    fn a_volume_has_a_file_for_each_16_kib() {
+        use std::os::unix::fs::FileExt;
+        let image = tempfile::NamedTempFile::new().unwrap();
+        image.as_file().set_len(64 * MIB).unwrap();
+        make_file_system(image.path(), 64 * MIB).unwrap();
+        // The superblock begins with the number of inodes.
+        let mut inodes = [0; 4];
+        image.as_file().read_exact_at(&mut inodes, 1024).unwrap();
+        assert!(u32::from_le_bytes(inodes) >= 4_000, "{inodes:?}");
+    }
+
+    #[test]
+    fn the_output_of_a_failed_tool_is_in_the_error() {
+        let no = tool("losetup", [OsStr::new("--find"), OsStr::new("/nonexistent/file")]).unwrap_err();
+        assert!(no.to_string().contains("/nonexistent/file"), "{no}");
+    }
+}

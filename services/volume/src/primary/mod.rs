@@ -1,0 +1,393 @@
+//! The primary as the FUSE export and the process see it. Requests go in, and whichever thread learns their outcome
+//! answers them. `PrimaryOwner` handles everything that arrives.
+
+pub(crate) mod owner;
+
+use super::Propose;
+use super::io_threads::Disk;
+use super::owner_lock::OwnerLock;
+use super::replica_session::Session;
+use super::watched::Changes;
+use crate::device::{Device, Done, Fault};
+use bytes::Bytes;
+use owner::PrimaryOwner;
+use parking_lot::{Condvar, Mutex};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::mpsc::{SyncSender, sync_channel};
+use std::thread::JoinHandle;
+use thermidor_fence::lease_page::LeasePage;
+use thermidor_fence::volume_locks::VolumeLock;
+use thermidor_host::clock::boottime_ns;
+use thermidor_model::scrub::{Pace, ScrubRecord};
+use thermidor_model::state::Volume;
+use thermidor_model::{NodeId, VolumeName};
+use thermidor_replication::{self as replication, CannotServe, DeviceOp, Op, OpKind, PrimaryEvent, Progress};
+
+/// Longest queue of messages for the owner; senders wait when it is full.
+const QUEUE_MAX: usize = 1024;
+/// Limit of the payloads of unanswered requests, bytes; the kernel's further requests wait.
+const UNANSWERED_MAX_BYTES: usize = 16 << 20;
+
+/// Everything that is passed to the owner.
+pub enum PrimaryInput {
+    Device {
+        op: DeviceOp,
+        /// The bytes of a write.
+        payload: Bytes,
+        done: Done,
+    },
+    /// A session to a replica was established.
+    Connected {
+        replica: NodeId,
+        /// Never used before.
+        session: u64,
+        writer: Session,
+    },
+    /// An extent's bytes, from a replica or from the local disk.
+    Fetched {
+        from: NodeId,
+        extent: u64,
+        /// `None`: unreadable.
+        payload: Option<Bytes>,
+    },
+    /// Another event for the state machine.
+    Event(PrimaryEvent),
+    /// Fail every request from now on.
+    Fence(String),
+    Stop,
+}
+
+/// The lease under which the device is served.
+#[derive(Debug, Clone)]
+pub struct HeldLease {
+    pub page: LeasePage,
+    /// The lease's name: the service.
+    pub service: String,
+    pub epoch: u64,
+}
+
+impl HeldLease {
+    /// When it ends, CLOCK_BOOTTIME ms; 0: it is not held.
+    pub fn until_ms(&self) -> u64 {
+        self.page
+            .held(&self.service, boottime_ns())
+            .filter(|held| held.epoch == self.epoch)
+            .map_or(0, |held| held.until_ns / 1_000_000)
+    }
+
+    /// Whether it is held now.
+    pub fn holds(&self) -> bool {
+        self.page.holds(&self.service, self.epoch)
+    }
+}
+
+/// The part of its state that others may read.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct PrimaryView {
+    /// The resync progress of each replica.
+    pub progress: BTreeMap<NodeId, Progress>,
+    /// The in-sync set as the state machine knows it.
+    pub in_sync: BTreeSet<NodeId>,
+    /// Why the device was cut off.
+    pub fenced: Option<String>,
+    /// Set when all writes are durable on every in-sync replica after a planned detach.
+    pub detached: bool,
+    /// Members that have not connected yet may have later writes than the local image.
+    pub in_doubt: bool,
+    /// Progress of the search for bit rot.
+    pub scrub: Option<ScrubRecord>,
+    /// Counts the owner's ticks; if it stops, the owner is stuck.
+    pub beats: u64,
+}
+
+impl PrimaryView {
+    /// Whether all replicas are connected and equal, so that nothing but pings depends on the time.
+    fn is_at_rest(&self) -> bool {
+        let follows = |replica: &Progress| replica.connected && replica.counted && replica.extents_left == 0;
+        !self.in_doubt
+            && self.progress.values().all(follows)
+            && !self.scrub.as_ref().is_some_and(|s| s.running)
+    }
+}
+
+pub struct Primary {
+    owner_lock: OwnerLock<PrimaryOwner>,
+    /// For callers that must not wait for the owner's lock.
+    queue: SyncSender<PrimaryInput>,
+    disk: Arc<Disk>,
+    right: HeldLease,
+    fenced: Arc<Fence>,
+    unanswered: Arc<InFlightBytes>,
+    view: Arc<Mutex<PrimaryView>>,
+    thread: Mutex<Option<JoinHandle<()>>>,
+}
+
+/// Whether every request fails from now on.
+pub(crate) struct Fence {
+    is_set: AtomicBool,
+    lock: VolumeLock,
+}
+
+impl Fence {
+    /// Returns whether it was set before.
+    fn set(&self) -> bool {
+        // First, so that the service's clients are cut off before it sees an error.
+        self.lock.release();
+        self.is_set.swap(true, Ordering::AcqRel)
+    }
+
+    fn is_set(&self) -> bool {
+        self.is_set.load(Ordering::Acquire)
+    }
+}
+
+/// Counts the bytes of unanswered requests.
+#[derive(Debug, Default)]
+struct InFlightBytes {
+    bytes: Mutex<usize>,
+    less: Condvar,
+}
+
+impl InFlightBytes {
+    /// Waits until there is room; a single request always fits.
+    fn take(self: &Arc<Self>, bytes: usize) -> BytePermit {
+        let mut held = self.bytes.lock();
+        while *held > 0 && *held + bytes > UNANSWERED_MAX_BYTES {
+            self.less.wait(&mut held);
+        }
+        *held += bytes;
+        BytePermit { of: self.clone(), bytes }
+    }
+}
+
+struct BytePermit {
+    of: Arc<InFlightBytes>,
+    bytes: usize,
+}
+
+impl Drop for BytePermit {
+    fn drop(&mut self) {
+        *self.of.bytes.lock() -= self.bytes;
+        self.of.less.notify_all();
+    }
+}
+
+/// What the primary needs to start.
+pub struct PrimarySettings {
+    pub node: NodeId,
+    pub volume: VolumeName,
+    /// The volume's record as the local Raft node has applied it.
+    pub record: Volume,
+    pub right: HeldLease,
+    pub lock: VolumeLock,
+    /// Proposes commands to Raft.
+    pub propose: Propose,
+    /// Limits of the replication protocol.
+    pub limits: replication::Limits,
+    /// Speed of the search for bit rot.
+    pub pace: Pace,
+    /// The runtime that waits for proposals.
+    pub runtime: tokio::runtime::Handle,
+    pub changes: Changes,
+}
+
+impl Primary {
+    /// Starts to serve as the primary of the record's epoch. An epoch can be served only once.
+    pub fn start(disk: Arc<Disk>, setting: PrimarySettings) -> Result<Result<Self, CannotServe>, io::Error> {
+        let (queue, arrivals) = sync_channel(QUEUE_MAX);
+        let state = disk.image().state();
+        let now = boottime_ns() / 1_000_000;
+        let PrimarySettings { node, volume, record, right, lock, propose, limits, pace, runtime, changes } =
+            setting;
+        let started =
+            replication::Primary::start(node, &volume, &record, state, right.until_ms(), limits, now);
+        let (machine, effects) = match started {
+            Ok(started) => started,
+            Err(cannot) => return Ok(Err(cannot)),
+        };
+        let fenced = Arc::new(Fence { is_set: AtomicBool::new(false), lock });
+        let view = Arc::<Mutex<PrimaryView>>::default();
+        let owner_lock = OwnerLock::new(|owner_lock| PrimaryOwner {
+            machine,
+            disk: disk.clone(),
+            owner_lock,
+            queue: queue.clone(),
+            right: right.clone(),
+            revoked: false,
+            stopping: None,
+            fenced: fenced.clone(),
+            view: view.clone(),
+            changes,
+            propose,
+            runtime,
+            pace,
+            node,
+            requests: 0,
+            unflushed: None,
+            waiting: HashMap::new(),
+            payloads: BTreeMap::new(),
+            sessions: BTreeMap::new(),
+            last_logged: BTreeMap::new(),
+        });
+        let begun = owner_lock.deliver(effects, PrimaryOwner::begin);
+        debug_assert!(begun.is_ok(), "the role has just begun");
+        let primary = Self {
+            owner_lock: owner_lock.clone(),
+            queue,
+            disk: disk.clone(),
+            right,
+            fenced,
+            unanswered: Arc::default(),
+            view,
+            thread: Mutex::new(None),
+        };
+        let thread = std::thread::Builder::new()
+            .name("volume-active".into())
+            .spawn(move || owner::run(&owner_lock, &arrivals, disk.progress()))?;
+        *primary.thread.lock() = Some(thread);
+        Ok(Ok(primary))
+    }
+
+    /// Size of the device, bytes. It is the image's size, which grows only after the state machine knows about it.
+    pub fn size_bytes(&self) -> u64 {
+        self.disk.image().size_bytes()
+    }
+
+    pub(super) fn owner_lock(&self) -> OwnerLock<PrimaryOwner> {
+        self.owner_lock.clone()
+    }
+
+    pub fn view(&self) -> PrimaryView {
+        self.view.lock().clone()
+    }
+
+    /// Whether it may answer requests now.
+    pub fn serves(&self) -> bool {
+        !self.fenced.is_set() && self.right.holds()
+    }
+
+    /// Reads from the local image, which contains every acknowledged write.
+    pub fn read(&self, into: &mut [u8], offset: u64) -> Result<(), Fault> {
+        if self.fenced.is_set() {
+            return Err(Fault::Failed);
+        }
+        // The owner decides later whether this error ends the service on this disk.
+        if self.disk.image().read_or_report(into, offset).is_err() {
+            return Err(Fault::Failed);
+        }
+        // Checked after the read, because the lease must still be held when the answer goes out.
+        if self.right.holds() {
+            return Ok(());
+        }
+        self.fence("the lease has ended".into());
+        Err(Fault::Failed)
+    }
+
+    pub fn write(&self, data: &[u8], offset: u64, done: Done) {
+        self.change(Op { kind: OpKind::Write, offset, len: data.len() as u64 }, data, done);
+    }
+
+    /// Zeroes a range and frees its space. A range that is already a hole is not replicated, so that trimming a large
+    /// empty volume costs nothing.
+    pub fn punch(&self, offset: u64, length: u64, done: Done) {
+        let (offset, length) = match self.disk.image().data_in(offset, length) {
+            Ok(None) if self.serves() => return done(Ok(())),
+            Ok(Some(from)) => (from, offset + length - from),
+            // Refused or failed below, like any other request.
+            Ok(None) | Err(_) => (offset, length),
+        };
+        self.change(Op { kind: OpKind::Discard, offset, len: length }, &[], done);
+    }
+
+    fn change(&self, op: Op, data: &[u8], done: Done) {
+        match op.offset.checked_add(op.len) {
+            Some(end) if end <= self.size_bytes() && op.len > 0 => {}
+            Some(end) if end <= self.size_bytes() => return done(Ok(())),
+            _ => return done(Err(Fault::Refused)),
+        }
+        let room = self.unanswered.take(data.len());
+        let done: Done = Box::new(move |outcome| {
+            drop(room);
+            done(outcome);
+        });
+        self.ask(DeviceOp::Change(op), Bytes::copy_from_slice(data), done);
+    }
+
+    /// Makes every acknowledged write durable on every member of the in-sync set.
+    pub fn flush(&self, done: Done) {
+        self.ask(DeviceOp::Flush, Bytes::new(), done);
+    }
+
+    fn ask(&self, op: DeviceOp, payload: Bytes, done: Done) {
+        if self.fenced.is_set() {
+            return done(Err(Fault::Failed));
+        }
+        if let Err(PrimaryInput::Device { done, .. }) =
+            self.owner_lock.deliver(PrimaryInput::Device { op, payload, done }, PrimaryOwner::handle_input)
+        {
+            done(Err(Fault::Failed));
+        }
+    }
+
+    /// Passes an event to the state machine.
+    pub fn enqueue(&self, event: PrimaryEvent) {
+        enqueue(&self.queue, PrimaryInput::Event(event));
+    }
+
+    /// Makes every request fail from now on.
+    pub fn fence(&self, why: String) {
+        if !self.fenced.set() {
+            enqueue(&self.queue, PrimaryInput::Fence(why));
+        }
+    }
+
+    /// Ends the role once the state machine is idle. Blocks for a few disk writes.
+    pub fn stop(&self) {
+        let thread = self.thread.lock().take();
+        if let Some(thread) = thread
+            && self.queue.send(PrimaryInput::Stop).is_ok()
+            && thread.join().is_err()
+        {
+            tracing::error!("the volume's main thread on the active radiator panicked");
+        }
+    }
+}
+
+impl Device for Primary {
+    fn size_bytes(&self) -> u64 {
+        self.size_bytes()
+    }
+
+    fn read(&self, into: &mut [u8], offset: u64) -> Result<(), Fault> {
+        self.read(into, offset)
+    }
+
+    fn write(&self, data: &[u8], offset: u64, done: Done) {
+        self.write(data, offset, done);
+    }
+
+    fn punch(&self, offset: u64, length: u64, done: Done) {
+        self.punch(offset, length, done);
+    }
+
+    fn flush(&self, done: Done) {
+        self.flush(done);
+    }
+}
+
+pub(super) fn deliver(owner_lock: &OwnerLock<PrimaryOwner>, arrived: PrimaryInput) {
+    // The role has ended, so it is not needed.
+    if owner_lock.deliver(arrived, PrimaryOwner::handle_input).is_err() {
+        tracing::debug!("ignored a message: this radiator is no longer active");
+    }
+}
+
+pub(super) fn enqueue(queue: &SyncSender<PrimaryInput>, arrived: PrimaryInput) {
+    // The role has ended, so it is not needed.
+    if queue.send(arrived).is_err() {
+        tracing::debug!("ignored a message: this radiator is no longer active");
+    }
+}

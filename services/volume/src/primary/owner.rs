@@ -1,0 +1,374 @@
+//! The owner of the primary's state machine. Device requests, frames, and answers of the disk and of Raft reach it one
+//! at a time; nothing else touches the state machine.
+
+use super::super::framing::Outgoing;
+use super::super::image::FailedRead;
+use super::super::io_threads::{Disk, error_text, failed};
+use super::super::owner_lock::OwnerLock;
+use super::super::replica_session::Session;
+use super::super::watched::Changes;
+use super::super::{Propose, Unknown};
+use super::{Fence, HeldLease, PrimaryInput, PrimaryView, deliver, enqueue};
+use crate::device::{Done, Fault};
+use bytes::Bytes;
+use parking_lot::Mutex;
+use std::collections::{BTreeMap, HashMap, VecDeque};
+use std::sync::Arc;
+use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender};
+use std::time::{Duration, Instant};
+use thermidor_host::clock::boottime_ns;
+use thermidor_host::slowness;
+use thermidor_model::scrub::{Pace, ScrubRecord};
+use thermidor_model::{Command, NodeId, Outcome};
+use thermidor_replication::{
+    self as replication, DeviceOp, Frame, LocalEffect, PrimaryEffect, PrimaryEvent, Progress, ProposalResult,
+};
+
+const TICK: Duration = Duration::from_millis(20);
+/// The tick while nothing is written and all replicas are equal.
+const TICK_AT_REST: Duration = Duration::from_millis(50);
+/// Longest time before a change is flushed even if no program asks for it, as on an idle volume: a secondary's snapshot
+/// waits for that flush.
+const UNFLUSHED_MAX: Duration = Duration::from_secs(2);
+/// After this time without an answer, the outcome of a proposal counts as unknown.
+const PROPOSE_MAX: Duration = Duration::from_secs(2);
+/// How long the state machine may take to become idle when its role ends.
+const REST_MAX: Duration = Duration::from_secs(10);
+
+/// The owner of the protocol's state machine.
+pub(crate) struct PrimaryOwner {
+    pub(crate) machine: replication::Primary,
+    pub(crate) disk: Arc<Disk>,
+    /// For answers that come later.
+    pub(crate) owner_lock: OwnerLock<PrimaryOwner>,
+    /// For messages that must not wait for the owner's lock.
+    pub(crate) queue: SyncSender<PrimaryInput>,
+    pub(crate) right: HeldLease,
+    pub(crate) revoked: bool,
+    /// Since when the role is ending.
+    pub(crate) stopping: Option<Instant>,
+    pub(crate) fenced: Arc<Fence>,
+    pub(crate) view: Arc<Mutex<PrimaryView>>,
+    pub(crate) changes: Changes,
+    pub(crate) propose: Propose,
+    pub(crate) runtime: tokio::runtime::Handle,
+    pub(crate) pace: Pace,
+    pub(crate) node: NodeId,
+    pub(crate) requests: u64,
+    /// Since when a change has waited for a flush.
+    pub(crate) unflushed: Option<Instant>,
+    /// Requests not answered yet.
+    pub(crate) waiting: HashMap<u64, (Bytes, Done)>,
+    /// Payloads by the operation's number, until the protocol no longer needs them.
+    pub(crate) payloads: BTreeMap<u64, Bytes>,
+    pub(crate) sessions: BTreeMap<(NodeId, u64), Session>,
+    /// Why the last session to each replica ended; logged once, not at every attempt.
+    pub(crate) last_logged: BTreeMap<NodeId, String>,
+}
+
+/// The primary's thread: ticks, and handles the queue, for as long as the role lasts.
+pub(crate) fn run(
+    owner_lock: &OwnerLock<PrimaryOwner>,
+    arrivals: &Receiver<PrimaryInput>,
+    record: ScrubRecord,
+) {
+    let begin = |owner: &mut PrimaryOwner, record| {
+        owner.begin_to_scrub(record);
+        owner.update_view();
+    };
+    if owner_lock.deliver(record, begin).is_err() {
+        return;
+    }
+    let (mut ticked, mut tick, mut requests) = (Instant::now(), TICK, 0);
+    loop {
+        let arrived = match arrivals.recv_timeout(slowness::stretched_less(tick)) {
+            Ok(arrived) => Some(arrived),
+            Err(RecvTimeoutError::Timeout) => None,
+            Err(RecvTimeoutError::Disconnected) => Some(PrimaryInput::Stop),
+        };
+        let ended = owner_lock.end_if(|owner| {
+            let is_quiet =
+                arrived.is_none() && std::mem::replace(&mut requests, owner.requests) == owner.requests;
+            match arrived {
+                Some(arrived) => owner.handle_input(arrived),
+                None => owner.update_lease(),
+            }
+            if ticked.elapsed() >= slowness::stretched_less(TICK) {
+                ticked = Instant::now();
+                owner.report_unreadable();
+                owner.handle([PrimaryEvent::Tick]);
+                owner.flush_old_writes();
+                owner.update_view();
+            }
+            let at_rest = is_quiet && owner.waiting.is_empty() && owner.view.lock().is_at_rest();
+            tick = if at_rest { TICK_AT_REST } else { TICK };
+            owner.is_over()
+        });
+        if let Some(owner) = ended {
+            return owner.end();
+        }
+    }
+}
+
+impl PrimaryOwner {
+    /// Carries out the state machine's first effects.
+    pub(crate) fn begin(&mut self, effects: Vec<PrimaryEffect>) {
+        // These errors belong to an earlier role.
+        drop(self.disk.image().take_failed_reads());
+        self.disk.image().allow_incomplete(self.machine.incomplete_extents());
+        let mut events = VecDeque::new();
+        for effect in effects {
+            self.execute(effect, &mut events);
+        }
+        self.handle(events);
+        self.update_view();
+    }
+
+    fn is_over(&self) -> bool {
+        match self.stopping {
+            Some(_) if self.machine.is_idle() => true,
+            Some(since) if since.elapsed() > REST_MAX => {
+                tracing::error!("the volume did not finish its writes in time: the disk hangs");
+                true
+            }
+            _ => false,
+        }
+    }
+
+    fn end(mut self) {
+        self.fenced.set();
+        for (_, (_, done)) in self.waiting.drain() {
+            done(Err(Fault::Failed));
+        }
+    }
+
+    fn update_lease(&mut self) {
+        self.handle([PrimaryEvent::Lease { until_ms: if self.revoked { 0 } else { self.right.until_ms() } }]);
+    }
+
+    pub(crate) fn handle_input(&mut self, arrived: PrimaryInput) {
+        self.update_lease();
+        match arrived {
+            PrimaryInput::Device { op, payload, done } => self.ask(op, payload, done),
+            PrimaryInput::Connected { replica, session, writer } if self.stopping.is_none() => {
+                self.sessions.insert((replica, session), writer);
+                self.handle([PrimaryEvent::Connected { replica, session }]);
+            }
+            PrimaryInput::Event(PrimaryEvent::Closed { replica, session }) => {
+                if self.sessions.remove(&(replica, session)).is_some() {
+                    self.handle([PrimaryEvent::Closed { replica, session }]);
+                }
+            }
+            PrimaryInput::Event(PrimaryEvent::Frame { replica, session, frame }) => {
+                if self.sessions.contains_key(&(replica, session)) {
+                    self.handle([PrimaryEvent::Frame { replica, session, frame }]);
+                }
+            }
+            PrimaryInput::Fetched { from, extent, payload } => self.fetched(from, extent, payload),
+            PrimaryInput::Event(event) => {
+                if matches!(event, PrimaryEvent::Compared { .. }) {
+                    // Before any of these extents is sent.
+                    self.report_unreadable();
+                }
+                self.handle([event]);
+            }
+            PrimaryInput::Fence(why) => self.revoke(&why),
+            PrimaryInput::Stop => {
+                for (replica, session) in std::mem::take(&mut self.sessions).into_keys() {
+                    self.handle([PrimaryEvent::Closed { replica, session }]);
+                }
+                self.stopping.get_or_insert_with(Instant::now);
+            }
+            PrimaryInput::Connected { .. } => {}
+        }
+    }
+
+    fn ask(&mut self, op: DeviceOp, payload: Bytes, done: Done) {
+        match op {
+            DeviceOp::Change(_) => self.unflushed = self.unflushed.or_else(|| Some(Instant::now())),
+            DeviceOp::Flush => self.unflushed = None,
+        }
+        let request = self.await_answer(payload, done);
+        self.handle([PrimaryEvent::Device { request, op }]);
+    }
+
+    /// Stores a request until it is answered, and returns its number.
+    pub(crate) fn await_answer(&mut self, payload: Bytes, done: Done) -> u64 {
+        self.requests += 1;
+        self.waiting.insert(self.requests, (payload, done));
+        self.requests
+    }
+
+    fn flush_old_writes(&mut self) {
+        if self.stopping.is_none() && self.unflushed.is_some_and(|since| since.elapsed() > UNFLUSHED_MAX) {
+            // The answer is not needed.
+            self.ask(DeviceOp::Flush, Bytes::new(), Box::new(drop));
+        }
+    }
+
+    /// Reports unreadable extents to the state machine, which decides which of them may be sent incompletely.
+    fn report_unreadable(&mut self) {
+        for FailedRead { extent, given, error } in self.disk.image().take_failed_reads() {
+            self.handle([match extent {
+                Some(extent) => PrimaryEvent::Unreadable { extent, given, error: error_text(&error) },
+                None => PrimaryEvent::Local(failed(&error)),
+            }]);
+        }
+        self.disk.image().allow_incomplete(self.machine.incomplete_extents());
+    }
+
+    /// Ends the lease for the state machine, which then fails every request.
+    fn revoke(&mut self, why: &str) {
+        if !self.revoked {
+            tracing::warn!(why, "the device is cut off: every access to it fails");
+            self.revoked = true;
+            self.fenced.set();
+            self.view.lock().fenced.get_or_insert_with(|| why.to_string());
+            self.changes.send_replace(());
+            self.handle([PrimaryEvent::Lease { until_ms: 0 }]);
+        }
+    }
+
+    pub(crate) fn handle(&mut self, events: impl IntoIterator<Item = PrimaryEvent>) {
+        let mut events: VecDeque<PrimaryEvent> = events.into_iter().collect();
+        while let Some(event) = events.pop_front() {
+            let effects = self.machine.handle(boottime_ns() / 1_000_000, event);
+            // Before any of them fails a request.
+            if effects.iter().any(|effect| matches!(effect, PrimaryEffect::Fenced { .. })) {
+                self.fenced.set();
+            }
+            for effect in effects {
+                self.execute(effect, &mut events);
+            }
+        }
+    }
+
+    fn execute(&mut self, effect: PrimaryEffect, events: &mut VecDeque<PrimaryEvent>) {
+        match effect {
+            PrimaryEffect::Local(local) => self.local(local, events),
+            PrimaryEffect::Number { request, seq } => {
+                if let Some((payload, _)) = self.waiting.get_mut(&request) {
+                    self.payloads.insert(seq, std::mem::take(payload));
+                }
+            }
+            PrimaryEffect::Forget { up_to } => self.payloads = self.payloads.split_off(&(up_to + 1)),
+            PrimaryEffect::Send { replica, session, frame } => self.send(replica, session, frame, events),
+            PrimaryEffect::Close { replica, session, why } => {
+                if self.last_logged.insert(replica, why.clone()).is_none_or(|last_logged| last_logged != why)
+                {
+                    tracing::info!(replica, session, why, "closed the session to a replica");
+                }
+                self.sessions.remove(&(replica, session));
+            }
+            PrimaryEffect::Compare { replica, session, hashes } => {
+                let owner_lock = self.owner_lock.clone();
+                self.disk.compare(hashes, move |differing| {
+                    deliver(
+                        &owner_lock,
+                        PrimaryInput::Event(PrimaryEvent::Compared { replica, session, differing }),
+                    );
+                });
+            }
+            PrimaryEffect::ReadExtent { extent } => self.read_extent(extent),
+            PrimaryEffect::Differs { extent, found } => tracing::warn!(extent, ?found, "the replicas differ"),
+            PrimaryEffect::Reply { request, ok } => self.reply(request, ok),
+            PrimaryEffect::Propose(command) => self.propose(command),
+            PrimaryEffect::Fenced { why } => {
+                self.revoke(&why);
+                self.sessions.clear();
+            }
+            PrimaryEffect::Detached => self.view.lock().detached = true,
+        }
+    }
+
+    fn local(&mut self, local: LocalEffect, events: &mut VecDeque<PrimaryEvent>) {
+        let payload = match &local {
+            LocalEffect::Store { id, .. } => self.payloads.get(id).cloned().unwrap_or_default(),
+            _ => Bytes::new(),
+        };
+        if matches!(&local, LocalEffect::Mark { mark, .. } if !mark.is_empty()) {
+            // The replicas need the same mark, and can write it meanwhile.
+            self.sessions.values().for_each(Session::hurry);
+        }
+        if let LocalEffect::SaveHeader { header, .. } = &local
+            && header.failed
+            && let Some(why) = &self.view.lock().fenced
+        {
+            self.disk.set_failure(why);
+        }
+        let owner_lock = self.owner_lock.clone();
+        let answer = move |event| deliver(&owner_lock, PrimaryInput::Event(PrimaryEvent::Local(event)));
+        events.extend(self.disk.execute(local, &payload, answer).map(PrimaryEvent::Local));
+    }
+
+    fn send(&mut self, replica: NodeId, session: u64, frame: Frame, events: &mut VecDeque<PrimaryEvent>) {
+        let payload = match &frame {
+            Frame::Op { seq, .. } => self.payloads.get(seq).cloned().unwrap_or_default(),
+            _ => Bytes::new(),
+        };
+        let key = (replica, session);
+        let sent = self.sessions.get(&key).is_some_and(|s| s.send(Outgoing { frame, payload }));
+        if !sent && self.sessions.remove(&key).is_some() {
+            events.push_back(PrimaryEvent::Closed { replica, session });
+        }
+    }
+
+    fn reply(&mut self, request: u64, ok: bool) {
+        let Some((_, done)) = self.waiting.remove(&request) else { return };
+        // Checked again, because this thread may have been frozen since the batch began.
+        if ok && !self.revoked && self.right.holds() {
+            return done(Ok(()));
+        }
+        done(Err(Fault::Failed));
+        if ok {
+            self.fenced.set();
+            try_enqueue(&self.queue, PrimaryInput::Fence("the lease has ended".into()));
+        }
+    }
+
+    fn propose(&self, command: Command) {
+        let (answer, queue) = ((self.propose)(command), self.queue.clone());
+        self.runtime.spawn(async move {
+            let answer = match tokio::time::timeout(PROPOSE_MAX, answer).await {
+                Ok(Ok(Outcome::Set(version))) => ProposalResult::Set(version),
+                Ok(Ok(Outcome::Refused(why))) => {
+                    tracing::info!(%why, "the home refused a change of the in-sync set");
+                    ProposalResult::Refused
+                }
+                Ok(Ok(_)) | Ok(Err(Unknown)) | Err(_) => ProposalResult::Unknown,
+            };
+            tokio::task::block_in_place(|| {
+                enqueue(&queue, PrimaryInput::Event(PrimaryEvent::Answered(answer)))
+            });
+        });
+    }
+
+    fn update_view(&self) {
+        let (image, progress) = (self.disk.image(), self.machine.progress());
+        let (in_sync, scrub) = (self.machine.in_sync(), self.machine.scrub_record());
+        let is_proved = self.machine.is_known_current() && !image.is_known_current();
+        if is_proved {
+            image.set_known_current();
+        }
+        let mut view = self.view.lock();
+        let standing = |(node, p): (&NodeId, &Progress)| (*node, p.connected, p.counted, p.extents_left > 0);
+        let is_same = view.progress.iter().map(standing).eq(progress.iter().map(standing))
+            && view.in_sync == *in_sync
+            && view.scrub.as_ref() == Some(scrub);
+        if is_proved || !is_same {
+            (view.in_sync, view.scrub) = (in_sync.clone(), Some(scrub.clone()));
+            self.changes.send_replace(());
+        }
+        view.in_doubt = self.machine.in_doubt();
+        view.progress = progress;
+        view.beats += 1;
+    }
+}
+
+/// For the owner itself, which must not wait for its own queue. If that is full, the next request finds out that the
+/// lease has ended.
+fn try_enqueue(queue: &SyncSender<PrimaryInput>, arrived: PrimaryInput) {
+    if queue.try_send(arrived).is_err() {
+        tracing::debug!("the queue of the volume's main thread is full");
+    }
+}

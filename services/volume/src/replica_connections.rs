@@ -1,0 +1,342 @@
+//! Connections between a volume's processes: the primary connects, the secondaries accept. Both sides prove with a
+//! certificate of the home which member they are.
+
+use super::image::Image;
+use super::owner_lock::OwnerLock;
+use super::primary::{Primary, owner};
+use super::replica_session::{FrameHandler, Session, tune};
+use super::role::{Process, Role, RoleState};
+use super::{primary, replica_session, secondary};
+use bytes::Bytes;
+use std::collections::BTreeMap;
+use std::io;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::{Duration, Instant};
+use thermidor_fence::peer_tls::PeerTls;
+use thermidor_host::slowness;
+use thermidor_model::NodeId;
+use thermidor_network::PortHolder;
+use thermidor_replication::{EXTENT_BYTES, Frame, PrimaryEvent, SecondaryEvent};
+use tokio::net::{TcpListener, TcpStream};
+use tokio_rustls::{TlsAcceptor, TlsConnector, TlsStream};
+
+/// Time limit for connecting and the handshake together.
+const GREET_MAX: Duration = Duration::from_secs(2);
+/// Shortest and longest pause between attempts; it doubles each time.
+const BACK_OFF_MIN: Duration = Duration::from_millis(10);
+const BACK_OFF_MAX: Duration = Duration::from_millis(200);
+/// A shorter session counts as refused: such a replica will not be ready a moment later.
+const BRIEF: Duration = Duration::from_secs(1);
+/// Longest pause before a replica that keeps refusing is tried again.
+const REFUSED_MAX: Duration = Duration::from_secs(2);
+
+/// Pause before an occupied port is tried again.
+const LISTEN_AGAIN: Duration = Duration::from_millis(200);
+/// Sessions served at once; a primary needs one, and may reconnect.
+const SESSIONS_MAX: usize = 16;
+
+/// The next session number of this process; none is used twice.
+static SESSIONS: AtomicU64 = AtomicU64::new(1);
+
+fn next_session() -> u64 {
+    SESSIONS.fetch_add(1, Ordering::Relaxed)
+}
+
+fn wrong_peer() -> io::Error {
+    io::Error::new(io::ErrorKind::PermissionDenied, "the peer is not the expected member")
+}
+
+fn peer_node(link: &PeerTls, stream: &TlsStream<TcpStream>) -> Option<NodeId> {
+    stream.get_ref().1.peer_certificates()?.first().and_then(|certificate| (link.peer_of)(certificate))
+}
+
+/// The pause after an attempt. `wait` was the previous pause; `lasted` is how long the session lasted, if there was
+/// one.
+fn back_off(wait: Duration, lasted: Option<Duration>) -> Duration {
+    match lasted {
+        Some(lasted) if lasted >= BRIEF => BACK_OFF_MIN,
+        Some(_) => (wait * 2).min(REFUSED_MAX),
+        None => (wait * 2).min(slowness::stretched_less(BACK_OFF_MAX)),
+    }
+}
+
+/// Keeps a session to one replica open for as long as the role lasts.
+pub async fn dial(
+    link: PeerTls,
+    replica: NodeId,
+    address: SocketAddr,
+    image: Arc<Image>,
+    primary: Arc<Primary>,
+) {
+    let mut wait = Duration::ZERO;
+    loop {
+        let lasted = match connect(&link, replica, address).await {
+            Ok(stream) => {
+                let began = Instant::now();
+                let handler = PrimaryFrameHandler {
+                    replica,
+                    session: next_session(),
+                    owner_lock: primary.owner_lock(),
+                };
+                match run_session(stream, image.clone(), handler).await {
+                    Ok(()) => tracing::debug!(replica, "a session to a replica ended"),
+                    Err(e) if wait == REFUSED_MAX => {
+                        tracing::debug!(replica, error = %e, "the replica refused the session again")
+                    }
+                    Err(e) => tracing::info!(replica, error = %e, "a session to a replica ended"),
+                }
+                Some(began.elapsed())
+            }
+            Err(e) => {
+                tracing::debug!(replica, %address, error = %e, "can't reach a replica");
+                None
+            }
+        };
+        wait = back_off(wait, lasted).max(BACK_OFF_MIN);
+        tokio::time::sleep(wait).await;
+    }
+}
+
+async fn connect(link: &PeerTls, replica: NodeId, address: SocketAddr) -> io::Result<TlsStream<TcpStream>> {
+    let greeted = async {
+        let stream = TcpStream::connect(address).await?;
+        tune(&stream)?;
+        let name = link.server_name.clone();
+        let stream = TlsStream::from(TlsConnector::from(link.client.clone()).connect(name, stream).await?);
+        if peer_node(link, &stream) == Some(replica) { Ok(stream) } else { Err(wrong_peer()) }
+    };
+    tokio::time::timeout(slowness::stretched(GREET_MAX), greeted).await?
+}
+
+async fn run_session(
+    stream: TlsStream<TcpStream>,
+    image: Arc<Image>,
+    handler: impl FrameHandler,
+) -> io::Result<()> {
+    replica_session::start(stream, image, handler)?.ended().await
+}
+
+/// Passes a replica's frames to the primary.
+struct PrimaryFrameHandler {
+    replica: NodeId,
+    session: u64,
+    owner_lock: OwnerLock<owner::PrimaryOwner>,
+}
+
+impl PrimaryFrameHandler {
+    fn deliver(&self, arrived: primary::PrimaryInput) -> bool {
+        self.owner_lock.deliver(arrived, owner::PrimaryOwner::handle_input).is_ok()
+    }
+}
+
+impl FrameHandler for PrimaryFrameHandler {
+    fn replica(&self) -> Option<NodeId> {
+        Some(self.replica)
+    }
+
+    fn opened(&mut self, writer: Session) -> bool {
+        self.deliver(primary::PrimaryInput::Connected {
+            replica: self.replica,
+            session: self.session,
+            writer,
+        })
+    }
+
+    fn frame(&mut self, frame: Frame, payload: Bytes) -> bool {
+        let (replica, session) = (self.replica, self.session);
+        self.deliver(match frame {
+            Frame::Extent { extent, len, hole } => {
+                let zeros = || vec![0; len as usize].into();
+                primary::PrimaryInput::Fetched {
+                    from: replica,
+                    extent,
+                    payload: (len <= EXTENT_BYTES).then(|| if hole { zeros() } else { payload }),
+                }
+            }
+            frame => primary::PrimaryInput::Event(PrimaryEvent::Frame { replica, session, frame }),
+        })
+    }
+
+    fn closed(&mut self) {
+        // If the role has ended, it has no sessions.
+        let (replica, session) = (self.replica, self.session);
+        self.deliver(primary::PrimaryInput::Event(PrimaryEvent::Closed { replica, session }));
+    }
+}
+
+/// Passes the primary's frames to this secondary.
+struct SecondaryFrameHandler {
+    session: u64,
+    owner_lock: OwnerLock<secondary::SecondaryOwner>,
+}
+
+impl SecondaryFrameHandler {
+    fn deliver(&self, arrived: secondary::SecondaryInput) -> bool {
+        self.owner_lock.deliver(arrived, secondary::SecondaryOwner::handle_input).is_ok()
+    }
+}
+
+impl FrameHandler for SecondaryFrameHandler {
+    fn opened(&mut self, writer: Session) -> bool {
+        self.deliver(secondary::SecondaryInput::Accepted { session: self.session, writer })
+    }
+
+    fn frame(&mut self, frame: Frame, payload: Bytes) -> bool {
+        self.deliver(secondary::SecondaryInput::Frame { session: self.session, frame, payload })
+    }
+
+    fn closed(&mut self) {
+        // If the role has ended, it has no sessions.
+        self.deliver(secondary::SecondaryInput::Event(SecondaryEvent::Closed { session: self.session }));
+    }
+}
+
+/// Accepts a connection from a member that may be this volume's primary, and serves it until it ends.
+pub async fn accept(
+    link: PeerTls,
+    stream: TcpStream,
+    may: impl Fn(NodeId) -> bool,
+    image: Arc<Image>,
+    owner_lock: OwnerLock<secondary::SecondaryOwner>,
+) -> io::Result<()> {
+    tune(&stream)?;
+    let greeted = TlsAcceptor::from(link.server.clone()).accept(stream);
+    let stream = TlsStream::from(tokio::time::timeout(slowness::stretched(GREET_MAX), greeted).await??);
+    if !peer_node(&link, &stream).is_some_and(may) {
+        return Err(wrong_peer());
+    }
+    let shown = stream.get_ref().1.peer_certificates().map(|shown| shown.to_vec());
+    let life =
+        replica_session::start(stream, image, SecondaryFrameHandler { session: next_session(), owner_lock })?;
+    tokio::select! {
+        ended = life.ended() => ended,
+        () = link.wait_until_refused(shown.as_deref()) => Err(wrong_peer()),
+    }
+}
+
+impl Process {
+    /// Passes the record to the primary and connects to the replicas that it names.
+    pub(super) fn apply_record(self: &Arc<Self>) {
+        let mut state = self.state.lock();
+        let RoleState { configured: Some(configured), disk: Some((_, disk)), role, .. } = &mut *state else {
+            return;
+        };
+        let Role::Primary { primary, dialling, .. } = role else { return };
+        primary.enqueue(PrimaryEvent::Config(configured.record.clone()));
+        let wanted: BTreeMap<NodeId, SocketAddr> = configured
+            .record
+            .replicas
+            .keys()
+            .filter(|node| **node != self.options.node)
+            .filter_map(|node| {
+                let ip = configured.members.get(node)?;
+                Some((*node, SocketAddr::new(*ip, configured.record.port)))
+            })
+            .collect();
+        dialling.retain(|node, (address, task)| {
+            let keep = wanted.get(node) == Some(address);
+            if !keep {
+                task.abort();
+            }
+            keep
+        });
+        for (node, address) in wanted {
+            dialling.entry(node).or_insert_with(|| {
+                let (link, image) = (self.options.link.clone(), disk.image().clone());
+                let task = tokio::spawn(dial(link, node, address, image, primary.clone()));
+                (address, task.abort_handle())
+            });
+        }
+    }
+
+    pub(super) fn listen(self: &Arc<Self>, port: u16) {
+        let mut state = self.state.lock();
+        if state.listening.as_ref().is_some_and(|(known, _)| *known == port) {
+            return;
+        }
+        if let Some((_, task)) = state.listening.take() {
+            task.abort();
+        }
+        let task = tokio::spawn(self.clone().accept_all(SocketAddr::new(self.options.listen, port)));
+        state.listening = Some((port, task.abort_handle()));
+    }
+
+    pub(super) async fn accept_all(self: Arc<Self>, address: SocketAddr) {
+        let places = Arc::new(tokio::sync::Semaphore::new(SESSIONS_MAX));
+        let mut is_logged = false;
+        let listener = loop {
+            match TcpListener::bind(address).await {
+                Ok(listener) => break listener,
+                Err(e) if !std::mem::replace(&mut is_logged, true) => {
+                    let holder = PortHolder::find(address.port()).map(|holder| holder.to_string());
+                    tracing::warn!(%address, error = %e, holder, "can't listen for the active radiator: trying again");
+                    let (port, why) = (address.port(), holder.unwrap_or_else(|| e.to_string()));
+                    self.state.lock().blocked_port =
+                        Some(format!("port {port}, over which it is replicated, is not open: {why}"));
+                }
+                Err(_) => {}
+            }
+            tokio::time::sleep(LISTEN_AGAIN).await;
+        };
+        self.state.lock().blocked_port = None;
+        loop {
+            let Ok(place) = places.clone().acquire_owned().await else { return };
+            let stream = match listener.accept().await {
+                Ok((stream, _)) => stream,
+                Err(e) => {
+                    tracing::warn!(error = %e, "can't accept a connection");
+                    tokio::time::sleep(LISTEN_AGAIN).await;
+                    continue;
+                }
+            };
+            let (owner_lock, image) = {
+                let state = self.state.lock();
+                let RoleState { disk: Some((_, disk)), role: Role::Secondary(secondary), .. } = &*state
+                else {
+                    continue;
+                };
+                if disk.is_full() {
+                    continue;
+                }
+                (secondary.owner_lock(), disk.image().clone())
+            };
+            let (this, link) = (self.clone(), self.options.link.clone());
+            tokio::spawn(async move {
+                let may = |node| this.is_member(node);
+                if let Err(e) = accept(link, stream, may, image, owner_lock).await {
+                    tracing::info!(error = %e, "a session of the active radiator ended");
+                }
+                drop(place);
+            });
+        }
+    }
+
+    pub(super) fn is_member(&self, node: NodeId) -> bool {
+        node != self.options.node
+            && self.state.lock().configured.as_ref().is_some_and(|c| c.record.replicas.contains_key(&node))
+    }
+
+    pub(super) fn stop_listening(&self) {
+        if let Some((_, task)) = self.state.lock().listening.take() {
+            task.abort();
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn pauses_grow_for_a_replica_that_refuses_and_not_after_a_long_session() {
+        let ms = Duration::from_millis;
+        let refused = |waits: usize| (0..waits).fold(BACK_OFF_MIN, |wait, _| back_off(wait, Some(ms(3))));
+        assert_eq!((refused(1), refused(4), refused(30)), (ms(20), ms(160), REFUSED_MAX));
+        let absent = (0..30).fold(BACK_OFF_MIN, |wait, _| back_off(wait, None));
+        assert_eq!(absent, BACK_OFF_MAX);
+        assert_eq!(back_off(REFUSED_MAX, None), BACK_OFF_MAX, "it may be restarting");
+        assert_eq!(back_off(REFUSED_MAX, Some(BRIEF)), BACK_OFF_MIN);
+    }
+}

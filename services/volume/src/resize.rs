@@ -1,0 +1,243 @@
+//! Grows a volume while it is in use: first the image, then the exported file, the loop device and the file system.
+//! Each step can be repeated safely, so the next attachment finishes what was interrupted.
+
+use super::fuse_export;
+use super::io_threads::Disk;
+use super::loop_device::{DeviceError, VolumePaths, loops_of, step, tool};
+use super::primary::Primary;
+use super::role::{Process, Role};
+use super::watched::next_change;
+use crate::device::Fault;
+use fuser::Notifier;
+use std::ffi::OsStr;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+use thermidor_host::error_chain::chain;
+use thermidor_host::threads::blocking;
+use thermidor_replication::PrimaryEvent;
+
+/// Pause before a failed attempt is repeated.
+const AGAIN: Duration = Duration::from_secs(5);
+/// How long enlarging the image may take.
+const LENGTHEN_MAX: Duration = Duration::from_secs(30);
+const POLL: Duration = Duration::from_millis(5);
+/// A smaller difference between file system and device is ignored: ext4 leaves out a last group that is too small.
+const REST_BYTES: u64 = 1 << 20;
+const SECTOR_BYTES: u64 = 512;
+/// Position and length of ext4's superblock, bytes.
+const SUPERBLOCK: (u64, usize) = (1024, 1024);
+
+/// Why an image cannot grow.
+#[derive(Debug, thiserror::Error)]
+pub enum ImageResizeError {
+    #[error(
+        "the volume grows by {} MiB and this disk has {} MiB left: free some space, and it continues automatically",
+        .more_bytes >> 20,
+        .free_bytes >> 20
+    )]
+    NoRoom {
+        /// What the volume needs in addition, bytes.
+        more_bytes: u64,
+        /// Free space, bytes.
+        free_bytes: u64,
+    },
+    /// Its activity log and dirty-extent map would not fit.
+    #[error("a volume of {0} bytes is too large")]
+    TooLarge(u64),
+    #[error("can't enlarge the image")]
+    Io(#[from] io::Error),
+}
+
+/// Why an attached device has not grown.
+#[derive(Debug, thiserror::Error)]
+enum Unfinished {
+    #[error(transparent)]
+    Image(#[from] ImageResizeError),
+    #[error("can't notify the kernel that the device has grown")]
+    Told(#[source] io::Error),
+    #[error(transparent)]
+    Device(#[from] DeviceError),
+    #[error("enlarging the image took longer than {LENGTHEN_MAX:?}")]
+    Slow,
+    #[error("the device no longer accepts requests")]
+    Failed(#[from] Fault),
+    #[error(
+        "the device has grown but its file system has not: resize2fs needs CAP_SYS_RESOURCE, which root lacks on this radiator"
+    )]
+    Withheld,
+}
+
+impl Unfinished {
+    fn of_the_file_system(error: DeviceError) -> Self {
+        match error {
+            DeviceError::Tool { words, .. } if words.contains("Permission denied") => Self::Withheld,
+            other => other.into(),
+        }
+    }
+}
+
+/// The parts of an attached device that are needed to grow it.
+pub struct Grower {
+    pub(super) primary: Arc<Primary>,
+    pub(super) places: VolumePaths,
+    pub(super) notifier: Notifier,
+}
+
+impl Grower {
+    /// Grows image, device and file system to `wanted_bytes`. Blocks.
+    fn grow(&self, disk: &Disk, wanted_bytes: u64) -> Result<(), Unfinished> {
+        self.lengthen_image(disk, wanted_bytes)?;
+        let size_bytes = disk.image().size_bytes();
+        self.lengthen_loops(size_bytes)?;
+        let mut superblock = [0; SUPERBLOCK.1];
+        self.primary.read(&mut superblock, SUPERBLOCK.0)?;
+        if file_system_bytes(&superblock) + REST_BYTES <= size_bytes {
+            for device in self.loops()? {
+                tool("resize2fs", [device.as_os_str()]).map_err(Unfinished::of_the_file_system)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Grows the image through the state machine, so that the secondaries follow.
+    fn lengthen_image(&self, disk: &Disk, wanted_bytes: u64) -> Result<(), Unfinished> {
+        let image = disk.image();
+        if image.size_bytes() >= wanted_bytes {
+            return Ok(());
+        }
+        image.check_growth(wanted_bytes)?;
+        self.primary.enqueue(PrimaryEvent::Grow { size_bytes: wanted_bytes });
+        let since = Instant::now();
+        while image.size_bytes() < wanted_bytes {
+            if !self.primary.serves() {
+                return Err(Fault::Failed.into());
+            }
+            if since.elapsed() > LENGTHEN_MAX {
+                return Err(Unfinished::Slow);
+            }
+            std::thread::sleep(POLL);
+        }
+        Ok(())
+    }
+
+    fn loops(&self) -> Result<Vec<PathBuf>, DeviceError> {
+        let exported = self.places.exported();
+        loops_of(&exported).map_err(step("listing loop devices", &exported))
+    }
+
+    fn lengthen_loops(&self, size_bytes: u64) -> Result<(), Unfinished> {
+        let exported = self.places.exported();
+        let whole_bytes = size_bytes - size_bytes % SECTOR_BYTES;
+        let short = |device: &PathBuf| {
+            capacity(device).map(|bytes| bytes < whole_bytes).map_err(step("reading the size", device))
+        };
+        for device in self.loops()? {
+            if !short(&device)? {
+                continue;
+            }
+            fuse_export::resized(&self.notifier).map_err(Unfinished::Told)?;
+            // The loop device takes the size that the kernel has read last.
+            let seen = std::fs::metadata(&exported).map_err(step("looking at the export", &exported))?.len();
+            tool("losetup", [OsStr::new("-c"), device.as_os_str()])?;
+            if seen < size_bytes || short(&device)? {
+                let source = io::Error::other(format!("it has {seen} of {size_bytes} bytes"));
+                return Err(step("lengthening", &device)(source).into());
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Size of a loop device, bytes.
+fn capacity(device: &Path) -> io::Result<u64> {
+    let name = device.file_name().unwrap_or_default();
+    let sectors = std::fs::read_to_string(Path::new("/sys/class/block").join(name).join("size"))?;
+    let sectors: u64 = sectors.trim().parse().map_err(io::Error::other)?;
+    Ok(sectors * SECTOR_BYTES)
+}
+
+/// Size of an ext4 file system, from its superblock, bytes.
+fn file_system_bytes(superblock: &[u8; SUPERBLOCK.1]) -> u64 {
+    let word = |at: usize| u32::from_le_bytes([0, 1, 2, 3].map(|i| superblock[at + i]));
+    let wide = word(0x60) & 0x80 != 0;
+    let high = if wide { u64::from(word(0x150)) } else { 0 };
+    // A block has between 1 KiB and 64 KiB.
+    (high << 32 | u64::from(word(0x4))) << (10 + word(0x18).min(6))
+}
+
+struct Growing {
+    epoch: u64,
+    wanted_bytes: u64,
+    disk: Arc<Disk>,
+    grower: Grower,
+}
+
+impl Process {
+    /// Grows an image to the size of the volume if there is room; otherwise its size stays.
+    pub(super) async fn lengthen(&self, disk: &Arc<Disk>, size_bytes: u64) {
+        let image = disk.image().clone();
+        if let Err(e) = blocking(move || image.grow(size_bytes)).await {
+            tracing::warn!(error = %chain(&e), "can't enlarge the image: it keeps its size");
+        }
+    }
+
+    fn growing(&self, done: Option<(u64, u64)>) -> Option<Growing> {
+        let state = self.state.lock();
+        let wanted_bytes = state.configured.as_ref()?.record.size_bytes;
+        let (_, disk) = state.disk.as_ref()?;
+        let Role::Primary { epoch, attached: Some(attached), .. } = &state.role else { return None };
+        if done == Some((*epoch, wanted_bytes)) {
+            return None;
+        }
+        Some(Growing { epoch: *epoch, wanted_bytes, disk: disk.clone(), grower: attached.grower()? })
+    }
+
+    /// Grows an attached device to the volume's size, once per attachment and size. Nothing is attached or detached
+    /// meanwhile.
+    pub(super) async fn grow_when_needed(self: Arc<Self>) {
+        let (mut done, mut changes) = (None, self.changes.subscribe());
+        loop {
+            while self.growing(done).is_none() {
+                next_change(&mut changes).await;
+            }
+            let step = self.steps.lock().await;
+            let Some(Growing { epoch, wanted_bytes, disk, grower }) = self.growing(done) else { continue };
+            let grown = blocking(move || grower.grow(&disk, wanted_bytes)).await;
+            drop(step);
+            let words = grown.as_ref().err().map(|e| chain(e));
+            let known = std::mem::replace(&mut *self.not_grown.lock(), words.clone());
+            let Some(words) = words else {
+                done = Some((epoch, wanted_bytes));
+                continue;
+            };
+            if known.as_ref() != Some(&words) {
+                tracing::warn!(error = words, "can't grow the volume: trying again");
+            }
+            tokio::time::sleep(AGAIN).await;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_file_systems_size_is_read_from_its_superblock() {
+        let mut superblock = [0; SUPERBLOCK.1];
+        superblock[0x4..0x8].copy_from_slice(&65536_u32.to_le_bytes());
+        superblock[0x18] = 2;
+        superblock[0x150] = 1;
+        assert_eq!(file_system_bytes(&superblock), 256 << 20);
+        superblock[0x60] = 0x80;
+        assert_eq!(file_system_bytes(&superblock), (16 << 40) + (256 << 20));
+    }
+
+    #[test]
+    fn the_error_for_a_lack_of_space_has_both_sizes() {
+        let none = ImageResizeError::NoRoom { more_bytes: 5 << 30, free_bytes: 3 << 20 };
+        assert!(none.to_string().contains("grows by 5120 MiB and this disk has 3 MiB left"), "{none}");
+    }
+}

@@ -1,0 +1,489 @@
+//! The roles of a volume process (idle, secondary, primary, ending) and the transitions between them, one at a time.
+
+use super::attachment::{AttachedDevice, Attachment};
+use super::control::{Configuration, Refused};
+use super::image::direct_read::finish_writes;
+use super::image::open::open_image;
+use super::io_threads::{Disk, FULL};
+use super::last_copy::LastCheck;
+use super::loop_device::VolumePaths;
+use super::primary::{HeldLease, Primary, PrimarySettings};
+use super::process::VolumeOptions;
+use super::secondary::SecondaryHandle;
+use super::snapshot::mount::MountedSnapshot;
+use super::trim::Trimming;
+use super::watched::{Changes, Watched, next_change};
+use parking_lot::Mutex;
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+use thermidor_fence::lease_page::LeasePage;
+use thermidor_fence::volume_locks::VolumeLock;
+use thermidor_host::error_chain::chain;
+use thermidor_host::slowness;
+use thermidor_host::threads::blocking;
+use thermidor_model::state::Volume;
+use thermidor_model::{NodeId, ReplicaId, SnapshotName};
+use thermidor_replication::{CannotServe, Limits};
+use tokio::sync::Notify;
+use tokio::task::AbortHandle;
+
+/// How often to check whether the other members have connected.
+const CONNECTED_POLL: Duration = Duration::from_millis(5);
+/// How often a full disk is checked for space.
+const ROOM_LOOK: Duration = Duration::from_secs(1);
+
+/// The current role.
+#[derive(Default)]
+pub(super) enum Role {
+    /// No role, and why.
+    #[default]
+    Unconfigured,
+    Idle(String),
+    /// The device of this epoch is being removed.
+    Ending(u64),
+    Secondary(SecondaryHandle),
+    Primary {
+        primary: Arc<Primary>,
+        epoch: u64,
+        attached: Option<AttachedDevice>,
+        dialling: BTreeMap<NodeId, (SocketAddr, AbortHandle)>,
+    },
+}
+
+/// State whose lock is held only briefly.
+#[derive(Default)]
+pub(super) struct RoleState {
+    pub(super) configured: Option<Configuration>,
+    pub(super) disk: Option<(ReplicaId, Arc<Disk>)>,
+    pub(super) role: Role,
+    pub(super) listening: Option<(u16, AbortHandle)>,
+    /// Why the port can't be opened.
+    pub(super) blocked_port: Option<String>,
+    pub(super) fenced: Option<String>,
+}
+
+impl RoleState {
+    /// Whether this radiator has the only in-sync replica.
+    pub(super) fn is_last(&self, node: NodeId) -> bool {
+        self.configured.as_ref().is_some_and(|c| c.record.in_sync.iter().eq([&node]))
+    }
+}
+
+/// Cuts a device off: every request fails from then on, with this reason.
+type CutOffHandle = Box<dyn Fn(&str) + Send + Sync>;
+
+pub(super) struct Process {
+    pub(super) options: VolumeOptions,
+    pub(super) places: VolumePaths,
+    pub(super) changes: Changes,
+    pub(super) state: Watched<RoleState>,
+    /// Held while the role changes.
+    pub(super) steps: tokio::sync::Mutex<()>,
+    /// Cuts the attached device off, even while the role is changing.
+    pub(super) cut_off_handle: Mutex<Option<CutOffHandle>>,
+    pub(super) quit: Notify,
+    /// The mounted snapshots; locked while a command about any snapshot runs.
+    pub(super) snapshots: tokio::sync::Mutex<BTreeMap<SnapshotName, MountedSnapshot>>,
+    /// Their mountpoints; locked only briefly.
+    pub(super) mounted: Mutex<BTreeMap<SnapshotName, PathBuf>>,
+    /// Why the attached device could not grow to the volume's size.
+    pub(super) not_grown: Watched<Option<String>>,
+    pub(super) trimming: Trimming,
+    pub(super) last_check: Mutex<Option<LastCheck>>,
+}
+
+impl Process {
+    pub(super) fn new(options: VolumeOptions, places: VolumePaths) -> Self {
+        let changes = Changes::default();
+        Self {
+            options,
+            places,
+            state: Watched::new(&changes),
+            steps: tokio::sync::Mutex::new(()),
+            cut_off_handle: Mutex::new(None),
+            quit: Notify::new(),
+            snapshots: tokio::sync::Mutex::default(),
+            mounted: Mutex::default(),
+            not_grown: Watched::new(&changes),
+            trimming: Trimming::default(),
+            last_check: Mutex::default(),
+            changes,
+        }
+    }
+
+    pub(super) fn cut(&self, why: &str) {
+        if let Some(cut) = &*self.cut_off_handle.lock() {
+            cut(why);
+        }
+    }
+
+    /// Applies a new record to a replica that is already open, even while the role is changing. Returns `false` if more
+    /// has to be done.
+    pub(super) fn reconfigure(self: &Arc<Self>, new: &Configuration) -> bool {
+        {
+            let mut state = self.state.lock();
+            let open = state.disk.as_ref().map(|(id, _)| *id);
+            if open.is_none() || open != new.record.replicas.get(&self.options.node).copied() {
+                return false;
+            }
+            // The daemon's tasks send records beside one another.
+            let age = |record: &Volume| (record.epoch, record.set_version);
+            if state.configured.as_ref().is_some_and(|known| age(&new.record) < age(&known.record)) {
+                return true;
+            }
+            state.configured = Some(new.clone());
+        }
+        self.listen(new.record.port);
+        self.apply_record();
+        true
+    }
+
+    pub(super) async fn configure(self: &Arc<Self>, new: Configuration) -> Result<(), Refused> {
+        let Some(id) = new.record.replicas.get(&self.options.node).copied() else {
+            self.state.lock().configured = Some(new);
+            self.close_with_reason("the home has no replica of this volume on this radiator".into()).await;
+            return Ok(());
+        };
+        if self.reconfigure(&new) {
+            return Ok(());
+        }
+        let (create, port) = (new.create, new.record.port);
+        let held = {
+            let mut state = self.state.lock();
+            state.configured = Some(new);
+            state.disk.is_some()
+        };
+        if held {
+            self.close_with_reason("the home replaced the replica on this radiator".into()).await;
+        }
+        self.listen(port);
+        self.open(id, create).await?;
+        self.apply_record();
+        Ok(())
+    }
+
+    /// Opens the image, or creates it if allowed, and follows the primary.
+    pub(super) async fn open(self: &Arc<Self>, id: ReplicaId, create: bool) -> Result<(), Refused> {
+        let (name, path) = (self.options.name.clone(), self.places.image());
+        let (size, is_last) = {
+            let state = self.state.lock();
+            let size = state.configured.as_ref().map_or(0, |c| c.record.size_bytes);
+            (size, state.is_last(self.options.node))
+        };
+        let opened = blocking(move || open_image(&path, &name, id, size, create, is_last)).await;
+        let started = opened.map_err(|e| chain(&e)).and_then(|image| {
+            Disk::start(Arc::new(image), self.places.progress())
+                .map_err(|e| format!("can't start the disk threads: {e}"))
+        });
+        match started {
+            Ok(disk) => {
+                self.state.lock().disk = Some((id, Arc::new(disk)));
+                self.become_secondary()
+            }
+            Err(words) => {
+                self.state.lock().role = Role::Idle(words.clone());
+                Err(Refused::NoImage(words))
+            }
+        }
+    }
+
+    pub(super) fn become_secondary(&self) -> Result<(), Refused> {
+        let mut state = self.state.lock();
+        let Some((_, disk)) = &state.disk else { return Ok(()) };
+        if disk.is_full() {
+            state.role = Role::Idle(FULL.into());
+            return Ok(());
+        }
+        let header = disk.image().header();
+        // A disk that refused a write may also have refused the header that records the failure. And a flush may
+        // succeed after the kernel has dropped the data.
+        let given_up = match disk.error_text() {
+            words if !words.is_empty() => Some(words),
+            _ => header.image.failed.then_some(header.words),
+        };
+        state.role = if let Some(words) = given_up {
+            Role::Idle(format!("the image is marked as failed: {words}"))
+        } else {
+            match SecondaryHandle::start(disk.clone(), self.limits(), self.changes.clone()) {
+                Ok(secondary) => Role::Secondary(secondary),
+                Err(e) => Role::Idle(format!("can't start the replica's main thread: {e}")),
+            }
+        };
+        Ok(())
+    }
+
+    pub(super) fn limits(&self) -> Limits {
+        Limits { replica_timeout_ms: self.options.replica_timeout.as_millis() as u64, ..Limits::default() }
+    }
+
+    /// Ends the role and closes the image.
+    pub(super) async fn close_with_reason(self: &Arc<Self>, words: String) {
+        self.end_role(Some(&words)).await;
+        // Mounted snapshots use the image that is being closed.
+        let _no_snapshot = self.unmount_snapshots(|_| true).await;
+        let disk = {
+            let mut state = self.state.lock();
+            state.role = Role::Idle(words);
+            state.disk.take()
+        };
+        // Its threads end only after a disk that hangs has answered them.
+        blocking(move || drop(disk)).await;
+    }
+
+    /// Ends the role; an attached device is removed by force.
+    pub(super) async fn end_role(self: &Arc<Self>, why: Option<&str>) {
+        let role = {
+            let mut state = self.state.lock();
+            let next = match &state.role {
+                Role::Primary { epoch, .. } => Role::Ending(*epoch),
+                _ => Role::Unconfigured,
+            };
+            std::mem::replace(&mut state.role, next)
+        };
+        let why = why.unwrap_or("the volume process is ending").to_string();
+        *self.cut_off_handle.lock() = None;
+        self.trimming.stop();
+        match role {
+            Role::Secondary(secondary) => blocking(move || secondary.stop()).await,
+            Role::Primary { primary, attached, dialling, .. } => {
+                blocking(move || {
+                    if let Some(mut attached) = attached
+                        && let Err(e) = attached.force_remove(&why)
+                    {
+                        tracing::error!(error = %chain(&e), "can't remove the device completely");
+                    }
+                    primary.fence(why);
+                    primary.stop();
+                })
+                .await;
+                dialling.into_values().for_each(|(_, task)| task.abort());
+            }
+            Role::Idle(_) | Role::Ending(_) | Role::Unconfigured => {}
+        }
+    }
+
+    /// Reopens the image, as after a crash, if its full disk has free space again. The caller must hold `steps`.
+    async fn reopen_if_space(self: &Arc<Self>) -> Result<(), Refused> {
+        let id = {
+            let state = self.state.lock();
+            match (&state.disk, &state.role) {
+                (_, Role::Primary { .. } | Role::Ending(_)) => None,
+                (Some((id, disk)), _) if disk.is_full() && disk.image().has_room() => Some(*id),
+                _ => None,
+            }
+        };
+        let Some(id) = id else { return Ok(()) };
+        tracing::info!("the disk has free space again: reopening the image");
+        self.close_with_reason(FULL.into()).await;
+        let path = self.places.image();
+        blocking(move || finish_writes(&path)).await;
+        self.open(id, false).await
+    }
+
+    /// Reopens an image once its full disk has free space.
+    pub(super) async fn reopen_when_space(self: Arc<Self>) {
+        let mut changes = self.changes.subscribe();
+        loop {
+            while !self.state.lock().disk.as_ref().is_some_and(|(_, disk)| disk.is_full()) {
+                next_change(&mut changes).await;
+            }
+            tokio::time::sleep(ROOM_LOOK).await;
+            let _step = self.steps.lock().await;
+            if let Err(e) = self.reopen_if_space().await {
+                tracing::error!(error = %e, "can't reopen the image");
+            }
+        }
+    }
+
+    pub(super) async fn attach(self: &Arc<Self>, epoch: u64, service_epoch: u64) -> Result<PathBuf, Refused> {
+        self.reopen_if_space().await?;
+        let (record, disk) = {
+            let state = self.state.lock();
+            let Some(configured) = &state.configured else {
+                return Err(Refused::NotActive("it has not received its configuration yet".into()));
+            };
+            match &state.role {
+                Role::Primary { epoch: served, attached: Some(attached), .. }
+                    if *served == epoch && !attached.is_gone() =>
+                {
+                    return Ok(self.places.mount());
+                }
+                Role::Primary { epoch: served, .. } => {
+                    return Err(Refused::Failed(format!(
+                        "it is still attached in epoch {served}: detach it first"
+                    )));
+                }
+                Role::Idle(words) => return Err(Refused::NoImage(words.clone())),
+                Role::Secondary(_) | Role::Ending(_) | Role::Unconfigured => {}
+            }
+            let record = configured.record.clone();
+            if record.epoch != epoch || record.active != Some(self.options.node) {
+                let words = format!(
+                    "this radiator is not active in epoch {epoch}: the record has epoch {}",
+                    record.epoch
+                );
+                return Err(Refused::NotActive(words));
+            }
+            let Some((_, disk)) = &state.disk else {
+                return Err(Refused::NoImage("the image is missing".into()));
+            };
+            (record, disk.clone())
+        };
+        let right = self.held_lease(&record.service, service_epoch)?;
+        let run_dir = &self.options.run_dir;
+        let lock = VolumeLock::take(run_dir, &right.service, service_epoch, self.options.name.as_str())
+            .map_err(|e| Refused::Failed(format!("can't write in {}: {e}", run_dir.display())))?;
+        self.end_role(None).await;
+        self.lengthen(&disk, record.size_bytes).await;
+        let setting = PrimarySettings {
+            node: self.options.node,
+            volume: self.options.name.clone(),
+            record,
+            right,
+            lock,
+            propose: self.options.propose.clone(),
+            limits: self.limits(),
+            pace: self.options.pace,
+            runtime: tokio::runtime::Handle::current(),
+            changes: self.changes.clone(),
+        };
+        let attached = self.become_primary(disk, setting, epoch, service_epoch).await;
+        if attached.is_err() {
+            self.end_role(Some("can't attach the device")).await;
+            self.become_secondary()?;
+        }
+        attached
+    }
+
+    pub(super) fn held_lease(
+        &self,
+        service: &thermidor_model::ServiceName,
+        epoch: u64,
+    ) -> Result<HeldLease, Refused> {
+        let none = || Refused::NoLease { service: service.to_string(), epoch };
+        let page = LeasePage::open(&self.options.lease_page).map_err(|_| none())?;
+        let right = HeldLease { page, service: service.to_string(), epoch };
+        if right.holds() { Ok(right) } else { Err(none()) }
+    }
+
+    pub(super) async fn become_primary(
+        self: &Arc<Self>,
+        disk: Arc<Disk>,
+        setting: PrimarySettings,
+        epoch: u64,
+        service_epoch: u64,
+    ) -> Result<PathBuf, Refused> {
+        let service = setting.record.service.to_string();
+        let primary = Primary::start(disk.clone(), setting)
+            .map_err(|e| Refused::Failed(format!("can't start the volume's main thread: {e}")))?
+            .map_err(|cannot| match cannot {
+                CannotServe::EpochUsed { epoch, .. } => Refused::SpentEpoch { epoch },
+                other => Refused::NotActive(other.to_string()),
+            })?;
+        let primary = Arc::new(primary);
+        {
+            let mut state = self.state.lock();
+            state.fenced = None;
+            let dialling = BTreeMap::new();
+            state.role = Role::Primary { primary: primary.clone(), epoch, attached: None, dialling };
+        }
+        let fenced = primary.clone();
+        *self.cut_off_handle.lock() = Some(Box::new(move |why| fenced.fence(why.to_string())));
+        self.apply_record();
+        self.wait_for_in_sync_members(&primary).await?;
+        let attachment = Attachment {
+            volume: self.options.name.clone(),
+            places: self.places.clone(),
+            lease_page: self.options.lease_page.clone(),
+            service,
+            service_epoch,
+            watchdog: self.options.watchdog.clone(),
+            may_format: !disk.image().header().formatted,
+        };
+        let made = blocking(move || AttachedDevice::make(primary, &attachment)).await;
+        let attached = made.map_err(|e| Refused::Failed(chain(&e)))?;
+        *self.cut_off_handle.lock() = Some(Box::new(attached.cut_off_handle()));
+        if let Err(e) = blocking(move || disk.image().update(|h| h.formatted = true)).await {
+            tracing::error!(error = %e, "can't write the header of the image");
+        }
+        if let Role::Primary { attached: place, .. } = &mut self.state.lock().role {
+            *place = Some(attached);
+        }
+        Ok(self.places.mount())
+    }
+
+    /// Waits until the local image is known to have everything that the in-sync replicas have. If its disk was reset to
+    /// an older state while the whole home was off, it must not serve that state.
+    async fn wait_for_in_sync_members(&self, primary: &Primary) -> Result<(), Refused> {
+        let mut is_logged = false;
+        loop {
+            let view = primary.view();
+            if let Some(why) = view.fenced {
+                return Err(Refused::Failed(why));
+            }
+            if !view.in_doubt {
+                return Ok(());
+            }
+            if !std::mem::replace(&mut is_logged, true) {
+                tracing::info!("waiting for the other in-sync replicas: they may have later writes");
+            }
+            tokio::time::sleep(slowness::stretched_less(CONNECTED_POLL)).await;
+        }
+    }
+
+    pub(super) async fn detach(self: &Arc<Self>, force: bool) -> Result<(), Refused> {
+        let taken = match &mut self.state.lock().role {
+            Role::Primary { attached, .. } => attached.take(),
+            _ => return Ok(()),
+        };
+        self.trimming.stop();
+        let mut outcome = Ok(());
+        if let Some(mut attached) = taken {
+            let (back, done) = blocking(move || {
+                let done =
+                    if force { attached.force_remove("it was detached by force") } else { attached.detach() };
+                (attached, done)
+            })
+            .await;
+            outcome = done.map_err(|e| Refused::Failed(chain(&e)));
+            if !back.is_gone() {
+                // The kernel refused because the volume is in use; it stays attached.
+                if let Role::Primary { attached, .. } = &mut self.state.lock().role {
+                    *attached = Some(back);
+                }
+                return outcome;
+            }
+        }
+        self.end_role(Some("it was detached")).await;
+        self.become_secondary()?;
+        outcome
+    }
+
+    /// Removes a device after it was cut off.
+    pub(super) async fn remove_cut_off_device(self: Arc<Self>) {
+        let mut changes = self.changes.subscribe();
+        loop {
+            let why = match &self.state.lock().role {
+                Role::Primary { primary, .. } => primary.view().fenced,
+                _ => None,
+            };
+            let Some(why) = why else {
+                next_change(&mut changes).await;
+                continue;
+            };
+            self.cut(&why);
+            let _step = self.steps.lock().await;
+            let still = matches!(&self.state.lock().role, Role::Primary { primary, .. } if primary.view().fenced.is_some());
+            if still {
+                self.end_role(Some(&why)).await;
+                self.state.lock().fenced = Some(why);
+                if let Err(e) = self.become_secondary() {
+                    tracing::error!(error = %e, "this replica can't follow the active radiator");
+                }
+            }
+        }
+    }
+}

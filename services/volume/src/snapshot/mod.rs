@@ -1,0 +1,545 @@
+//! Read-only snapshots of one replica's image. A snapshot is taken between two operations of the write stream, so it
+//! equals the state after a power loss: it contains every acknowledged write.
+//!
+//! A snapshot costs the volume only some time and spare disk space. If the disk becomes nearly full or too slow, or the
+//! snapshot too old, the snapshot is given up and reports why.
+
+mod commands;
+mod copy_on_write;
+mod metadata;
+pub(crate) mod mount;
+mod overlay;
+
+pub use copy_on_write::PIECE_BYTES;
+pub(crate) use copy_on_write::next_data;
+pub use metadata::{SnapshotMethod, folder};
+
+use crate::image::header::DATA_OFFSET;
+use copy_on_write::{CopiedBlocks, usable_space};
+use metadata::{METADATA_VERSION, SnapshotMetadata, boot_id};
+use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use std::fs::{File, OpenOptions};
+use std::io;
+use std::os::fd::AsRawFd;
+use std::os::unix::fs::{FileExt, OpenOptionsExt};
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
+use std::time::{Duration, Instant};
+use thermidor_host::clock::unix_ms;
+use thermidor_host::durable_file::remove_dir_if_there;
+use thermidor_model::{ReplicaId, SnapshotName};
+use thermidor_replication::Op;
+
+/// Limit of snapshots per replica.
+pub const SNAPSHOTS_MAX: usize = 4;
+/// A snapshot this old is given up.
+pub const AGE_MAX: Duration = Duration::from_secs(24 * 3600);
+/// The reason for a snapshot whose files were emptied by an earlier process.
+const EMPTIED: &str = "the disk became nearly full or too slow";
+/// Limit of given-up snapshots that are still listed; older ones are deleted.
+const LOST_MAX: usize = 8;
+
+/// Why a snapshot command failed.
+#[derive(Debug, thiserror::Error)]
+pub enum SnapshotError {
+    #[error("the snapshot {0} already exists")]
+    Taken(SnapshotName),
+    #[error("there is no snapshot {0} here")]
+    Unknown(SnapshotName),
+    #[error("there are already {SNAPSHOTS_MAX} snapshots: remove one first")]
+    TooMany,
+    #[error("the disk is nearly full: the rest is reserved for the volume itself")]
+    Short,
+    #[error("the snapshot {name} was given up: {why}")]
+    Lost { name: SnapshotName, why: String },
+    #[error("can't use the snapshot's files in {path}")]
+    Io { path: PathBuf, source: io::Error },
+}
+
+/// The status of a snapshot.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SnapshotView {
+    pub name: SnapshotName,
+    /// When it was taken, Unix ms.
+    pub taken_ms: u64,
+    pub way: SnapshotMethod,
+    /// The volume's epoch when it was taken.
+    pub epoch: u64,
+    /// Size of the copied data, bytes; 0 for a reflink, where the size is unknown.
+    pub kept_bytes: u64,
+    /// How long the volume's writes waited while it was taken, µs.
+    pub held_us: u64,
+    /// Its mountpoint, if it is mounted.
+    pub mounted: Option<PathBuf>,
+    /// Why it was given up, if it was.
+    pub lost: Option<String>,
+}
+
+#[derive(Debug)]
+enum Bytes {
+    /// A reflink of the whole image.
+    Shared(File),
+    /// The copied data, and the image itself.
+    Kept { kept: CopiedBlocks, image: File },
+    /// Given up before this process started.
+    Nothing,
+}
+
+#[derive(Debug)]
+pub struct Snapshot {
+    dir: PathBuf,
+    about: SnapshotMetadata,
+    bytes: Bytes,
+    lost: OnceLock<String>,
+    /// It was given up, and its space was freed.
+    tidied: AtomicBool,
+}
+
+impl Snapshot {
+    fn new(dir: &Path, about: SnapshotMetadata, bytes: Bytes) -> Self {
+        let tidied = AtomicBool::new(about.lost.is_some());
+        let lost = about.lost.clone().map_or_else(OnceLock::new, OnceLock::from);
+        Self { dir: dir.into(), about, bytes, lost, tidied }
+    }
+
+    pub fn name(&self) -> &SnapshotName {
+        &self.about.name
+    }
+
+    pub fn dir(&self) -> &Path {
+        &self.dir
+    }
+
+    /// Size of the device, bytes.
+    pub fn size_bytes(&self) -> u64 {
+        self.about.size_bytes
+    }
+
+    /// Why it was given up, if it was.
+    pub fn lost(&self) -> Option<&str> {
+        self.lost.get().map(String::as_str)
+    }
+
+    /// Reads the device as it was when the snapshot was taken.
+    pub fn read(&self, into: &mut [u8], offset: u64) -> io::Result<()> {
+        match offset.checked_add(into.len() as u64) {
+            Some(end) if end <= self.about.size_bytes => {}
+            _ => return Err(io::Error::new(io::ErrorKind::InvalidInput, "outside of the device")),
+        }
+        match &self.bytes {
+            Bytes::Shared(file) => file.read_exact_at(into, DATA_OFFSET + offset)?,
+            Bytes::Kept { kept, image } => {
+                kept.read(image, into, offset)?;
+                if let Some(error) = kept.refusal() {
+                    self.give_up(&format!("the disk has refused its data: {error}"));
+                }
+            }
+            Bytes::Nothing => {}
+        }
+        // Checked after the read: if it was given up meanwhile, the data may be newer.
+        match self.lost() {
+            None => Ok(()),
+            Some(why) => Err(io::Error::other(why.to_string())),
+        }
+    }
+
+    /// Its status, without the mountpoint, which is known elsewhere.
+    pub fn view(&self) -> SnapshotView {
+        let kept_bytes = match (&self.bytes, self.lost()) {
+            (Bytes::Kept { kept, .. }, None) => kept.kept_bytes(),
+            _ => 0,
+        };
+        SnapshotView {
+            name: self.about.name.clone(),
+            taken_ms: self.about.taken_ms,
+            way: self.about.way,
+            epoch: self.about.epoch,
+            kept_bytes,
+            held_us: self.about.held_us,
+            mounted: None,
+            lost: self.lost().map(String::from),
+        }
+    }
+
+    /// Gives the snapshot up: reads fail from now on. This is quick, because a write may be waiting; [`Self::free_space`]
+    /// frees the space later.
+    fn give_up(&self, why: &str) {
+        if self.lost.set(why.to_string()).is_err() {
+            return;
+        }
+        tracing::warn!(snapshot = %self.about.name, why, "gave up a snapshot");
+        if let Bytes::Kept { kept, .. } = &self.bytes
+            && let Err(e) = kept.invalidate()
+        {
+            tracing::error!(snapshot = %self.about.name, error = %e, "can't empty the bitmap of a snapshot that was given up");
+        }
+    }
+
+    /// Whether it still uses disk space, even if it was just given up.
+    fn uses_space(&self) -> bool {
+        !self.tidied.load(Ordering::Relaxed)
+    }
+
+    /// Frees the space of a snapshot that was given up.
+    fn truncate(&self) -> io::Result<()> {
+        match &self.bytes {
+            Bytes::Shared(file) => file.set_len(0),
+            Bytes::Kept { kept, .. } => kept.file().set_len(0),
+            Bytes::Nothing => Ok(()),
+        }
+    }
+
+    fn free_space(&self, why: &str) {
+        if self.tidied.swap(true, Ordering::Relaxed) {
+            return;
+        }
+        let marked = SnapshotMetadata { lost: Some(why.to_string()), ..self.about.clone() };
+        if let Err(e) = self.truncate().and_then(|()| marked.write(&self.dir)) {
+            tracing::warn!(snapshot = %self.about.name, error = %e, "can't free the space of a snapshot yet");
+            self.tidied.store(false, Ordering::Relaxed);
+        }
+    }
+
+    /// Copies the data that an operation will overwrite; gives the snapshot up if that fails.
+    fn save_old_data(&self, op: &Op) {
+        if let Bytes::Kept { kept, image } = &self.bytes
+            && self.lost.get().is_none()
+            && let Err(e) = kept.keep(image, op.offset, op.len)
+        {
+            self.give_up(&e.to_string());
+        }
+    }
+
+    fn drop_if_old_or_large(&self, now_ms: u64) {
+        if let Some(why) = self.lost() {
+            return self.free_space(why);
+        }
+        // One from the far future was taken while the clock was ahead, and would otherwise stay for years. But one that
+        // shares its blocks outlives a restart, after which it is the clock that may be behind.
+        let age_ms = match self.bytes {
+            Bytes::Shared(_) => now_ms.saturating_sub(self.about.taken_ms),
+            _ => now_ms.abs_diff(self.about.taken_ms),
+        };
+        if age_ms > AGE_MAX.as_millis() as u64 {
+            return self.give_up(&format!("it was older than {} hours", AGE_MAX.as_secs() / 3600));
+        }
+        let file = match &self.bytes {
+            Bytes::Shared(file) => file,
+            Bytes::Kept { kept, .. } => kept.file(),
+            Bytes::Nothing => return,
+        };
+        match usable_space(file) {
+            Ok(0) => self.give_up("the disk became nearly full"),
+            Ok(_) => {}
+            Err(e) => {
+                tracing::warn!(snapshot = %self.about.name, error = %e, "can't read the free space of the disk")
+            }
+        }
+    }
+}
+
+/// The snapshots of one image.
+#[derive(Debug, Default)]
+pub struct Snapshots {
+    /// Locked while the image changes, so that a snapshot is taken between two operations.
+    gate: Mutex<Vec<Arc<Snapshot>>>,
+    known: Mutex<BTreeMap<SnapshotName, Arc<Snapshot>>>,
+}
+
+/// The image of which a snapshot is taken.
+pub struct Origin<'a> {
+    pub dir: &'a Path,
+    pub image: &'a File,
+    pub replica: ReplicaId,
+    /// Size of the device, bytes.
+    pub size_bytes: u64,
+    pub epoch: u64,
+}
+
+impl Snapshots {
+    /// Changes the image after copying the data that snapshots need. On a full disk the snapshots are given up to free
+    /// space, and the change is tried again.
+    pub fn change_image(&self, op: &Op, change: impl Fn() -> io::Result<()>) -> io::Result<()> {
+        let gate = self.gate.lock();
+        for snapshot in &*gate {
+            snapshot.save_old_data(op);
+        }
+        match change() {
+            Err(e) if e.kind() == io::ErrorKind::StorageFull && gate.iter().any(|s| s.uses_space()) => {
+                for snapshot in gate.iter().filter(|s| s.uses_space()) {
+                    snapshot.give_up("the disk became full");
+                    if let Err(e) = snapshot.truncate() {
+                        tracing::warn!(snapshot = %snapshot.about.name, error = %e, "can't free the space of a snapshot");
+                    }
+                }
+                change()
+            }
+            done => done,
+        }
+    }
+
+    /// Loads the snapshots from the disk, and gives up those that may be inexact.
+    pub fn load(&self, of: &Origin) -> io::Result<()> {
+        let folder = folder(of.dir);
+        let entries = match std::fs::read_dir(&folder) {
+            Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(()),
+            other => other?,
+        };
+        for entry in entries {
+            let dir = entry?.path();
+            if !dir.is_dir() {
+                continue;
+            }
+            let read = SnapshotMetadata::read(&dir);
+            let unfinished = matches!(read, Ok(None));
+            match read.and_then(|about| about.map(|about| load_one(&dir, about, of)).transpose()) {
+                Ok(Some(snapshot)) => {
+                    let snapshot = Arc::new(snapshot);
+                    self.gate.lock().push(snapshot.clone());
+                    self.known.lock().insert(snapshot.name().clone(), snapshot);
+                }
+                // Its data is no longer copied, so it must never be used again.
+                other => {
+                    let why = other.err().map(|e| e.to_string());
+                    tracing::warn!(path = %dir.display(), unfinished, ?why, "deleting an unusable snapshot");
+                    SnapshotMetadata::remove(&dir)?;
+                    std::fs::remove_dir_all(&dir)?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// All snapshots, by name.
+    pub fn all(&self) -> Vec<Arc<Snapshot>> {
+        self.known.lock().values().cloned().collect()
+    }
+
+    /// A snapshot that can be read.
+    pub fn get(&self, name: &SnapshotName) -> Result<Arc<Snapshot>, SnapshotError> {
+        let found = self.known.lock().get(name).cloned();
+        let found = found.ok_or_else(|| SnapshotError::Unknown(name.clone()))?;
+        match found.lost() {
+            None => Ok(found),
+            Some(why) => Err(SnapshotError::Lost { name: name.clone(), why: why.into() }),
+        }
+    }
+
+    /// Takes a snapshot now. It becomes valid with [`Self::commit`]; otherwise it must be discarded.
+    pub fn begin(&self, name: &SnapshotName, of: &Origin) -> Result<Arc<Snapshot>, SnapshotError> {
+        let dir = folder(of.dir).join(name.as_str());
+        let io = |source| SnapshotError::Io { path: dir.clone(), source };
+        {
+            let known = self.known.lock();
+            match known.get(name) {
+                Some(old) if old.lost().is_none() => return Err(SnapshotError::Taken(name.clone())),
+                _ if known.values().filter(|s| s.lost().is_none()).count() >= SNAPSHOTS_MAX => {
+                    return Err(SnapshotError::TooMany);
+                }
+                _ => {}
+            }
+        }
+        let room = usable_space(of.image).map_err(io)?;
+        if room == 0 {
+            return Err(SnapshotError::Short);
+        }
+        self.forget(name).map_err(io)?;
+        // Deletes leftovers in its folder; they belong to no valid snapshot.
+        remove_dir_if_there(&dir).map_err(io)?;
+        std::fs::create_dir_all(&dir).map_err(io)?;
+        let begun = self.freeze(&dir, name, of, room / 2);
+        if begun.is_err()
+            && let Err(e) = std::fs::remove_dir_all(&dir)
+        {
+            tracing::warn!(path = %dir.display(), error = %e, "can't delete the rest of a failed snapshot");
+        }
+        begun.map_err(io)
+    }
+
+    fn freeze(
+        &self,
+        dir: &Path,
+        name: &SnapshotName,
+        of: &Origin,
+        kept_max_bytes: u64,
+    ) -> io::Result<Arc<Snapshot>> {
+        // Writes dirty data back now, so that the volume does not wait for it later. Uses a file opened only for this:
+        // the kernel reports a disk error once per open file, and the image's own must receive it.
+        if let Err(e) =
+            File::open(format!("/proc/self/fd/{}", of.image.as_raw_fd())).and_then(|f| f.sync_data())
+        {
+            tracing::warn!(error = %e, "can't write the image back before a snapshot");
+        }
+        let path = dir.join("bytes");
+        let mut about = SnapshotMetadata {
+            version: METADATA_VERSION,
+            name: name.clone(),
+            taken_ms: unix_ms(),
+            way: SnapshotMethod::Reflink,
+            boot: boot_id()?,
+            replica: of.replica,
+            size_bytes: of.size_bytes,
+            epoch: of.epoch,
+            kept_max_bytes,
+            held_us: 0,
+            lost: None,
+        };
+        let file = OpenOptions::new().read(true).write(true).create_new(true).mode(0o600).open(&path)?;
+        {
+            let mut gate = self.gate.lock();
+            let held = Instant::now();
+            match rustix::fs::ioctl_ficlone(&file, of.image) {
+                Ok(()) => {
+                    about.held_us = held.elapsed().as_micros() as u64;
+                    return Ok(push(&mut gate, Snapshot::new(dir, about, Bytes::Shared(file))));
+                }
+                Err(e) => tracing::debug!(error = %e, "the file system has no reflinks: using copy-on-write"),
+            }
+        }
+        std::fs::remove_file(&path)?;
+        about.way = SnapshotMethod::CopyOnWrite;
+        let kept = CopiedBlocks::create(&path, &dir.join("map"), of.size_bytes, kept_max_bytes)?;
+        let snapshot = Snapshot::new(dir, about, Bytes::Kept { kept, image: of.image.try_clone()? });
+        Ok(push(&mut self.gate.lock(), snapshot))
+    }
+
+    /// Makes a snapshot from [`Self::begin`] valid and lists it.
+    pub fn commit(&self, snapshot: &Arc<Snapshot>) -> Result<(), SnapshotError> {
+        let io = |source| SnapshotError::Io { path: snapshot.dir.clone(), source };
+        if let Bytes::Shared(file) = &snapshot.bytes {
+            file.sync_all().map_err(io)?;
+        }
+        snapshot.about.write(&snapshot.dir).map_err(io)?;
+        if let Some(why) = snapshot.lost() {
+            return Err(SnapshotError::Lost { name: snapshot.name().clone(), why: why.into() });
+        }
+        self.known.lock().insert(snapshot.name().clone(), snapshot.clone());
+        Ok(())
+    }
+
+    /// Deletes a snapshot, valid or not. It must not be mounted.
+    pub fn discard(&self, snapshot: &Arc<Snapshot>) -> Result<(), SnapshotError> {
+        let io = |source| SnapshotError::Io { path: snapshot.dir.clone(), source };
+        SnapshotMetadata::remove(&snapshot.dir).map_err(io)?;
+        self.gate.lock().retain(|s| !Arc::ptr_eq(s, snapshot));
+        self.known.lock().retain(|_, s| !Arc::ptr_eq(s, snapshot));
+        std::fs::remove_dir_all(&snapshot.dir).map_err(io)
+    }
+
+    /// Finds a snapshot, even if it was given up.
+    pub fn find(&self, name: &SnapshotName) -> Result<Arc<Snapshot>, SnapshotError> {
+        self.known.lock().get(name).cloned().ok_or_else(|| SnapshotError::Unknown(name.clone()))
+    }
+
+    /// Deletes the snapshot of that name if it was given up, and the oldest if too many were.
+    fn forget(&self, name: &SnapshotName) -> io::Result<()> {
+        let mut lost: Vec<_> = self.all().into_iter().filter(|s| s.lost().is_some()).collect();
+        lost.sort_by_key(|s| (s.name() == name, s.about.taken_ms));
+        let over = lost.len().saturating_sub(LOST_MAX);
+        for (number, snapshot) in lost.iter().enumerate() {
+            if number < over || snapshot.name() == name {
+                self.discard(snapshot).map_err(io::Error::other)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Gives up snapshots that are too old or use space that the volume may need.
+    pub fn drop_if_old_or_large(&self) {
+        let now_ms = unix_ms();
+        self.all().iter().for_each(|s| s.drop_if_old_or_large(now_ms));
+    }
+}
+
+fn push(gate: &mut Vec<Arc<Snapshot>>, snapshot: Snapshot) -> Arc<Snapshot> {
+    let snapshot = Arc::new(snapshot);
+    gate.retain(|s| s.uses_space());
+    gate.push(snapshot.clone());
+    snapshot
+}
+
+fn load_one(dir: &Path, about: SnapshotMetadata, of: &Origin) -> io::Result<Snapshot> {
+    if dir.file_name() != Some(about.name.as_str().as_ref()) {
+        return Err(io::Error::other("the folder has another name than the snapshot in it"));
+    }
+    if about.lost.is_some() {
+        return Ok(Snapshot::new(dir, about, Bytes::Nothing));
+    }
+    let (path, size_bytes) = (dir.join("bytes"), about.size_bytes);
+    let (bytes, why) = match about.way {
+        SnapshotMethod::Reflink => {
+            let file = OpenOptions::new().read(true).write(true).open(&path)?;
+            let whole = file.metadata()?.len() >= DATA_OFFSET + size_bytes;
+            (Bytes::Shared(file), (!whole).then_some(EMPTIED))
+        }
+        SnapshotMethod::CopyOnWrite => {
+            let kept = CopiedBlocks::open(&path, &dir.join("map"), size_bytes, about.kept_max_bytes)?;
+            let why = if about.boot != boot_id()? {
+                Some("the machine was restarted, which ends copy-on-write snapshots")
+            } else if about.replica != of.replica || size_bytes > of.size_bytes {
+                Some("the replica was replaced")
+            } else {
+                kept.is_none().then_some(EMPTIED)
+            };
+            let image = of.image.try_clone()?;
+            (kept.map_or(Bytes::Nothing, |kept| Bytes::Kept { kept, image }), why)
+        }
+    };
+    let snapshot = Snapshot::new(dir, about, bytes);
+    if let Some(why) = why {
+        snapshot.give_up(why);
+    }
+    Ok(snapshot)
+}
+
+/// Gives up all snapshots that depend on the image, before that is created again. No process may use them.
+pub fn invalidate_all(volume_dir: &Path, why: &str) -> io::Result<()> {
+    for_each_snapshot(volume_dir, |dir, about| {
+        if about.way == SnapshotMethod::CopyOnWrite && about.lost.is_none() {
+            SnapshotMetadata { lost: Some(why.into()), ..about }.write(dir)?;
+            OpenOptions::new().write(true).open(dir.join("bytes"))?.set_len(0)?;
+        }
+        Ok(())
+    })
+}
+
+/// Deletes the snapshots of a replica that a person removed.
+pub fn remove_for_replica(volume_dir: &Path, replica: ReplicaId) -> io::Result<()> {
+    for_each_snapshot(volume_dir, |dir, about| {
+        if about.replica == replica {
+            SnapshotMetadata::remove(dir)?;
+            std::fs::remove_dir_all(dir)?;
+        }
+        Ok(())
+    })
+}
+
+fn for_each_snapshot(
+    volume_dir: &Path,
+    mut work: impl FnMut(&Path, SnapshotMetadata) -> io::Result<()>,
+) -> io::Result<()> {
+    let entries = match std::fs::read_dir(folder(volume_dir)) {
+        Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(()),
+        other => other?,
+    };
+    for entry in entries {
+        let dir = entry?.path();
+        match SnapshotMetadata::read(&dir) {
+            Ok(Some(about)) => work(&dir, about)?,
+            Ok(None) => {}
+            // An unreadable snapshot must not be used.
+            Err(e) if dir.is_dir() => {
+                tracing::warn!(path = %dir.display(), error = %e, "ignoring an unreadable snapshot");
+                SnapshotMetadata::remove(&dir)?;
+            }
+            Err(_) => {}
+        }
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests;

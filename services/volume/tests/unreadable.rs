@@ -1,0 +1,412 @@
+//! A disk that cannot read one sector, under the last copy of a volume and under others: only one place of one file is
+//! lost. Needs root; otherwise the tests are skipped.
+
+#[path = "volume/check.rs"]
+mod check;
+#[path = "volume/fixture.rs"]
+mod home;
+
+use check::check_failed;
+use home::letters::{self, has_all};
+use home::{Home, skip};
+use std::collections::BTreeSet;
+use std::fs::File;
+use std::io::Write;
+use std::os::unix::fs::FileExt;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::path::Path;
+use std::process::Command as Process;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
+use thermidor_model::telemetry::ReplicaState;
+use thermidor_model::{Outcome, ReplicaId, SnapshotName};
+use thermidor_replication::{Op, OpKind};
+use thermidor_volume::device::{Device, Done, Fault};
+use thermidor_volume::fuse_export;
+use thermidor_volume::image::Image;
+use thermidor_volume::image::header::Header;
+use thermidor_volume::image_check::{CheckStage, Loss};
+
+const MIB: u64 = 1 << 20;
+const SIZE: u64 = 64 * MIB;
+
+/// Not a test: lets this binary run as a volume process.
+#[test]
+fn be_a_process() {
+    home::be_a_process();
+}
+
+/// Not a test: lets this binary run as the watchdog.
+#[test]
+fn be_a_watchdog() {
+    home::be_a_watchdog();
+}
+
+fn deliver(mount: &Path, numbers: std::ops::Range<u32>) {
+    letters::deliver(mount, numbers).unwrap();
+}
+
+fn run(program: &str, arguments: &[&std::ffi::OsStr]) {
+    let done = Process::new(program).args(arguments).output().unwrap();
+    assert!(done.status.success(), "{program}: {}", String::from_utf8_lossy(&done.stderr));
+}
+
+/// A disk with sectors that cannot be read until they are written: a file system on a loop device on the test's own
+/// file.
+struct Ageing {
+    sectors: Arc<Sectors>,
+    _served: Box<dyn std::any::Any>,
+    root: tempfile::TempDir,
+}
+
+struct Sectors {
+    file: File,
+    bad: Mutex<BTreeSet<u64>>,
+    /// Bad sectors refuse writes too.
+    stuck: AtomicBool,
+}
+
+const SECTOR: u64 = 4096;
+
+impl Sectors {
+    fn of(offset: u64, length: u64) -> std::ops::Range<u64> {
+        offset / SECTOR..(offset + length).div_ceil(SECTOR)
+    }
+}
+
+impl Device for Sectors {
+    fn size_bytes(&self) -> u64 {
+        256 * MIB
+    }
+
+    fn read(&self, into: &mut [u8], offset: u64) -> Result<(), Fault> {
+        let sectors = Self::of(offset, into.len() as u64);
+        if self.bad.lock().unwrap().range(sectors).next().is_some() {
+            return Err(Fault::Failed);
+        }
+        self.file.read_exact_at(into, offset).map_err(|_| Fault::Failed)
+    }
+
+    fn write(&self, data: &[u8], offset: u64, done: Done) {
+        let sectors = Self::of(offset, data.len() as u64);
+        let refused = {
+            let mut bad = self.bad.lock().unwrap();
+            let refused = self.stuck.load(Ordering::Relaxed) && bad.range(sectors.clone()).next().is_some();
+            bad.retain(|sector| refused || !sectors.contains(sector));
+            refused
+        };
+        if refused {
+            return done(Err(Fault::Failed));
+        }
+        done(self.file.write_all_at(data, offset).map_err(|_| Fault::Failed));
+    }
+
+    fn punch(&self, offset: u64, length: u64, done: Done) {
+        self.write(&vec![0; length as usize], offset, done);
+    }
+
+    fn flush(&self, done: Done) {
+        done(Ok(()));
+    }
+}
+
+impl Ageing {
+    fn new() -> Self {
+        let root = tempfile::tempdir().unwrap();
+        let point = root.path().join("point");
+        std::fs::create_dir(&point).unwrap();
+        let file = root.path().join("sectors");
+        let file = File::options().read(true).write(true).create_new(true).open(file).unwrap();
+        file.set_len(256 * MIB).unwrap();
+        let sectors = Arc::new(Sectors { file, bad: Mutex::default(), stuck: AtomicBool::new(false) });
+        let _served = Box::new(fuse_export::serve(sectors.clone(), &point, "ageing").unwrap());
+        let device = point.join(fuse_export::FILE);
+        run("mkfs.ext4", &["-qF".as_ref(), "-b".as_ref(), "4096".as_ref(), device.as_ref()]);
+        Self { sectors, _served, root }
+    }
+
+    fn device(&self) -> std::path::PathBuf {
+        self.root.path().join("point").join(fuse_export::FILE)
+    }
+
+    fn mount(&self, disk: &Path) -> bool {
+        run("mount", &["-o".as_ref(), "loop".as_ref(), self.device().as_ref(), disk.as_ref()]);
+        // Or the page cache below this disk would return a write that the disk has refused.
+        let direct = r#"losetup --direct-io=on "$(findmnt -no SOURCE "$0")""#;
+        run("sh", &["-c".as_ref(), direct.as_ref(), disk.as_ref()]);
+        true
+    }
+
+    /// A child that another test is starting may have a file open for a moment.
+    fn unmount(&self, disk: &Path) {
+        let free = r#"umount -l "$0" && while [ -n "$(losetup -j "$1")" ]; do sleep 0.05; done"#;
+        let words = ["20", "sh", "-c", free].map(std::ffi::OsStr::new);
+        run("timeout", &[&words[..], &[disk.as_ref(), self.device().as_ref()]].concat());
+    }
+
+    /// Makes the sector under these bytes of a file unreadable, and drops it from all caches.
+    fn lose(&self, bytes: &[u8], home: &Home, file: &Path) {
+        let places = &home.radiators[&1].places;
+        for cached in [file.to_path_buf(), places.exported(), places.image(), self.device()] {
+            let cached = File::open(cached).unwrap();
+            cached.sync_all().unwrap();
+            rustix::fs::fadvise(&cached, 0, None, rustix::fs::Advice::DontNeed).unwrap();
+        }
+        self.spoil(bytes);
+    }
+
+    /// The sector under these bytes can't be read or written any longer.
+    fn refuse_writes_over(&self, bytes: &[u8]) {
+        self.sectors.stuck.store(true, Ordering::Relaxed);
+        self.spoil(bytes);
+    }
+
+    fn spoil(&self, bytes: &[u8]) {
+        let mut part = vec![0; MIB as usize];
+        let place = (0..256 * MIB).step_by(MIB as usize).find_map(|at| {
+            self.sectors.file.read_exact_at(&mut part, at).unwrap();
+            let found = part.chunks(1024).position(|block| block.starts_with(bytes));
+            found.map(|block| at + block as u64 * 1024)
+        });
+        self.sectors.bad.lock().unwrap().insert(place.expect("it is on the disk") / SECTOR);
+    }
+}
+
+/// Bytes that occur nowhere else, 3 MiB of them.
+fn film() -> Vec<u8> {
+    let mut bytes = vec![0; 3 * MIB as usize];
+    blake3::Hasher::new().update(b"film").finalize_xof().fill(&mut bytes);
+    bytes
+}
+
+fn write_film(mount: &Path) -> std::path::PathBuf {
+    let path = mount.join("film");
+    let mut file = File::create(&path).unwrap();
+    file.write_all(&film()).unwrap();
+    file.sync_all().unwrap();
+    path
+}
+
+/// In the middle of the film.
+const MIDDLE: usize = 3 * MIB as usize / 2;
+
+/// Checks that one place of the film gives an error, and that this is reported to people.
+fn costs_one_place(home: &Home, film: &Path) {
+    rustix::fs::fadvise(File::open(film).unwrap(), 0, None, rustix::fs::Advice::DontNeed).unwrap();
+    assert!(std::fs::read(film).is_err(), "it was read from a sector that can't be read");
+    home.until("it is told", || home.status(1).scrub.is_some_and(|e| !e.open.is_empty()));
+    let open = home.status(1).scrub.unwrap().open;
+    let words: Vec<_> =
+        open.iter().map(|(extent, f)| f.describe(*extent, |node| format!("r{node}"))).collect();
+    println!("{words:?}");
+    assert!(words.len() == 1 && words[0].contains("can't be read on r1, and no other"), "{words:?}");
+    assert_eq!(home.status(1).state, ReplicaState::Active, "{}", home.describe());
+}
+
+#[test]
+fn an_unreadable_sector_of_the_last_copy_affects_one_file_and_the_rest_is_replicated() {
+    if skip("an_unreadable_sector_of_the_last_copy_affects_one_file_and_the_rest_is_replicated") {
+        return;
+    }
+    let ageing = Ageing::new();
+    let mut home = Home::over(153, 2, SIZE, |node, _, disk| node == 1 && ageing.mount(disk));
+    home.kill(2);
+    let mount = home.attach(1).unwrap();
+    home.until_in_sync(&[1]);
+    deliver(&mount, 0..5);
+    let path = write_film(&mount);
+    ageing.lose(&film()[MIDDLE..MIDDLE + 32], &home, &path);
+    costs_one_place(&home, &path);
+    has_all(&mount, 0..5);
+    deliver(&mount, 5..10);
+
+    home.start(2);
+    home.until_in_sync(&[1, 2]);
+    costs_one_place(&home, &path);
+    deliver(&mount, 10..15);
+    home.detach(1).unwrap();
+    let mount = home.attach(2).unwrap();
+    has_all(&mount, 0..15);
+    let (copied, film) = (std::fs::read(mount.join("film")).unwrap(), film());
+    let lacking: Vec<usize> = (0..film.len()).filter(|at| copied[*at] != film[*at]).collect();
+    assert!(lacking.len() <= SECTOR as usize, "{} bytes are lacking", lacking.len());
+    assert!(lacking.iter().all(|at| copied[*at] == 0 && at.abs_diff(MIDDLE) < SECTOR as usize));
+    home.detach(2).unwrap();
+    home.is_clean(2);
+}
+
+#[test]
+fn a_returning_replica_keeps_data_that_the_last_copy_cannot_read() {
+    if skip("a_returning_replica_keeps_data_that_the_last_copy_cannot_read") {
+        return;
+    }
+    let ageing = Ageing::new();
+    let mut home = Home::over(154, 2, SIZE, |node, _, disk| node == 1 && ageing.mount(disk));
+    let mount = home.attach(1).unwrap();
+    home.until_in_sync(&[1, 2]);
+    let path = write_film(&mount);
+    home.kill(2);
+    deliver(&mount, 0..5);
+    home.until_in_sync(&[1]);
+    // Writes beside the bad sector, so that its whole extent has to be copied.
+    let file = File::options().write(true).open(&path).unwrap();
+    for at in [MIDDLE - 9 * SECTOR as usize, MIDDLE + 9 * SECTOR as usize] {
+        file.write_all_at(b"a later scene", at as u64).unwrap();
+    }
+    file.sync_all().unwrap();
+    drop(file);
+    // Writes more than the primary keeps of its latest writes.
+    let mut more = File::create(mount.join("more")).unwrap();
+    more.write_all(&vec![7; 20 * MIB as usize]).unwrap();
+    more.sync_all().unwrap();
+    drop(more);
+    ageing.lose(&film()[MIDDLE..MIDDLE + 32], &home, &path);
+    costs_one_place(&home, &path);
+    home.start(2);
+    home.until_in_sync(&[1, 2]);
+    home.detach(1).unwrap();
+    let mount = home.attach(2).unwrap();
+    has_all(&mount, 0..5);
+    let mut film = film();
+    for at in [MIDDLE - 9 * SECTOR as usize, MIDDLE + 9 * SECTOR as usize] {
+        film[at..at + 13].copy_from_slice(b"a later scene");
+    }
+    assert!(std::fs::read(mount.join("film")).unwrap() == film, "the copy lost what it had");
+}
+
+#[test]
+fn a_failed_image_is_used_again_if_no_other_replica_has_the_data() {
+    if skip("a_failed_image_is_used_again_if_no_other_replica_has_the_data") {
+        return;
+    }
+    let mut home = Home::new(155, 2, SIZE);
+    let mount = home.attach(1).unwrap();
+    home.until_in_sync(&[1, 2]);
+    deliver(&mount, 0..5);
+    home.detach(1).unwrap();
+    home.kill(1);
+    let image = Image::open(&home.radiators[&1].places.image(), &home::volume(), home.record().replicas[&1]);
+    let give_up = |header: &mut Header| {
+        header.image.failed = true;
+        header.words = "the disk failed: Input/output error".into();
+    };
+    image.unwrap().update(give_up).unwrap();
+    home.launch(1);
+    let refused = home.configure(1).unwrap_err().to_string();
+    assert!(refused.contains("marked as failed"), "radiator 2 has the data: {refused}");
+    assert!(matches!(home.drop_from_set(2), Outcome::Set(_)));
+    home.kill(1);
+    home.start(1);
+    let mount = home.attach(1).unwrap();
+    has_all(&mount, 0..5);
+    deliver(&mount, 5..8);
+}
+
+#[test]
+fn the_last_copy_with_lost_parts_is_used_again_only_if_a_person_accepts_the_loss() {
+    if skip("the_last_copy_with_lost_parts_is_used_again_only_if_a_person_accepts_the_loss") {
+        return;
+    }
+    let ageing = Ageing::new();
+    let home = Home::over(181, 1, SIZE, |_, _, disk| ageing.mount(disk));
+    let mount = home.attach(1).unwrap();
+    home.until_in_sync(&[1]);
+    deliver(&mount, 0..5);
+    let path = write_film(&mount);
+    ageing.lose(&film()[MIDDLE..MIDDLE + 32], &home, &path);
+    ageing.sectors.stuck.store(true, Ordering::Relaxed);
+    // Whole blocks, so that nothing has to be read first.
+    let file = File::options().write(true).open(&path).unwrap();
+    let scene = [7; 4 * SECTOR as usize];
+    let cut = file.write_all_at(&scene, MIDDLE as u64 - 2 * SECTOR).and_then(|()| file.sync_all());
+    assert!(cut.is_err(), "acknowledged what its disk refused");
+    drop(file);
+    home.until("the device is taken away", || home.status(1).state != ReplicaState::Active);
+    let words = home.failure_text(1);
+    assert!(words.contains("`thermidor volume check mail`"), "{words}");
+
+    let found = check_failed(&home, 1, false);
+    assert_eq!(found.stage, CheckStage::Lossy, "{found:?}\n{}", home.describe());
+    assert!(found.lost.len() == 1 && found.lost[0].first == found.lost[0].last, "{found:?}");
+    assert!(found.lost[0].loss == Loss::Unreadable && !found.is_older, "{found:?}");
+    let refused = home.attach(1).unwrap_err().to_string();
+    assert!(refused.contains("marked as failed"), "nobody has accepted the loss: {refused}");
+
+    let accepted = check_failed(&home, 1, true);
+    assert_eq!(accepted.stage, CheckStage::Used, "{accepted:?}\n{}", home.describe());
+    assert_eq!(accepted.lost, found.lost);
+    let mount = home.attach(1).unwrap();
+    has_all(&mount, 0..5);
+    costs_one_place(&home, &mount.join("film"));
+    deliver(&mount, 5..8);
+}
+
+/// The place in an image that the following tests write.
+const PLACE: Op = Op { kind: OpKind::Write, offset: MIB, len: SECTOR };
+
+/// Gives `check` an image that has the beginning of the film at [`PLACE`], its folder, and the disk under it.
+fn with_an_image(check: impl FnOnce(Image, &Path, &Ageing)) {
+    let (ageing, disk) = (Ageing::new(), tempfile::tempdir().unwrap());
+    ageing.mount(disk.path());
+    let image = Image::create(&disk.path().join("image"), &home::volume(), ReplicaId(1), 8 * MIB).unwrap();
+    image.store(&PLACE, &film()[..SECTOR as usize]).unwrap();
+    image.sync().unwrap();
+    let checked = catch_unwind(AssertUnwindSafe(|| check(image, disk.path(), &ageing)));
+    ageing.unmount(disk.path());
+    checked.unwrap();
+}
+
+#[test]
+fn a_flush_reports_a_lost_write_that_another_call_has_met_first() {
+    if skip("a_flush_reports_a_lost_write_that_another_call_has_met_first") {
+        return;
+    }
+    with_an_image(|image, _, ageing| {
+        image.store(&PLACE, &[7; SECTOR as usize]).unwrap();
+        ageing.refuse_writes_over(&film()[..32]);
+        assert!(image.grow(9 * MIB).is_err(), "the disk has taken the write");
+        assert!(image.sync().is_err(), "a flush succeeded without the data");
+    });
+}
+
+#[test]
+fn the_next_process_does_not_read_what_the_disk_has_refused() {
+    if skip("the_next_process_does_not_read_what_the_disk_has_refused") {
+        return;
+    }
+    with_an_image(|image, dir, ageing| {
+        image.store(&PLACE, &[7; SECTOR as usize]).unwrap();
+        ageing.refuse_writes_over(&film()[..32]);
+        assert!(image.sync().is_err(), "the disk has taken the write");
+        drop(image);
+        ageing.sectors.bad.lock().unwrap().clear();
+        let (image, mut read) =
+            (Image::open(&dir.join("image"), &home::volume(), ReplicaId(1)).unwrap(), [0; 32]);
+        image.read(&mut read, PLACE.offset).unwrap();
+        assert_eq!(read, film()[..32]);
+    });
+}
+
+#[test]
+fn a_snapshot_whose_data_the_disk_has_refused_is_given_up() {
+    if skip("a_snapshot_whose_data_the_disk_has_refused_is_given_up") {
+        return;
+    }
+    with_an_image(|image, dir, ageing| {
+        let snapshot =
+            image.snapshots().begin(&SnapshotName::new("backup").unwrap(), &image.origin(dir)).unwrap();
+        // So the sector is known in which the snapshot will keep the film.
+        let kept = File::options().write(true).open(snapshot.dir().join("bytes")).unwrap();
+        kept.write_all_at(&[9; SECTOR as usize], PLACE.offset).unwrap();
+        kept.sync_all().unwrap();
+        image.store(&PLACE, &[7; SECTOR as usize]).unwrap();
+        ageing.refuse_writes_over(&[9; 32]);
+        assert!(kept.sync_data().is_err(), "the disk has taken the write");
+        ageing.sectors.bad.lock().unwrap().clear();
+        rustix::fs::fadvise(&kept, 0, None, rustix::fs::Advice::DontNeed).unwrap();
+        for _ in 0..2 {
+            let refused = snapshot.read(&mut [0; 32], PLACE.offset).unwrap_err().to_string();
+            assert!(refused.contains("the disk has refused its data"), "{refused}");
+        }
+    });
+}

@@ -1,0 +1,19 @@
+//! Has a failed replica checked, as `thermidor volume check` does.
+
+use crate::home::Home;
+use thermidor_model::NodeId;
+use thermidor_volume::image_check::{CheckOptions, ImageCheck};
+
+/// Checks the replica of a radiator, and waits for the result.
+pub fn check_failed(home: &Home, node: NodeId, accept_loss: bool) -> ImageCheck {
+    let control = &home.radiators[&node].control;
+    let options = CheckOptions { accept_loss, ..CheckOptions::default() };
+    home.wait(control.check_image(Some(options))).unwrap();
+    let mut result = None;
+    home.until("the image is checked", || {
+        let found = home.wait(control.check_image(None)).unwrap();
+        result = Some(found).filter(|found| !found.is_running());
+        result.is_some()
+    });
+    result.unwrap()
+}

@@ -1,0 +1,67 @@
+//! What only the leader knows, for `status` and the commands.
+
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+use thermidor_model::state::{State, Volume};
+use thermidor_model::telemetry::Report;
+use thermidor_model::{NodeId, ServiceName, VolumeName};
+use thermidor_planner::placement::Reason;
+
+/// What only the leader knows, in addition to the replicated state.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub struct LeaderView {
+    pub leader: NodeId,
+    /// The last report of each member that reported recently.
+    pub reports: BTreeMap<NodeId, Report>,
+    /// Time since each member's last report, ms.
+    pub silent_ms: BTreeMap<NodeId, u64>,
+    /// Time since this leader was elected, ms: a member without a report has been silent at least that long.
+    #[serde(default)]
+    pub leading_ms: u64,
+    pub voters: BTreeSet<NodeId>,
+    /// Members that run an older version of this program than the leader does.
+    #[serde(default)]
+    pub older: BTreeSet<NodeId>,
+    /// A warning about the voters.
+    pub warning: Option<String>,
+    /// Warnings about disks that are too small for missing replicas.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub small_disks: Vec<String>,
+    /// The planner's last decision about each service.
+    pub reasons: BTreeMap<ServiceName, Reason>,
+}
+
+impl LeaderView {
+    /// How long a member has been silent at least, ms.
+    pub fn silence_ms(&self, node: NodeId) -> u64 {
+        match self.silent_ms.get(&node) {
+            _ if node == self.leader => 0,
+            Some(ms) => *ms,
+            None => self.leading_ms,
+        }
+    }
+
+    /// The volumes whose devices can't grow to their declared size, and the size that they have, bytes. Empty while a
+    /// member's program is too old to understand that: it would refuse a declaration that the others apply.
+    pub fn undersized_volumes(&self, state: &State) -> BTreeMap<VolumeName, u64> {
+        if state.feature_level < 1 {
+            return BTreeMap::new();
+        }
+        let known = |(name, volume): (&VolumeName, &Volume)| {
+            Some((name.clone(), self.undersized_bytes(name.as_str(), volume)?))
+        };
+        state.volumes.iter().filter_map(known).collect()
+    }
+
+    /// The size of a volume's device, if it can't grow to the declared one. The device is as long as the active replica;
+    /// while none is active, every replica has to be known.
+    pub(super) fn undersized_bytes(&self, name: &str, volume: &Volume) -> Option<u64> {
+        let bytes = |node: &NodeId| Some(self.reports.get(node)?.replicas.get(name)?.not_grown_bytes);
+        let known = |node| bytes(node).filter(|bytes| *bytes > 0);
+        let has_bytes = match &volume.active {
+            Some(active) => known(active),
+            None => volume.replicas.keys().map(known).try_fold(0, |most, bytes| Some(bytes?.max(most))),
+        };
+        has_bytes.filter(|bytes| *bytes < volume.size_bytes && !volume.driver.is_folder())
+    }
+}

@@ -1,0 +1,148 @@
+//! What `status` says about an app beyond a service: its parts, and what it needs of its radiator.
+
+use crate::leader_view::LeaderView;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use thermidor_model::app_start::{PartReport, PartState};
+use thermidor_model::host_needs::{accept_hint, is_lack};
+use thermidor_model::spec::PartName;
+use thermidor_model::telemetry::{Instance, Readiness};
+use thermidor_model::{ServiceName, State};
+
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct AppLine {
+    /// As its active reports them; none while it is down or stops.
+    pub parts: Vec<PartLine>,
+    /// Of an app on its radiator's network: that radiator's address.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub host_address: Option<IpAddr>,
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct PartLine {
+    pub name: String,
+    #[serde(flatten)]
+    pub report: PartReport,
+}
+
+/// `None`: the service is no app.
+pub(super) fn line(state: &State, name: &ServiceName, instance: Option<&Instance>) -> Option<AppLine> {
+    let app = state.spec()?.services.get(name)?.app.as_deref()?;
+    let active = state.services.get(name)?.active.and_then(|node| state.members.get(&node));
+    let parts = instance.into_iter().flat_map(|instance| &instance.parts);
+    let awaits_data = state.awaits_data(name);
+    Some(AppLine {
+        parts: parts.map(|(name, report)| part_line(name, report, awaits_data)).collect(),
+        host_address: active.filter(|_| app.uses_host_network()).map(|member| member.address.ip()),
+    })
+}
+
+fn part_line(name: &str, report: &PartReport, awaits_data: bool) -> PartLine {
+    let report = match report.state {
+        PartState::Starts if awaits_data => PartReport::new(PartState::Waits, "for the app's data"),
+        _ => report.clone(),
+    };
+    PartLine { name: name.to_owned(), report }
+}
+
+/// What keeps an app from working, in sentences.
+pub fn app_obstacles(state: &State, leader: &LeaderView, name: &ServiceName) -> Vec<String> {
+    if let Some(words) = state.awaited_data_text(name) {
+        return vec![format!("{name} {words}")];
+    }
+    let active = state.services.get(name).and_then(|service| service.active);
+    let instance = active.and_then(|node| leader.reports.get(&node)?.instances.get(name));
+    instance.map(|found| part_obstacles(name.as_str(), &found.parts, &found.detail)).unwrap_or_default()
+}
+
+/// `detail` repeats the parts' states, unless a step of the whole app has failed.
+fn part_obstacles(name: &str, parts: &BTreeMap<PartName, PartReport>, detail: &str) -> Vec<String> {
+    let is_of_parts = parts.iter().any(|(part, report)| detail.starts_with(&format!("{part} {report}")));
+    let has_own_trouble = !parts.is_empty() && !detail.is_empty() && !is_of_parts;
+    let unwell = parts.iter().filter(|(_, report)| !report.state.is_well() || report.is_unsteady());
+    let sentences = unwell.map(|(part, report)| format!("{name}/{part} {}", report.with_ends()));
+    has_own_trouble.then(|| format!("{name}: {detail}")).into_iter().chain(sentences).collect()
+}
+
+/// Whether parts have yet to start.
+pub(super) fn is_coming_up(instance: &Instance) -> bool {
+    instance.parts.values().any(|part| matches!(part.state, PartState::Waits | PartState::Starts))
+}
+
+/// Whether a part has ended more than once lately.
+pub(super) fn is_unsteady(instance: &Instance) -> bool {
+    instance.parts.values().any(PartReport::is_unsteady)
+}
+
+/// A warning for each part in trouble.
+pub(super) fn warnings(name: &str, app: Option<&AppLine>) -> Vec<String> {
+    let parts = app.into_iter().flat_map(|app| &app.parts);
+    let troubled = parts.filter(|part| part.report.state.is_trouble() || part.report.is_unsteady());
+    let warning = |part: &PartLine| {
+        let words = format!("{name}/{} {}", part.name, part.report.with_ends());
+        match part.report.state {
+            PartState::Blocked => words,
+            PartState::Unhealthy if !part.report.detail.is_empty() => words,
+            PartState::Failed => format!(
+                "{words}. `thermidor logs {name}/{}` may show why; `thermidor service restart {name}` runs it \
+                 again",
+                part.name
+            ),
+            _ => format!("{words}. `thermidor logs {name}/{}` may show why", part.name),
+        }
+    };
+    troubled.map(warning).collect()
+}
+
+/// The warning about an app whose active no longer has one of its devices or paths.
+pub(super) fn lack_warning(state: &State, leader: &LeaderView, name: &ServiceName) -> Option<String> {
+    let active = state.services.get(name)?.active?;
+    let has_folders = !state.host_folders_of(name).is_empty();
+    let hint = if has_folders { format!(". {}", accept_hint(name)) } else { String::new() };
+    match leader.reports.get(&active)?.images.get(name)? {
+        Readiness::Failed(why) if is_lack(why) => Some(format!(
+            "{name} can't work on {}: {why}. It moves as soon as another radiator with its data has that{hint}",
+            state.name_of(active)
+        )),
+        _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_part_does_not_start_while_the_data_are_awaited() {
+        let starts = PartReport::new(PartState::Starts, "");
+        assert_eq!(part_line("db", &starts, true).report.to_string(), "waits for the app's data");
+        assert_eq!(part_line("db", &starts, false).report, starts);
+    }
+
+    #[test]
+    fn obstacles_are_the_parts_that_are_not_well_and_a_failed_step() {
+        let parts = BTreeMap::from([
+            ("db".to_owned(), PartReport::new(PartState::Runs, "")),
+            ("web".to_owned(), PartReport::new(PartState::Waits, "for db to be healthy")),
+        ]);
+        let waits = "wiki/web waits for db to be healthy";
+        assert_eq!(part_obstacles("wiki", &parts, "web waits for db to be healthy"), [waits]);
+        assert_eq!(part_obstacles("wiki", &parts, "no space"), ["wiki: no space", waits]);
+    }
+
+    #[test]
+    fn a_part_in_trouble_is_named_with_its_log() {
+        let part = |name: &str, state, detail| PartLine {
+            name: name.into(),
+            report: PartReport::new(state, detail),
+        };
+        let parts =
+            vec![part("cron", PartState::Crashing, "ended with code 3"), part("web", PartState::Runs, "")];
+        let app = AppLine { parts, host_address: None };
+        let words = "wiki/cron keeps crashing (ended with code 3). `thermidor logs wiki/cron` may show why";
+        assert_eq!(warnings("wiki", Some(&app)), [words]);
+        let json = r#"{"parts":[{"name":"cron","state":"crashing","detail":"ended with code 3"},{"name":"web","state":"runs"}]}"#;
+        assert_eq!(serde_json::to_string(&app).unwrap(), json);
+    }
+}

@@ -1,0 +1,90 @@
+//! The warnings about a service that runs while radiators lack its image.
+
+use crate::leader_view::LeaderView;
+use thermidor_model::host_needs::is_lack;
+use thermidor_model::telemetry::{Readiness, without_last_output};
+use thermidor_model::{ServiceName, State};
+
+pub(super) fn warnings(state: &State, leader: &LeaderView, service: &ServiceName) -> Vec<String> {
+    [no_standby(state, leader, service), previous_image(state, leader, service)]
+        .into_iter()
+        .flatten()
+        .collect()
+}
+
+/// Radiators that are silent, lack its data or lack one of its devices have warnings of their own.
+fn no_standby(state: &State, leader: &LeaderView, service: &ServiceName) -> Option<String> {
+    let (active, spec) = (state.services.get(service)?.active?, state.spec()?.services.get(service)?);
+    let mut reasons = Vec::new();
+    for node in state.members_with_data(service).into_iter().filter(|node| *node != active) {
+        let name = &state.members.get(&node)?.name;
+        let report = leader.reports.get(&node).filter(|_| spec.place.allows(name));
+        match report.and_then(|report| report.images.get(service)) {
+            Some(Readiness::Ready) => return None,
+            Some(Readiness::Preparing(why) | Readiness::Failed(why)) if !is_lack(why) => {
+                reasons.push(format!("{name}: {}", without_last_output(why)));
+            }
+            _ => {}
+        }
+    }
+    (!reasons.is_empty()).then(|| {
+        let active = state.name_of(active);
+        format!(
+            "no standby is ready to run {service}, so it is down if {active} fails ({})",
+            reasons.join("; ")
+        )
+    })
+}
+
+/// After an upgrade nothing else shows that a recipe is not yet that of the new version.
+fn previous_image(state: &State, leader: &LeaderView, service: &ServiceName) -> Option<String> {
+    state.spec()?.services.get(service)?.recipe.as_ref()?;
+    let awaiting = leader.reports.iter().filter(|(_, report)| report.awaited_images.contains(service));
+    let names: Vec<String> = awaiting.map(|(node, _)| state.name_of(*node)).collect();
+    (!names.is_empty()).then(|| {
+        format!("{service} keeps its previous image on {} until the new one is there", names.join(", "))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use thermidor_model::host_needs::lack_words;
+    use thermidor_model::testing::{box_volume, mail, mail_on, serving_home};
+
+    /// Mail is active on the first radiator, and every one that is not `Ready` awaits its image.
+    fn said(readiness: &[Readiness]) -> Vec<String> {
+        let (mut state, mut leader) = (serving_home(3, 1), LeaderView::default());
+        state.declared.as_mut().unwrap().spec.services.insert(mail(), mail_on(box_volume()));
+        for (node, ready) in (1..).zip(readiness) {
+            let mut report = super::super::tests::report(node, 0);
+            report.images.insert(mail(), ready.clone());
+            report.awaited_images.extend(matches!(ready, Readiness::Preparing(_)).then(mail));
+            leader.reports.insert(node, report);
+        }
+        warnings(&state, &leader, &mail())
+    }
+
+    #[test]
+    fn one_ready_standby_is_enough() {
+        let failed = || Readiness::Failed("no mirror; last output: 1a2b".into());
+        assert_eq!(
+            said(&[Readiness::Ready, failed(), failed()]),
+            [
+                "no standby is ready to run mail, so it is down if salon fails (bureau: no mirror; cave: no mirror)"
+            ]
+        );
+        assert!(said(&[Readiness::Ready, failed(), Readiness::Ready]).is_empty());
+        assert!(said(&[Readiness::Ready]).is_empty(), "the others are silent");
+        let lacks = Readiness::Failed(lack_words(&["/dev/ttyUSB0".into()]));
+        assert!(said(&[Readiness::Ready, lacks]).is_empty(), "it is tied to its radiator");
+    }
+
+    #[test]
+    fn a_recipe_that_still_has_its_previous_image_is_named() {
+        assert_eq!(
+            said(&[Readiness::Preparing("building".into()), Readiness::Ready]),
+            ["mail keeps its previous image on salon until the new one is there"]
+        );
+    }
+}

@@ -1,0 +1,131 @@
+//! The radiators of a home, as `status` shows them.
+
+use crate::leader_view::LeaderView;
+use serde::{Deserialize, Serialize};
+use thermidor_model::NodeId;
+use thermidor_model::heat::HeatReport;
+use thermidor_model::name::UnixMs;
+use thermidor_model::spec::{HeatClass, Heats, RadiatorSpec};
+use thermidor_model::state::{Role, State};
+
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct RadiatorLine {
+    pub name: String,
+    /// Address and port on which it listens; `None`: it has not joined yet.
+    #[serde(default)]
+    pub address: Option<String>,
+    /// `room`, `water`, `witness`, `not declared`.
+    pub heats: String,
+    /// `on`, `off`, `silent`, `expected`.
+    pub state: String,
+    /// When it counts as on again, Unix ms; `None`: it is on, or off until `thermidor on`.
+    #[serde(default)]
+    pub off_until_ms: Option<UnixMs>,
+    pub votes: bool,
+    /// °C
+    pub temperature_c: Option<f64>,
+    /// °C
+    pub target_c: Option<f64>,
+    /// W
+    pub demand_w: Option<f64>,
+    /// W
+    pub power_w: Option<f64>,
+    /// Its `power` in home.yaml, W.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub declared_w: Option<f64>,
+    /// Whether filler or an element can heat there on demand; `None`: it is no declared member.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub has_filler: Option<bool>,
+    /// How it heats.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub heat: Option<HeatReport>,
+    /// Time since its last report, ms.
+    pub silent_ms: Option<u64>,
+    /// Size of the disk with its volumes, bytes.
+    #[serde(default)]
+    pub disk_size_bytes: Option<u64>,
+    /// Problems that it reports.
+    pub troubles: Vec<String>,
+}
+
+pub(super) fn radiator_lines(state: &State, leader: Option<&LeaderView>) -> Vec<RadiatorLine> {
+    let spec = state.spec();
+    let mut lines: Vec<RadiatorLine> = state
+        .members
+        .iter()
+        .map(|(node, member)| {
+            let report = leader.and_then(|l| l.reports.get(node));
+            let declared = spec.and_then(|s| s.radiators.get(&member.name));
+            let heats = match (member.role, declared) {
+                (Role::Witness, _) => "witness",
+                (_, Some(declared)) => heats_word(declared),
+                (_, None) => "not declared",
+            };
+            let state_word = match (&member.off, leader, report) {
+                (Some(off), ..) => {
+                    if off.power_off {
+                        "powered off"
+                    } else {
+                        "off"
+                    }
+                }
+                (None, Some(_), None) if member.role == Role::Radiator => "silent",
+                _ => "on",
+            };
+            RadiatorLine {
+                name: member.name.to_string(),
+                address: Some(member.address.to_string()),
+                heats: heats.into(),
+                state: state_word.into(),
+                off_until_ms: member.off.and_then(|off| off.until_ms),
+                votes: leader.is_some_and(|l| l.voters.contains(node)),
+                temperature_c: report.and_then(|r| r.temperature_c),
+                target_c: report.and_then(|r| r.target_c),
+                demand_w: report.and_then(|r| r.demand_w),
+                power_w: report.map(|r| r.power_w),
+                declared_w: declared.map(|declared| declared.power_w),
+                has_filler: declared.map(|declared| has_filler(state, *node, declared)),
+                heat: report.and_then(|r| r.heat.clone()),
+                silent_ms: leader.and_then(|l| l.silent_ms.get(node).copied()),
+                disk_size_bytes: report.and_then(|r| r.disk_size_bytes),
+                troubles: report.map(|r| r.troubles.clone()).unwrap_or_default(),
+            }
+        })
+        .collect();
+    let expected = spec.into_iter().flat_map(|s| &s.radiators).filter(|(n, _)| state.node(n).is_none());
+    lines.extend(expected.map(|(name, declared)| RadiatorLine {
+        name: name.to_string(),
+        address: None,
+        heats: heats_word(declared).into(),
+        state: "expected".into(),
+        off_until_ms: None,
+        votes: false,
+        temperature_c: None,
+        target_c: None,
+        demand_w: None,
+        power_w: None,
+        declared_w: Some(declared.power_w),
+        has_filler: None,
+        heat: None,
+        silent_ms: None,
+        disk_size_bytes: None,
+        troubles: vec![],
+    }));
+    lines
+}
+
+fn heats_word(declared: &RadiatorSpec) -> &'static str {
+    match declared.heats {
+        Heats::Room => "room",
+        Heats::Water { .. } => "water",
+    }
+}
+
+/// Whether anything makes heat on demand on a member: filler, an elastic service that is active there, or an element.
+pub fn has_filler(state: &State, node: NodeId, declared: &RadiatorSpec) -> bool {
+    let Some(spec) = state.spec() else { return false };
+    let mut here = state.services.iter().filter(|(_, service)| service.active == Some(node));
+    declared.heating.element.is_some()
+        || spec.heating.has_filler_everywhere()
+        || here.any(|(name, _)| spec.services.get(name).is_some_and(|s| s.heat == HeatClass::Elastic))
+}

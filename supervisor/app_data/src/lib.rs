@@ -1,0 +1,23 @@
+//! Between an app's folder and its volume: the archive of files that travels with `apply`, and the copy of what is
+//! copied once. Both ends are here, on plain folders; the command line and the daemon connect them.
+
+#![forbid(unsafe_code)]
+
+pub mod archive;
+pub mod arrivals;
+pub mod attributes;
+pub mod context_files;
+pub mod copy;
+pub mod delivery;
+pub mod origins;
+pub mod placing;
+pub mod project_images;
+pub mod protocol;
+pub mod sender;
+pub mod source;
+pub mod staging;
+pub mod takeover;
+pub mod volume_files;
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,126 @@
+//! `thermidor add`: writes a service into home.yaml, applies that, and waits until the service answers.
+
+mod draft;
+pub(super) mod floating_address;
+pub(super) mod home_file;
+pub(super) mod new_service;
+pub(super) mod password;
+pub(super) mod preflight;
+pub(super) mod startup_wait;
+
+use self::floating_address::AddressFlag;
+use self::home_file::{HomeFile, extended};
+use self::new_service::Recipe;
+use self::password::Password;
+use self::startup_wait::StartupWait;
+use super::apply::{self, Consent, Proposal};
+use super::arguments::duration_s;
+use clap::Args;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+use thermidor_api::status::HomeStatus;
+use thermidor_api::{CommandError, Request, client};
+use thermidor_host::paths::Paths;
+use thermidor_model::state::State;
+use thermidor_yaml::Addition;
+
+#[derive(Debug, Args)]
+pub struct AddArgs {
+    /// What to add.
+    #[arg(value_enum)]
+    service: Recipe,
+    /// Domain of the mail addresses, such as example.org; asked for if omitted.
+    #[arg(long)]
+    domain: Option<String>,
+    /// Name of the first mail account, such as `marie` for marie@example.org; asked for if omitted.
+    #[arg(long, value_name = "NAME")]
+    account: Option<String>,
+    #[command(flatten)]
+    floating: AddressFlag,
+    /// The home.yaml that gets the service; created if there is none.
+    #[arg(long, value_name = "PATH", default_value = "home.yaml")]
+    file: PathBuf,
+    #[command(flatten)]
+    consent: Consent,
+    /// Do not wait until the service answers.
+    #[arg(long)]
+    no_wait: bool,
+    /// How long to wait until the service answers. A small machine may have to build its image first.
+    #[arg(long, value_name = "DURATION", default_value = "45m", hide = true)]
+    give_up_after: String,
+}
+
+pub fn main(paths: &Paths, args: &AddArgs) -> Result<(), CommandError> {
+    let limit = Duration::from_secs(duration_s(&args.give_up_after)?);
+    let state: State = client::ask_for(paths, &Request::State)?;
+    let home: HomeStatus = client::ask_for(paths, &Request::Status)?;
+    let file = &args.file;
+    let home_file = HomeFile::of(file, &state)?;
+    let text = &home_file.text;
+    let (old, _) = apply::validate(file, text)?;
+    let there = [Some(&old), state.spec()].into_iter().flatten().find_map(|spec| args.service.find_in(spec));
+    if let Some(there) = there {
+        let what = args.service.name();
+        let text = format!("this home has {what} already: the service {there}; nothing was changed");
+        let account = args.account.as_deref().unwrap_or("NAME");
+        return Err(CommandError::new(text).with_hint(match args.service {
+            Recipe::Mail => format!("`thermidor mail account add {account}` gives it another account"),
+            Recipe::Yacy => {
+                format!("`thermidor service show {there}` shows it, and home.yaml has its settings")
+            }
+        }));
+    }
+    let (domain, account) = (args.domain.as_deref(), args.account.as_deref());
+    let new_service = args.service.new_service(args.service.name(), domain, account, &old, &state, &home)?;
+    let (text, additions) = extended(file, text, &old, &new_service)?;
+    let (text, address) = args.floating.add_to(file, text, &state, &args.consent)?;
+    let proposal = Proposal::of(paths, file, text.clone(), args.consent.keep_overrides)?;
+    home_file.warn_if_old(&state, &proposal);
+    proposal.show(&[&new_service.login.secret]);
+    if args.consent.dry_run {
+        let address = address.map(|line| format!("\n{} would get at its end:\n\n{line}\n", file.display()));
+        let parts = parts(file, &additions) + &address.unwrap_or_default();
+        print!("{}", if home_file.is_new { whole(file, &text) } else { parts });
+        return proposal.ensure_not_refused();
+    }
+    let (new, _) = apply::validate(file, &text)?;
+    preflight::print(paths, &home, new.services.get(&new_service.service));
+    let password = Password::of(&new_service.login, &state)?;
+    proposal.confirm(&args.consent)?;
+    home_file.declare(paths, proposal, &text, &[(&new_service.login, &password)])?;
+    if let Some(domain) = new_service.login.user.split_once('@').map(|(_, domain)| domain) {
+        eprintln!(
+            "  `thermidor mail setup {domain}` adds DNS records, signatures, a certificate and the spam filter."
+        );
+    }
+    if args.no_wait {
+        eprintln!("`thermidor status` shows how the home follows.");
+        return Ok(());
+    }
+    StartupWait {
+        paths,
+        new_service: &new_service,
+        password: password.text(),
+        authority_pem: &state.authority_pem,
+        limit,
+    }
+    .wait()
+}
+
+/// A new file, as `--dry-run` shows it.
+fn whole(file: &Path, text: &str) -> String {
+    format!("{} would be created:\n\n{}\n", file.display(), text.trim_end())
+}
+
+/// The lines that a file would get, as `--dry-run` shows them.
+fn parts(file: &Path, additions: &[Addition]) -> String {
+    let part = |a: &Addition| {
+        format!(
+            "{} would get after line {}:\n\n{}\n",
+            file.display(),
+            a.after,
+            a.lines.join("\n").trim_matches('\n')
+        )
+    };
+    additions.iter().map(part).collect::<Vec<_>>().join("\n")
+}

@@ -1,0 +1,168 @@
+//! A home.yaml that a command adds to. The file and its secrets change only if the home accepts the new text.
+
+use super::draft::Draft;
+use super::new_service::{FirstLogin, NewService};
+use super::password::Password;
+use crate::apply;
+use crate::apply::Proposal;
+use crate::checks::print_step;
+use std::fmt::Write as _;
+use std::path::Path;
+use thermidor_api::{CommandError, Request, client};
+use thermidor_host::paths::Paths;
+use thermidor_model::spec::HomeSpec;
+use thermidor_model::state::{Role, State};
+use thermidor_yaml::{Addition, Entry};
+
+pub struct HomeFile<'a> {
+    path: &'a Path,
+    /// If there is no file: what the home has declared, or a new declaration of its radiators.
+    pub text: String,
+    pub is_new: bool,
+}
+
+impl<'a> HomeFile<'a> {
+    pub fn of(path: &'a Path, state: &State) -> Result<Self, CommandError> {
+        if path.try_exists().unwrap_or(true) {
+            return Ok(Self { path, text: apply::read(path)?, is_new: false });
+        }
+        let text = state.declared.as_ref().map_or_else(|| founded(state), |d| d.text.clone());
+        Ok(Self { path, text, is_new: true })
+    }
+
+    /// An old copy of the file would undo what was applied since.
+    pub fn warn_if_old(&self, state: &State, proposal: &Proposal) {
+        if state.declared.as_ref().is_some_and(|d| d.text != self.text) && proposal.difference.needs_consent()
+        {
+            let name = self.path.display();
+            eprintln!(
+                "warning: {name} is not the file that was applied last, and its other changes are applied too. If it is an \
+                 old copy, answer no and run `thermidor home-yaml > {name}`"
+            );
+        }
+    }
+
+    /// Sets the secrets, applies the proposal, and writes its text to the file.
+    pub fn declare(
+        &self,
+        paths: &Paths,
+        mut proposal: Proposal,
+        text: &str,
+        secrets: &[(&FirstLogin, &Password)],
+    ) -> Result<(), CommandError> {
+        let (file, name) = (self.path, self.path.display());
+        let is_as_before = match self.is_new {
+            true => !file.exists(),
+            false => apply::read(file)? == self.text,
+        };
+        if !is_as_before {
+            let text = format!("{name} was changed meanwhile; nothing was changed by this command");
+            return Err(CommandError::new(text).with_hint("run it again"));
+        }
+        let draft = Draft::of(file, text)?;
+        let updates = proposal.changed_images(&Default::default())?;
+        let copies = std::mem::take(&mut proposal.copies);
+        carry_out(paths, proposal, text, secrets)?;
+        if let Some((login, password)) = drawn(secrets) {
+            println!("{} has the password {password}", login.user);
+            eprintln!("  It is shown only now. `thermidor secret set {}` changes it.", login.secret);
+        }
+        draft.save()?;
+        print_step(&format!("declared, and written to {name}"));
+        updates.follow(paths, || copies.run(paths))
+    }
+}
+
+fn drawn<'s>(secrets: &[(&'s FirstLogin, &'s Password)]) -> Option<(&'s FirstLogin, &'s String)> {
+    secrets.iter().find_map(|&(login, password)| match password {
+        Password::Drawn(drawn) => Some((login, drawn)),
+        Password::Set | Password::Typed(_) => None,
+    })
+}
+
+/// Sets the secrets, then declares the service, which needs them to start. If the home refuses the declaration, nothing
+/// is left of either.
+fn carry_out(
+    paths: &Paths,
+    proposal: Proposal,
+    text: &str,
+    secrets: &[(&FirstLogin, &Password)],
+) -> Result<(), CommandError> {
+    let set = |name: &str, value: Option<&str>| {
+        client::ask(paths, &Request::SetSecret { name: name.to_owned(), value: value.map(str::to_owned) })
+            .map(drop)
+    };
+    let new = secrets.iter().filter_map(|(login, password)| Some((login.secret.as_str(), password.text()?)));
+    let new: Vec<(&str, &str)> = new.collect();
+    new.iter().try_for_each(|&(name, value)| set(name, Some(value)))?;
+    let Err(refused) = proposal.execute(paths) else { return Ok(()) };
+    let with_password = |unknown: CommandError| {
+        match drawn(secrets) {
+        Some((FirstLogin { user, .. }, drawn)) => unknown.with_hint(format!(
+            "the home may have accepted it: `thermidor status` shows that. {user} then has the password {drawn}"
+        )),
+        None => unknown,
+    }
+    };
+    // An answer that came too late is no refusal.
+    let state: State = client::ask_for(paths, &Request::State).map_err(with_password)?;
+    if state.declared.is_some_and(|declared| declared.text == text) {
+        return Ok(());
+    }
+    new.iter().try_for_each(|&(name, _)| set(name, None))?;
+    Err(refused)
+}
+
+/// The first home.yaml of a home.
+fn founded(state: &State) -> String {
+    let home = state.home.as_ref().map(ToString::to_string).unwrap_or_default();
+    let mut text = format!(
+        "# What this home runs. After a change: `thermidor apply home.yaml`.\n\nhome: {home}\n\nradiators:\n"
+    );
+    let radiators = state.members.values().filter(|member| member.role == Role::Radiator);
+    for (count, member) in radiators.enumerate() {
+        let (heats, power) = match count {
+            0 => (
+                "    heats: room                   # or water",
+                "    power: 250                    # W at full power",
+            ),
+            _ => ("    heats: room", "    power: 250"),
+        };
+        // Writing to a string can't fail.
+        let _ = writeln!(text, "  {}:\n{heats}\n{power}", member.name);
+    }
+    text
+}
+
+/// The text with the service. Exactly that must come of it.
+pub fn extended(
+    file: &Path,
+    text: &str,
+    old: &HomeSpec,
+    new_service: &NewService,
+) -> Result<(String, Vec<Addition>), CommandError> {
+    if let Some((new, additions)) = thermidor_yaml::extended(text, &new_service.entries) {
+        let (spec, _) = apply::validate(file, &new)?;
+        if thermidor_yaml::adds_only(old, &spec, &new_service.service) {
+            return Ok((new, additions));
+        }
+    }
+    let name = file.display();
+    let secret = &new_service.login.secret;
+    Err(CommandError::new(format!(
+        "{name} has a form to which lines can't be added safely, such as `services: {{ ... }}`; nothing was changed"
+    ))
+    .with_hint(format!(
+        "run `thermidor secret set {secret}`, add these lines to {name}, and run `thermidor apply {name}`:\n\n{}",
+        sections(&new_service.entries)
+    )))
+}
+
+/// Entries as they would be in a file of their own.
+fn sections(entries: &[Entry]) -> String {
+    let section = |entry: &Entry| {
+        let lines: String = entry.lines.iter().map(|line| format!("  {line}\n")).collect();
+        format!("{}:\n{lines}", entry.section)
+    };
+    entries.iter().map(section).collect::<Vec<_>>().join("\n").trim_end().to_string()
+}

@@ -1,0 +1,215 @@
+//! The services that `thermidor add` knows: what it asks for, and the lines that home.yaml gets.
+
+use crate::question::answer;
+use clap::ValueEnum;
+use thermidor_api::CommandError;
+use thermidor_api::status::HomeStatus;
+use thermidor_model::ServiceName;
+use thermidor_model::spec::{self, HomeSpec, PROBE_ACCOUNT, RecipeSpec};
+use thermidor_model::state::State;
+use thermidor_yaml::Entry;
+
+/// Column of the comments in home.yaml, from the beginning of an entry.
+const COMMENTS_AT: usize = 32;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub enum Recipe {
+    /// A mail server: SMTP and IMAP.
+    Mail,
+    /// The search engine YaCy.
+    Yacy,
+}
+
+/// A service to add.
+#[derive(Debug)]
+pub struct NewService {
+    pub service: ServiceName,
+    pub entries: Vec<Entry>,
+    pub login: FirstLogin,
+    pub endpoint: Endpoint,
+}
+
+/// Who can use the service first.
+#[derive(Debug)]
+pub struct FirstLogin {
+    pub user: String,
+    /// Name of the secret with the password.
+    pub secret: String,
+}
+
+impl FirstLogin {
+    pub fn of_mail(account: &str, domain: &str) -> Self {
+        Self { user: format!("{account}@{domain}"), secret: format!("mail/{account}") }
+    }
+}
+
+/// How a service shows that it answers.
+#[derive(Debug)]
+pub enum Endpoint {
+    /// IMAP and SMTP, by a server of this name.
+    Mail { hostname: String },
+    /// SMTP alone, for a server whose certificate may be another than the home's own.
+    Submission,
+    /// A page over HTTP.
+    Page { port: u16 },
+}
+
+impl Recipe {
+    /// The name of the service and of its volume.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Mail => "mail",
+            Self::Yacy => "yacy",
+        }
+    }
+
+    /// The service of a home that has this name or does the same.
+    pub fn find_in(self, spec: &HomeSpec) -> Option<ServiceName> {
+        let is_it = |recipe: &RecipeSpec| {
+            matches!((self, recipe), (Self::Mail, RecipeSpec::Mail(_)) | (Self::Yacy, RecipeSpec::Yacy(_)))
+        };
+        let mut all = spec.services.iter();
+        all.find(|(name, s)| name.as_str() == self.name() || s.recipe.as_ref().is_some_and(is_it))
+            .map(|(name, _)| name.clone())
+    }
+
+    pub fn new_service(
+        self,
+        name: &str,
+        domain: Option<&str>,
+        account: Option<&str>,
+        old: &HomeSpec,
+        state: &State,
+        home: &HomeStatus,
+    ) -> Result<NewService, CommandError> {
+        let (lines, login, endpoint, wanted_gib) = match self {
+            Self::Mail => {
+                let domain = answer("add", "Domain of the mail addresses", "--domain", domain, domain_of)?;
+                let account = first_account("add", account, &domain)?;
+                let login = FirstLogin::of_mail(&account, &domain);
+                (
+                    mail_lines(name, &domain, &account),
+                    login,
+                    Endpoint::Mail { hostname: format!("mail.{domain}") },
+                    50,
+                )
+            }
+            Self::Yacy => {
+                if domain.or(account).is_some() {
+                    return Err(CommandError {
+                        exit: 2,
+                        ..CommandError::new("`--domain` and `--account` are for mail")
+                    });
+                }
+                let login = FirstLogin { user: "admin".into(), secret: "yacy".into() };
+                (yacy_lines(), login, Endpoint::Page { port: 8090 }, 50)
+            }
+        };
+        let mut entries = vec![Entry { section: "services", lines }];
+        if !old.volumes.contains_key(name) {
+            let size = size(name, state, home, wanted_gib);
+            let line = remarked(&format!("{name}: {{ size: {size} }}"), "it can grow, but not shrink");
+            entries.push(Entry { section: "volumes", lines: vec![line] });
+        }
+        let service = ServiceName::new(name).map_err(|e| CommandError::new(e.to_string()))?;
+        Ok(NewService { service, entries, login, endpoint })
+    }
+}
+
+/// A line with a comment, aligned with those of other lines.
+fn remarked(line: &str, comment: &str) -> String {
+    format!("{line:<width$}# {comment}", width = COMMENTS_AT.max(line.chars().count() + 1))
+}
+
+fn mail_lines(name: &str, domain: &str, account: &str) -> Vec<String> {
+    vec![
+        format!("{name}:"),
+        remarked("  recipe: mail", "SMTP on 25, 465 and 587, IMAP on 993"),
+        "  settings:".into(),
+        remarked(&format!("    domain: {domain}"), &format!("its MX record names mail.{domain}")),
+        "    accounts:".into(),
+        account_line(account, ""),
+        remarked(&format!("  volumes: [ \"{name}:/srv/mail\" ]"), "mailboxes, queue and keys"),
+    ]
+}
+
+/// `more`: further keys, each after a comma.
+pub fn account_line(account: &str, more: &str) -> String {
+    format!("      {account}: {{ password: secret:mail/{account}{more} }}")
+}
+
+fn yacy_lines() -> Vec<String> {
+    vec![
+        "yacy:".into(),
+        remarked("  recipe: yacy", "a web page on port 8090"),
+        "  settings:".into(),
+        remarked("    password: secret:yacy", "of the login admin"),
+        remarked("  heat: elastic", "its work may be throttled"),
+        "  volumes: [ \"yacy:/opt/yacy_search_server/DATA\" ]".into(),
+    ]
+}
+
+/// The size of a volume. One that the home kept has its own; a new one leaves half of the smallest disk free.
+fn size(volume: &str, state: &State, home: &HomeStatus, wanted_gib: u64) -> String {
+    if let Some(kept) = state.volumes.get(volume) {
+        return spec::exact_size_text(kept.size_bytes);
+    }
+    let smallest = home.radiators.iter().filter_map(|r| r.disk_size_bytes).min();
+    let half_gib = smallest.map_or(wanted_gib, |bytes| bytes >> 31);
+    format!("{}g", half_gib.clamp(1, wanted_gib))
+}
+
+pub fn first_account(command: &str, given: Option<&str>, domain: &str) -> Result<String, CommandError> {
+    answer(command, "Name of the first account", "--account", given, |given| account_of(given, domain))
+}
+
+pub fn domain_of(given: &str) -> Result<String, String> {
+    let form =
+        if given.is_ascii() { "as in example.org" } else { "in its `xn--` form, which your registrar shows" };
+    spec::mail_domain(given).ok_or_else(|| format!("`{given}` is not a domain: write it {form}"))
+}
+
+fn account_of(given: &str, domain: &str) -> Result<String, String> {
+    // Whoever types the whole address means the account.
+    let name =
+        given.trim().strip_suffix(domain).and_then(|rest| rest.strip_suffix('@')).unwrap_or(given.trim());
+    match spec::is_account_name(name) && name != PROBE_ACCOUNT {
+        true => Ok(name.to_string()),
+        false => Err(format!(
+            "`{given}` is not a valid account name: write the part of the address before the @ with a-z, 0-9, `.`, `-` \
+             and `_`"
+        )),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_whole_address_names_the_account() {
+        assert_eq!(account_of("marie", "example.org"), Ok("marie".into()));
+        assert_eq!(account_of(" marie@example.org", "example.org"), Ok("marie".into()));
+        assert!(account_of("marie@elsewhere.example", "example.org").is_err());
+        assert!(account_of("Marie Curie", "example.org").is_err() && account_of("", "example.org").is_err());
+        assert!(account_of(PROBE_ACCOUNT, "example.org").is_err());
+    }
+
+    #[test]
+    fn a_volume_fits_on_the_smallest_disk_and_one_that_was_kept_stays_as_large() {
+        let state = thermidor_model::testing::serving_home(3, 1);
+        let mut home = HomeStatus::of(&state, None);
+        assert_eq!(size("mail", &state, &home, 50), "50g", "the disks are unknown");
+        home.radiators[0].disk_size_bytes = Some(1 << 40);
+        home.radiators[1].disk_size_bytes = Some(29 << 30);
+        assert_eq!(size("mail", &state, &home, 50), "14g");
+        let kept = spec::exact_size_text(state.volumes["box"].size_bytes);
+        assert_eq!(size("box", &state, &home, 50), kept);
+    }
+
+    #[test]
+    fn an_international_domain_is_asked_for_in_ascii() {
+        assert!(domain_of("bücher.example").unwrap_err().contains("`xn--`"));
+        assert!(domain_of("xn--bcher-kva.example").is_ok());
+    }
+}

@@ -1,0 +1,507 @@
+//! `thermidor apply`: reads home.yaml, shows what would change, asks, then applies it.
+
+mod apps;
+mod changed_images;
+mod reader;
+#[cfg(test)]
+mod sources_tests;
+
+use super::checks::is_witness;
+use super::{certificates, text_file};
+use crate::output::confirmed;
+use apps::{AppFolders, PendingCopies};
+use changed_images::{ChangedImageArgs, ChangedImages};
+use clap::Args;
+use reader::{HomeReader, ParsedHome};
+use std::collections::BTreeMap;
+use std::io::IsTerminal;
+use std::path::{Path, PathBuf};
+use thermidor_api::format::bytes;
+use thermidor_api::sources::SourceFiles;
+use thermidor_api::status::{HomeStatus, RadiatorLine};
+use thermidor_api::{CommandError, Reply, Request, client};
+use thermidor_app_data::context_files::ContextFiles;
+use thermidor_host::paths::Paths;
+use thermidor_model::VolumeName;
+use thermidor_model::app_data::needs_import;
+use thermidor_model::base64_bytes::SharedBytes;
+use thermidor_model::spec::{HomeSpec, VolumeSpec};
+use thermidor_model::state::{Overrides, Role, State};
+use thermidor_network::PortHolder;
+use thermidor_services::recipe;
+use thermidor_yaml::{Difference, FormerDeclaration, Notice};
+
+#[derive(Debug, Args)]
+pub struct ApplyArgs {
+    /// Path of the home.yaml.
+    #[arg(required_unless_present = "pull")]
+    file: Option<PathBuf>,
+    #[command(flatten)]
+    consent: Consent,
+    /// Change every service to the newest version of its image; FILE may be omitted.
+    #[arg(long, conflicts_with = "dry_run")]
+    pull: bool,
+    #[command(flatten)]
+    images: ChangedImageArgs,
+}
+
+/// What a person agrees to beforehand.
+#[derive(Debug, Args)]
+pub struct Consent {
+    /// Show what would change, and change nothing.
+    #[arg(long)]
+    pub dry_run: bool,
+    /// Do not ask for confirmation.
+    #[arg(long, short)]
+    pub yes: bool,
+    /// Keep what was set on the command line, such as target temperatures, where home.yaml differs.
+    #[arg(long)]
+    pub keep_overrides: bool,
+}
+
+pub fn main(paths: &Paths, args: &ApplyArgs) -> Result<(), CommandError> {
+    if let Some(file) = &args.file {
+        apply(paths, file, &args.consent, &args.images)?;
+    }
+    if args.pull { renew_images(paths) } else { Ok(()) }
+}
+
+fn apply(
+    paths: &Paths,
+    file: &Path,
+    consent: &Consent,
+    images: &ChangedImageArgs,
+) -> Result<(), CommandError> {
+    let mut proposal = Proposal::of(paths, file, read(file)?, consent.keep_overrides)?;
+    proposal.show(&[]);
+    let updates = proposal.changed_images(images)?;
+    if consent.dry_run {
+        return proposal.ensure_not_refused();
+    }
+    if proposal.difference.is_empty() && proposal.contexts.is_empty() {
+        proposal.keep_sources(paths);
+        return Ok(());
+    }
+    if proposal.difference.is_empty() {
+        eprintln!("This machine lacks a build context, which applying the file brings back.");
+    }
+    proposal.confirm(consent)?;
+    let copies = std::mem::take(&mut proposal.copies);
+    proposal.execute(paths)?;
+    eprintln!("Applied. `thermidor status` shows how the home follows.");
+    updates.follow(paths, || copies.run(paths))
+}
+
+/// Changes the home to the newest images. That takes as long as downloading and building them here.
+fn renew_images(paths: &Paths) -> Result<(), CommandError> {
+    let mut done = false;
+    client::follow(paths, &Request::RenewImages, None, |reply| {
+        match reply {
+            Reply::Line(text) => eprintln!("{text}"),
+            Reply::Ok(_) => done = true,
+            Reply::Refused(_) => {}
+        }
+        !done
+    })?;
+    if !done {
+        return Err(CommandError::new("the daemon closed the connection before the images were here")
+            .with_hint("run `thermidor apply --pull` again"));
+    }
+    eprintln!("Services with a newer image restart with it. `thermidor status` shows how the home follows.");
+    Ok(())
+}
+
+/// What the last `apply` has read, if the home has kept that.
+pub fn kept_sources(paths: &Paths, state: &State) -> Result<Option<SourceFiles>, CommandError> {
+    if state.seals_declarations() { client::ask_for(paths, &Request::Sources) } else { Ok(None) }
+}
+
+/// Points to the home's copy of a file that this machine lacks.
+fn with_hint_of_sources(paths: &Paths, reader: &HomeReader<'_>, error: CommandError) -> CommandError {
+    // Errors in the file are reported without a daemon too.
+    match client::ask_for::<Option<SourceFiles>>(paths, &Request::Sources) {
+        Ok(Some(kept)) if reader.has_missed_one_of(&kept) => error
+            .with_hint("the home keeps the files that were applied last: `thermidor home-yaml --to FOLDER` writes them out"),
+        _ => error,
+    }
+}
+
+/// The text of a home.yaml that was checked, and what it would change.
+pub struct Proposal {
+    text: String,
+    spec: HomeSpec,
+    /// The packed build contexts that this machine does not have.
+    contexts: BTreeMap<String, SharedBytes>,
+    keys: certificates::PrivateKeys,
+    sources: SourceFiles,
+    kept_sources: Option<SourceFiles>,
+    state: State,
+    keep_overrides: bool,
+    pub difference: Difference,
+    /// To be run after [`Self::execute`].
+    pub copies: PendingCopies,
+}
+
+impl Proposal {
+    /// Checks a text as the content of a file, which may not have it yet, and compares it with the home.
+    pub fn of(paths: &Paths, file: &Path, text: String, keep_overrides: bool) -> Result<Self, CommandError> {
+        let reader = HomeReader::new(file)?;
+        let parsed = reader.parse(&text).map_err(|e| with_hint_of_sources(paths, &reader, e))?;
+        let sources = reader.sources(&text, &parsed);
+        let ParsedHome { mut spec, notices, variables } = parsed;
+        notices.iter().for_each(|notice| eprintln!("warning: {}:{notice}", notice.file));
+        let mut contexts = pack_contexts(file, &mut spec)?;
+        let state: Result<State, CommandError> = client::ask_for(paths, &Request::State);
+        let mut folders = AppFolders::of(paths, file, &mut spec, state.as_ref().ok())?;
+        let mut state =
+            state.inspect_err(|_| folders.refusals.iter().for_each(|words| eprintln!("! {words}")))?;
+        contexts.append(&mut folders.archives);
+        let is_here = |hash: &str| match state.is_context_file(hash) {
+            true => ContextFiles::of(paths).read(hash).is_some(),
+            false => state.contexts.contains_key(hash),
+        };
+        contexts.retain(|hash, _| !is_here(hash.as_str()));
+        let keys = certificates::read_keys(file, &text, &spec)?;
+        let kept_sources = if is_witness(paths) { None } else { kept_sources(paths, &state)? };
+        if state.declared.as_mut().is_some_and(|declared| declared.spec.assume_values_of(&spec)) {
+            eprintln!(
+                "warning: a witness can't see whether a variable or a command has changed, and applies nothing: run this on a radiator"
+            );
+        }
+        if state.members.values().any(|member| member.role == Role::Witness) {
+            spec.unsealed_passwords(&variables).iter().for_each(|words| eprintln!("warning: {words}"));
+        }
+        let old = state.declared.as_ref().map(|d| &d.spec);
+        spec.keep_inner_ports(old);
+        let home: HomeStatus = client::ask_for(paths, &Request::Status)?;
+        let mut difference = compared(old, &spec, &state, &home, keep_overrides);
+        folders.add_to(&mut difference);
+        if let Some(old) = old {
+            let former =
+                FormerDeclaration { spec: old, variables: kept_sources.as_ref().map(|it| &it.variables) };
+            let warnings = former.guard_variables(&spec, &variables, &mut difference);
+            warnings.iter().for_each(|words| eprintln!("warning: {words}"));
+        }
+        if let Some(words) = thermidor_yaml::separate_networks(
+            &mut spec,
+            &state,
+            &mut difference,
+            std::io::stdin().is_terminal(),
+        ) {
+            eprintln!("warning: {words}");
+        }
+        let copies = folders.copies;
+        Ok(Self {
+            text,
+            spec,
+            contexts,
+            keys,
+            sources,
+            kept_sources,
+            state,
+            keep_overrides,
+            difference,
+            copies,
+        })
+    }
+
+    /// Prints the changes, and to stderr what is missing and why the home refuses them. `to_come` are secrets that will
+    /// be set before.
+    pub fn show(&self, to_come: &[&str]) {
+        if self.difference.is_empty() || !self.difference.changes.is_empty() {
+            println!("{}", self.difference);
+        }
+        let known = self
+            .state
+            .secrets
+            .keys()
+            .chain(self.keys.keys())
+            .map(String::as_str)
+            .chain(to_come.iter().copied());
+        self.spec.missing_secrets(&known.collect()).iter().for_each(|words| eprintln!("warning: {words}"));
+        let of_backups =
+            self.spec.backup_warnings().into_iter().chain(self.spec.lending_warnings(&self.state));
+        of_backups.for_each(|words| eprintln!("warning: {words}"));
+        self.spec.exposure_warnings(self.state.spec()).iter().for_each(|words| eprintln!("warning: {words}"));
+        self.blocked_ports().iter().for_each(|words| eprintln!("warning: {words}"));
+        self.difference.refusals.iter().for_each(|words| eprintln!("! {words}"));
+    }
+
+    /// Says what happens to the services whose images it changes.
+    pub fn changed_images(&self, args: &ChangedImageArgs) -> Result<ChangedImages, CommandError> {
+        ChangedImages::shown(&self.state, &self.spec, args)
+    }
+
+    /// New ports that another program has on this machine. `status` shows those of all radiators later.
+    fn blocked_ports(&self) -> Vec<String> {
+        let ports = |spec: &HomeSpec| {
+            let each = spec.services.iter().flat_map(|(name, service)| {
+                // An app's port 53 is opened beside the machine's own name servers.
+                let ports = recipe::ports(service).into_iter().map(|port| port.published);
+                let ports =
+                    ports.filter(|port| service.app.is_none() || *port != thermidor_network::DNS_PORT);
+                ports.map(|port| (port, name.to_string())).collect::<Vec<_>>()
+            });
+            each.collect::<BTreeMap<u16, String>>()
+        };
+        let known = self.state.spec().map(ports).unwrap_or_default();
+        // `import` stops the project that has their ports.
+        let mut starting = self.spec.clone();
+        starting.services.retain(|name, service| {
+            !service
+                .app
+                .as_ref()
+                .is_some_and(|app| needs_import(&app.awaited(self.state.settled_contents(name))))
+        });
+        let new = ports(&starting).into_iter().filter(|(port, _)| !known.contains_key(port));
+        let words = |(port, service): (u16, String)| {
+            PortHolder::find(port)
+                .map(|holder| format!("port {port} of {service} can't be opened here: {holder}"))
+        };
+        new.filter_map(words).collect()
+    }
+
+    pub fn ensure_not_refused(&self) -> Result<(), CommandError> {
+        match self.difference.refusals.is_empty() {
+            true => Ok(()),
+            false => Err(CommandError::new("the home refuses this home.yaml; nothing was changed")),
+        }
+    }
+
+    /// Fails if it can't be applied, or if a person does not agree.
+    pub fn confirm(&self, consent: &Consent) -> Result<(), CommandError> {
+        self.ensure_not_refused()?;
+        if !consent.yes && !agreed(!self.difference.needs_consent())? {
+            return Err(CommandError::new("nothing was changed"));
+        }
+        Ok(())
+    }
+
+    pub fn execute(self, paths: &Paths) -> Result<(), CommandError> {
+        certificates::seal(paths, &self.keys)?;
+        let apply = Request::Apply {
+            revision_was: self.state.declared.as_ref().map_or(0, |d| d.revision),
+            text: self.text,
+            spec: Box::new(self.spec),
+            keep_overrides: self.keep_overrides,
+            contexts: self.contexts,
+            sources: Some(Box::new(self.sources)),
+        };
+        // Passing build contexts to the other radiators may take minutes.
+        client::wait_for::<serde_json::Value>(paths, &apply)?;
+        certificates::delete_unused(paths, &self.state, &self.keys)
+    }
+
+    /// Where nothing changes, the files may still be new to the home: a comment differs, or an earlier version has applied
+    /// them. The declaration is sent again as it is, so nothing restarts. A failure is only a warning, because an `apply`
+    /// that changes nothing succeeds without a majority too.
+    fn keep_sources(self, paths: &Paths) {
+        let Self { text, mut sources, kept_sources, state, .. } = self;
+        let is_possible = state.seals_declarations() && !is_witness(paths);
+        let Some(declared) = state.declared.filter(|_| is_possible) else { return };
+        if let Some(kept) = &kept_sources {
+            // The paths in the declaration are of that folder.
+            sources.folder.clone_from(&kept.folder);
+        }
+        if declared.text == text && kept_sources.as_ref() == Some(&sources) {
+            return;
+        }
+        let again = Request::Apply {
+            revision_was: declared.revision,
+            text,
+            spec: Box::new(declared.spec),
+            keep_overrides: true,
+            contexts: BTreeMap::new(),
+            sources: Some(Box::new(sources)),
+        };
+        match client::wait_for::<serde_json::Value>(paths, &again) {
+            Ok(_) => eprintln!("The home keeps a sealed copy of these files now."),
+            Err(e) => eprintln!("warning: the home has no copy of these files yet: {}", e.text),
+        }
+    }
+}
+
+pub fn read(file: &Path) -> Result<String, CommandError> {
+    if file.is_dir() {
+        let name = file.display();
+        return Err(CommandError::new(format!("can't read {name}: it is a folder")).with_hint(format!(
+            "give the path of a home.yaml; a Compose project is named in that, as in `apps: {{ NAME: {name} }}`"
+        )));
+    }
+    text_file::read(file).map_err(|e| CommandError::new(format!("can't read {}: {e}", file.display())))
+}
+
+/// Checks the text of a file, with the variables and the files beside it; prints every error at once, each with its line.
+pub fn validate(file: &Path, text: &str) -> Result<(HomeSpec, Vec<Notice>), CommandError> {
+    HomeReader::new(file)?.parse(text).map(|parsed| (parsed.spec, parsed.notices))
+}
+
+/// Packs every `build:` folder, so that each radiator that may run the service can build its image.
+fn pack_contexts(file: &Path, spec: &mut HomeSpec) -> Result<BTreeMap<String, SharedBytes>, CommandError> {
+    let folder = file.parent().map(Path::to_path_buf).unwrap_or_default();
+    let mut packed = BTreeMap::new();
+    let builds = spec.services.iter_mut().flat_map(|(name, service)| {
+        let of_parts =
+            service.app.iter_mut().flat_map(|app| app.parts.values_mut()).map(|part| &mut part.build);
+        of_parts.chain([&mut service.build]).flatten().map(move |build| (name, build))
+    });
+    for (name, build) in builds {
+        let context = folder.join(&build.context);
+        let refused = |e: std::io::Error| {
+            let refused =
+                CommandError::new(format!("{name}: can't read the build context {}: {e}", context.display()));
+            match e.kind() {
+                std::io::ErrorKind::FileTooLarge => refused
+                    .with_hint("list what the image does not need in a file `.dockerignore` in that folder"),
+                _ => refused,
+            }
+        };
+        let bytes = thermidor_services::docker::pack_context(&context).map_err(refused)?;
+        let hash = blake3::hash(&bytes).to_hex().to_string();
+        build.hash = Some(hash.clone());
+        packed.insert(hash, SharedBytes::from(bytes));
+    }
+    Ok(packed)
+}
+
+/// The changes that the new declaration makes. Overrides that are kept are none of them.
+fn compared(
+    old: Option<&HomeSpec>,
+    new: &HomeSpec,
+    state: &State,
+    home: &HomeStatus,
+    keep_overrides: bool,
+) -> Difference {
+    let mut now = state.clone();
+    if keep_overrides {
+        now.overrides = Overrides::default();
+    }
+    for line in &home.volumes {
+        if let (Some(volume), Some(has_bytes)) =
+            (now.volumes.get_mut(line.name.as_str()), line.not_grown_bytes)
+        {
+            // A size that was declared and never reached can be taken back.
+            volume.size_bytes = has_bytes;
+        }
+    }
+    let mut difference = thermidor_yaml::difference(old, new, &now);
+    difference.refusals.extend(too_large(new, state, home));
+    difference.refusals.extend(new.backup_refusals(state));
+    difference
+}
+
+/// Volumes that are new or to grow, and would be larger than the disk of every radiator.
+fn too_large(new: &HomeSpec, state: &State, home: &HomeStatus) -> Vec<String> {
+    let disk = |radiator: &RadiatorLine| Some((radiator.disk_size_bytes?, radiator.name.clone()));
+    let radiators = home.radiators.iter().filter(|r| r.address.is_some() && r.heats != "witness");
+    // A radiator that is silent may have a larger disk.
+    let disks: Option<Vec<(u64, String)>> = radiators.map(disk).collect();
+    let Some((most_bytes, largest)) = disks.and_then(|disks| disks.into_iter().max()) else { return vec![] };
+    let grows = |name: &VolumeName, wanted_bytes| {
+        state.volumes.get(name).is_none_or(|volume| wanted_bytes > volume.size_bytes)
+    };
+    let refused = new.volumes.iter().filter(|(name, volume)| {
+        !volume.driver.is_folder() && volume.size_bytes > most_bytes && grows(name, volume.size_bytes)
+    });
+    let words = |(name, volume): (&VolumeName, &VolumeSpec)| {
+        format!(
+            "volume {name} can't have {}: the largest disk, that of {largest}, has {} in all; give it a smaller `size:`",
+            bytes(volume.size_bytes),
+            bytes(most_bytes)
+        )
+    };
+    refused.map(words).collect()
+}
+
+fn agreed(plain: bool) -> Result<bool, CommandError> {
+    if !std::io::stdin().is_terminal() {
+        return match plain {
+            true => Ok(true),
+            false => Err(CommandError::new("nothing was changed: these changes need your confirmation").with_hint(
+                "if they are right, add `--yes`; `--keep-overrides` also keeps what was set on the command line",
+            )),
+        };
+    }
+    confirmed("Apply?")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::collections::BTreeMap;
+    use thermidor_model::testing::{box_volume, declare, done, serving_home};
+
+    fn home(services: &str) -> HomeSpec {
+        let text = format!(
+            "home: maison\nradiators: {{ salon: {{ heats: room, power: 250, comfort: {{ target: 20 }} }} }}\n{services}"
+        );
+        let read = thermidor_yaml::parse(&text, "home.yaml", &BTreeMap::new(), &|_| Err("gone".to_string()));
+        read.unwrap_or_else(|e| panic!("{}", e.render(false))).0
+    }
+
+    #[test]
+    fn a_compose_file_may_be_in_utf16() {
+        let dir = tempfile::tempdir().unwrap();
+        let compose = "\u{feff}services:\r\n  web:\r\n    image: example/wiki:1\r\n";
+        let saved: Vec<u8> = compose.encode_utf16().flat_map(u16::to_le_bytes).collect();
+        std::fs::write(dir.path().join("compose.yaml"), saved).unwrap();
+        let text = "home: maison\nradiators: { salon: { heats: room, power: 250 } }\napps: { wiki: ./compose.yaml }\n";
+        let (spec, _) = validate(&dir.path().join("home.yaml"), text).unwrap();
+        let app = spec.services.values().next().unwrap().app.as_ref().unwrap();
+        assert_eq!(app.parts["web"].image.as_deref(), Some("example/wiki:1"));
+    }
+
+    #[test]
+    fn a_folder_is_pointed_to_apps() {
+        let folder = tempfile::tempdir().unwrap();
+        assert!(read(folder.path()).unwrap_err().hint.unwrap().contains("apps: { NAME: "));
+    }
+
+    #[test]
+    fn keeping_overrides_is_no_consent_to_a_removal() {
+        let (old, new) = (home("services: { notes: { image: \"notes:1\" } }"), home(""));
+        let overrides =
+            Overrides { targets_c: [("salon".parse().unwrap(), 25.5)].into(), ..Overrides::default() };
+        let state = State { overrides, ..State::default() };
+        let status = HomeStatus::of(&state, None);
+        let compared = |new, keep| compared(Some(&old), new, &state, &status, keep);
+        assert!(compared(&old, false).needs_consent(), "it would clear an override");
+        assert!(compared(&old, true).is_empty());
+        assert!(compared(&new, true).needs_consent(), "it removes a service");
+    }
+
+    /// A home of three that serves, and the refusals to give its volume another size. Every disk has 4 GiB; the active
+    /// replica has `has_bytes`.
+    fn refusals(state: &State, has_bytes: u64, wanted_bytes: u64) -> Vec<String> {
+        let mut home = HomeStatus::of(state, None);
+        home.radiators.iter_mut().for_each(|r| r.disk_size_bytes = Some(4 << 30));
+        home.volumes[0].not_grown_bytes =
+            (has_bytes < state.volumes[&box_volume()].size_bytes).then_some(has_bytes);
+        let old = state.spec().unwrap();
+        let mut new = old.clone();
+        new.volumes.get_mut(&box_volume()).unwrap().size_bytes = wanted_bytes;
+        compared(Some(old), &new, state, &home, false).refusals
+    }
+
+    #[test]
+    fn a_size_that_no_disk_can_hold_is_refused_and_one_that_was_never_reached_is_taken_back() {
+        const GIB: u64 = 1 << 30;
+        let mut state = serving_home(3, 1);
+        let has = state.volumes[&box_volume()].size_bytes;
+        let refused = refusals(&state, has, 90 * GIB);
+        let words = "volume box can't have 90.0 GiB: the largest disk, that of salon, has 4.0 GiB in all; give it a \
+                     smaller `size:`";
+        assert_eq!(refused, [words]);
+        assert_eq!(refusals(&state, has, 3 * GIB), Vec::<String>::new());
+
+        // It was accepted before the disks were known.
+        let mut declared = state.spec().unwrap().clone();
+        declared.volumes.get_mut(&box_volume()).unwrap().size_bytes = 90 * GIB;
+        let grow = declare(&state, declared);
+        done(&mut state, grow);
+        assert_eq!(refusals(&state, has, 90 * GIB), Vec::<String>::new(), "nothing new");
+        assert_eq!(refusals(&state, has, has), Vec::<String>::new());
+        assert!(refusals(&state, has, has - 1)[0].contains("can't shrink"));
+        assert!(refusals(&state, 90 * GIB, has)[0].contains("can't shrink"));
+    }
+}

@@ -1,0 +1,233 @@
+//! What `apply` does with the folders of apps: looks at them, shows what travels and what is copied, and copies it.
+
+use crate::arguments::refused;
+use crate::compose_project::{ProjectEngine, project_socket};
+use crate::data_copy::{CopyConnection, say, warn_of_kept, warn_of_skipped};
+use anyhow::Context as _;
+use std::collections::BTreeMap;
+use std::path::Path;
+use thermidor_api::CommandError;
+use thermidor_api::format::bytes;
+use thermidor_app_data::archive::FileArchive;
+use thermidor_app_data::arrivals::{AppSurroundings, Arrangement, arrange};
+use thermidor_app_data::context_files::ContextFiles;
+use thermidor_app_data::copy::DataCopy;
+use thermidor_app_data::origins::{AppOrigins, resolve};
+use thermidor_host::paths::Paths;
+use thermidor_model::app_data::{UNNAMED, needs_import};
+use thermidor_model::base64_bytes::SharedBytes;
+use thermidor_model::spec::{AppSpec, HomeSpec, Origin};
+use thermidor_model::{ServiceName, State};
+use thermidor_services::docker::EngineError;
+use thermidor_services::docker::compose_project::ComposeProject;
+use thermidor_yaml::{Change, Difference, Kind};
+
+/// What the apps of a home.yaml need beyond their declaration.
+#[derive(Default)]
+pub struct AppFolders {
+    /// By hash.
+    pub archives: BTreeMap<String, SharedBytes>,
+    pub copies: PendingCopies,
+    /// What has changed in each app's archive.
+    changed: BTreeMap<ServiceName, Vec<String>>,
+    changes: Vec<Change>,
+    pub refusals: Vec<String>,
+}
+
+/// What is left to do once the declaration is applied.
+#[derive(Default)]
+pub struct PendingCopies {
+    copies: Vec<(ServiceName, DataCopy)>,
+    imports: Vec<ServiceName>,
+}
+
+impl AppFolders {
+    /// Sets how the contents of each app arrive. Without a state only the files are checked.
+    pub fn of(
+        paths: &Paths,
+        file: &Path,
+        spec: &mut HomeSpec,
+        state: Option<&State>,
+    ) -> Result<Self, CommandError> {
+        let mut folders = Self::default();
+        for (name, service) in &mut spec.services {
+            let Some(app) = service.app.as_deref_mut() else { continue };
+            let size =
+                spec.volumes.get(name.as_str()).filter(|v| !v.driver.is_folder()).map(|v| v.size_bytes);
+            let added = folders.add(paths, file, (name, app), size, state);
+            added.map_err(|e| CommandError::new(format!("{name}: {e:#}; nothing was changed")))?;
+        }
+        Ok(folders)
+    }
+
+    fn add(
+        &mut self,
+        paths: &Paths,
+        file: &Path,
+        (name, app): (&ServiceName, &mut AppSpec),
+        size_bytes: Option<u64>,
+        state: Option<&State>,
+    ) -> anyhow::Result<()> {
+        let (is_live, unknown) = (state.is_some(), State::default());
+        let state = state.unwrap_or(&unknown);
+        let home_file = std::path::absolute(file)?;
+        let base = home_file.parent().context("home.yaml is in no folder")?;
+        let (settled, former) = (state.settled_contents(name), state.declared_app(name));
+        app.keep_places(settled, &|path| resolve(base, path).display().to_string())?;
+        let is_new_volume = |at: &String, origin: &Origin| {
+            matches!(origin, Origin::DockerVolume(_)) && !settled.contains_key(at)
+        };
+        let may_import = !settled.contains_key(UNNAMED)
+            || app.contents.iter().any(|(at, it)| is_new_volume(at, &it.origin));
+        let project = if is_live && may_import {
+            project_of(paths, name, app, base)?
+        } else {
+            ComposeProject::default()
+        };
+        let former_archive =
+            match former.and_then(|former| ContextFiles::of(paths).read(former.files_hash.as_ref()?)) {
+                Some(packed) => FileArchive::unpack(&packed)?,
+                None => FileArchive::default(),
+            };
+        let origins = AppOrigins { settled, project: &project, base };
+        let around = AppSurroundings {
+            origins,
+            home_file: &home_file,
+            data: &paths.data,
+            former,
+            former_archive: &former_archive,
+        };
+        let Arrangement { archive, changed, missing, warnings } = arrange(app, &around)?;
+        warnings.iter().for_each(|words| eprintln!("warning: {name}: {words}"));
+        self.archives.extend(app.files_hash.clone().zip(archive.map(SharedBytes::from)));
+        self.changed.insert(name.clone(), changed);
+        for source in missing {
+            self.show(name, format!("{source}, an empty folder"), "it does not exist here");
+        }
+        let awaited = app.awaited(settled);
+        let is_import = needs_import(&awaited);
+        let is_known =
+            awaited == state.awaited_contents(name) && former.is_some_and(|it| it.folder == app.folder);
+        let copy = match is_import {
+            true => (!is_known).then(|| around.origins.for_import(app)).transpose()?,
+            // The restore brings them, or has to be given up first.
+            false if state.is_restoring(name) => None,
+            false => around.origins.for_apply(app)?,
+        };
+        self.refusals
+            .extend(copy.as_ref().zip(size_bytes).and_then(|(copy, size)| copy.size_refusal(name, size)));
+        let waits = if settled.contains_key(UNNAMED) { "stops" } else { "waits" };
+        match copy {
+            Some(copy) if is_import => {
+                let from =
+                    format!("from the Compose project {} in Docker, {}", app.project, bytes(copy.bytes()));
+                self.show(
+                    name,
+                    from,
+                    &format!("the app {waits} until `thermidor import {name}` has copied that"),
+                );
+                self.copies.imports.push(name.clone());
+            }
+            Some(copy) => {
+                for (source, survey) in copy.sources.iter().zip(&copy.surveys) {
+                    let from = app
+                        .contents
+                        .get(&source.at)
+                        .map_or_else(|| source.at.clone(), |it| it.source_text(&source.at));
+                    let once =
+                        format!("copied once, while the app {waits}; later changes there do not follow");
+                    self.show(name, format!("from {from}, {}", bytes(survey.bytes)), &once);
+                }
+                warn_of_skipped(name, &copy);
+                self.copies.copies.push((name.clone(), copy));
+            }
+            None => {
+                if let Some(words) = state.awaited_data_text(name).filter(|_| !awaited.is_empty()) {
+                    eprintln!("warning: {name} {words}");
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn show(&mut self, name: &ServiceName, to: String, consequence: &str) {
+        let (what, consequence) = (format!("apps.{name}.data"), consequence.to_owned());
+        self.changes.push(Change {
+            kind: Kind::Added,
+            what,
+            from: String::new(),
+            to,
+            consequence,
+            loses: false,
+        });
+    }
+
+    /// Adds what only this machine knows, after the other changes of each app.
+    pub fn add_to(&mut self, difference: &mut Difference) {
+        for (name, changed) in &self.changed {
+            let what = format!("apps.{name}.files");
+            if let Some(change) = difference.changes.iter_mut().find(|change| change.what == what) {
+                change.to = changed.join(", ");
+            }
+        }
+        for change in self.changes.drain(..) {
+            let app = change.what.trim_end_matches("data");
+            let last = difference.changes.iter().rposition(|other| other.what.starts_with(app));
+            difference.changes.insert(last.map_or(difference.changes.len(), |at| at + 1), change);
+        }
+        difference.refusals.append(&mut self.refusals);
+    }
+}
+
+/// A machine without an engine has no project.
+fn project_of(
+    paths: &Paths,
+    name: &ServiceName,
+    app: &AppSpec,
+    base: &Path,
+) -> anyhow::Result<ComposeProject> {
+    if !project_socket().exists() {
+        return Ok(ComposeProject::default());
+    }
+    let folder = resolve(base, &app.folder).canonicalize().ok();
+    match ProjectEngine::new(paths)?.project(app, folder.as_deref()) {
+        Err(e) if matches!(e.downcast_ref::<EngineError>(), Some(EngineError::Gone { .. })) => {
+            eprintln!(
+                "warning: {name}: if Docker has data of it on this machine, the app starts without: {e}"
+            );
+            Ok(ComposeProject::default())
+        }
+        project => project,
+    }
+}
+
+impl PendingCopies {
+    /// One app's failure does not hold up the others.
+    pub fn run(self, paths: &Paths) -> Result<(), CommandError> {
+        for name in &self.imports {
+            say(&format!(
+                "{name} waits for its data: run `thermidor import {name}`, or add `--start-empty` to go without.\n"
+            ));
+        }
+        let mut failures = Vec::new();
+        for (name, mut copy) in self.copies {
+            say(&format!(
+                "Copying the data of {name}, {}. After an interruption `thermidor apply` goes on.\n",
+                bytes(copy.bytes())
+            ));
+            let mut to = CopyConnection::new(paths, &name, &copy);
+            let copied = copy.at_rest(&mut to);
+            to.end_stage();
+            warn_of_kept(&name, &copy);
+            match copied {
+                Ok(()) => say(&format!("{name} has its data.\n")),
+                Err(e) => failures.push(format!("{name} still waits for its data: {e:#}")),
+            }
+        }
+        match failures.is_empty() {
+            true => Ok(()),
+            false => Err(refused(failures.join("\n"))
+                .with_hint("home.yaml is applied; `thermidor apply` goes on with the copy")),
+        }
+    }
+}

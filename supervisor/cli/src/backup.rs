@@ -1,0 +1,215 @@
+//! `backup ls`, `run` and `check`.
+
+mod change;
+
+use crate::output::{Format, Output, local_time, print_line, print_list, table};
+use clap::Subcommand;
+use std::io::{IsTerminal, Write};
+use std::time::{Duration, Instant};
+use thermidor_api::backups::{BackupLine, BackupList, BackupTask, StartedTasks};
+use thermidor_api::format::bytes;
+use thermidor_api::{CommandError, Request, client};
+use thermidor_host::paths::Paths;
+use thermidor_model::ServiceName;
+use thermidor_model::backup::{HOME_ITSELF, Subject};
+use thermidor_model::name::HomeName;
+
+/// How often the progress is read.
+const LOOK: Duration = Duration::from_millis(500);
+/// A radiator that neither works on a task nor has ended it for so long is off, or its daemon was restarted.
+const GONE: Duration = Duration::from_secs(15);
+
+#[derive(Debug, Subcommand)]
+pub enum BackupCommand {
+    /// List the backups of each service at each friend.
+    Ls {
+        /// Name of a service, or `home-itself`: list all of its backups, not only the last ones.
+        service: Option<String>,
+        #[command(flatten)]
+        output: Output,
+    },
+    /// Make a backup now, and wait until it is done.
+    Run {
+        /// Name of the service, or `home-itself`; everything if omitted.
+        service: Option<String>,
+        /// Name of the friend; all friends that home.yaml names for it if omitted.
+        #[arg(long, value_name = "FRIEND")]
+        to: Option<HomeName>,
+    },
+    /// Check the last backup by reading a part of it back.
+    Check {
+        /// Name of the service, or `home-itself`; everything if omitted.
+        service: Option<String>,
+        /// Name of the friend; all friends that home.yaml names for it if omitted.
+        #[arg(long, value_name = "FRIEND")]
+        from: Option<HomeName>,
+        /// Test a full restore: start a second, isolated copy of the service on the restored data.
+        ///
+        /// The service itself keeps running. The copy has no network and needs as much disk space and memory again.
+        #[arg(long)]
+        drill: bool,
+    },
+    /// Delete backups at friends: all of a service that is no longer backed up there, or the older ones.
+    ///
+    /// Lists what is lost, and asks. The friend keeps the data for two more weeks, but it no longer counts against the
+    /// quota.
+    Forget(change::ForgetArgs),
+    /// Repair the backups of a service at a friend that has lost or damaged a part of them.
+    ///
+    /// Sends again what the service still has. Older backups that lack anything else are deleted. Asks first.
+    Repair(change::RepairArgs),
+}
+
+pub fn main(paths: &Paths, verb: BackupCommand) -> Result<(), CommandError> {
+    match verb {
+        BackupCommand::Ls { service: Some(name), output } => {
+            super::backup_history::list(paths, subject(&name)?, output.format)
+        }
+        BackupCommand::Ls { service: None, output } => list(paths, output.format),
+        BackupCommand::Run { service, to } => order(paths, service.as_deref(), to, BackupTask::Make),
+        BackupCommand::Check { service, from, drill } => {
+            let task = if drill { BackupTask::Drill } else { BackupTask::Prove };
+            order(paths, service.as_deref(), from, task)
+        }
+        BackupCommand::Forget(args) => change::forget(paths, args),
+        BackupCommand::Repair(args) => change::repair(paths, args),
+    }
+}
+
+fn row(line: &BackupLine) -> [String; 7] {
+    let time = |ms: Option<u64>| ms.map_or("-".into(), local_time);
+    let state = match (&line.progress, &line.failure) {
+        (Some((done, total)), _) if *total > 0 => format!("running: {} of {}", bytes(*done), bytes(*total)),
+        (_, Some(why)) => format!("{}: {why}", line.state),
+        _ => line.state.clone(),
+    };
+    [
+        line.subject.clone(),
+        line.friend.clone(),
+        time(line.made_ms),
+        time(line.proved_ms),
+        tried(line),
+        asked(line),
+        state,
+    ]
+}
+
+/// The result of the last restore test.
+fn tried(line: &BackupLine) -> String {
+    match &line.drill {
+        Some(test_restore) if test_restore.failure.is_some() => {
+            format!(
+                "failed {}: {}",
+                local_time(test_restore.at_ms),
+                test_restore.failure.as_deref().unwrap_or_default()
+            )
+        }
+        Some(test_restore) => match test_restore.by_imap {
+            Some(shown) => format!("{}, {shown} messages", local_time(test_restore.at_ms)),
+            None => local_time(test_restore.at_ms),
+        },
+        None => line.drilled_ms.map_or("-".into(), local_time),
+    }
+}
+
+/// How many random ranges of the stored backups the friend was asked for, and how many it still had.
+fn asked(line: &BackupLine) -> String {
+    match (line.kept_ranges, line.asked_ranges) {
+        (_, 0) => "-".into(),
+        (kept, ranges) if kept == ranges => format!("{ranges}, all kept"),
+        (kept, ranges) => format!("{kept} of {ranges} kept"),
+    }
+}
+
+fn list(paths: &Paths, format: Format) -> Result<(), CommandError> {
+    let list: BackupList = client::ask_for(paths, &Request::Backups)?;
+    for silent in &list.silent {
+        eprintln!("warning: no answer from {silent}; its entries are missing");
+    }
+    match format {
+        Format::Table if list.items.is_empty() => {
+            eprintln!(
+                "There are no backups. Pair with a friend (`thermidor friend invite`), then add `backup:` to a \
+                 service in home.yaml."
+            );
+            Ok(())
+        }
+        Format::Table => {
+            let header = ["SERVICE", "FRIEND", "LAST", "PROVED", "RESTORE TESTED", "SAMPLES", "STATE"];
+            print_line(&table(header, list.items.iter().map(row)));
+            Ok(())
+        }
+        format => print_list(list.items, format),
+    }
+}
+
+/// A service's name, or `home-itself`.
+fn subject(text: &str) -> Result<Subject, CommandError> {
+    if text == HOME_ITSELF {
+        return Ok(Subject::HomeItself);
+    }
+    ServiceName::new(text).map(Subject::Service).map_err(|e| CommandError::new(e.to_string()))
+}
+
+fn order(
+    paths: &Paths,
+    service: Option<&str>,
+    to: Option<HomeName>,
+    task: BackupTask,
+) -> Result<(), CommandError> {
+    let subject = service.map(subject).transpose()?;
+    let ordered: StartedTasks = client::ask_for(paths, &Request::RunBackup { subject, to, task })?;
+    eprintln!("Started. Ctrl-C does not stop it; `thermidor backup ls` shows the progress.");
+    let mut failed = Vec::new();
+    for (subject, friend, at_ms) in &ordered.pairs {
+        match wait(paths, subject, friend, *at_ms, false)? {
+            (line, None) => match line.drill.filter(|d| task == BackupTask::Drill && d.at_ms >= *at_ms) {
+                Some(test_restore) => println!("{subject} at {friend}: done: {}", test_restore.text),
+                None => println!("{subject} at {friend}: done"),
+            },
+            (_, Some(why)) => {
+                eprintln!("{subject} at {friend}: {why}");
+                failed.push(format!("{subject} at {friend}"));
+            }
+        }
+    }
+    if failed.is_empty() { Ok(()) } else { Err(CommandError::new(format!("failed: {}", failed.join(", ")))) }
+}
+
+/// Waits until the task for one subject and friend has ended. Returns their backup then, and why the task failed, if it
+/// did. `was_idle`: no other task was running at `at_ms`, so the first end is this task's, even if the next one runs.
+fn wait(
+    paths: &Paths,
+    subject: &str,
+    friend: &str,
+    at_ms: u64,
+    was_idle: bool,
+) -> Result<(BackupLine, Option<String>), CommandError> {
+    let on_terminal = std::io::stderr().is_terminal();
+    let mut seen = Instant::now();
+    loop {
+        let list: BackupList = client::ask_for(paths, &Request::Backups)?;
+        let line = list.items.iter().find(|l| l.subject == subject && l.friend == friend);
+        let line = line.ok_or_else(|| CommandError::new(format!("{friend} is no longer a friend")))?;
+        let ended =
+            line.ended.as_ref().filter(|(ended, _)| *ended >= at_ms && (was_idle || line.state != "runs"));
+        if let Some((_, why)) = ended {
+            return Ok((line.clone(), why.clone()));
+        }
+        if line.state == "runs" {
+            seen = Instant::now();
+        } else if seen.elapsed() > GONE {
+            let why = format!(
+                "interrupted: the radiator that worked on it is off or was restarted; run the command again{}",
+                list.silent.iter().map(|silent| format!(" (no answer from {silent})")).collect::<String>()
+            );
+            return Ok((line.clone(), Some(why)));
+        }
+        if let (Some((done, total)), true) = (line.progress, on_terminal) {
+            eprint!("\r{subject} to {friend}: {} of {}   ", bytes(done), bytes(total));
+            // The line is drawn again in half a second.
+            let _ = std::io::stderr().flush();
+        }
+        std::thread::sleep(LOOK);
+    }
+}

@@ -1,0 +1,140 @@
+//! Whether the container engine runs, answers, and runs containers in a way that works with volumes.
+
+use crate::arguments::runtime;
+use serde::Deserialize;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::UnixStream;
+
+/// An engine that systemd starts for this question needs some seconds.
+pub const ANSWER_MAX: Duration = Duration::from_secs(10);
+
+const ANSWER_MAX_BYTES: u64 = 1 << 20;
+
+/// The part of the engine's `/info` that matters here.
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct EngineInfo {
+    /// Such as `name=seccomp,profile=builtin`.
+    #[serde(default)]
+    security_options: Option<Vec<String>>,
+}
+
+/// Why the container engine at this socket can't be used. `podman` is Podman's socket, if there is one.
+pub fn problem(socket: &Path, podman: Option<PathBuf>, limit: Duration) -> Option<String> {
+    let at = socket.display();
+    let restart = match socket.ends_with("podman.sock") {
+        true => "run `systemctl restart podman.socket podman.service`",
+        false => "run `systemctl restart docker`",
+    };
+    let asked = async {
+        let stream = match UnixStream::connect(socket).await {
+            Ok(stream) => stream,
+            // So many connections wait that the kernel takes no more.
+            Err(e) if e.kind() == io::ErrorKind::WouldBlock => std::future::pending().await,
+            Err(e) => return Some(not_running(socket, podman, &e)),
+        };
+        match info(stream).await {
+            Ok(info) => unsuitable(&info.security_options.unwrap_or_default()),
+            Err(e) => Some(format!("{at} gives no usable answer: {e}; {restart}")),
+        }
+    };
+    let hangs = |_| Some(format!("it hangs: {at} has not answered within {} s; {restart}", limit.as_secs()));
+    match runtime() {
+        Ok(runtime) => {
+            runtime.block_on(async { tokio::time::timeout(limit, asked).await }).unwrap_or_else(hangs)
+        }
+        Err(e) => Some(e.text),
+    }
+}
+
+async fn info(mut stream: UnixStream) -> io::Result<EngineInfo> {
+    // In this version of HTTP the answer is in one piece, and ends with the connection.
+    stream.write_all(b"GET /info HTTP/1.0\r\nHost: localhost\r\n\r\n").await?;
+    let mut answer = String::new();
+    stream.take(ANSWER_MAX_BYTES).read_to_string(&mut answer).await?;
+    match answer.split_once("\r\n\r\n") {
+        Some((head, body)) if head.split(' ').nth(1) == Some("200") => Ok(serde_json::from_str(body)?),
+        _ => Err(io::Error::other(answer.lines().next().unwrap_or("it closed the connection"))),
+    }
+}
+
+fn not_running(socket: &Path, podman: Option<PathBuf>, error: &io::Error) -> String {
+    let deaf = format!("can't connect to {}: {error}", socket.display());
+    match podman.filter(|podman| podman != socket) {
+        Some(podman) => format!(
+            "{deaf}; run `systemctl start docker`, or use Podman by setting THERMIDOR_DOCKER=unix://{} for the daemon",
+            podman.display()
+        ),
+        None => format!(
+            "{deaf}; run `apt-get install docker.io && systemctl start docker`, \
+             or `apt-get install podman catatonit && systemctl enable --now podman.socket`"
+        ),
+    }
+}
+
+/// Containers whose root is another user can't read their configuration, and their volumes get the wrong owners.
+fn unsuitable(options: &[String]) -> Option<String> {
+    let has = |name: &str| options.iter().any(|option| option.split(',').any(|part| part == name));
+    if has("name=rootless") {
+        return Some(
+            "it runs without root, so its containers can't use volumes; start the system's engine with `systemctl \
+             enable --now docker` or `systemctl enable --now podman.socket`, and let THERMIDOR_DOCKER name no other"
+                .into(),
+        );
+    }
+    has("name=userns").then(|| {
+        "it remaps users, so its containers can't read their configuration and their volumes; remove `userns-remap` \
+         from /etc/docker/daemon.json, and run `systemctl restart docker`"
+            .into()
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::io::{BufRead, BufReader, Write};
+    use std::os::unix::net::UnixListener;
+
+    #[test]
+    fn an_engine_that_does_not_run_or_hangs_is_reported_with_the_commands_that_fix_it() {
+        let dir = tempfile::tempdir().unwrap();
+        let (docker, podman) = (dir.path().join("docker.sock"), dir.path().join("podman.sock"));
+        let words = problem(&docker, None, ANSWER_MAX).unwrap();
+        assert!(words.contains("docker.io") && words.contains("enable --now podman.socket"), "{words}");
+        let frozen = UnixListener::bind(&podman).unwrap();
+        let words = problem(&docker, Some(podman.clone()), ANSWER_MAX).unwrap();
+        assert!(words.contains(&format!("THERMIDOR_DOCKER=unix://{}", podman.display())), "{words}");
+        let words = problem(&podman, Some(podman.clone()), Duration::from_millis(50)).unwrap();
+        assert!(words.contains("it hangs") && words.contains("systemctl restart podman"), "{words}");
+        drop(frozen);
+    }
+
+    fn problem_with(answer: &str) -> Option<String> {
+        let dir = tempfile::tempdir().unwrap();
+        let socket = dir.path().join("docker.sock");
+        let listener = UnixListener::bind(&socket).unwrap();
+        std::thread::scope(|scope| {
+            scope.spawn(|| {
+                let (stream, _) = listener.accept().unwrap();
+                assert!(BufReader::new(&stream).lines().any(|line| line.unwrap().is_empty()));
+                (&stream).write_all(answer.as_bytes()).unwrap();
+            });
+            problem(&socket, None, ANSWER_MAX)
+        })
+    }
+
+    #[test]
+    fn an_engine_whose_containers_have_another_root_is_reported() {
+        let with = |options: &str| {
+            problem_with(&format!("HTTP/1.0 200 OK\r\n\r\n{{\"SecurityOptions\":{options}}}\n"))
+        };
+        assert_eq!(with(r#"["name=seccomp,profile=builtin","name=cgroupns"]"#), None);
+        assert_eq!(with("null"), None);
+        assert!(with(r#"["name=apparmor","name=userns"]"#).unwrap().contains("userns-remap"));
+        assert!(with(r#"["name=rootless"]"#).unwrap().contains("without root"));
+        assert!(problem_with("HTTP/1.0 500 Internal Server Error\r\n\r\n").unwrap().contains("500 Internal"));
+    }
+}

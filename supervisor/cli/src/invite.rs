@@ -1,0 +1,33 @@
+//! `thermidor invite`: prints the token and the code with which another machine can join.
+
+use crate::arguments::duration_s;
+use crate::join_code;
+use clap::Args;
+use thermidor_api::{CommandError, Request, client};
+use thermidor_host::paths::Paths;
+
+#[derive(Debug, Args)]
+pub struct InviteArgs {
+    /// How long the token is valid, such as 30m or 1h.
+    #[arg(long, default_value = "1h")]
+    ttl: String,
+    /// The machine may only join as a witness, which votes and gets no keys.
+    #[arg(long)]
+    witness: bool,
+}
+
+pub fn invite(paths: &Paths, args: &InviteArgs) -> Result<(), CommandError> {
+    let InviteArgs { ttl, witness } = args;
+    let ttl_s = duration_s(ttl)?;
+    // A request of its own: a daemon of an earlier version must refuse it, and not invite a radiator instead.
+    let (request, machine) = match witness {
+        true => (Request::InviteWitness { ttl_s }, "witness"),
+        false => (Request::Invite { ttl_s }, "machine"),
+    };
+    println!("{}", client::ask_for::<String>(paths, &request)?);
+    eprintln!("Valid for {ttl}, for one {machine}. Run this on the other machine: thermidor join TOKEN");
+    if let Some(words) = join_code::join_hint(paths) {
+        eprintln!("{words}");
+    }
+    Ok(())
+}

@@ -1,0 +1,147 @@
+//! `kit print`, `kit split`, `kit replace` and `kit show`.
+
+use crate::output::{Format, Output, confirmed, print_line};
+use crate::standard_streams::write_output;
+use clap::{Subcommand, ValueEnum};
+use thermidor_api::recovery::{KitLine, KitPrint, KitReplaced, unconfirmed_kit_text};
+use thermidor_api::status::HomeStatus;
+use thermidor_api::{CommandError, Request, client};
+use thermidor_host::paths::Paths;
+
+#[derive(Debug, Subcommand)]
+pub enum KitCommand {
+    /// Print the recovery kit, and create it if there is none yet.
+    ///
+    /// Anybody who has its words can recover the home and read its backups: keep them secret.
+    Print {
+        /// What to print.
+        #[arg(short = 'o', long = "output", value_enum, default_value = "page")]
+        form: KitFormat,
+    },
+    /// Split the recovery kit among several people, of whom some together can recover the home.
+    Split(super::kit_split::SplitArgs),
+    /// Show when the kit was created, printed, split and last tested, and which friends must still confirm it.
+    Show(Output),
+    /// Replace a recovery kit that was lost, seen or stolen; every friend must confirm the new one.
+    Replace {
+        /// Do not ask for confirmation.
+        #[arg(long, short)]
+        yes: bool,
+    },
+}
+
+/// What `kit print` prints.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub enum KitFormat {
+    /// A page to keep: the words, a QR code, the friends' addresses, and what to do with them.
+    Page,
+    /// Only the words, in one line.
+    Words,
+}
+
+pub fn main(paths: &Paths, verb: &KitCommand) -> Result<(), CommandError> {
+    match verb {
+        KitCommand::Print { form } => {
+            let kit: KitPrint = client::ask_for(paths, &Request::PrintKit)?;
+            match form {
+                KitFormat::Page => write_output(kit.page.as_bytes()),
+                KitFormat::Words => print_line(&kit.words.join(" ")),
+            }
+            eprintln!(
+                "Keep it outside the house, and secret: anybody who has these words can recover this home and read \
+                 its backups."
+            );
+            Ok(())
+        }
+        KitCommand::Split(args) => super::kit_split::main(paths, args),
+        KitCommand::Show(output) => {
+            let home: HomeStatus = client::ask_for(paths, &Request::Status)?;
+            let Some(kit) = home.kit else {
+                return Err(CommandError::new("there is no recovery kit yet")
+                    .with_hint("`thermidor kit print` creates one"));
+            };
+            match output.format {
+                Format::Table => {
+                    print_line(&status_text(&kit));
+                    kit.waits.iter().for_each(|line| print_line(&unconfirmed_kit_text(line)));
+                }
+                format => crate::output::print(&kit, format)?,
+            }
+            Ok(())
+        }
+        KitCommand::Replace { yes } => replace(paths, *yes),
+    }
+}
+
+fn replace(paths: &Paths, yes: bool) -> Result<(), CommandError> {
+    let home: HomeStatus = client::ask_for(paths, &Request::Status)?;
+    let Some(kit) = home.kit else {
+        return Err(CommandError::new("there is no recovery kit to replace")
+            .with_hint("`thermidor kit print` creates one"));
+    };
+    eprintln!("{}", status_text(&kit));
+    if !kit.waits.is_empty() {
+        kit.waits.iter().for_each(|line| eprintln!("{}", unconfirmed_kit_text(line)));
+        return Err(CommandError::new(
+            "the recovery kit was replaced already, and not every friend has confirmed it yet",
+        ));
+    }
+    eprintln!(
+        "This creates a new recovery kit; print it at once. Each friend must confirm it, after you have read its \
+         words to them by voice. Until a friend confirms, only the old kit opens the backups there; afterwards, only \
+         the new one. Keep both until the last friend has confirmed."
+    );
+    if !yes && !confirmed("Replace the recovery kit?")? {
+        return Err(CommandError::new("nothing was changed")
+            .with_hint("`thermidor kit replace --yes` replaces it without asking"));
+    }
+    let done: KitReplaced = client::ask_for(paths, &Request::ReplaceKit)?;
+    eprintln!("The recovery kit was replaced. Print it now with `thermidor kit print`.");
+    done.waits.iter().for_each(|line| eprintln!("{}", unconfirmed_kit_text(line)));
+    Ok(())
+}
+
+/// The line of `status` about the kit.
+pub fn status_text(kit: &KitLine) -> String {
+    let day = |at: u64| crate::output::local_time(at).chars().take(10).collect::<String>();
+    let printed = kit.printed_ms.map_or_else(
+        || "never printed: `thermidor kit print`".to_owned(),
+        |at| format!("printed {}", day(at)),
+    );
+    let tried =
+        kit.rehearsed_ms.map_or_else(|| "never tested".to_owned(), |at| format!("tested {}", day(at)));
+    let held = match kit.waits.len() {
+        0 => String::new(),
+        1 => "; 1 friend must still confirm it: `thermidor kit show`".to_owned(),
+        count => format!("; {count} friends must still confirm it: `thermidor kit show`"),
+    };
+    let split = kit.split.as_ref().map_or_else(String::new, |split| {
+        format!(", split {} of {} on {}", split.needed, split.of, day(split.at_ms))
+    });
+    format!("recovery kit of {}, {printed}{split}, {tried}{held}", day(kit.made_ms))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use thermidor_model::friends::KitSplit;
+
+    #[test]
+    fn one_line_shows_what_was_done_with_the_kit() {
+        let at = |day: i64| jiff::civil::date(2026, 11, day as i8).at(12, 0, 0, 0);
+        let ms =
+            |day| at(day).to_zoned(jiff::tz::TimeZone::system()).unwrap().timestamp().as_millisecond() as u64;
+        let mut kit =
+            KitLine { made_ms: ms(1), printed_ms: None, rehearsed_ms: None, split: None, waits: vec![] };
+        assert_eq!(
+            status_text(&kit),
+            "recovery kit of 2026-11-01, never printed: `thermidor kit print`, never tested"
+        );
+        kit.printed_ms = Some(ms(2));
+        kit.split = Some(KitSplit { at_ms: ms(3), needed: 2, of: 3 });
+        assert_eq!(
+            status_text(&kit),
+            "recovery kit of 2026-11-01, printed 2026-11-02, split 2 of 3 on 2026-11-03, never tested"
+        );
+    }
+}

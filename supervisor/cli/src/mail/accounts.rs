@@ -1,0 +1,283 @@
+//! `thermidor mail account`, `alias` and `app-password`.
+
+use crate::output::{Format, Output, local_time, print_line, print_list, table};
+use crate::secret_input::read_new_password;
+use crate::secrets::print_lost_app_passwords;
+use clap::Subcommand;
+use std::collections::BTreeMap;
+use thermidor_api::mail::MailRequest;
+use thermidor_api::mail::people::{AliasLine, AppPasswordLine, PeopleRequest};
+use thermidor_api::status::AccountLine;
+use thermidor_api::{CommandError, Request, client};
+use thermidor_host::paths::Paths;
+use thermidor_model::mail::addresses::MailAlias;
+use thermidor_model::spec::size_bytes;
+use thermidor_model::{ServiceName, State};
+
+#[derive(Debug, Subcommand)]
+pub enum AccountArgs {
+    /// List all accounts.
+    Ls(Output),
+    /// Add an account; its password is read from standard input.
+    Add {
+        /// Part of the address before the @, such as `marie` of marie@example.org.
+        account: String,
+        /// Another name whose mail the account receives; repeat for several.
+        #[arg(long)]
+        alias: Vec<String>,
+    },
+    /// Change an account's password, read from standard input; ends its sessions and app passwords.
+    Password {
+        /// Part of the address before the @.
+        account: String,
+    },
+    /// Limit the space of an account that was made by command.
+    Quota {
+        /// Part of the address before the @.
+        account: String,
+        /// Such as `10g`, or `default` for the quota in home.yaml.
+        size: String,
+    },
+    /// Delete an account; its mail stays on the volume.
+    Rm {
+        /// Part of the address before the @.
+        account: String,
+    },
+}
+
+#[derive(Debug, Subcommand)]
+pub enum AliasArgs {
+    /// List all aliases.
+    Ls(Output),
+    /// Add an alias, or lead it to further accounts.
+    Add {
+        /// A name for all domains, such as `family`, or a whole address.
+        alias: String,
+        /// The accounts that receive its mail.
+        #[arg(required = true)]
+        accounts: Vec<String>,
+    },
+    /// Delete an alias, or take accounts out of it.
+    Rm {
+        /// The alias as `ls` shows it.
+        alias: String,
+        /// The accounts that no longer receive its mail; all if omitted.
+        accounts: Vec<String>,
+    },
+}
+
+#[derive(Debug, Subcommand)]
+pub enum AppPasswordArgs {
+    /// List all app passwords by their labels.
+    Ls(Output),
+    /// Draw a further password for an account, and show it once.
+    Add {
+        /// Part of the address before the @.
+        account: String,
+        /// What it is for, such as `phone`.
+        label: String,
+    },
+    /// Delete an app password, and end the account's sessions.
+    Rm {
+        /// Part of the address before the @.
+        account: String,
+        /// The label as `ls` shows it.
+        label: String,
+    },
+}
+
+pub fn account(paths: &Paths, service: ServiceName, verb: AccountArgs) -> Result<(), CommandError> {
+    let (request, done) = match verb {
+        AccountArgs::Ls(output) => return list_accounts(paths, service, output.format),
+        AccountArgs::Add { account, alias } => {
+            let account = account_named(paths, &service, account)?;
+            let state: State = client::ask_for(paths, &Request::State)?;
+            let done = if state.mail_account_names(&service).contains(&account) {
+                format!(
+                    "the account {account} existed already: its password was changed, and it keeps its aliases"
+                )
+            } else {
+                format!("the account {account} was added")
+            };
+            let done = with_aliases(done, "it also gets the mail of", &alias);
+            let password = Some(read_new_password(&format!("password of {account}: "))?);
+            (Request::MailAccount { service, account, password, aliases: Some(alias), remove: false }, done)
+        }
+        AccountArgs::Password { account } => {
+            let account = account_named(paths, &service, account)?;
+            let password = Some(read_new_password(&format!("new password of {account}: "))?);
+            let done = format!("the password of {account} was changed; sessions with the old one end");
+            (Request::MailAccount { service, account, password, aliases: None, remove: false }, done)
+        }
+        AccountArgs::Quota { account, size } => {
+            let bytes = size_bytes(&size);
+            if bytes.is_none() && size != "default" {
+                return Err(CommandError::new(format!("`{size}` is not a size"))
+                    .with_hint("write it like `10g` or `500m`, or `default`"));
+            }
+            let account = account_named(paths, &service, account)?;
+            let quota = bytes
+                .map_or_else(|| "that of home.yaml, if it has one".to_owned(), thermidor_api::format::bytes);
+            let done = format!("the quota of {account} is now {quota}");
+            (people(service, PeopleRequest::SetQuota { account, bytes }), done)
+        }
+        AccountArgs::Rm { account } => {
+            let account = account_named(paths, &service, account)?;
+            let state: State = client::ask_for(paths, &Request::State)?;
+            let gone = aliases_only_of(state.mail_aliases(&service), &account);
+            let done = format!("the account {account} was deleted, and its mail stays on the volume");
+            let done = with_aliases(done, "these aliases went with it:", &gone);
+            (Request::MailAccount { service, account, password: None, aliases: None, remove: true }, done)
+        }
+    };
+    let Request::MailAccount { service, account, password: Some(_), .. } = &request else {
+        return client::ask(paths, &request).map(|_| eprintln!("{done}"));
+    };
+    let before: State = client::ask_for(paths, &Request::State)?;
+    client::ask(paths, &request)?;
+    eprintln!("{done}");
+    print_lost_app_passwords(&before, service, account);
+    Ok(())
+}
+
+fn with_aliases(done: String, words: &str, aliases: &[String]) -> String {
+    if aliases.is_empty() { done } else { format!("{done}; {words} {}", aliases.join(", ")) }
+}
+
+/// The aliases made by command that lead to nobody else.
+fn aliases_only_of(aliases: Vec<MailAlias>, account: &str) -> Vec<String> {
+    let is_own = |alias: &MailAlias| !alias.is_declared && alias.accounts.iter().all(|to| to == account);
+    aliases.into_iter().filter(is_own).map(|alias| alias.name).collect()
+}
+
+/// Takes an address in one of the service's domains for the name of its account.
+pub(super) fn account_named(
+    paths: &Paths,
+    service: &ServiceName,
+    given: String,
+) -> Result<String, CommandError> {
+    if !given.contains('@') {
+        return Ok(given);
+    }
+    let state: State = client::ask_for(paths, &Request::State)?;
+    // The daemon says what is wrong with a service that is not one for mail.
+    let Some(settings) = state.mail_settings(service) else { return Ok(given) };
+    let address = given.to_ascii_lowercase();
+    settings.account_in(&address).map(str::to_owned).ok_or_else(|| {
+CommandError::new(format!("{given} is not in a domain of {service}, so it names no account")).with_hint(
+"`thermidor mail account ls` lists the accounts. To forward mail, give an account a Sieve filter with \
+             `redirect :copy`")
+})
+}
+
+pub fn alias(paths: &Paths, service: ServiceName, verb: AliasArgs) -> Result<(), CommandError> {
+    let named = |accounts: Vec<String>| -> Result<Vec<String>, CommandError> {
+        accounts.into_iter().map(|account| account_named(paths, &service, account)).collect()
+    };
+    let (ask, done) = match verb {
+        AliasArgs::Ls(output) => {
+            let lines: Vec<AliasLine> = client::ask_for(paths, &people(service, PeopleRequest::Aliases))?;
+            let row = |line: AliasLine| [line.alias, line.accounts.join(" "), line.from];
+            return list(lines, output.format, ["ALIAS", "ACCOUNTS", "SET IN"], row);
+        }
+        AliasArgs::Add { alias, accounts } => {
+            let accounts = named(accounts)?;
+            let done = format!("mail for {alias} now reaches {}", accounts.join(", "));
+            (PeopleRequest::AddAlias { alias, accounts: accounts.into_iter().collect() }, done)
+        }
+        AliasArgs::Rm { alias, accounts } => {
+            let accounts = named(accounts)?;
+            let done = match accounts.is_empty() {
+                true => format!("the alias {alias} was deleted"),
+                false => format!("{alias} no longer leads to {}", accounts.join(", ")),
+            };
+            (PeopleRequest::RemoveAlias { alias, accounts: accounts.into_iter().collect() }, done)
+        }
+    };
+    client::ask(paths, &people(service, ask)).map(|_| eprintln!("{done}"))
+}
+
+pub fn app_password(paths: &Paths, service: ServiceName, verb: AppPasswordArgs) -> Result<(), CommandError> {
+    match verb {
+        AppPasswordArgs::Ls(output) => {
+            let lines: Vec<AppPasswordLine> =
+                client::ask_for(paths, &people(service, PeopleRequest::AppPasswords))?;
+            let row = |line: AppPasswordLine| [line.account, line.label, local_time(line.made_ms)];
+            list(lines, output.format, ["ACCOUNT", "LABEL", "MADE"], row)
+        }
+        AppPasswordArgs::Add { account, label } => {
+            let account = account_named(paths, &service, account)?;
+            let ask = PeopleRequest::AddAppPassword { account, label };
+            let password: String = client::ask_for(paths, &people(service, ask))?;
+            eprintln!(
+                "Type this in place of the account's password. It is not shown again, and holds until that is changed."
+            );
+            print_line(&password);
+            Ok(())
+        }
+        AppPasswordArgs::Rm { account, label } => {
+            let account = account_named(paths, &service, account)?;
+            client::ask(paths, &people(service, PeopleRequest::RemoveAppPassword { account, label }))
+                .map(drop)
+        }
+    }
+}
+
+fn list_accounts(paths: &Paths, service: ServiceName, format: Format) -> Result<(), CommandError> {
+    let mut lines: Vec<AccountLine> =
+        client::ask_for(paths, &Request::MailAccounts { service: service.clone() })?;
+    if lines.iter().all(|line| line.quota_bytes.is_none()) {
+        let row = |line: AccountLine| [line.address, line.aliases.join(" "), line.from];
+        return list(lines, format, ["ACCOUNT", "ALIASES", "SET IN"], row);
+    }
+    match client::ask_for::<BTreeMap<String, u64>>(paths, &people(service, PeopleRequest::UsedSpace)) {
+        Ok(used) => {
+            for line in &mut lines {
+                line.used_bytes = line.address.split_once('@').and_then(|(name, _)| used.get(name)).copied();
+            }
+        }
+        Err(e) => eprintln!("warning: the used space is not known: {e}"),
+    }
+    let size = |bytes: Option<u64>| bytes.map_or_else(|| "-".to_owned(), thermidor_api::format::bytes);
+    let row = |line: AccountLine| {
+        [line.address, line.aliases.join(" "), line.from, size(line.used_bytes), size(line.quota_bytes)]
+    };
+    list(lines, format, ["ACCOUNT", "ALIASES", "SET IN", "USED", "QUOTA"], row)
+}
+
+fn list<T: serde::Serialize, const N: usize>(
+    lines: Vec<T>,
+    format: Format,
+    header: [&str; N],
+    row: impl Fn(T) -> [String; N],
+) -> Result<(), CommandError> {
+    if format != Format::Table {
+        return print_list(lines, format);
+    }
+    print_line(&table(header, lines.into_iter().map(row)));
+    Ok(())
+}
+
+fn people(service: ServiceName, ask: PeopleRequest) -> Request {
+    Request::Mail { service, ask: MailRequest::People(ask) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_an_alias_that_has_nobody_else_goes_with_an_account() {
+        let alias = |name: &str, to: &str, is_declared| MailAlias {
+            name: name.into(),
+            accounts: to.split(' ').map(String::from).collect(),
+            is_declared,
+        };
+        let all = vec![
+            alias("office", "lea", false),
+            alias("family", "lea paul", false),
+            alias("info", "lea", true),
+        ];
+        assert_eq!(aliases_only_of(all, "lea"), ["office"]);
+    }
+}

@@ -1,0 +1,111 @@
+//! Imports mail from files on this machine. The command itself stores the messages, wherever mail runs.
+
+use crate::arguments::runtime;
+use crate::output::print_line;
+use rustix::fs::{FlockOperation, flock};
+use rustix::io::Errno;
+use std::fs::File;
+use std::path::Path;
+use std::time::{Duration, Instant};
+use thermidor_api::format::bytes;
+use thermidor_api::mail::MailRequest;
+use thermidor_api::mail::imports::ImportsRequest;
+use thermidor_api::{CommandError, Request, client};
+use thermidor_host::paths::Paths;
+use thermidor_model::ServiceName;
+use thermidor_model::mail::imports::ImportCounts;
+use thermidor_services::mail_import::files::{FileReport, MailFiles, copy_files, count_messages, survey};
+use thermidor_services::mail_import::{ImportError, MailboxAccess, OwnMailbox};
+
+const SHOW_EVERY: Duration = Duration::from_secs(5);
+/// A move or a failover is waited for: so many attempts that store nothing, with this pause between.
+const ATTEMPTS_MAX: u32 = 20;
+const PAUSE: Duration = Duration::from_secs(3);
+
+pub fn import(
+    paths: &Paths,
+    service: ServiceName,
+    account: String,
+    from: &Path,
+    again: bool,
+) -> Result<(), CommandError> {
+    let files = survey(from).map_err(CommandError::new)?;
+    let _lock = lock(from)?;
+    let request = |ask| Request::Mail { service: service.clone(), ask: MailRequest::Imports(ask) };
+    let ask = |again: bool| {
+        let access = ImportsRequest::Access { account: account.clone(), again };
+        client::ask_for::<MailboxAccess>(paths, &request(access))
+    };
+    // A wrong account is refused at once. An access would run out while a large export is counted.
+    client::ask(paths, &request(ImportsRequest::Address { account: account.clone() }))?;
+    eprintln!("Counting the messages in {}", from.display());
+    let total = count_messages(&files);
+    let runtime = runtime()?;
+    let mut access: Result<MailboxAccess, ImportError> = Ok(ask(again)?);
+    eprintln!("0 of {total} messages");
+    let (mut copied, mut copied_bytes, mut attempts) = (0, 0, 0);
+    let (mut counts, deleted) = loop {
+        let mut counts = ImportCounts::default();
+        let tried = access.and_then(|access| runtime.block_on(attempt(&files, total, &access, &mut counts)));
+        let error = match tried {
+            Ok(deleted) => break (counts, deleted),
+            Err(error) => error,
+        };
+        (copied, copied_bytes) = (copied + counts.copied, copied_bytes + counts.copied_bytes);
+        attempts = if counts.copied > 0 { 1 } else { attempts + 1 };
+        if attempts == ATTEMPTS_MAX || !matches!(error, ImportError::Broken(_)) {
+            return Err(CommandError::new(format!("the import stops after {copied} messages: {error}"))
+                .with_hint("the same command goes on from there, and doubles nothing"));
+        }
+        eprintln!("{error}; trying again");
+        std::thread::sleep(PAUSE);
+        // The last access may have run out, and a refused login would end the import.
+        access = ask(false).map_err(|e| ImportError::Broken(e.text));
+    };
+    counts.known = counts.known.saturating_sub(copied);
+    counts.copied += copied;
+    print_line(&format!("{} ({})", counts.summary(), bytes(counts.copied_bytes + copied_bytes)));
+    if deleted > 0 {
+        print_line(&format!("{deleted} left out, which the mail program had deleted"));
+    }
+    if counts.left_behind > 0 {
+        return Err(CommandError::new("not everything could be copied")
+            .with_hint("the same command tries what is named above again, and doubles nothing"));
+    }
+    Ok(())
+}
+
+/// Two commands that read the same mail at once would both store it.
+fn lock(from: &Path) -> Result<File, CommandError> {
+    let file =
+        File::open(from).map_err(|e| CommandError::new(format!("can't read {}: {e}", from.display())))?;
+    // Other errors mean that its file system has no locks.
+    if flock(&file, FlockOperation::NonBlockingLockExclusive) == Err(Errno::WOULDBLOCK) {
+        return Err(CommandError::new(format!(
+            "another import or a mail program is using {}",
+            from.display()
+        ))
+        .with_hint("wait until it has ended"));
+    }
+    Ok(file)
+}
+
+async fn attempt(
+    files: &MailFiles,
+    total: u64,
+    access: &MailboxAccess,
+    counts: &mut ImportCounts,
+) -> Result<u64, ImportError> {
+    let mut own = OwnMailbox::open(access).await?;
+    let mut shown = Instant::now();
+    let report = |report: FileReport<'_>| match report {
+        FileReport::LeftBehind(what) => eprintln!("left behind: {what}"),
+        FileReport::Progress(so_far) if shown.elapsed() >= SHOW_EVERY => {
+            let dealt_with = so_far.dealt_with();
+            eprintln!("{dealt_with} of {} messages: {}", total.max(dealt_with), so_far.summary());
+            shown = Instant::now();
+        }
+        FileReport::Progress(_) => {}
+    };
+    copy_files(files, &mut own, counts, report).await
+}

@@ -1,0 +1,116 @@
+//! `thermidor mail import`: its arguments, and what `--from` names.
+
+mod from_files;
+mod from_server;
+
+use super::accounts::account_named;
+use crate::output::Format;
+use clap::{ArgGroup, Args};
+use std::net::{IpAddr, SocketAddr};
+use std::path::{Path, PathBuf};
+use thermidor_api::CommandError;
+use thermidor_host::paths::Paths;
+use thermidor_model::ServiceName;
+
+const IMAP_PORT: u16 = 993;
+/// A name that ends so is that of a missing file, not of a server.
+const FILE_ENDS: [&str; 8] = [".mbox", ".mbx", ".eml", ".zip", ".tgz", ".gz", ".tar", ".pst"];
+
+#[derive(Debug, Args)]
+#[command(group(ArgGroup::new("action").required(true).args(["from", "status", "stop"])))]
+pub struct MailImportArgs {
+    /// The account that gets the mail.
+    account: String,
+    /// The old IMAP server, HOST or HOST:PORT; or an mbox, a Maildir or a folder of exported mail.
+    #[arg(long, value_name = "SERVER|PATH")]
+    from: Option<String>,
+    /// Name for logging in at the old server [default: the account's address].
+    #[arg(long, conflicts_with_all = ["status", "stop"])]
+    user: Option<String>,
+    /// Root certificate of the old server, if a private authority has signed its certificate.
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["status", "stop"])]
+    root: Option<PathBuf>,
+    /// Return once the import from a server has begun.
+    #[arg(long, conflicts_with_all = ["status", "stop"])]
+    no_wait: bool,
+    /// Also bring what was imported before and has been deleted here.
+    #[arg(long, conflicts_with_all = ["status", "stop"])]
+    again: bool,
+    /// Show how far the account's imports from servers are.
+    #[arg(long)]
+    status: bool,
+    /// End them, and delete their passwords.
+    #[arg(long)]
+    stop: bool,
+    /// Output format of `--status`.
+    #[arg(short = 'o', long = "output", value_enum, conflicts_with_all = ["from", "stop"])]
+    format: Option<Format>,
+}
+
+pub fn import(paths: &Paths, service: ServiceName, args: MailImportArgs) -> Result<(), CommandError> {
+    let MailImportArgs { account, from, user, root, no_wait, again, status, stop, format } = args;
+    let account = account_named(paths, &service, account)?;
+    let imports = from_server::ServerImports { paths, service, account };
+    let from = match (from, status, stop) {
+        (Some(from), ..) => from,
+        (None, false, true) => return imports.stop(),
+        (None, ..) => return imports.show(format.unwrap_or(Format::Table)),
+    };
+    if Path::new(&from).exists() {
+        if user.is_some() || root.is_some() || no_wait {
+            let text =
+                format!("{from} is on this machine, and `--user`, `--root` and `--no-wait` are for a server");
+            let hint = format!("leave them out; a server of that name is `--from imaps://{from}`");
+            return Err(CommandError { exit: 2, ..CommandError::new(text).with_hint(hint) });
+        }
+        return from_files::import(paths, imports.service, imports.account, Path::new(&from), again);
+    }
+    let (host, port) = server(&from).ok_or_else(|| {
+        CommandError::new(format!(
+            "{from} is neither a file or folder on this machine nor the name of a server"
+        ))
+        .with_hint(
+            "give one such as `--from imap.example.net` or `--from ./Inbox.mbox`; a login goes in `--user`",
+        )
+    })?;
+    let id = imports.start(host, port, user, root.as_deref(), again)?;
+    if no_wait { Ok(()) } else { imports.wait(id) }
+}
+
+fn server(text: &str) -> Option<(String, u16)> {
+    let text = text.strip_prefix("imaps://").map_or(text, |rest| rest.trim_end_matches('/'));
+    if let Ok(address) = text.parse::<SocketAddr>() {
+        return Some((address.ip().to_string(), address.port()));
+    }
+    if let Ok(ip) = text.parse::<IpAddr>() {
+        return Some((ip.to_string(), IMAP_PORT));
+    }
+    let (host, port) = match text.split_once(':') {
+        Some((host, port)) => (host, Some(port.parse::<u16>().ok().filter(|port| *port > 0)?)),
+        None => (text, None),
+    };
+    let host = host.trim_end_matches('.').to_ascii_lowercase();
+    let is_label =
+        |label: &str| !label.is_empty() && label.chars().all(|c| c.is_ascii_alphanumeric() || c == '-');
+    let is_file = port.is_none() && (!host.contains('.') || FILE_ENDS.iter().any(|end| host.ends_with(end)));
+    (host.len() <= 253 && host.split('.').all(is_label) && !is_file)
+        .then(|| (host, port.unwrap_or(IMAP_PORT)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_server_is_told_from_a_missing_file() {
+        assert_eq!(server("IMAP.example.net"), Some(("imap.example.net".into(), 993)));
+        assert_eq!(server("imaps://imap.example.net:143/"), Some(("imap.example.net".into(), 143)));
+        assert_eq!(server("[2001:db8::1]:1993"), Some(("2001:db8::1".into(), 1993)));
+        assert_eq!(server("nas:993"), Some(("nas".into(), 993)));
+        for other in
+            ["Inbox", "old.mbox", "takeout.zip", "./a.b", "marie@example.net", "example.net:imap", ""]
+        {
+            assert_eq!(server(other), None, "{other}");
+        }
+    }
+}

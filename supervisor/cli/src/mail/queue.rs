@@ -1,0 +1,145 @@
+//! `thermidor mail queue` and `thermidor mail test`.
+
+use crate::output::{Format, Output, confirmed, local_time, print, print_line, table};
+use clap::{Args, Subcommand};
+use serde::de::DeserializeOwned;
+use serde_json::{Value, json};
+use std::time::{Duration, Instant};
+use thermidor_api::format::bytes;
+use thermidor_api::mail::MailRequest;
+use thermidor_api::mail::queue::{AttemptEnd, DeliveryAttempt, MailQueue, QueueRequest, SentTest};
+use thermidor_api::status::VERSION;
+use thermidor_api::{CommandError, Request, client};
+use thermidor_host::paths::Paths;
+use thermidor_model::ServiceName;
+
+/// Enough for a port that is blocked at several addresses, and for the relay after that.
+const TEST_MAX: Duration = Duration::from_secs(300);
+
+const LOOK_EVERY: Duration = Duration::from_secs(1);
+
+#[derive(Debug, Args)]
+pub struct QueueArgs {
+    #[command(subcommand)]
+    verb: Option<QueueVerb>,
+}
+
+#[derive(Debug, Subcommand)]
+enum QueueVerb {
+    /// List the messages that wait, and why.
+    Ls(Output),
+    /// Try to deliver waiting messages now.
+    Retry {
+        /// Messages, as `ls` names them; all if there is none.
+        ids: Vec<String>,
+    },
+    /// Delete waiting messages; their senders are not told.
+    Rm {
+        /// Messages, as `ls` names them.
+        #[arg(required = true)]
+        ids: Vec<String>,
+        /// Do not ask.
+        #[arg(long)]
+        yes: bool,
+    },
+}
+
+#[derive(Debug, Args)]
+pub struct TestArgs {
+    /// Address to send the message to.
+    address: String,
+    /// Its sender; by default the account that gets postmaster's mail.
+    #[arg(long, value_name = "ADDRESS")]
+    from: Option<String>,
+}
+
+fn ask<T: DeserializeOwned>(
+    paths: &Paths,
+    service: &ServiceName,
+    ask: QueueRequest,
+) -> Result<T, CommandError> {
+    client::ask_for(paths, &Request::Mail { service: service.clone(), ask: MailRequest::Queue(ask) })
+}
+
+pub fn queue(paths: &Paths, service: ServiceName, args: QueueArgs) -> Result<(), CommandError> {
+    match args.verb.unwrap_or(QueueVerb::Ls(Output { format: Format::Table })) {
+        QueueVerb::Ls(Output { format }) => {
+            let queue: MailQueue = ask(paths, &service, QueueRequest::List)?;
+            if format != Format::Table {
+                return print(
+                    &json!({ "version": VERSION, "items": queue.messages, "held": queue.held }),
+                    format,
+                );
+            }
+            print_line(&queue_text(&queue));
+        }
+        QueueVerb::Retry { ids } => {
+            ask::<Value>(paths, &service, QueueRequest::Retry { ids })?;
+            eprintln!("delivery is tried now: `thermidor mail queue` shows what still waits");
+        }
+        QueueVerb::Rm { ids, yes } => {
+            if !yes && !confirmed(&format!("Delete {} for good?", ids.join(", ")))? {
+                return Err(
+                    CommandError::new("nothing was deleted").with_hint("`--yes` deletes without asking")
+                );
+            }
+            ask::<Value>(paths, &service, QueueRequest::Remove { ids })?;
+        }
+    }
+    Ok(())
+}
+
+fn queue_text(queue: &MailQueue) -> String {
+    let rows = queue.messages.iter().flat_map(|message| {
+        message.recipients.iter().map(move |to| {
+            [
+                message.id.clone(),
+                local_time(message.arrived_ms),
+                bytes(message.bytes),
+                message.sender.clone(),
+                to.address.clone(),
+                to.delay_reason.clone().unwrap_or_else(|| "it is being delivered".to_owned()),
+            ]
+        })
+    });
+    let own = if queue.messages.is_empty() {
+        "no mail waits".to_owned()
+    } else {
+        table(["ID", "SINCE", "SIZE", "FROM", "TO", "WHY"], rows)
+    };
+    let mut lines = vec![own];
+    for held in &queue.held {
+        lines.push(format!("held for {}: {} sealed, {}", held.home, held.messages, bytes(held.bytes)));
+    }
+    lines.join("\n")
+}
+
+pub fn test(paths: &Paths, service: ServiceName, args: TestArgs) -> Result<(), CommandError> {
+    let TestArgs { address, from } = args;
+    let sent: SentTest = ask(paths, &service, QueueRequest::SendTest { to: address.clone(), from })?;
+    eprintln!("sending from {} to {address}", sent.from);
+    let (began, mut shown) = (Instant::now(), 0);
+    let waits = || {
+        CommandError::new("the message is not delivered yet")
+            .with_hint("it is tried again by itself: `thermidor mail queue` shows it while it waits")
+    };
+    while began.elapsed() < TEST_MAX {
+        std::thread::sleep(LOOK_EVERY);
+        let attempts: Vec<DeliveryAttempt> =
+            ask(paths, &service, QueueRequest::FollowTest { token: sent.token.clone() })?;
+        for attempt in attempts.iter().skip(shown) {
+            print_line(&format!("{}: {}", attempt.server.as_deref().unwrap_or("no server"), attempt.answer));
+            match attempt.end {
+                AttemptEnd::Sent => return Ok(()),
+                AttemptEnd::Rerouted => eprintln!("waiting for the try through the relay"),
+                AttemptEnd::Deferred => return Err(waits()),
+                AttemptEnd::Returned => {
+                    return Err(CommandError::new(format!("the message was returned to {}", sent.from))
+                        .with_hint("`thermidor mail check` looks for the usual reasons"));
+                }
+            }
+        }
+        shown = attempts.len();
+    }
+    Err(waits())
+}

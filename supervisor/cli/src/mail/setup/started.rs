@@ -1,0 +1,125 @@
+//! The second half of `mail setup`: waits for the service, sees to its records, and says what is left to do.
+
+use crate::add::new_service::{Endpoint, FirstLogin, NewService};
+use crate::add::startup_wait;
+use crate::add::startup_wait::StartupWait;
+use crate::checks::print_step;
+use crate::mail::dns;
+use std::time::{Duration, Instant};
+use thermidor_api::mail::dns::DnsRequest;
+use thermidor_api::status::HomeStatus;
+use thermidor_api::{CommandError, Request, client};
+use thermidor_host::paths::Paths;
+use thermidor_model::mail::home_address::lacks_floating_address;
+use thermidor_model::spec::{HomeSpec, MailSpec};
+use thermidor_model::{ServiceName, State};
+
+/// A small machine may have to build the image first.
+const START_MAX: Duration = Duration::from_secs(45 * 60);
+
+/// A small machine needs a while for an RSA key.
+const KEYS_MAX: Duration = Duration::from_secs(300);
+
+const LOOK_EVERY: Duration = Duration::from_millis(500);
+
+/// A mail service that is declared.
+pub struct StartedMail<'a> {
+    pub paths: &'a Paths,
+    pub service: &'a ServiceName,
+    pub spec: &'a HomeSpec,
+    pub settings: &'a MailSpec,
+    /// The one that examples name.
+    pub account: &'a str,
+}
+
+impl StartedMail<'_> {
+    /// What the checks find is no failure: new records take a while to be seen.
+    pub fn finish(&self) -> Result<(), CommandError> {
+        self.wait_for_answer()?;
+        self.wait_for_keys()?;
+        let home: HomeStatus = client::ask_for(self.paths, &Request::Status)?;
+        let to =
+            startup_wait::address(&home, self.service).map_or_else(|| "the home".into(), |ip| ip.to_string());
+        eprintln!(
+            "\nThe DNS records. Take mail from an old provider only once the router forwards port 25 and every address \
+             has its account: mail to any other is returned.\n"
+        );
+        let writes = self.settings.features.dns.as_ref().is_some_and(|dns| dns.provider.is_some());
+        let request = if writes { DnsRequest::Write { turn_mx: false } } else { DnsRequest::Show };
+        let done = dns::records(self.paths, self.service, request).and_then(|()| {
+            eprintln!("\nChecking again. A new record may take some minutes to be seen.");
+            dns::check_again(self.paths, self.service)
+        });
+        eprintln!("\n{}", self.next_steps(&to, writes));
+        done
+    }
+
+    fn wait_for_answer(&self) -> Result<(), CommandError> {
+        let new_service = &NewService {
+            service: self.service.clone(),
+            entries: Vec::new(),
+            login: FirstLogin::of_mail(self.account, &self.settings.domain),
+            endpoint: Endpoint::Submission,
+        };
+        StartupWait { paths: self.paths, new_service, password: None, authority_pem: "", limit: START_MAX }
+            .wait()
+    }
+
+    fn wait_for_keys(&self) -> Result<(), CommandError> {
+        if !self.settings.features.dkim {
+            return Ok(());
+        }
+        let began = Instant::now();
+        while began.elapsed() < KEYS_MAX {
+            let state: State = client::ask_for(self.paths, &Request::State)?;
+            if state.mail.get(self.service).is_some_and(|records| !records.dkim.published().is_empty()) {
+                print_step("has its DKIM keys");
+                return Ok(());
+            }
+            std::thread::sleep(LOOK_EVERY);
+        }
+        Err(CommandError::new(format!(
+            "{} runs, but has no DKIM keys yet, so no record was written",
+            self.service
+        ))
+        .with_hint("`journalctl -u thermidor` on its radiator shows why; then run this command again"))
+    }
+
+    /// `to` is where the router forwards to.
+    fn next_steps(&self, to: &str, writes: bool) -> String {
+        let Self { service, spec, settings, account, .. } = *self;
+        let features = &settings.features;
+        let has_sites = features.acme || features.pages || features.calendars;
+        let web = spec.web_server().filter(|_| has_sites).map(|(_, web, _)| web);
+        let declared = spec.services.get(service).into_iter().chain(web).flat_map(|service| &service.ports);
+        let mut ports: Vec<u16> = declared.map(|port| port.published).collect();
+        ports.sort_unstable();
+        let ports = ports.iter().map(u16::to_string).collect::<Vec<_>>().join(", ");
+        let mail = match service.as_str() {
+            "mail" => "thermidor mail".to_owned(),
+            other => format!("thermidor mail --service {other}"),
+        };
+        let mut steps = vec![format!("On the router, forward the TCP ports {ports} to {to}.")];
+        steps.extend(lacks_floating_address(spec).then(|| {
+            format!("{to} is one radiator, and mail can't be reached while that is off. Give the home an address that \
+                     fails over, and forward the ports to that: {mail} setup {} --floating-address auto", settings.domain)
+        }));
+        steps.extend((!writes).then(|| "Enter the missing records at your DNS provider.".to_owned()));
+        steps.extend([
+            format!("Give everybody an account: {mail} account add NAME"),
+            format!("Bring the old mail along: {mail} import {account} --from imap.example.net"),
+            format!("Set up phones and mail programs: {mail} profile {account}"),
+            format!("See what is still missing: {mail} check"),
+        ]);
+        steps.extend(
+            writes.then(|| format!("If an old provider still gets the mail: {mail} dns --write --turn-mx")),
+        );
+        steps.extend(
+            spec.notify
+                .is_none()
+                .then(|| "Add `notify:` to home.yaml, so that you hear of problems.".to_owned()),
+        );
+        let numbered = steps.iter().zip(1..).map(|(step, number)| format!("\n  {number}. {step}"));
+        format!("What to do next:{}", numbered.collect::<Vec<_>>().concat())
+    }
+}

@@ -1,0 +1,143 @@
+//! What commands print: tables, JSON or YAML, and lines; and the questions they ask.
+
+use clap::{Args, ValueEnum};
+use comfy_table::{ContentArrangement, Table, presets};
+use serde::Serialize;
+use std::io::{BufRead, IsTerminal, Write};
+use thermidor_api::CommandError;
+use thermidor_api::format::timestamp;
+use thermidor_api::status::{Listing, VERSION};
+use thermidor_model::telemetry::ProbeReport;
+
+pub fn print_json<T: Serialize>(value: &T) -> Result<(), CommandError> {
+    let text = serde_json::to_string_pretty(value).map_err(|e| CommandError::new(e.to_string()))?;
+    print_line(&text);
+    Ok(())
+}
+
+/// Prints JSON or YAML; the caller draws its table itself.
+pub fn print<T: Serialize>(value: &T, format: Format) -> Result<(), CommandError> {
+    match format {
+        Format::Yaml => {
+            // Converted from JSON, so that both have the same fields.
+            let value = serde_json::to_value(value).map_err(|e| CommandError::new(e.to_string()))?;
+            let text = serde_saphyr::to_string(&value).map_err(|e| CommandError::new(e.to_string()))?;
+            print_line(text.trim_end());
+            Ok(())
+        }
+        _ => print_json(value),
+    }
+}
+
+/// Prints a list with the format's version.
+pub fn print_list<T: Serialize>(items: Vec<T>, format: Format) -> Result<(), CommandError> {
+    print(&Listing { version: VERSION, items }, format)
+}
+
+pub(crate) fn age(ms: u64) -> String {
+    match ms / 1000 {
+        s @ 0..120 => format!("{s} s"),
+        s @ 120..7200 => format!("{} min", s / 60),
+        s => format!("{} h", s / 3600),
+    }
+}
+
+/// Prints a line. A closed pipe (`| head`) is not an error.
+pub fn print_line(text: &str) {
+    println!("{text}");
+}
+
+pub fn table<const N: usize>(header: [&str; N], rows: impl IntoIterator<Item = [String; N]>) -> String {
+    let mut table = Table::new();
+    table
+        .load_style(presets::NOTHING)
+        .set_content_arrangement(ContentArrangement::Dynamic)
+        .set_header(header);
+    for row in rows {
+        table.add_row(row);
+    }
+    table.lines().map(|l| l.trim_end().to_string()).collect::<Vec<_>>().join("\n")
+}
+
+pub fn celsius(c: Option<f64>) -> String {
+    c.map_or("-".into(), |c| format!("{c:.1} °C"))
+}
+
+pub fn watts(w: Option<f64>) -> String {
+    w.map_or("-".into(), |w| format!("{w:.0} W"))
+}
+
+pub fn local_time(at_ms: u64) -> String {
+    match timestamp(at_ms) {
+        Some(at) => at.to_zoned(jiff::tz::TimeZone::system()).strftime("%Y-%m-%d %H:%M:%S").to_string(),
+        None => at_ms.to_string(),
+    }
+}
+
+/// The result of the last probe, and its age.
+pub fn probe_text(probe: Option<&ProbeReport>) -> String {
+    let Some(probe) = probe else { return "-".into() };
+    let said = match (probe.healthy, probe.trouble.as_str()) {
+        (Some(true), "") => "ok".to_string(),
+        (Some(true), trouble) => format!("ok, but the last attempt failed: {trouble}"),
+        (Some(false), trouble) => format!("failed: {trouble}"),
+        (None, "") => "unknown".into(),
+        (None, trouble) => format!("not ok yet: {trouble}"),
+    };
+    format!("{said}, {} ago", age(probe.age_ms))
+}
+
+/// A replica's state as a table shows it. The words in `-o json` stay as they are, because programs compare them.
+pub fn replica_state(state: &str) -> &str {
+    match state {
+        "catching up" => "resyncing",
+        "not heard" => "no answer",
+        other => other,
+    }
+}
+
+/// Output format of commands that only read.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub enum Format {
+    /// Text in columns, for people.
+    Table,
+    /// JSON with a version number, for programs.
+    Json,
+    /// The same data as YAML.
+    Yaml,
+}
+
+#[derive(Debug, Clone, Copy, Args)]
+pub(crate) struct Output {
+    /// Output format.
+    #[arg(short = 'o', long = "output", value_enum, default_value = "table")]
+    pub format: Format,
+}
+
+/// Asks on the terminal; without one the answer is no.
+pub fn confirmed(question: &str) -> Result<bool, CommandError> {
+    if !std::io::stdin().is_terminal() {
+        return Ok(false);
+    }
+    eprint!("{question} [y/N] ");
+    let _unflushed_prompt = std::io::stderr().flush();
+    let mut line = String::new();
+    std::io::stdin().lock().read_line(&mut line).map_err(|e| CommandError::new(e.to_string()))?;
+    Ok(matches!(line.trim(), "y" | "Y" | "yes"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_probe_is_shown_with_its_age() {
+        let said = |healthy, trouble: &str| {
+            probe_text(Some(&ProbeReport { healthy, age_ms: 130_000, trouble: trouble.into(), legs: vec![] }))
+        };
+        assert_eq!(said(Some(true), ""), "ok, 2 min ago");
+        assert_eq!(said(Some(false), "login: no"), "failed: login: no, 2 min ago");
+        assert_eq!(said(None, "no greeting"), "not ok yet: no greeting, 2 min ago");
+        assert_eq!(probe_text(None), "-");
+    }
+}

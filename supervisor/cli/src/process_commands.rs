@@ -1,0 +1,64 @@
+//! The commands that are a radiator's processes. The program runs them: this crate does not see the daemon.
+
+use clap::{Args, Subcommand};
+use std::net::SocketAddr;
+use thermidor_api::CommandError;
+use thermidor_host::paths::Paths;
+use thermidor_model::VolumeName;
+
+pub type RunProcess = fn(&Paths, ProcessCommand) -> Result<(), CommandError>;
+
+#[derive(Debug, Subcommand)]
+pub enum ProcessCommand {
+    /// Run this radiator's daemon.
+    Run(RunArgs),
+    /// Run the guard, which stops this radiator's services when their lease ends.
+    Guard,
+    /// Run the ingress, which forwards connections to the radiator on which a service runs.
+    Ingress {
+        /// Take the listening sockets of the previous ingress from standard input.
+        #[arg(long, hide = true)]
+        inherit: bool,
+    },
+    /// Install the package that `thermidor upgrade` has sent; the daemon starts it.
+    #[command(hide = true)]
+    InstallPackage {
+        /// Name of this member.
+        member: String,
+    },
+    /// Run the process of one local replica; the daemon starts it.
+    #[command(hide = true)]
+    VolumeProcess(VolumeArgs),
+    /// Run the vault, inside its container.
+    #[command(hide = true)]
+    VaultProcess,
+    /// Abort a volume process that hangs; the volume process starts it.
+    #[command(hide = true)]
+    VolumeWatchdog {
+        /// What to watch, as the volume process describes it.
+        arguments: Vec<std::ffi::OsString>,
+    },
+    /// End filler when the daemon's orders stop; the daemon starts it.
+    #[command(hide = true)]
+    Filler {
+        /// Make plain load.
+        #[arg(long)]
+        load: bool,
+    },
+}
+
+#[derive(Debug, Args)]
+pub struct RunArgs {
+    /// Address and port to listen on; those given to `init` or `join` if omitted.
+    #[arg(long, value_name = "IP:PORT")]
+    pub listen: Option<SocketAddr>,
+    /// Socket of the container engine; Docker's if omitted, or Podman's if Docker is not installed.
+    #[arg(long, env = "THERMIDOR_DOCKER", hide_env_values = true, value_name = "SOCKET")]
+    pub docker: Option<String>,
+}
+
+#[derive(Debug, Args)]
+pub struct VolumeArgs {
+    /// Name of the volume.
+    pub name: VolumeName,
+}

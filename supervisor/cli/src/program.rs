@@ -1,0 +1,59 @@
+//! How the programs `thermidor` and `thermidor-lab` begin and end.
+
+use crate::standard_streams;
+use std::io::IsTerminal;
+use std::process::ExitCode;
+use thermidor_api::{CommandError, advice};
+use tracing_subscriber::EnvFilter;
+
+/// Sends the log to standard error, and chooses the implementation of TLS.
+pub fn begin() {
+    let filter = EnvFilter::try_from_env("THERMIDOR_LOG")
+        .unwrap_or_else(|_| EnvFilter::new("info,openraft=error,fuser=error"));
+    tracing_subscriber::fmt()
+        .with_env_filter(filter)
+        .with_writer(std::io::stderr)
+        .with_ansi(std::io::stderr().is_terminal())
+        .with_target(false)
+        // The subscriber would report a line that it could not write to the same stderr, and panic if its disk is full.
+        .log_internal_errors(false)
+        .init();
+    // Only fails if a provider is already installed, and then it is this one.
+    let _installed_before = rustls::crypto::ring::default_provider().install_default();
+}
+
+/// The exit code; an error is printed.
+pub fn end(result: Result<ExitCode, CommandError>) -> ExitCode {
+    let unwritten =
+        standard_streams::output_error().map(|e| CommandError::new(format!("can't write the output: {e}")));
+    match result.and_then(|code| unwritten.map_or(Ok(code), Err)) {
+        Ok(code) => code,
+        Err(refused) => {
+            eprintln!("{}", error_text(&refused));
+            ExitCode::from(refused.exit)
+        }
+    }
+}
+
+/// The error and, after an empty line, its hint. Without a hint, advice at the end of its text becomes one.
+fn error_text(refused: &CommandError) -> String {
+    let given = refused.hint.clone().map(|hint| (refused.text.clone(), hint));
+    match given.or_else(|| advice::split(&refused.text)) {
+        Some((error, hint)) => format!("error: {error}\n\nhint: {hint}"),
+        None => format!("error: {refused}"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn advice_becomes_the_hint_unless_there_is_one() {
+        let refused = CommandError::new("cave is off: switch it on");
+        assert_eq!(error_text(&refused), "error: cave is off\n\nhint: switch it on");
+        let hinted = refused.with_hint("wait");
+        assert_eq!(error_text(&hinted), "error: cave is off: switch it on\n\nhint: wait");
+        assert_eq!(error_text(&CommandError::new("cave is off")), "error: cave is off");
+    }
+}

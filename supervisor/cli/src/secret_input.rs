@@ -1,0 +1,94 @@
+//! Reading secrets: from the terminal or standard input, never from arguments, which every user of the machine can see.
+
+use std::io::{BufRead, IsTerminal, Read, Write};
+use thermidor_api::CommandError;
+use thermidor_model::mail::people::PASSWORD_MIN;
+
+/// Longest value of a secret, bytes: the largest PEM keys fit.
+const SECRET_MAX: u64 = 64 << 10;
+
+/// Reads a secret's value: one line from a terminal, without echo, or all of a pipe (a key has many lines).
+pub fn read_value(prompt: &str) -> Result<String, CommandError> {
+    let stdin = std::io::stdin();
+    if stdin.is_terminal() {
+        return read_secret(prompt);
+    }
+    let mut text = String::new();
+    let read = stdin.lock().take(SECRET_MAX + 1).read_to_string(&mut text);
+    read.map_err(|e| CommandError::new(format!("can't read standard input: {e}")))?;
+    let value = text.trim_end_matches(['\r', '\n']);
+    match value.len() as u64 {
+        0 => Err(empty_secret()),
+        1..=SECRET_MAX => Ok(value.to_string()),
+        _ => {
+            Err(CommandError::new(format!("the secret is too long: at most {SECRET_MAX} bytes are allowed")))
+        }
+    }
+}
+
+/// Reads one line without showing it.
+pub fn read_secret(prompt: &str) -> Result<String, CommandError> {
+    let secret = read_hidden(prompt)?;
+    if secret.is_empty() { Err(empty_secret()) } else { Ok(secret) }
+}
+
+/// The same for a password that is being chosen: a terminal asks twice.
+pub fn read_new_password(prompt: &str) -> Result<String, CommandError> {
+    let password = read_secret(prompt)?;
+    ensure_long_enough(&password)?;
+    if std::io::stdin().is_terminal() {
+        ensure_typed_again(&password)?;
+    }
+    Ok(password)
+}
+
+/// Refuses a short password that a person has typed. A script gets only a warning, since it could always set one.
+pub fn ensure_long_enough(password: &str) -> Result<(), CommandError> {
+    if password.chars().count() >= PASSWORD_MIN {
+        return Ok(());
+    }
+    let why = format!("the password has fewer than {PASSWORD_MIN} characters, so it is easy to guess");
+    if std::io::stdin().is_terminal() {
+        return Err(CommandError::new(format!("{why}; nothing was changed"))
+            .with_hint("run the command again with a longer one"));
+    }
+    eprintln!("warning: {why}: set a longer one");
+    Ok(())
+}
+
+pub fn ensure_typed_again(password: &str) -> Result<(), CommandError> {
+    if read_hidden("The same password again: ")? == password {
+        return Ok(());
+    }
+    Err(CommandError::new("the two passwords differ; nothing was changed").with_hint("run the command again"))
+}
+
+/// Reads one line, which may be empty, without showing it.
+pub fn read_hidden(prompt: &str) -> Result<String, CommandError> {
+    let stdin = std::io::stdin();
+    let terminal = stdin.is_terminal();
+    // Before the prompt: a password manager types as soon as it sees one.
+    let is_hidden = terminal && hide_typing(true);
+    if terminal {
+        eprint!("{prompt}");
+        let _unflushed_prompt = std::io::stderr().flush();
+    }
+    let mut line = String::new();
+    let read = stdin.lock().read_line(&mut line);
+    if is_hidden {
+        hide_typing(false);
+        eprintln!();
+    }
+    read.map_err(|e| CommandError::new(format!("can't read standard input: {e}")))?;
+    Ok(line.trim_end_matches(['\r', '\n']).to_string())
+}
+
+fn empty_secret() -> CommandError {
+    CommandError::new("the secret is empty").with_hint("type it, or pipe it to standard input")
+}
+
+/// Switches the terminal's echo off or on; returns whether that worked.
+fn hide_typing(hide: bool) -> bool {
+    let word = if hide { "-echo" } else { "echo" };
+    std::process::Command::new("stty").arg(word).status().is_ok_and(|s| s.success())
+}

@@ -1,0 +1,168 @@
+//! `thermidor move`, `service stop`, `service start`, `service restart` and `service accept-folders`.
+
+use super::arguments::refused;
+use super::output::confirmed;
+use clap::Subcommand;
+use std::time::Duration;
+use thermidor_api::status::HomeStatus;
+use thermidor_api::{CommandError, Request, client};
+use thermidor_host::paths::Paths;
+use thermidor_model::{RadiatorName, ServiceName, State};
+use tokio::signal::unix::{SignalKind, signal};
+
+const LOOK_EVERY: Duration = Duration::from_millis(200);
+
+#[derive(Debug, Subcommand)]
+pub enum ServiceVerb {
+    /// Stop a service until you start it again; its data stays.
+    Stop {
+        /// Name of the service.
+        name: ServiceName,
+    },
+    /// Start a service that was stopped.
+    Start {
+        /// Name of the service.
+        name: ServiceName,
+    },
+    /// Stop a service and start it again; its jobs run again too.
+    Restart {
+        /// Name of the service.
+        name: ServiceName,
+    },
+    /// Let an app use its `host:` folders as they are on this radiator, even if empty or unmounted.
+    AcceptFolders {
+        /// Name of the app.
+        name: ServiceName,
+    },
+}
+
+pub fn move_service(paths: &Paths, service: ServiceName, radiator: RadiatorName) -> Result<(), CommandError> {
+    client::ask(paths, &Request::Move { service: service.clone(), radiator: radiator.clone() })?;
+    eprintln!("{service} is moving to {radiator}; `thermidor status` shows when it runs there.");
+    Ok(())
+}
+
+pub fn main(paths: &Paths, verb: ServiceVerb) -> Result<(), CommandError> {
+    match verb {
+        ServiceVerb::Stop { name } => {
+            set_stopped(paths, &name, true)?;
+            eprintln!("{name} stops. `thermidor service start {name}` starts it again.");
+        }
+        ServiceVerb::Start { name } => {
+            let needless = needless_start(paths, &name);
+            // Sent in any case: this radiator may not have heard of a stop yet.
+            set_stopped(paths, &name, false)?;
+            eprintln!("{}", needless.unwrap_or_else(|| starts(&name)));
+        }
+        ServiceVerb::Restart { name } => {
+            let home = client::ask_for(paths, &Request::Status).ok();
+            if let Some(why) = home.and_then(|home| would_wait(&home, &name)) {
+                eprintln!("warning: {why}");
+                if !confirmed(&format!("Stop {name} anyway?"))? {
+                    eprintln!(
+                        "{name} was not restarted. `thermidor service stop {name}` stops it in any case."
+                    );
+                    return Ok(());
+                }
+            }
+            let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+            runtime.map_err(refused)?.block_on(restart(paths, &name))?;
+            eprintln!("{}", starts(&name));
+        }
+        ServiceVerb::AcceptFolders { name } => {
+            let changes: Vec<String> = client::ask_for(paths, &Request::AcceptFolders { app: name.clone() })?;
+            match changes.is_empty() {
+                true => eprintln!(
+                    "Nothing changes: the folders of {name} on this radiator are as the home knows them."
+                ),
+                false => eprintln!("{}", changes.join("\n")),
+            }
+        }
+    }
+    Ok(())
+}
+
+fn set_stopped(paths: &Paths, service: &ServiceName, stopped: bool) -> Result<(), CommandError> {
+    client::ask(paths, &Request::SetStopped { service: service.clone(), stopped }).map(drop)
+}
+
+fn starts(service: &ServiceName) -> String {
+    format!("{service} starts. `thermidor status` shows where.")
+}
+
+/// Why a running service could not start again at once.
+fn would_wait(home: &HomeStatus, service: &ServiceName) -> Option<String> {
+    let line = home.services.iter().find(|line| line.name == service.as_str())?;
+    (["runs", "sick"].contains(&line.state.as_str()) && line.ready.is_empty()).then(|| {
+        format!("no radiator is ready to start {service} again: `thermidor explain {service}` says why")
+    })
+}
+
+/// What to say of a service that nobody has stopped, if that can be found out.
+fn needless_start(paths: &Paths, service: &ServiceName) -> Option<String> {
+    let state: State = client::ask_for(paths, &Request::State).ok()?;
+    if state.overrides.stopped.contains(service) {
+        return None;
+    }
+    let home: HomeStatus = client::ask_for(paths, &Request::Status).ok()?;
+    let line = home.services.into_iter().find(|line| line.name == service.as_str());
+    Some(match line.filter(|line| line.state == "runs").and_then(|line| line.active) {
+        Some(radiator) => format!("{service} runs already, on {radiator}."),
+        None => format!(
+            "{service} is not stopped. `thermidor service restart {service}` stops it and starts it again."
+        ),
+    })
+}
+
+async fn restart(paths: &Paths, service: &ServiceName) -> Result<(), CommandError> {
+    let listen = |kind| signal(kind).map_err(refused);
+    let mut interrupt = listen(SignalKind::interrupt())?;
+    let mut terminate = listen(SignalKind::terminate())?;
+    set_stopped(paths, service, true)?;
+    eprintln!("Waiting for {service} to stop.");
+    let waited = tokio::select! {
+        waited = wait_until_stopped(paths, service) => waited,
+        _ = interrupt.recv() => Err(CommandError::new("the restart was interrupted")),
+        _ = terminate.recv() => Err(CommandError::new("the restart was interrupted")),
+    };
+    let hint = format!("{service} is stopped: `thermidor service start {service}` starts it");
+    waited.and_then(|()| set_stopped(paths, service, false)).map_err(|e| e.with_hint(hint))
+}
+
+/// Also ends if somebody else starts the service meanwhile.
+async fn wait_until_stopped(paths: &Paths, service: &ServiceName) -> Result<(), CommandError> {
+    // This radiator may hear of the stop a moment after the leader.
+    let mut has_heard = false;
+    loop {
+        let state: State = client::ask_for(paths, &Request::State)?;
+        let is_asked = state.overrides.stopped.contains(service);
+        has_heard |= is_asked;
+        let has_active = state.services.get(service).is_some_and(|placed| placed.active.is_some());
+        if has_heard && !(is_asked && has_active) {
+            return Ok(());
+        }
+        tokio::time::sleep(LOOK_EVERY).await;
+    }
+}
+
+/// The answer to `thermidor stop` and `thermidor start`, which people know from Docker.
+pub fn misplaced_verb(verb: &str, name: Option<&str>) -> CommandError {
+    let hint = format!("to {verb} a service, run `thermidor service {verb} {}`", name.unwrap_or("NAME"));
+    CommandError { exit: 2, ..CommandError::new(format!("there is no command `{verb}`")).with_hint(hint) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use thermidor_model::testing::{mail, serving_home};
+
+    #[test]
+    fn a_restart_warns_only_if_no_radiator_could_start_the_service() {
+        let mut home = HomeStatus::of(&serving_home(3, 1), None);
+        assert_eq!(would_wait(&home, &mail()), None, "nothing is known of it");
+        home.services[0].state = "runs".into();
+        assert!(would_wait(&home, &mail()).unwrap().contains("no radiator is ready"));
+        home.services[0].ready.push("cave".into());
+        assert_eq!(would_wait(&home, &mail()), None);
+    }
+}

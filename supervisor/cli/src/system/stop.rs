@@ -1,0 +1,80 @@
+//! Ends what outlives the daemon, before the program is removed: containers with their networks and firewall
+//! rules, mounted volumes and their processes.
+
+use super::locations::Locations;
+use crate::arguments::{refused, runtime};
+use std::collections::BTreeSet;
+use std::time::Duration;
+use thermidor_api::CommandError;
+use thermidor_machine::membership::former::{end_volume, volumes_in};
+use thermidor_network::remove_rules;
+use thermidor_raft::Identity;
+use thermidor_services::docker::{Engine, EngineConfig, EngineError};
+use thermidor_services::recipe::boinc;
+use thermidor_volume::control::{ControlError, VolumeControl};
+
+/// How long a service may take to stop. Its lease lasts a minute without the daemon, unless this member is the only voter.
+const GRACE: Duration = Duration::from_secs(30);
+
+/// The daemon must have ended: it would start them again. What can't be ended is named in a warning.
+pub(super) fn services(daemon: &Locations) -> Result<(), CommandError> {
+    let paths = &daemon.paths;
+    if !Identity::exists(&paths.data) {
+        return Ok(());
+    }
+    if std::os::unix::net::UnixStream::connect(paths.api_socket()).is_ok() {
+        return Err(
+            CommandError::new("the daemon still runs").with_hint("run `systemctl stop thermidor` first")
+        );
+    }
+    let home = Identity::load(&paths.data).map_err(refused)?.own.home.to_string();
+    let socket = daemon.engine.clone();
+    let volumes = volumes_in(&paths.data.join("volumes")).map_err(refused)?;
+    runtime()?.block_on(async {
+        // A witness has no engine.
+        if socket.exists()
+            && let Err(e) =
+                remove_containers(EngineConfig { socket, ..EngineConfig::new(home, &paths.data) }).await
+        {
+            eprintln!("warning: can't remove this home's containers and networks; `docker ps --all` and `docker network ls` list them: {e}");
+        }
+        // A clean detach writes out what no program has fsynced.
+        for volume in &volumes {
+            match VolumeControl::new(&paths.run, volume.clone()).detach(false).await {
+                Ok(()) | Err(ControlError::Absent { .. }) => {}
+                Err(e) => eprintln!("warning: detaching {volume} by force: {e}"),
+            }
+        }
+    });
+    for volume in &volumes {
+        if let Err(e) = end_volume(paths, volume) {
+            eprintln!("warning: the volume {volume} stays mounted until the next reboot: {e:#}");
+        }
+    }
+    Ok(())
+}
+
+async fn remove_containers(config: EngineConfig) -> Result<(), EngineError> {
+    let engine = Engine::new(config)?;
+    end_containers(&engine).await?;
+    // Only now: a container that could not be stopped keeps its rules.
+    if let Err(e) = remove_rules().await {
+        eprintln!("warning: the firewall rules of the services stay until the next reboot: {e}");
+    }
+    engine.remove_networks_except(&BTreeSet::new()).await
+}
+
+/// Stops the containers of the engine's home, and removes those that have no data of their own.
+pub async fn end_containers(engine: &Engine) -> Result<(), EngineError> {
+    let services: Vec<_> = engine.list().await?.into_iter().map(|container| container.service).collect();
+    let remove = |service| async move {
+        // A slow engine may not have noticed yet that the guard has ended the container.
+        match engine.stop(service, GRACE).await {
+            Err(e) if e.is_temporary() => engine.stop(service, GRACE).await?,
+            stopped => stopped?,
+        }
+        engine.remove_unless_it_has_data(service).await
+    };
+    futures::future::try_join_all(services.iter().map(remove)).await?;
+    engine.remove_filler(&boinc::name()).await
+}

@@ -1,0 +1,83 @@
+//! `thermidor volume trim`, `promote` and `rm`.
+
+use crate::arguments::refused;
+use crate::output::confirmed;
+use crate::restore::mail_devices::before_loss;
+use thermidor_api::format::bytes;
+use thermidor_api::status::{HomeStatus, Trimmed};
+use thermidor_api::{CommandError, Request, client};
+use thermidor_host::paths::Paths;
+use thermidor_model::spec::unknown_name_hint;
+use thermidor_model::{RadiatorName, VolumeName};
+use thermidor_volume::image::header::DATA_OFFSET;
+
+pub fn trim(paths: &Paths, volume: VolumeName) -> Result<(), CommandError> {
+    let done: Trimmed = client::ask_for(paths, &Request::Trim { volume: volume.clone() })?;
+    eprintln!(
+        "Freed what {volume} does not use: {} take no disk space now, on {} and every other replica.",
+        bytes(done.bytes),
+        done.radiator
+    );
+    Ok(())
+}
+
+pub fn promote(
+    paths: &Paths,
+    volume: VolumeName,
+    radiator: RadiatorName,
+    accept_loss: bool,
+) -> Result<(), CommandError> {
+    let before: Result<thermidor_model::State, _> = client::ask_for(paths, &Request::State);
+    if before.as_ref().is_ok_and(|state| state.mail_volumes().any(|of_mail| *of_mail == volume)) {
+        eprintln!("warning: {}", before_loss(&format!("the replica on {radiator}")));
+    }
+    if !accept_loss {
+        return Err(CommandError::new(format!(
+            "{radiator} holds an older replica of {volume}; everything written later would be lost"
+        ))
+        .with_hint(
+            "`thermidor events` shows which radiator was in sync last: switch it on. If it is gone for good, add \
+             `--accept-loss`",
+        ));
+    }
+    let before = before?;
+    client::ask(paths, &Request::Promote { volume: volume.clone(), radiator: radiator.clone() })?;
+    eprintln!("{volume} continues with the replica of {radiator}.");
+    if let Some(left) =
+        before.node(&radiator).and_then(|node| before.images_with_missing_writes(&volume, node))
+    {
+        eprintln!("It lacks later writes, but {left}.");
+        eprintln!(
+            "To read them, copy that file elsewhere and mount the copy: `mount -o loop,offset={DATA_OFFSET} \
+             COPY /mnt`."
+        );
+    }
+    Ok(())
+}
+
+pub fn remove_volume(paths: &Paths, volume: VolumeName, yes: bool) -> Result<(), CommandError> {
+    let home: HomeStatus = client::ask_for(paths, &Request::Status)?;
+    let Some(line) = home.volumes.iter().find(|v| v.name == volume.as_str()) else {
+        let hint = unknown_name_hint("volume", volume.as_str(), home.volumes.iter().map(|v| v.name.as_str()));
+        return Err(refused(format!("there is no volume {volume}")).with_hint(hint));
+    };
+    // Nobody is asked about, or told to confirm, what is refused anyway.
+    let state: thermidor_model::State = client::ask_for(paths, &Request::State)?;
+    if let Some(why) = state.use_of_volume(&volume) {
+        return Err(refused(why));
+    }
+    if !yes {
+        let holders: Vec<String> = line.replicas.iter().map(|r| r.radiator.clone()).collect();
+        match holders.is_empty() {
+            true => eprintln!("This deletes {volume}, which has no data yet."),
+            false => eprintln!("This deletes {volume} and all its data on {}, for good.", holders.join(", ")),
+        }
+        if !confirmed("Delete it?")? {
+            return Err(refused("nothing was changed")
+                .with_hint(format!("`thermidor volume rm {volume} --yes` deletes it without asking")));
+        }
+    }
+    client::ask(paths, &Request::RemoveVolume { volume: volume.clone() })?;
+    eprintln!("Deleted {volume}. A radiator that is off deletes its replica when it returns.");
+    Ok(())
+}

@@ -1,0 +1,45 @@
+//! A daemon that was started before this machine had a home, and what a person does if there is none.
+
+use rustix::fs::{FlockOperation, flock};
+use std::os::unix::net::UnixStream;
+use std::path::PathBuf;
+use std::time::Duration;
+use thermidor_host::paths::Paths;
+use tokio::time::Instant;
+
+/// How often a process looks for a home while this machine belongs to none.
+pub const HOME_AGAIN: Duration = Duration::from_millis(300);
+
+/// How long a daemon that waited for a home may take to start.
+const START_MAX: Duration = Duration::from_secs(30);
+
+/// A file that is locked while a daemon waits for a home.
+pub fn waiting_file(paths: &Paths) -> PathBuf {
+    paths.run.join("waits-for-home")
+}
+
+/// Whether a daemon waits here for a home, and starts as soon as there is one.
+pub fn daemon_is_waiting(paths: &Paths) -> bool {
+    let file = std::fs::File::open(waiting_file(paths));
+    file.is_ok_and(|file| flock(file, FlockOperation::NonBlockingLockShared).is_err())
+}
+
+/// Waits until the daemon that `awaited` this machine's home answers. If none does: how to start it, `then` the rest.
+pub fn wait_for_daemon(paths: &Paths, awaited: bool, then: &str) -> Option<String> {
+    if !awaited {
+        return Some(format!("Next: start it with `thermidor system install`, then {then}."));
+    }
+    let began = Instant::now();
+    while UnixStream::connect(paths.api_socket()).is_err() {
+        if began.elapsed() > START_MAX {
+            return Some("Its daemon does not answer yet: `journalctl -u thermidor` shows why.".into());
+        }
+        std::thread::sleep(HOME_AGAIN);
+    }
+    None
+}
+
+/// What to do after this machine got a home: start its daemon if none `awaited` it, `then` the rest.
+pub fn next_steps(paths: &Paths, awaited: bool, then: &str) -> String {
+    wait_for_daemon(paths, awaited, then).unwrap_or_else(|| format!("It is running. Next: {then}."))
+}

@@ -1,0 +1,272 @@
+//! `backup forget` and `backup repair`: checks a request, sends it to the radiator that carries it out, and records as an
+//! event what was deleted.
+
+use super::commands::{BackupRequest, begun_by_one, ensure_lends, ensure_not_superseded, running};
+use super::due::is_wanted;
+use super::wanted::{backup_candidates, home_backup_radiator, records, wanted_backups};
+use serde_json::Value;
+use std::collections::BTreeSet;
+use std::time::Duration;
+use thermidor_api::CommandError;
+use thermidor_api::backup_change::{BackupChange, ChangeRequest};
+use thermidor_api::backups::StartedTasks;
+use thermidor_api::format::timestamp;
+use thermidor_backup::job::{Forget, QUOTA_USED, Repaired};
+use thermidor_backup::schedule::JobKey;
+use thermidor_host::ticks::within;
+use thermidor_model::Command;
+use thermidor_model::backup::{BackupRecord, Subject};
+use thermidor_model::name::UnixMs;
+use thermidor_model::state::{State, Weight};
+use thermidor_radiator::command_support::{ensure_clock_agrees, to_json};
+use thermidor_raft::Node;
+
+/// Time limit for recording an event.
+const TELL_MAX: Duration = Duration::from_secs(10);
+
+/// Starts the change at each friend: the [`StartedTasks`].
+pub async fn start_change(node: &Node, state: &State, asked: ChangeRequest) -> Result<Value, CommandError> {
+    ensure_not_superseded(state)?;
+    let pairs = pairs_to_change(state, &asked)?;
+    if matches!(asked.change, BackupChange::ForgetBefore(_)) {
+        ensure_clock_agrees(node, "--older-than").await?;
+    }
+    let busy = running(node, state, &BTreeSet::new()).await;
+    if let Some((subject, friend)) = pairs.iter().find(|pair| busy.contains(pair)) {
+        return Err(CommandError::new(format!("the backups of {subject} at {friend} are being worked on"))
+            .with_hint("`thermidor backup ls` shows the progress; run the command again afterwards"));
+    }
+    let forget = match asked.change {
+        BackupChange::ForgetAll => Some(Forget::Everything),
+        BackupChange::ForgetBefore(time) => Some(Forget::Before(time)),
+        BackupChange::Repair => None,
+    };
+    let (leader, wishes) = (node.leadership().borrow().leader, wanted_backups(state));
+    let mut started = StartedTasks { pairs: Vec::new() };
+    for pair in pairs {
+        let able = match is_wanted(&wishes, &pair) {
+            true => backup_candidates(state, &pair.0, leader, &BTreeSet::new()),
+            false => home_backup_radiator(state, leader).into_iter().chain([node.id()]).collect(),
+        };
+        let (subject, friend) = pair;
+        let request = BackupRequest::Change { subject: subject.clone(), friend: friend.clone(), forget };
+        let at_ms = match asked.dry_run {
+            true => 0,
+            false => {
+                begun_by_one(node, state, &able, &request)
+                    .await
+                    .map_err(|why| not_begun(&subject, why))?
+                    .now_ms
+            }
+        };
+        started.pairs.push((subject.to_string(), friend.to_string(), at_ms));
+    }
+    to_json(&started)
+}
+
+fn not_begun(subject: &Subject, why: Option<String>) -> CommandError {
+    match why {
+        Some(why) => CommandError::new(why)
+            .with_hint("`thermidor status` names radiators that are away or have an older version"),
+        None => CommandError::new(format!("no radiator holds {subject} in sync"))
+            .with_hint(format!("see `thermidor explain {subject}`")),
+    }
+}
+
+/// The pairs that a request means, or why it is refused.
+fn pairs_to_change(state: &State, asked: &ChangeRequest) -> Result<Vec<JobKey>, CommandError> {
+    let subject = &asked.subject;
+    if matches!(subject, Subject::Service(service) if state.is_being_restored(service)) {
+        return Err(CommandError::new(format!("{subject} is being restored from its backups"))
+            .with_hint("`thermidor status` shows the restore; run the command again afterwards"));
+    }
+    let is_unrestored =
+        matches!(subject, Subject::Service(service) if state.unrestored_since(service).is_some());
+    if is_unrestored && matches!(asked.change, BackupChange::Repair) {
+        return Err(CommandError::new(format!(
+            "{subject} was never restored after the home's recovery, and a repair would delete its damaged backups"
+        ))
+        .with_hint(format!(
+            "restore it first: `thermidor restore {subject}`, with `--from OTHER` for another friend's backup, or with \
+             `--accept-damaged` to do without the damaged files; `--to FOLDER` saves what is intact"
+        )));
+    }
+    let pairs: Vec<JobKey> = match &asked.at {
+        // Also without a record: a friend keeps what it had before the homes were paired again.
+        Some(friend) => vec![(subject.clone(), friend.clone())],
+        None => {
+            let known = records(state).into_iter();
+            known
+                .filter(|((of, _), record)| of == subject && *record != BackupRecord::default())
+                .map(|(pair, _)| pair)
+                .collect()
+        }
+    };
+    if pairs.is_empty() {
+        return Err(CommandError::new(format!("this home knows of no backup of {subject}"))
+            .with_hint("`thermidor backup ls` lists the backups"));
+    }
+    let wishes = wanted_backups(state);
+    for pair in &pairs {
+        let friend = &pair.1;
+        ensure_lends(state, friend)?;
+        match (asked.change, is_wanted(&wishes, pair)) {
+            (BackupChange::ForgetAll, true) => {
+                return Err(CommandError::new(format!("{subject} is still backed up to {friend}")).with_hint(format!(
+                    "to delete all of its backups there, first remove {friend} from `backup: to:` in home.yaml; to delete \
+                     old ones, add `--older-than 90d`; to choose another friend, add `--at FRIEND`"
+                )));
+            }
+            (BackupChange::Repair, false) => {
+                return Err(CommandError::new(format!(
+                    "{subject} is not backed up to {friend}, and a repair needs a new backup"
+                ))
+                .with_hint(format!("name {friend} in its `backup: to:` in home.yaml")));
+            }
+            _ => {}
+        }
+    }
+    Ok(pairs)
+}
+
+/// For `status`: backups that home.yaml no longer asks for, at friends whose quota is used up.
+pub(super) fn ways_to_room(state: &State) -> Vec<String> {
+    let (known, wishes) = (records(state), wanted_backups(state));
+    let is_full = |record: &BackupRecord| {
+        record.failure.as_ref().is_some_and(|failure| failure.why.contains(QUOTA_USED))
+    };
+    let full: BTreeSet<_> = known
+        .iter()
+        .filter(|(pair, record)| is_full(record) && is_wanted(&wishes, pair))
+        .map(|(pair, _)| &pair.1)
+        .collect();
+    let has_data = |record: &BackupRecord| record.made.is_some() || is_full(record);
+    let left = known
+        .iter()
+        .filter(|(pair, record)| full.contains(&pair.1) && has_data(record) && !is_wanted(&wishes, pair));
+    let words = |((subject, friend), _): (&JobKey, _)| {
+        format!(
+            "{friend} has no room left, and still keeps {subject}, which is no longer backed up there: `thermidor backup \
+             forget {subject} --at {friend}` deletes those backups"
+        )
+    };
+    left.map(words).collect()
+}
+
+fn date(at: UnixMs) -> String {
+    let local = timestamp(at).map(|at| at.to_zoned(jiff::tz::TimeZone::system()));
+    local.map_or_else(|| "an unknown time".into(), |at| at.strftime("%Y-%m-%d %H:%M").to_string())
+}
+
+pub(super) async fn tell_forgotten(node: &Node, pair: &JobKey, what: Forget) {
+    let (subject, friend) = pair;
+    let which = match what {
+        Forget::Everything => format!("all backups of {subject}"),
+        Forget::Before(time) => {
+            format!("the backups of {subject} from before {}, except the newest,", date(time))
+        }
+        Forget::Rest => return,
+    };
+    tell(node, pair, format!("{which} at {friend} were deleted, as requested")).await;
+}
+
+pub(super) async fn tell_repaired(node: &Node, pair: &JobKey, repaired: &Repaired, is_done: bool) {
+    if is_done || !repaired.lost_snapshots.is_empty() {
+        tell(node, pair, repaired_text(pair, repaired)).await;
+    }
+}
+
+fn repaired_text((subject, friend): &JobKey, repaired: &Repaired) -> String {
+    let times: Vec<UnixMs> = repaired.lost_snapshots.iter().flatten().copied().collect();
+    let when = match times[..] {
+        [] => String::new(),
+        [one] => format!(", of {}", date(one)),
+        [first, .., last] => format!(", from {} to {}", date(first), date(last)),
+    };
+    format!(
+        "repair of {subject} at {friend}: damaged files: {}; backups that could not be healed and were deleted: {}{when}",
+        repaired.damaged_files,
+        repaired.lost_snapshots.len()
+    )
+}
+
+async fn tell(node: &Node, (subject, friend): &JobKey, text: String) {
+    let key = format!("backup-change/{subject}/{friend}");
+    if let Err(e) = node.propose(Command::Tell { weight: Weight::Note, key, text }, within(TELL_MAX)).await {
+        tracing::warn!(%subject, %friend, "can't record a change of backups as an event: {e}");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::wanted::tests::{home, state};
+    use super::*;
+    use thermidor_model::ServiceName;
+    use thermidor_model::backup::{BackupFailure, FailureEnds};
+
+    fn service(name: &str) -> Subject {
+        Subject::Service(ServiceName::new(name).unwrap())
+    }
+
+    /// alice keeps mail, and films, which has left home.yaml.
+    fn with_films() -> State {
+        let mut state = state();
+        for name in ["mail", "films"] {
+            let record = BackupRecord { made: Some(1), ..BackupRecord::default() };
+            state.backups.insert(service(name), [(home("alice"), record)].into());
+        }
+        state
+    }
+
+    #[test]
+    fn all_backups_are_forgotten_only_where_none_are_made_and_repaired_only_where_they_are() {
+        let state = with_films();
+        let asked = |name, at: Option<&str>, change| {
+            let asked = ChangeRequest { subject: service(name), at: at.map(home), change, dry_run: true };
+            pairs_to_change(&state, &asked).map(|pairs| pairs.len()).map_err(|e| e.text)
+        };
+        assert_eq!(asked("films", None, BackupChange::ForgetAll), Ok(1));
+        assert_eq!(
+            asked("mail", None, BackupChange::ForgetAll),
+            Err("mail is still backed up to alice".into())
+        );
+        assert_eq!(asked("mail", None, BackupChange::ForgetBefore(5)), Ok(1));
+        assert_eq!(
+            asked("flims", None, BackupChange::ForgetAll),
+            Err("this home knows of no backup of flims".into())
+        );
+        assert!(
+            asked("films", Some("dave"), BackupChange::ForgetAll).unwrap_err().contains("no friend dave")
+        );
+        assert_eq!(asked("mail", Some("alice"), BackupChange::Repair), Ok(1));
+        assert!(
+            asked("films", Some("alice"), BackupChange::Repair).unwrap_err().contains("needs a new backup")
+        );
+    }
+
+    #[test]
+    fn a_full_quota_names_the_backups_that_nobody_asks_for() {
+        let mut state = with_films();
+        assert_eq!(ways_to_room(&state), [""; 0]);
+        let failure =
+            BackupFailure::next(None, 1, FailureEnds::ByAPerson, format!("alice's vault {QUOTA_USED}"));
+        state.backups.get_mut(&service("mail")).unwrap().get_mut(&home("alice")).unwrap().failure =
+            Some(failure);
+        let ways = ways_to_room(&state);
+        assert!(
+            ways.len() == 1 && ways[0].contains("`thermidor backup forget films --at alice`"),
+            "{ways:?}"
+        );
+    }
+
+    #[test]
+    fn a_service_that_was_never_restored_is_not_repaired() {
+        let mut state = with_films();
+        state.unrestored.insert(ServiceName::new("mail").unwrap(), 5);
+        let asked =
+            ChangeRequest { subject: service("mail"), at: None, change: BackupChange::Repair, dry_run: true };
+        let refused = pairs_to_change(&state, &asked).unwrap_err();
+        assert!(refused.text.contains("was never restored"), "{}", refused.text);
+        assert!(refused.hint.unwrap().contains("--accept-damaged"));
+    }
+}

@@ -1,0 +1,326 @@
+//! `backup ls`, `run` and `check`: reads the home's records, asks the radiators for their progress, and sends a request
+//! to the radiator that makes the backup.
+
+use super::due::is_wanted;
+use super::queue::{BackupQueue, TaskEnd};
+use super::wanted::{backup_candidates, declared, records, wanted_backups};
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use std::collections::BTreeSet;
+use std::time::Duration;
+use thermidor_api::CommandError;
+use thermidor_api::backups::{BackupLine, BackupList, ServiceBackupStatus, StartedTasks};
+use thermidor_backup::job::{Forget, is_unfinished};
+use thermidor_backup::restic::Progress;
+use thermidor_backup::schedule::{JobKey, Task};
+use thermidor_host::clock::unix_ms;
+use thermidor_model::NodeId;
+use thermidor_model::backup::{BackupRecord, Subject};
+use thermidor_model::name::HomeName;
+use thermidor_model::state::{Role, State};
+use thermidor_radiator::command_support::to_json;
+use thermidor_raft::Node;
+
+/// How long a radiator may take to report its progress or to begin.
+const ASK_MAX: Duration = Duration::from_secs(3);
+
+/// How long `backup ls` shows a pair that has no record after its last task, ms.
+const ENDED_SHOWN_MS: u64 = 60_000;
+
+/// A request to one radiator.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) enum BackupRequest {
+    /// Report what it is doing.
+    Running,
+    /// Back that up soon, or only read a part of the backup back, or test a restore of it. A program that knows no test
+    /// restores reads a part back.
+    Do {
+        subject: Subject,
+        friend: HomeName,
+        prove: bool,
+        #[serde(default)]
+        drill: bool,
+    },
+    /// Delete backups, or repair the repository if `forget` is `None`. Early versions refuse it.
+    Change { subject: Subject, friend: HomeName, forget: Option<Forget> },
+}
+
+impl BackupRequest {
+    fn order(self) -> Option<(JobKey, Task)> {
+        match self {
+            Self::Running => None,
+            Self::Do { subject, friend, drill: true, .. } => Some(((subject, friend), Task::TestRestore)),
+            Self::Do { subject, friend, prove: true, .. } => Some(((subject, friend), Task::Prove)),
+            Self::Do { subject, friend, .. } => Some(((subject, friend), Task::Backup)),
+            Self::Change { subject, friend, forget } => {
+                Some(((subject, friend), forget.map_or(Task::Repair, Task::Forget)))
+            }
+        }
+    }
+}
+
+/// Answer of one radiator.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(super) struct BackupProgress {
+    /// Its clock, Unix ms.
+    pub now_ms: u64,
+    /// Pairs in progress or requested: bytes done, bytes found.
+    running: Vec<(Subject, HomeName, u64, u64)>,
+    /// How the last task of each pair ended.
+    ended: Vec<(Subject, HomeName, TaskEnd)>,
+}
+
+/// Answers a request of another member.
+pub fn answer(queue: &BackupQueue, body: Bytes) -> Result<Bytes, String> {
+    let asked: BackupRequest = serde_json::from_slice(&body).map_err(|e| e.to_string())?;
+    let doing = {
+        let mut inner = queue.lock();
+        if let Some((pair, task)) = asked.order() {
+            if matches!(inner.ordered.get(&pair), Some(Task::Forget(_) | Task::Repair)) {
+                return Err(format!("{} at {} is about to be deleted or repaired", pair.0, pair.1));
+            }
+            inner.ordered.insert(pair, task);
+            queue.wake.notify_one();
+        }
+        let running = inner.running.iter().map(|((subject, friend), running)| {
+            let Progress { bytes_done, total_bytes, .. } = *running.progress.borrow();
+            (subject.clone(), friend.clone(), bytes_done, total_bytes)
+        });
+        let waiting = inner.ordered.keys().map(|(subject, friend)| (subject.clone(), friend.clone(), 0, 0));
+        let ended =
+            inner.ended.iter().map(|((subject, friend), e)| (subject.clone(), friend.clone(), e.clone()));
+        BackupProgress {
+            now_ms: unix_ms(),
+            running: running.chain(waiting).collect(),
+            ended: ended.collect(),
+        }
+    };
+    serde_json::to_vec(&doing).map(Bytes::from).map_err(|e| e.to_string())
+}
+
+async fn ask_backups(node: &Node, radiator: NodeId, asked: &BackupRequest) -> Result<BackupProgress, String> {
+    let body = serde_json::to_vec(asked).map_err(|e| e.to_string())?;
+    let said = node.call(radiator, "backup", body.into(), ASK_MAX).await.map_err(|e| e.to_string())?;
+    serde_json::from_slice(&said).map_err(|e| e.to_string())
+}
+
+/// What each radiator does, except those that are left out.
+async fn ask_all(
+    node: &Node,
+    state: &State,
+    left_out: &BTreeSet<NodeId>,
+) -> Vec<(NodeId, Result<BackupProgress, String>)> {
+    let radiators = state.members.iter().filter(|(id, m)| m.role == Role::Radiator && !left_out.contains(id));
+    let asked =
+        radiators.map(|(id, _)| async move { (*id, ask_backups(node, *id, &BackupRequest::Running).await) });
+    futures::future::join_all(asked).await
+}
+
+/// The pairs that radiators work on or were asked for, except those that are left out or silent.
+pub(super) async fn running(node: &Node, state: &State, left_out: &BTreeSet<NodeId>) -> BTreeSet<JobKey> {
+    let answers = ask_all(node, state, left_out).await.into_iter().filter_map(|(_, answer)| answer.ok());
+    answers.flat_map(|doing| doing.running).map(|(subject, friend, ..)| (subject, friend)).collect()
+}
+
+/// The same without this radiator and those that are gone.
+pub(super) async fn running_elsewhere(
+    node: &Node,
+    state: &State,
+    gone: &BTreeSet<NodeId>,
+) -> BTreeSet<JobKey> {
+    running(node, state, &gone.iter().copied().chain([node.id()]).collect()).await
+}
+
+/// The state of all backups: a [`BackupList`].
+pub async fn list(node: &Node, state: &State) -> Result<Value, CommandError> {
+    let (known, wishes) = (records(state), wanted_backups(state));
+    let answers = ask_all(node, state, &BTreeSet::new()).await;
+    // An empty record is what remains of deleted backups.
+    let recorded = known.iter().filter(|(_, record)| **record != BackupRecord::default());
+    let mut pairs: BTreeSet<JobKey> = recorded.map(|(pair, _)| pair.clone()).collect();
+    for wish in &wishes {
+        pairs.extend(wish.friends.iter().map(|friend| (wish.subject.clone(), friend.clone())));
+    }
+    for doing in answers.iter().filter_map(|(_, answer)| answer.as_ref().ok()) {
+        // A command may be waiting for these.
+        let lately = doing.ended.iter().filter(|(_, _, (at, _))| at.abs_diff(doing.now_ms) < ENDED_SHOWN_MS);
+        let busy = doing.running.iter().map(|(subject, friend, ..)| (subject, friend));
+        let all = busy.chain(lately.map(|(subject, friend, _)| (subject, friend)));
+        let of_friends = all.filter(|(_, friend)| state.friends.contains_key(*friend));
+        pairs.extend(of_friends.map(|(subject, friend)| (subject.clone(), friend.clone())));
+    }
+    let mut list = BackupList::default();
+    for pair in &pairs {
+        let record = known.get(pair).cloned().unwrap_or_default();
+        let by = record.by.map(|node| state.name_of(node));
+        let mut line = BackupLine::of(pair.0.as_str(), pair.1.as_str(), &record, by);
+        if record.made.is_none() && record.failure.is_none() && !is_wanted(&wishes, pair) {
+            line.state = if is_unfinished(&record) { "being deleted" } else { "deleted" }.into();
+        }
+        list.items.push(line);
+    }
+    for (radiator, said) in answers {
+        match said {
+            Ok(doing) => mark(&mut list, doing),
+            Err(why) => list.silent.push(format!("{}: {why}", state.name_of(radiator))),
+        }
+    }
+    to_json(&list)
+}
+
+pub(super) fn ensure_not_superseded(state: &State) -> Result<(), CommandError> {
+    let Some(outlived) = state.superseded_by() else { return Ok(()) };
+    let home = state.home.as_ref().map(ToString::to_string).unwrap_or_default();
+    Err(CommandError::new(format!("{}: {}", outlived.description(&home), outlived.next())))
+}
+
+/// Requests backups, proofs or test restores now: the [`StartedTasks`].
+pub async fn start_backups(
+    node: &Node,
+    state: &State,
+    subject: Option<Subject>,
+    to: Option<HomeName>,
+    task: Task,
+) -> Result<Value, CommandError> {
+    ensure_not_superseded(state)?;
+    let pairs = wanted(state, subject.as_ref(), to.as_ref())?;
+    let leader = node.leadership().borrow().leader;
+    let mut ordered = StartedTasks { pairs: Vec::new() };
+    for (subject, friend) in pairs {
+        let able = backup_candidates(state, &subject, leader, &BTreeSet::new());
+        let (prove, drill) = (task != Task::Backup, task == Task::TestRestore);
+        let asked = BackupRequest::Do { subject: subject.clone(), friend: friend.clone(), prove, drill };
+        let doing = begun_by_one(node, state, &able, &asked).await.map_err(|why| match why {
+            Some(why) => CommandError::new(why),
+            None => CommandError::new(format!(
+                "no radiator holds {subject} in sync: see `thermidor explain {subject}`"
+            )),
+        })?;
+        ordered.pairs.push((subject.to_string(), friend.to_string(), doing.now_ms));
+    }
+    to_json(&ordered)
+}
+
+/// Sends the request to the first radiator that answers. Fails with why none begins, or `None` if there was none to
+/// ask. A radiator that has just died counts as in sync until the next write.
+pub(super) async fn begun_by_one(
+    node: &Node,
+    state: &State,
+    able: &[NodeId],
+    asked: &BackupRequest,
+) -> Result<BackupProgress, Option<String>> {
+    let mut silent = Vec::new();
+    for radiator in able {
+        match ask_backups(node, *radiator, asked).await {
+            Ok(doing) => return Ok(doing),
+            Err(why) => {
+                silent.push(format!("{} did not accept the request: {why}", state.name_of(*radiator)))
+            }
+        }
+    }
+    Err((!silent.is_empty()).then(|| silent.join("; ")))
+}
+
+fn mark(list: &mut BackupList, doing: BackupProgress) {
+    let find = |list: &mut BackupList, subject: &Subject, friend: &HomeName| {
+        list.items.iter().position(|l| l.subject == subject.as_str() && l.friend == friend.as_str())
+    };
+    for (subject, friend, done, total) in doing.running {
+        if let Some(at) = find(list, &subject, &friend) {
+            list.items[at].state = "runs".into();
+            list.items[at].progress = Some((done, total));
+        }
+    }
+    for (subject, friend, ended) in doing.ended {
+        if let Some(at) = find(list, &subject, &friend) {
+            let known = list.items[at].ended.get_or_insert_with(|| ended.clone());
+            if ended.0 > known.0 {
+                *known = ended;
+            }
+        }
+    }
+}
+
+pub(super) fn ensure_lends(state: &State, friend: &HomeName) -> Result<(), CommandError> {
+    let why = match state.friends.get(friend) {
+        None => format!("there is no friend {friend}: `thermidor friend ls` lists all friends"),
+        Some(known) if !known.is_confirmed() => {
+            format!("{friend} is not confirmed: run `thermidor friend confirm {friend}` first")
+        }
+        Some(known) if known.identity.addresses.is_empty() => format!("{friend} lends no space"),
+        Some(_) => return Ok(()),
+    };
+    Err(CommandError::new(why))
+}
+
+/// The pairs that a request means, or why there are none.
+fn wanted(
+    state: &State,
+    subject: Option<&Subject>,
+    to: Option<&HomeName>,
+) -> Result<Vec<JobKey>, CommandError> {
+    if let Some(friend) = to {
+        ensure_lends(state, friend)?;
+    }
+    if let Some(Subject::Service(service)) = subject {
+        let spec = state.spec().and_then(|spec| spec.services.get(service));
+        let spec = spec.ok_or_else(|| CommandError::new(state.unknown_service(service)))?;
+        if spec.backup.is_none() {
+            return Err(CommandError::new(format!(
+                "home.yaml declares no backup of {service}: add `backup: {{ every: 1h, to: [alice] }}`"
+            )));
+        }
+    }
+    let mut pairs = Vec::new();
+    for wish in
+        wanted_backups(state).iter().filter(|wish| subject.is_none_or(|subject| wish.subject == *subject))
+    {
+        let friends = wish.friends.iter().filter(|friend| to.is_none_or(|to| *friend == to));
+        pairs.extend(friends.map(|friend| (wish.subject.clone(), friend.clone())));
+    }
+    if pairs.is_empty() {
+        return Err(CommandError::new(
+            "there is nothing to back up: no service has a `backup:` to a confirmed friend that lends \
+             space. See `thermidor friend ls` and `backup:` in home.yaml",
+        ));
+    }
+    Ok(pairs)
+}
+
+/// The state of each wanted backup, for `status`, and warnings about friends that cannot take one yet.
+pub fn backup_statuses(state: &State) -> (Vec<ServiceBackupStatus>, Vec<String>) {
+    let (known, now) = (records(state), unix_ms());
+    let wishes = wanted_backups(state);
+    let statuses: Vec<_> = wishes.iter().map(|wish| ServiceBackupStatus::of(wish, &known, now)).collect();
+    let mut warnings: Vec<String> =
+        statuses.iter().filter(|s| s.is_warning()).map(|s| format!("backup: {}", s.text)).collect();
+    for (service, spec) in declared(state) {
+        for friend in &spec.to {
+            match state.friends.get(friend) {
+                None => warnings.push(format!(
+                    "{service} can't be backed up to {friend}, which is not a friend yet: run \
+                     `thermidor friend invite`"
+                )),
+                Some(known) if !known.is_confirmed() => warnings.push(format!(
+                    "{friend} is paired but not confirmed: compare the words, then run \
+                     `thermidor friend confirm {friend}`"
+                )),
+                Some(known) if known.identity.addresses.is_empty() => {
+                    warnings.push(format!("{service} can't be backed up to {friend}, which lends no space"));
+                }
+                Some(_) => {}
+            }
+        }
+    }
+    // One for each friend. The record of a backup that is no longer made would keep its warning for ever.
+    for friend in state.friends.keys() {
+        let there = wishes.iter().filter(|wish| wish.friends.contains(friend));
+        let mut kept = there.filter_map(|wish| state.backups.get(&wish.subject)?.get(friend));
+        warnings.extend(kept.find_map(|record| record.clock_warning(friend)));
+    }
+    warnings.extend(super::changes::ways_to_room(state));
+    warnings.extend(state.spec().into_iter().flat_map(|spec| spec.lending_warnings(state)));
+    warnings.dedup();
+    (statuses, warnings)
+}

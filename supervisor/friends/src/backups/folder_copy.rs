@@ -1,0 +1,114 @@
+//! Copies volumes that are folders while their service is paused or stopped, so that it need not wait for the upload.
+//! Where the file system has reflinks, that takes a moment and no space.
+
+use anyhow::{Context as _, bail, ensure};
+use std::path::{Path, PathBuf};
+use std::process::Stdio;
+use std::time::Duration;
+use thermidor_backup::restore::free_for_test_restore;
+use thermidor_host::durable_file::{make_dir, remove_dir_if_there};
+use thermidor_model::VolumeName;
+use tokio::process::Command;
+
+/// How long the copies of a service may take together.
+pub(super) const COPY_MAX: Duration = Duration::from_secs(600);
+/// How often the free space is checked meanwhile.
+const LOOK: Duration = Duration::from_millis(100);
+const OTHERWISE: &str = "Make it a replicated volume, or declare `while: running`";
+
+/// The folder for all copies.
+pub(super) fn place(data: &Path) -> PathBuf {
+    data.join("backup").join("copies")
+}
+
+/// Copies each folder into `to`, and replaces its path with that of the copy.
+pub(super) async fn copy_all(folders: &mut [(VolumeName, PathBuf)], to: &Path) -> anyhow::Result<()> {
+    make_dir(to).with_context(|| to.display().to_string())?;
+    let deadline = tokio::time::Instant::now() + COPY_MAX;
+    for (name, folder) in folders {
+        let copy = to.join(name.as_str());
+        tokio::select! {
+            copied = copy_folder(folder, &copy) => copied.with_context(|| format!("copying {name}"))?,
+            short = wait_until_short(to) => {
+                short?;
+                bail!("this radiator's disk has no room for a copy of {name}. {OTHERWISE}");
+            }
+            () = tokio::time::sleep_until(deadline) => {
+                bail!("copying {name} takes more than {} minutes. {OTHERWISE}", COPY_MAX.as_secs() / 60);
+            }
+        }
+        *folder = copy;
+    }
+    Ok(())
+}
+
+/// With owners, permissions, times, extended attributes, hard links and holes. A file that is already there with
+/// the same time stays. Ends when it is dropped.
+pub(crate) async fn copy_folder(from: &Path, to: &Path) -> anyhow::Result<()> {
+    let mut command = Command::new("cp");
+    command
+        .args(["--archive", "--update", "--reflink=auto", "--no-target-directory", "--"])
+        .arg(from.join("."))
+        .arg(to);
+    let done = command.env("LC_ALL", "C").stdin(Stdio::null()).kill_on_drop(true).output().await?;
+    let words = String::from_utf8_lossy(&done.stderr);
+    ensure!(done.status.success(), "{}", words.lines().next().unwrap_or("cp failed"));
+    Ok(())
+}
+
+/// Returns once only the reserve for volumes and the home's log is free.
+async fn wait_until_short(dir: &Path) -> std::io::Result<()> {
+    loop {
+        let space = free_for_test_restore(dir)?;
+        if space.free == 0 || space.free_files == Some(0) {
+            return Ok(());
+        }
+        tokio::time::sleep(LOOK).await;
+    }
+}
+
+pub(super) async fn remove(copies: PathBuf) {
+    let removed = tokio::task::spawn_blocking(move || remove_dir_if_there(&copies)).await;
+    if let Err(e) = removed.map_err(std::io::Error::other).and_then(|removed| removed) {
+        tracing::warn!("can't delete the copies that a backup has made: {e}");
+    }
+}
+
+/// Deletes what a daemon that was killed has left.
+pub(super) async fn remove_leftovers(data: &Path) {
+    remove(place(data)).await;
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::os::unix::fs::{MetadataExt, PermissionsExt};
+
+    #[tokio::test]
+    async fn a_copy_keeps_links_and_permissions_and_does_not_follow_the_folder() {
+        let dir = tempfile::tempdir().unwrap();
+        let (folder, to) = (dir.path().join("folder"), place(dir.path()).join("one"));
+        std::fs::create_dir(&folder).unwrap();
+        std::fs::set_permissions(&folder, std::fs::Permissions::from_mode(0o750)).unwrap();
+        std::fs::write(folder.join("a"), "then").unwrap();
+        std::fs::hard_link(folder.join("a"), folder.join("b")).unwrap();
+        std::os::unix::fs::symlink("nowhere", folder.join("link")).unwrap();
+        let mut folders = [(VolumeName::new("plain").unwrap(), folder.clone())];
+        copy_all(&mut folders, &to).await.unwrap();
+        std::fs::write(folder.join("a"), "later").unwrap();
+        let copy = &folders[0].1;
+        assert_eq!(std::fs::read_to_string(copy.join("b")).unwrap(), "then");
+        assert_eq!(
+            (copy.join("a").metadata().unwrap().nlink(), copy.metadata().unwrap().mode() & 0o777),
+            (2, 0o750)
+        );
+        assert!(copy.join("link").is_symlink());
+
+        let mut missing = [(VolumeName::new("gone").unwrap(), dir.path().join("gone"))];
+        assert!(
+            format!("{:#}", copy_all(&mut missing, &to).await.unwrap_err()).starts_with("copying gone: cp: ")
+        );
+        remove_leftovers(dir.path()).await;
+        assert!(!to.exists() && folder.exists());
+    }
+}

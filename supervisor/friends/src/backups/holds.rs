@@ -1,0 +1,294 @@
+//! Holds a service, paused or stopped, while a backup captures its volumes. The radiator that makes the backup asks the
+//! active one, which ends the hold by itself after a time limit, or when the service is to leave.
+
+use anyhow::{Context as _, anyhow, ensure};
+use bytes::Bytes;
+use futures::future::try_join_all;
+use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use std::os::unix::ffi::OsStrExt;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+use thermidor_fence::PausedCgroup;
+use thermidor_host::durable_file::{make_dir, remove_if_there, write_volatile};
+use thermidor_host::paths::Paths;
+use thermidor_model::backup::BackupMode;
+use thermidor_model::state::{Phase, State};
+use thermidor_model::{NodeId, ServiceName};
+use thermidor_radiator::observed::SharedObserved;
+use thermidor_radiator::volumes::write_back;
+use thermidor_raft::Node;
+use thermidor_services::docker::cgroup_of;
+use tokio::sync::oneshot;
+use tokio::time::timeout;
+
+/// How long the volumes of a service may take to write out what is in memory.
+const WRITE_OUT_MAX: Duration = Duration::from_secs(10);
+/// How long anything else may take, beside the service's own time to stop.
+const ANSWER_MAX: Duration = Duration::from_secs(15);
+
+/// A request to the active radiator. `claim` is a random number that names the hold.
+#[derive(Debug, Serialize, Deserialize)]
+enum HoldRequest {
+    Begin {
+        service: ServiceName,
+        mode: BackupMode,
+        limit_ms: u64,
+        claim: u64,
+    },
+    /// Fails if the hold has ended before.
+    End {
+        service: ServiceName,
+        claim: u64,
+    },
+}
+
+/// A hold that this radiator has asked for.
+pub(super) struct HoldClaim {
+    active: NodeId,
+    service: ServiceName,
+    mode: BackupMode,
+    claim: u64,
+}
+
+impl HoldClaim {
+    /// Returns once the service writes nothing any more, for `limit` at most. `None` if nothing has to be held.
+    pub async fn make(
+        node: &Node,
+        state: &State,
+        service: &ServiceName,
+        mode: BackupMode,
+        limit: Duration,
+    ) -> anyhow::Result<Option<Self>> {
+        let active = state.services.get(service).and_then(|service| service.active);
+        let Some(active) = active.filter(|_| mode != BackupMode::Running) else { return Ok(None) };
+        let hold = Self { active, service: service.clone(), mode, claim: rand::random() };
+        let limit_ms = limit.as_millis() as u64;
+        let begin = HoldRequest::Begin { service: service.clone(), mode, limit_ms, claim: hold.claim };
+        let begun = hold.ask(node, &begin, stop_max(state, service) + 2 * WRITE_OUT_MAX + ANSWER_MAX).await;
+        begun.with_context(|| {
+            format!("{service} could not be {} on {}", mode.as_str(), state.name_of(active))
+        })?;
+        Ok(Some(hold))
+    }
+
+    /// Lets the service go on. Fails if it may have written something since the hold began.
+    pub async fn release(self, node: &Node) -> anyhow::Result<()> {
+        let end = HoldRequest::End { service: self.service.clone(), claim: self.claim };
+        let ended = self.ask(node, &end, ANSWER_MAX).await;
+        ended.with_context(|| format!("{} did not stay {} long enough", self.service, self.mode.as_str()))
+    }
+
+    async fn ask(&self, node: &Node, request: &HoldRequest, within: Duration) -> anyhow::Result<()> {
+        node.call(self.active, "backup-hold", serde_json::to_vec(request)?.into(), within).await?;
+        Ok(())
+    }
+}
+
+fn stop_max(state: &State, service: &ServiceName) -> Duration {
+    let spec = state.spec().and_then(|spec| spec.services.get(service));
+    Duration::from_secs(spec.map_or(0, |spec| spec.stop_grace_s)) + ANSWER_MAX
+}
+
+struct Held {
+    claim: u64,
+    /// Ends the hold, and gets back whether it lasted until then; `None` once it was used.
+    ending: Option<oneshot::Sender<oneshot::Sender<bool>>>,
+}
+
+/// The holds of the services that are active here. Cheap to clone.
+#[derive(Clone)]
+pub struct Holds {
+    node: Node,
+    paths: Paths,
+    shared: SharedObserved,
+    held: Arc<Mutex<BTreeMap<ServiceName, Held>>>,
+}
+
+impl Holds {
+    pub fn new(node: Node, paths: Paths, shared: SharedObserved) -> Self {
+        Self { node, paths, shared, held: Arc::default() }
+    }
+
+    /// Answers a request of a radiator, which may be this one.
+    pub async fn answer(&self, body: Bytes) -> Result<Bytes, String> {
+        let done = match serde_json::from_slice(&body).map_err(|e| e.to_string())? {
+            HoldRequest::Begin { service, mode, limit_ms, claim } => {
+                self.begin(service, mode, Duration::from_millis(limit_ms), claim).await
+            }
+            HoldRequest::End { service, claim } => self.end(&service, claim).await,
+        };
+        done.map(|()| Bytes::new()).map_err(|e| format!("{e:#}"))
+    }
+
+    async fn begin(
+        &self,
+        service: ServiceName,
+        mode: BackupMode,
+        limit: Duration,
+        claim: u64,
+    ) -> anyhow::Result<()> {
+        let ((ending, end), (tell, begun)) = (oneshot::channel(), oneshot::channel());
+        {
+            let mut held = self.held.lock();
+            ensure!(!held.contains_key(&service), "another backup holds it");
+            held.insert(service.clone(), Held { claim, ending: Some(ending) });
+        }
+        // A task of its own, which cleans up whatever becomes of this request.
+        tokio::spawn(self.clone().keep(service, mode, limit, tell, end));
+        begun.await?
+    }
+
+    async fn end(&self, service: &ServiceName, claim: u64) -> anyhow::Result<()> {
+        let ending = self
+            .held
+            .lock()
+            .get_mut(service)
+            .filter(|held| held.claim == claim)
+            .and_then(|held| held.ending.take());
+        let (tell, lasted) = oneshot::channel();
+        let is_asked = ending.is_some_and(|ending| ending.send(tell).is_ok());
+        ensure!(is_asked && lasted.await == Ok(true), "its time was over, or it was moved or restarted");
+        Ok(())
+    }
+
+    async fn keep(
+        self,
+        service: ServiceName,
+        mode: BackupMode,
+        limit: Duration,
+        begun: oneshot::Sender<anyhow::Result<()>>,
+        end: oneshot::Receiver<oneshot::Sender<bool>>,
+    ) {
+        let mut pause = None;
+        let held = tokio::select! {
+            held = self.hold(&service, mode, limit, &mut pause) => held,
+            () = self.wait_until_leaving(&service) => Err(anyhow!("it does not run there any more")),
+        };
+        let is_held = held.is_ok();
+        // If nobody waits for the answer, nobody will end the hold.
+        let is_awaited = begun.send(held).is_ok() && is_held;
+        let asker = tokio::select! {
+            asker = end, if is_awaited => asker.ok(),
+            () = tokio::time::sleep(if is_awaited { limit } else { Duration::ZERO }) => None,
+            () = self.wait_until_leaving(&service) => None,
+        };
+        let lasted = self.let_go(&service, pause).await;
+        self.held.lock().remove(&service);
+        if let Some(asker) = asker {
+            // It may have given up.
+            let _ = asker.send(lasted);
+        }
+    }
+
+    async fn hold(
+        &self,
+        service: &ServiceName,
+        mode: BackupMode,
+        limit: Duration,
+        pause: &mut Option<PausedCgroup>,
+    ) -> anyhow::Result<()> {
+        // Most of it is written while the service still runs.
+        self.write_out(service).await?;
+        match self.first_process(service) {
+            Some(pid) if mode == BackupMode::Paused => {
+                let cgroup = cgroup_of(pid)?;
+                make_dir(&self.markers())?;
+                write_volatile(
+                    &self.markers().join(service.as_str()),
+                    cgroup.folder().as_os_str().as_bytes(),
+                )?;
+                *pause = Some(PausedCgroup::begin(cgroup.folder(), limit + WRITE_OUT_MAX).await?);
+            }
+            // One that does not run must not start meanwhile.
+            _ => self.stop(service).await?,
+        }
+        tracing::info!(%service, "{} for its backup", mode.as_str());
+        self.write_out(service).await
+    }
+
+    async fn stop(&self, service: &ServiceName) -> anyhow::Result<()> {
+        let mut changes = self.shared.containers_changed.subscribe();
+        self.shared.lock().stopped_for_backup.insert(service.clone());
+        self.shared.wake.notify_one();
+        let within = stop_max(&self.node.state().borrow(), service);
+        let stopped = async {
+            while self.runs(service) {
+                changes.changed().await?;
+            }
+            Ok(())
+        };
+        timeout(within, stopped)
+            .await
+            .with_context(|| format!("it has not stopped within {} s", within.as_secs()))?
+    }
+
+    /// Returns whether the service was held until now.
+    async fn let_go(&self, service: &ServiceName, pause: Option<PausedCgroup>) -> bool {
+        let lasted = match pause {
+            Some(pause) => pause.end().await,
+            None => Ok(!self.runs(service)),
+        };
+        self.shared.lock().stopped_for_backup.remove(service);
+        self.shared.wake.notify_one();
+        let lasted =
+            lasted.and_then(|lasted| remove_if_there(&self.markers().join(service.as_str())).map(|_| lasted));
+        lasted.unwrap_or_else(|e| {
+            tracing::error!(%service, "can't end the pause for its backup: {e}");
+            false
+        })
+    }
+
+    /// A container that was not seen yet may run.
+    fn runs(&self, service: &ServiceName) -> bool {
+        self.shared.lock().containers.get(service).is_none_or(|seen| seen.found.running)
+    }
+
+    fn first_process(&self, service: &ServiceName) -> Option<u32> {
+        self.shared.lock().containers.get(service).filter(|seen| seen.found.running)?.found.pid
+    }
+
+    async fn wait_until_leaving(&self, service: &ServiceName) {
+        let me = Some(self.node.id());
+        let stays = |state: &State| {
+            state.services.get(service).is_some_and(|s| s.active == me && s.phase == Phase::Run)
+        };
+        // An error means that the daemon is ending.
+        let _ = self.node.state().wait_for(|state| !stays(state)).await;
+    }
+
+    /// Brings what the service has written into its replicas, also if it has not asked for that.
+    async fn write_out(&self, service: &ServiceName) -> anyhow::Result<()> {
+        let state = self.node.state().borrow().clone();
+        let replicated = state.volumes_of(service).filter(|(_, volume)| !volume.driver.is_folder());
+        let written = try_join_all(replicated.map(|(name, _)| write_back::here(&self.paths, name)));
+        timeout(WRITE_OUT_MAX, written)
+            .await
+            .context("its volumes are too slow")?
+            .context("writing its volumes out")?;
+        Ok(())
+    }
+
+    /// A file for each paused service, with the path of its cgroup.
+    fn markers(&self) -> PathBuf {
+        self.paths.run.join("paused")
+    }
+
+    /// Resumes services whose pause has outlasted both the last daemon and the shell that held it.
+    pub(super) fn resume_leftovers(&self) {
+        let Ok(markers) = std::fs::read_dir(self.markers()) else { return };
+        for marker in markers {
+            let resumed = marker.and_then(|marker| {
+                thermidor_fence::resume(
+                    std::ffi::OsStr::from_bytes(&std::fs::read(marker.path())?).as_ref(),
+                )?;
+                std::fs::remove_file(marker.path())
+            });
+            if let Err(e) = resumed {
+                tracing::error!("can't resume a service that was paused for a backup: {e}");
+            }
+        }
+    }
+}

@@ -1,0 +1,233 @@
+//! Mails what no single failure reports: a backup that has become too old, and a restore that does not get on.
+
+use super::commands::running;
+use super::wanted::{home_backup_radiator, records, wanted_backups};
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+use thermidor_backup::schedule::{BackupSchedule, JobKey, age_max, summarize};
+use thermidor_host::clock::unix_ms;
+use thermidor_host::ticks::within;
+use thermidor_model::Command;
+use thermidor_model::backup::{HOME_EVERY_MS, Subject};
+use thermidor_model::name::{HomeName, UnixMs};
+use thermidor_model::state::{State, Weight};
+use thermidor_raft::Node;
+
+const LOOK_EVERY_MS: u64 = 5 * 60_000;
+/// How long a trouble lasts before it is mailed, ms. A home that was off has that long to catch up.
+const PATIENCE_MS: u64 = 3_600_000;
+/// How much later one friend may be while another has a backup in time, ms: its machine may be off for a weekend.
+const ONE_OF_SEVERAL_MS: u64 = 3 * 24 * 3_600_000;
+/// Time limit for recording an event.
+const TELL_MAX: Duration = Duration::from_secs(10);
+
+/// Runs for as long as the daemon lives. Every radiator watches, so that a new leader does not begin to count anew.
+pub async fn run(node: Node) {
+    let mut watch = TroubleWatch::default();
+    loop {
+        tokio::time::sleep(Duration::from_millis(LOOK_EVERY_MS)).await;
+        let state = node.state().borrow().clone();
+        let busy = running(&node, &state, &BTreeSet::new()).await;
+        let events = watch.look(&state, busy, unix_ms());
+        let leader = node.leadership().borrow().leader;
+        if home_backup_radiator(&state, leader) != Some(node.id()) || state.superseded_by().is_some() {
+            continue;
+        }
+        for event in events {
+            if let Err(e) = node.propose(event, within(TELL_MAX)).await {
+                tracing::warn!("can't record an event about late backups: {e}");
+            }
+        }
+    }
+}
+
+/// What the earlier looks have seen. The home's events say what was mailed.
+#[derive(Default)]
+struct TroubleWatch {
+    /// How long each trouble has lasted, in ms, by the key of its event. Counted in looks: no clock can change it.
+    lasted: BTreeMap<String, u64>,
+    /// The tasks that ran at the last look.
+    busy: BTreeSet<JobKey>,
+}
+
+/// Something that is mailed once, if it lasts.
+struct LastingTrouble {
+    key: String,
+    patience_ms: u64,
+    text: String,
+}
+
+impl TroubleWatch {
+    /// The events to record now. `busy` are the tasks that run in the home.
+    fn look(&mut self, state: &State, busy: BTreeSet<JobKey>, now: UnixMs) -> Vec<Command> {
+        // restic is stopped when it makes no progress, so what runs for that long gets on.
+        let getting_on = self.busy.intersection(&busy).cloned().collect();
+        self.busy = busy;
+        let (mut troubles, mut events) = late_backups(state, &getting_on, now);
+        troubles.extend(stuck_restores(state));
+        let before = std::mem::take(&mut self.lasted);
+        for LastingTrouble { key, patience_ms, text } in troubles {
+            let lasted = before.get(&key).map_or(0, |lasted| lasted + LOOK_EVERY_MS);
+            self.lasted.insert(key.clone(), lasted);
+            if lasted >= patience_ms && !is_mailed(state, &key) {
+                events.push(Command::Tell { weight: Weight::Mail, key, text });
+            }
+        }
+        events
+    }
+}
+
+/// Whether a trouble was mailed, and has not ended since.
+fn is_mailed(state: &State, key: &str) -> bool {
+    state.events.iter().rfind(|event| event.key == key).is_some_and(|event| event.weight == Weight::Mail)
+}
+
+/// The backups that are late, and the events about those that no longer are.
+fn late_backups(
+    state: &State,
+    getting_on: &BTreeSet<JobKey>,
+    now: UnixMs,
+) -> (Vec<LastingTrouble>, Vec<Command>) {
+    let (known, mut late, mut ended) = (records(state), Vec::new(), Vec::new());
+    let is_first = |pair: &JobKey| known.get(pair).is_none_or(|record| record.proven.is_none());
+    // First uploads to a friend take turns.
+    let uploads = |friend: &HomeName| getting_on.iter().any(|pair| pair.1 == *friend && is_first(pair));
+    for mut wish in wanted_backups(state) {
+        let remark = match &wish.subject {
+            // It has nothing to back up yet.
+            Subject::Service(service) if state.blocked_by_restore(service).is_some() => continue,
+            Subject::Service(service) if state.is_between_versions(service) => {
+                ". Its backups are paused while it is being updated"
+            }
+            Subject::Service(service) if state.pauses_backups(service) => {
+                ". Its backups are paused while it is being restored"
+            }
+            Subject::Service(_) => "",
+            Subject::HomeItself => {
+                // After a change it is due at once, which does not make the last one old.
+                wish.every = HOME_EVERY_MS;
+                ""
+            }
+        };
+        let (subject, allowed) = (&wish.subject, age_max(&wish));
+        let grace = if summarize(&wish, &known, now).late { 0 } else { ONE_OF_SEVERAL_MS };
+        for friend in &wish.friends {
+            let key = format!("late/{subject}/{friend}");
+            let there =
+                summarize(&BackupSchedule { friends: vec![friend.clone()], ..wish.clone() }, &known, now);
+            let patience_ms = match there.age {
+                _ if !there.late => {
+                    if is_mailed(state, &key) {
+                        let text = format!("the backup of {subject} to {friend} is in time again");
+                        ended.push(Command::Tell { weight: Weight::Note, key, text });
+                    }
+                    continue;
+                }
+                Some(age) if age <= allowed.saturating_add(grace) => continue,
+                Some(_) => PATIENCE_MS,
+                None if uploads(friend) => continue,
+                None => allowed.saturating_add(grace),
+            };
+            let text =
+                format!("the backup to {friend} is late: {}{remark}. See `thermidor backup ls`", there.text);
+            late.push(LastingTrouble { key, patience_ms, text });
+        }
+    }
+    (late, ended)
+}
+
+fn stuck_restores(state: &State) -> impl Iterator<Item = LastingTrouble> {
+    let stuck = state.restores.iter().filter(|(_, restore)| !restore.trouble.is_empty());
+    stuck.map(|(service, restore)| {
+        let paused =
+            if state.pauses_backups(service) { ", and its backups are paused meanwhile" } else { "" };
+        LastingTrouble {
+            key: format!("restore/{service}/stuck/{}", restore.number),
+            patience_ms: PATIENCE_MS,
+            text: format!("the restore of {service} has not got on for an hour{paused}: {}", restore.trouble),
+        }
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::wanted::tests::{home, state};
+    use super::*;
+    use thermidor_model::backup::BackupRecord;
+    use thermidor_model::restore::Restore;
+    use thermidor_model::testing::{done, mail};
+
+    const HOUR: u64 = 3_600_000;
+    const NOW: u64 = 500_000 * HOUR;
+
+    fn proved(state: &mut State, subject: Subject, friend: &str, hours_ago: u64) {
+        let at = Some(NOW - hours_ago * HOUR);
+        let record = BackupRecord { made: at, proven: at, ..BackupRecord::default() };
+        state.backups.entry(subject).or_default().insert(home(friend), record);
+    }
+
+    /// The home itself was backed up five hours ago, and has changed since.
+    fn backed_up_home() -> State {
+        let mut state = state();
+        proved(&mut state, Subject::HomeItself, "alice", 5);
+        state
+    }
+
+    /// The mails of a daemon that starts and looks that often.
+    fn mails(state: &mut State, busy: &[JobKey], looks: u32) -> Vec<String> {
+        let (mut watch, first) = (TroubleWatch::default(), state.next_event);
+        for _ in 0..looks {
+            for event in watch.look(state, busy.iter().cloned().collect(), NOW) {
+                done(state, event);
+            }
+        }
+        let mailed =
+            state.events.iter().filter(|event| event.number >= first && event.weight == Weight::Mail);
+        mailed.map(|event| event.text.clone()).collect()
+    }
+
+    #[test]
+    fn a_backup_is_mailed_once_each_time_it_turns_late() {
+        let mut state = backed_up_home();
+        for _ in 0..2 {
+            proved(&mut state, Subject::Service(mail()), "alice", 1);
+            assert_eq!(mails(&mut state, &[], 50), [""; 0]);
+            proved(&mut state, Subject::Service(mail()), "alice", 9);
+            assert_eq!(mails(&mut state, &[], 6), [""; 0], "the home may have been off");
+            let mailed = mails(&mut state, &[], 50);
+            assert!(matches!(&mailed[..], [one] if one.contains("is 9 h old, at alice")), "{mailed:?}");
+            assert_eq!(mails(&mut state, &[], 50), [""; 0]);
+        }
+    }
+
+    #[test]
+    fn one_of_several_friends_may_be_away_for_days_but_not_for_good() {
+        let mut state = backed_up_home();
+        state.friends.insert(home("carol"), state.friends[&home("alice")].clone());
+        proved(&mut state, Subject::Service(mail()), "alice", 1);
+        for (hours_ago, count) in [(48, 0), (100, 1)] {
+            proved(&mut state, Subject::Service(mail()), "carol", hours_ago);
+            assert_eq!(mails(&mut state, &[], 50).len(), count);
+        }
+    }
+
+    #[test]
+    fn a_first_upload_is_late_only_if_it_does_not_get_on() {
+        let mut state = backed_up_home();
+        assert_eq!(mails(&mut state, &[(Subject::Service(mail()), home("alice"))], 50), [""; 0]);
+        let mailed = mails(&mut state, &[], 50);
+        assert!(matches!(&mailed[..], [one] if one.contains("no backup has been proved yet")), "{mailed:?}");
+    }
+
+    #[test]
+    fn a_restore_in_trouble_for_an_hour_is_mailed_once() {
+        let mut state = backed_up_home();
+        proved(&mut state, Subject::Service(mail()), "alice", 1);
+        let restore = Restore::new(1, Default::default(), false, NOW);
+        state.restores_begun = 1;
+        state.restores.insert(mail(), Restore { trouble: "alice is away".into(), ..restore });
+        assert_eq!(mails(&mut state, &[], 12), [""; 0]);
+        let mailed = mails(&mut state, &[], 50);
+        assert!(matches!(&mailed[..], [one] if one.ends_with("for an hour: alice is away")), "{mailed:?}");
+    }
+}

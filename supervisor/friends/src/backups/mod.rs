@@ -1,0 +1,152 @@
+//! Backups to friends. The radiator where it disturbs least backs up a service, the leader the home itself. The crate
+//! `backup` decides from the records in the home's state what is due; this module carries it out.
+
+mod changes;
+mod cleanup;
+mod commands;
+mod due;
+mod folder_copy;
+mod holds;
+pub mod lateness;
+pub(crate) mod queue;
+mod source;
+mod stage;
+mod test_restore;
+mod wanted;
+mod worker;
+
+pub use changes::start_change;
+pub use commands::{answer, backup_statuses, list, start_backups};
+pub(super) use folder_copy::copy_folder;
+pub use holds::Holds;
+pub(super) use wanted::{home_backup_radiator, retry_ms, subjects_at};
+
+use due::ScheduleInputs;
+use queue::BackupQueue;
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+use thermidor_backup::schedule::JobKey;
+use thermidor_host::clock::unix_ms;
+use thermidor_host::paths::Paths;
+use thermidor_host::ticks::tick;
+use thermidor_model::name::HomeName;
+use thermidor_model::spec::MailSpec;
+use thermidor_model::state::State;
+use thermidor_model::{NodeId, ServiceName};
+use thermidor_radiator::build_contexts::BuildContexts;
+use thermidor_radiator::container_specs::ContainerSpecs;
+use thermidor_radiator::leader::Leader;
+use thermidor_raft::Node;
+use thermidor_services::docker::Engine;
+use thermidor_services::recipe::mail::MailConfig;
+use tokio::sync::Notify;
+use tokio::task::JoinSet;
+use wanted::{declared, service_backers};
+
+/// How often due backups are looked for.
+const EVERY: Duration = Duration::from_secs(5);
+/// A radiator that has been silent for longer, ms, backs nothing up. One whose daemon restarts is silent for a moment.
+const GONE_MS: u64 = 10_000;
+
+/// The file with the retention challenges for a folder in a friend's vault. It exists on this radiator alone: a
+/// challenge that came back with a copy, an export or from another radiator could be asked a second time.
+pub(super) fn challenge_file(data: &Path, folder: &str, friend: &HomeName) -> PathBuf {
+    data.join("backup").join("challenges").join(friend.as_str()).join(format!("{folder}.json"))
+}
+
+/// Runs backups for as long as the daemon lives.
+pub async fn run(backups: Backups) {
+    backups.holds.resume_leftovers();
+    if let Err(e) = stage::remove_leftovers(&backups.paths.data) {
+        tracing::warn!("can't unmount what an earlier backup has left: {e:#}");
+    }
+    folder_copy::remove_leftovers(&backups.paths.data).await;
+    let awake = unix_ms();
+    let mut jobs = JoinSet::new();
+    let mut tidied = None;
+    loop {
+        test_restore::remove_leftovers(&backups).await;
+        while jobs.try_join_next().is_some() {
+            tidied = None;
+        }
+        let state = backups.node.state().borrow().clone();
+        cleanup::delete_orphans(&backups.queue, &backups.paths, &state, &mut tidied);
+        let gone = backups.gone(&state).await;
+        let mut elsewhere = BTreeSet::new();
+        if backups.look(&gone, &elsewhere, awake).1.iter().any(|run| !run.is_requested()) {
+            elsewhere = commands::running_elsewhere(&backups.node, &state, &gone).await;
+        }
+        let (state, runs) = backups.look(&gone, &elsewhere, awake);
+        for run in runs {
+            let (backups, state) = (backups.clone(), state.clone());
+            let work = worker::BackupJob::begin(&backups.queue, &state, run);
+            jobs.spawn(async move { work.run(&backups, &state).await });
+        }
+        tokio::select! {
+            _ = tick(EVERY) => {}
+            _ = backups.queue.wake.notified() => {}
+            Some(_) = jobs.join_next() => tidied = None,
+        }
+    }
+}
+
+/// The configuration that a mail service has.
+pub type MailConfigOf = dyn Fn(&State, &ServiceName, &MailSpec) -> anyhow::Result<MailConfig> + Send + Sync;
+
+/// The backups that this radiator makes. Cheap to clone.
+#[derive(Clone)]
+pub struct Backups {
+    pub node: Node,
+    pub leader: Leader,
+    pub paths: Paths,
+    pub queue: BackupQueue,
+    /// Notified when a friend has refused this home: it is then asked why.
+    pub refused: Arc<Notify>,
+    /// For test restores.
+    pub engine: Engine,
+    pub specs: ContainerSpecs,
+    pub mail_config: Arc<MailConfigOf>,
+    pub build_contexts: BuildContexts,
+    pub holds: Holds,
+}
+
+impl Backups {
+    /// Radiators that could back something up but have been silent for long, according to the leader: on an idle volume
+    /// a dead radiator stays in sync until the next write. If this radiator is the first choice anyway, it does not
+    /// ask.
+    async fn gone(&self, state: &State) -> BTreeSet<NodeId> {
+        let me = self.node.id();
+        let is_second = |(service, _): (&ServiceName, _)| {
+            let able = service_backers(state, service);
+            able.first() != Some(&me) && able.contains(&me)
+        };
+        if !declared(state).any(is_second) {
+            return BTreeSet::new();
+        }
+        match self.leader.ask_view().await {
+            Some(view) => state.members.keys().copied().filter(|n| view.silence_ms(*n) > GONE_MS).collect(),
+            // Without a leader no backup could be recorded either.
+            None => BTreeSet::new(),
+        }
+    }
+
+    /// The home's state, and what to begin now. `elsewhere` is what other radiators work on.
+    fn look(
+        &self,
+        gone: &BTreeSet<NodeId>,
+        elsewhere: &BTreeSet<JobKey>,
+        awake: u64,
+    ) -> (Arc<State>, Vec<due::Run>) {
+        let leader = self.node.leadership().borrow().leader;
+        // The queue first: a task that it no longer has is in the state.
+        let queue = self.queue.lock();
+        let state = self.node.state().borrow().clone();
+        let (me, now, instant) = (self.node.id(), unix_ms(), Instant::now());
+        let runs =
+            ScheduleInputs { state: &state, queue: &queue, me, leader, gone, elsewhere, awake, now, instant }
+                .runs();
+        (state, runs)
+    }
+}

@@ -1,0 +1,58 @@
+//! Backups that run on this radiator, and those that were requested.
+
+use parking_lot::{Mutex, MutexGuard};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Instant;
+use thermidor_backup::restic::{Progress, Restic, ResticError, ResticSettings};
+use thermidor_backup::schedule::{JobKey, Place, Task};
+use thermidor_host::paths::Paths;
+use thermidor_model::{ServiceName, SnapshotName};
+use tokio::sync::{Notify, OnceCell, watch};
+
+/// Backups in progress on this radiator, and those that were requested.
+#[derive(Clone, Default)]
+pub struct BackupQueue {
+    inner: Arc<Mutex<QueueState>>,
+    pub(super) wake: Arc<Notify>,
+    /// One for all backups here: it can clean up its cache only if nothing else uses it.
+    restic: Arc<OnceCell<Restic>>,
+}
+
+#[derive(Default)]
+pub struct QueueState {
+    pub running: BTreeMap<JobKey, RunningTask>,
+    pub ordered: BTreeMap<JobKey, Task>,
+    pub ended: BTreeMap<JobKey, TaskEnd>,
+    /// When each pair last left its place, also if its task is not finished.
+    pub left: BTreeMap<JobKey, Instant>,
+    /// The names of the snapshots that running backups read.
+    pub snapshots: BTreeSet<SnapshotName>,
+    /// Locked while the volumes of a service are captured.
+    pub capturing: BTreeMap<ServiceName, Arc<tokio::sync::Mutex<()>>>,
+    /// No test restore has left anything behind.
+    pub swept: bool,
+}
+
+pub(crate) struct RunningTask {
+    pub task: Task,
+    pub place: Place,
+    pub begun: Instant,
+    /// The folder in the friend's vault that it uses.
+    pub folder: String,
+    pub progress: watch::Receiver<Progress>,
+}
+
+/// How the last task of a pair ended here: when, Unix ms, and why it failed.
+pub(crate) type TaskEnd = (u64, Option<String>);
+
+impl BackupQueue {
+    pub async fn restic(&self, paths: &Paths) -> Result<&Restic, ResticError> {
+        let cache = paths.data.join("backup").join("cache");
+        self.restic.get_or_try_init(|| Restic::find(ResticSettings::new(cache))).await
+    }
+
+    pub(crate) fn lock(&self) -> MutexGuard<'_, QueueState> {
+        self.inner.lock()
+    }
+}

@@ -1,0 +1,245 @@
+//! The source of a backup: all volumes of a service at one moment, as snapshots or as copies of folders. Backups that
+//! begin together share one; a slow one keeps it while later ones take their own.
+
+use super::holds::HoldClaim;
+use super::queue::BackupQueue;
+use super::{Backups, folder_copy};
+use anyhow::Context as _;
+use futures::future::join_all;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+use thermidor_host::clock::unix_ms;
+use thermidor_model::backup::{BackupMode, Subject};
+use thermidor_model::state::State;
+use thermidor_model::{ServiceName, SnapshotName, VolumeName};
+use thermidor_radiator::volumes::write_back;
+use thermidor_volume::control::VolumeControl;
+use thermidor_volume::host_path::Folder;
+use tokio::sync::watch;
+
+/// Prefix of the snapshots that backups take: each backup removes those that no other one reads.
+const PREFIX: &str = "backup-";
+/// How long a service may be held for snapshots. On a standby each waits a few seconds for a flush.
+const SNAPSHOTS_MAX: Duration = Duration::from_secs(20);
+
+/// Files that do not change until they are released, unless they are folders of a service that keeps running.
+pub struct BackupSource {
+    /// When they were taken, Unix ms.
+    pub taken: u64,
+    /// Where each volume is read; empty for the home itself.
+    pub volumes: Vec<(VolumeName, PathBuf)>,
+    /// Of its snapshots, and of the folder with its copies.
+    name: SnapshotName,
+    snapshots: Vec<(VolumeName, VolumeControl)>,
+    copies: Option<PathBuf>,
+    queue: BackupQueue,
+}
+
+impl Drop for BackupSource {
+    fn drop(&mut self) {
+        self.queue.lock().snapshots.remove(&self.name);
+    }
+}
+
+impl BackupSource {
+    pub async fn take(backups: &Backups, state: &State, subject: &Subject) -> anyhow::Result<Self> {
+        let Subject::Service(service) = subject else { return Self::empty(&backups.queue) };
+        let capturing = backups.queue.lock().capturing.entry(service.clone()).or_default().clone();
+        let _alone = capturing.lock().await;
+        let mut source = Self::empty(&backups.queue)?;
+        match source.capture(backups, state, service).await {
+            Ok(()) => Ok(source),
+            Err(e) => {
+                source.release().await;
+                Err(e)
+            }
+        }
+    }
+
+    fn empty(queue: &BackupQueue) -> anyhow::Result<Self> {
+        let taken = unix_ms();
+        let mut number = taken;
+        let name = loop {
+            let name = SnapshotName::new(format!("{PREFIX}{number}"))?;
+            if queue.lock().snapshots.insert(name.clone()) {
+                break name;
+            }
+            number += 1;
+        };
+        Ok(Self {
+            taken,
+            volumes: Vec::new(),
+            name,
+            snapshots: Vec::new(),
+            copies: None,
+            queue: queue.clone(),
+        })
+    }
+
+    async fn capture(
+        &mut self,
+        backups: &Backups,
+        state: &State,
+        service: &ServiceName,
+    ) -> anyhow::Result<()> {
+        let paths = &backups.paths;
+        let home = state.home.clone().context("this home is not created yet")?;
+        let spec = state.spec().context("this home has no home.yaml")?;
+        for (name, volume) in state.volumes_of(service) {
+            if volume.driver.is_folder() {
+                let folder =
+                    Folder::new(paths.volume(name.as_str()), home.clone(), name.clone(), &volume.driver);
+                self.volumes.push((name.clone(), folder.path()));
+            } else {
+                let control = VolumeControl::new(&paths.run, name.clone());
+                self.remove_unused_snapshots(&control)
+                    .await
+                    .with_context(|| format!("taking a snapshot of {name}"))?;
+                self.snapshots.push((name.clone(), control));
+            }
+        }
+        let has_volumes = !self.volumes.is_empty() || !self.snapshots.is_empty();
+        anyhow::ensure!(has_volumes, "{service} has no volume: there is nothing to back up");
+
+        let mode = spec.backup_mode(service);
+        if mode != BackupMode::Running && !self.volumes.is_empty() {
+            self.copies = Some(folder_copy::place(&paths.data).join(self.name.as_str()));
+        }
+        let limit = if self.copies.is_some() { folder_copy::COPY_MAX + SNAPSHOTS_MAX } else { SNAPSHOTS_MAX };
+        // Unless a person has asked for it, volumes that are a moment apart are better than no backup.
+        let is_declared = spec.services.get(service).and_then(|s| s.backup.as_ref()?.mode).is_some();
+        let tolerate = |error: anyhow::Error| {
+            if is_declared {
+                return Err(error);
+            }
+            tracing::warn!(%service, "the snapshots of its volumes may be a moment apart: {error:#}");
+            Ok(())
+        };
+        // A hold does that itself. After a failure, which is logged, the snapshots have what was fsynced.
+        if mode == BackupMode::Running {
+            write_back::before_snapshot(&backups.node, state, service).await;
+        }
+        let hold = match HoldClaim::make(&backups.node, state, service, mode, limit).await {
+            Ok(hold) => hold,
+            Err(e) => tolerate(e).map(|()| None)?,
+        };
+        let frozen = self.freeze().await;
+        let released = match hold {
+            Some(hold) => hold.release(&backups.node).await,
+            None => Ok(()),
+        };
+        frozen?;
+        let is_torn = backups.node.state().borrow().has_swapped_since(state, service);
+        anyhow::ensure!(!is_torn, "a restore has exchanged the files of {service} meanwhile");
+        released.or_else(tolerate)?;
+
+        for (name, control) in &self.snapshots {
+            let at = control.mount_snapshot(self.name.clone()).await;
+            self.volumes
+                .push((name.clone(), at.with_context(|| format!("mounting the snapshot of {name}"))?));
+        }
+        Ok(())
+    }
+
+    /// Takes all snapshots at the same time, and copies the folders if there is a place for that.
+    async fn freeze(&mut self) -> anyhow::Result<()> {
+        let taken =
+            join_all(self.snapshots.iter().map(|(_, control)| control.take_snapshot(self.name.clone())))
+                .await;
+        for ((name, _), taken) in self.snapshots.iter().zip(taken) {
+            taken.with_context(|| format!("taking a snapshot of {name}"))?;
+        }
+        match &self.copies {
+            Some(copies) => folder_copy::copy_all(&mut self.volumes, copies).await,
+            None => Ok(()),
+        }
+    }
+
+    async fn remove_unused_snapshots(&self, control: &VolumeControl) -> anyhow::Result<()> {
+        for left in control.snapshots().await? {
+            let is_read = self.queue.lock().snapshots.contains(&left.name);
+            if left.name.as_str().starts_with(PREFIX) && !is_read {
+                remove(control, left.name).await;
+            }
+        }
+        Ok(())
+    }
+
+    /// Why the files can no longer be read, if a snapshot was given up or its process has ended.
+    pub async fn loss(&self) -> Option<String> {
+        for (name, control) in &self.snapshots {
+            let why = match control
+                .snapshots()
+                .await
+                .map(|all| all.into_iter().find(|one| one.name == self.name))
+            {
+                Ok(Some(view)) if view.lost.is_none() && view.mounted.is_some() => continue,
+                Ok(view) => {
+                    view.and_then(|view| view.lost).unwrap_or_else(|| "it is no longer mounted".into())
+                }
+                Err(e) => e.to_string(),
+            };
+            return Some(format!("the snapshot of {name} ended before the backup did: {why}"));
+        }
+        None
+    }
+
+    /// Waits until a restore begins to exchange the files of a folder that is read in place. `earlier` is the state in
+    /// which the backup began. Never ends for snapshots and copies.
+    pub async fn until_exchanged(
+        &self,
+        mut states: watch::Receiver<Arc<State>>,
+        earlier: &State,
+        service: &ServiceName,
+    ) {
+        let is_in_place = self.copies.is_none() && self.volumes.len() > self.snapshots.len();
+        if is_in_place && states.wait_for(|state| state.has_swapped_since(earlier, service)).await.is_ok() {
+            return;
+        }
+        std::future::pending().await
+    }
+
+    /// Removes snapshots and copies. A snapshot that cannot be removed now is removed by the next backup.
+    pub async fn release(self) {
+        for (_, control) in &self.snapshots {
+            remove(control, self.name.clone()).await;
+        }
+        if let Some(copies) = &self.copies {
+            folder_copy::remove(copies.clone()).await;
+        }
+    }
+}
+
+async fn remove(control: &VolumeControl, name: SnapshotName) {
+    // Unmounting one that was never mounted fails; only the removal matters.
+    let unmounted = control.unmount_snapshot(name.clone()).await;
+    if let Err(e) = control.remove_snapshot(name.clone()).await {
+        tracing::warn!(snapshot = %name, ?unmounted, "can't remove the snapshot of a backup: {e}");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use futures::FutureExt as _;
+    use thermidor_model::restore::{Restore, RestoreStage};
+    use thermidor_model::testing::{box_volume, mail, serving_home};
+
+    #[tokio::test]
+    async fn a_folder_that_is_read_in_place_is_given_up_when_a_restore_exchanges_its_files() {
+        let earlier = serving_home(3, 2);
+        let ends = |source: &BackupSource, stage| {
+            let mut state = earlier.clone();
+            state.restores.insert(mail(), Restore { stage, ..Restore::new(1, Default::default(), false, 0) });
+            let (_sender, states) = watch::channel(Arc::new(state));
+            source.until_exchanged(states, &earlier, &mail()).now_or_never().is_some()
+        };
+        let mut source = BackupSource::empty(&BackupQueue::default()).unwrap();
+        source.volumes.push((box_volume(), "folder".into()));
+        assert!(!ends(&source, RestoreStage::Filling { held: false }));
+        assert!(ends(&source, RestoreStage::Swapping) && ends(&source, RestoreStage::Undoing));
+        source.copies = Some("copies".into());
+        assert!(!ends(&source, RestoreStage::Swapping));
+    }
+}

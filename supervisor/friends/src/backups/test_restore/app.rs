@@ -1,0 +1,147 @@
+//! Starts an app on restored data, in the order of its parts, and waits until all of them work.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::{Duration, Instant};
+use thermidor_model::app_start::{AppDecision, AppRun, HealthAnswer, PartState, decide_parts};
+use thermidor_model::backup::FailureEnds;
+use thermidor_model::host_needs::reaches_host;
+use thermidor_model::spec::{AppSpec, PartName};
+use thermidor_model::telemetry::Readiness;
+use thermidor_radiator::observed::{seen_parts, uptime_ms};
+use thermidor_services::docker::{AppPlan, Engine, EngineError};
+
+const LOOK_EVERY: Duration = Duration::from_millis(500);
+/// How long all parts must keep working.
+const STEADY: Duration = Duration::from_secs(10);
+/// How long an app may take: it gets little processor time, and its database may have to recover.
+const PATIENCE: Duration = Duration::from_secs(900);
+/// A test holds no lease, so any epoch does.
+const EPOCH: u64 = 1;
+
+/// Whether a second copy can run beside the app. Declared subnets are taken by the first.
+pub fn may_start(app: &AppSpec) -> bool {
+    !reaches_host(app) && app.networks.values().all(|network| network.subnets.is_empty())
+}
+
+/// Returns how long the app took until it worked. `engine` and `plan` are those for tests.
+pub async fn start(
+    engine: &Engine,
+    plan: &AppPlan,
+    app: &AppSpec,
+) -> Result<Duration, (FailureEnds, String)> {
+    let service = &plan.service;
+    let unable =
+        |why: String| (FailureEnds::ByItself, format!("the restored {service} can't be started: {why}"));
+    let began = Instant::now();
+    std::fs::create_dir_all(&plan.folder).map_err(|e| unable(format!("{}: {e}", plan.folder.display())))?;
+    if let Readiness::Preparing(why) | Readiness::Failed(why) = engine.prepare_app(plan).await {
+        return Err(unable(why));
+    }
+    let run = AppRun::begin(EPOCH, &BTreeMap::new());
+    let mut tested = TestedApp { engine, plan, app, run, without_test: BTreeSet::new() };
+    let mut works_since = None;
+    loop {
+        let decided = tested.advance().await.map_err(|e| unable(e.to_string()))?;
+        let untested = tested.untested(&decided);
+        if decided.healthy() == Some(true) && untested.is_empty() {
+            let since: Instant = *works_since.get_or_insert_with(Instant::now);
+            if since.elapsed() >= STEADY {
+                return Ok(since - began);
+            }
+        } else if has_failed(&decided) || began.elapsed() > PATIENCE {
+            let why = match decided.healthy() {
+                Some(true) => format!("the health test of {} does not pass", untested.join(" and ")),
+                _ => decided.detail(),
+            };
+            let waited = began.elapsed().as_secs();
+            return Err((
+                FailureEnds::ByAPerson,
+                format!("the restored {service} is not up after {waited} s: {why}"),
+            ));
+        } else {
+            works_since = None;
+        }
+        tokio::time::sleep(LOOK_EVERY).await;
+    }
+}
+
+/// With little processor time a health test may fail for long before it passes.
+fn has_failed(decided: &AppDecision) -> bool {
+    decided
+        .parts
+        .values()
+        .any(|part| matches!(part.state, PartState::Blocked | PartState::Crashing | PartState::Failed))
+}
+
+struct TestedApp<'a> {
+    engine: &'a Engine,
+    plan: &'a AppPlan,
+    app: &'a AppSpec,
+    run: AppRun,
+    without_test: BTreeSet<PartName>,
+}
+
+impl TestedApp<'_> {
+    /// The parts that run, and may have a health test that has not passed.
+    fn untested(&self, decided: &AppDecision) -> Vec<PartName> {
+        let running = decided
+            .parts
+            .iter()
+            .filter(|(_, part)| matches!(part.state, PartState::Runs | PartState::Unhealthy));
+        running.map(|(name, _)| name.clone()).filter(|name| !self.without_test.contains(name)).collect()
+    }
+
+    /// Looks at the parts and does what is due. Fails if the engine does not answer.
+    async fn advance(&mut self) -> Result<AppDecision, EngineError> {
+        let (engine, plan, service) = (self.engine, self.plan, &self.plan.service);
+        let found = engine.find(service).await?;
+        self.run.observe(self.app, &seen_parts(found.as_ref()), false, uptime_ms());
+        let decided = decide_parts(self.app, &self.run, uptime_ms());
+        for part in &decided.stop {
+            self.run.note_part_stop(part);
+            engine.stop_part(service, part, Some(self.app)).await?;
+        }
+        for part in &decided.start {
+            match engine.start_part(plan, part, EPOCH).await {
+                Ok(_) => {}
+                Err(e @ EngineError::Hook { .. }) => tracing::warn!(%service, "in its restore test: {e}"),
+                Err(e) if e.is_temporary() => return Err(e),
+                Err(e) => self.run.note_refusal(part, &e.to_string(), uptime_ms()),
+            }
+        }
+        for part in self.untested(&decided) {
+            let Some(started_at) = self.run.running_since(&part).map(str::to_owned) else { continue };
+            match engine.is_part_healthy(service, &part).await {
+                Ok(Some(true)) => self.run.note_health(&part, &started_at, HealthAnswer::Passed),
+                Ok(None) => {
+                    self.run.note_health(&part, &started_at, HealthAnswer::NoTest);
+                    self.without_test.insert(part);
+                }
+                // It may have ended just now, which the next look shows.
+                failed => tracing::debug!(%service, "the restored {part} is not healthy yet: {failed:?}"),
+            }
+        }
+        Ok(decided)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use thermidor_model::app_start::SeenPart;
+    use thermidor_model::spec::{PartSpec, Restart};
+
+    #[test]
+    fn an_unhealthy_part_is_waited_for_and_a_failed_one_is_not() {
+        let part = PartSpec { restart: Restart::No, ..PartSpec::default() };
+        let app = AppSpec { parts: [("db".to_owned(), part)].into(), ..AppSpec::default() };
+        for running in [true, false] {
+            let (started_at, exit_code) = (Some("08:00".to_owned()), (!running).then_some(1));
+            let seen = SeenPart { started_at, running, exit_code, oom: false, healthy: Some(false) };
+            let mut run = AppRun::begin(EPOCH, &BTreeMap::new());
+            run.observe(&app, &[("db".to_owned(), seen)].into(), false, 0);
+            let decided = decide_parts(&app, &run, 0);
+            assert_eq!((decided.healthy(), has_failed(&decided)), (Some(false), !running));
+        }
+    }
+}

@@ -1,0 +1,331 @@
+//! Test restores: restores the newest snapshot into a temporary folder and starts its service there, beside the running
+//! one and without any network, to check that it works and shows what was backed up.
+
+mod app;
+mod health_check;
+mod mailboxes;
+mod sandbox;
+
+pub use sandbox::remove_leftovers;
+
+use super::Backups;
+use health_check::{ServiceCheck, TestedService};
+use mailboxes::RestoredMailboxes;
+use sandbox::Sandbox;
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+use thermidor_backup::job::{JobError, VaultJob};
+use thermidor_backup::restore::free_for_test_restore;
+use thermidor_backup::vault_connection::VaultConnection;
+use thermidor_host::clock::unix_ms;
+use thermidor_host::ticks::within;
+use thermidor_model::backup::{BackupRecord, FailureEnds, Subject, TestRestore};
+use thermidor_model::name::HomeName;
+use thermidor_model::spec::{AppSpec, RecipeSpec, ServiceSpec};
+use thermidor_model::state::{State, Weight};
+use thermidor_model::{Command, ServiceName, VolumeName};
+use thermidor_services::docker::{ContainerSpec, EngineError};
+use thermidor_services::recipe::mail::mail_authority;
+use thermidor_services::recipe::{VolumePlace, mail};
+
+/// Time limit for recording the result as an event.
+const TELL_MAX: Duration = Duration::from_secs(10);
+
+/// The most that a scheduled test restore fetches, in bytes: an hour at 5 Mbit/s. Backups to that friend wait for it.
+const BUDGET: u64 = 2 << 30;
+
+/// Why a test restore failed.
+#[derive(Debug, PartialEq, Eq)]
+struct TestRestoreError {
+    passes: FailureEnds,
+    why: String,
+}
+
+impl TestRestoreError {
+    /// A failure that may pass automatically.
+    fn for_now(why: impl Into<String>) -> Self {
+        Self { passes: FailureEnds::ByItself, why: why.into() }
+    }
+
+    /// A failure that a person has to look into.
+    fn for_a_person(why: impl Into<String>) -> Self {
+        Self { passes: FailureEnds::ByAPerson, why: why.into() }
+    }
+}
+
+/// Tests a restore, records the result and deletes everything again. One that a person has requested has no budget.
+pub async fn run(
+    backups: &Backups,
+    state: &State,
+    round: &VaultJob<'_>,
+    connection: &VaultConnection,
+    was: &BackupRecord,
+    is_requested: bool,
+) -> BackupRecord {
+    let budget = if is_requested { u64::MAX } else { BUDGET };
+    let mut test_restore = TestRestore::default();
+    let done = match Sandbox::make(backups, &round.subject, &round.vault).await {
+        Ok(scratch) => {
+            let trial = RunningTestRestore { backups, state, round, connection, scratch: &scratch, budget };
+            let done = trial.carry_out(was, &mut test_restore).await;
+            scratch.clear(&backups.queue).await;
+            done
+        }
+        Err(failed) => Err(failed),
+    };
+    let record =
+        was.after_test_restore(test_restore, done.err().map(|failed| (failed.passes, failed.why)), unix_ms());
+    let (weight, text) = told(&round.subject, &round.vault, was, &record);
+    let key = format!("drill/{}/{}", round.subject, round.vault);
+    if let Err(e) = backups.node.propose(Command::Tell { weight, key, text }, within(TELL_MAX)).await {
+        tracing::warn!("can't record the result of a test restore as an event: {e}");
+    }
+    record
+}
+
+/// The event. The first failure that a person has to look into is mailed, and so is its end.
+fn told(subject: &Subject, friend: &HomeName, was: &BackupRecord, record: &BackupRecord) -> (Weight, String) {
+    let failure =
+        |record: &BackupRecord| record.drill.as_ref().and_then(|test_restore| test_restore.failure.clone());
+    let needs =
+        |record: &BackupRecord| failure(record).filter(|f| f.passes == FailureEnds::ByAPerson).is_some();
+    let weight = if needs(was) != needs(record) { Weight::Mail } else { Weight::Note };
+    let came = record.drill.as_ref().map(ToString::to_string).unwrap_or_default();
+    let text = match failure(record) {
+        None => format!("test restore of {subject} from {friend} passed: {came}"),
+        Some(failure) => {
+            format!("test restore of {subject} from {friend} failed: {}", failure.why)
+        }
+    };
+    (weight, text)
+}
+
+/// A test restore in progress.
+struct RunningTestRestore<'a> {
+    backups: &'a Backups,
+    state: &'a State,
+    round: &'a VaultJob<'a>,
+    connection: &'a VaultConnection,
+    scratch: &'a Sandbox,
+    /// In bytes.
+    budget: u64,
+}
+
+impl RunningTestRestore<'_> {
+    async fn carry_out(
+        &self,
+        was: &BackupRecord,
+        test_restore: &mut TestRestore,
+    ) -> Result<(), TestRestoreError> {
+        if was.made.is_some() && was.snapshot.is_none() {
+            return Err(TestRestoreError::for_now("no backup was made there since the home was recovered"));
+        }
+        let Subject::Service(service) = &self.round.subject else {
+            return self.restore(was, test_restore).await;
+        };
+        let spec = self.state.spec().and_then(|spec| spec.services.get(service));
+        let spec = spec.ok_or_else(|| {
+            TestRestoreError::for_now(format!("{service} is no longer declared in home.yaml"))
+        })?;
+        if let Some(app) = &spec.app {
+            return self.carry_out_for_app(service, spec, app, was, test_restore).await;
+        }
+        // Before the restore: without the image it would be for nothing.
+        let plan = self.plan(service, spec)?;
+        self.backups.engine.ensure_image(&plan.image).await.map_err(|e| self.no_image(service, &e))?;
+        self.restore(was, test_restore).await?;
+        if test_restore.part_of.is_some() {
+            return Ok(());
+        }
+        match &spec.recipe {
+            Some(RecipeSpec::Mail(settings)) => {
+                let boxes = self.boxes(spec).await?;
+                test_restore.message_files = Some(boxes.message_count());
+                let config = (self.backups.mail_config)(self.state, service, settings);
+                let config = config.map_err(|e| TestRestoreError::for_a_person(format!("{e:#}")))?;
+                let (config, password) =
+                    boxes.with_test_password(config).map_err(TestRestoreError::for_a_person)?;
+                mail::write_config(&self.scratch.config(), &config)
+                    .map_err(|e| TestRestoreError::for_a_person(e.to_string()))?;
+                let authority = mail_authority(self.state, settings);
+                let knock = ServiceCheck::imap(&settings.hostname, &authority)
+                    .map_err(TestRestoreError::for_a_person)?;
+                let watch = self.start(service, &plan, &knock, test_restore).await?;
+                let shown = watch.count(&knock, config.accounts.keys(), &password).await?;
+                test_restore.by_imap = Some(shown.values().sum());
+                boxes.check_shown(&shown).map_err(TestRestoreError::for_a_person)
+            }
+            Some(recipe @ (RecipeSpec::Vault(_) | RecipeSpec::Web(_))) => {
+                let written =
+                    self.backups.specs.write_files(self.state, service, recipe, &self.scratch.config());
+                written.map_err(|e| TestRestoreError::for_a_person(format!("{e:#}")))?;
+                self.start(service, &plan, &ServiceCheck::of(spec), test_restore).await.map(drop)
+            }
+            Some(RecipeSpec::Yacy(_)) | None => {
+                self.start(service, &plan, &ServiceCheck::of(spec), test_restore).await.map(drop)
+            }
+        }
+    }
+
+    /// An app that can't run beside itself is only restored.
+    async fn carry_out_for_app(
+        &self,
+        service: &ServiceName,
+        spec: &ServiceSpec,
+        app: &AppSpec,
+        was: &BackupRecord,
+        test_restore: &mut TestRestore,
+    ) -> Result<(), TestRestoreError> {
+        if !app::may_start(app) {
+            return self.restore(was, test_restore).await;
+        }
+        let (config, run) = (self.scratch.config(), self.scratch.run());
+        let plan =
+            self.backups.specs.app_plan_on(self.state, service, spec, &self.places(spec), [&config, &run]);
+        let plan =
+            plan.map_err(|e| TestRestoreError::for_a_person(format!("can't configure {service}: {e:#}")))?;
+        for part in plan.parts.values() {
+            let image = &part.container.image;
+            self.backups.engine.ensure_image(image).await.map_err(|e| self.no_image(service, &e))?;
+        }
+        self.restore(was, test_restore).await?;
+        if test_restore.part_of.is_none() {
+            let opened = self.backups.specs.sealed.app(self.state, service);
+            let app = opened.as_ref().unwrap_or(app);
+            let took =
+                app::start(&self.backups.engine.for_test_restores(), &plan.for_test_restore(), app).await;
+            let took = took.map_err(|(passes, why)| TestRestoreError { passes, why })?;
+            test_restore.started_ms = Some(u64::try_from(took.as_millis()).unwrap_or(u64::MAX));
+        }
+        Ok(())
+    }
+
+    /// Where a service's volumes are restored.
+    fn places(&self, spec: &ServiceSpec) -> BTreeMap<VolumeName, VolumePlace> {
+        let place = |volume: &VolumeName| {
+            let folder = self.scratch.volume(volume);
+            (volume.clone(), VolumePlace { folder, mountpoint: None })
+        };
+        spec.volumes.iter().map(|mount| place(&mount.volume)).collect()
+    }
+
+    /// The service's usual container, but on the restored volumes and with configuration files of its own.
+    fn plan(&self, service: &ServiceName, spec: &ServiceSpec) -> Result<ContainerSpec, TestRestoreError> {
+        let volumes = self.places(spec);
+        let folders = [self.scratch.config(), self.scratch.run()];
+        let planned =
+            self.backups.specs.plan_on(self.state, service, spec, &volumes, [&folders[0], &folders[1]]);
+        planned.map_err(|e| {
+            TestRestoreError::for_a_person(format!("can't configure the container of {service}: {e:#}"))
+        })
+    }
+
+    fn no_image(&self, service: &ServiceName, error: &EngineError) -> TestRestoreError {
+        let here = self.state.name_of(self.backups.node.id());
+        TestRestoreError::for_now(format!("{here} can't get the image of {service}: {error}"))
+    }
+
+    async fn restore(
+        &self,
+        was: &BackupRecord,
+        test_restore: &mut TestRestore,
+    ) -> Result<(), TestRestoreError> {
+        let target = self.scratch.restored();
+        let free = free_for_test_restore(self.scratch.dir())
+            .map_err(|e| TestRestoreError::for_now(format!("{}: {e}", self.scratch.dir().display())))?;
+        let restored =
+            self.round.test_restore(&target, free, self.budget, was).await.map_err(|e| self.blame(&e))?;
+        (test_restore.files, test_restore.bytes) = (restored.files, restored.bytes);
+        test_restore.part_of = restored.part_of;
+        Ok(())
+    }
+
+    /// restic reports only that the vault is unreachable; the connection knows why.
+    fn blame(&self, error: &JobError) -> TestRestoreError {
+        let why = match error.passes() {
+            FailureEnds::ByItself => self.connection.last_error(),
+            FailureEnds::ByAPerson => None,
+        };
+        TestRestoreError { passes: error.passes(), why: why.unwrap_or_else(|| error.to_string()) }
+    }
+
+    /// Counts the restored mailboxes.
+    async fn boxes(&self, spec: &ServiceSpec) -> Result<RestoredMailboxes, TestRestoreError> {
+        let mount = spec.volumes.iter().find(|mount| mount.path.trim_end_matches('/') == mail::DATA);
+        let mount = mount.ok_or_else(|| {
+            TestRestoreError::for_a_person(format!("no volume is mounted at {}", mail::DATA))
+        })?;
+        let dir = self.scratch.volume(&mount.volume).join(mail::BOXES);
+        let found = tokio::task::spawn_blocking(move || RestoredMailboxes::find(&dir)).await;
+        let found = found.map_err(std::io::Error::other).and_then(|found| found);
+        found.map_err(|e| {
+            TestRestoreError::for_a_person(format!("can't count the mailboxes in {}: {e}", mount.volume))
+        })
+    }
+
+    /// Starts the service and waits until it works.
+    async fn start<'a>(
+        &'a self,
+        service: &'a ServiceName,
+        plan: &ContainerSpec,
+        knock: &ServiceCheck,
+        test_restore: &mut TestRestore,
+    ) -> Result<TestedService<'a>, TestRestoreError> {
+        let restored = self.scratch.restored();
+        for mount in plan.mounts.iter().filter(|mount| mount.host.starts_with(&restored)) {
+            // A volume that was declared after the backup is not in it, and starts empty.
+            std::fs::create_dir_all(&mount.host)
+                .map_err(|e| TestRestoreError::for_now(format!("{}: {e}", mount.host.display())))?;
+        }
+        let began = Instant::now();
+        let engine = &self.backups.engine;
+        let started = engine.start_test_restore(plan).await;
+        let started = started.map_err(|e| {
+            let why = format!("the restored {service} can't be started: {e}");
+            if e.is_temporary() {
+                TestRestoreError::for_now(why)
+            } else {
+                TestRestoreError::for_a_person(why)
+            }
+        })?;
+        let watch = TestedService::watch(engine, service, &started, began).await?;
+        let took = watch.wait(knock).await?;
+        test_restore.started_ms = Some(u64::try_from(took.as_millis()).unwrap_or(u64::MAX));
+        Ok(watch)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_failures_that_need_a_person_are_mailed() {
+        let mail = Subject::Service(ServiceName::new("mail").unwrap());
+        let alpes = HomeName::new("alpes").unwrap();
+        let tell = |was: &BackupRecord, record: &BackupRecord| told(&mail, &alpes, was, record);
+        let untried = BackupRecord::default();
+        let came = TestRestore {
+            files: 214,
+            bytes: 3 << 20,
+            message_files: Some(57),
+            by_imap: Some(57),
+            started_ms: Some(2100),
+            ..TestRestore::default()
+        };
+        let well = untried.after_test_restore(came, None, 1);
+        let text = "test restore of mail from alpes passed: 214 files, 3 MiB, 57 messages by IMAP, the service \
+             started in 2.1 s";
+        assert_eq!(tell(&untried, &well), (Weight::Note, text.to_owned()));
+        let failed = |was: &BackupRecord, passes, why: &str| {
+            was.after_test_restore(TestRestore::default(), Some((passes, why.to_owned())), 2)
+        };
+        let away = failed(&well, FailureEnds::ByItself, "Docker is gone");
+        assert_eq!(tell(&well, &away).0, Weight::Note);
+        let short = failed(&away, FailureEnds::ByAPerson, "marie: IMAP shows 3 messages of 57");
+        let text = "test restore of mail from alpes failed: marie: IMAP shows 3 messages of 57";
+        assert_eq!(tell(&away, &short), (Weight::Mail, text.to_owned()));
+        assert_eq!(tell(&short, &failed(&short, FailureEnds::ByAPerson, "again")).0, Weight::Note);
+        assert_eq!(tell(&short, &short.after_test_restore(TestRestore::default(), None, 3)).0, Weight::Mail);
+    }
+}

@@ -1,0 +1,380 @@
+//! Which backups the home's state asks for, and which radiator makes each.
+
+use std::collections::{BTreeMap, BTreeSet};
+use thermidor_backup::schedule::{BackupSchedule, JobKey};
+use thermidor_host::clock::unix_ms;
+use thermidor_model::backup::{BackupRecord, BackupSpec, HOME_EVERY_MS, RETRY_DEFAULT_MS, Subject};
+use thermidor_model::friends::Friend;
+use thermidor_model::name::HomeName;
+use thermidor_model::state::{Role, State, Volume};
+use thermidor_model::{NodeId, ServiceName};
+
+/// Interval of a backup that is due at once, ms: not 0, so that the loop does not spin.
+const SOON: u64 = 1;
+
+/// All records, by subject and friend.
+pub fn records(state: &State) -> BTreeMap<JobKey, BackupRecord> {
+    let all = state.backups.iter().flat_map(|(subject, records)| {
+        records.iter().map(move |(friend, record)| ((subject.clone(), friend.clone()), record.clone()))
+    });
+    all.collect()
+}
+
+/// Subjects that may be in a friend's vault.
+pub fn subjects_at(state: &State, friend: &HomeName) -> BTreeSet<Subject> {
+    let known = state.backups.iter().filter(|(_, records)| records.contains_key(friend));
+    let wished = wanted_backups(state).into_iter().filter(|wish| wish.friends.contains(friend));
+    known.map(|(subject, _)| subject.clone()).chain(wished.map(|wish| wish.subject)).collect()
+}
+
+/// The wanted backups: of each service what home.yaml declares, at those friends that lend space, and of the home
+/// itself at each of these friends.
+pub fn wanted_backups(state: &State) -> Vec<BackupSchedule> {
+    let lends = |friend: &&HomeName| state.friends.get(*friend).is_some_and(Friend::lends);
+    let mut wishes = Vec::new();
+    let mut all: BTreeSet<&HomeName> = BTreeSet::new();
+    for (service, spec) in declared(state) {
+        let friends: Vec<HomeName> = spec.to.iter().filter(lends).cloned().collect();
+        if friends.is_empty() {
+            continue;
+        }
+        all.extend(spec.to.iter().filter(lends));
+        wishes.push(BackupSchedule {
+            subject: Subject::Service(service.clone()),
+            friends,
+            every: spec.every_ms,
+            windows: spec.windows.clone(),
+            test_restore_every: spec.drill_ms,
+            retry: spec.retry_ms,
+        });
+    }
+    if all.is_empty() {
+        return wishes;
+    }
+    let (retry, content) = (retry_ms(state), content_hash(state));
+    for friend in all {
+        let record = state.backups.get(&Subject::HomeItself).and_then(|records| records.get(friend));
+        let is_same = record.is_some_and(|record| record.content.as_ref() == Some(&content));
+        wishes.push(BackupSchedule {
+            subject: Subject::HomeItself,
+            friends: vec![friend.clone()],
+            every: if is_same { HOME_EVERY_MS } else { SOON },
+            windows: Vec::new(),
+            test_restore_every: 0,
+            retry,
+        });
+    }
+    wishes
+}
+
+/// How long the home itself waits before it retries after a failure that may pass automatically, ms: no longer than any
+/// service, because a lost home is recovered from this backup.
+pub fn retry_ms(state: &State) -> u64 {
+    declared(state).map(|(_, spec)| spec.retry_ms).min().unwrap_or(RETRY_DEFAULT_MS)
+}
+
+/// Services that are to be backed up.
+pub fn declared(state: &State) -> impl Iterator<Item = (&ServiceName, &BackupSpec)> {
+    let services = state.spec().into_iter().flat_map(|spec| &spec.services);
+    services.filter_map(|(name, spec)| Some((name, spec.backup.as_ref()?)))
+}
+
+/// A hash that changes with the home itself: with what people declared, made or paired, and nothing that changes
+/// automatically.
+pub fn content_hash(state: &State) -> String {
+    let friends: BTreeMap<_, _> =
+        state.friends.iter().map(|(n, f)| (n, (&f.identity, f.confirmed_ms))).collect();
+    let told = (
+        state.generation,
+        state.declared.as_ref().map(|d| (d.revision, &d.text)),
+        &state.overrides,
+        &state.secrets,
+        &state.mail_accounts,
+        state.contexts.keys().collect::<Vec<_>>(),
+        &state.authority_pem,
+        friends,
+        // A friend that has accepted a new kit gets the home under it at once.
+        state.kit_change.as_ref().map(|change| change.waiting.keys().collect::<Vec<_>>()),
+    );
+    // This always serializes; should it fail, the home is backed up once more than needed.
+    let mut text = serde_json::to_vec(&told).unwrap_or_else(|_| unix_ms().to_le_bytes().to_vec());
+    // A recovered home must know which folders of apps were copied.
+    text.extend(state.volumes.values().flat_map(|volume| volume.settled.keys()).flat_map(|at| at.bytes()));
+    for records in state.mail.values() {
+        text.extend(serde_json::to_vec(&(&records.people, &records.dkim)).unwrap_or_default());
+    }
+    blake3::hash(&text).to_hex().to_string()
+}
+
+/// Radiators that can back a subject up, while `leader` leads and those in `gone` are silent: the best one first, the
+/// next if it does not answer.
+pub fn backup_candidates(
+    state: &State,
+    subject: &Subject,
+    leader: Option<NodeId>,
+    gone: &BTreeSet<NodeId>,
+) -> Vec<NodeId> {
+    let mut able = match subject {
+        Subject::HomeItself => home_backup_radiator(state, leader).into_iter().collect(),
+        Subject::Service(service) => service_backers(state, service),
+    };
+    // If all are gone, the order stays as it was.
+    able.sort_by_key(|node| gone.contains(node));
+    able
+}
+
+/// Radiators that can back a service up, the best one first: a standby that is in sync on all of its volumes, because
+/// nothing there waits for the disk; then the active one; then those that are off. A host folder exists only where it
+/// is used.
+pub fn service_backers(state: &State, service: &ServiceName) -> Vec<NodeId> {
+    let active = state.services.get(service).and_then(|s| s.active);
+    let is_folder = |volume: &Volume| volume.driver.is_folder();
+    if state.volumes_of(service).any(|(_, volume)| is_folder(volume)) {
+        return active.into_iter().collect();
+    }
+    // A test restore runs the service, so those that may not run it come last too.
+    let place = state.spec().and_then(|spec| spec.services.get(service)).map(|spec| &spec.place);
+    let is_on = |node: &NodeId| {
+        state
+            .members
+            .get(node)
+            .is_some_and(|m| m.off.is_none() && place.is_none_or(|place| place.allows(&m.name)))
+    };
+    let standbys = state.members_with_data(service).into_iter().filter(|node| Some(*node) != active);
+    let (on, off): (Vec<NodeId>, Vec<NodeId>) = standbys.partition(is_on);
+    on.into_iter().chain(active).chain(off).collect()
+}
+
+/// The leader backs the home itself up. A witness holds no keys: while one leads, the active radiator of the first
+/// service does it. That one is up, because it holds a lease.
+pub fn home_backup_radiator(state: &State, leader: Option<NodeId>) -> Option<NodeId> {
+    let is_radiator = |node: &NodeId| state.members.get(node).is_some_and(|m| m.role == Role::Radiator);
+    leader.filter(is_radiator).or_else(|| state.services.values().find_map(|service| service.active))
+}
+
+#[cfg(test)]
+pub(super) mod tests {
+    use super::super::{GONE_MS, backup_statuses};
+    use super::*;
+    use thermidor_api::leader_view::LeaderView;
+    use thermidor_model::backup::FailureEnds;
+    use thermidor_model::friends::{Friend, FriendIdentity, PublicKey};
+    use thermidor_model::state::Off;
+    use thermidor_model::testing::{box_volume, mail, serving_home};
+
+    pub fn home(name: &str) -> HomeName {
+        HomeName::new(name).unwrap()
+    }
+
+    /// Three radiators serve mail, which is to be backed up to alice, who is a friend, and to carol, who is not.
+    pub fn state() -> State {
+        let mut state = serving_home(3, 1);
+        let spec = &mut state.declared.as_mut().unwrap().spec;
+        let backup = BackupSpec {
+            every_ms: 3_600_000,
+            to: vec![home("alice"), home("carol")],
+            windows: vec![],
+            drill_ms: 0,
+            retry_ms: 120_000,
+            mode: None,
+        };
+        spec.services.get_mut(&mail()).unwrap().backup = Some(backup);
+        let identity = FriendIdentity {
+            key: PublicKey([1; 32]),
+            transport: PublicKey([2; 32]),
+            generation: 1,
+            addresses: vec!["alice.example".into()],
+            calls_us: None,
+        };
+        let words = ["a", "b", "c", "d"].map(String::from);
+        let friend = Friend { identity, words, confirmed_ms: Some(1), claims: None, kit_claims: vec![] };
+        state.friends.insert(home("alice"), friend);
+        state
+    }
+
+    #[test]
+    fn a_standby_in_sync_backs_up_else_the_active() {
+        let mut state = state();
+        assert_eq!(state.services[&mail()].active, Some(1));
+        assert_eq!(service_backers(&state, &mail()), [2, 3, 1]);
+        state.members.get_mut(&2).unwrap().off = Some(Off { until_ms: None, power_off: false });
+        assert_eq!(service_backers(&state, &mail()), [3, 1, 2]);
+        let volume = state.volumes.get_mut(&box_volume()).unwrap();
+        volume.in_sync = [1].into();
+        assert_eq!(service_backers(&state, &mail()), [1]);
+        let volume = state.volumes.get_mut(&box_volume()).unwrap();
+        (volume.in_sync, volume.driver) = ([1, 2, 3].into(), thermidor_model::spec::VolumeDriver::Local);
+        assert_eq!(service_backers(&state, &mail()), [1], "a folder is only where it is used");
+    }
+
+    #[test]
+    fn an_unreachable_standby_makes_no_backups_although_it_is_in_sync() {
+        let state = state();
+        let of = |gone: &[NodeId]| {
+            let gone = gone.iter().copied().collect();
+            backup_candidates(&state, &Subject::Service(mail()), Some(1), &gone)
+        };
+        assert_eq!(of(&[]), [2, 3, 1]);
+        assert_eq!(of(&[2]), [3, 1, 2]);
+        assert_eq!(of(&[2, 3]), [1, 2, 3]);
+        assert_eq!(of(&[1, 2, 3]), of(&[]), "where nobody is heard it is as if all were");
+    }
+
+    #[test]
+    fn a_member_that_never_reported_is_silent_since_the_leadership_began() {
+        let mut view = LeaderView { leader: 1, silent_ms: [(2, 40)].into(), ..LeaderView::default() };
+        assert_eq!([1, 2, 3].map(|node| view.silence_ms(node)), [0, 40, 0], "it has just begun");
+        view.leading_ms = GONE_MS + 1;
+        assert_eq!([1, 2, 3].map(|node| view.silence_ms(node)), [0, 40, GONE_MS + 1]);
+    }
+
+    #[test]
+    fn a_change_of_the_kit_is_backed_up_at_once_with_every_subject_known() {
+        use thermidor_model::friends::{KitAcceptance, KitChange, KitRecord};
+        let mut state = state();
+        let before = KitRecord {
+            made_ms: 1,
+            printed_ms: None,
+            rehearsed_ms: None,
+            split: None,
+            key: PublicKey([9; 32]),
+        };
+        let was = content_hash(&state);
+        let words = std::array::from_fn(|_| "word".to_owned());
+        let waiting = [(home("alice"), KitAcceptance { words, announced_ms: None })].into();
+        state.kit_change = Some(KitChange { begun_ms: 1, before, waiting });
+        assert_ne!(content_hash(&state), was, "it is left again at once");
+        let subjects = subjects_at(&state, &home("alice"));
+        assert_eq!(subjects, [Subject::HomeItself, Subject::Service(mail())].into());
+    }
+
+    #[test]
+    fn the_leader_backs_the_home_itself_up_and_while_a_witness_leads_an_active() {
+        let mut state = state();
+        let witness = thermidor_model::testing::join(&mut state, "grenier", Role::Witness);
+        assert_eq!(home_backup_radiator(&state, Some(3)), Some(3));
+        assert_eq!(home_backup_radiator(&state, Some(witness)), Some(1), "mail is active on it, so it is up");
+        assert_eq!(home_backup_radiator(&state, None), Some(1));
+    }
+
+    #[test]
+    fn only_friends_whose_words_were_compared_and_who_lend_space_are_backed_up_to() {
+        let mut state = state();
+        let all = wanted_backups(&state);
+        assert_eq!(all.len(), 2);
+        assert_eq!(
+            (&all[0].subject, all[0].friends.as_slice()),
+            (&Subject::Service(mail()), &[home("alice")][..])
+        );
+        assert_eq!((&all[1].subject, all[1].every), (&Subject::HomeItself, SOON));
+        let (_, warnings) = backup_statuses(&state);
+        assert!(warnings.iter().any(|w| w.contains("carol, which is not a friend yet")), "{warnings:?}");
+        assert!(warnings.iter().any(|w| w.contains("no backup has been proved yet")), "{warnings:?}");
+        state.friends.get_mut(&home("alice")).unwrap().confirmed_ms = None;
+        assert_eq!(wanted_backups(&state), []);
+    }
+
+    #[test]
+    fn a_friend_that_needs_a_person_is_a_warning_though_the_backup_there_is_in_time() {
+        let mut state = state();
+        let now = unix_ms();
+        let record = |passes| {
+            let failure = thermidor_model::backup::BackupFailure::next(
+                None,
+                now,
+                passes,
+                "it has lost something".into(),
+            );
+            BackupRecord {
+                made: Some(now),
+                proven: Some(now),
+                failure: Some(failure),
+                ..BackupRecord::default()
+            }
+        };
+        let mut warned = |passes| {
+            let known = [(home("alice"), record(passes))].into();
+            state.backups.insert(Subject::Service(mail()), known);
+            let (statuses, warnings) = backup_statuses(&state);
+            assert!(!statuses[0].late, "{statuses:?}");
+            warnings.iter().any(|w| w.contains("alice has failed") && w.contains("it has lost something"))
+        };
+        assert!(warned(FailureEnds::ByAPerson));
+        assert!(!warned(FailureEnds::ByItself), "one that is away comes back");
+    }
+
+    #[test]
+    fn a_vault_that_lends_more_than_its_volume_holds_is_a_warning() {
+        use thermidor_model::spec::{RecipeSpec, VaultSpec};
+        let is_warned = |lend_bytes| {
+            let mut state = state();
+            let service = state.declared.as_mut().unwrap().spec.services.get_mut(&mail()).unwrap();
+            service.recipe = Some(RecipeSpec::Vault(VaultSpec {
+                addresses: vec![],
+                lend_bytes,
+                friends: BTreeMap::new(),
+            }));
+            backup_statuses(&state).1.iter().any(|warning| warning.contains("or lower `lend`"))
+        };
+        assert!(is_warned(1 << 50) && !is_warned(1 << 10));
+    }
+
+    #[test]
+    fn a_friends_clock_that_keeps_old_backups_from_being_deleted_is_one_warning() {
+        let mut state = state();
+        let record = BackupRecord { clock_ahead_ms: Some(400 * 86_400_000), ..BackupRecord::default() };
+        let mut warnings_with = |subject: Subject| {
+            state.backups.insert(subject, [(home("alice"), record.clone())].into());
+            let (_, warnings) = backup_statuses(&state);
+            warnings.iter().filter(|warning| warning.contains("its clock is 400 days ahead")).count()
+        };
+        assert_eq!(
+            warnings_with(Subject::Service("films".parse().unwrap())),
+            0,
+            "it is not backed up any more"
+        );
+        assert_eq!(warnings_with(Subject::Service(mail())), 1);
+        assert_eq!(warnings_with(Subject::HomeItself), 1);
+    }
+
+    #[test]
+    fn the_home_itself_is_backed_up_again_when_something_of_it_has_changed() {
+        let mut state = state();
+        let record =
+            BackupRecord { made: Some(1), content: Some(content_hash(&state)), ..BackupRecord::default() };
+        state.backups.entry(Subject::HomeItself).or_default().insert(home("alice"), record);
+        assert_eq!(wanted_backups(&state)[1].every, HOME_EVERY_MS, "what is noted of a backup is no change");
+        let counted = thermidor_model::Command::NoteEnergy { node: 1, ledger: Default::default() };
+        thermidor_model::testing::done(&mut state, counted);
+        assert_eq!(wanted_backups(&state)[1].every, HOME_EVERY_MS, "nor is counted energy");
+        state.overrides.targets_c.insert(thermidor_model::RadiatorName::new("salon").unwrap(), 21.0);
+        assert_eq!(wanted_backups(&state)[1].every, SOON);
+    }
+
+    #[test]
+    fn a_backup_with_far_fewer_files_than_the_one_before_is_mailed() {
+        use thermidor_model::backup::{BackupSize, SIZES_ARE_RECORDED};
+        let mails_at = |level| {
+            let (mut state, mut was) = (state(), Box::<BackupRecord>::default());
+            for (made, files) in [(1, 1000), (2, 900), (3, 12), (4, 13)] {
+                let (made, size) = (Some(made), Some(BackupSize { files, bytes: files << 20 }));
+                let record =
+                    Box::new(BackupRecord { made, size, ..BackupRecord::default() }.at_feature_level(level));
+                let (subject, friend) = (Subject::Service(mail()), home("alice"));
+                let was = std::mem::replace(&mut was, record.clone());
+                let noted = thermidor_model::Command::NoteBackup { subject, friend, was, record };
+                thermidor_model::testing::done(&mut state, noted);
+            }
+            state
+                .events
+                .into_iter()
+                .filter(|event| event.key == "shrunk/mail")
+                .map(|event| event.text)
+                .collect()
+        };
+        let mailed: Vec<String> = mails_at(SIZES_ARE_RECORDED);
+        let words = "far less (12 files, 12 MiB) than the one before (900 files, 900 MiB)";
+        assert!(matches!(&mailed[..], [one] if one.contains(words)), "{mailed:?}");
+        assert_eq!(mails_at(SIZES_ARE_RECORDED - 1), [""; 0]);
+    }
+}

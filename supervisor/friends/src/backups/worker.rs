@@ -1,0 +1,464 @@
+//! One subject, one task, several friends: the source is frozen once, and the friends are served in parallel. Each is
+//! free for its next task as soon as it is done, however long the others take.
+
+use super::due::{Run, is_wanted};
+use super::queue::{BackupQueue, RunningTask};
+use super::source::BackupSource;
+use super::stage::BackupStage;
+use super::wanted::{content_hash, wanted_backups};
+use super::{Backups, changes, test_restore};
+use crate::friends::vault_connection::{confirmation_hint, connect_to_vault};
+use std::time::{Duration, Instant};
+use thermidor_api::format::timestamp;
+use thermidor_backup::job::{Forget, FrozenFiles, VaultJob};
+use thermidor_backup::restic::{Progress, Restic, RetentionPolicy};
+use thermidor_backup::schedule::{JobKey, Task};
+use thermidor_backup::transport::{ConnectError, DialError};
+use thermidor_backup::vault_connection::VaultConnection;
+use thermidor_host::clock::unix_ms;
+use thermidor_host::ticks::within;
+use thermidor_model::backup::{BackupFailure, BackupRecord, FailureEnds, Subject};
+use thermidor_model::name::{HomeName, UnixMs};
+use thermidor_model::state::State;
+use thermidor_model::{Command, Outcome};
+use thermidor_raft::Node;
+use tokio::sync::watch;
+
+/// Time limit for recording the result. Without a majority that is retried until there is one.
+const NOTE_MAX: Duration = Duration::from_secs(10);
+const NOTES_MAX: u32 = 30;
+/// How long a recorded result may take to be applied here. Deciding earlier would repeat the task.
+const SEEN_MAX: Duration = Duration::from_secs(5);
+
+/// A backup whose snapshot has lasted this long goes on from a new one at once. A shorter life is a failure, so that a
+/// disk on which no snapshot lasts is reported.
+const WORTH_CONTINUING: Duration = Duration::from_secs(3600);
+
+/// A task for one subject at several friends.
+pub struct BackupJob {
+    subject: Subject,
+    task: Task,
+    pairs: Vec<PairTask>,
+}
+
+/// The task at one friend. It counts as running until this is dropped.
+struct PairTask {
+    subject: Subject,
+    friend: HomeName,
+    /// The subject's folder in the friend's vault.
+    folder: String,
+    task: Task,
+    is_requested: bool,
+    begun: Instant,
+    progress: watch::Sender<Progress>,
+    queue: BackupQueue,
+}
+
+impl Drop for PairTask {
+    fn drop(&mut self) {
+        let mut inner = self.queue.lock();
+        inner.running.remove(&self.key());
+        inner.left.insert(self.key(), Instant::now());
+        self.queue.wake.notify_one();
+    }
+}
+
+impl BackupJob {
+    /// Registers the task as running.
+    pub(super) fn begin(queue: &BackupQueue, state: &State, Run { subject, task, friends }: Run) -> Self {
+        let (folder, begun) = (state.backup_folder(&subject), Instant::now());
+        let mut pairs = Vec::new();
+        for (admitted, is_requested) in friends {
+            let friend = admitted.decision.friend;
+            tracing::info!(%subject, %friend, ?task, "{}", admitted.decision.why);
+            let (key, progress) = ((subject.clone(), friend.clone()), watch::Sender::default());
+            let place = admitted.place;
+            let running =
+                RunningTask { task, place, begun, folder: folder.into(), progress: progress.subscribe() };
+            let mut inner = queue.lock();
+            if inner.ordered.get(&key) == Some(&task) {
+                inner.ordered.remove(&key);
+            }
+            inner.running.insert(key, running);
+            let (subject, folder, queue) = (subject.clone(), folder.into(), queue.clone());
+            pairs.push(PairTask { subject, friend, folder, task, is_requested, begun, progress, queue });
+        }
+        Self { subject, task, pairs }
+    }
+
+    /// Runs the task and records the results in the home's state.
+    pub async fn run(self, backups: &Backups, state: &State) {
+        let (restic, source) = match self.prepared(backups, state).await {
+            Ok(prepared) => prepared,
+            Err(e) => {
+                let why = format!("{e:#}");
+                tracing::warn!(subject = %self.subject, "can't start the backup: {why}");
+                for pair in self.pairs {
+                    let was = pair.known(state);
+                    pair.finish(&backups.node, &was, failed(&was, FailureEnds::ByItself, why.clone())).await;
+                }
+                return;
+            }
+        };
+        let with = JobContext { backups, state, restic, source: source.as_ref() };
+        futures::future::join_all(self.pairs.into_iter().map(|pair| with.serve(pair))).await;
+        if let Some(source) = source {
+            source.release().await;
+        }
+    }
+
+    async fn prepared<'a>(
+        &self,
+        backups: &'a Backups,
+        state: &State,
+    ) -> anyhow::Result<(&'a Restic, Option<BackupSource>)> {
+        anyhow::ensure!(state.kit.is_some(), "the home has no recovery kit: run `thermidor kit print`");
+        let restic = backups.queue.restic(&backups.paths).await?;
+        if !self.task.needs_source() {
+            return Ok((restic, None));
+        }
+        // A service is not held for friends who are all away.
+        if let (Subject::Service(service), Some(spec)) = (&self.subject, state.spec())
+            && spec.backup_mode(service) != thermidor_model::backup::BackupMode::Running
+        {
+            let attempts =
+                self.pairs.iter().map(|pair| Box::pin(connect_to_vault(&backups.node, &pair.friend)));
+            if !self.pairs.is_empty() {
+                futures::future::select_ok(attempts).await?;
+            }
+        }
+        Ok((restic, Some(BackupSource::take(backups, state, &self.subject).await?)))
+    }
+}
+
+impl PairTask {
+    fn key(&self) -> JobKey {
+        (self.subject.clone(), self.friend.clone())
+    }
+
+    fn known(&self, state: &State) -> BackupRecord {
+        let records = state.backups.get(&self.subject);
+        records.and_then(|records| records.get(&self.friend)).cloned().unwrap_or_default()
+    }
+
+    /// Records the result, and then tells whoever waits for it.
+    async fn finish(&self, node: &Node, was: &BackupRecord, record: BackupRecord) {
+        let why = came_to(self.task, was, &record).map(|failure| failure.why.clone());
+        self.note(node, was, record).await;
+        self.queue.lock().ended.insert(self.key(), (unix_ms(), why));
+    }
+
+    async fn note(&self, node: &Node, was: &BackupRecord, record: BackupRecord) {
+        let friend = &self.friend;
+        let record = record.at_feature_level(node.state().borrow().feature_level);
+        if record == *was {
+            return;
+        }
+        for _ in 0..NOTES_MAX {
+            let folder_now = node.state().borrow().backup_folder(&self.subject).to_owned();
+            if folder_now != self.folder {
+                // The record has followed the service to its new name. The next backup finds what this one has made.
+                tracing::info!(subject = %self.subject, %friend, "it was renamed: the result is not recorded");
+                return;
+            }
+            let command = Command::NoteBackup {
+                subject: self.subject.clone(),
+                friend: friend.clone(),
+                was: Box::new(was.clone()),
+                record: Box::new(record.clone()),
+            };
+            match node.propose(command, within(NOTE_MAX)).await {
+                Ok(Outcome::Refused(why)) => {
+                    // It was recorded before the answer was lost, or the friend was removed meanwhile.
+                    tracing::info!(
+                        subject = %self.subject, %friend,
+                        "the home did not record the result of a backup: {why}"
+                    );
+                    return;
+                }
+                Ok(_) => return self.seen(node, was).await,
+                Err(e) => {
+                    tracing::warn!(
+                        subject = %self.subject, %friend,
+                        "can't record the result of a backup, trying again: {e}"
+                    );
+                    tokio::time::sleep(Duration::from_secs(1)).await;
+                }
+            }
+        }
+    }
+
+    /// Waits until this radiator has applied the recorded result.
+    async fn seen(&self, node: &Node, was: &BackupRecord) {
+        let friend = &self.friend;
+        let mut applied = node.state();
+        let seen = applied.wait_for(|state| self.known(state) != *was);
+        match tokio::time::timeout(SEEN_MAX, seen).await {
+            // Applied, or the daemon is ending.
+            Ok(_) => {}
+            Err(_) => {
+                tracing::info!(
+                    subject = %self.subject, %friend,
+                    "the result of a backup is recorded but not yet applied here"
+                )
+            }
+        }
+    }
+}
+
+/// What the friends of a task share.
+struct JobContext<'a> {
+    backups: &'a Backups,
+    state: &'a State,
+    restic: &'a Restic,
+    source: Option<&'a BackupSource>,
+}
+
+impl JobContext<'_> {
+    async fn serve(&self, pair: PairTask) {
+        let (subject, friend, task, node) = (&pair.subject, &pair.friend, pair.task, &self.backups.node);
+        let was = pair.known(self.state);
+        let mut record = self.at(&pair, &was).await;
+        if let Some(source) = self.source.filter(|source| record.made != Some(source.taken))
+            && let Some(loss) = source.loss().await
+        {
+            record.failure = failure_after_loss(&was, loss.clone(), pair.begun.elapsed());
+            if task == Task::Repair {
+                // It would begin by reading everything again.
+                record.failure = failed(&was, FailureEnds::ByAPerson, loss).failure;
+            } else if record.failure.is_none() {
+                // What has arrived is not sent again. The backup is still due, and a person who waits goes on waiting.
+                tracing::info!(%subject, %friend, "{loss}; it goes on from a new one");
+                pair.note(node, &was, record).await;
+                if pair.is_requested {
+                    pair.queue.lock().ordered.entry(pair.key()).or_insert(task);
+                }
+                return;
+            }
+        }
+        match came_to(task, &was, &record) {
+            None => tracing::info!(%subject, %friend, ?task, "done"),
+            Some(failure) => tracing::warn!(%subject, %friend, ?task, "{}", failure.why),
+        }
+        pair.finish(node, &was, record).await;
+    }
+
+    async fn carried_out(
+        &self,
+        pair: &PairTask,
+        round: &VaultJob<'_>,
+        connection: &VaultConnection,
+        was: &BackupRecord,
+    ) -> BackupRecord {
+        let (backups, state) = (self.backups, self.state);
+        match (self.source, pair.task) {
+            (Some(source), _) => self.sent(pair, round, source, was).await,
+            (None, Task::TestRestore) => {
+                test_restore::run(backups, state, round, connection, was, pair.is_requested).await
+            }
+            (None, Task::Ask) => round.audit(was, unix_ms).await,
+            (None, Task::Forget(Forget::Everything)) if is_wanted(&wanted_backups(state), &pair.key()) => {
+                failed(
+                    was,
+                    FailureEnds::ByItself,
+                    "home.yaml asks for these backups again: nothing was deleted".into(),
+                )
+            }
+            (None, Task::Forget(what)) => {
+                let record = round.forget(what, lost_at(state, &pair.subject), was, unix_ms).await;
+                if record.failure.is_none() {
+                    changes::tell_forgotten(&backups.node, &pair.key(), what).await;
+                }
+                record
+            }
+            (None, _) => round.prove(was, unix_ms).await,
+        }
+    }
+
+    /// Makes a backup, alone or as a part of a repair.
+    async fn sent(
+        &self,
+        pair: &PairTask,
+        round: &VaultJob<'_>,
+        source: &BackupSource,
+        was: &BackupRecord,
+    ) -> BackupRecord {
+        let (node, state) = (&self.backups.node, self.state);
+        let (data, contexts) = (&self.backups.paths.data, &self.backups.build_contexts);
+        let set_up = BackupStage::set_up(node, data, contexts, state, &pair.subject, &pair.friend, source);
+        let stage = match set_up.await {
+            Ok(stage) => stage,
+            Err(e) => return failed(was, FailureEnds::ByItself, format!("{e:#}")),
+        };
+        let order = state.next_backup_order(&pair.subject);
+        let files = FrozenFiles {
+            dir: &stage.dir,
+            taken: source.taken,
+            order,
+            by: node.id(),
+            progress: &pair.progress,
+        };
+        let mut record = if pair.task == Task::Repair {
+            let (record, repaired) = round.repair(&files, was, unix_ms).await;
+            changes::tell_repaired(node, &pair.key(), &repaired, record.failure.is_none()).await;
+            record
+        } else if matches!(&pair.subject, Subject::Service(service) if state.is_being_restored(service)) {
+            // The backup that is being restored may have expired.
+            round.back_up_files(&files, was, unix_ms).await
+        } else {
+            let before = lost_at(state, &pair.subject).and_then(timestamp);
+            round
+                .back_up_and_tidy(
+                    &files,
+                    &RetentionPolicy { before, ..RetentionPolicy::default() },
+                    was,
+                    unix_ms,
+                )
+                .await
+        };
+        if pair.subject == Subject::HomeItself && record.made == Some(source.taken) {
+            record.content = Some(content_hash(state));
+        }
+        record
+    }
+
+    async fn at(&self, work: &PairTask, was: &BackupRecord) -> BackupRecord {
+        let (backups, state, friend) = (self.backups, self.state, &work.friend);
+        let Some(home) = state.name_at(friend).cloned() else { return was.clone() };
+        let connection = match connect_to_vault(&backups.node, friend).await {
+            Ok(connection) => connection,
+            Err(e) => {
+                // This home may have been recovered elsewhere: then the friend has a signed statement about it.
+                if e.downcast_ref::<DialError>().is_some_and(|e| e.refusal().is_some()) {
+                    backups.refused.notify_one();
+                }
+                let hint = e.downcast_ref::<DialError>().map(|e| confirmation_hint(e, &home));
+                return failed(was, passes_of(&e), format!("{e:#}{}", hint.unwrap_or_default()));
+            }
+        };
+        if (work.task.needs_source() || matches!(work.task, Task::Forget(_))) && connection.read_only {
+            let why = format!(
+                "{friend} accepts no backup until somebody there confirms generation {} of this home: \
+                 run `thermidor friend confirm {home}` there",
+                state.generation
+            );
+            return failed(was, FailureEnds::ByItself, why);
+        }
+        let round = VaultJob {
+            restic: self.restic,
+            at: connection.local_address(),
+            kit: &connection.kit,
+            home,
+            generation: state.generation,
+            vault: friend.clone(),
+            subject: work.subject.clone(),
+            folder_name: work.folder.clone(),
+            challenges: super::challenge_file(&backups.paths.data, &work.folder, friend),
+        };
+        let exchanged = async {
+            let (Some(source), Subject::Service(service)) = (self.source, &work.subject) else {
+                return std::future::pending().await;
+            };
+            source.until_exchanged(backups.node.state(), state, service).await;
+            format!("a restore has exchanged the files of {service} while they were read")
+        };
+        let mut record = tokio::select! {
+            why = exchanged => return failed(was, FailureEnds::ByItself, why),
+            record = self.carried_out(work, &round, &connection, was) => record,
+            // restic would retry for minutes, although that cannot help.
+            why = connection.wait_for_refusal() => {
+                backups.refused.notify_one();
+                return failed(was, FailureEnds::ByAPerson, why);
+            }
+        };
+        if work.task == Task::TestRestore {
+            return record;
+        }
+        // restic reports only that the vault is unreachable; the connection knows why.
+        if let (Some(failure), Some(trouble)) = (&mut record.failure, connection.last_error())
+            && failure.passes == FailureEnds::ByItself
+        {
+            failure.why = trouble;
+        }
+        record
+    }
+}
+
+/// Whether a connection that failed may succeed later without a person: a friend that is away returns, and one that has
+/// not confirmed this home yet will; a friend that refuses or shows another key has to be asked.
+fn passes_of(error: &anyhow::Error) -> FailureEnds {
+    let says_no = |failed: &ConnectError| matches!(failed, ConnectError::Stranger | ConnectError::Refused(_));
+    match error.downcast_ref::<DialError>() {
+        Some(DialError(all)) if all.iter().any(|(_, failed)| says_no(failed)) => FailureEnds::ByAPerson,
+        _ => FailureEnds::ByItself,
+    }
+}
+
+/// The failure of a backup whose snapshot has ended after that time. restic takes the files for unreadable, but no
+/// person is needed: a snapshot lasts a day, and a first upload may take weeks.
+fn failure_after_loss(was: &BackupRecord, loss: String, lasted: Duration) -> Option<BackupFailure> {
+    (lasted < WORTH_CONTINUING)
+        .then(|| BackupFailure::next(was.failure.as_ref(), unix_ms(), FailureEnds::ByItself, loss))
+}
+
+fn failed(was: &BackupRecord, passes: FailureEnds, why: String) -> BackupRecord {
+    let failure = BackupFailure::next(was.failure.as_ref(), unix_ms(), passes, why);
+    BackupRecord { failure: Some(failure), ..was.clone() }
+}
+
+/// Until when backups contained what a service has not got back since the home was recovered.
+fn lost_at(state: &State, subject: &Subject) -> Option<UnixMs> {
+    let Subject::Service(service) = subject else { return None };
+    state.unrestored_since(service)
+}
+
+/// Why a task failed, if it did. A test restore has a failure of its own beside that of the backups; a friend that was
+/// not reached is a failure of both.
+fn came_to<'a>(task: Task, was: &BackupRecord, record: &'a BackupRecord) -> Option<&'a BackupFailure> {
+    match task {
+        Task::TestRestore if record.failure == was.failure => record.drill.as_ref()?.failure.as_ref(),
+        _ => record.failure.as_ref(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::io;
+    use std::time::Duration;
+
+    #[test]
+    fn a_failed_backup_is_no_failure_of_the_test_restore() {
+        let was = failed(&BackupRecord::default(), FailureEnds::ByAPerson, "the vault is full".into());
+        let well = was.after_test_restore(Default::default(), None, 1);
+        assert_eq!(came_to(Task::TestRestore, &was, &well), None);
+        assert_eq!(came_to(Task::Backup, &was, &well).unwrap().why, "the vault is full");
+        let short =
+            was.after_test_restore(Default::default(), Some((FailureEnds::ByAPerson, "3 of 57".into())), 1);
+        assert_eq!(came_to(Task::TestRestore, &was, &short).unwrap().why, "3 of 57");
+        let away = failed(&was, FailureEnds::ByItself, "nobody answers".into());
+        assert_eq!(came_to(Task::TestRestore, &was, &away).unwrap().why, "nobody answers");
+    }
+
+    #[test]
+    fn an_upload_that_outlasts_its_snapshot_goes_on_and_needs_no_person() {
+        let after = |lasted| failure_after_loss(&BackupRecord::default(), "it was too old".into(), lasted);
+        assert_eq!(after(thermidor_volume::snapshot::AGE_MAX), None);
+        assert_eq!(after(Duration::from_secs(5)).unwrap().passes, FailureEnds::ByItself);
+    }
+
+    #[test]
+    fn an_unreachable_friend_is_retried_and_a_refusal_needs_a_person() {
+        let dial_error =
+            |failed: ConnectError| anyhow::Error::from(DialError(vec![("alice".into(), failed)]));
+        let refused = io::Error::from(io::ErrorKind::ConnectionRefused);
+        assert_eq!(passes_of(&dial_error(ConnectError::Unreachable(refused))), FailureEnds::ByItself);
+        assert_eq!(
+            passes_of(&dial_error(ConnectError::Silent(Duration::from_secs(1)))),
+            FailureEnds::ByItself
+        );
+        assert_eq!(passes_of(&dial_error(ConnectError::NotKnown)), FailureEnds::ByItself);
+        assert_eq!(passes_of(&dial_error(ConnectError::Stranger)), FailureEnds::ByAPerson);
+        assert_eq!(passes_of(&anyhow::anyhow!("the home has no recovery kit")), FailureEnds::ByItself);
+    }
+}

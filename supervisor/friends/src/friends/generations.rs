@@ -1,0 +1,271 @@
+//! Generations of this home. A recovered or rescued home leaves a signed statement about its generation at each friend
+//! that has confirmed it. The same home of an earlier generation gets that statement when it connects to the friend,
+//! and stands down. It connects every few minutes, because its backups may be a week apart.
+
+use super::super::backups::{home_backup_radiator, retry_ms};
+use super::transport_identity;
+use super::vault_connection::pinned_key;
+use crate::recovery_kit::kit_for;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+use thermidor_backup::generation_claim::{HomeAndVault, LaterGeneration, sign, verify};
+use thermidor_backup::recovery_kit::Kit;
+use thermidor_backup::transport::{OwnCertificate, VaultStream, dial_vault};
+use thermidor_backup::vault::{SignedStatement, VaultClient, VaultClientError};
+use thermidor_host::ticks::within;
+use thermidor_model::friends::Friend;
+use thermidor_model::name::HomeName;
+use thermidor_model::state::State;
+use thermidor_model::{Command, Outcome};
+use thermidor_raft::Node;
+use tokio::sync::Notify;
+use tracing::{debug, info, warn};
+
+/// After the start, and between two connections while a friend is not reached or has not confirmed this home yet.
+/// Doubles, up to the `retry` of home.yaml.
+const SOON: Duration = Duration::from_secs(10);
+/// Between two connections once there is nothing left to exchange with any friend.
+const LOOK: Duration = Duration::from_secs(300);
+/// Time limit for each address of a friend.
+const DIAL_MAX: Duration = Duration::from_secs(15);
+/// How long the vault may take to answer.
+const PATIENCE: Duration = Duration::from_secs(30);
+/// Time limit for recording what a friend reported.
+const PROPOSE_MAX: Duration = Duration::from_secs(10);
+
+/// Friends that have the statement about a generation of ours.
+type DeliveredStatements = BTreeSet<(HomeName, u64)>;
+
+/// Runs as long as the daemon.
+pub async fn run(node: Node, refused: Arc<Notify>) {
+    let mut left = DeliveredStatements::new();
+    let mut wait = SOON;
+    loop {
+        let was_refused = tokio::select! {
+            _ = tokio::time::sleep(wait) => false,
+            _ = refused.notified() => true,
+        };
+        let state = node.state().borrow().clone();
+        let leader = node.leadership().borrow().leader;
+        // One radiator speaks for the home: the one that backs it up, because it has the keys. A radiator that was
+        // refused asks why.
+        if !was_refused && home_backup_radiator(&state, leader) != Some(node.id()) {
+            wait = SOON;
+            continue;
+        }
+        let retry = Duration::from_millis(retry_ms(&state));
+        wait = match look_at_generations(&node, &state, &mut left).await {
+            Ok(true) => LOOK,
+            Ok(false) => next(wait, retry),
+            Err(e) => {
+                warn!("can't compare this home's generation with its friends: {e:#}");
+                next(wait, retry)
+            }
+        };
+    }
+}
+
+fn next(wait: Duration, retry: Duration) -> Duration {
+    (wait * 2).max(SOON).min(retry)
+}
+
+/// Friends whose vaults know this home.
+fn lenders(state: &State) -> impl Iterator<Item = (&HomeName, &Friend)> {
+    state.friends.iter().filter(|(_, friend)| friend.lends())
+}
+
+/// Connects to every friend; returns whether there is nothing left to exchange with any of them.
+async fn look_at_generations(
+    node: &Node,
+    state: &State,
+    left: &mut DeliveredStatements,
+) -> anyhow::Result<bool> {
+    let mut all_said = true;
+    for (friend, known) in lenders(state) {
+        let Some(kit) = kit_for(node, state, friend)? else { return Ok(true) };
+        let Some(home) = state.name_at(friend) else { return Ok(true) };
+        let own = transport_identity(&kit, state)?;
+        let between = HomeAndVault { home: home.clone(), vault: friend.clone() };
+        all_said &= match come_to(&own, known).await {
+            FriendAnswer::Heard(word) => heard(node, state, &kit, &between, &word).await?,
+            FriendAnswer::Welcome(to) => leave_word(state, &kit, &between, *to, left).await?,
+            FriendAnswer::Nothing => false,
+        };
+    }
+    Ok(all_said)
+}
+
+async fn come_to(own: &OwnCertificate, known: &Friend) -> FriendAnswer {
+    match dial_vault(&known.identity.addresses, own, pinned_key(known), DIAL_MAX).await {
+        // Nobody there has confirmed this generation yet.
+        Ok(to) if to.welcome.read_only => FriendAnswer::Nothing,
+        Ok(to) => FriendAnswer::Welcome(Box::new(to)),
+        Err(error) => match error.refusal().and_then(|refused| refused.word.clone()) {
+            Some(word) => FriendAnswer::Heard(word),
+            None => {
+                debug!("can't reach a friend: {error}");
+                FriendAnswer::Nothing
+            }
+        },
+    }
+}
+
+/// A vault refuses this home and passes a statement on. It counts if this home's own kit has signed it.
+async fn heard(
+    node: &Node,
+    state: &State,
+    kit: &Kit,
+    between: &HomeAndVault,
+    word: &SignedStatement,
+) -> anyhow::Result<bool> {
+    let LaterGeneration { generation, since } =
+        match verify(word, &kit.signer()?.public(), between, state.generation) {
+            Ok(later) => later,
+            Err(why) => {
+                warn!(
+                    friend = %between.vault,
+                    "it refuses this home, and its statement about a later generation is invalid: {why}"
+                );
+                return Ok(true);
+            }
+        };
+    if state.outlived.as_ref().is_some_and(|known| known.generation >= generation) {
+        return Ok(true);
+    }
+    warn!(
+        friend = %between.vault, generation,
+        "this home was recovered or rescued elsewhere: stopping its services"
+    );
+    let from = between.vault.clone();
+    let command = Command::StandDown { generation, since_ms: since, from };
+    match node.propose(command, within(PROPOSE_MAX)).await {
+        Ok(Outcome::Refused(why)) => {
+            info!("the home did not record that it was recovered elsewhere: {why}");
+            Ok(true)
+        }
+        Ok(_) => Ok(true),
+        Err(e) => {
+            warn!("can't record yet that this home was recovered elsewhere: {e}");
+            Ok(false)
+        }
+    }
+}
+
+/// Result of connecting to a friend.
+enum FriendAnswer {
+    /// It lets this home in.
+    Welcome(Box<VaultStream>),
+    /// It refuses this home and passes a statement on.
+    Heard(SignedStatement),
+    /// It was not reached, or has nothing to report.
+    Nothing,
+}
+
+/// Leaves the statement about this generation, if it is not the first one, at a friend that has confirmed it; returns
+/// whether it is there.
+async fn leave_word(
+    state: &State,
+    kit: &Kit,
+    between: &HomeAndVault,
+    to: VaultStream,
+    left: &mut DeliveredStatements,
+) -> anyhow::Result<bool> {
+    let generation = state.generation;
+    let here = (between.vault.clone(), generation);
+    // The first generation supersedes none.
+    if generation <= 1 || left.contains(&here) {
+        return Ok(true);
+    }
+    let signer = kit.signer()?;
+    let word = sign(&signer, between, LaterGeneration { generation, since: state.generation_ms })?;
+    let (home, vault) = (between.home.clone(), between.vault.clone());
+    let left_there = async {
+        let mut client = VaultClient::handshake(to.stream, home, vault, None, PATIENCE).await?;
+        if client.generation_claim().await?.as_ref() != Some(&word) {
+            client.send_generation_claim(&word).await?;
+            info!(friend = %between.vault, generation, "sent this home's generation claim to the friend");
+        }
+        Ok::<_, VaultClientError>(())
+    };
+    match left_there.await {
+        Ok(()) => {
+            left.insert(here);
+            Ok(true)
+        }
+        Err(why) => {
+            // A vault of an earlier version does not know such statements.
+            debug!(friend = %between.vault, "can't leave the statement about this generation there: {why}");
+            Ok(false)
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use thermidor_backup::transport::{DialError, Pin};
+    use thermidor_model::testing::serving_home;
+    use thermidor_testing::Friend as Lender;
+
+    /// Connects to alpes as a generation of maison.
+    async fn come(lender: &Lender, kit: &Kit, generation: u64) -> Result<VaultStream, DialError> {
+        let own = OwnCertificate::new(&kit.transport().unwrap(), generation).unwrap();
+        dial_vault(std::slice::from_ref(&lender.address), &own, Pin::Key(lender.key), PATIENCE).await
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn only_an_earlier_generation_gets_the_statement_of_a_later_one() {
+        let kit = Kit::generate().unwrap();
+        let lender = Lender::new("alpes", &kit, 2).await;
+        let between = HomeAndVault { home: HomeName::new("maison").unwrap(), vault: lender.name.clone() };
+        let refused = async || come(&lender, &kit, 1).await.unwrap_err().refusal().unwrap().word.clone();
+        assert_eq!(refused().await, None, "nothing was left there: a refusal alone stops nobody");
+
+        let mut state = serving_home(3, 1);
+        (state.generation, state.generation_ms) = (2, 77);
+        let mut left = DeliveredStatements::new();
+        let to = come(&lender, &kit, 2).await.unwrap();
+        assert!(leave_word(&state, &kit, &between, to, &mut left).await.unwrap());
+        assert_eq!(left.len(), 1);
+        // Another radiator finds it there.
+        let to = come(&lender, &kit, 2).await.unwrap();
+        assert!(leave_word(&state, &kit, &between, to, &mut DeliveredStatements::new()).await.unwrap());
+
+        let word = refused().await.unwrap();
+        let key = kit.signer().unwrap().public();
+        assert_eq!(verify(&word, &key, &between, 1), Ok(LaterGeneration { generation: 2, since: 77 }));
+        assert!(verify(&word, &key, &between, 2).is_err());
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn the_first_generation_and_unconfirmed_ones_leave_no_statement() {
+        let kit = Kit::generate().unwrap();
+        let lender = Lender::new("alpes", &kit, 1).await;
+        let between = HomeAndVault { home: HomeName::new("maison").unwrap(), vault: lender.name.clone() };
+        let mut state = serving_home(3, 1);
+        let mut left = DeliveredStatements::new();
+        let to = come(&lender, &kit, 1).await.unwrap();
+        assert!(leave_word(&state, &kit, &between, to, &mut left).await.unwrap());
+        assert!(left.is_empty());
+        // A thief with the paper recovers the home, and nobody at the friend's has confirmed it.
+        state.generation = 2;
+        let to = come(&lender, &kit, 2).await.unwrap();
+        assert!(to.welcome.read_only);
+        assert!(!leave_word(&state, &kit, &between, to, &mut left).await.unwrap());
+        assert!(left.is_empty());
+        assert!(!come(&lender, &kit, 1).await.unwrap().welcome.read_only, "the home goes on");
+    }
+
+    #[test]
+    fn friends_are_contacted_rarely_once_all_know_and_often_while_one_is_unreachable() {
+        let (mut wait, retry) = (SOON, Duration::from_secs(120));
+        for _ in 0..10 {
+            wait = next(wait, retry);
+            assert!((SOON..=retry).contains(&wait));
+        }
+        assert_eq!((wait, next(LOOK, retry)), (retry, retry));
+        let hasty = Duration::from_secs(2);
+        assert_eq!((next(SOON, hasty), next(LOOK, hasty)), (hasty, hasty));
+    }
+}

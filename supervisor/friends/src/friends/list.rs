@@ -1,0 +1,111 @@
+//! The list for `friend ls`: every friend, whether it is reachable now, how much space is lent, and the last backup in
+//! each direction.
+
+use super::vault_connection::{confirmation_hint, pinned_key};
+use super::vaults::vault_status;
+use super::{transport_identity, vault_of};
+use crate::recovery_kit::kit_for;
+use futures::future::join_all;
+use serde_json::Value;
+use std::time::Duration;
+use thermidor_api::CommandError;
+use thermidor_api::friends::{FriendLine, FriendList, InvitationLine};
+use thermidor_backup::transport::{OwnCertificate, dial_vault};
+use thermidor_host::paths::Paths;
+use thermidor_model::friends::Friend;
+use thermidor_model::name::{HomeName, UnixMs};
+use thermidor_model::state::State;
+use thermidor_radiator::command_support::to_json;
+use thermidor_raft::Node;
+
+/// Time limit for each address of a friend.
+const DIAL_MAX: Duration = Duration::from_secs(4);
+
+/// Whether a friend is reachable, and a sentence about it.
+type Reach = (Option<bool>, String);
+
+/// All friends; with `look` each one is contacted.
+pub async fn list(node: &Node, paths: &Paths, look: bool) -> Result<Value, CommandError> {
+    let state = node.state().borrow().clone();
+    let vault = if look { vault_status(node, paths, &state).await } else { None };
+    let (status, vault_trouble) = match vault {
+        Some(Ok(status)) => (Some(status), None),
+        Some(Err(why)) => (None, Some(why)),
+        None => (None, None),
+    };
+    let own = |home: &HomeName| match kit_for(node, &state, home) {
+        Ok(kit) => kit.map(|kit| transport_identity(&kit, &state)).transpose(),
+        Err(e) => Err(e),
+    };
+    let own = state.friends.keys().map(|home| own(home).map_err(|e| CommandError::new(format!("{e:#}"))));
+    let own = own.collect::<Result<Vec<_>, _>>()?;
+    let reached = state.friends.iter().zip(&own);
+    let reached = reached
+        .map(|((home, friend), own)| reach(friend, state.name_at(home), own.as_ref().filter(|_| look)));
+    let reached = join_all(reached).await;
+    let terms = vault_of(&state).map(|(_, _, settings)| settings);
+    let lines = state.friends.iter().zip(reached).map(|((home, friend), (reachable, reach))| {
+        let seen = status.as_ref().and_then(|status| status.friends.get(home));
+        let lent = terms.filter(|_| friend.is_confirmed()).map(|settings| settings.terms(home).0);
+        FriendLine {
+            home: home.to_string(),
+            addresses: friend.identity.addresses.clone(),
+            words: friend.words.clone(),
+            confirmed: friend.is_confirmed(),
+            generation: friend.identity.generation,
+            claims: friend.claims,
+            kit_claims: friend.kit_claims.iter().map(|claim| claim.words.clone()).collect(),
+            reachable,
+            reach,
+            lent_bytes: lent,
+            used_bytes: seen.map(|seen| seen.used),
+            waiting_bytes: seen.map(|seen| seen.waiting),
+            last_seen_ms: seen.and_then(|seen| seen.last_seen),
+            newest_here_ms: seen.and_then(|seen| seen.newest),
+            newest_there_ms: newest_there(&state, home),
+            proven_there_ms: proven_there(&state, home),
+        }
+    });
+    let invitation = state.pairing.as_ref().map(|open| InvitationLine {
+        id: open.id,
+        until_ms: open.expires_ms,
+        burnt: open.burnt,
+        refusal: super::pairing::recorded_refusal(&state, open.id),
+    });
+    let left = super::remove::left_backups(&state, status.as_ref());
+    to_json(&FriendList { items: lines.collect(), invitation, vault_trouble, left })
+}
+
+/// When the newest backup in a friend's vault was made.
+fn newest_there(state: &State, home: &HomeName) -> Option<UnixMs> {
+    state.backups.values().filter_map(|records| records.get(home)?.made).max()
+}
+
+/// The oldest among the last proofs of the backups at a friend: everything there was proved to be readable since then.
+fn proven_there(state: &State, home: &HomeName) -> Option<UnixMs> {
+    let records: Vec<_> = state.backups.values().filter_map(|records| records.get(home)).collect();
+    let proven: Option<Vec<UnixMs>> = records.iter().map(|record| record.proven).collect();
+    proven?.into_iter().min()
+}
+
+/// `there` is what the friend calls this home.
+async fn reach(friend: &Friend, there: Option<&HomeName>, own: Option<&OwnCertificate>) -> Reach {
+    if !friend.is_confirmed() {
+        return (None, "not confirmed".into());
+    }
+    if friend.identity.addresses.is_empty() {
+        return (None, "lends nothing".into());
+    }
+    let Some(own) = own else { return (None, "not checked".into()) };
+    match dial_vault(&friend.identity.addresses, own, pinned_key(friend), DIAL_MAX).await {
+        Ok(to) if to.welcome.read_only => (
+            Some(true),
+            "reachable, but read-only until somebody there confirms this home's new generation".into(),
+        ),
+        Ok(_) => (Some(true), "reachable".into()),
+        Err(why) => {
+            let hint = there.map(|there| confirmation_hint(&why, there)).unwrap_or_default();
+            (Some(false), format!("{why}{hint}"))
+        }
+    }
+}

@@ -1,0 +1,70 @@
+//! Friends: pairing, what is known of each friend, and the status of the vaults.
+
+pub mod generations;
+pub(super) mod list;
+mod pairing;
+mod remove;
+pub mod vault_config;
+pub mod vault_connection;
+mod vaults;
+
+pub use list::list;
+pub use pairing::{accept_friend, invite_friend};
+pub use remove::removal_command;
+pub use vaults::{answer, run, vault_status, vault_status_of};
+
+use anyhow::Context as _;
+use std::time::Duration;
+use thermidor_backup::pairing::Introduction;
+use thermidor_backup::recovery_kit::Kit;
+use thermidor_backup::transport::OwnCertificate;
+use thermidor_model::ServiceName;
+use thermidor_model::friends::OTHER_NAMES_FROM;
+use thermidor_model::name::HomeName;
+use thermidor_model::spec::{RecipeSpec, ServiceSpec, VAULT_PORT, VaultSpec};
+use thermidor_model::state::State;
+use thermidor_services::recipe;
+
+/// Time limit for each message of a pairing.
+const FRAME_MAX: Duration = Duration::from_secs(15);
+
+/// The home's vault: its name, its declaration and its settings. If there are several, the first counts.
+fn vault_of(state: &State) -> Option<(&ServiceName, &ServiceSpec, &VaultSpec)> {
+    state.spec()?.services.iter().find_map(|(name, spec)| match &spec.recipe {
+        Some(RecipeSpec::Vault(settings)) => Some((name, spec, settings)),
+        _ => None,
+    })
+}
+
+/// Addresses at which friends reach this home's vault; empty without a vault, or if none is declared.
+fn own_addresses(state: &State) -> Vec<String> {
+    let Some((_, spec, settings)) = vault_of(state) else { return Vec::new() };
+    if !settings.addresses.is_empty() {
+        return settings.addresses.clone();
+    }
+    let port = recipe::ports(spec).into_iter().find(|p| p.target == VAULT_PORT).map(|p| p.published);
+    let address = state.spec().and_then(|spec| spec.address);
+    match (address, port) {
+        (Some(address), Some(port)) => vec![std::net::SocketAddr::new(address.ip, port).to_string()],
+        _ => Vec::new(),
+    }
+}
+
+/// How this home introduces itself to a home that knows the code, and that it will call `calls_you`.
+fn introduction(kit: &Kit, state: &State, calls_you: Option<HomeName>) -> anyhow::Result<Introduction> {
+    Ok(Introduction {
+        version: Introduction::VERSION,
+        home: state.home.clone().context("this home is not created yet")?,
+        generation: state.generation,
+        key: kit.signer()?.public(),
+        transport: kit.transport()?.public(),
+        addresses: own_addresses(state),
+        calls_you,
+        takes_other_name: state.feature_level >= OTHER_NAMES_FROM,
+    })
+}
+
+/// The identity that this home uses on connections to its friends.
+pub(super) fn transport_identity(kit: &Kit, state: &State) -> anyhow::Result<OwnCertificate> {
+    Ok(OwnCertificate::new(&kit.transport()?, state.generation)?)
+}

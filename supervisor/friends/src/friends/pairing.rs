@@ -1,0 +1,255 @@
+//! Pairs two homes: this home gives out a code and receives a guest, or is the guest itself with a code from the other
+//! home. The result counts as a friend once both people have compared the words.
+
+use super::{FRAME_MAX, introduction, own_addresses, vault_of};
+use crate::recovery_kit::{ensure_kit, kit};
+use serde_json::Value;
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
+use thermidor_api::CommandError;
+use thermidor_api::friends::{FriendInvitation, PairedHome};
+use thermidor_backup::pairing::{
+    self, Code, Introduction, IntroductionError, Invitation, Objection, Paired, PairingError,
+};
+use thermidor_backup::transport::dial_pairing;
+use thermidor_host::clock::unix_ms;
+use thermidor_host::ticks::within;
+use thermidor_model::friends::{ADDRESSES_MAX, FriendIdentity, PairingInvitation, PublicKey};
+use thermidor_model::name::HomeName;
+use thermidor_model::state::{State, Weight};
+use thermidor_model::{Command, Outcome};
+use thermidor_radiator::command_support::{COMMAND_TIMEOUT, propose_command, propose_command_at, to_json};
+use thermidor_radiator::home_keys;
+use thermidor_raft::Node;
+use tokio::net::UnixStream;
+use tracing::{info, warn};
+
+/// Name of the secret that the code is stored as.
+const CODE_SECRET: &str = "thermidor/pairing";
+
+/// Time limit for each address of the home that gave out a code.
+const DIAL_MAX: Duration = Duration::from_secs(8);
+
+/// How long a code is valid at most, s: it is meant for two people who are talking to each other.
+const TTL_MAX_S: u64 = 7 * 86_400;
+
+fn refused(error: impl std::fmt::Display) -> CommandError {
+    CommandError::new(format!("{error:#}"))
+}
+
+/// Refuses a name of `--as` that no friend can have.
+fn check_given_name(state: &State, name: Option<&HomeName>) -> Result<(), CommandError> {
+    name.and_then(|name| state.given_name_refusal(name)).map_or(Ok(()), |why| Err(CommandError::new(why)))
+}
+
+/// Creates a code, if there is a vault that a friend can reach. `name` is what this home will call that friend.
+pub async fn invite_friend(node: &Node, ttl_s: u64, name: Option<HomeName>) -> Result<Value, CommandError> {
+    let state = node.state().borrow().clone();
+    // Before the proposal: an older member would apply it without the name.
+    check_given_name(&state, name.as_ref())?;
+    let Some((vault, _, _)) = vault_of(&state) else {
+        return Err(CommandError::new(
+            "this home has no vault for a friend to connect to: declare a service of the recipe vault in \
+             home.yaml, or let the other home invite and run `thermidor friend accept` here",
+        ));
+    };
+    let addresses = own_addresses(&state);
+    if addresses.is_empty() {
+        return Err(CommandError::new(format!(
+            "no address is declared at which friends reach this home: add `addresses` to the \
+             settings of {vault} in home.yaml"
+        )));
+    }
+    if ttl_s > TTL_MAX_S {
+        return Err(CommandError::new("a code is valid for at most seven days: give a shorter --ttl"));
+    }
+    ensure_kit(node).await?;
+    // The radiator that receives the guest has another clock.
+    let now_ms = node.home_time_ms().await;
+    let drawn = Invitation::generate(now_ms, ttl_s * 1000);
+    let sealed = home_keys::seal(node, CODE_SECRET, drawn.code.to_string().as_bytes()).map_err(refused)?;
+    let id = rand::random();
+    let invitation = PairingInvitation { id, sealed, expires_ms: drawn.until, burnt: false, name };
+    propose_command_at(node, now_ms, Command::InviteFriend { invitation }).await?;
+    let until_ms = unix_ms() + ttl_s * 1000;
+    to_json(&FriendInvitation { id, code: drawn.code.to_string(), until_ms, addresses })
+}
+
+/// Receives a guest that the vault forwards to this radiator.
+pub(super) async fn receive_guest(node: &Node, stream: UnixStream) -> anyhow::Result<()> {
+    let state = node.state().borrow().clone();
+    // If no code was given out, the guest gets the same answer as for an expired one.
+    let nobody = Invitation { version: Invitation::VERSION, code: Code::generate(), until: 0 };
+    let (id, invitation) = match &state.pairing {
+        Some(open) => {
+            let code = Code::read(&home_keys::open(node, CODE_SECRET, &open.sealed)?)?;
+            (open.id, Invitation { version: Invitation::VERSION, code, until: open.expires_ms })
+        }
+        None => (0, nobody),
+    };
+    let Some(kit) = kit(node)? else {
+        anyhow::bail!("a home tried to pair, but there is no recovery kit yet")
+    };
+    let own = introduction(&kit, &state, state.pairing.as_ref().and_then(|open| open.name.clone()))?;
+    // Anybody can connect, so the members are asked for the time only if it decides whether a code is valid.
+    let is_open = state.pairing.as_ref().is_some_and(|open| !open.burnt);
+    let arrived_ms = if is_open { node.home_time_ms().await } else { unix_ms() };
+    let arrived = Instant::now();
+    let now_ms = move || arrived_ms + arrived.elapsed().as_millis() as u64;
+    let has_guessed = &AtomicBool::new(false);
+    let burn = async move || match node
+        .propose_once_at(now_ms(), Command::BurnPairing { id }, within(COMMAND_TIMEOUT))
+        .await
+    {
+        Ok(Outcome::Refused(_)) => Ok(false),
+        Ok(_) => {
+            has_guessed.store(true, Ordering::Relaxed);
+            Ok(true)
+        }
+        Err(e) => Err(io::Error::other(e.to_string())),
+    };
+    let objection = objection(&state, &own);
+    let paired =
+        match pairing::host(stream, invitation, own.clone(), objection, burn, now_ms, FRAME_MAX).await {
+            Ok(paired) => paired,
+            Err(error) => {
+                // Anybody can connect and claim a failure, but only one guest for each code has used its guess.
+                if let Some(text) = refusal_text(&error).filter(|_| has_guessed.load(Ordering::Relaxed)) {
+                    record_refusal(node, id, text).await;
+                }
+                return Err(error.into());
+            }
+        };
+    let friend = own.name_for(&paired.friend);
+    info!(%friend, "paired with another home");
+    if let Err(why) = propose_command(node, meet(&own, &paired)).await {
+        anyhow::bail!("paired with {friend}, but can't record it: {why}");
+    }
+    Ok(())
+}
+
+/// What the person who gave out the code is told about a failure.
+fn refusal_text(error: &PairingError) -> Option<String> {
+    match error {
+        PairingError::WrongCode => Some(format!(
+            "somebody tried a wrong code at {}, so the code is no longer valid. Anybody who reaches the vault can do \
+             that; `thermidor friend invite` prints a new one",
+            jiff::Zoned::now().strftime("%H:%M")
+        )),
+        _ => error.is_about_names().then(|| format!("a pairing failed: {error}")),
+    }
+}
+
+fn refusal_key(code_id: u64) -> String {
+    format!("pairing/{code_id}")
+}
+
+/// The person who gave out the code may wait on another radiator, or not at all, so the reason becomes an event.
+async fn record_refusal(node: &Node, code_id: u64, text: String) {
+    let event = Command::Tell { weight: Weight::Note, key: refusal_key(code_id), text };
+    if let Err(why) = propose_command(node, event).await {
+        warn!("can't record why a pairing failed: {why}");
+    }
+}
+
+/// Why the pairing with that code failed, if that was because of a name or a wrong code.
+pub(super) fn recorded_refusal(state: &State, code_id: u64) -> Option<String> {
+    let key = refusal_key(code_id);
+    state.events.iter().rfind(|event| event.key == key).map(|event| event.text.clone())
+}
+
+/// Connects as a guest to the home that gave out the code.
+pub async fn accept_friend(
+    node: &Node,
+    code: &str,
+    addresses: &[String],
+    name: Option<HomeName>,
+) -> Result<Value, CommandError> {
+    // A typing mistake is noticed before the only guess is spent.
+    let code = Code::read(code).map_err(refused)?;
+    let kit = ensure_kit(node).await?;
+    let state = node.state().borrow().clone();
+    check_given_name(&state, name.as_ref())?;
+    let own = introduction(&kit, &state, name).map_err(refused)?;
+    let stream = dial_pairing(addresses, DIAL_MAX).await.map_err(refused)?;
+    let paired = pairing::guest(stream, &code, own.clone(), objection(&state, &own), FRAME_MAX).await;
+    let mut paired = paired.map_err(|e| match &e {
+        PairingError::NotTaken(IntroductionError::SameName(name)) => refused(&e).with_hint(format!(
+            "a home that has no friends yet can be renamed instead: write `home: NEW` and `formerly: {name}` in its \
+             home.yaml, and apply it"
+        )),
+        _ => refused(&e),
+    })?;
+    reached_at(&mut paired.friend.addresses, addresses);
+    let friend = own.name_for(&paired.friend).to_string();
+    if let Err(why) = propose_command(node, meet(&own, &paired)).await {
+        warn!(%friend, "paired with another home, but can't record it: {why}");
+        return Err(why);
+    }
+    let words = paired.words.map(str::to_owned);
+    to_json(&PairedHome { home: friend, words, addresses: paired.friend.addresses })
+}
+
+/// Adds the addresses at which a home that lends space was reached to those that it reported.
+fn reached_at(told: &mut Vec<String>, dialled: &[String]) {
+    if told.is_empty() {
+        return;
+    }
+    for address in dialled {
+        if told.len() < ADDRESSES_MAX && !told.contains(address) {
+            told.push(address.clone());
+        }
+    }
+}
+
+/// Refuses during the pairing what the home would refuse to record after it.
+fn objection(state: &Arc<State>, own: &Introduction) -> Objection {
+    let (state, own) = (state.clone(), own.clone());
+    Box::new(move |friend: &Introduction| state.friend_refusal(own.name_for(friend), &identity(&own, friend)))
+}
+
+fn identity(own: &Introduction, friend: &Introduction) -> FriendIdentity {
+    FriendIdentity {
+        key: PublicKey(friend.key.0),
+        transport: PublicKey(friend.transport.0),
+        generation: friend.generation,
+        addresses: friend.addresses.clone(),
+        calls_us: friend.calls_you.clone().filter(|name| *name != own.home),
+    }
+}
+
+fn meet(own: &Introduction, paired: &Paired) -> Command {
+    let (home, identity) = (own.name_for(&paired.friend).clone(), identity(own, &paired.friend));
+    Command::MeetFriend { home, identity, words: paired.words.map(str::to_owned) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use thermidor_testing::small_home::SmallHome;
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn a_wrong_code_is_told_to_the_person_who_gave_the_code_out() {
+        let home = SmallHome::new().await;
+        let kit = ensure_kit(&home.node).await.unwrap();
+        let sealed =
+            home_keys::seal(&home.node, CODE_SECRET, Code::generate().to_string().as_bytes()).unwrap();
+        let expires_ms = unix_ms() + 3_600_000;
+        let invitation = PairingInvitation { id: 7, sealed, expires_ms, burnt: false, name: None };
+        home.apply(Command::InviteFriend { invitation }).await;
+        let mut applied = home.node.state();
+        applied.wait_for(|state| state.pairing.is_some()).await.unwrap();
+
+        let (ours, theirs) = UnixStream::pair().unwrap();
+        let (wrong, own) = (Code::generate(), introduction(&kit, &home.state(), None).unwrap());
+        let guest = pairing::guest(theirs, &wrong, own.clone(), objection(&home.state(), &own), FRAME_MAX);
+        let (host, guest) = tokio::join!(receive_guest(&home.node, ours), guest);
+        assert!(host.is_err() && matches!(guest, Err(PairingError::WrongCode)));
+        let told = applied.wait_for(|state| recorded_refusal(state, 7).is_some());
+        tokio::time::timeout(FRAME_MAX, told).await.unwrap().unwrap();
+        let text = recorded_refusal(&home.state(), 7).unwrap();
+        assert!(text.starts_with("somebody tried a wrong code at "), "{text}");
+    }
+}

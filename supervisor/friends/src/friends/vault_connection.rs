@@ -1,0 +1,81 @@
+//! The connection to a friend's vault for restic: a local port that forwards to the vault while this is held.
+
+use crate::recovery_kit::kit_for;
+use anyhow::Context as _;
+use std::sync::LazyLock;
+use thermidor_backup::recovery_kit::Kit;
+use thermidor_backup::transport::{ConnectError, DialError, Pin, Throttle, TransportKey, Uplink};
+use thermidor_backup::vault_connection::{VaultConnection, open};
+use thermidor_model::backup::UploadLimit;
+use thermidor_model::friends::Friend;
+use thermidor_model::name::HomeName;
+use thermidor_model::state::State;
+use thermidor_radiator::leader;
+use thermidor_raft::Node;
+
+/// This radiator's line, which the uploads to all friends share.
+static UPLINK: LazyLock<Uplink> = LazyLock::new(Uplink::default);
+
+/// The key that must answer at a friend's addresses.
+pub fn pinned_key(friend: &Friend) -> Pin {
+    Pin::Key(TransportKey(friend.identity.transport.0))
+}
+
+/// What to append to the text of a failed connection to a friend that calls this home `there`; mostly nothing. A vault
+/// learns of a home only when its person confirms the pairing, so it can't tell a new friend from a removed one.
+pub fn confirmation_hint(error: &DialError, there: &HomeName) -> String {
+    if !error.0.iter().any(|(_, failed)| matches!(failed, ConnectError::NotKnown)) {
+        return String::new();
+    }
+    format!(
+        "; it may be waiting for its person to confirm the pairing with `thermidor friend confirm {there}` there"
+    )
+}
+
+/// Connects to a friend's vault, authenticated by its pinned key, with the recovery kit that the friend knows.
+pub async fn connect_to_vault(node: &Node, friend: &HomeName) -> anyhow::Result<VaultConnection> {
+    let state = node.state().borrow().clone();
+    let kit = kit_for(node, &state, friend)?.context("the home has no recovery kit")?;
+    connect(&state, friend, &kit, declared_throttle(node)).await
+}
+
+/// Follows `backup.up` and the clock, also during an upload.
+fn declared_throttle(node: &Node) -> Throttle {
+    let applied = node.state();
+    UPLINK.throttle(move || {
+        let state = applied.borrow().clone();
+        let limits = &state.spec()?.backup_up;
+        if limits.is_empty() {
+            return None;
+        }
+        UploadLimit::lowest(limits, leader::now().minute_of_day)
+    })
+}
+
+/// The same with a given kit, which the friend may not have confirmed yet. It is for keys, and has no speed limit.
+pub async fn connect_with_kit(
+    state: &State,
+    friend: &HomeName,
+    kit: &Kit,
+) -> anyhow::Result<VaultConnection> {
+    connect(state, friend, kit, Throttle::unlimited()).await
+}
+
+async fn connect(
+    state: &State,
+    friend: &HomeName,
+    kit: &Kit,
+    throttle: Throttle,
+) -> anyhow::Result<VaultConnection> {
+    let known = state.friends.get(friend).filter(|known| known.is_confirmed());
+    let known = known
+        .with_context(|| format!("{friend} is not a friend: `thermidor friend ls` lists all friends"))?;
+    let connection =
+        open(&known.identity.addresses, kit, state.generation, pinned_key(known), throttle).await?;
+    anyhow::ensure!(
+        connection.vault == *friend,
+        "the vault of {friend} now calls itself {}",
+        connection.vault
+    );
+    Ok(connection)
+}

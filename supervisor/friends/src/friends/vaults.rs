@@ -1,0 +1,234 @@
+//! The home's vault on this radiator: receives the guests that it forwards, and records what it reports about friends.
+
+use super::pairing::receive_guest;
+use super::vault_of;
+use bytes::Bytes;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+use thermidor_backup::generation_claim::HomeAndVault;
+use thermidor_backup::recovery_kit::rotation::NewKeys;
+use thermidor_backup::vault::HomeKey;
+use thermidor_backup::vault_process::{PAIRING_SOCKET, Status};
+use thermidor_host::clock::unix_ms;
+use thermidor_host::durable_file;
+use thermidor_host::paths::Paths;
+use thermidor_host::ticks::{next_tick, tick, within};
+use thermidor_model::friends::{Friend, KIT_CLAIMS_MAX, KitClaim, PublicKey};
+use thermidor_model::name::{HomeName, UnixMs};
+use thermidor_model::spec::RecipeSpec;
+use thermidor_model::state::State;
+use thermidor_model::{Command, Outcome, ServiceName};
+use thermidor_radiator::container_specs::run_folder;
+use thermidor_radiator::observed::SharedObserved;
+use thermidor_raft::Node;
+use tokio::net::UnixListener;
+use tokio::sync::Semaphore;
+use tokio::task::JoinHandle;
+use tokio::time::Instant;
+use tracing::{debug, info, warn};
+
+/// How often the declared vaults are checked.
+const LOOK: Duration = Duration::from_secs(1);
+/// How often a vault is asked for its status.
+const ASK_EVERY: Duration = Duration::from_secs(5);
+/// How long it may take to answer.
+const STATUS_MAX: Duration = Duration::from_secs(2);
+/// How long another radiator may take to answer for its vault.
+const CALL_MAX: Duration = Duration::from_secs(4);
+const GUESTS_MAX: usize = 4;
+/// Time limit for recording what a vault reports.
+const PROPOSE_MAX: Duration = Duration::from_secs(5);
+
+const DAY_MS: u64 = 24 * 3600 * 1000;
+/// If a friend that has backups here sends none for longer, a warning is shown: over there it may have gone unnoticed.
+const QUIET_MS: u64 = 7 * DAY_MS;
+
+/// The warning about such a friend; `newest` is when its newest backup arrived.
+fn quiet(friend: &HomeName, newest: Option<UnixMs>, now: UnixMs) -> Option<String> {
+    let age = now.saturating_sub(newest?);
+    (age > QUIET_MS)
+        .then(|| format!("{friend} has sent no backup for {} days: ask somebody there", age / DAY_MS))
+}
+
+fn vaults(state: &State) -> impl Iterator<Item = &ServiceName> {
+    let services = state.spec().into_iter().flat_map(|spec| &spec.services);
+    services.filter(|(_, spec)| matches!(spec.recipe, Some(RecipeSpec::Vault(_)))).map(|(name, _)| name)
+}
+
+struct Listening(JoinHandle<()>);
+
+impl Drop for Listening {
+    fn drop(&mut self) {
+        self.0.abort();
+    }
+}
+
+/// Runs as long as the daemon.
+pub async fn run(node: Node, paths: Paths, shared: SharedObserved) {
+    let mut listening: BTreeMap<ServiceName, Listening> = BTreeMap::new();
+    let mut ask_at = next_tick(ASK_EVERY);
+    let mut applied = node.state();
+    loop {
+        let state = applied.borrow_and_update().clone();
+        listening.retain(|name, _| vaults(&state).any(|declared| declared == name));
+        for name in vaults(&state) {
+            if listening.get(name).is_none_or(|task| task.0.is_finished()) {
+                match listen(&paths, name) {
+                    Ok(listener) => {
+                        let task = tokio::spawn(receive(node.clone(), listener));
+                        listening.insert(name.clone(), Listening(task));
+                    }
+                    Err(e) => warn!(service = %name, "can't listen for homes that want to pair: {e}"),
+                }
+            }
+        }
+        if Instant::now() >= ask_at {
+            ask_at = next_tick(ASK_EVERY);
+            record_friend_status(&node, &paths, &shared, &state).await;
+        }
+        if vaults(&state).next().is_some() {
+            tick(LOOK).await;
+        } else if applied.changed().await.is_err() {
+            return;
+        }
+    }
+}
+
+fn listen(paths: &Paths, name: &ServiceName) -> std::io::Result<UnixListener> {
+    let folder = run_folder(paths, name);
+    durable_file::make_dir(&folder)?;
+    let path = folder.join(PAIRING_SOCKET);
+    durable_file::remove_if_there(&path)?;
+    UnixListener::bind(&path)
+}
+
+async fn receive(node: Node, listener: UnixListener) {
+    let places = Arc::new(Semaphore::new(GUESTS_MAX));
+    loop {
+        let Ok(place) = places.clone().acquire_owned().await else { return };
+        match listener.accept().await {
+            Ok((stream, _)) => {
+                let node = node.clone();
+                tokio::spawn(async move {
+                    if let Err(e) = receive_guest(&node, stream).await {
+                        info!("a pairing failed: {e:#}");
+                    }
+                    drop(place);
+                });
+            }
+            Err(e) => {
+                warn!("can't accept a connection for pairing: {e}");
+                tokio::time::sleep(LOOK).await;
+            }
+        }
+    }
+}
+
+/// Answers a request of another member.
+pub async fn answer(paths: &Paths, body: Bytes) -> Result<Bytes, String> {
+    let name: ServiceName = serde_json::from_slice(&body).map_err(|e| e.to_string())?;
+    let status = vault_status_of(paths, &name).await?;
+    serde_json::to_vec(&status).map(Bytes::from).map_err(|e| e.to_string())
+}
+
+/// The status of the vault that runs on this radiator.
+pub async fn vault_status_of(paths: &Paths, name: &ServiceName) -> Result<Status, String> {
+    Status::ask(&run_folder(paths, name), STATUS_MAX).await.map_err(|e| e.to_string())
+}
+
+/// The status of the home's vault, wherever it runs; `None`: the home has none.
+pub async fn vault_status(node: &Node, paths: &Paths, state: &State) -> Option<Result<Status, String>> {
+    let (name, _, _) = vault_of(state)?;
+    let Some(active) = state.services.get(name).and_then(|service| service.active) else {
+        return Some(Err(format!("{name} is not running on any radiator: see `thermidor explain {name}`")));
+    };
+    if active == node.id() {
+        return Some(vault_status_of(paths, name).await);
+    }
+    let body = match serde_json::to_vec(name) {
+        Ok(body) => body,
+        Err(e) => return Some(Err(e.to_string())),
+    };
+    let said = node.call(active, "vault", body.into(), CALL_MAX).await;
+    let silent = |e| format!("{} runs {name} but does not answer: {e}", state.name_of(active));
+    Some(said.map_err(silent).and_then(|said| serde_json::from_slice(&said).map_err(|e| e.to_string())))
+}
+
+/// Records that a friend claims to have another recovery kit.
+async fn record_kit_claim(node: &Node, state: &State, home: &HomeName, friend: &Friend, said: NewKeys) {
+    let (key, transport) = (PublicKey(said.key.0), PublicKey(said.transport.0));
+    let is_known = friend.kit_claims.iter().any(|known| known.key == key && known.transport == transport);
+    let Some(own) = state.name_at(home).cloned().filter(|_| !is_known && friend.identity.key != key) else {
+        return;
+    };
+    // The home stores no more claims than this, and the vault repeats this one every few seconds.
+    if friend.kit_claims.len() >= KIT_CLAIMS_MAX {
+        return debug!(friend = %home, "it claims yet another recovery kit");
+    }
+    let (between, known) = (HomeAndVault { home: home.clone(), vault: own }, HomeKey(friend.identity.key.0));
+    let words = tokio::task::spawn_blocking(move || said.words(&known, &between).map(str::to_owned)).await;
+    let words = match words {
+        Ok(words) => words,
+        Err(e) => return warn!(friend = %home, "can't compute the words of its new recovery kit: {e}"),
+    };
+    let claim = KitClaim { key, transport, words, heard_ms: unix_ms() };
+    match node.propose(Command::HearKit { home: home.clone(), claim }, within(PROPOSE_MAX)).await {
+        Ok(Outcome::Refused(why)) => {
+            warn!(friend = %home, "the home did not record its new recovery kit: {why}")
+        }
+        Ok(_) => {}
+        Err(e) => warn!(friend = %home, "can't record its new recovery kit yet: {e}"),
+    }
+}
+
+/// Records which friends have connected with a higher generation to the vault that is active here, and which have
+/// stopped sending backups.
+async fn record_friend_status(node: &Node, paths: &Paths, shared: &SharedObserved, state: &State) {
+    let mut quiet_friends = Vec::new();
+    for name in vaults(state) {
+        if state.services.get(name).and_then(|service| service.active) != Some(node.id()) {
+            continue;
+        }
+        let status = match vault_status_of(paths, name).await {
+            Ok(status) => status,
+            Err(e) => {
+                debug!(service = %name, "{e}");
+                continue;
+            }
+        };
+        for (home, seen) in status.friends {
+            let Some(friend) = state.friends.get(&home) else { continue };
+            quiet_friends.extend(quiet(&home, seen.newest, unix_ms()));
+            if let Some(said) = seen.kit_said {
+                record_kit_claim(node, state, &home, friend, said).await;
+            }
+            let generation = seen.generation_heard;
+            let known = friend.claims.unwrap_or(0).max(friend.identity.generation);
+            if generation <= known {
+                continue;
+            }
+            let command = Command::HearGeneration { home: home.clone(), generation };
+            if let Err(e) = node.propose(command, within(PROPOSE_MAX)).await {
+                warn!(friend = %home, generation, "can't record its new generation yet: {e}");
+            }
+        }
+    }
+    shared.lock().quiet_friends = quiet_friends;
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_friend_that_sends_nothing_for_a_week_is_reported() {
+        let friend = HomeName::new("alice").unwrap();
+        let now = 1_000 * DAY_MS;
+        assert_eq!(quiet(&friend, None, now), None, "it never sent any");
+        assert_eq!(quiet(&friend, Some(now - QUIET_MS), now), None);
+        let words = quiet(&friend, Some(now - 9 * DAY_MS), now).unwrap();
+        assert_eq!(words, "alice has sent no backup for 9 days: ask somebody there");
+        assert_eq!(quiet(&friend, Some(now + DAY_MS), now), None, "a clock that was set back");
+    }
+}

@@ -1,0 +1,8 @@
+//! Friends' homes: pairing, backups, restores and the recovery kit.
+
+#![forbid(unsafe_code)]
+
+pub mod backups;
+pub mod friends;
+pub mod recovery_kit;
+pub mod restores;

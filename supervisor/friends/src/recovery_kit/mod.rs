@@ -1,0 +1,193 @@
+//! The home's recovery kit: created by the first radiator that needs it, stored sealed under the home key, and readable
+//! by every radiator.
+
+pub mod rotation;
+mod shares;
+
+pub use shares::split_kit;
+
+use anyhow::Context as _;
+use serde_json::Value;
+use thermidor_api::CommandError;
+use thermidor_api::recovery::{KitPrint, KitReplaced, unconfirmed_kits};
+use thermidor_api::status::VERSION;
+use thermidor_backup::generation_claim::HomeAndVault;
+use thermidor_backup::recovery_kit::rotation::NewKeys;
+use thermidor_backup::recovery_kit::{Friend, Kit};
+use thermidor_backup::vault::HomeKey;
+use thermidor_host::clock::unix_ms;
+use thermidor_host::ticks::within;
+use thermidor_model::friends::{KIT_SECRET, KitRecord, KitSplit, OLD_KIT_SECRET, PublicKey};
+use thermidor_model::name::{HomeName, UnixMs};
+use thermidor_model::state::{Role, State};
+use thermidor_model::{Command, Outcome, Refusal};
+use thermidor_radiator::command_support::{COMMAND_TIMEOUT, to_json};
+use thermidor_raft::{Node, ProposeError};
+use tracing::info;
+
+/// How often creating a kit is tried while another radiator creates one at the same moment or the home's keys change.
+const DRAWN_MAX: u32 = 5;
+
+/// The home's kit; `None`: there is none yet. A witness cannot open it.
+pub fn kit(node: &Node) -> anyhow::Result<Option<Kit>> {
+    let state = node.state().borrow().clone();
+    kit_in(node, &state, KIT_SECRET)
+}
+
+/// The kit that a friend knows: the previous one until somebody there has confirmed the new one.
+pub fn kit_for(node: &Node, state: &State, friend: &HomeName) -> anyhow::Result<Option<Kit>> {
+    if state.accepts_only_old_kit(friend) {
+        previous_kit(node, state)
+    } else {
+        kit_in(node, state, KIT_SECRET)
+    }
+}
+
+/// The previous kit, as long as a friend knows only that one.
+pub fn previous_kit(node: &Node, state: &State) -> anyhow::Result<Option<Kit>> {
+    kit_in(node, state, OLD_KIT_SECRET)
+}
+
+/// The home's state as it is exported to a friend, and the kit that seals its keys there. For a friend that knows
+/// the previous kit the export contains that kit only: the home key lies beside the state and would open the new
+/// one.
+pub fn home_export(node: &Node, state: &State, before: bool) -> anyhow::Result<(State, Kit)> {
+    if !before {
+        let kit = kit_in(node, state, KIT_SECRET)?.context("the home has no recovery kit")?;
+        return Ok((state.clone(), kit));
+    }
+    let kit = previous_kit(node, state)?.context("there is no previous recovery kit")?;
+    let sealed = node.identity().seal(state.keys.sealed_under, KIT_SECRET, &kit.entropy()[..])?;
+    Ok((state.with_old_kit(sealed), kit))
+}
+
+fn kit_in(node: &Node, state: &State, name: &str) -> anyhow::Result<Option<Kit>> {
+    let (Some(_), Some(sealed)) = (&state.kit, state.secrets.get(name)) else { return Ok(None) };
+    let entropy = node.identity().open(name, sealed).context("the recovery kit")?;
+    Ok(Some(Kit::from_entropy(&entropy).context("the recovery kit in the state is invalid")?))
+}
+
+fn holds_keys(node: &Node) -> Result<(), CommandError> {
+    match node.identity().own.role {
+        Role::Witness => Err(CommandError::new("a witness holds no keys: run this on a radiator")),
+        Role::Radiator => Ok(()),
+    }
+}
+
+/// The home's kit; creates it if there is none.
+pub async fn ensure_kit(node: &Node) -> Result<Kit, CommandError> {
+    let refused = |e: &dyn std::fmt::Display| CommandError::new(format!("{e:#}"));
+    holds_keys(node)?;
+    for _ in 0..DRAWN_MAX {
+        if let Some(kit) = kit(node).map_err(|e| refused(&e))? {
+            return Ok(kit);
+        }
+        let kit = Kit::generate().map_err(|e| refused(&e))?;
+        let key = PublicKey(kit.signer().map_err(|e| refused(&e))?.public().0);
+        let number = node.state().borrow().keys.sealed_under;
+        let sealed = node.identity().seal(number, KIT_SECRET, &kit.entropy()[..]);
+        let record = KitRecord { made_ms: unix_ms(), printed_ms: None, rehearsed_ms: None, key, split: None };
+        let command = Command::SetKit { was: None, record, sealed: sealed.map_err(|e| refused(&e))? };
+        match node.propose_once(command, within(COMMAND_TIMEOUT)).await {
+            // Another radiator was faster: its kit counts.
+            Ok(Outcome::Refused(Refusal::Stale(_))) => {}
+            Ok(Outcome::Refused(why)) => return Err(refused(&why)),
+            Ok(_) => info!("the home has a recovery kit: print it with `thermidor kit print`"),
+            Err(e) => return Err(CommandError::no_quorum(e.to_string())),
+        }
+    }
+    Err(CommandError::new("the home's keys are being replaced: try again in a moment"))
+}
+
+/// Creates another kit; each friend keeps to the previous one until somebody there has confirmed the new one.
+/// Returns a [`KitReplaced`].
+pub async fn replace_kit(node: &Node) -> Result<Value, CommandError> {
+    let refused = |e: &dyn std::fmt::Display| CommandError::new(format!("{e:#}"));
+    holds_keys(node)?;
+    for _ in 0..DRAWN_MAX {
+        let command = replacement(node).await.map_err(|e| refused(&e))?;
+        match node.propose_once(command, within(COMMAND_TIMEOUT)).await {
+            // A friend was added, or the home's keys were replaced: try again from the present state.
+            Ok(Outcome::Refused(Refusal::Stale(_))) => {}
+            Ok(Outcome::Refused(why)) => return Err(refused(&why)),
+            Ok(_) => {
+                let state = node.state().borrow().clone();
+                return to_json(&KitReplaced { version: VERSION, waits: unconfirmed_kits(&state) });
+            }
+            Err(e @ ProposeError::Unknown(_)) => {
+                return Err(CommandError::new(format!(
+                    "{e}. The recovery kit may have been replaced or not: check with \
+                     `thermidor kit show` before you try again"
+                )));
+            }
+            Err(e) => return Err(CommandError::no_quorum(e.to_string())),
+        }
+    }
+    Err(CommandError::new("the home's keys or friends are changing: try again in a moment"))
+}
+
+/// The command that replaces the present kit with another one.
+async fn replacement(node: &Node) -> anyhow::Result<Command> {
+    let state = node.state().borrow().clone();
+    let (Some(record), Some(before)) = (&state.kit, kit_in(node, &state, KIT_SECRET)?) else {
+        anyhow::bail!("there is no recovery kit to replace yet: `thermidor kit print` creates one");
+    };
+    let new = Kit::generate()?;
+    let (keys, was) = (NewKeys::of(&new)?, record.key);
+    let mut friends = Vec::new();
+    for friend in state.friends.keys() {
+        let home = state.name_at(friend).context("this home is not created yet")?;
+        friends.push(HomeAndVault { home: home.clone(), vault: friend.clone() });
+    }
+    // This takes a tenth of a second for each friend.
+    let waiting = tokio::task::spawn_blocking(move || {
+        let words = |between: HomeAndVault| {
+            let words = keys.words(&HomeKey(was.0), &between).map(str::to_owned);
+            (between.vault, words)
+        };
+        friends.into_iter().map(words).collect()
+    });
+    let seal =
+        |name: &str, kit: &Kit| node.identity().seal(state.keys.sealed_under, name, &kit.entropy()[..]);
+    let key = PublicKey(keys.key.0);
+    Ok(Command::ReplaceKit {
+        was,
+        record: KitRecord { made_ms: unix_ms(), printed_ms: None, rehearsed_ms: None, split: None, key },
+        sealed: seal(KIT_SECRET, &new)?,
+        before: Box::new(seal(OLD_KIT_SECRET, &before)?),
+        waiting: waiting.await?,
+    })
+}
+
+/// The page and the words, to be printed. That somebody has them from now on is recorded.
+pub async fn print_kit(node: &Node) -> Result<Value, CommandError> {
+    let refused = |e: &dyn std::fmt::Display| CommandError::new(e.to_string());
+    let kit = ensure_kit(node).await?;
+    let state = node.state().borrow().clone();
+    let home = state.home.clone().ok_or_else(|| CommandError::new("this home is not created yet"))?;
+    let page = kit.page(&home, &today(), &printed_friends(&state)).map_err(|e| refused(&e))?;
+    let words = kit.words().map_err(|e| refused(&e))?.map(str::to_owned).to_vec();
+    record_printed(node, Some(unix_ms()), None).await;
+    to_json(&KitPrint { version: VERSION, page, words })
+}
+
+/// Records that the kit was printed, as a page or in shares. A failure does not undo the printing.
+pub(super) async fn record_printed(node: &Node, printed_ms: Option<UnixMs>, split: Option<KitSplit>) {
+    let printed = Command::NoteKit { printed_ms, rehearsed_ms: None, split };
+    if let Err(e) = node.propose_once(printed, within(COMMAND_TIMEOUT)).await {
+        tracing::warn!("can't record that the recovery kit was printed: {e}");
+    }
+}
+
+/// Today's date, for the printed page.
+pub(super) fn today() -> String {
+    jiff::Zoned::now().strftime("%Y-%m-%d").to_string()
+}
+
+/// The friends for the printed page: those that can store backups.
+pub(super) fn printed_friends(state: &State) -> Vec<Friend> {
+    let keepers = state.friends.iter().filter(|(_, friend)| friend.lends());
+    keepers
+        .map(|(home, friend)| Friend { home: home.clone(), addresses: friend.identity.addresses.clone() })
+        .collect()
+}

@@ -1,0 +1,245 @@
+//! Brings a new recovery kit to the friends: lets it open the backups there, announces it, and once somebody there has
+//! confirmed it, signs again what the previous kit had signed and removes the previous key.
+
+use super::super::backups::{challenge_file, home_backup_radiator, subjects_at};
+use super::super::friends::vault_connection::{connect_with_kit, pinned_key};
+use super::{kit, previous_kit};
+use crate::backups::queue::BackupQueue;
+use crate::friends::transport_identity;
+use anyhow::Context as _;
+use std::collections::BTreeSet;
+use std::time::Duration;
+use thermidor_backup::generation_claim::HomeAndVault;
+use thermidor_backup::job::VaultJob;
+use thermidor_backup::recovery_kit::Kit;
+use thermidor_backup::recovery_kit::rotation::Announcement;
+use thermidor_backup::restic::Restic;
+use thermidor_backup::transport::{VaultStream, dial_vault};
+use thermidor_backup::vault::{VaultClient, VaultClientError};
+use thermidor_backup::vault_connection::VaultConnection;
+use thermidor_host::clock::unix_ms;
+use thermidor_host::paths::Paths;
+use thermidor_host::ticks::{tick, within};
+use thermidor_model::backup::{BackupFailure, Subject};
+use thermidor_model::friends::{Friend, PublicKey};
+use thermidor_model::name::HomeName;
+use thermidor_model::state::State;
+use thermidor_model::{Command, Outcome};
+use thermidor_raft::Node;
+use tracing::{debug, info, warn};
+
+/// Interval between two checks for a new kit, and between two checks whether a friend has confirmed it; the latter
+/// doubles. A friend's vault forgets an announcement when it restarts, so each visit repeats it.
+const SOON: Duration = Duration::from_secs(5);
+/// The longest such interval.
+const SOON_MAX: Duration = Duration::from_secs(60);
+/// Time limit for each address of a friend.
+const DIAL_MAX: Duration = Duration::from_secs(15);
+/// How long the vault may take to answer.
+const PATIENCE: Duration = Duration::from_secs(30);
+/// Time limit for a command to the home.
+const PROPOSE_MAX: Duration = Duration::from_secs(10);
+
+/// Repositories that a new kit is known to open, by its key.
+type Admitted = BTreeSet<(HomeName, Subject, PublicKey)>;
+
+/// A new kit on its way to a friend.
+struct Change<'a> {
+    node: &'a Node,
+    paths: &'a Paths,
+    restic: &'a Restic,
+    state: &'a State,
+    /// This home's name at the friend that is visited.
+    home: HomeName,
+    before: &'a Kit,
+    new: &'a Kit,
+    key: PublicKey,
+}
+
+/// Runs as long as the daemon.
+pub async fn run(node: Node, paths: Paths, queue: BackupQueue) {
+    let mut admitted = Admitted::new();
+    let mut wait = SOON;
+    loop {
+        tick(wait).await;
+        let state = node.state().borrow().clone();
+        if state.kit_change.is_none() || state.superseded_by().is_some() {
+            admitted.clear();
+            wait = SOON;
+            continue;
+        }
+        wait = (wait * 2).min(SOON_MAX);
+        let leader = node.leadership().borrow().leader;
+        // One radiator speaks for the home: the one that backs it up.
+        if home_backup_radiator(&state, leader) == Some(node.id())
+            && let Err(e) = bring_kit_to_friends(&node, &paths, &queue, &state, &mut admitted).await
+        {
+            warn!("can't bring the new recovery kit to any friend: {e:#}");
+        }
+    }
+}
+
+async fn bring_kit_to_friends(
+    node: &Node,
+    paths: &Paths,
+    queue: &BackupQueue,
+    state: &State,
+    admitted: &mut Admitted,
+) -> anyhow::Result<()> {
+    let (Some(new), Some(before)) = (kit(node)?, previous_kit(node, state)?) else { return Ok(()) };
+    let key = PublicKey(new.signer()?.public().0);
+    // The kit was replaced again since this state was read.
+    if state.kit.as_ref().map(|kit| kit.key) != Some(key) {
+        return Ok(());
+    }
+    let restic = queue.restic(paths).await?;
+    let waiting = state.kit_change.iter().flat_map(|change| change.waiting.keys());
+    for friend in waiting {
+        let Some(known) = state.friends.get(friend).filter(|known| known.lends()) else { continue };
+        let home = state.name_at(friend).cloned().context("this home is not created yet")?;
+        let change = Change { node, paths, restic, state, home, before: &before, new: &new, key };
+        if let Err(e) = change.come_to(friend, known, admitted).await {
+            info!(%friend, "this friend does not have the new recovery kit yet: {e:#}");
+        }
+    }
+    Ok(())
+}
+
+impl Change<'_> {
+    /// Finishes the change if the friend has confirmed the new kit; otherwise prepares and announces it.
+    async fn come_to(
+        &self,
+        friend: &HomeName,
+        known: &Friend,
+        admitted: &mut Admitted,
+    ) -> anyhow::Result<()> {
+        match self.dial(known, self.new).await {
+            Ok(to) => {
+                anyhow::ensure!(
+                    !to.welcome.read_only,
+                    "it has not confirmed this generation of the home yet"
+                );
+                return self.hand_over(friend).await;
+            }
+            Err(e) => debug!(%friend, "it has not confirmed the new recovery kit yet: {e:#}"),
+        }
+        let to = self.dial(known, self.before).await?;
+        anyhow::ensure!(!to.welcome.read_only, "it has not confirmed this generation of the home yet");
+        // Once the new kit is confirmed, somebody who has only the new paper must be able to read there. A failure, of
+        // a full vault for example, must not delay the news that a paper was stolen.
+        if let Err(e) = self.admit_all(friend, self.before, admitted).await {
+            warn!(%friend, "the new recovery kit can't open the backups there yet: {e:#}");
+        }
+        self.announce(friend, to).await
+    }
+
+    async fn dial(&self, known: &Friend, kit: &Kit) -> anyhow::Result<VaultStream> {
+        let own = transport_identity(kit, self.state)?;
+        Ok(dial_vault(&known.identity.addresses, &own, pinned_key(known), DIAL_MAX).await?)
+    }
+
+    async fn announce(&self, friend: &HomeName, to: VaultStream) -> anyhow::Result<()> {
+        let between = HomeAndVault { home: self.home.clone(), vault: friend.clone() };
+        let said = Announcement::sign(self.before, self.new, &between, self.state.generation)?;
+        let mut client =
+            VaultClient::handshake(to.stream, self.home.clone(), friend.clone(), None, PATIENCE).await?;
+        match client.announce_kit(&said).await {
+            Ok(()) => {}
+            Err(VaultClientError::Refused { status, .. }) if status.as_u16() == 404 => {
+                anyhow::bail!(
+                    "its version of thermidor is too old to replace a recovery kit: ask somebody there \
+                     to upgrade"
+                );
+            }
+            Err(e) => return Err(e.into()),
+        }
+        let waits = self.state.kit_change.as_ref().and_then(|change| change.waiting.get(friend));
+        if waits.is_some_and(|waits| waits.announced_ms.is_none()) {
+            self.note(Command::AnnouncedKit { friend: friend.clone(), key: self.key }).await?;
+            info!(%friend, "the new recovery kit was announced there");
+        }
+        Ok(())
+    }
+
+    /// Lets the new kit open every backup there.
+    async fn admit_all(&self, friend: &HomeName, shown: &Kit, admitted: &mut Admitted) -> anyhow::Result<()> {
+        let subjects: Vec<Subject> = subjects_at(self.state, friend)
+            .into_iter()
+            .filter(|subject| !admitted.contains(&(friend.clone(), subject.clone(), self.key)))
+            .collect();
+        if subjects.is_empty() {
+            return Ok(());
+        }
+        let connection = connect_with_kit(self.state, friend, shown).await?;
+        for subject in subjects {
+            if self.round(&connection, friend, &subject).add_password(self.before).await? {
+                info!(%friend, %subject, "the new recovery kit opens the backups there");
+                admitted.insert((friend.clone(), subject, self.key));
+            }
+        }
+        Ok(())
+    }
+
+    /// Finishes the change at a friend that has confirmed the new kit. If this is interrupted, all of it is done again.
+    async fn hand_over(&self, friend: &HomeName) -> anyhow::Result<()> {
+        let connection = connect_with_kit(self.state, friend, self.new).await?;
+        for subject in subjects_at(self.state, friend) {
+            let round = self.round(&connection, friend, &subject);
+            if !round.add_password(self.before).await? {
+                continue;
+            }
+            let now = self.node.state().borrow().clone();
+            anyhow::ensure!(
+                now.backup_folder(&subject) == self.state.backup_folder(&subject),
+                "{subject} was renamed meanwhile"
+            );
+            let was = now.backups.get(&subject).and_then(|records| records.get(friend)).cloned();
+            let was = was.unwrap_or_default();
+            let record = round.replace_kit(self.before, &was, unix_ms).await;
+            let failure = record.failure.clone().filter(|_| record.failure != was.failure);
+            let why = |failure: &Option<BackupFailure>| failure.as_ref().map(|failure| failure.why.clone());
+            // A failure with the same reason as before is recorded already.
+            if record != was && (failure.is_none() || why(&record.failure) != why(&was.failure)) {
+                let (was, record) = (Box::new(was), Box::new(record));
+                let subject = subject.clone();
+                self.note(Command::NoteBackup { subject, friend: friend.clone(), was, record }).await?;
+            }
+            if let Some(failure) = failure {
+                anyhow::bail!("{subject}: {}", failure.why);
+            }
+        }
+        self.note(Command::TookKit { friend: friend.clone(), key: self.key }).await?;
+        info!(%friend, "it has confirmed the new recovery kit");
+        Ok(())
+    }
+
+    fn round<'a>(
+        &'a self,
+        connection: &VaultConnection,
+        friend: &HomeName,
+        subject: &Subject,
+    ) -> VaultJob<'a> {
+        let folder = self.state.backup_folder(subject);
+        VaultJob {
+            restic: self.restic,
+            at: connection.local_address(),
+            kit: self.new,
+            home: self.home.clone(),
+            generation: self.state.generation,
+            vault: friend.clone(),
+            subject: subject.clone(),
+            folder_name: folder.to_owned(),
+            challenges: challenge_file(&self.paths.data, folder, friend),
+        }
+    }
+
+    async fn note(&self, command: Command) -> anyhow::Result<()> {
+        match self.node.propose(command, within(PROPOSE_MAX)).await? {
+            Outcome::Refused(why) => anyhow::bail!("the home refused to record it: {why}"),
+            _ => Ok(()),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,256 @@
+//! The first stage of a restore: the wanted files are fetched into the staging folders of the service's volumes. Each
+//! attempt goes on from what is there, also on another radiator.
+
+use super::daemon_parts::Restores;
+use super::damaged_names::{damaged_names, first_names};
+use super::find_snapshot::{MissingPath, SnapshotOffer};
+use super::friend_backups::ReadPurpose;
+use super::plan::RestorePlan;
+use super::progress::report_progress_of;
+use super::stages::{Place, places};
+use anyhow::Context as _;
+use std::sync::Arc;
+use std::time::Duration;
+use thermidor_api::format::timestamp;
+use thermidor_backup::restic::{ContentSize, ResticError};
+use thermidor_backup::restore::{self, Contents, DamagedFiles, FetchProgress, PresentFiles, Selection};
+use thermidor_host::disk_space::DiskSpace;
+use thermidor_host::ticks::within;
+use thermidor_model::restore::{
+    RESTORES_ACCEPT_DAMAGE, RESTORES_NAME_SOURCE, Restore, RestoreOptions, RestoreOrder,
+};
+use thermidor_model::{Command, ServiceName, State};
+
+/// Pause before damaged files are fetched once more.
+const DAMAGE_AGAIN: Duration = Duration::from_secs(if cfg!(test) { 0 } else { 60 });
+/// Time limit for recording which files are left out.
+const RECORD_MAX: Duration = Duration::from_secs(10);
+
+/// What is fetched for one volume.
+struct VolumeFetch {
+    place: Place,
+    selection: Selection,
+    bytes: u64,
+}
+
+impl Restores {
+    /// Restores the wanted files beside the data, after checking that there is enough space. Returns whether the backup
+    /// was made after the service started without its earlier data.
+    pub(super) async fn fill(
+        &self,
+        state: &State,
+        service: &ServiceName,
+        wanted: &Restore,
+        held: bool,
+    ) -> anyhow::Result<bool> {
+        let Restore { number, ref wish, .. } = *wanted;
+        let plan =
+            self.plan(state, service, wish, held.then_some(wanted.begun_ms), ReadPurpose::Home).await?;
+        let (offer, mut source) = (&plan.offer, plan.offer.source());
+        let has_remarks = state.feature_level >= RESTORES_ACCEPT_DAMAGE;
+        if has_remarks {
+            let remark = |friend| format!("The backups at {friend} were not available, and may be newer");
+            source.remarks = offer.absent.iter().map(remark).collect();
+        }
+        tracing::info!(%service, "restoring from {source}{}", offer.remark());
+        if state.feature_level >= RESTORES_NAME_SOURCE && wanted.source.as_ref() != Some(&source) {
+            self.tell_restore(service, RestoreOrder::Chosen { number, source: source.clone() }).await;
+        }
+        let fetches = self.make_room(state, service, wish, &plan).await?;
+        if !wanted.trouble.is_empty() {
+            self.tell_restore(
+                service,
+                RestoreOrder::Trouble { number, why: String::new(), never_kept: false },
+            )
+            .await;
+        }
+        let total = fetches.iter().map(|fetch| fetch.bytes).sum();
+        let counter = self.progress.begin(service, total);
+        // Bringing deleted files back replaces nothing, so one damaged backup among many needs no decision.
+        let accepts_damage = has_remarks && (wish.accept_damaged || wish.deleted_since_s.is_some());
+        let (mut left_out, mut read_anew) = (Vec::new(), None);
+        loop {
+            let progress = Arc::<FetchProgress>::default();
+            let contents = match &read_anew {
+                Some(contents) => contents,
+                None => offer.backups.contents().await?,
+            };
+            let pass = fetch_all(service, offer, contents, &fetches, accepts_damage, &progress);
+            let found = report_progress_of(pass, &progress, total, |counted| counter.set(counted)).await?;
+            // The friend's disk may have failed only for a moment: damage counts once it is found twice.
+            let before = std::mem::replace(&mut left_out, found);
+            if left_out.is_empty() || left_out == before {
+                break;
+            }
+            tokio::time::sleep(DAMAGE_AGAIN).await;
+            read_anew = Some(offer.backups.read_contents().await?);
+        }
+        if !left_out.is_empty() {
+            left_out
+                .iter()
+                .for_each(|name| tracing::warn!(%service, "damaged in the backup, and left out: {name}"));
+            source.remarks.push(format!("Damaged in the backup, and left out: {}", first_names(&left_out)));
+            // The restore must not end without saying so.
+            let command =
+                Command::Restore { service: service.clone(), order: RestoreOrder::Chosen { number, source } };
+            self.node
+                .propose(command, within(RECORD_MAX))
+                .await
+                .context("can't record which files are damaged")?;
+        }
+        Ok(state
+            .unrestored_since(service)
+            .and_then(timestamp)
+            .is_some_and(|began| offer.snapshot.is_after_loss(began, state.generation)))
+    }
+
+    /// Checks that each volume has room for its files, and deletes what another restore has left in the others.
+    async fn make_room(
+        &self,
+        state: &State,
+        service: &ServiceName,
+        wish: &RestoreOptions,
+        plan: &RestorePlan,
+    ) -> anyhow::Result<Vec<VolumeFetch>> {
+        let (offer, only_deleted) = (&plan.offer, wish.deleted_since_s.is_some());
+        let mut fetches = Vec::new();
+        for place in places(&self.paths, state, service) {
+            let Some((_, path)) = plan.paths.iter().find(|(volume, _)| *volume == place.volume) else {
+                place.run(restore::discard_restored).await?;
+                continue;
+            };
+            let present =
+                PresentFiles { root: place.root.clone(), in_snapshot: place.in_snapshot(), only_deleted };
+            let present = wish.path.is_some().then_some(present);
+            let selection = Selection { trees: plan.trees.clone(), path: path.clone(), present };
+            let needed = offer.backups.contents().await?.needed_space(&selection).await;
+            let needed = needed.map_err(|e| offer.explain(service, e)).context(place.volume.clone())?;
+            if only_deleted && needed.names == 0 {
+                let part = match wish.path == state.mailboxes(service) {
+                    true => "the mailboxes".into(),
+                    false => state.part_at(service, wish.path.as_deref().unwrap_or_default()),
+                };
+                let damaged =
+                    if needed.is_damaged { " Some of them are damaged: try `--from OTHER`." } else { "" };
+                return Err(MissingPath(format!(
+                    "no file is missing from {part}, compared with {}'s backups since that time.{damaged} To look \
+                     further back, give an earlier time",
+                    offer.vault
+                ))
+                .into());
+            }
+            if needed.is_damaged && needed.names == 0 {
+                // Not even with --accept-damaged: that would put an empty volume in the place of the present one.
+                let error =
+                    anyhow::Error::new(ResticError::Damaged("its list of files can't be read".into()));
+                return Err(error.context(format!(
+                    "nothing of {} can be restored from {}: choose another one of `thermidor backup ls {service}` with \
+                     `--from OTHER` or `--snapshot ID`",
+                    place.volume,
+                    offer.source()
+                )));
+            }
+            let free = place.run(|root| restore::free_for_restore(root, restore::STAGING)).await?;
+            if let Err(short) = restore::check_space(&needed.size, free) {
+                anyhow::bail!(
+                    "{} has no room for both its files and the restored ones: {short}. Raise its `size` in \
+                     home.yaml, or restore into a folder with --to",
+                    place.volume
+                );
+            }
+            self.hidden_staging(state, service, &place).await?;
+            fetches.push(VolumeFetch { place, selection, bytes: needed.size.bytes });
+        }
+        Ok(fetches)
+    }
+}
+
+/// One pass over all volumes. Returns the names of the damaged files that were left out; without `accepts_damage` such a
+/// file is an error.
+async fn fetch_all(
+    service: &ServiceName,
+    offer: &SnapshotOffer,
+    contents: &Contents,
+    fetches: &[VolumeFetch],
+    accepts_damage: bool,
+    progress: &Arc<FetchProgress>,
+) -> anyhow::Result<Vec<String>> {
+    let mut left_out = Vec::new();
+    for VolumeFetch { place, selection, .. } in fetches {
+        let staging = place.root.join(restore::STAGING);
+        let fetched = if accepts_damage {
+            let damage = contents.fetch_intact(selection, &staging, progress, DamagedFiles::Deleted).await;
+            damage.map(|damage| left_out.extend(damaged_names(&damage)))
+        } else {
+            contents.fetch(selection, &staging, progress).await
+        };
+        if let Err(e) = fetched {
+            return Err(not_brought(place, offer.explain(service, e)).await);
+        }
+        place.run(restore::sync_staging).await?;
+    }
+    Ok(left_out)
+}
+
+/// The error for a volume whose files could not be restored. If the volume became full, the restored files are deleted
+/// at once, because the service needs the space too.
+async fn not_brought(place: &Place, error: anyhow::Error) -> anyhow::Error {
+    let (volume, root) = (&place.volume, place.root.clone());
+    if !matches!(error.downcast_ref(), Some(ResticError::DiskFull)) {
+        return error.context(volume.to_string());
+    }
+    let made_room = tokio::task::spawn_blocking(move || {
+        let is_full = restore::check_space(&ContentSize::default(), DiskSpace::of(&root)?).is_err();
+        // The disk with the cache is full, not the volume.
+        if is_full {
+            restore::new_staging(&root)?;
+        }
+        Ok(is_full)
+    });
+    match made_room.await.unwrap_or_else(|e| Err(std::io::Error::other(e))) {
+        Ok(true) => anyhow::anyhow!(
+            "{volume} became full during the restore: the restored files were deleted, and the volume is \
+             as it was. Raise its `size` in home.yaml, or restore into a folder with --to"
+        ),
+        Ok(false) => error.context(volume.to_string()),
+        Err(e) => error.context(format!("{volume}, whose restored files can't be deleted either ({e})")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::path::Path;
+    use std::process::Command;
+
+    /// What happened to a volume's half restored files after this error of restic, and the message.
+    async fn after(root: &Path, error: ResticError) -> (bool, String) {
+        let half = root.join(restore::STAGING).join("half");
+        std::fs::create_dir_all(half.parent().unwrap()).unwrap();
+        std::fs::write(&half, "half").unwrap();
+        let place = Place { volume: "box".parse().unwrap(), root: root.to_owned() };
+        let words = format!("{:#}", not_brought(&place, error.into()).await);
+        (half.exists(), words)
+    }
+
+    #[tokio::test]
+    async fn a_volume_that_became_full_has_its_room_back_at_once() {
+        let dir = tempfile::tempdir().unwrap();
+        let (stays, words) = after(dir.path(), ResticError::DiskFull).await;
+        assert!(stays && words == "box: this radiator's disk is full", "{words}");
+        let (stays, words) = after(dir.path(), ResticError::NoSnapshot).await;
+        assert!(stays && words.starts_with("box: "), "{words}");
+        if !rustix::process::geteuid().is_root() {
+            println!("SKIPPED in part: mounting a small file system takes root");
+            return;
+        }
+        let root = dir.path().join("mnt");
+        std::fs::create_dir(&root).unwrap();
+        let mounted =
+            Command::new("mount").args(["-t", "tmpfs", "-o", "size=4m", "none"]).arg(&root).status().unwrap();
+        assert!(mounted.success());
+        let (stays, words) = after(&root, ResticError::DiskFull).await;
+        assert!(Command::new("umount").arg("-l").arg(&root).status().unwrap().success());
+        assert!(!stays && words.contains("box became full") && words.contains("`size`"), "{words}");
+    }
+}

@@ -1,0 +1,541 @@
+//! Finds the snapshot to restore among those that the friends have.
+
+mod emptied;
+mod missing_path;
+
+pub use emptied::ChoiceNeeded;
+pub use missing_path::MissingPath;
+
+use super::daemon_parts::Restores;
+use super::friend_backups::{BackupPlace, FriendBackups, ReadPurpose, tree_of};
+use crate::friends::vault_connection::connect_to_vault;
+use anyhow::{Context as _, bail};
+use jiff::{SignedDuration, Timestamp};
+use std::collections::BTreeSet;
+use thermidor_api::format::timestamp;
+use thermidor_backup::restic::{ResticError, Snapshot};
+use thermidor_backup::restore::ListedSize;
+use thermidor_backup::vault::BlobName;
+use thermidor_model::backup::Subject;
+use thermidor_model::backup_order::BackupOrder;
+use thermidor_model::name::{HomeName, UnixMs};
+use thermidor_model::restore::{RestoreOptions, RestoreSource, RestoreStage};
+use thermidor_model::{ServiceName, State};
+
+/// Folder of a snapshot with the files of all volumes.
+pub(super) const ALL_VOLUMES: &str = "volumes";
+/// An incomplete backup is skipped in favour of a complete one, and one that a vault has lost is not waited for. If
+/// what is taken instead is older by more than this, a person decides.
+const PASSED_OVER_MAX: SignedDuration = SignedDuration::from_hours(24);
+
+/// When the home was lost, for a service that has not got back what it had then.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum HomeLoss {
+    /// The service waits for that data and has no other yet.
+    Waits(UnixMs),
+    /// The service started without that data, and has new data since.
+    Began(UnixMs),
+}
+
+/// A snapshot that was found, and the connection to it.
+pub(super) struct SnapshotOffer {
+    /// Whose vault has it.
+    pub vault: HomeName,
+    pub snapshot: Snapshot,
+    /// Whether it was made after the service started without its earlier data.
+    pub is_since: bool,
+    /// If this snapshot is from before that start: the newest one since.
+    since: Option<Snapshot>,
+    /// A later snapshot there that lacks files.
+    partial: Option<Snapshot>,
+    /// The latest time of any snapshot there.
+    latest: Timestamp,
+    /// The highest order of any snapshot there.
+    last_order: Option<BackupOrder>,
+    /// Friends that should have backups too, and did not show them.
+    pub absent: Vec<HomeName>,
+    pub backups: FriendBackups,
+}
+
+impl Restores {
+    /// Finds the wanted snapshot: at the friend that is named, else the newest one of all friends. If the home knows of
+    /// a newer one that is not available, or cannot know, a person has to choose. While a service waits for what it had
+    /// when the home was `lost`, later snapshots do not count: they would contain nothing. If the service started
+    /// without that data, a person has to choose between the state before and the one since.
+    pub(super) async fn find_offer(
+        &self,
+        state: &State,
+        service: &ServiceName,
+        wish: &RestoreOptions,
+        lost: Option<HomeLoss>,
+        purpose: ReadPurpose,
+    ) -> anyhow::Result<SnapshotOffer> {
+        // A wanted time after the start means the state of that time.
+        let is_later = |lost: &HomeLoss| match lost {
+            HomeLoss::Waits(_) => false,
+            HomeLoss::Began(at) => wish.asks_for_later_than(*at),
+        };
+        let lost = lost.filter(|lost| !is_later(lost)).map(|lost| match lost {
+            HomeLoss::Waits(at) => HomeLoss::Waits(state.backed_up_until(at)),
+            HomeLoss::Began(at) => HomeLoss::Began(state.backed_up_until(at)),
+        });
+        let friends: Vec<HomeName> = match &wish.from {
+            Some(friend) => vec![friend.clone()],
+            None => {
+                let lenders = state.friends.iter().filter(|(_, friend)| friend.lends());
+                lenders.map(|(name, _)| name.clone()).collect()
+            }
+        };
+        if friends.is_empty() {
+            bail!("no friend of this home lends space for backups: `thermidor friend ls` lists the friends");
+        }
+        let known = state.backups.get(&Subject::Service(service.clone()));
+        let known = |friend: &HomeName| known.and_then(|records| records.get(friend));
+        let asked = friends.iter().map(|friend| self.ask_friend(state, service, friend, wish, lost, purpose));
+        let mut offers = Vec::new();
+        let mut seen = Vec::new();
+        for (friend, found) in friends.iter().zip(futures::future::join_all(asked).await) {
+            let made = known(friend).and_then(|record| record.made).and_then(timestamp);
+            let shown = found.as_ref().map(|offer| offer.as_ref().map(|offer| offer.latest));
+            let shown = shown.map_err(|e| format!("{e:#}"));
+            let is_meant = known(friend).is_some() || is_backed_up_to(state, service, friend);
+            let order = known(friend).and_then(|record| record.order);
+            let shown_order = found.as_ref().ok().and_then(|offer| offer.as_ref()?.last_order);
+            seen.push(FriendSnapshots { friend, made, order, is_meant, shown, shown_order });
+            offers.extend(found.ok().flatten());
+        }
+        let now = offers.iter().map(|offer| offer.backups.now).max().unwrap_or_default();
+        let since = offers.iter().filter_map(|offer| match offer.is_since {
+            true => Some(&offer.snapshot),
+            false => offer.since.as_ref(),
+        });
+        let since = since.max_by_key(|snapshot| snapshot.rank(now)).cloned();
+        let is_announced = |snapshot: &Snapshot| is_announced(state, service, wish, purpose, snapshot);
+        let best = offers
+            .into_iter()
+            .max_by_key(|offer| (is_announced(&offer.snapshot), !offer.is_since, offer.snapshot.rank(now)));
+        let Some(mut best) = best else { return Err(nothing(service, wish, lost, &seen)) };
+        let absent =
+            seen.iter().filter(|seen| seen.is_meant && seen.shown.is_err() && wish.snapshot.is_none());
+        best.absent = absent.map(|seen| seen.friend.clone()).collect();
+        // A restore that goes on is not held up by a friend that has got a backup since, and then went away.
+        let goes_on = is_announced(&best.snapshot);
+        // Somebody who names a snapshot knows which one is wanted.
+        if wish.is_open() && !goes_on {
+            let before = match lost {
+                Some(HomeLoss::Waits(at) | HomeLoss::Began(at)) if !best.is_since => timestamp(at),
+                _ => None,
+            };
+            let mut newer = newer(&seen, best.snapshot.time, best.snapshot.order(), before);
+            newer.extend(best.partial.as_ref().and_then(|partial| best.passed_over(partial)));
+            if !newer.is_empty() {
+                let (newer, vault, time) = (newer.join("; "), &best.vault, seconds(best.snapshot.time));
+                let path = path_option(wish.path.as_ref());
+                let to = match (purpose, wish.deleted_since_s) {
+                    (ReadPurpose::Folder, _) => " --to FOLDER",
+                    (_, Some(_)) => " --deleted-since TIME",
+                    _ => "",
+                };
+                bail!(
+                    "{newer}. To restore the older backup of {vault}, of {time}, run \
+                     `thermidor restore {service} --from {vault}{path}{to}`"
+                );
+            }
+        }
+        let is_unsaid = wish.snapshot.is_none() && wish.as_of_s.is_none() && !best.is_since;
+        if let Some(HomeLoss::Began(_)) = lost
+            && is_unsaid
+            && let Some(question) = best.or_since(state, service, wish, since.as_ref(), purpose)
+        {
+            return Err(question.into());
+        }
+        Ok(best)
+    }
+
+    /// What a friend has of a service; `None`: it answers, and has nothing at all or not what was named.
+    async fn ask_friend(
+        &self,
+        state: &State,
+        service: &ServiceName,
+        friend: &HomeName,
+        wish: &RestoreOptions,
+        lost: Option<HomeLoss>,
+        purpose: ReadPurpose,
+    ) -> anyhow::Result<Option<SnapshotOffer>> {
+        let (subject, data) = (&Subject::Service(service.clone()), &self.paths.data);
+        let connection = &connect_to_vault(&self.node, friend).await?;
+        let place = BackupPlace { state, subject, connection, purpose, data };
+        let mut backups = match wish.as_of_s {
+            Some(time_s) => place.made_until(time_s).await?,
+            None => place.present().await?,
+        };
+        let latest = backups.snapshots.iter().map(|snapshot| snapshot.time).max().unwrap_or_default();
+        let last_order = backups.snapshots.iter().filter_map(Snapshot::order).max();
+        // What was backed up since the files were asked for is the state that the person wants to leave.
+        if let Some(restore) = state.fetching_restore_of(service, wish)
+            && wish.snapshot.is_none()
+            && purpose != ReadPurpose::Folder
+        {
+            backups
+                .snapshots
+                .retain(|s| s.order().is_none_or(|order| order.restore != restore.first_number()));
+        }
+        // So may be an upload that began before, and has ended since the restore has named its backup.
+        if let Some(at) =
+            backups.snapshots.iter().position(|s| is_announced(state, service, wish, purpose, s))
+        {
+            backups.snapshots.truncate(at + 1);
+        }
+        let (snapshots, partial, now) = (backups.snapshots.clone(), &backups.partial, backups.now);
+        if snapshots.is_empty() {
+            return Ok(None);
+        }
+        let (before, began) = match lost {
+            None => (None, None),
+            Some(HomeLoss::Waits(at)) => (Some(at.max(end_of_generations_before(state, &snapshots))), None),
+            Some(HomeLoss::Began(at)) => (Some(at), timestamp(at)),
+        };
+        let is_since = |s: &Snapshot| began.is_some_and(|began| s.is_after_loss(began, state.generation));
+        let since = snapshots.iter().filter(|s| is_since(s)).cloned().collect();
+        let since = choose(since, None, None, partial, now);
+        let wanted = snapshots.into_iter().filter(|s| wish.snapshot.is_some() || !is_since(s)).collect();
+        let chosen = choose(wanted, wish.snapshot.as_deref(), before, partial, now);
+        let (snapshot, partial) = match (chosen, &wish.snapshot) {
+            ((Some(snapshot), partial), _) => (snapshot, partial),
+            ((None, _), None) if since.0.is_some() => {
+                (since.0.clone().context("the snapshot is missing")?, since.1)
+            }
+            ((None, Some(partial)), _) => bail!(
+                "has only backups of {service} that lack files which could not be read. To restore the \
+                 last one, run `thermidor restore {service} --from {friend} --snapshot {}`; it is from {}",
+                short_id(&partial),
+                seconds(partial.time)
+            ),
+            ((None, None), Some(_)) => return Ok(None),
+            ((None, None), None) => bail!(
+                "has only backups of {service} that were made after the home was lost, the last one of {}",
+                seconds(latest)
+            ),
+        };
+        let is_since = is_since(&snapshot);
+        let (vault, since) = (friend.clone(), since.0.filter(|_| !is_since));
+        Ok(Some(SnapshotOffer {
+            vault,
+            snapshot,
+            is_since,
+            since,
+            partial,
+            latest,
+            last_order,
+            absent: Vec::new(),
+            backups,
+        }))
+    }
+}
+
+/// Whether the restore that is fetching these files has told a person that it takes this snapshot.
+fn is_announced(
+    state: &State,
+    service: &ServiceName,
+    wish: &RestoreOptions,
+    purpose: ReadPurpose,
+    snapshot: &Snapshot,
+) -> bool {
+    let restore = state.restores.get(service);
+    let source = restore
+        .filter(|restore| {
+            matches!(restore.stage, RestoreStage::Filling { .. }) && restore.wish.path == wish.path
+        })
+        .and_then(|restore| restore.source.as_ref());
+    purpose == ReadPurpose::Home && source.is_some_and(|source| source.snapshot == short_id(snapshot))
+}
+
+/// A time after all snapshots of the home's earlier generations, whatever their clocks showed; 0 if there is none.
+fn end_of_generations_before(state: &State, snapshots: &[Snapshot]) -> UnixMs {
+    let earlier =
+        snapshots.iter().filter(|s| s.order().is_some_and(|order| order.generation < state.generation));
+    earlier.filter_map(|s| UnixMs::try_from(s.time.as_millisecond() + 1).ok()).max().unwrap_or_default()
+}
+
+/// Whether home.yaml declares a backup of the service to that friend.
+fn is_backed_up_to(state: &State, service: &ServiceName, friend: &HomeName) -> bool {
+    let declared = state.spec().and_then(|spec| spec.services.get(service));
+    declared.and_then(|spec| spec.backup.as_ref()).is_some_and(|backup| backup.to.contains(friend))
+}
+
+/// The error when there is nothing to restore. If no friend has a backup, waiting would never end, so a person is
+/// asked.
+fn nothing(
+    service: &ServiceName,
+    wish: &RestoreOptions,
+    lost: Option<HomeLoss>,
+    seen: &[FriendSnapshots<'_>],
+) -> anyhow::Error {
+    let has_none = |seen: &&FriendSnapshots<'_>| matches!(seen.shown, Ok(None));
+    // A friend that was never to have a backup is not waited for.
+    let is_sure = seen.iter().all(|seen| has_none(&seen) || (seen.shown.is_err() && !seen.is_meant));
+    let names: Vec<String> = seen.iter().filter(has_none).map(|seen| seen.friend.to_string()).collect();
+    if wish.is_open() && matches!(lost, Some(HomeLoss::Waits(_))) && is_sure && !names.is_empty() {
+        let all_answer = names.len() == seen.len();
+        let names = names.join(" and ");
+        let left =
+            seen.iter().filter_map(|seen| Some((seen.friend, seen.made?))).max_by_key(|(_, made)| *made);
+        let Some((friend, made)) = left else {
+            let words = format!(
+                "there never was a backup of {service}: {names} answered and had none. \
+                 `thermidor restore {service} --cancel` starts it with empty volumes"
+            );
+            return if all_answer { ChoiceNeeded::never_backed_up(words) } else { ChoiceNeeded::new(words) }
+                .into();
+        };
+        return ChoiceNeeded::new(format!(
+            "there is no backup of {service}: {names} answered and had none, although one of {} was \
+             stored at {friend}. Ask somebody there, or start the service with empty volumes: \
+             `thermidor restore {service} --cancel`",
+            seconds(made)
+        ))
+        .into();
+    }
+    if let Some(id) = wish.snapshot.as_ref().filter(|_| is_sure && !names.is_empty()) {
+        let names = names.join(" and ");
+        return MissingPath(format!(
+            "there is no backup {id} of {service} at {names}: `thermidor backup ls {service}` lists them"
+        ))
+        .into();
+    }
+    if let Some(as_of) = wish.as_of_s.filter(|_| lost.is_none() && is_sure)
+        && !names.is_empty()
+    {
+        let time = timestamp(as_of * 1000).map(seconds).unwrap_or_default();
+        return MissingPath(format!(
+            "there is no backup of {service} from {time} or earlier at {}: `thermidor backup ls {service}` lists them",
+            names.join(" and ")
+        ))
+        .into();
+    }
+    let troubles = seen.iter().filter_map(|seen| match &seen.shown {
+        Ok(Some(_)) => None,
+        Ok(None) if wish.snapshot.is_some() => Some(format!("{}: has no such backup", seen.friend)),
+        Ok(None) => Some(format!("{}: has no backup of {service}", seen.friend)),
+        Err(why) => Some(format!("{}: {why}", seen.friend)),
+    });
+    let troubles: Vec<String> = troubles.collect();
+    anyhow::anyhow!("no backup of {service} is available: {}", troubles.join("; "))
+}
+
+/// What a friend should have, and what it shows.
+struct FriendSnapshots<'a> {
+    friend: &'a HomeName,
+    /// When the last backup that the home knows of was made there.
+    made: Option<Timestamp>,
+    /// The order of that backup.
+    order: Option<BackupOrder>,
+    /// Whether the service is or was to be backed up there.
+    is_meant: bool,
+    /// The latest time of its snapshots, if it has any; or why it shows none.
+    shown: Result<Option<Timestamp>, String>,
+    /// The highest order of its snapshots.
+    shown_order: Option<BackupOrder>,
+}
+
+/// Backups that are newer than the best available one but cannot be restored now. Waiting does not bring back a backup
+/// that a vault no longer shows, so it counts only if it is much newer. A home that was lost at `before` may know no
+/// more than its export, which is older than its last backups: any friend that does not answer may have a newer one.
+fn newer(
+    seen: &[FriendSnapshots<'_>],
+    best: Timestamp,
+    best_order: Option<BackupOrder>,
+    before: Option<Timestamp>,
+) -> Vec<String> {
+    let newer =
+        seen.iter().filter_map(|FriendSnapshots { friend, made, order, is_meant, shown, shown_order }| {
+            let made = made.filter(|made| {
+                (*order, *made) > (best_order, best) && before.is_none_or(|before| *made < before)
+            });
+            let made = match (made, shown) {
+                (Some(made), _) => made,
+                (None, Err(why)) if before.is_some() && *is_meant => {
+                    return Some(format!("{friend} may have a newer backup but is not available ({why})"));
+                }
+                (None, _) => return None,
+            };
+            match shown {
+                Ok(Some(latest)) if order.map_or(*latest >= made, |_| shown_order >= order) => None,
+                Ok(_) if made.duration_since(best).abs() <= PASSED_OVER_MAX => None,
+                Ok(_) => Some(format!(
+                    "{friend} stored a newer backup, of {}, but does not show it",
+                    seconds(made)
+                )),
+                Err(why) => Some(format!(
+                    "{friend} has a newer backup, of {}, but is not available ({why})",
+                    seconds(made)
+                )),
+            }
+        });
+    newer.collect()
+}
+
+/// The newest of a repository's snapshots, which come in the order in which they were made; and a later one that was
+/// skipped because it lacks files. A snapshot with a time in the future was made while a clock was ahead: unless it has
+/// an order, any other one counts as newer.
+fn choose(
+    snapshots: Vec<Snapshot>,
+    id: Option<&str>,
+    before: Option<UnixMs>,
+    partial: &BTreeSet<BlobName>,
+    now: UnixMs,
+) -> (Option<Snapshot>, Option<Snapshot>) {
+    if let Some(id) = id {
+        return (snapshots.into_iter().rfind(|s| s.id.as_str().starts_with(id)), None);
+    }
+    let before = before.and_then(timestamp);
+    let (mut chosen, mut passed_over) = (None::<Snapshot>, None);
+    for snapshot in snapshots.into_iter().filter(|s| before.is_none_or(|before| s.time < before)) {
+        if BlobName::read(snapshot.id.as_str()).is_some_and(|name| partial.contains(&name)) {
+            passed_over = Some(snapshot);
+        } else if snapshot.order().is_some()
+            || !snapshot.is_ahead(now)
+            || chosen.as_ref().is_none_or(|chosen| chosen.is_ahead(now))
+        {
+            (chosen, passed_over) = (Some(snapshot), None);
+        }
+    }
+    (chosen, passed_over)
+}
+
+/// A time without fractions of a second.
+fn seconds(time: Timestamp) -> Timestamp {
+    Timestamp::from_second(time.as_second()).unwrap_or(time)
+}
+
+/// The option for a path in a command that a person is to type.
+fn path_option(path: Option<&String>) -> String {
+    let is_plain = |path: &str| path.chars().all(|sign| sign.is_alphanumeric() || "/._-".contains(sign));
+    match path {
+        None => String::new(),
+        Some(path) if is_plain(path) => format!(" --path {path}"),
+        Some(path) => format!(" --path '{}'", path.replace('\'', r"'\''")),
+    }
+}
+
+/// The beginning of a snapshot's id, as people type it.
+pub(super) fn short_id(snapshot: &Snapshot) -> &str {
+    snapshot.id.as_str().get(..8).unwrap_or_default()
+}
+
+impl SnapshotOffer {
+    /// A remark for people if a later snapshot was skipped.
+    pub fn remark(&self) -> String {
+        let said = |partial: &Snapshot| {
+            let (time, id) = (seconds(partial.time), short_id(partial));
+            format!(
+                "; a later backup, of {time}, lacks files that could not be read: to restore it, add \
+                 `--snapshot {id}`"
+            )
+        };
+        self.partial.as_ref().map(said).unwrap_or_default()
+    }
+
+    /// The question for a person whose service started without its earlier data: this snapshot is from before that
+    /// start, `since` is the newest one after it. Newer data is never replaced with older data without a decision;
+    /// where mailboxes are merged, nothing is replaced.
+    fn or_since(
+        &self,
+        state: &State,
+        service: &ServiceName,
+        wish: &RestoreOptions,
+        since: Option<&Snapshot>,
+        purpose: ReadPurpose,
+    ) -> Option<ChoiceNeeded> {
+        let to = if purpose == ReadPurpose::Folder { " --to FOLDER" } else { "" };
+        if since.is_none() && (wish.path.is_some() || purpose == ReadPurpose::Folder) {
+            return None;
+        }
+        let command = |path: Option<&String>, snapshot: &Snapshot| {
+            let path = path_option(path);
+            format!("`thermidor restore {service}{path}{to} --snapshot {}`", short_id(snapshot))
+        };
+        let (before, time) = (command(wish.path.as_ref(), &self.snapshot), seconds(self.snapshot.time));
+        let brings = match (purpose, &wish.path) {
+            (ReadPurpose::Folder, _) => "restores what it had before",
+            (_, Some(_)) => "adds what it had before to what is there",
+            (_, None) => {
+                "puts what it had before in place of what is there, which is kept beside it until you decide"
+            }
+        };
+        let other = match since {
+            // All mailboxes are meant, so the other choice is the whole service as it was.
+            Some(since) if purpose != ReadPurpose::Folder && wish.path == state.mailboxes(service) => {
+                format!(
+                    "{} puts everything back as it was at the last backup since then, of {}",
+                    command(None, since),
+                    seconds(since.time)
+                )
+            }
+            Some(since) => {
+                format!(
+                    "{} restores the last backup since then, of {}",
+                    command(wish.path.as_ref(), since),
+                    seconds(since.time)
+                )
+            }
+            None if purpose == ReadPurpose::Answer => "until then it stays as it is".into(),
+            None => format!("`thermidor restore {service} --cancel` leaves it as it is"),
+        };
+        Some(ChoiceNeeded::new(format!(
+            "{service} started empty after the home was lost. Choose one: {before} {brings}, of {time}; \
+             {other}"
+        )))
+    }
+
+    /// Why a person has to decide whether an incomplete snapshot is skipped: it is much newer.
+    fn passed_over(&self, partial: &Snapshot) -> Option<String> {
+        let is_much = partial.time.duration_since(self.snapshot.time) > PASSED_OVER_MAX;
+        is_much.then(|| {
+            format!(
+                "{} has a newer backup, of {}, that lacks files which could not be read: to restore it, \
+                 add `--snapshot {}`",
+                self.vault,
+                seconds(partial.time),
+                short_id(partial)
+            )
+        })
+    }
+
+    /// The backup as the home's state and commands name it.
+    pub fn source(&self) -> RestoreSource {
+        let made_ms = self.snapshot.time.as_millisecond().try_into().unwrap_or_default();
+        RestoreSource {
+            friend: self.vault.clone(),
+            snapshot: short_id(&self.snapshot).to_owned(),
+            made_ms,
+            remarks: Vec::new(),
+        }
+    }
+
+    /// The size of a path in the snapshot, as far as it can be read: only fetching it fails because of damage.
+    pub async fn size(&self, path: &str) -> anyhow::Result<ListedSize> {
+        self.size_in(&self.snapshot, path).await
+    }
+
+    async fn size_in(&self, snapshot: &Snapshot, path: &str) -> anyhow::Result<ListedSize> {
+        let size = self.backups.contents().await?.readable_size(tree_of(snapshot)?, path).await;
+        size.map_err(|e| self.backups.blame(e))
+    }
+
+    /// Why its files could not be fetched, and the way out if waiting does not help.
+    pub fn explain(&self, service: &ServiceName, error: ResticError) -> anyhow::Error {
+        match error {
+            ResticError::Damaged(_) => anyhow::Error::new(error).context(format!(
+                "{} can't be restored completely. Run the same `thermidor restore {service}` with `--from OTHER` for \
+                 another friend's backup (`thermidor backup ls {service}` lists all), with `--to FOLDER` to save what \
+                 is intact, or with `--accept-damaged` to finish without the damaged files",
+                self.source()
+            )),
+            error => self.backups.blame(error),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

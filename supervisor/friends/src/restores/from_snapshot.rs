@@ -1,0 +1,80 @@
+//! What an update uses of a restore: a service that stands still, and an exchange of its files with those of a snapshot.
+
+use super::daemon_parts::Restores;
+use super::stages::{Place, SETTLED, places};
+use crate::backups::copy_folder;
+use std::path::PathBuf;
+use std::sync::Arc;
+use thermidor_backup::restore;
+use thermidor_model::restore::RestoreStage;
+use thermidor_model::{ServiceName, State, VolumeName};
+use tokio::sync::OwnedMutexGuard;
+
+impl Restores {
+    /// Waits until a service that is held has its volumes and has stopped. It does not start while the result is kept.
+    pub async fn until_still(
+        &self,
+        state: &State,
+        service: &ServiceName,
+    ) -> anyhow::Result<OwnedMutexGuard<u64>> {
+        let is_still = || {
+            let engine_answers = self.shared.lock().engine_trouble.is_none();
+            engine_answers && self.is_ready(state, service, RestoreStage::Swapping)
+        };
+        loop {
+            // If the service was starting when it was held, its container appears first.
+            tokio::time::sleep(SETTLED).await;
+            if is_still() {
+                let no_start = self.no_start(state, service).await?;
+                if is_still() {
+                    // No epoch is 0: the next version does not inherit the crashes of this one.
+                    self.shared.lock().reset_backoff(service, 0);
+                    return Ok(no_start);
+                }
+            }
+        }
+    }
+
+    /// Puts the files of a mounted snapshot beside a volume's present ones, which stay as they are.
+    pub async fn stage_snapshot(&self, volume: &VolumeName, snapshot: PathBuf) -> anyhow::Result<()> {
+        let place = Place::of(&self.paths, volume);
+        // The thread ends once this attempt is given up.
+        let attempt = Arc::new(());
+        let (wanted, from, restored) = (Arc::downgrade(&attempt), snapshot.clone(), place.in_snapshot());
+        let is_wanted = move || wanted.strong_count() > 0;
+        let copy = place.run(move |root| restore::link_unchanged(root, &from, &restored, is_wanted)).await?;
+        copy_folder(&snapshot, &copy).await?;
+        place.run(restore::sync_staging).await
+    }
+
+    /// Puts the staged files in the place of the present ones, or finishes that. `false`: a volume lacks them, and nothing
+    /// was changed.
+    pub async fn swap_staged(
+        &self,
+        state: &State,
+        service: &ServiceName,
+        number: u64,
+    ) -> anyhow::Result<bool> {
+        let all = places(&self.paths, state, service);
+        for place in &all {
+            let restored = place.in_snapshot();
+            if !place.run(move |root| restore::has_restored(root, number, &restored)).await? {
+                return Ok(false);
+            }
+        }
+        for place in &all {
+            let restored = place.in_snapshot();
+            place.run(restore::carry_set_aside).await?;
+            place.run(move |root| restore::exchange(root, number, 0, &restored)).await?;
+        }
+        Ok(true)
+    }
+
+    /// Deletes the files that are staged, and those set aside that are also in use, once the volumes are attached.
+    pub async fn tidy_set_aside(&self, state: &State, service: &ServiceName) -> anyhow::Result<()> {
+        while !self.is_ready(state, service, RestoreStage::Cleaning) {
+            tokio::time::sleep(SETTLED).await;
+        }
+        self.clean_volumes(state, service, restore::keep_only_changes).await
+    }
+}

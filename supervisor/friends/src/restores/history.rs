@@ -1,0 +1,119 @@
+//! `backup ls SERVICE`: asks every friend for all backups of a service, and counts their files.
+
+use super::daemon_parts::Restores;
+use super::friend_backups::{BackupPlace, FriendBackups, ReadPurpose, tree_of};
+use crate::friends::vault_connection::connect_to_vault;
+use std::collections::BTreeMap;
+use std::time::Duration;
+use thermidor_api::CommandError;
+use thermidor_api::restores::{BackupHistory, StoredBackupLine};
+use thermidor_backup::vault::BlobName;
+use thermidor_host::durable_file::{read_if_there, write_atomic};
+use thermidor_model::State;
+use thermidor_model::backup::Subject;
+use thermidor_model::name::HomeName;
+use thermidor_model::spec::nearest;
+
+/// How long one command counts files. The next one continues.
+const COUNTING_MAX: Duration = Duration::from_secs(30);
+/// File in a repository's cache with the counts so far.
+const COUNTS: &str = "counts.json";
+
+/// Files and bytes of snapshots, by their root folders.
+type Counts = BTreeMap<BlobName, (u64, u64)>;
+
+impl Restores {
+    /// All backups of a subject at the friends that answer.
+    pub async fn history(&self, state: &State, subject: &Subject) -> Result<BackupHistory, CommandError> {
+        if let Subject::Service(service) = subject
+            && !state.services.contains_key(service)
+            && !state.backups.contains_key(subject)
+        {
+            let near = nearest(service.as_str(), state.services.keys().map(|name| name.as_str()));
+            let meant = near.map(|near| format!("did you mean `{near}`? ")).unwrap_or_default();
+            return Err(CommandError::new(format!("there is no service {service}"))
+                .with_hint(format!("{meant}`thermidor backup ls` lists what is backed up")));
+        }
+        let friends: Vec<&HomeName> =
+            state.friends.iter().filter(|(_, f)| f.lends()).map(|(name, _)| name).collect();
+        let asked = friends.iter().map(|friend| self.history_at(state, subject, friend));
+        let (mut all, mut failures) = (BackupHistory::default(), Vec::new());
+        for (friend, found) in friends.iter().zip(futures::future::join_all(asked).await) {
+            match found {
+                Ok(BackupHistory { items, warnings }) => {
+                    all.items.extend(items);
+                    all.warnings.extend(warnings);
+                }
+                Err(e) => failures.push(format!("the backups at {friend} can't be listed: {e:#}")),
+            }
+        }
+        if !failures.is_empty() && failures.len() == friends.len() {
+            return Err(CommandError::new(failures.join("; "))
+                .with_hint("`thermidor backup ls` shows the last backup at each friend without asking it"));
+        }
+        all.warnings.extend(failures);
+        all.items.sort_by_key(|line| (line.order, line.made_ms));
+        Ok(all)
+    }
+
+    async fn history_at(
+        &self,
+        state: &State,
+        subject: &Subject,
+        friend: &HomeName,
+    ) -> anyhow::Result<BackupHistory> {
+        let (connection, data) = (&connect_to_vault(&self.node, friend).await?, &self.paths.data);
+        let backups =
+            BackupPlace { state, subject, connection, purpose: ReadPurpose::Answer, data }.present().await?;
+        // A file that can't be parsed only costs the time to count again.
+        let stored =
+            read_if_there(&backups.cache.join(COUNTS))?.and_then(|json| serde_json::from_slice(&json).ok());
+        let mut counts: Counts = stored.unwrap_or_default();
+        counts.retain(|tree, _| backups.snapshots.iter().any(|snapshot| snapshot.tree == Some(*tree)));
+        let warning = match tokio::time::timeout(COUNTING_MAX, count(&backups, &mut counts)).await {
+            Ok(Ok(())) => None,
+            Ok(Err(e)) => Some(format!("the files of some backups at {friend} can't be counted: {e:#}")),
+            Err(_) => {
+                Some(format!("some backups at {friend} are not counted yet: the same command continues"))
+            }
+        };
+        let (mut items, mut before) = (Vec::new(), None);
+        for snapshot in &backups.snapshots {
+            let recorded = snapshot.summary.map(|summary| (summary.files, summary.bytes));
+            let (files, bytes) = recorded.or_else(|| counts.get(&snapshot.tree?).copied()).unzip();
+            items.push(StoredBackupLine {
+                snapshot: snapshot.id.to_string(),
+                friend: friend.to_string(),
+                made_ms: snapshot.time.as_millisecond().try_into().unwrap_or_default(),
+                complete: backups.is_complete(snapshot),
+                files,
+                bytes,
+                files_change: files.zip(before).map(|(now, before): (u64, u64)| now as i64 - before as i64),
+                order: snapshot.order(),
+            });
+            before = files;
+        }
+        Ok(BackupHistory { items, warnings: warning.into_iter().collect() })
+    }
+}
+
+/// Counts the snapshots for which restic has recorded no numbers, the newest first. A damaged one does not keep the
+/// others from being counted.
+async fn count(backups: &FriendBackups, counts: &mut Counts) -> anyhow::Result<()> {
+    let mut result = Ok(());
+    for snapshot in backups.snapshots.iter().rev().filter(|snapshot| snapshot.summary.is_none()) {
+        let tree = tree_of(snapshot)?;
+        if counts.contains_key(&tree) {
+            continue;
+        }
+        match backups.contents().await?.size(tree, "").await {
+            Ok(size) => {
+                counts.insert(tree, (size.files, size.bytes));
+                let (path, json) = (backups.cache.join(COUNTS), serde_json::to_vec(counts)?);
+                tokio::task::spawn_blocking(move || write_atomic(&path, &json)).await??;
+            }
+            Err(e) => result = Err(backups.blame(e)),
+        }
+    }
+    result
+}

@@ -1,0 +1,183 @@
+//! Restores from friends. The applied state says what to do; the radiator on which the service is active does it stage
+//! by stage, and after a failover the next one continues.
+
+mod commands;
+pub(crate) mod counters;
+mod covers;
+mod daemon_parts;
+mod damaged_names;
+mod fill;
+mod find_snapshot;
+mod friend_backups;
+mod from_snapshot;
+mod history;
+mod plan;
+mod progress;
+mod stages;
+pub(super) mod to_folder;
+
+pub use commands::{resolve_request, validate_request};
+pub use covers::HOOKS;
+pub use daemon_parts::Restores;
+pub use progress::answer;
+pub use to_folder::to_folder;
+
+use super::backups::retry_ms;
+use find_snapshot::{ChoiceNeeded, MissingPath};
+use std::collections::BTreeMap;
+use std::time::Duration;
+use thermidor_backup::restic::ResticError;
+use thermidor_backup::restore;
+use thermidor_host::ticks::within;
+use thermidor_model::restore::{RESTORES_END, Restore, RestoreOrder, RestoreStage};
+use thermidor_model::state::{Phase, Weight};
+use thermidor_model::{Command, Outcome, ServiceName, State};
+use tokio::task::JoinHandle;
+use tracing::{info, warn};
+
+/// How often a stage that waits is checked: volumes are attached and containers stopped meanwhile.
+const LOOK_EVERY: Duration = Duration::from_secs(1);
+/// Longest pause before a failed stage is tried again; the `retry` of the backups may shorten it.
+const AGAIN: Duration = Duration::from_secs(30);
+/// The same when a person has to decide, or the backup is damaged. A decision begins a new restore at once.
+const AGAIN_UNSAID: Duration = Duration::from_secs(3600);
+/// Time limit for recording the progress in the home's state.
+const AGREE_MAX: Duration = Duration::from_secs(10);
+
+/// A stage in progress.
+struct Task {
+    number: u64,
+    stage: RestoreStage,
+    /// The friends' addresses when it began.
+    addresses: Vec<Vec<String>>,
+    handle: JoinHandle<()>,
+}
+
+/// Restores for as long as the daemon lives.
+pub async fn run(restores: Restores) {
+    let mut state = restores.node.state();
+    let mut tasks: BTreeMap<ServiceName, Task> = BTreeMap::new();
+    loop {
+        let home = state.borrow_and_update().clone();
+        let me = restores.node.id();
+        let mine = |service: &ServiceName| home.services.get(service).is_some_and(|s| s.active == Some(me));
+        // Fetching keeps files open, and a service that leaves must be able to detach its volumes.
+        let leaves =
+            |service: &ServiceName| home.services.get(service).is_some_and(|s| s.phase != Phase::Run);
+        let wanted = |service: &ServiceName| {
+            let restore = home.restores.get(service).filter(|_| mine(service));
+            restore.filter(|restore| !(restore.stage.is_before_the_swap() && leaves(service)))
+        };
+        let addresses: Vec<_> =
+            home.friends.values().map(|friend| friend.identity.addresses.clone()).collect();
+        let mut given_up = Vec::new();
+        tasks.retain(|service, task| {
+            let same = wanted(service).is_some_and(|r| r.number == task.number && r.stage == task.stage);
+            // A friend's new address is used at once.
+            let same = same && (task.addresses == addresses || !task.stage.is_before_the_swap());
+            if !same {
+                // The next attempt goes on from what this one has written, unless the code below deletes that.
+                task.handle.abort();
+                if !home.restores.contains_key(service) && task.stage.is_before_the_swap() {
+                    given_up.push(service.clone());
+                }
+            }
+            same && !task.handle.is_finished()
+        });
+        for service in given_up {
+            if let Err(e) = restores.clean_volumes(&home, &service, restore::discard_restored).await {
+                warn!(%service, "can't delete the files of a cancelled restore: {e:#}");
+            }
+        }
+        for (service, restore) in &home.restores {
+            let is_due = wanted(service).is_some()
+                && restore.stage != RestoreStage::Swapped
+                && !tasks.contains_key(service);
+            if !is_due || !restores.is_ready(&home, service, restore.stage) {
+                continue;
+            }
+            let (number, stage) = (restore.number, restore.stage);
+            let (restores, home, name, restore) =
+                (restores.clone(), home.clone(), service.clone(), restore.clone());
+            let handle = tokio::spawn(async move { restores.work_on(&home, &name, &restore).await });
+            tasks.insert(service.clone(), Task { number, stage, addresses: addresses.clone(), handle });
+        }
+        tokio::select! {
+            changed = state.changed() => if changed.is_err() { return },
+            () = tokio::time::sleep(LOOK_EVERY), if !home.restores.is_empty() => {}
+        }
+    }
+}
+
+impl Restores {
+    /// Does a stage and records the result. A stage that fails pauses, so that a friend that is away is not contacted
+    /// all the time.
+    async fn work_on(&self, home: &State, service: &ServiceName, restore: &Restore) {
+        let (number, stage) = (restore.number, restore.stage);
+        let mut rest = AGAIN.min(Duration::from_millis(retry_ms(home)));
+        let order = match self.do_stage(home, service, restore).await {
+            Ok(earlier) => {
+                info!(%service, ?stage, "finished a stage of its restore");
+                RestoreOrder::Done { number, stage, earlier }
+            }
+            Err(e) if e.is::<MissingPath>() && home.feature_level >= RESTORES_END && !stage.holds() => {
+                let why = format!("{e:#}");
+                info!(%service, "its restore ends: {why}");
+                RestoreOrder::Impossible { number, why }
+            }
+            Err(e) => {
+                let why = format!("{e:#}");
+                warn!(%service, ?stage, "its restore can't continue: {why}");
+                let unsaid = e.downcast_ref::<ChoiceNeeded>();
+                let never_kept = unsaid.is_some_and(|unsaid| unsaid.never_backed_up);
+                if unsaid.is_some() || matches!(e.downcast_ref(), Some(ResticError::Damaged(_))) {
+                    rest = AGAIN_UNSAID;
+                    if why != restore.trouble {
+                        self.tell_of(service, &why).await;
+                    }
+                }
+                RestoreOrder::Trouble { number, why, never_kept }
+            }
+        };
+        let is_done = matches!(order, RestoreOrder::Done { .. });
+        // The attempt may have cleared the trouble that was recorded before it.
+        let recorded = self.node.state().borrow().restores.get(service).map(|now| now.trouble.clone());
+        let is_known = matches!(&order, RestoreOrder::Trouble { why, .. } if Some(why) == recorded.as_ref());
+        if !is_known {
+            self.tell_restore(service, order).await;
+        }
+        if !is_done {
+            tokio::time::sleep(rest).await;
+        }
+    }
+
+    /// Mails a question that only a person can answer.
+    async fn tell_of(&self, service: &ServiceName, why: &str) {
+        let (weight, key) = (Weight::Mail, format!("restore/{service}/word"));
+        let text = format!("the restore of {service} waits for your decision: {why}");
+        if let Err(e) = self.node.propose(Command::Tell { weight, key, text }, within(AGREE_MAX)).await {
+            warn!(%service, "can't record that its restore waits for a decision: {e}");
+        }
+    }
+
+    async fn tell_restore(&self, service: &ServiceName, order: RestoreOrder) {
+        let command = Command::Restore { service: service.clone(), order };
+        match self.node.propose(command, within(AGREE_MAX)).await {
+            Ok(Outcome::Refused(why)) => {
+                info!(%service, "the result of a stage of its restore is out of date: {why}")
+            }
+            Ok(_) => {}
+            // The stage is done again, and finds nothing left to do.
+            Err(e) => warn!(%service, "can't record the progress of its restore: {e}"),
+        }
+    }
+}
+
+#[cfg(test)]
+mod damage_tests;
+#[cfg(test)]
+mod order_tests;
+#[cfg(test)]
+mod part_tests;
+#[cfg(test)]
+mod tests;

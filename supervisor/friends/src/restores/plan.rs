@@ -1,0 +1,147 @@
+//! What a restore will fetch, or why it can't: the same for the restore itself and for the answer before it begins.
+
+use super::commands::resolve_options;
+use super::daemon_parts::Restores;
+use super::find_snapshot::{ALL_VOLUMES, ChoiceNeeded, HomeLoss, MissingPath, SnapshotOffer, short_id};
+use super::friend_backups::{ReadPurpose, tree_of};
+use std::time::Duration;
+use thermidor_api::CommandError;
+use thermidor_api::restores::FoundBackup;
+use thermidor_backup::restic::Snapshot;
+use thermidor_backup::vault::BlobName;
+use thermidor_model::restore::{RestoreOptions, RestoreStage};
+use thermidor_model::{ServiceName, State, VolumeName};
+
+/// How long a command waits to learn which backup is used. The restore itself has no such limit.
+const PREVIEW_MAX: Duration = Duration::from_secs(45);
+
+pub(super) struct RestorePlan {
+    pub offer: SnapshotOffer,
+    /// The root folders of the snapshots from which files are taken, the newest first.
+    pub trees: Vec<BlobName>,
+    /// The volumes that get files, and the path of these in the snapshots.
+    pub paths: Vec<(VolumeName, String)>,
+}
+
+/// The path in a snapshot that a restore is about.
+pub(super) fn wanted_path(wish: &RestoreOptions) -> String {
+    wish.path.as_ref().map_or(ALL_VOLUMES.to_owned(), |path| format!("{ALL_VOLUMES}/{path}"))
+}
+
+impl Restores {
+    /// The backup that a restore would use; `None` if that can't be told now. Fails if what is wanted does not exist, or
+    /// if a person has to choose.
+    pub async fn preview(
+        &self,
+        state: &State,
+        service: &ServiceName,
+        wish: RestoreOptions,
+    ) -> Result<Option<FoundBackup>, CommandError> {
+        let wish = resolve_options(state, service, wish)?;
+        let waits_since = match state.restores.get(service).map(|restore| (restore.stage, restore.begun_ms)) {
+            None | Some((RestoreStage::Filling { held: false }, _)) => None,
+            Some((RestoreStage::Filling { held: true }, begun_ms)) if wish.path.is_none() => Some(begun_ms),
+            // The home refuses the restore, and says why.
+            Some(_) => return Ok(None),
+        };
+        if state.volumes_of(service).next().is_none() || state.overrides.stopped.contains(service) {
+            return Ok(None);
+        }
+        let find = async {
+            let plan = self.plan(state, service, &wish, waits_since, ReadPurpose::Answer).await?;
+            let (offer, size) = (&plan.offer, plan.offer.size(&wanted_path(&wish)).await?);
+            anyhow::Ok(FoundBackup {
+                source: offer.source(),
+                files: size.files,
+                bytes: size.bytes,
+                remark: offer.remark(),
+            })
+        };
+        match tokio::time::timeout(PREVIEW_MAX, find).await {
+            Ok(Ok(found)) => Ok(Some(found)),
+            Ok(Err(e)) if e.is::<MissingPath>() || e.is::<ChoiceNeeded>() => {
+                Err(CommandError::new(format!("{e:#}")))
+            }
+            // The restore tries again, and reports what stays in its way.
+            Ok(Err(e)) => {
+                tracing::info!(%service, "can't tell yet which backup its restore will use: {e:#}");
+                Ok(None)
+            }
+            Err(_) => Ok(None),
+        }
+    }
+
+    /// Chooses the backup and checks that it has what is wanted. `waits_since`: the service has had no data since its
+    /// home was lost at that time.
+    pub(super) async fn plan(
+        &self,
+        state: &State,
+        service: &ServiceName,
+        wish: &RestoreOptions,
+        waits_since: Option<u64>,
+        purpose: ReadPurpose,
+    ) -> anyhow::Result<RestorePlan> {
+        // Bringing deleted files back replaces nothing, so it needs no decision.
+        let began = state.unrestored_since(service).filter(|_| wish.deleted_since_s.is_none());
+        let lost = waits_since.map(HomeLoss::Waits).or(began.map(HomeLoss::Began));
+        let offer = self.find_offer(state, service, wish, lost, purpose).await?;
+        let mut trees = vec![tree_of(&offer.snapshot)?];
+        if let Some(since_s) = wish.deleted_since_s {
+            let is_complete = |snapshot: &Snapshot| offer.backups.is_complete(snapshot);
+            let since = made_since(&offer.backups.snapshots, since_s, is_complete);
+            trees = since.iter().rev().filter_map(|snapshot| snapshot.tree).collect();
+            trees.dedup();
+        }
+        let is_wanted = |volume: &VolumeName| {
+            wish.path.as_ref().is_none_or(|path| path.split('/').next() == Some(volume.as_str()))
+        };
+        let path_of = |volume: &VolumeName| match wish.path {
+            Some(_) => wanted_path(wish),
+            None => format!("{ALL_VOLUMES}/{volume}"),
+        };
+        let volumes = state.volumes_of(service).map(|(volume, _)| volume).filter(|volume| is_wanted(volume));
+        let wanted: Vec<(VolumeName, String)> =
+            volumes.map(|volume| (volume.clone(), path_of(volume))).collect();
+        if wish.snapshot.is_none() && wish.deleted_since_s.is_none() {
+            // All volumes are compared together, because they may have had other names when they were backed up; and
+            // each of several, because a small one may be the emptied one.
+            let each = wanted.iter().map(|(_, path)| path.clone()).filter(|_| wanted.len() > 1);
+            for path in [wanted_path(wish)].into_iter().chain(each).collect::<Vec<_>>() {
+                if let Some(question) = offer.check_emptied(service, wish, &path).await? {
+                    return Err(question.into());
+                }
+            }
+        }
+        let mut paths = Vec::new();
+        for (volume, path) in wanted {
+            if offer
+                .backups
+                .contents()
+                .await?
+                .has(&trees, &path)
+                .await
+                .map_err(|e| offer.explain(service, e))?
+            {
+                paths.push((volume, path));
+            }
+        }
+        if !paths.is_empty() {
+            return Ok(RestorePlan { offer, trees, paths });
+        }
+        if let Some(path) = &wish.path {
+            return Err(offer.missing_path(state, service, &trees, path).await?.into());
+        }
+        let (id, vault) = (short_id(&offer.snapshot), &offer.vault);
+        anyhow::bail!(
+            "{vault}'s backup {id} of {service} has none of the volumes that {service} has now: if one was renamed \
+             since, give it its earlier name again in home.yaml. To look at everything in it, run \
+             `thermidor restore {service} --from {vault} --snapshot {id} --to FOLDER`"
+        )
+    }
+}
+
+/// The snapshots that may have what was deleted since a time: the last complete one before it, and all later ones.
+fn made_since(all: &[Snapshot], since_s: u64, is_complete: impl Fn(&Snapshot) -> bool) -> &[Snapshot] {
+    let is_before = |snapshot: &Snapshot| i128::from(snapshot.time.as_second()) < since_s.into();
+    &all[all.iter().rposition(|snapshot| is_before(snapshot) && is_complete(snapshot)).unwrap_or(0)..]
+}

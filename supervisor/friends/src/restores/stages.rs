@@ -1,0 +1,199 @@
+//! What each stage does to a service's volumes, on the radiator where they are attached.
+
+use super::daemon_parts::Restores;
+use super::find_snapshot::ALL_VOLUMES;
+use anyhow::Context as _;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+use thermidor_api::format::timestamp;
+use thermidor_backup::restore::{self, OpenFolder, PresentMail};
+use thermidor_host::clock::unix_ms;
+use thermidor_host::paths::Paths;
+use thermidor_model::reconcile::Device;
+use thermidor_model::restore::{Restore, RestoreStage};
+use thermidor_model::{ServiceName, State, VolumeName};
+use thermidor_radiator::app_files::tell_restored;
+
+/// How long a service must have been stopped before its files are exchanged.
+pub(super) const SETTLED: Duration = Duration::from_millis(700);
+
+/// A volume and the folder where it is mounted here.
+pub(super) struct Place {
+    pub volume: VolumeName,
+    pub root: PathBuf,
+}
+
+impl Place {
+    pub fn of(paths: &Paths, volume: &VolumeName) -> Self {
+        Self { volume: volume.clone(), root: paths.volume(volume.as_str()).join("mnt") }
+    }
+
+    /// Folder of its files in a snapshot, and below a staging folder.
+    pub fn in_snapshot(&self) -> PathBuf {
+        Path::new(ALL_VOLUMES).join(self.volume.as_str())
+    }
+
+    /// The folder with the mailboxes of a mail service, if it is in this volume.
+    fn mailboxes(&self, state: &State, service: &ServiceName) -> Option<PathBuf> {
+        let (volume, folder) = state.place_of_mailboxes(service)?;
+        (*volume == self.volume).then(|| folder.into())
+    }
+
+    /// Does something that blocks in its root folder.
+    pub async fn run<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&Path) -> std::io::Result<T> + Send + 'static,
+    ) -> anyhow::Result<T> {
+        let root = self.root.clone();
+        let done = tokio::task::spawn_blocking(move || work(&root)).await?;
+        done.with_context(|| format!("the volume {}", self.volume))
+    }
+}
+
+pub(super) fn places(paths: &Paths, state: &State, service: &ServiceName) -> Vec<Place> {
+    state.volumes_of(service).map(|(volume, _)| Place::of(paths, volume)).collect()
+}
+
+impl Restores {
+    /// Whether a stage can be done: the volumes are attached, and the service is stopped if it has to be.
+    pub(super) fn is_ready(&self, state: &State, service: &ServiceName, stage: RestoreStage) -> bool {
+        let found = self.shared.lock();
+        let attached = state
+            .volumes_of(service)
+            .all(|(name, volume)| found.devices.get(name) == Some(&Device::Attached(volume.epoch)));
+        let runs = found.containers.get(service).is_some_and(|c| c.found.running);
+        attached && !(stage.holds() && runs)
+    }
+
+    /// Does a stage, or finishes it if it was interrupted. Returns whether earlier files are kept; for `Filling`,
+    /// whether the restored snapshot was made after the service started without its earlier data.
+    pub(super) async fn do_stage(
+        &self,
+        state: &State,
+        service: &ServiceName,
+        restore: &Restore,
+    ) -> anyhow::Result<bool> {
+        match restore.stage {
+            RestoreStage::Filling { held } => {
+                self.despite_starts(state, service, || self.fill(state, service, restore, held)).await
+            }
+            RestoreStage::Merging => self.merge(state, service, restore).await.map(|()| false),
+            RestoreStage::Swapping | RestoreStage::Undoing => {
+                // If the service was starting when it was held, its container appears first.
+                tokio::time::sleep(SETTLED).await;
+                let _no_start = self.no_start(state, service).await?;
+                anyhow::ensure!(
+                    self.is_ready(state, service, restore.stage),
+                    "its container has not stopped yet"
+                );
+                let has_earlier = self.swap(state, service, restore).await?;
+                tell_restored(&self.node, &self.paths, state, service).await?;
+                Ok(has_earlier)
+            }
+            RestoreStage::Cleaning => {
+                self.clean_volumes(state, service, restore::delete_kept_files).await.map(|()| false)
+            }
+            RestoreStage::Swapped => Ok(true),
+        }
+    }
+
+    async fn swap(&self, state: &State, service: &ServiceName, wanted: &Restore) -> anyhow::Result<bool> {
+        let (number, turn, mut earlier) = (wanted.number, wanted.turn, false);
+        for place in places(&self.paths, state, service) {
+            let (restored, boxes) = (place.in_snapshot(), place.mailboxes(state, service));
+            let swap = move |root: &Path| {
+                if !restore::has_restored(root, number, &restored)? {
+                    return Ok(false);
+                }
+                if let Some(boxes) = boxes
+                    && let Some(next) = restore::next_files(root, number, turn, &restored)?
+                {
+                    let (next, present) = (OpenFolder::open(&next)?, OpenFolder::open(root)?);
+                    restore::prepare_mailboxes(&next, &boxes, PresentMail::Replaced(&present), now_s())?;
+                }
+                restore::carry_set_aside(root)?;
+                Ok(restore::exchange(root, number, turn, &restored)?.earlier)
+            };
+            earlier |= place.run(swap).await?;
+        }
+        Ok(earlier)
+    }
+
+    async fn merge(&self, state: &State, service: &ServiceName, wanted: &Restore) -> anyhow::Result<()> {
+        let label = timestamp(wanted.begun_ms).unwrap_or_default().strftime("%Y-%m-%d").to_string();
+        for place in places(&self.paths, state, service) {
+            let (restored, label) = (Path::new(restore::STAGING).join(place.in_snapshot()), label.clone());
+            // Under a cover there would seem to be nothing to merge. A folder that is open is not affected.
+            let no_start = self.no_start(state, service).await?;
+            let from = place.run(move |root| OpenFolder::open(root)?.folder(restored)).await?;
+            drop(no_start);
+            // The restore concerns one of several volumes.
+            let Some(from) = from else { continue };
+            let boxes = place.mailboxes(state, service);
+            let merge = move |root: &Path| {
+                let present = OpenFolder::open(root)?;
+                if let Some(boxes) = boxes {
+                    restore::prepare_mailboxes(&from, &boxes, PresentMail::MergedInto(&present), now_s())?;
+                }
+                restore::merge(&from, &present, &label)
+            };
+            let merged = place.run(merge).await?;
+            tracing::info!(%service, volume = %place.volume, ?merged, "merged the restored files into the volume");
+        }
+        Ok(())
+    }
+
+    /// Deletes what a restore keeps beside the data: everything, or only the restored files.
+    pub(super) async fn clean_volumes(
+        &self,
+        state: &State,
+        service: &ServiceName,
+        remove: fn(&Path) -> std::io::Result<()>,
+    ) -> anyhow::Result<()> {
+        let attached = |place: &Place| {
+            matches!(self.shared.lock().devices.get(&place.volume), Some(Device::Attached(_)))
+        };
+        for place in places(&self.paths, state, service).into_iter().filter(attached) {
+            self.despite_starts(state, service, || place.run(remove)).await?;
+        }
+        Ok(())
+    }
+}
+
+/// Finishes exchanges of files that no restore continues: of a service that had another name, or that an earlier
+/// version abandoned half-way. No service may start on files that are half moved.
+pub(super) async fn finish_exchanges(
+    paths: &Paths,
+    state: &State,
+    service: &ServiceName,
+) -> anyhow::Result<()> {
+    for place in places(paths, state, service) {
+        let (root, restored) = (place.root.clone(), place.in_snapshot());
+        let done = tokio::task::spawn_blocking(move || restore::finish(&root, &restored)).await?;
+        if done.with_context(|| format!("the volume {}", place.volume))? {
+            tracing::warn!(%service, volume = %place.volume, "finished an interrupted exchange of its files");
+        }
+    }
+    Ok(())
+}
+
+/// Gives the folders of a mail service new numbers if its volume has gone back in time since its last start.
+pub(super) async fn renew_rewound_mail(
+    paths: &Paths,
+    state: &State,
+    service: &ServiceName,
+) -> anyhow::Result<()> {
+    let Some((mark, (volume, boxes))) = state.mail_rewound(service).zip(state.place_of_mailboxes(service))
+    else {
+        return Ok(());
+    };
+    let renew = move |root: &Path| restore::renew_mailboxes(root, boxes.as_ref(), mark, now_s());
+    if Place::of(paths, volume).run(renew).await? {
+        tracing::warn!(%service, %volume, "its folders have a new UIDVALIDITY, since later writes may be lost");
+    }
+    Ok(())
+}
+
+fn now_s() -> u64 {
+    unix_ms() / 1000
+}

@@ -1,0 +1,214 @@
+//! `restore --to`: restores a service's files into a folder of this radiator. No service is changed.
+
+use super::daemon_parts::Restores;
+use super::damaged_names::{damaged_names, first_names};
+use super::find_snapshot::HomeLoss;
+use super::friend_backups::{ReadPurpose, tree_of};
+use super::plan::wanted_path;
+use super::progress::report_progress_of;
+use anyhow::{Context as _, ensure};
+use std::os::unix::fs::DirBuilderExt;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+use thermidor_api::recovery::progress_text;
+use thermidor_api::{CommandError, Reply};
+use thermidor_backup::restic::ResticError;
+use thermidor_backup::restore::{self, DamagedFiles, FetchProgress, FolderClaim, Selection};
+use thermidor_model::ServiceName;
+use thermidor_model::restore::RestoreOptions;
+use thermidor_radiator::command_support::{ApiConnection, send_reply};
+use tokio::sync::watch;
+
+/// Folder inside the target that holds the files until the restore is complete.
+const PART: &str = ".thermidor-part";
+/// File inside the target that names what is damaged.
+const DAMAGED_LIST: &str = "damaged-files.txt";
+/// The pause before a friend that can't be reached is tried again.
+const AGAIN: Duration = Duration::from_secs(30);
+/// How long it may stay away: a night. Nobody can cancel such a restore, so it must end.
+const AWAY_MAX: Duration = Duration::from_secs(12 * 3600);
+
+/// Restores into a folder, reports the progress, and continues if the caller disconnects.
+pub async fn to_folder(
+    restores: &Restores,
+    line: &mut ApiConnection,
+    service: ServiceName,
+    wish: RestoreOptions,
+    dir: PathBuf,
+) -> anyhow::Result<()> {
+    let (telling, mut told) = watch::channel(String::new());
+    let restores = restores.clone();
+    let mut done = tokio::spawn(async move {
+        let done = restores.restore_into(&service, &wish, &dir, &telling).await;
+        match &done {
+            Ok(text) => tracing::info!("{text}"),
+            Err(e) => tracing::warn!(%service, "can't restore into {}: {e:#}", dir.display()),
+        }
+        done
+    });
+    loop {
+        tokio::select! {
+            done = &mut done => {
+                let reply = match done.context("the restore ended unexpectedly")? {
+                    Ok(text) => Reply::Ok(text.into()),
+                    Err(e) => Reply::Refused(CommandError::new(format!("{e:#}"))),
+                };
+                return send_reply(line, reply).await;
+            }
+            Ok(()) = told.changed() => {
+                let text = told.borrow_and_update().clone();
+                send_reply(line, Reply::Line(text)).await?;
+            }
+        }
+    }
+}
+
+impl Restores {
+    pub(super) async fn restore_into(
+        &self,
+        service: &ServiceName,
+        wish: &RestoreOptions,
+        dir: &Path,
+        telling: &watch::Sender<String>,
+    ) -> anyhow::Result<String> {
+        let state = self.node.state().borrow().clone();
+        ensure!(dir.is_absolute(), "{} is not an absolute path", dir.display());
+        let _alone = FolderClaim::if_free(dir).with_context(|| {
+            format!("a restore into {} is still running: wait for its end", dir.display())
+        })?;
+        let names = match std::fs::read_dir(dir) {
+            Ok(entries) => entries.map(|e| Ok(e?.file_name())).collect::<std::io::Result<Vec<_>>>()?,
+            Err(e) if e.kind() == std::io::ErrorKind::NotFound => Vec::new(),
+            Err(e) => return Err(e).context(dir.display().to_string()),
+        };
+        // The leftovers of an interrupted restore are allowed, and used.
+        ensure!(
+            names.iter().all(|name| name == PART),
+            "{} is not empty: give an empty folder",
+            dir.display()
+        );
+        let lost = state.unrestored_since(service).map(HomeLoss::Began);
+        let offer = self.find_offer(&state, service, wish, lost, ReadPurpose::Folder).await?;
+        let (source, trees, path) = (offer.source(), vec![tree_of(&offer.snapshot)?], wanted_path(wish));
+        if offer.size(&path).await?.entries == 0 {
+            let missing = wish.path.as_ref().with_context(|| format!("{source} is empty"))?;
+            return Err(offer.missing_path(&state, service, &trees, missing).await?.into());
+        }
+        let held_more = match &wish.snapshot {
+            None => offer.check_emptied(service, wish, &path).await?,
+            Some(_) => None,
+        };
+        let (contents, selection) =
+            (offer.backups.contents().await?, Selection { trees, path, present: None });
+        let needed = contents.needed_space(&selection).await.map_err(|e| offer.explain(service, e))?.size;
+        let (part, root) = (dir.join(PART), dir.to_owned());
+        let free = tokio::task::spawn_blocking(move || {
+            std::fs::DirBuilder::new().recursive(true).mode(0o700).create(&root)?;
+            restore::free_for_restore(&root, PART)
+        });
+        restore::check_space(&needed, free.await?.with_context(|| dir.display().to_string())?).map_err(
+            |short| {
+                let dir = dir.display();
+                anyhow::anyhow!(
+                    "there is not enough space in {dir}: {short}. Make room, or give a folder on another disk"
+                )
+            },
+        )?;
+        let size = thermidor_api::format::bytes(needed.bytes);
+        telling.send_replace(format!("Restoring {size} of {service} from {source}{}", offer.remark()));
+        let (selection, part) = (&selection, &part);
+        let attempt = |progress: Arc<FetchProgress>| async move {
+            let mut told = 0;
+            // One line for each percent.
+            let tell = |(done, total, left_s): (u64, u64, _)| {
+                let percent = done / total.div_ceil(100).max(1);
+                if std::mem::replace(&mut told, percent) < percent {
+                    telling.send_replace(progress_text(done, total, left_s));
+                }
+            };
+            let fetch = contents.fetch_intact(selection, part, &progress, DamagedFiles::Marked);
+            report_progress_of(fetch, &progress, needed.bytes, tell).await
+        };
+        let damaged = match while_unreachable(attempt, AGAIN, AWAY_MAX, telling).await {
+            Ok(damage) => damaged_names(&damage),
+            Err(e) => {
+                let (why, part) = (offer.explain(service, e), part.display());
+                anyhow::bail!(
+                    "{why:#}. What has arrived is in {part}, and the same command goes on from there"
+                );
+            }
+        };
+        let (from, to) = (part.join("volumes"), dir.to_owned());
+        tokio::task::spawn_blocking(move || {
+            restore::sync_staging(&to)?;
+            for entry in std::fs::read_dir(&from)? {
+                let entry = entry?;
+                std::fs::rename(entry.path(), to.join(entry.file_name()))?;
+            }
+            std::fs::remove_dir_all(to.join(PART))
+        })
+        .await?
+        .with_context(|| dir.display().to_string())?;
+        if !damaged.is_empty() {
+            let list = dir.join(DAMAGED_LIST);
+            std::fs::write(&list, damaged.join("\n") + "\n").with_context(|| list.display().to_string())?;
+            anyhow::bail!(
+                "{source} is damaged. Everything of {service} that is intact is in {}; {} names the rest: {}. \
+                 `thermidor backup ls {service}` lists the other backups",
+                dir.display(),
+                list.display(),
+                first_names(&damaged)
+            );
+        }
+        let unsaid = held_more.map(|unsaid| format!("{unsaid}.\n")).unwrap_or_default();
+        Ok(format!("{unsaid}{service} from {source} is in {}", dir.display()))
+    }
+}
+
+/// Repeats a fetch while the friend can't be reached, until nothing has arrived for `away_max`.
+async fn while_unreachable<T, Attempt: Future<Output = Result<T, ResticError>>>(
+    attempt: impl Fn(Arc<FetchProgress>) -> Attempt,
+    pause: Duration,
+    away_max: Duration,
+    telling: &watch::Sender<String>,
+) -> Result<T, ResticError> {
+    let mut heard = Instant::now();
+    loop {
+        let progress = Arc::<FetchProgress>::default();
+        let done = attempt(progress.clone()).await;
+        if progress.fetched() > 0 {
+            heard = Instant::now();
+        }
+        match done {
+            Err(e @ ResticError::Unreachable(_)) if heard.elapsed() < away_max => {
+                telling.send_replace(format!("Trying again: {e}"));
+                tokio::time::sleep(pause).await;
+            }
+            done => return done,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::cell::Cell;
+
+    #[tokio::test]
+    async fn a_friend_that_is_away_is_waited_for_but_not_for_ever() {
+        for (away_max, attempts) in [(AWAY_MAX, 3), (Duration::ZERO, 1)] {
+            let count = Cell::new(0);
+            let attempt = |_| {
+                count.set(count.get() + 1);
+                std::future::ready(if count.get() < 3 {
+                    Err(ResticError::Unreachable("off".into()))
+                } else {
+                    Ok(())
+                })
+            };
+            let done = while_unreachable(attempt, Duration::ZERO, away_max, &Default::default()).await;
+            assert_eq!((done.is_ok(), count.get()), (attempts == 3, attempts));
+        }
+    }
+}

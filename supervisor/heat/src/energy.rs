@@ -1,0 +1,290 @@
+//! Counts this radiator's energy. The ledger is in memory; what the home's state lacks of it goes to a file once an hour,
+//! and into that state four times a day.
+
+use anyhow::Context as _;
+use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+use thermidor_host::durable_file;
+use thermidor_host::ticks::within;
+use thermidor_model::energy::EnergySample;
+use thermidor_model::energy_ledger::{CalendarMonth, Ledger, RadiatorLedger};
+use thermidor_model::heat::ByClass;
+use thermidor_model::state::HEATING_IS_KNOWN;
+use thermidor_model::{Command, NodeId, Outcome, ServiceName, State};
+use thermidor_radiator::observed::SharedObserved;
+use thermidor_raft::Node;
+use tracing::warn;
+
+const FILE: &str = "energy.json";
+const FILE_VERSION: u32 = 1;
+
+/// The first save comes sooner, so that a machine that never runs for an hour counts too; s.
+const SAVE_FIRST_S: f64 = 600.0;
+const SAVE_EVERY_S: f64 = 3600.0;
+
+/// How far the home's state may be behind before a save goes there too, s.
+const NOTE_EVERY_S: f64 = 6.0 * 3600.0;
+const NOTE_MAX: Duration = Duration::from_secs(30);
+
+/// What a radiator did since the last sample. `None` is unknown.
+#[derive(Debug, Clone, Copy)]
+pub struct Metered<'a> {
+    /// Real time, also in a simulated room.
+    pub seconds: f64,
+    /// W
+    pub given: ByClass,
+    pub service_w: &'a BTreeMap<ServiceName, f64>,
+    pub demand_w: Option<f64>,
+    /// Of a bought kWh.
+    pub price: Option<f64>,
+    /// As in the regulator's inputs, W.
+    pub surplus_w: f64,
+}
+
+/// There is one in a daemon. Its ledger is in `Observed`, where other members ask for it. It is saved when this is dropped.
+pub struct EnergyRecorder {
+    node: Node,
+    shared: SharedObserved,
+    file: Arc<LedgerFile>,
+    /// The copy in the home's state, as it was last merged.
+    noted: Option<Arc<RadiatorLedger>>,
+    save_in_s: f64,
+    was_off: bool,
+    has_counted: bool,
+}
+
+impl EnergyRecorder {
+    /// Goes on from the file in the folder `data`, and from the home's state.
+    pub fn new(node: Node, data: PathBuf, shared: SharedObserved) -> Self {
+        let path = data.join(FILE);
+        let ledger = read(&path, node.id()).unwrap_or_else(|e| {
+            warn!("can't read {}: {e:#}; the count of energy goes on from what the home has", path.display());
+            Ledger::default()
+        });
+        let saved_kwh = Mutex::new(ledger.total_kwh);
+        let file = Arc::new(LedgerFile { path, node: node.id(), written_s: Mutex::new(0.0), saved_kwh });
+        shared.lock().energy = ledger;
+        let state = node.state().borrow().clone();
+        let was_off = is_off(&state, node.id());
+        let mut recorder =
+            Self { node, shared, file, noted: None, save_in_s: SAVE_FIRST_S, was_off, has_counted: false };
+        recorder.follow(&state);
+        recorder
+    }
+
+    /// Waits for neither disk nor home.
+    pub fn record(&mut self, metered: Metered<'_>) {
+        let state = self.node.state().borrow().clone();
+        self.follow(&state);
+        let Metered { seconds, given, service_w, demand_w, price, surplus_w } = metered;
+        let declared = state.spec().map(|spec| &spec.heating.energy);
+        let feed_in = declared.map_or(0.0, |energy| energy.feed_in);
+        let co2_g_per_kwh = declared.and_then(|energy| energy.co2_g_per_kwh);
+        let sample = EnergySample { seconds, given, demand_w, price, surplus_w, feed_in, co2_g_per_kwh };
+        let month = CalendarMonth::of(jiff::Zoned::now().date());
+        self.shared.lock().energy.record(month, &sample, service_w);
+        self.has_counted = true;
+        self.save_in_s -= seconds.max(0.0);
+        // Its power may be cut next, for a whole summer.
+        let off = is_off(&state, self.node.id());
+        let goes_off = off && !self.was_off;
+        self.was_off = off;
+        if self.save_in_s <= 0.0 || goes_off {
+            self.save_in_s = SAVE_EVERY_S;
+            let news = self.news();
+            let is_due = self
+                .noted
+                .as_ref()
+                .is_none_or(|noted| news.counted_s - noted.ledger.counted_s >= NOTE_EVERY_S);
+            let home =
+                (state.feature_level >= HEATING_IS_KNOWN && (is_due || goes_off)).then(|| self.node.clone());
+            tokio::spawn(keep(self.file.clone(), news, home));
+        }
+    }
+
+    /// All heat since this member began to count. Only what is on a disk is in it, so no crash makes it smaller.
+    pub fn total_kwh(&self) -> f64 {
+        let noted_kwh = self.noted.as_ref().map_or(0.0, |noted| noted.ledger.total_kwh);
+        noted_kwh.max(*self.file.saved_kwh.lock())
+    }
+
+    /// The state has the earlier months, and is ahead of a disk that was put back.
+    fn follow(&mut self, state: &State) {
+        let Some(noted) = state.energy.get(&self.node.id()) else { return };
+        if !self.noted.as_ref().is_some_and(|merged| Arc::ptr_eq(merged, noted)) {
+            self.shared.lock().energy.merge(&noted.ledger);
+            self.noted = Some(noted.clone());
+        }
+    }
+
+    fn news(&self) -> Ledger {
+        let observed = self.shared.lock();
+        self.noted
+            .as_ref()
+            .map_or_else(|| observed.energy.clone(), |noted| observed.energy.beyond(&noted.ledger))
+    }
+}
+
+impl Drop for EnergyRecorder {
+    fn drop(&mut self) {
+        if self.has_counted {
+            self.file.save(self.news());
+        }
+    }
+}
+
+fn is_off(state: &State, node: NodeId) -> bool {
+    state.members.get(&node).is_some_and(|member| member.off.is_some())
+}
+
+/// Saves, and tells `home`. What fails is done with the next save.
+async fn keep(file: Arc<LedgerFile>, ledger: Ledger, home: Option<Node>) {
+    let saved = ledger.clone();
+    if let Err(e) = tokio::task::spawn_blocking(move || file.save(saved)).await {
+        warn!("can't save the count of energy: {e}");
+    }
+    let Some(node) = home else { return };
+    match node.propose(Command::NoteEnergy { node: node.id(), ledger }, within(NOTE_MAX)).await {
+        Ok(Outcome::Refused(why)) => warn!("the home refuses this radiator's count of energy: {why}"),
+        Ok(_) => {}
+        Err(e) => warn!("can't give the home this radiator's count of energy: {e}"),
+    }
+}
+
+#[derive(Serialize, Deserialize)]
+struct SavedLedger {
+    version: u32,
+    node: NodeId,
+    ledger: Ledger,
+}
+
+fn read(path: &Path, node: NodeId) -> anyhow::Result<Ledger> {
+    let Some(bytes) = durable_file::read_if_there(path)? else { return Ok(Ledger::default()) };
+    let saved: SavedLedger = serde_json::from_slice(&bytes).context("it is damaged")?;
+    anyhow::ensure!(saved.version <= FILE_VERSION, "a newer version has written it");
+    anyhow::ensure!(saved.node == node, "it belongs to another member");
+    Ok(saved.ledger)
+}
+
+struct LedgerFile {
+    path: PathBuf,
+    node: NodeId,
+    /// How long the ledger that was written last has counted; locked during a write.
+    written_s: Mutex<f64>,
+    saved_kwh: Mutex<f64>,
+}
+
+impl LedgerFile {
+    /// A ledger that was overtaken by a later one is not written.
+    fn save(&self, ledger: Ledger) {
+        let mut written_s = self.written_s.lock();
+        let (counted_s, total_kwh) = (ledger.counted_s, ledger.total_kwh);
+        if counted_s <= *written_s {
+            return;
+        }
+        let bytes = serde_json::to_vec(&SavedLedger { version: FILE_VERSION, node: self.node, ledger });
+        match bytes
+            .map_err(std::io::Error::from)
+            .and_then(|bytes| durable_file::write_atomic(&self.path, &bytes))
+        {
+            Ok(()) => {
+                *written_s = counted_s;
+                *self.saved_kwh.lock() = total_kwh;
+            }
+            Err(e) => warn!("can't save the count of energy in {}: {e}", self.path.display()),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use thermidor_model::state::Off;
+    use thermidor_testing::small_home::SmallHome;
+
+    fn start(home: &SmallHome) -> EnergyRecorder {
+        EnergyRecorder::new(home.node.clone(), home.paths.data.clone(), SharedObserved::default())
+    }
+
+    /// Each hour is a kWh.
+    fn heat(recorder: &mut EnergyRecorder, hours: f64) {
+        recorder.record(Metered {
+            seconds: hours * 3600.0,
+            given: ByClass { services: 1000.0, ..ByClass::default() },
+            service_w: &BTreeMap::new(),
+            demand_w: None,
+            price: None,
+            surplus_w: 0.0,
+        });
+    }
+
+    async fn until(is_so: impl Fn() -> bool) {
+        let wait = async {
+            while !is_so() {
+                tokio::time::sleep(Duration::from_millis(10)).await;
+            }
+        };
+        tokio::time::timeout(Duration::from_secs(60), wait).await.unwrap();
+    }
+
+    fn noted_kwh(home: &SmallHome) -> Option<f64> {
+        Some(home.state().energy.get(&home.node.id())?.ledger.total_kwh)
+    }
+
+    async fn founded() -> SmallHome {
+        let home = SmallHome::new().await;
+        until(|| home.state().feature_level >= HEATING_IS_KNOWN).await;
+        home
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn the_total_survives_a_stop_a_crash_and_a_damaged_file() {
+        let home = founded().await;
+        let path = home.paths.data.join(FILE);
+        drop(start(&home));
+        let mut recorder = start(&home);
+        heat(&mut recorder, 0.125);
+        assert!(!path.exists() && recorder.total_kwh() == 0.0, "no save is due");
+        drop(recorder);
+
+        let mut recorder = start(&home);
+        assert_eq!(recorder.total_kwh(), 0.125);
+        heat(&mut recorder, 0.875);
+        until(|| noted_kwh(&home) == Some(1.0)).await;
+        heat(&mut recorder, 1.0);
+        until(|| recorder.total_kwh() == 2.0).await;
+        heat(&mut recorder, 0.5);
+        assert_eq!(recorder.total_kwh(), 2.0);
+        std::mem::forget(recorder);
+
+        let recorder = start(&home);
+        let months = recorder.shared.lock().energy.months.clone();
+        let kwh: f64 = months.values().map(|month| month.classes.total().given_kwh).sum();
+        assert_eq!((recorder.total_kwh(), kwh), (2.0, 2.0));
+
+        std::fs::write(&path, "{").unwrap();
+        assert_eq!(start(&home).total_kwh(), 1.0, "the home has the first hour");
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn the_home_is_told_every_six_hours_and_when_the_radiator_goes_off() {
+        let home = founded().await;
+        let mut recorder = start(&home);
+        heat(&mut recorder, 1.0);
+        until(|| noted_kwh(&home) == Some(1.0)).await;
+        heat(&mut recorder, 5.0);
+        until(|| recorder.total_kwh() == 6.0).await;
+        assert_eq!(noted_kwh(&home), Some(1.0));
+        heat(&mut recorder, 1.0);
+        until(|| noted_kwh(&home) == Some(7.0)).await;
+        home.apply(Command::Off { node: home.node.id(), off: Off { until_ms: None, power_off: false } })
+            .await;
+        until(|| is_off(&home.state(), home.node.id())).await;
+        heat(&mut recorder, 0.25);
+        until(|| noted_kwh(&home) == Some(7.25)).await;
+    }
+}

@@ -1,0 +1,70 @@
+//! `thermidor filler`: obeys the daemon's orders, and ends filler when they stop. The dead man's switch.
+
+use super::load::PlainLoad;
+use super::order::FillerOrder;
+use anyhow::{Context as _, bail};
+use std::io::{self, IsTerminal, Write};
+use thermidor_host::durable_file;
+use thermidor_machine::filler_floors;
+use tokio::signal::unix::{SignalKind, signal};
+use tokio::sync::mpsc;
+
+/// Runs until the input ends or is silent, or a signal comes. Only with `makes_load` does it make plain load.
+pub fn run(makes_load: bool) -> anyhow::Result<()> {
+    if io::stdin().is_terminal() {
+        bail!("only the daemon runs this command");
+    }
+    let load = makes_load.then(PlainLoad::at_lowest_priority).transpose().context("lowering the priority")?;
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    runtime.block_on(async {
+        let mut order = FillerOrder::default();
+        let obeyed = obey(&mut order, load).await;
+        end(order).await.and(obeyed)
+    })
+}
+
+/// Leaves the last order in `order`.
+async fn obey(order: &mut FillerOrder, mut load: Option<PlainLoad>) -> anyhow::Result<()> {
+    let (mut terminate, mut interrupt) = (signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?);
+    let (sender, mut lines) = mpsc::channel(1);
+    // Not the runtime's own input, for which it would wait at its end.
+    std::thread::Builder::new()
+        .spawn(move || io::stdin().lines().all(|line| sender.blocking_send(line).is_ok()))?;
+    loop {
+        let line = tokio::select! {
+            line = lines.recv() => line,
+            () = tokio::time::sleep(order.silence_max()) => bail!("filler has ended, because the daemon is silent"),
+            _ = terminate.recv() => None,
+            _ = interrupt.recv() => None,
+        };
+        let Some(line) = line.transpose().context("reading an order")? else { return Ok(()) };
+        // The parser's message might quote a secret.
+        *order =
+            serde_json::from_str(&line).ok().context("filler has ended, because it got an invalid order")?;
+        if let Some(load) = &mut load {
+            load.make(order.load_cores, order.silence_max()).context("making plain load")?;
+        }
+        match io::stdout().write_all(b"\n") {
+            Err(e) if e.kind() == io::ErrorKind::BrokenPipe => return Ok(()),
+            answered => answered.context("answering the daemon")?,
+        }
+    }
+}
+
+/// Does every part, whichever fails.
+async fn end(order: FillerOrder) -> anyhow::Result<()> {
+    let mut failures = Vec::new();
+    if let Some(Err(e)) = order.lease.as_deref().map(durable_file::remove_if_there) {
+        failures.push(format!("can't remove BOINC's lease: {e}"));
+    }
+    failures.extend(filler_floors::throttle(order.floors));
+    if let Some(switch) = order.element
+        && let Err(why) = switch.switch_off().await
+    {
+        failures.push(format!("can't switch the element off: {why:#}"));
+    }
+    if !failures.is_empty() {
+        bail!("{}", failures.join("; "));
+    }
+    Ok(())
+}

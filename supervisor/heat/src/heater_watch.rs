@@ -1,0 +1,163 @@
+//! Asks the other radiators whether they are there, switches off the heater of one that is silent, and tells the
+//! household. [`HeaterWatch`] decides. Nothing here needs a leader.
+
+use crate::element::{ForeignPlug, Switch};
+use anyhow::Context as _;
+use bytes::Bytes;
+use futures::future::join_all;
+use std::collections::BTreeMap;
+use std::time::Duration;
+use thermidor_host::clock::boottime_ns;
+use thermidor_host::slowness;
+use thermidor_host::ticks::{tick, within};
+use thermidor_model::state::Weight;
+use thermidor_model::{Command, NodeId, State};
+use thermidor_radiator::home_keys::open_named;
+use thermidor_radiator::notifier;
+use thermidor_radiator::observed::SharedObserved;
+use thermidor_raft::{CallError, Node};
+use thermidor_regulator::{HeaterMessage, HeaterNews, HeaterNotice, HeaterWatch};
+use tokio::task::JoinHandle;
+use tokio::time::{Instant, sleep};
+use tracing::{debug, info, warn};
+
+pub const KIND: &str = "heaters";
+
+const ASK_EVERY: Duration = Duration::from_secs(2);
+
+/// How long a radiator may take to answer.
+const ANSWER_MAX: Duration = Duration::from_secs(2);
+
+/// The pause after a failure, and the time limit for recording an event.
+const AGAIN: Duration = Duration::from_secs(5);
+
+/// A task that ends when this is dropped.
+struct Errand(JoinHandle<()>);
+
+impl Drop for Errand {
+    fn drop(&mut self) {
+        self.0.abort();
+    }
+}
+
+fn now_ms() -> i64 {
+    (boottime_ns() / 1_000_000).cast_signed()
+}
+
+/// Answers another radiator with what this one knows.
+pub fn answer(shared: &SharedObserved) -> Result<Bytes, String> {
+    let news = shared.lock().heaters.news(now_ms());
+    serde_json::to_vec(&news).map(Bytes::from).map_err(|e| e.to_string())
+}
+
+/// Runs for as long as the daemon lives. While no other radiator heats, it only waits for a change of the state.
+pub async fn run(node: Node, shared: SharedObserved) {
+    let (mut states, me) = (node.state(), node.id());
+    while states.wait_for(|state| !HeaterWatch::to_ask(state, me).is_empty()).await.is_ok() {
+        let mut switching: BTreeMap<NodeId, Errand> = BTreeMap::new();
+        let mut telling: BTreeMap<(NodeId, HeaterNotice), Errand> = BTreeMap::new();
+        loop {
+            let state = states.borrow().clone();
+            let (others, asked_ms) = (HeaterWatch::to_ask(&state, me), now_ms());
+            if others.is_empty() {
+                break;
+            }
+            let answers = join_all(others.into_iter().map(|other| ask(&node, other))).await;
+            let duties = {
+                let watch = &mut shared.lock().heaters;
+                watch.hear(&state, asked_ms, answers.into_iter().flatten().collect());
+                switching.retain(|id, errand| watch.is_silent(&state, *id) && !errand.0.is_finished());
+                watch.duties(&state, me)
+            };
+            for id in duties.switch_off {
+                let begin = || Errand(tokio::spawn(switch_off(node.clone(), shared.clone(), id)));
+                switching.entry(id).or_insert_with(begin);
+            }
+            telling.retain(|(id, notice), errand| {
+                duties.tell.get(id).is_some_and(|due| due.notice == *notice) && !errand.0.is_finished()
+            });
+            for (id, message) in duties.tell {
+                telling.entry((id, message.notice)).or_insert_with(|| {
+                    let (node, shared) = (node.clone(), shared.clone());
+                    Errand(tokio::spawn(async move {
+                        tell(&node, id, &message).await;
+                        shared.lock().heaters.note_told(id, asked_ms, message.notice);
+                    }))
+                });
+            }
+            tick(ASK_EVERY).await;
+        }
+    }
+}
+
+/// `None`: it is silent. A refusal is an answer too, without news.
+async fn ask(node: &Node, other: NodeId) -> Option<(NodeId, Option<HeaterNews>)> {
+    match node.call(other, KIND, Bytes::new(), slowness::stretched(ANSWER_MAX)).await {
+        Ok(answer) => {
+            let news = serde_json::from_slice(&answer);
+            Some((other, news.inspect_err(|e| debug!(other, "can't read the news of heaters: {e}")).ok()))
+        }
+        Err(CallError::Failed(_)) => Some((other, None)),
+        Err(_) => None,
+    }
+}
+
+/// Tries until this radiator or another one has succeeded.
+async fn switch_off(node: Node, shared: SharedObserved, radiator: NodeId) {
+    let mut has_failed = false;
+    loop {
+        let state = node.state().borrow().clone();
+        if !shared.lock().heaters.duties(&state, node.id()).switch_off.contains(&radiator) {
+            return;
+        }
+        let (name, sent_ms) = (state.name_of(radiator), now_ms());
+        match async { ForeignPlug::switch_off(switch_of(&node, &state, radiator)?).await }.await {
+            Ok(plug) => {
+                info!("{name} is silent, so its heater has been sent `off`");
+                shared.lock().heaters.note_off(radiator, sent_ms);
+                return plug.repeat_if_unconfirmed().await;
+            }
+            Err(why) if has_failed => debug!("still can't switch off the heater of {name}: {why:#}"),
+            Err(why) => warn!("{name} is silent, and its heater can't be switched off yet: {why:#}"),
+        }
+        has_failed = true;
+        sleep(AGAIN).await;
+    }
+}
+
+fn switch_of(node: &Node, state: &State, radiator: NodeId) -> anyhow::Result<Switch> {
+    let home = state.spec().context("the home has no home.yaml")?;
+    let declared = state.members.get(&radiator).and_then(|member| home.radiators.get(&member.name));
+    let element = declared.and_then(|spec| spec.heating.element.as_ref()).context("it has no element")?;
+    Switch::of(&element.switch, home.heating.mqtt.as_ref(), |name| open_named(node, state, name))
+}
+
+/// Returns once the home has the event, or its mail has been sent from here.
+async fn tell(node: &Node, radiator: NodeId, message: &HeaterMessage) {
+    let HeaterMessage { notice, weight, key, text } = message;
+    info!("{text}");
+    let (mut mail_at, mut pause) = (Instant::now(), notifier::AGAIN_FIRST);
+    loop {
+        if node.leadership().borrow().leader.is_some() {
+            let event = Command::Tell { weight: *weight, key: key.clone(), text: text.clone() };
+            match node.propose(event, within(AGAIN)).await {
+                Ok(_) => return,
+                Err(e) => debug!("can't record an event about a silent radiator: {e}"),
+            }
+        }
+        let state = node.state().borrow().clone();
+        let can_mail = *weight == Weight::Mail && state.spec().is_some_and(|spec| spec.notify.is_some());
+        if can_mail && mail_at <= Instant::now() {
+            match notifier::mail_directly(node, &state, text).await {
+                Ok(()) => return,
+                Err(e) => warn!("can't mail a notification, trying again later: {e:#}"),
+            }
+            (mail_at, pause) = (within(pause), (pause * 2).min(notifier::AGAIN_MAX));
+        }
+        sleep(AGAIN).await;
+        // A network that has come back would carry a warning that is no longer true. The next round ends this task.
+        while *notice != HeaterNotice::Back && ask(node, radiator).await.is_some() {
+            sleep(AGAIN).await;
+        }
+    }
+}

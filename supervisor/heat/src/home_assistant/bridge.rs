@@ -1,0 +1,351 @@
+//! One radiator's connection to Home Assistant's broker, for as long as its settings stay.
+
+use super::inventory::TopicInventory;
+use super::orders::{Knob, KnobOrder};
+use super::states::{self, ShownFigures};
+use super::topics::{DeviceTopics, OFFLINE, ONLINE, RetainedPayloads};
+use crate::mode::set_mode;
+use crate::mqtt::{Broker, Login, Message, PublishError, Will};
+use crate::target::set_target;
+use serde_json::Value;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+use thermidor_api::CommandError;
+use thermidor_host::clock::unix_ms;
+use thermidor_host::ticks::within;
+use thermidor_model::heat::{Mode, ModeOverride};
+use thermidor_model::spec::MqttSpec;
+use thermidor_model::state::{Off, Role, SAFEGUARDS_ARE_KNOWN, Sealed, Weight};
+use thermidor_model::telemetry::Report;
+use thermidor_model::{Command, NodeId, Outcome, RadiatorName, State};
+use thermidor_radiator::command_support::propose_command;
+use thermidor_radiator::leader::Leader;
+use thermidor_radiator::observed::SharedObserved;
+use thermidor_raft::Node;
+use tokio::sync::watch::{self, error::RecvError};
+use tracing::{debug, warn};
+
+/// Where Home Assistant says that it has started, whatever its discovery prefix.
+const BIRTH_TOPIC: &str = "homeassistant/status";
+
+/// The shortest time between two sets of measurements.
+const FIGURES_EVERY: Duration = Duration::from_secs(5);
+
+/// How often the home's speaker looks for silent radiators.
+const SILENT_EVERY: Duration = Duration::from_secs(30);
+
+/// A command that has waited for longer, behind others that found no majority, is dropped.
+const COMMAND_AGE_MAX: Duration = Duration::from_secs(30);
+
+/// How long the next command waits for the previous one to show in this member's state.
+const APPLIED_MAX: Duration = Duration::from_secs(2);
+
+#[derive(PartialEq)]
+pub struct AssistantSettings {
+    pub mqtt: MqttSpec,
+    /// Only compared: another password needs another connection.
+    password: Option<Sealed>,
+    prefix: String,
+    radiator: RadiatorName,
+}
+
+impl AssistantSettings {
+    pub fn of(state: &State, node: NodeId) -> Option<Self> {
+        // The topics of a superseded home are its successor's.
+        let mqtt = state.spec().filter(|_| state.superseded_by().is_none())?.heating.mqtt.as_ref()?;
+        Some(Self {
+            prefix: mqtt.home_assistant.clone()?,
+            radiator: state.members.get(&node)?.name.clone(),
+            password: mqtt.password.as_ref().and_then(|name| state.secrets.get(&name.0)).cloned(),
+            mqtt: mqtt.clone(),
+        })
+    }
+}
+
+/// Whether home.yaml no longer wants the entities. They stay when only one radiator stops speaking, as when it leaves.
+pub fn is_withdrawn(state: &State) -> bool {
+    state.spec().and_then(|spec| spec.heating.mqtt.as_ref()?.home_assistant.as_ref()).is_none()
+}
+
+pub struct AssistantBridge {
+    node: Node,
+    leader: Leader,
+    shared: SharedObserved,
+    settings: AssistantSettings,
+    broker: Broker,
+    home: DeviceTopics,
+    own: DeviceTopics,
+    inventory: TopicInventory,
+    figures: ShownFigures,
+    figures_due: Instant,
+    silent_due: Instant,
+    /// What the broker has from here about this radiator, about the home, and about silent radiators.
+    sent_own: RetainedPayloads,
+    sent_home: RetainedPayloads,
+    sent_silent: RetainedPayloads,
+    /// What `sent_home` was made from.
+    announced: Option<(Arc<State>, Mode)>,
+}
+
+impl AssistantBridge {
+    pub fn connect(
+        node: Node,
+        leader: Leader,
+        shared: SharedObserved,
+        settings: AssistantSettings,
+        login: Login,
+    ) -> Self {
+        // This name stays when the home is renamed, and so do the entities.
+        let home = DeviceTopics::of_home(&node.identity().own.home);
+        let own = home.of_radiator(&settings.radiator);
+        let will = Will { topic: own.state("availability"), payload: OFFLINE.into(), retain: true };
+        Self {
+            broker: Broker::connect(login, &own.id(), Some(will)),
+            inventory: TopicInventory::new(home.clone()),
+            figures: ShownFigures::default(),
+            figures_due: Instant::now(),
+            silent_due: Instant::now(),
+            sent_own: RetainedPayloads::new(),
+            sent_home: RetainedPayloads::new(),
+            sent_silent: RetainedPayloads::new(),
+            announced: None,
+            node,
+            leader,
+            shared,
+            settings,
+            home,
+            own,
+        }
+    }
+
+    /// Returns when the settings have changed; with an error when the daemon ends.
+    pub async fn serve(mut self, mut reports: watch::Receiver<Option<Report>>) -> Result<(), RecvError> {
+        let (mut states, mut link) = (self.node.state(), self.broker.link());
+        let mut lists = self.broker.subscribe(&self.inventory.topic());
+        let mut births = self.broker.subscribe(BIRTH_TOPIC);
+        let mut availability = self.broker.subscribe(&self.own.state("availability"));
+        let mut own_commands = self.broker.subscribe(&self.own.command("+"));
+        let mut home_commands = self.broker.subscribe(&self.home.command("+"));
+        states.mark_changed();
+        loop {
+            tokio::select! {
+                changed = reports.changed() => changed?,
+                changed = states.changed() => {
+                    changed?;
+                    let state = states.borrow().clone();
+                    if AssistantSettings::of(&state, self.node.id()).as_ref() != Some(&self.settings) {
+                        if is_withdrawn(&state) && self.speaks_for_home() == Some(true) {
+                            publish(&self.broker, &mut RetainedPayloads::new(), self.inventory.withdraw());
+                        }
+                        return Ok(());
+                    }
+                }
+                Ok(()) = link.changed() => {
+                    let trouble = link.borrow().trouble().map(|why| format!("Home Assistant: {why}"));
+                    self.shared.lock().assistant_trouble = trouble;
+                    self.forget_sent();
+                }
+                Some(birth) = births.recv() => if birth.payload == ONLINE {
+                    self.forget_sent();
+                },
+                // The will of an earlier connection may come long after this one began.
+                Some(said) = availability.recv() => if said.payload != ONLINE {
+                    self.sent_own.clear();
+                },
+                Some(list) = lists.recv() => {
+                    self.inventory.hear(&list.payload);
+                    self.announced = None;
+                }
+                Some(command) = own_commands.recv() => self.obey(command).await,
+                // During an election all obey: a mode that is set twice is set once.
+                Some(command) = home_commands.recv() => if self.speaks_for_home() != Some(false) {
+                    self.obey(command).await;
+                },
+            }
+            if link.borrow().is_up() {
+                self.show(reports.borrow().as_ref());
+                self.show_silent().await;
+            }
+            self.store_heat().await;
+        }
+    }
+
+    /// `None` without a leader. A witness has no password, so all radiators speak while one leads.
+    fn speaks_for_home(&self) -> Option<bool> {
+        let leader = self.node.leadership().borrow().leader?;
+        let role = self.node.state().borrow().members.get(&leader).map(|member| member.role);
+        Some(leader == self.node.id() || role == Some(Role::Witness))
+    }
+
+    fn forget_sent(&mut self) {
+        self.sent_own.clear();
+        self.sent_home.clear();
+        self.sent_silent.clear();
+        self.announced = None;
+    }
+
+    /// Publishes what the broker does not have yet.
+    fn show(&mut self, report: Option<&Report>) {
+        let state = self.node.state().borrow().clone();
+        let mode = state.mode_at(unix_ms()).mode;
+        if self.speaks_for_home() != Some(true) {
+            self.sent_home.clear();
+            self.announced = None;
+        } else if !self.announced.as_ref().is_some_and(|seen| Arc::ptr_eq(&seen.0, &state) && seen.1 == mode)
+        {
+            let wanted = self.inventory.announce(&state, mode, &self.settings.prefix);
+            self.announced =
+                publish(&self.broker, &mut self.sent_home, wanted).then(|| (state.clone(), mode));
+        }
+        let declared = state.spec().and_then(|spec| spec.radiators.get(&self.settings.radiator));
+        let (Some(report), Some(declared)) = (report, declared) else {
+            self.sent_own.clear();
+            return;
+        };
+        if self.figures_due <= Instant::now() {
+            self.figures.follow(report);
+            self.figures_due = Instant::now() + FIGURES_EVERY;
+        }
+        let wanted = states::of_radiator(&state, report, self.figures, declared.heats, &self.own);
+        publish(&self.broker, &mut self.sent_own, wanted);
+    }
+
+    /// A radiator that is only cut off from the leader hears this, and says `online` again.
+    async fn show_silent(&mut self) {
+        if self.speaks_for_home() != Some(true) {
+            self.sent_silent.clear();
+        } else if self.silent_due <= Instant::now() {
+            self.silent_due = Instant::now() + SILENT_EVERY;
+            let Some(view) = self.leader.ask_view().await else { return };
+            let wanted = states::of_silent(&self.node.state().borrow(), &view, &self.home);
+            publish(&self.broker, &mut self.sent_silent, wanted);
+        }
+    }
+
+    async fn obey(&mut self, message: Message) {
+        let Message { topic, payload, retained, at, .. } = message;
+        let knobs = [
+            (self.own.command("target"), Knob::Target),
+            (self.own.command("heat"), Knob::Heat),
+            (self.own.command("mode"), Knob::RadiatorMode),
+            (self.home.command("mode"), Knob::HomeMode),
+            (self.home.command("summer"), Knob::Summer),
+        ];
+        let order = match knobs.into_iter().find(|(known, _)| *known == topic) {
+            None => Err("there is no such command"),
+            Some(_) if at.elapsed() > COMMAND_AGE_MAX => Err("it has waited too long for a majority"),
+            Some((_, knob)) => KnobOrder::read(knob, &payload, retained),
+        };
+        let order = match order {
+            Ok(order) => order,
+            Err(why) => {
+                warn!(topic = %topic, "ignoring a command by MQTT: {why}");
+                return;
+            }
+        };
+        let (id, mut states) = (self.node.id(), self.node.state());
+        // What is unstored may still reach the home, so its opposite counts even if the state has that already.
+        let overrules = matches!(order, KnobOrder::HeatOff | KnobOrder::HeatOn)
+            && self.shared.lock().unstored_heat_off.is_some();
+        if !overrules && order.is_in_force(&states.borrow(), id, unix_ms()) {
+            return;
+        }
+        if let Err(refused) = self.carry_out(order).await {
+            // The controls in Home Assistant go back to what is true.
+            self.forget_sent();
+            self.tell(refused).await;
+            return;
+        }
+        let applied = states.wait_for(|state| order.is_in_force(state, id, unix_ms()));
+        if tokio::time::timeout(APPLIED_MAX, applied).await.is_err() {
+            debug!(?order, "a command by MQTT does not show in this member's state yet");
+        }
+    }
+
+    async fn carry_out(&self, order: KnobOrder) -> Result<Value, CommandError> {
+        let (node, radiator) = (&self.node, self.settings.radiator.clone());
+        match order {
+            KnobOrder::Target(celsius) => set_target(node, radiator, celsius).await,
+            KnobOrder::HeatOff | KnobOrder::HeatOn => self.switch_heat(order == KnobOrder::HeatOff).await,
+            KnobOrder::Off => {
+                self.leader.request_off(&radiator, Off { until_ms: None, power_off: false }).await
+            }
+            KnobOrder::On => propose_command(node, Command::On { node: node.id() }).await,
+            KnobOrder::Mode(mode) => set_mode(node, ModeOverride { mode, until_ms: None }).await,
+            KnobOrder::EndSummer => set_mode(node, ModeOverride::default()).await,
+        }
+    }
+
+    /// The thermostat obeys at once, also without a majority.
+    async fn switch_heat(&self, off: bool) -> Result<Value, CommandError> {
+        self.shared.lock().unstored_heat_off = Some(off);
+        self.store_heat().await;
+        let id = self.node.id();
+        let is_in_service = KnobOrder::On.is_in_force(&self.node.state().borrow(), id, unix_ms());
+        if off || is_in_service {
+            return Ok(Value::Null);
+        }
+        propose_command(&self.node, Command::On { node: id }).await
+    }
+
+    /// Gives the home what the thermostat obeys already, as soon as the home can take it.
+    async fn store_heat(&self) {
+        let Some(off) = self.shared.lock().unstored_heat_off else { return };
+        let (mut states, radiator) = (self.node.state(), &self.settings.radiator);
+        if states.borrow().feature_level < SAFEGUARDS_ARE_KNOWN || self.speaks_for_home().is_none() {
+            return;
+        }
+        let command = Command::SetHeat { radiator: radiator.clone(), on: !off };
+        match self.node.propose(command, within(APPLIED_MAX)).await {
+            Ok(Outcome::Refused(refusal)) => self.tell(CommandError::new(refusal.to_string())).await,
+            Ok(_) => {
+                let applied = states.wait_for(|state| state.overrides.heat_off.contains(radiator) == off);
+                if tokio::time::timeout(APPLIED_MAX, applied).await.is_err() {
+                    return;
+                }
+            }
+            Err(e) => {
+                debug!("the home has not stored the switch of the heat yet: {e}");
+                return;
+            }
+        }
+        self.shared.lock().unstored_heat_off = None;
+    }
+
+    /// MQTT has no answer to a command, so a refusal becomes an event; one, however often an automation repeats it.
+    async fn tell(&self, refused: CommandError) {
+        let text = format!("a command from Home Assistant failed: {refused}");
+        warn!("{text}");
+        let key = format!("home-assistant/{}", self.settings.radiator);
+        let state = self.node.state().borrow().clone();
+        let is_told =
+            state.events.iter().rfind(|event| event.key == key).is_some_and(|last| last.text == text);
+        if !is_told
+            && !refused.is_no_quorum()
+            && let Err(e) =
+                propose_command(&self.node, Command::Tell { weight: Weight::Note, key, text }).await
+        {
+            warn!("can't record that as an event: {e}");
+        }
+    }
+}
+
+/// Publishes what differs from `sent`. Returns whether nothing is left for a later try.
+fn publish(broker: &Broker, sent: &mut RetainedPayloads, wanted: RetainedPayloads) -> bool {
+    sent.retain(|topic, payload| wanted.get(topic) == Some(&*payload));
+    for (topic, payload) in wanted {
+        if sent.contains_key(&topic) {
+            continue;
+        }
+        match broker.publish(&topic, payload.as_str(), true) {
+            Ok(()) => {}
+            Err(e @ (PublishError::Topic(_) | PublishError::Long)) => warn!("can't tell Home Assistant: {e}"),
+            Err(e) => {
+                debug!("can't tell Home Assistant now: {e}");
+                return false;
+            }
+        }
+        sent.insert(topic, payload);
+    }
+    true
+}

@@ -1,0 +1,16 @@
+//! Sensors, plugs, filler, the thermostat and Home Assistant.
+
+#![forbid(unsafe_code)]
+
+pub mod air_mail;
+pub mod element;
+mod energy;
+pub mod energy_report;
+pub mod filler;
+pub mod heater_watch;
+pub mod home_assistant;
+pub mod mode;
+pub mod mqtt;
+pub mod sensor;
+pub mod target;
+pub mod thermostat;

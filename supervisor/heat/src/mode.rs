@@ -1,0 +1,31 @@
+//! Sets the home's mode and switches a radiator on, for the command line and for Home Assistant.
+
+use serde_json::Value;
+use thermidor_api::CommandError;
+use thermidor_model::heat::ModeOverride;
+use thermidor_model::state::HEATING_IS_KNOWN;
+use thermidor_model::{Command, RadiatorName};
+use thermidor_radiator::command_support::{ensure_clock_agrees, member, older_member, propose_command};
+use thermidor_raft::Node;
+
+pub async fn set_mode(node: &Node, mode: ModeOverride) -> Result<Value, CommandError> {
+    // An older member could not even read the command.
+    let level = node.state().borrow().feature_level;
+    if level < HEATING_IS_KNOWN {
+        return Err(older_member());
+    }
+    if mode.until_ms.is_some() {
+        ensure_clock_agrees(node, "--until").await?;
+    }
+    propose_command(node, Command::SetMode { mode }).await
+}
+
+/// `thermidor on`: the radiator takes services again, and its heat is on.
+pub async fn turn_on(node: &Node, radiator: RadiatorName) -> Result<Value, CommandError> {
+    let state = node.state().borrow().clone();
+    let done = propose_command(node, Command::On { node: member(&state, &radiator)? }).await?;
+    if !state.overrides.heat_off.contains(&radiator) {
+        return Ok(done);
+    }
+    propose_command(node, Command::SetHeat { radiator, on: true }).await
+}

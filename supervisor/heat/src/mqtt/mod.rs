@@ -1,0 +1,117 @@
+//! A connection to the home's MQTT broker that comes back by itself. Nothing is kept for a later connection: what can't
+//! be sent now is refused, because an old `on` must never reach a heater.
+
+mod login;
+mod message;
+mod session;
+mod wire;
+
+pub use login::Login;
+pub use message::{Link, MESSAGE_MAX, Message, Will};
+
+use rumqttc::{Publish, QoS};
+use session::{ANSWER_WITHIN, Outgoing, Session, Subscriber};
+use tokio::sync::{mpsc, oneshot, watch};
+
+/// How many messages may wait to be sent, and for each subscriber.
+const QUEUE_MAX: usize = 1024;
+
+/// Why a message was not sent.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum PublishError {
+    /// The words of [`Link::Down`].
+    #[error("{0}")]
+    Down(String),
+    #[error("the MQTT broker does not answer")]
+    Silent,
+    #[error("`{0}` is no topic to publish on")]
+    Topic(String),
+    #[error("the message is longer than {MESSAGE_MAX} bytes")]
+    Long,
+}
+
+/// The connection ends when the last clone is dropped: what waits is sent, and then the broker publishes the will.
+#[derive(Clone)]
+pub struct Broker {
+    subscribers: mpsc::UnboundedSender<Subscriber>,
+    outgoing: mpsc::Sender<Outgoing>,
+    link: watch::Receiver<Link>,
+}
+
+impl Broker {
+    /// Returns at once. The client id is `name` and a random ending, so no two connections push each other out.
+    pub fn connect(login: Login, name: &str, will: Option<Will>) -> Self {
+        // There are only as many subscribers as the declaration has topics.
+        let (subscribers, new_subscribers) = mpsc::unbounded_channel();
+        let (outgoing, queue) = mpsc::channel(QUEUE_MAX);
+        let (tell, link) = watch::channel(Link::Connecting);
+        let id = format!("{name}-{:08x}", rand::random::<u32>());
+        tokio::spawn(Session::new(new_subscribers, queue, tell).run(login, id, will));
+        Self { subscribers, outgoing, link }
+    }
+
+    /// The messages of a topic, which may have wildcards, over all connections. Each connection brings the retained ones
+    /// again.
+    pub fn subscribe(&self, topic: &str) -> mpsc::Receiver<Message> {
+        let (messages, receiver) = mpsc::channel(QUEUE_MAX);
+        if self.subscribers.send(Subscriber { filter: topic.to_owned(), messages }).is_err() {
+            tracing::warn!(topic, "can't subscribe: the MQTT connection has ended");
+        }
+        receiver
+    }
+
+    /// Sends a message over the present connection, without waiting.
+    pub fn publish(
+        &self,
+        topic: &str,
+        payload: impl Into<Vec<u8>>,
+        retain: bool,
+    ) -> Result<(), PublishError> {
+        self.queue(topic, payload.into(), retain, None)
+    }
+
+    /// Sends a message and waits until the broker has it; also for the first connection, if that is under way.
+    pub async fn deliver(&self, topic: &str, payload: &str, retain: bool) -> Result<(), PublishError> {
+        let work = async {
+            let mut link = self.link();
+            link.wait_for(|link| *link != Link::Connecting)
+                .await
+                .map(drop)
+                .map_err(|_| PublishError::Silent)?;
+            let (taken, receipt) = oneshot::channel();
+            self.queue(topic, payload.into(), retain, Some(taken))?;
+            receipt.await.map_err(|_| PublishError::Silent)
+        };
+        tokio::time::timeout(ANSWER_WITHIN, work).await.unwrap_or(Err(PublishError::Silent))
+    }
+
+    /// Whether it is connected, or why not. It changes with each new connection.
+    pub fn link(&self) -> watch::Receiver<Link> {
+        self.link.clone()
+    }
+
+    fn queue(
+        &self,
+        topic: &str,
+        payload: Vec<u8>,
+        retain: bool,
+        taken: Option<oneshot::Sender<()>>,
+    ) -> Result<(), PublishError> {
+        if !message::is_filter(topic) || rumqttc::has_wildcards(topic) {
+            return Err(PublishError::Topic(topic.to_owned()));
+        }
+        if payload.len() > MESSAGE_MAX {
+            return Err(PublishError::Long);
+        }
+        let connection = match &*self.link.borrow() {
+            Link::Up(number) => *number,
+            Link::Down(why) => return Err(PublishError::Down(why.clone())),
+            Link::Connecting => return Err(PublishError::Silent),
+        };
+        let publish = Publish { retain, ..Publish::new(topic, QoS::AtMostOnce, payload) };
+        self.outgoing.try_send(Outgoing { connection, publish, taken }).map_err(|_| PublishError::Silent)
+    }
+}
+
+#[cfg(test)]
+mod tests;

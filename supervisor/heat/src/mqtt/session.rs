@@ -1,0 +1,207 @@
+//! The task behind a broker's handle: connects again and again, subscribes each time, and passes messages on.
+
+use super::login::Login;
+use super::message::{Link, Message, Will, is_filter, is_match};
+use super::wire::{Incoming, KEEP_ALIVE, LinkError, Wire};
+use rumqttc::{Packet, Publish, QoS, Subscribe, SubscribeReasonCode, Unsubscribe};
+use std::collections::BTreeMap;
+use std::io;
+use std::time::Duration;
+use thermidor_host::ticks::within;
+use tokio::sync::{mpsc, oneshot, watch};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
+
+/// A broker that is silent for this long after a question counts as gone.
+pub(super) const ANSWER_WITHIN: Duration = Duration::from_secs(5);
+
+/// The pause before the next attempt doubles from the first to the second.
+const PAUSE_MIN: Duration = Duration::from_millis(250);
+const PAUSE_MAX: Duration = Duration::from_secs(15);
+
+pub(super) struct Subscriber {
+    pub(super) filter: String,
+    pub(super) messages: mpsc::Sender<Message>,
+}
+
+pub(super) struct Outgoing {
+    /// It is sent over this connection or not at all.
+    pub(super) connection: u64,
+    pub(super) publish: Publish,
+    /// Told when the broker has it.
+    pub(super) taken: Option<oneshot::Sender<()>>,
+}
+
+pub(super) struct Session {
+    new_subscribers: mpsc::UnboundedReceiver<Subscriber>,
+    queue: mpsc::Receiver<Outgoing>,
+    link: watch::Sender<Link>,
+    subscribers: Vec<Subscriber>,
+    connection: u64,
+    packet_id: u16,
+}
+
+impl Session {
+    pub(super) fn new(
+        new_subscribers: mpsc::UnboundedReceiver<Subscriber>,
+        queue: mpsc::Receiver<Outgoing>,
+        link: watch::Sender<Link>,
+    ) -> Self {
+        Self { new_subscribers, queue, link, subscribers: Vec::new(), connection: 0, packet_id: 0 }
+    }
+
+    /// Runs until the last handle is dropped.
+    pub(super) async fn run(mut self, login: Login, id: String, will: Option<Will>) {
+        let mut pause = PAUSE_MIN;
+        loop {
+            let Some(opened) = self.offline(in_time(Wire::open(&login, &id, will.as_ref()))).await else {
+                return;
+            };
+            let began = Instant::now();
+            let error = match opened {
+                Ok(wire) => match self.serve(wire).await {
+                    Ok(()) => return,
+                    Err(error) => error,
+                },
+                Err(error) => error,
+            };
+            let down = Link::Down(format!("{login} {error}"));
+            if *self.link.borrow() != down {
+                tracing::warn!(error = &error as &dyn std::error::Error, "no connection to {login}");
+                self.link.send_replace(down);
+            }
+            if began.elapsed() > PAUSE_MAX {
+                pause = PAUSE_MIN;
+            }
+            if self.offline(sleep(pause)).await.is_none() {
+                return;
+            }
+            pause = (pause * 2).min(PAUSE_MAX);
+        }
+    }
+
+    /// Does something without a connection, and discards what is published meanwhile. `None`: no handle is left.
+    async fn offline<T>(&mut self, work: impl Future<Output = T>) -> Option<T> {
+        let discard = async { while self.queue.recv().await.is_some() {} };
+        tokio::select! {
+            done = work => Some(done),
+            () = discard => None,
+        }
+    }
+
+    /// Serves one connection. `Ok`: no handle is left.
+    async fn serve(&mut self, mut wire: Wire) -> Result<(), LinkError> {
+        self.connection += 1;
+        self.subscribers.retain(|subscriber| !subscriber.messages.is_closed());
+        let filters: Vec<String> =
+            self.subscribers.iter().map(|subscriber| subscriber.filter.clone()).collect();
+        for filter in filters {
+            self.subscribe(&mut wire, filter).await?;
+        }
+        self.link.send_replace(Link::Up(self.connection));
+        let mut receipts: BTreeMap<u16, oneshot::Sender<()>> = BTreeMap::new();
+        let mut ping_at = within(KEEP_ALIVE);
+        let mut answer_by: Option<Instant> = None;
+        loop {
+            while let Some(incoming) = wire.take()? {
+                match incoming {
+                    Incoming::Message(message) => self.pass_on(&mut wire, message).await?,
+                    Incoming::Other(Packet::PubAck(answer)) => {
+                        let is_awaited =
+                            receipts.remove(&answer.pkid).is_some_and(|taken| taken.send(()).is_ok());
+                        if !is_awaited {
+                            tracing::debug!("the MQTT broker has confirmed a message too late");
+                        }
+                    }
+                    Incoming::Other(Packet::SubAck(answer))
+                        if answer.return_codes.contains(&SubscribeReasonCode::Failure) =>
+                    {
+                        tracing::warn!(
+                            "the MQTT broker refuses a subscription: check the user's rights there"
+                        );
+                    }
+                    Incoming::Other(_) => {}
+                }
+            }
+            let wake_at = answer_by.unwrap_or(ping_at);
+            // A subscription is sent before what is published after it.
+            tokio::select! {
+                biased;
+                Some(subscriber) = self.new_subscribers.recv() => {
+                    let filter = subscriber.filter.clone();
+                    self.subscribers.push(subscriber);
+                    self.subscribe(&mut wire, filter).await?;
+                }
+                next = self.queue.recv() => {
+                    let Some(Outgoing { connection, mut publish, taken }) = next else { break };
+                    if connection != self.connection || taken.as_ref().is_some_and(|taken| taken.is_closed()) {
+                        continue;
+                    }
+                    if let Some(taken) = taken {
+                        (publish.qos, publish.pkid) = (QoS::AtLeastOnce, self.next_id());
+                        receipts.insert(publish.pkid, taken);
+                        answer_by = answer_by.or(Some(within(ANSWER_WITHIN)));
+                    }
+                    in_time(wire.send(Packet::Publish(publish))).await?;
+                }
+                received = wire.receive() => {
+                    received?;
+                    answer_by = None;
+                }
+                () = sleep_until(wake_at) => {
+                    if answer_by.is_some() {
+                        return Err(timed_out());
+                    }
+                }
+            }
+            if ping_at <= Instant::now() {
+                in_time(wire.send(Packet::PingReq)).await?;
+                ping_at = within(KEEP_ALIVE);
+                answer_by = answer_by.or(Some(within(ANSWER_WITHIN)));
+            }
+        }
+        if !matches!(timeout(ANSWER_WITHIN, wire.close()).await, Ok(Ok(()))) {
+            tracing::debug!("the MQTT broker may not have got the last messages");
+        }
+        Ok(())
+    }
+
+    async fn subscribe(&mut self, wire: &mut Wire, filter: String) -> Result<(), LinkError> {
+        if !is_filter(&filter) {
+            tracing::warn!("`{filter}` is no MQTT topic");
+            return Ok(());
+        }
+        let packet = Subscribe { pkid: self.next_id(), ..Subscribe::new(filter, QoS::AtMostOnce) };
+        in_time(wire.send(Packet::Subscribe(packet))).await
+    }
+
+    /// Gives a message to its subscribers, and ends the subscriptions of those that have gone.
+    async fn pass_on(&mut self, wire: &mut Wire, message: Message) -> Result<(), LinkError> {
+        let gone: Vec<Subscriber> = self.subscribers.extract_if(.., |one| one.messages.is_closed()).collect();
+        for subscriber in self.subscribers.iter().filter(|one| is_match(&message.topic, &one.filter)) {
+            if subscriber.messages.try_send(message.clone()).is_err() {
+                tracing::debug!(topic = %message.topic, "more MQTT messages arrive than are read");
+            }
+        }
+        for Subscriber { filter, .. } in gone {
+            if is_filter(&filter) && self.subscribers.iter().all(|one| one.filter != filter) {
+                let packet = Unsubscribe { pkid: self.next_id(), topics: vec![filter] };
+                in_time(wire.send(Packet::Unsubscribe(packet))).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Never 0, which MQTT forbids.
+    fn next_id(&mut self) -> u16 {
+        self.packet_id = self.packet_id % u16::MAX + 1;
+        self.packet_id
+    }
+}
+
+async fn in_time<T>(work: impl Future<Output = Result<T, LinkError>>) -> Result<T, LinkError> {
+    timeout(ANSWER_WITHIN, work).await.unwrap_or_else(|_| Err(timed_out()))
+}
+
+fn timed_out() -> LinkError {
+    LinkError::Unreachable(io::ErrorKind::TimedOut.into())
+}

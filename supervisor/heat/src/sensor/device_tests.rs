@@ -1,0 +1,350 @@
+//! What real devices and servers say, and what the kernel shows.
+
+use super::error::{Flaw, SensorError};
+use super::latest::LatestReading;
+use super::machine::{is_chip_hot, is_on_battery};
+use super::payload::{PayloadReader, SaidValue};
+use super::quantity::Quantity::{Co2, Humidity, Open, Power, Presence, Price, Temperature};
+use super::quantity::{Conversion, Quantity, SensorValue};
+use super::sysfs;
+use std::fs;
+use std::path::Path;
+use std::time::Duration;
+use thermidor_model::spec::SensorSpec;
+
+/// 2025-01-01T12:00:00Z
+const NOON_MS: u64 = 1_735_732_800_000;
+
+const FAHRENHEIT: Conversion = (1.0 / 1.8, -32.0 / 1.8);
+
+fn reader(quantity: Quantity, path: &str) -> PayloadReader {
+    PayloadReader { quantity, path: path.into(), topic: String::new(), conversions: Vec::new() }
+}
+
+fn said(reader: &PayloadReader, text: &str) -> Result<SaidValue, Flaw> {
+    reader.read(text.as_bytes(), NOON_MS)
+}
+
+fn number(reader: &PayloadReader, text: &str) -> f64 {
+    (said(reader, text).unwrap().value.number().unwrap() * 1e6).round() / 1e6
+}
+
+fn entity(id: &str, state: &str, unit: &str) -> String {
+    format!(
+        r#"{{"entity_id":"{id}","state":"{state}","attributes":{{"temperature":5,"unit_of_measurement":"{unit}"}},
+        "last_updated":"2025-01-01T02:00:00.123456+00:00","last_reported":"2025-01-01T11:58:00+00:00"}}"#
+    )
+}
+
+#[test]
+fn each_device_s_number_is_found_without_a_path_and_in_our_unit() {
+    let zigbee = r#"{"battery":90,"co2":820,"device_temperature":31,"humidity":48.5,"temperature":20.4,
+        "temperature_unit":"fahrenheit"}"#;
+    let tasmota = r#"{"Time":"2025-01-01T13:00:00","SCD40":{"CarbonDioxide":900,"eCO2":880,"Temperature":68.0,
+        "Humidity":41.0,"DewPoint":43.5},"ESP32":{"Temperature":120.2},"TempUnit":"F"}"#;
+    let status = format!(r#"{{"StatusSNS":{tasmota}}}"#);
+    for (quantity, text, expected) in [
+        (Temperature, zigbee, 20.4),
+        (Humidity, zigbee, 48.5),
+        (Co2, zigbee, 820.0),
+        (Temperature, tasmota, 20.0),
+        (Humidity, tasmota, 41.0),
+        (Co2, tasmota, 900.0),
+        (Temperature, status.as_str(), 20.0),
+        (Temperature, r#"{"id":0,"tC":21.5,"tF":70.7}"#, 21.5),
+        (Temperature, r#"{"id":0,"tF":50}"#, 10.0),
+        (Humidity, r#"{"id":0,"rh":55.1}"#, 55.1),
+        (Temperature, r#"{"value":293.15,"unit":"K"}"#, 20.0),
+        (Temperature, "19.25\n", 19.25),
+        (Temperature, "\"19.25\"", 19.25),
+        (Temperature, "19.5 degrees", 19.5),
+        (Temperature, "16,2", 16.2),
+        (Temperature, "-3,25°C", -3.25),
+        (Temperature, "68 F", 20.0),
+        (Temperature, "-4°F", -20.0),
+        (Humidity, "45%", 45.0),
+        (Power, "-1.5 kW", -1500.0),
+        (Price, "28.5 ct/kWh", 0.285),
+        (Temperature, entity("sensor.salon", "68", "°F").as_str(), 20.0),
+        (Power, entity("sensor.grid", "1.2", "kW").as_str(), 1200.0),
+        (Price, entity("sensor.price", "0.31", "EUR/kWh").as_str(), 0.31),
+    ] {
+        assert_eq!(number(&reader(quantity, ""), text), expected, "{text}");
+    }
+    assert_eq!(number(&reader(Temperature, "SCD40.Temperature"), tasmota), 20.0);
+    assert_eq!(number(&reader(Temperature, "attributes.temperature"), &entity("weather.a", "fog", "%")), 5.0);
+    assert_eq!(number(&reader(Temperature, "room.0.set"), r#"{"room":[{"set":"20.5"}]}"#), 20.5);
+}
+
+#[test]
+fn a_unit_that_is_said_and_declared_is_applied_once() {
+    for (quantity, declared, text, expected) in [
+        (Temperature, FAHRENHEIT, "68", 20.0),
+        (Temperature, FAHRENHEIT, "68 °F", 20.0),
+        (Temperature, FAHRENHEIT, "20 °C", 20.0),
+        (Temperature, (0.001, 0.0), "20500", 20.5),
+        (Temperature, (0.001, 0.0), "20.5 °C", 20.5),
+        (Power, (1000.0, 0.0), "2 kW", 2000.0),
+        (Power, (-1.0, 0.0), "2 kW", -2000.0),
+        (Power, (-1000.0, 0.0), "2 kW", -2000.0),
+        (Power, (-1000.0, 0.0), "2", -2000.0),
+        (Price, (1.2, 0.0), "100 Eur/MWh", 0.12),
+        (Price, (0.001, 0.0), "100 Eur/MWh", 0.1),
+        (Price, (0.01, 0.0), "8 ct/kWh", 0.08),
+        (Price, (0.01, 0.0), "8 p/kWh", 0.08),
+    ] {
+        let reader = PayloadReader { conversions: vec![declared], ..reader(quantity, "") };
+        assert_eq!(number(&reader, text), expected, "{text} with {declared:?}");
+    }
+}
+
+#[test]
+fn windows_and_presence_are_understood_in_each_device_s_words() {
+    for (quantity, topic, text, expected) in [
+        (Open, "", r#"{"contact":false,"battery":100}"#, true),
+        (Open, "", r#"{"contact":true}"#, false),
+        (Open, "zigbee2mqtt/window/contact", "true", false),
+        (Open, "", "open", true),
+        (Open, "", "close", false),
+        (Open, "", "ON", true),
+        (Open, "", "0", false),
+        (Open, "", entity("binary_sensor.window", "off", "").as_str(), false),
+        (Presence, "", r#"{"occupancy":true}"#, true),
+        (Presence, "", "home", true),
+        (Presence, "", "not_home", false),
+        (Presence, "ha/person/ada/state", "At work", false),
+        (Presence, "", entity("zone.home", "2", "").as_str(), true),
+    ] {
+        let reader = PayloadReader { topic: topic.into(), ..reader(quantity, "") };
+        assert_eq!(
+            said(&reader, text),
+            Ok(SaidValue { value: SensorValue::Truth(expected), age: None }),
+            "{text}"
+        );
+    }
+}
+
+#[test]
+fn what_is_no_reading_says_why() {
+    for (quantity, path, text, is_garbage, why) in [
+        (Temperature, "", "", false, "it is empty"),
+        (Temperature, "", "warm", true, "`warm` is not a number"),
+        (Power, "", "1,200", true, "`1,200` is not a number"),
+        (Power, "", "1.200,5", true, "`1.200,5` is not a number"),
+        (Temperature, "", "19,5,40", true, "`19,5,40` is not a number"),
+        (Temperature, "", "nan", true, "not plausible"),
+        (Temperature, "", "900", true, "900 °C is not plausible"),
+        (Temperature, "", "45 %", true, "its unit is %"),
+        (Power, "", "3 kWh", true, "its unit is kWh"),
+        (Temperature, "", "unavailable", false, "it is unavailable"),
+        (
+            Temperature,
+            "attributes.temperature",
+            entity("weather.a", "unavailable", "").as_str(),
+            false,
+            "unavailable",
+        ),
+        (Temperature, "", r#"{"temperature":null}"#, false, "`temperature` is null"),
+        (Temperature, "", r#"{"ESP32":{"Temperature":48}}"#, false, "no `temperature`"),
+        (
+            Temperature,
+            "",
+            r#"{"A":{"Temperature":1},"B":{"Temperature":2}}"#,
+            true,
+            "`A.Temperature` and `B.",
+        ),
+        (Temperature, "", r#"{"temperature":"#, true, "invalid JSON"),
+        (Temperature, "a", "<html>", true, "invalid JSON"),
+        (Temperature, "room.1.set", r#"{"room":[]}"#, false, "no `1` (path `room.1.set`)"),
+        (Temperature, "on", r#"{"on":true}"#, true, "`on` is not a number"),
+        (Open, "", "ajar", true, "`ajar` is neither on nor off"),
+        (Price, "", r#"[{"start":"soon","value":1}]"#, true, "no valid start"),
+        (Price, "", r#"{"co2":[{"start":1}],"grid":[{"start":1}]}"#, true, "`co2` and `grid`"),
+    ] {
+        let flaw = said(&reader(quantity, path), text).unwrap_err();
+        assert!(flaw.to_string().contains(why), "{text}: {flaw}");
+        assert_eq!(matches!(flaw, Flaw::Garbage(_)), is_garbage, "{text}");
+    }
+}
+
+#[test]
+fn a_stamp_gives_the_least_age_that_it_proves() {
+    let age_s = |text: &str| said(&reader(Temperature, ""), text).unwrap().age.map(|age| age.as_secs());
+    for (stamp, expected) in [
+        (r#""last_seen":"2025-01-01T11:00:00.000Z""#, Some(3600)),
+        (r#""last_seen":"2025-01-01T12:30:00+01:00""#, Some(1800)),
+        (r#""last_seen":1735732740000"#, Some(60)),
+        (r#""last_seen":"2031-01-01T00:00:00Z""#, Some(0)),
+        (r#""Time":"2025-01-01T04:00:00""#, Some(0)),
+        (r#""Time":"2024-12-31T12:00:00""#, Some(12 * 3600)),
+        (r#""Time":"1970-01-01T00:05:10""#, None),
+        (r#""last_seen":"yesterday""#, None),
+    ] {
+        assert_eq!(age_s(&format!(r#"{{"temperature":20,{stamp}}}"#)), expected, "{stamp}");
+    }
+}
+
+#[test]
+fn home_assistant_s_stamp_is_that_of_a_change_and_a_steady_value_counts() {
+    for (quantity, state, unit, hours, counts) in [
+        (Temperature, "20", "°C", 10, true),
+        (Temperature, "20", "°C", 25, false),
+        (Power, "0", "W", 100, true),
+        (Power, "800", "W", 1, true),
+        (Power, "800", "W", 3, false),
+        (Price, "0.25", "EUR/kWh", 100, true),
+        (Humidity, "45", "%", 100, true),
+        (Open, "off", "", 1000, true),
+    ] {
+        let text = entity("sensor.a", state, unit);
+        let age =
+            reader(quantity, "").read(text.as_bytes(), NOON_MS + hours * 3_600_000).map(|said| said.age);
+        assert_eq!(age.ok(), counts.then_some(None), "{state} {unit} for {hours} h");
+    }
+}
+
+#[test]
+fn published_prices_become_slots_in_euros() {
+    let evcc = r#"[{"start":"2025-01-01T13:00:00+01:00","end":"2025-01-01T13:15:00+01:00","value":0.3},
+        {"start":"2025-01-01T13:15:00+01:00","end":"2025-01-01T13:30:00+01:00","value":-0.02}]"#;
+    for text in [
+        evcc,
+        format!(r#"{{"rates":{evcc}}}"#).as_str(),
+        format!(r#"{{"result":{{"rates":{}}}}}"#, evcc.replace("value", "price")).as_str(),
+        r#"{"object":"list","data":[
+            {"start_timestamp":1735733700000,"end_timestamp":1735734600000,"marketprice":-20,"unit":"Eur/MWh"},
+            {"start_timestamp":1735732800000,"end_timestamp":1735733700000,"marketprice":300,"unit":"Eur/MWh"}]}"#,
+        r#"{"data":{"viewer":{"homes":[{"currentSubscription":{"priceInfo":{"current":{"total":0.3},
+            "today":[{"total":0.3,"energy":0.1,"startsAt":"2025-01-01T13:00:00.000+01:00"}],
+            "tomorrow":[{"total":-0.02,"startsAt":"2025-01-01T13:15:00.000+01:00"}]}}}]}}}"#,
+        r#"{"prices":{"Home":[{"start_time":"2025-01-01 14:00:00+02:00","price":0.3},
+            {"start_time":"2025-01-01 14:15:00+02:00","price":-0.02},
+            {"start_time":"2025-01-01 14:30:00+02:00","price":null}]}}"#,
+    ] {
+        let SensorValue::Slots(slots) = said(&reader(Price, ""), text).unwrap().value else {
+            panic!("{text}")
+        };
+        let minute = |ms: u64| (ms - NOON_MS) / 60_000;
+        let seen: Vec<_> = slots
+            .iter()
+            .map(|slot| (minute(slot.from_ms), minute(slot.until_ms), (slot.price * 100.0).round()))
+            .collect();
+        assert_eq!(seen, [(0, 15, 30.0), (15, 30, -2.0)], "{text}");
+    }
+}
+
+#[test]
+fn the_last_reading_serves_until_it_is_stale_and_a_trouble_keeps_its_words() {
+    let garbage =
+        |why: &str| SensorError::Unusable { from: "it".into(), what: "one", flaw: Flaw::Garbage(why.into()) };
+    let (second, twenty) = (Duration::from_secs, Some(SensorValue::Number(20.0)));
+    let words = Some("it did not return one: first".to_owned());
+    let mut latest = LatestReading::default();
+    latest.accept(SensorValue::Number(20.0), second(60));
+    latest.fail(SensorError::Slow { from: "it".into() }, true);
+    assert_eq!(latest.at(second(1)), (twenty.clone(), None));
+    latest.fail(garbage("first"), false);
+    assert_eq!(latest.at(second(2)), (twenty.clone(), None), "a file may be half written");
+    latest.fail(garbage("second"), false);
+    assert_eq!(latest.at(second(3)), (twenty.clone(), words.clone()));
+    assert_eq!(latest.at(second(61)), (None, words));
+    latest.accept(SensorValue::Number(20.0), second(120));
+    assert_eq!(latest.at(second(62)), (twenty, None));
+}
+
+pub(super) fn device(sysfs: &Path, name: &str, attributes: &[(&str, &str)]) {
+    let dir = sysfs.join("class").join(name);
+    fs::create_dir_all(&dir).unwrap();
+    for (name, value) in attributes {
+        fs::write(dir.join(name), format!("{value}\n")).unwrap();
+    }
+}
+
+#[test]
+fn the_kernel_s_sensors_are_found_by_name_and_a_wrong_name_lists_the_right_ones() {
+    let dir = tempfile::tempdir().unwrap();
+    let root = dir.path();
+    device(root, "hwmon/hwmon0", &[("name", "meter"), ("power1_average", "42500000")]);
+    let inputs =
+        [("name", "nct6775"), ("temp10_input", "9000"), ("temp2_input", "31500"), ("temp10_label", "SYSTIN")];
+    device(root, "hwmon/hwmon1", &inputs);
+    device(root, "thermal/thermal_zone0", &[("type", "cpu-thermal"), ("temp", "-1500")]);
+    let read =
+        |spec: SensorSpec, quantity| sysfs::read(root, &spec, quantity).unwrap_or_else(|e| e.to_string());
+    let chip = |chip: &str, input: &str| SensorSpec::Hwmon { chip: chip.into(), input: input.into() };
+    assert_eq!(read(chip("nct6775", ""), Temperature), "31.5 °C");
+    assert_eq!(read(chip("nct6775", "SYSTIN"), Temperature), "9 °C");
+    assert_eq!(read(chip("nct6775", "temp10"), Temperature), "9 °C");
+    assert_eq!(read(chip("meter", ""), Power), "42.5 W");
+    assert_eq!(read(SensorSpec::Thermal { zone: "cpu-thermal".into() }, Temperature), "-1.5 °C");
+    assert_eq!(read(chip("nct", ""), Temperature), "this machine does not have it; it has meter, nct6775");
+    assert_eq!(read(chip("nct6775", "CPU"), Temperature), "it has no input `CPU`; it has SYSTIN, temp2");
+    assert_eq!(read(chip("nct6775", ""), Co2), "it does not measure a CO2 level");
+}
+
+#[test]
+fn a_chip_is_hot_near_its_own_limit_until_it_has_cooled() {
+    let dir = tempfile::tempdir().unwrap();
+    let root = dir.path();
+    device(root, "hwmon/hwmon0", &[("name", "nct6775"), ("temp1_input", "127000"), ("temp1_max", "80000")]);
+    device(root, "hwmon/hwmon1", &[("name", "k10temp"), ("temp1_input", "78000"), ("temp1_max", "70000")]);
+    device(root, "hwmon/hwmon2", &[("name", "acpitz"), ("temp1_input", "60000"), ("temp1_crit", "0")]);
+    device(root, "hwmon/hwmon3", &[("name", "coretemp"), ("temp1_max", "80000"), ("temp1_crit", "100000")]);
+    for (milli, was_hot, is_hot) in
+        [("94000", false, false), ("95000", false, true), ("86000", true, true), ("84000", true, false)]
+    {
+        device(root, "hwmon/hwmon3", &[("temp1_input", milli)]);
+        assert_eq!(is_chip_hot(root, was_hot), is_hot, "{milli}");
+    }
+    device(root, "hwmon/hwmon4", &[("name", "nvme"), ("temp1_input", "82000"), ("temp1_max", "81850")]);
+    assert!(is_chip_hot(root, false));
+}
+
+#[test]
+fn only_the_machine_s_own_battery_counts() {
+    let dir = tempfile::tempdir().unwrap();
+    let root = dir.path();
+    assert!(!is_on_battery(root));
+    device(
+        root,
+        "power_supply/hidpp_battery_0",
+        &[("type", "Battery"), ("scope", "Device"), ("status", "Discharging")],
+    );
+    assert!(!is_on_battery(root));
+    for (online, status, capacity, expected) in [
+        ("1", "Charging", "20", false),
+        ("0", "Discharging", "99", true),
+        ("0", "Unknown", "99", true),
+        ("1", "Discharging", "80", false),
+        ("1", "Discharging", "40", true),
+    ] {
+        device(root, "power_supply/AC", &[("type", "Mains"), ("online", online)]);
+        device(root, "power_supply/BAT0", &[("type", "Battery"), ("status", status), ("capacity", capacity)]);
+        assert_eq!(is_on_battery(root), expected, "{online} {status} {capacity}");
+    }
+}
+
+#[test]
+fn every_line_of_the_manual_is_valid_in_a_home_yaml() {
+    let manual = fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/sensors.md")).unwrap();
+    let mut tried = 0;
+    for line in manual.split('`').filter(|part| part.contains(": {") && !part.contains('\n')) {
+        let (of_home, of_radiator) = match line.split(':').next() {
+            Some("presence" | "energy") => (line.to_owned(), String::new()),
+            Some("price") => (format!("energy: {{ {line} }}"), String::new()),
+            Some("mqtt" | "http" | "command") => {
+                (String::new(), format!("element: {{ power: 900, {line} }}"))
+            }
+            _ => (String::new(), line.to_owned()),
+        };
+        let sensor = if line.starts_with("sensor") { "" } else { "sensor: { file: /run/salon }" };
+        let keys = ["heats: room", "power: 100", "comfort: { target: 20 }", sensor, of_radiator.as_str()]
+            .join("\n    ");
+        let yaml = format!("home: maison\nmqtt: broker.lan\n{of_home}\nradiators:\n  salon:\n    {keys}\n");
+        let read =
+            thermidor_yaml::parse(&yaml, "home.yaml", &Default::default(), &|_| Err("none".to_owned()));
+        assert!(read.is_ok(), "{yaml}{read:?}");
+        tried += 1;
+    }
+    assert!(tried >= 20, "only {tried} lines were found");
+}

@@ -1,0 +1,31 @@
+//! Sensors: temperatures, air, presence, power and prices. A stale reading does not count: the caller gets the reason in
+//! words.
+
+mod counter_check;
+mod error;
+pub(crate) mod external;
+mod headers;
+mod latest;
+mod machine;
+mod payload;
+pub mod power;
+mod prices;
+mod quantity;
+mod readings;
+mod running;
+mod simulated;
+mod stamp;
+mod sysfs;
+
+pub(crate) use error::SensorError;
+pub(crate) use headers::bearer_header;
+pub use power::PowerMeter;
+pub use readings::{Readings, Sensors};
+pub use simulated::{CONTROL_FILE, Control, SimulatedRoom};
+
+#[cfg(test)]
+mod device_tests;
+#[cfg(test)]
+mod readings_tests;
+#[cfg(test)]
+mod tests;

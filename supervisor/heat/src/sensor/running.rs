@@ -1,0 +1,288 @@
+//! Reads a sensor in a task of its own. A sensor that hangs must not delay the radiator's reports: without them the home
+//! would start no service there, not even after a failure.
+
+use super::error::{Flaw, SensorError};
+use super::external::{self, ANSWER_MAX};
+use super::latest::{LatestReading, since_boot};
+use super::payload::{PayloadReader, SaidValue};
+use super::quantity::{Conversion, Quantity, SensorValue};
+use super::sysfs;
+use crate::mqtt::{Broker, Link, Login, MESSAGE_MAX, Message};
+use reqwest::header::HeaderMap;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+use thermidor_host::clock::unix_ms;
+use thermidor_host::ticks::tick;
+use thermidor_model::spec::SensorSpec;
+use tokio::sync::watch;
+use tokio::task::JoinHandle;
+
+/// Pause between two readings of a file with a temperature, and the shortest of all.
+const FILE_EVERY: Duration = Duration::from_millis(500);
+
+/// Pause between two readings of another file, or of the kernel.
+const LOCAL_EVERY: Duration = Duration::from_secs(2);
+
+/// How long a reading of the kernel counts, s.
+const KERNEL_STALE_S: u64 = 30;
+
+const MINUTE: Duration = Duration::from_secs(60);
+const HOUR: Duration = Duration::from_secs(3600);
+
+/// The stamp in an answer may be this old whatever `stale` is: a server repeats what a device told it at its last change.
+const ASKED_AGE_MAX: Duration = Duration::from_secs(2 * 3600);
+
+/// A sensor's declaration with its secrets opened; another one restarts it.
+#[derive(Clone, PartialEq)]
+pub(super) struct SensorSetup {
+    /// Neither converted nor simulated.
+    pub(super) source: SensorSpec,
+    pub(super) conversions: Vec<Conversion>,
+    pub(super) headers: HeaderMap,
+    pub(super) login: Option<Login>,
+}
+
+impl SensorSetup {
+    /// The source as messages name it, and how long its readings count.
+    fn name_and_stale(&self) -> (String, Duration) {
+        let (name, stale_s) = match &self.source {
+            SensorSpec::Http { url, stale_s, .. } => (external::shown_url(url), *stale_s),
+            SensorSpec::Command { argv, stale_s } => (external::shown_command(argv), *stale_s),
+            SensorSpec::File { path, stale_s } => (path.clone(), *stale_s),
+            SensorSpec::Mqtt { topic, stale_s, .. } => (format!("the topic {topic}"), *stale_s),
+            SensorSpec::Hwmon { chip, .. } => (format!("the chip {chip}"), KERNEL_STALE_S),
+            SensorSpec::Thermal { zone } => (format!("the thermal zone {zone}"), KERNEL_STALE_S),
+            SensorSpec::Converted { .. } | SensorSpec::Simulated { .. } => ("the sensor".into(), 0),
+        };
+        (name, Duration::from_secs(stale_s))
+    }
+}
+
+/// A sensor that is read until this is dropped.
+pub(super) struct RunningSensor {
+    setup: SensorSetup,
+    latest: watch::Receiver<LatestReading>,
+    link: Option<watch::Receiver<Link>>,
+    started: Duration,
+    task: JoinHandle<()>,
+}
+
+impl RunningSensor {
+    /// A URL or a command is asked again after `pause` at most. A topic needs its `broker`.
+    pub(super) fn start(
+        setup: SensorSetup,
+        quantity: Quantity,
+        pause: Duration,
+        broker: Option<Broker>,
+        sysfs: PathBuf,
+    ) -> Self {
+        let (tell, latest) = watch::channel(LatestReading::default());
+        let (path, topic) = match &setup.source {
+            SensorSpec::Http { path, .. } => (path.clone(), String::new()),
+            SensorSpec::Mqtt { topic, path, .. } => (path.clone(), topic.clone()),
+            _ => (String::new(), String::new()),
+        };
+        let reader = PayloadReader { quantity, path, topic, conversions: setup.conversions.clone() };
+        let (from, stale) = setup.name_and_stale();
+        let task = SensorTask { reader, from, stale, tell };
+        let link = broker.as_ref().map(Broker::link);
+        let task = match broker {
+            Some(broker) => tokio::spawn(task.listen(broker)),
+            None => tokio::spawn(task.poll(setup.clone(), pause, sysfs)),
+        };
+        Self { setup, latest, link, started: since_boot(), task }
+    }
+
+    pub(super) fn setup(&self) -> &SensorSetup {
+        &self.setup
+    }
+
+    /// Waits for the first reading or failure.
+    pub(super) async fn heard(&self) {
+        let mut latest = self.latest.clone();
+        if latest.wait_for(LatestReading::is_heard).await.is_err() {
+            tracing::warn!("a sensor's task has ended");
+        }
+    }
+
+    /// The value and the trouble. Neither: the first reading is under way.
+    pub(super) fn latest(&self) -> (Option<SensorValue>, Option<String>) {
+        let (latest, now) = (self.latest.borrow(), since_boot());
+        let (value, trouble) = latest.at(now);
+        if value.is_some() {
+            return (value, trouble);
+        }
+        let (from, stale) = self.setup.name_and_stale();
+        let trouble = match self.link.as_ref().map(|link| link.borrow().clone()) {
+            Some(Link::Down(why)) => Some(why),
+            _ if trouble.is_some() => trouble,
+            _ if latest.is_heard() => Some(SensorError::Stale { from, stale_s: stale.as_secs() }.words()),
+            Some(_) if now > self.started + stale => Some(format!(
+                "{from} has had no message: check its name, and let the device retain its messages"
+            )),
+            Some(Link::Up(_)) => {
+                Some(format!("waiting for the first message of {from}, which has no retained one"))
+            }
+            _ => None,
+        };
+        (None, trouble)
+    }
+
+    /// Whether it is a topic whose first value may still come in time.
+    pub(super) fn is_awaited(&self) -> bool {
+        self.link.as_ref().is_some_and(|link| link.borrow().is_up())
+            && self.latest.borrow().has_had_no_value()
+            && since_boot() <= self.started + self.setup.name_and_stale().1
+    }
+}
+
+impl Drop for RunningSensor {
+    fn drop(&mut self) {
+        self.task.abort();
+    }
+}
+
+struct SensorTask {
+    reader: PayloadReader,
+    from: String,
+    stale: Duration,
+    tell: watch::Sender<LatestReading>,
+}
+
+/// A value, and how long it counts from now.
+type CountingValue = (SensorValue, Duration);
+
+impl SensorTask {
+    async fn poll(self, setup: SensorSetup, pause_max: Duration, sysfs: PathBuf) {
+        let is_asked = matches!(setup.source, SensorSpec::Http { .. } | SensorSpec::Command { .. });
+        let pause_max = match (&setup.source, self.reader.quantity) {
+            _ if is_asked => pause_max,
+            (SensorSpec::File { .. }, Quantity::Temperature) => FILE_EVERY,
+            _ => LOCAL_EVERY,
+        };
+        let usual = (self.stale / 2).min(pause_max).max(FILE_EVERY);
+        let mut client = None;
+        let mut retry = MINUTE / 4;
+        loop {
+            let outcome = self.ask(&setup, &mut client, &sysfs).await;
+            // Public servers of prices limit how often they are asked.
+            let pause = match &outcome {
+                Ok((SensorValue::Slots(_), _)) if !is_asked => MINUTE,
+                Ok((SensorValue::Slots(_), left)) if *left > HOUR * 12 => HOUR * 3,
+                Ok((SensorValue::Slots(_), left)) => (*left).clamp(MINUTE * 15, HOUR),
+                Err(_) if is_asked && self.reader.quantity == Quantity::Price => retry,
+                _ => usual,
+            };
+            retry = if outcome.is_ok() { MINUTE / 4 } else { (retry * 2).min(HOUR) };
+            self.record(outcome, false);
+            match is_asked {
+                // One that is slow to answer gets its whole pause.
+                true => tokio::time::sleep(pause).await,
+                false => tick(pause).await,
+            }
+        }
+    }
+
+    async fn ask(
+        &self,
+        setup: &SensorSetup,
+        client: &mut Option<reqwest::Client>,
+        root: &Path,
+    ) -> Result<CountingValue, SensorError> {
+        let max_bytes = if self.reader.quantity == Quantity::Price { MESSAGE_MAX } else { ANSWER_MAX };
+        let (bytes, age) = match &setup.source {
+            SensorSpec::Http { url, .. } => {
+                let made = client.clone().map_or_else(|| external::client(&setup.headers), Ok)?;
+                (external::http(client.insert(made), url, max_bytes).await?, Duration::ZERO)
+            }
+            SensorSpec::Command { argv, .. } => (external::command(argv, max_bytes).await?, Duration::ZERO),
+            SensorSpec::File { path, .. } => external::file(path, max_bytes).await?,
+            source => {
+                let (root, source, quantity) = (root.to_owned(), source.clone(), self.reader.quantity);
+                let text =
+                    external::blocking(&self.from, move || sysfs::read(&root, &source, quantity)).await?;
+                (text.into_bytes(), Duration::ZERO)
+            }
+        };
+        let said = self.reader.read(&bytes, unix_ms()).map_err(|flaw| self.unusable(flaw))?;
+        if let Some(stamped) = said.age {
+            self.left(stamped, self.stale.max(ASKED_AGE_MAX))?;
+        }
+        self.counting(said.value, age)
+    }
+
+    async fn listen(self, broker: Broker) {
+        let mut messages = broker.subscribe(&self.reader.topic);
+        let mut link = broker.link();
+        let (mut last, mut last_retained) = (None, None);
+        loop {
+            tokio::select! {
+                biased;
+                message = messages.recv() => {
+                    let Some(message) = message else { return };
+                    let hash = Some(blake3::hash(&message.payload));
+                    // Each connection brings the retained message again, which makes no measurement newer.
+                    let is_known = message.retained && (hash == last || hash == last_retained);
+                    if message.retained {
+                        last_retained = hash;
+                    }
+                    if !is_known || self.reader.quantity.is_truth() {
+                        last = hash;
+                        self.record(self.hear(&message), true);
+                    }
+                }
+                Ok(()) = link.changed() => {
+                    let is_up = link.borrow_and_update().is_up();
+                    if !is_up && self.reader.quantity.is_truth() {
+                        self.tell.send_modify(|latest| latest.limit(since_boot().saturating_add(self.stale)));
+                    }
+                }
+            }
+        }
+    }
+
+    fn hear(&self, message: &Message) -> Result<CountingValue, SensorError> {
+        if message.oversized {
+            return Err(SensorError::Long { from: self.from.clone(), max_bytes: MESSAGE_MAX });
+        }
+        let said = self.reader.read(&message.payload, unix_ms());
+        if self.reader.quantity.is_truth() && said.is_err() {
+            self.tell.send_modify(|latest| latest.limit(since_boot().saturating_add(self.stale)));
+        }
+        match said.map_err(|flaw| self.unusable(flaw))? {
+            // It is published when it changes, so it holds for as long as a change would be heard.
+            SaidValue { value: value @ SensorValue::Truth(_), age: None } => Ok((value, Duration::MAX)),
+            SaidValue { value, age } => self.counting(value, age.unwrap_or_default()),
+        }
+    }
+
+    /// A list of prices counts to its end, anything else until it is stale.
+    fn counting(&self, value: SensorValue, age: Duration) -> Result<CountingValue, SensorError> {
+        let left = match &value {
+            SensorValue::Slots(slots) => {
+                let left_ms = slots.last().and_then(|last| last.until_ms.checked_sub(unix_ms()));
+                let ended = || self.unusable(Flaw::Absent("all of its prices are for the past".into()));
+                Duration::from_millis(left_ms.ok_or_else(ended)?)
+            }
+            _ => self.left(age, self.stale)?,
+        };
+        Ok((value, left))
+    }
+
+    fn left(&self, age: Duration, age_max: Duration) -> Result<Duration, SensorError> {
+        age_max
+            .checked_sub(age)
+            .ok_or_else(|| SensorError::Stale { from: self.from.clone(), stale_s: age_max.as_secs() })
+    }
+
+    fn unusable(&self, flaw: Flaw) -> SensorError {
+        SensorError::Unusable { from: self.from.clone(), what: self.reader.quantity.noun(), flaw }
+    }
+
+    fn record(&self, outcome: Result<CountingValue, SensorError>, stays: bool) {
+        self.tell.send_modify(|latest| match outcome {
+            Ok((value, left)) => latest.accept(value, since_boot().saturating_add(left)),
+            Err(error) => latest.fail(error, stays),
+        });
+    }
+}

@@ -1,0 +1,113 @@
+//! Overrides a radiator's target, for the command line and for Home Assistant.
+
+use serde_json::Value;
+use thermidor_api::CommandError;
+use thermidor_host::clock::unix_ms;
+use thermidor_model::heat::Mode;
+use thermidor_model::spec::{Heats, RadiatorSpec};
+use thermidor_model::{Command, RadiatorName, State};
+use thermidor_radiator::command_support::{propose_command, with_warnings};
+use thermidor_raft::Node;
+use thermidor_regulator::{FROST_C, target_in_mode};
+use thermidor_yaml::{tank_notice, target_refusal};
+
+pub async fn set_target(
+    node: &Node,
+    radiator: RadiatorName,
+    celsius: Option<f64>,
+) -> Result<Value, CommandError> {
+    let state = node.state().borrow().clone();
+    let warnings = match celsius {
+        Some(target_c) => check(&state, &radiator, target_c)?,
+        None => Vec::new(),
+    };
+    let done = propose_command(node, Command::Target { radiator, celsius }).await?;
+    Ok(with_warnings(done, warnings))
+}
+
+/// Returns the warnings. The range is checked before the log, whose commands every version must apply alike.
+fn check(state: &State, radiator: &RadiatorName, target_c: f64) -> Result<Vec<String>, CommandError> {
+    let Some(home) = state.spec() else { return Ok(Vec::new()) };
+    let Some(spec) = home.radiators.get(radiator) else { return Ok(Vec::new()) };
+    // A home with neither key takes what released versions took.
+    let is_strict = spec.heating.element.is_some() || !home.heating.filler.is_empty();
+    if let Some(why) = target_refusal(spec.heats, target_c).filter(|_| is_strict) {
+        return Err(CommandError::new(why));
+    }
+    let is_tank = matches!(spec.heats, Heats::Water { .. });
+    let too_hot = tank_notice(&format!("the target of {radiator}"), target_c).filter(|_| is_tank);
+    let instead = held_instead(spec, target_c, state.mode_at(unix_ms()).mode)
+        .map(|(held_c, why)| format!("{held_c} °C holds for {radiator}, not {target_c} °C: {why}"));
+    Ok(too_hot.into_iter().chain(instead).collect())
+}
+
+/// The target in force, °C, and the reason, if it is not the one that was asked for.
+fn held_instead(spec: &RadiatorSpec, target_c: f64, mode: Mode) -> Option<(f64, String)> {
+    let held_c = target_in_mode(spec, target_c, mode);
+    let why = if held_c < target_in_mode(spec, target_c, Mode::Home) {
+        format!("the mode is {}", mode.word())
+    } else if held_c < target_c {
+        "no room is heated further".to_owned()
+    } else if held_c > target_c.max(FROST_C) {
+        "that is its `comfort.minimum`".to_owned()
+    } else if held_c > target_c {
+        "that is frost protection".to_owned()
+    } else {
+        return None;
+    };
+    Some((held_c, why))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use thermidor_model::spec::FillerSpec;
+    use thermidor_model::testing::home_of;
+
+    /// The salon is a room, the bureau a tank.
+    fn home(filler: &[FillerSpec]) -> State {
+        let mut state = home_of(2);
+        let spec = &mut state.declared.as_mut().unwrap().spec;
+        spec.heating.filler = filler.to_vec();
+        let tank = spec.radiators.get_mut(&RadiatorName::new("bureau").unwrap()).unwrap();
+        (tank.heats, tank.heating.minimum_c) = (Heats::Water { tank_l: 200.0 }, Some(45.0));
+        state
+    }
+
+    fn checked(state: &State, radiator: &str, target_c: f64) -> Result<Vec<String>, String> {
+        check(state, &RadiatorName::new(radiator).unwrap(), target_c).map_err(|refused| refused.text)
+    }
+
+    #[test]
+    fn a_radiator_that_makes_heat_takes_only_the_targets_of_a_home_yaml() {
+        let state = home(&[FillerSpec::Load]);
+        assert_eq!(
+            checked(&state, "salon", 68.0).unwrap_err(),
+            "68 °C is out of range: give 5 to 30 for a room; temperatures are in °C: 68 °F is 20.0"
+        );
+        assert_eq!(
+            checked(&state, "bureau", 10.0).unwrap_err(),
+            "10 °C is out of range: give 20 to 75 for a tank"
+        );
+        assert_eq!(checked(&state, "salon", 30.0), Ok(Vec::new()));
+        assert_eq!(
+            checked(&state, "bureau", 70.0).unwrap(),
+            ["the target of bureau is 70 °C, but all heat stops at 65 °C: write 62 or less"]
+        );
+        assert!(checked(&home(&[]), "salon", 68.0).is_ok());
+    }
+
+    #[test]
+    fn a_target_that_does_not_hold_names_the_one_that_does() {
+        let mut state = home(&[]);
+        for (mode, radiator, target_c, said) in [
+            (Mode::Home, "bureau", 21.0, "45 °C holds for bureau, not 21 °C: that is its `comfort.minimum`"),
+            (Mode::Home, "salon", 3.0, "7 °C holds for salon, not 3 °C: that is frost protection"),
+            (Mode::Home, "salon", 68.0, "30 °C holds for salon, not 68 °C: no room is heated further"),
+            (Mode::Away, "salon", 21.0, "16 °C holds for salon, not 21 °C: the mode is away"),
+        ] {
+            state.overrides.mode.mode = mode;
+            assert_eq!(checked(&state, radiator, target_c).unwrap(), [said]);
+        }
+    }
+}

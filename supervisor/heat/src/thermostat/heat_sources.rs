@@ -1,0 +1,212 @@
+//! The computer and the element: their power is measured, and they are made to follow the regulator's decision.
+
+use super::room::{GivenHeat, HeatedRoom};
+use crate::element::{Element, ElementState};
+use crate::filler::{Filler, Filling, RunningService, Wanted};
+use crate::sensor::PowerMeter;
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+use thermidor_api::status::has_filler;
+use thermidor_model::heat::{ByClass, Decision, ElementFault};
+use thermidor_model::spec::{FillerSpec, HomeSpec, SecretName};
+use thermidor_model::state::Phase;
+use thermidor_model::{ServiceName, State};
+use thermidor_radiator::Measured;
+use thermidor_radiator::home_keys::open_named;
+use thermidor_radiator::observed::SharedObserved;
+use thermidor_raft::Node;
+use thermidor_services::docker::cgroup_of;
+use thermidor_services::recipe::boinc::BoincAccount;
+
+/// The least time between two rounds of filler; the thermostat's ticks make it 2 s.
+const ROUND_MIN: Duration = Duration::from_millis(1750);
+
+/// An `on` may still be on its way to the element for this long.
+const SWITCHING_MAX: Duration = Duration::from_secs(6);
+
+/// When this is dropped, filler ends and the element is switched off.
+pub struct HeatSources {
+    node: Node,
+    shared: SharedObserved,
+    meter: PowerMeter,
+    /// What the meter was made for: a simulated room, and the idle power in W.
+    metered: (bool, f64),
+    filler: Filler,
+    element: Element,
+    /// As declared, W.
+    element_w: f64,
+    /// When the element was last asked to be on.
+    wished_at: Option<Instant>,
+    round_at: Option<Instant>,
+    /// Of the last round.
+    pub measured: Measured,
+    filling: Filling,
+}
+
+impl HeatSources {
+    pub fn new(node: Node, shared: SharedObserved, filler: Filler) -> Self {
+        Self {
+            node,
+            shared,
+            meter: PowerMeter::of_this_machine(),
+            metered: (false, 0.0),
+            filler,
+            element: Element::default(),
+            element_w: 0.0,
+            wished_at: None,
+            round_at: None,
+            measured: Measured::default(),
+            filling: Filling::default(),
+        }
+    }
+
+    pub fn heat(&self) -> GivenHeat {
+        let element = self.element.state();
+        GivenHeat {
+            computer_w: self.measured.power_w,
+            steady_w: self.filling.steady_w,
+            reachable_w: self.filling.reachable_w,
+            element_w: if element.on { self.element_w } else { 0.0 },
+            element_fault: fault_of(&element),
+        }
+    }
+
+    /// W
+    pub fn given(&self) -> ByClass {
+        ByClass { element: if self.element.state().on { self.element_w } else { 0.0 }, ..self.filling.given }
+    }
+
+    pub fn element_state(&self) -> ElementState {
+        self.element.state()
+    }
+
+    /// Of meter and filler.
+    pub fn troubles(&self) -> impl Iterator<Item = String> {
+        self.measured.trouble.iter().chain(&self.filling.troubles).cloned()
+    }
+
+    /// If a round was due, returns the time over which it has measured.
+    pub async fn follow(
+        &mut self,
+        state: &State,
+        room: Option<&HeatedRoom>,
+        decision: &Decision,
+    ) -> Option<Duration> {
+        // The plug of a superseded home is its successor's.
+        let element = room
+            .and_then(|room| room.spec.heating.element.as_ref())
+            .filter(|_| state.superseded_by().is_none());
+        let mqtt = state.spec().and_then(|home| home.heating.mqtt.as_ref());
+        self.element.follow(element, mqtt, |name: &SecretName| open_named(&self.node, state, name));
+        self.element_w = element.map_or(0.0, |element| element.power_w);
+
+        let now = Instant::now();
+        let mut measured_for = None;
+        if self.round_at.is_none_or(|at| now - at >= ROUND_MIN) {
+            measured_for = self.round_at.replace(now).map(|at| now - at);
+            self.round(state, room, decision).await;
+        }
+        // Never on while nothing would switch it off after this process.
+        let on = decision.element_on && self.filling.element_is_watched;
+        self.element.set(on);
+        if on {
+            self.wished_at = Some(now);
+        }
+        measured_for
+    }
+
+    /// Returns once the element is off, or its plug has failed.
+    pub async fn close(&mut self) {
+        if self.element_may_be_on() {
+            self.element.close().await;
+        }
+    }
+
+    fn element_may_be_on(&self) -> bool {
+        self.element.state().maybe_on || self.wished_at.is_some_and(|at| at.elapsed() < SWITCHING_MAX)
+    }
+
+    async fn round(&mut self, state: &State, room: Option<&HeatedRoom>, decision: &Decision) {
+        let running = self.running(state);
+        self.measure(state, room, &running);
+        let Some(home) = state.spec() else { return };
+        let may_be_on = decision.element_on || self.element_may_be_on();
+        let wanted = Wanted {
+            home,
+            radiator: room.map(|room| &room.spec),
+            has_target: decision.target_c.is_some() && room.is_some_and(|room| room.spec.sensor.is_some()),
+            computer_w: decision.computer_w,
+            limit_w: decision.limit_w,
+            measured: &self.measured,
+            running,
+            boinc: self.boinc_account(state, home),
+            element: self.element.switch().filter(|_| may_be_on).cloned(),
+        };
+        self.filling = self.filler.follow(wanted).await;
+    }
+
+    fn measure(&mut self, state: &State, room: Option<&HeatedRoom>, running: &[RunningService]) {
+        // Simulated rooms share their machine (a demo): each is warmed by its own services and filler only.
+        let metered = room.map_or((false, 0.0), |room| (room.simulated.is_some(), room.spec.heating.idle_w));
+        if metered != self.metered {
+            self.meter = PowerMeter::of_this_machine().shared(metered.0).with_idle(metered.1);
+            self.metered = metered;
+        }
+        let time = |pid| cgroup_of(pid).and_then(|group| group.cpu_ns()).ok().map(Duration::from_nanos);
+        let cpu: BTreeMap<ServiceName, Duration> =
+            running.iter().filter_map(|service| Some((service.name.clone(), time(service.pid)?))).collect();
+        self.meter.check_counters(room.is_some_and(|room| has_filler(state, self.node.id(), &room.spec)));
+        self.meter.count_filler(self.filler.cpu());
+        self.measured = self.meter.measure(room.map_or(0.0, |room| room.spec.power_w), &cpu);
+    }
+
+    fn running(&self, state: &State) -> Vec<RunningService> {
+        let found = self.shared.lock();
+        let containers = found.containers.iter().filter(|(_, container)| container.found.running);
+        let running = containers.filter_map(|(name, container)| {
+            let here = state.services.get(name).filter(|service| service.active == Some(self.node.id()));
+            let health = found.probes.get(name).filter(|health| health.is_about(&container.found));
+            Some(RunningService {
+                name: name.clone(),
+                pid: container.found.pid?,
+                // During a start a probe that fails has no verdict.
+                healthy: health.map(|health| health.healthy() == Some(true)),
+                // A stop for a backup or for a new container leaves the phase as it is.
+                stopping: found.stopping.contains(name)
+                    || here.is_none_or(|service| service.phase != Phase::Run),
+            })
+        });
+        running.collect()
+    }
+
+    fn boinc_account(&self, state: &State, home: &HomeSpec) -> Option<Result<BoincAccount, String>> {
+        let open = |name: &SecretName| open_named(&self.node, state, name).map_err(|e| format!("{e:#}"));
+        home.heating.filler.iter().find_map(|entry| {
+            let FillerSpec::Boinc { project, key } = entry else { return None };
+            Some(open(project).and_then(|project| Ok(BoincAccount { project, key: open(key)? })))
+        })
+    }
+}
+
+fn fault_of(element: &ElementState) -> Option<ElementFault> {
+    match (element.on, element.maybe_on) {
+        (true, _) => None,
+        (false, true) => Some(ElementFault::MayBeOn),
+        (false, false) => element.trouble.as_ref().map(|_| ElementFault::StaysOff),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_plug_that_fails_is_a_fault_and_one_that_is_off_is_none() {
+        let fault = |on, maybe_on, trouble: Option<&str>| {
+            fault_of(&ElementState { on, maybe_on, trouble: trouble.map(String::from) })
+        };
+        assert_eq!([fault(true, true, None), fault(false, false, None)], [None, None]);
+        assert_eq!(fault(false, true, Some("no answer")), Some(ElementFault::MayBeOn));
+        assert_eq!(fault(false, false, Some("refused")), Some(ElementFault::StaysOff));
+    }
+}

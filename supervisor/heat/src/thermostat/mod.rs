@@ -1,0 +1,241 @@
+//! This radiator's control loop: sensors -> regulator -> filler and element. It needs only the state that is here, so it
+//! goes on without a leader. The reporter takes its last result, and does not wait for the next.
+
+mod heat_sources;
+mod lasting_troubles;
+mod memory_file;
+mod room;
+
+use super::energy::{EnergyRecorder, Metered};
+use crate::filler::Filler;
+use crate::sensor::{Readings, Sensors};
+use heat_sources::HeatSources;
+use lasting_troubles::{NamedTroubles, TroubleTeller};
+use memory_file::MemoryFile;
+use room::HeatedRoom;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+use thermidor_api::status::has_filler;
+use thermidor_host::paths::Paths;
+use thermidor_host::ticks::tick;
+use thermidor_model::State;
+use thermidor_model::heat::{Activity, Decision, HeatReport};
+use thermidor_model::spec::{HomeHeating, RadiatorHeating, SecretName};
+use thermidor_radiator::home_keys::open_named;
+use thermidor_radiator::leader::now;
+use thermidor_radiator::observed::SharedObserved;
+use thermidor_radiator::thermostat_dial::{Measurements, ThermostatDial, declared};
+use thermidor_raft::Node;
+use thermidor_services::docker::Engine;
+use tokio::sync::{Notify, watch};
+
+/// The longest pause between two steps.
+const STEP_MAX: Duration = Duration::from_secs(2);
+
+/// How long a daemon that stops waits for the element's plug. After that the watch goes on trying.
+const CLOSING_MAX: Duration = Duration::from_secs(6);
+
+/// The daemon's side of the thermostat.
+#[derive(Default)]
+pub struct ThermostatStop(watch::Sender<()>);
+
+impl ThermostatStop {
+    /// Ends all heat and waits for that. At a shutdown systemd waits only for the daemon, not for its watch, before it
+    /// takes the network and the containers away, among which may be the plug's broker.
+    pub async fn end_heat(&self) {
+        self.0.send_replace(());
+        if tokio::time::timeout(CLOSING_MAX, self.0.closed()).await.is_err() {
+            tracing::warn!("the element may still be on");
+        }
+    }
+}
+
+pub struct Thermostat {
+    node: Node,
+    shared: SharedObserved,
+    data: PathBuf,
+    sensors: Sensors,
+    room: Option<HeatedRoom>,
+    sources: HeatSources,
+    memory: MemoryFile,
+    memory_trouble: Option<String>,
+    energy: EnergyRecorder,
+    teller: TroubleTeller,
+    latest: watch::Sender<Option<Measurements>>,
+    step_now: Arc<Notify>,
+    /// Last, so that it closes when all else is dropped.
+    stop: watch::Receiver<()>,
+}
+
+impl Thermostat {
+    pub fn new(
+        node: Node,
+        engine: Engine,
+        paths: &Paths,
+        shared: SharedObserved,
+        stop: &ThermostatStop,
+    ) -> Self {
+        Self {
+            data: paths.data.clone(),
+            sensors: Sensors::of_this_machine(),
+            room: None,
+            sources: HeatSources::new(node.clone(), shared.clone(), Filler::new(engine, paths.clone())),
+            memory: MemoryFile::open(&paths.data),
+            memory_trouble: None,
+            energy: EnergyRecorder::new(node.clone(), paths.data.clone(), shared.clone()),
+            teller: TroubleTeller::default(),
+            latest: watch::channel(None).0,
+            step_now: Arc::default(),
+            stop: stop.0.subscribe(),
+            shared,
+            node,
+        }
+    }
+
+    pub fn dial(&self) -> ThermostatDial {
+        ThermostatDial::new(self.node.id(), self.latest.subscribe(), self.step_now.clone())
+    }
+
+    /// Runs until it is stopped, at the ticks of the reports.
+    pub async fn run(mut self) {
+        let every = Duration::from_millis(self.node.state().borrow().timing.report_ms).min(STEP_MAX);
+        loop {
+            let state = self.node.state().borrow().clone();
+            let measurements = self.step(&state).await;
+            self.latest.send_replace(Some(measurements));
+            tokio::select! {
+                () = tick(every) => {}
+                () = self.step_now.notified() => {}
+                _ = self.stop.changed() => break,
+            }
+        }
+        self.sources.close().await;
+    }
+
+    async fn step(&mut self, state: &State) -> Measurements {
+        self.follow(state);
+        let (readings, decision) = self.decide(state).await;
+        if let Some(passed) = self.sources.follow(state, self.room.as_ref(), &decision).await {
+            self.record(state, passed, &readings, &decision).await;
+        }
+        let mut troubles =
+            [readings.troubles.as_slice(), readings.awaited.as_slice(), decision.troubles.as_slice()]
+                .concat();
+        troubles.extend(self.sources.element_state().trouble.into_iter().chain(self.memory_trouble.clone()));
+        troubles.extend(self.sources.troubles());
+        if let Some(room) = &self.room {
+            for words in &readings.awaited {
+                self.teller.leave_open(&trouble_name(Readings::sensor_in(words)));
+            }
+            let lasting = self.worth_a_mail(&readings, &decision);
+            self.teller.tell(&self.node, state, &room.name, &lasting);
+        }
+        Measurements {
+            sensor: self.room.as_ref().and_then(|room| room.spec.sensor.clone()),
+            demand_w: decision.demand_w,
+            temperature_c: decision.temperature_c,
+            target_c: decision.target_c,
+            machine: self.sources.measured.clone(),
+            heat: self.room.as_ref().map(|room| self.heat_report(room, &readings, &decision)),
+            troubles,
+        }
+    }
+
+    /// Adopts a changed declaration.
+    fn follow(&mut self, state: &State) {
+        let declared = declared(state, self.node.id());
+        if declared == self.room.as_ref().map(|room| (&room.name, &room.spec)) {
+            return;
+        }
+        let before = self.room.take();
+        self.memory_trouble = None;
+        match declared {
+            Some((name, spec)) => {
+                let stored = self.memory.recall(name, spec.heats);
+                self.room = Some(HeatedRoom::new(name, spec, before, stored, &self.data));
+            }
+            None => self.sensors = Sensors::of_this_machine(),
+        }
+    }
+
+    /// The default decision makes no heat.
+    async fn decide(&mut self, state: &State) -> (Readings, Decision) {
+        let (Some(home), Some(room)) = (state.spec(), &mut self.room) else { return Default::default() };
+        let node = &self.node;
+        let makes_heat = has_filler(state, node.id(), &room.spec);
+        let open = |name: &SecretName| open_named(node, state, name);
+        let readings = self.sensors.read(&home.heating, &room.spec, makes_heat, open).await;
+        // The home's state is read last: what is no longer unstored is in it, though maybe not in that of this step.
+        let unstored = self.shared.lock().unstored_heat_off;
+        room.heat_off =
+            unstored.unwrap_or_else(|| node.state().borrow().overrides.heat_off.contains(&room.name));
+        let mut decision = room.decide(state, now(), &readings, self.sources.heat());
+        if state.superseded_by().is_some() {
+            decision = Decision {
+                computer_w: 0.0,
+                limit_w: 0.0,
+                element_on: false,
+                element_rests: false,
+                activity: Activity::Off,
+                ..decision
+            };
+        }
+        (readings, decision)
+    }
+
+    /// Counts energy, and keeps what was learned unless the home declares nothing about making heat.
+    async fn record(&mut self, state: &State, passed: Duration, readings: &Readings, decision: &Decision) {
+        let (Some(home), Some(room)) = (state.spec(), &self.room) else { return };
+        let has_no_keys = home.heating == HomeHeating::default()
+            && home.radiators.values().all(|spec| spec.heating == RadiatorHeating::default());
+        let learns = !has_no_keys || has_filler(state, self.node.id(), &room.spec);
+        let clock = now();
+        self.energy.record(Metered {
+            seconds: passed.as_secs_f64(),
+            given: self.sources.given(),
+            service_w: &self.sources.measured.service_w,
+            demand_w: decision.demand_w,
+            price: readings.prices.at(clock.unix_ms, clock.minute_of_day),
+            surplus_w: room.surplus_w,
+        });
+        if learns && room.simulated.is_none() {
+            self.memory_trouble =
+                self.memory.keep(&room.name, room.spec.heats, room.regulator.memory()).await;
+        }
+    }
+
+    /// A sensor has one name, whichever way it fails.
+    fn worth_a_mail(&self, readings: &Readings, decision: &Decision) -> NamedTroubles {
+        let named = |what: &str, words: &String| (trouble_name(what), words.clone());
+        let of_sensors = readings.troubles.iter().map(|words| named(Readings::sensor_in(words), words));
+        let mut troubles: NamedTroubles = of_sensors.collect();
+        troubles.extend(decision.troubles.iter().map(|words| (words.clone(), words.clone())));
+        let element = self.sources.element_state();
+        let what = if element.maybe_on { "an element that may be on" } else { "the element" };
+        troubles.extend(element.trouble.iter().map(|words| named(what, words)));
+        troubles.extend(self.memory_trouble.iter().map(|words| named("the file of what was learned", words)));
+        troubles
+    }
+
+    fn heat_report(&self, room: &HeatedRoom, readings: &Readings, decision: &Decision) -> HeatReport {
+        let (loss_w_per_k, capacity_kj_per_k) = room.regulator.learned().unzip();
+        HeatReport {
+            activity: decision.activity,
+            outlook_w: decision.outlook_w,
+            limit_w: decision.limit_w,
+            given: self.sources.given(),
+            element_rests: decision.element_rests,
+            heat_off: room.heat_off,
+            total_kwh: self.energy.total_kwh(),
+            disinfected_ms: room.regulator.memory().disinfected_ms(),
+            loss_w_per_k,
+            capacity_kj_per_k,
+            air: readings.air,
+        }
+    }
+}
+
+fn trouble_name(what: &str) -> String {
+    format!("the trouble with {what}")
+}

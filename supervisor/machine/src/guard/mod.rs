@@ -1,0 +1,55 @@
+//! The guard: `thermidor guard` holds this radiator's leases and fences services that have lost theirs. It does nothing
+//! else, keeps its memory locked and touches no disk after its start (the run folder is on a memory file system), so
+//! that it keeps its leases on a busy machine.
+
+mod fence_targets;
+mod protocol;
+mod realtime;
+mod run;
+mod socket;
+#[cfg(test)]
+mod tests;
+mod unguarded;
+
+pub use fence_targets::FenceRegistry;
+pub use protocol::{Call, GuardClient, GuardReply, StatusLease, StatusReply};
+pub use realtime::raise;
+pub use run::{GuardError, run};
+pub use unguarded::end_unguarded;
+
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+use thermidor_model::NodeId;
+use thermidor_model::timing::Timing;
+
+/// The guard's socket in the run folder.
+pub const SOCKET_FILE: &str = "guard.sock";
+/// The lease page in the run folder.
+pub const PAGE_FILE: &str = "leases";
+/// The registrations of the daemon, stored in the run folder for the next guard.
+pub const REGISTRY_FILE: &str = "guard.json";
+
+/// How a guard runs.
+#[derive(Debug, Clone)]
+pub struct GuardOptions {
+    /// The id of this radiator.
+    pub node: NodeId,
+    /// The run folder, on a memory file system that does not survive a reboot.
+    pub run_dir: PathBuf,
+    pub timing: Timing,
+    /// Whether to lock memory and raise the priority; off in tests.
+    pub raise: bool,
+}
+
+impl GuardOptions {
+    /// The page that volume processes and the ingress read.
+    pub fn lease_page(run_dir: &Path) -> PathBuf {
+        run_dir.join(PAGE_FILE)
+    }
+
+    /// Time limit of a request to the leader: long enough for a quorum round under load, short enough that several fit
+    /// into a lease.
+    pub fn request_timeout(&self) -> Duration {
+        Duration::from_millis((self.timing.lease_ms - self.timing.fence_ms) / 2)
+    }
+}

@@ -1,0 +1,29 @@
+//! A guard that waits for a page from the disk, or for the processor, loses its leases: it locks its memory, raises its
+//! priority and is the last process to be killed when memory runs out. If one of these is refused, it logs a warning
+//! and goes on.
+
+use rustix::mm::{MlockAllFlags, mlockall};
+use std::path::Path;
+use std::time::Duration;
+use thermidor_fence::FenceTarget;
+use thermidor_host::priority;
+
+/// Call it in the first thread before others start: they inherit the priority. The unit file may add real-time
+/// scheduling (`CPUSchedulingPolicy=rr`).
+pub fn raise() {
+    let all = MlockAllFlags::CURRENT | MlockAllFlags::FUTURE | MlockAllFlags::ONFAULT;
+    if let Err(e) = mlockall(all) {
+        tracing::warn!(error = %e, "can't lock the guard's memory: on a busy machine it may lose its leases");
+    }
+    priority::raise(priority::GUARD);
+    if let Err(e) = std::fs::write("/proc/self/oom_score_adj", "-1000") {
+        tracing::warn!(error = %e, "can't protect the guard from being killed when memory runs out");
+    }
+    // Only pages that were used are locked, so the code for fencing runs once.
+    let nothing = Path::new("/sys/fs/cgroup/thermidor/guard/none");
+    let nowhere = FenceTarget::Container("0".repeat(64));
+    if let Err(e) = thermidor_fence::kill(nothing, Duration::ZERO).and_then(|()| nowhere.kill(Duration::ZERO))
+    {
+        tracing::warn!(error = %e, "can't read the control groups: fencing may fail");
+    }
+}

@@ -1,0 +1,64 @@
+//! What the daemon does in place of a guard that does not answer: it ends a service that has lost its lease.
+
+use super::GuardOptions;
+use super::fence_targets::FenceRegistry;
+use anyhow::{Context as _, ensure};
+use std::io;
+use std::path::Path;
+use std::time::Duration;
+use thermidor_fence::lease_page::LeasePage;
+use thermidor_host::clock::boottime_ns;
+use thermidor_model::ServiceName;
+
+/// Time limit of one attempt to empty a control group; the caller repeats it.
+const KILL_MAX: Duration = Duration::from_secs(1);
+
+/// Kills what the last guard would have killed for a service. After this, nothing of `epoch` or an older one runs here.
+/// Fails while a lease of the service is held, and if a newer epoch has started. Blocks.
+pub fn end_unguarded(run_dir: &Path, service: &ServiceName, epoch: u64) -> anyhow::Result<()> {
+    let held = match LeasePage::open(&GuardOptions::lease_page(run_dir)) {
+        Ok(page) => page.held(service.as_str(), boottime_ns()),
+        // No guard has run since the machine started.
+        Err(e) if e.kind() == io::ErrorKind::NotFound => None,
+        Err(e) => return Err(e).context("reading the lease page"),
+    };
+    ensure!(held.is_none(), "the lease of {service} has not ended yet");
+    let registry = FenceRegistry::read(run_dir).context("reading what the guard had registered")?;
+    // Every start is registered before it is made.
+    let Some(registered) = registry.services.get(service) else { return Ok(()) };
+    ensure!(registered.epoch <= epoch, "{service} has started in epoch {}", registered.epoch);
+    registered.place.kill(KILL_MAX).with_context(|| format!("ending {service} without the guard"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::REGISTRY_FILE;
+    use super::super::fence_targets::RegisteredService;
+    use super::*;
+    use thermidor_fence::FenceTarget;
+    use thermidor_fence::lease_page::PageLease;
+
+    #[test]
+    fn a_service_is_ended_only_after_its_lease_and_in_no_newer_epoch() {
+        let dir = tempfile::tempdir().unwrap();
+        let mail: ServiceName = "mail".parse().unwrap();
+        let end = |epoch| end_unguarded(dir.path(), &mail, epoch).map_err(|e| format!("{e:#}"));
+        assert_eq!(end(3), Ok(()), "nothing has started since the machine did");
+
+        let page = LeasePage::create(&GuardOptions::lease_page(dir.path())).unwrap();
+        page.set("mail", PageLease { epoch: 3, until_ns: u64::MAX }).unwrap();
+        assert!(end(3).unwrap_err().contains("has not ended yet"));
+        page.set("mail", PageLease { epoch: 3, until_ns: 1 }).unwrap();
+        assert_eq!(end(3), Ok(()));
+
+        let mut registry = FenceRegistry::default();
+        let place = FenceTarget::Container("5".repeat(64));
+        registry.services.insert(mail.clone(), RegisteredService { epoch: 4, place, pid: None });
+        registry.save(dir.path()).unwrap();
+        assert!(end(3).unwrap_err().contains("has started in epoch 4"));
+        assert_eq!(end(4), Ok(()), "its control group is gone");
+
+        std::fs::write(dir.path().join(REGISTRY_FILE), "{").unwrap();
+        assert!(end(4).is_err(), "nobody knows what to kill");
+    }
+}

@@ -1,0 +1,181 @@
+//! What a machine keeps of an earlier membership: identity and log in `DATA/former.N`, and its volumes in
+//! `DATA/volumes/former.N`, because they may be on a disk of their own. Only a person deletes these folders.
+
+use crate::guard::{FenceRegistry, REGISTRY_FILE};
+use anyhow::{Context as _, bail};
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+use std::{fs, io};
+use thermidor_app_data::context_files;
+use thermidor_fence::volume_locks;
+use thermidor_host::durable_file;
+use thermidor_host::paths::Paths;
+use thermidor_model::VolumeName;
+use thermidor_volume::control::{ControlError, VolumeControl};
+use thermidor_volume::image::delete::{RemovalError, release};
+
+/// No volume has such a name.
+const PREFIX: &str = "former.";
+
+/// What belongs to one membership in the data folder, also with any extension. The identity goes last.
+const OF_MEMBERSHIP: [&str; 11] = [
+    "members",
+    "found",
+    "rescue",
+    "raft",
+    "listen",
+    "refused",
+    "epochs",
+    "energy",
+    "services",
+    context_files::FOLDER,
+    "identity",
+];
+
+/// Questions for the vaults of the earlier home's friends.
+const CHALLENGES: &str = "backup/challenges";
+
+/// The certificate of the earlier home's authority, kept beside its volumes: it tells whose they are.
+const AUTHORITY: &str = "authority.pem";
+
+/// How long a container may take to die, and a volume's process to end.
+const END_MAX: Duration = Duration::from_secs(20);
+const END_AGAIN: Duration = Duration::from_millis(100);
+
+/// An earlier membership of this machine.
+#[derive(Debug, Clone)]
+pub struct Former {
+    paths: Paths,
+    number: u32,
+}
+
+/// The names in a folder; none if it does not exist.
+fn names_in(dir: &Path) -> io::Result<Vec<String>> {
+    match fs::read_dir(dir) {
+        Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(vec![]),
+        entries => entries?.map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned())).collect(),
+    }
+}
+
+pub fn volumes_in(dir: &Path) -> io::Result<Vec<VolumeName>> {
+    let names = names_in(dir)?.into_iter().filter(|name| dir.join(name).is_dir());
+    Ok(names.filter_map(|name| VolumeName::new(name).ok()).collect())
+}
+
+/// Durably moves a file or folder into another folder, if it is still there.
+fn move_into(from: &Path, dir: &Path) -> anyhow::Result<()> {
+    let (Some(parent), Some(name)) = (from.parent(), from.file_name()) else { return Ok(()) };
+    let moved = || {
+        if fs::symlink_metadata(from).is_err_and(|e| e.kind() == io::ErrorKind::NotFound) {
+            return Ok(());
+        }
+        durable_file::make_dir(dir)?;
+        fs::rename(from, dir.join(name))?;
+        durable_file::sync_dir(dir).and_then(|()| durable_file::sync_dir(parent))
+    };
+    moved().with_context(|| format!("can't move {} to {}", from.display(), dir.display()))
+}
+
+impl Former {
+    pub(super) fn numbered(paths: &Paths, number: u32) -> Self {
+        Self { paths: paths.clone(), number }
+    }
+
+    /// All of which something is left, the latest first.
+    pub fn all(paths: &Paths) -> io::Result<Vec<Self>> {
+        let names = [names_in(&paths.data)?, names_in(&paths.data.join("volumes"))?].concat();
+        let mut numbers: Vec<u32> =
+            names.iter().filter_map(|name| name.strip_prefix(PREFIX)?.parse().ok()).collect();
+        numbers.sort_unstable();
+        numbers.dedup();
+        Ok(numbers.into_iter().rev().map(|number| Self::numbered(paths, number)).collect())
+    }
+
+    /// Where the present membership will be kept.
+    pub(super) fn next(paths: &Paths) -> anyhow::Result<Self> {
+        let all = Self::all(paths).with_context(|| format!("can't read {}", paths.data.display()))?;
+        Ok(Self::numbered(paths, all.first().map_or(1, |last| last.number + 1)))
+    }
+
+    pub(super) fn number(&self) -> u32 {
+        self.number
+    }
+
+    /// The folder with its identity and its log.
+    pub fn dir(&self) -> PathBuf {
+        self.paths.data.join(format!("{PREFIX}{}", self.number))
+    }
+
+    /// The folder with one folder for each of its volumes.
+    pub fn volumes_dir(&self) -> PathBuf {
+        self.paths.volume(&format!("{PREFIX}{}", self.number))
+    }
+
+    pub fn volumes(&self) -> io::Result<Vec<VolumeName>> {
+        volumes_in(&self.volumes_dir())
+    }
+
+    /// Whether its volumes are those of the home with this authority.
+    pub fn is_of(&self, authority_pem: &str) -> io::Result<bool> {
+        let kept = durable_file::read_if_there(&self.volumes_dir().join(AUTHORITY))?;
+        Ok(kept.is_some_and(|pem| pem == authority_pem.as_bytes()))
+    }
+
+    /// Ends what still runs for the present membership, and moves its files here. Daemon, guard and ingress must have
+    /// ended. It can be repeated after an interruption.
+    pub(super) fn set_aside(&self) -> anyhow::Result<()> {
+        let Paths { data, run } = &self.paths;
+        for (service, registered) in FenceRegistry::load(run).services {
+            registered
+                .place
+                .kill(END_MAX)
+                .with_context(|| format!("can't end the container of {service}"))?;
+        }
+        // The next guard would refuse the epochs that it finds here, and the ingress would forward to the old members.
+        for file in [run.join(REGISTRY_FILE), self.paths.lease_page(), self.paths.routes()] {
+            durable_file::remove_if_there(&file)
+                .with_context(|| format!("can't remove {}", file.display()))?;
+        }
+        self.set_volumes_aside()?;
+        volume_locks::clear(run).with_context(|| format!("can't clear {}", run.display()))?;
+        move_into(&data.join(CHALLENGES), &self.dir())?;
+        let names = names_in(data)?;
+        for stem in OF_MEMBERSHIP {
+            for name in names.iter().filter(|name| name.split('.').next() == Some(stem)) {
+                move_into(&data.join(name), &self.dir())?;
+            }
+        }
+        Ok(())
+    }
+
+    fn set_volumes_aside(&self) -> anyhow::Result<()> {
+        let volumes = volumes_in(&self.paths.data.join("volumes"))?;
+        if volumes.is_empty() {
+            return Ok(());
+        }
+        durable_file::make_dir(&self.volumes_dir())?;
+        if let Some(pem) = durable_file::read_if_there(&self.paths.data.join("identity").join(AUTHORITY))? {
+            durable_file::write_atomic(&self.volumes_dir().join(AUTHORITY), &pem)?;
+        }
+        for volume in volumes {
+            let _alone = end_volume(&self.paths, &volume)
+                .with_context(|| format!("can't release the volume {volume}"))?;
+            move_into(&self.paths.volume(volume.as_str()), &self.volumes_dir())?;
+        }
+        Ok(())
+    }
+}
+
+/// Ends a volume's process and removes its mounts. Returns the volume's lock.
+pub fn end_volume(paths: &Paths, volume: &VolumeName) -> anyhow::Result<fs::File> {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let began = Instant::now();
+    loop {
+        let asked = runtime.block_on(VolumeControl::new(&paths.run, volume.clone()).quit());
+        match (release(&paths.volume(volume.as_str())), asked) {
+            (Err(RemovalError::InUse), _) if began.elapsed() < END_MAX => std::thread::sleep(END_AGAIN),
+            (Err(RemovalError::InUse), Err(e @ ControlError::Silent(_))) => bail!(e),
+            (released, _) => return Ok(released?),
+        }
+    }
+}

@@ -1,0 +1,199 @@
+//! Replaces this machine's membership by another one while its units run, for `join` and `init --start-over`.
+//!
+//! The new identity is prepared in `DATA/next`. Once it is there, the change is *pending*: daemon, guard and ingress
+//! end, and whoever then gets the lock that they share finishes it, be it the command or a restarted process. Every
+//! step can be repeated, so a crash only delays the change.
+
+pub mod former;
+
+use crate::replaced_program::terminate;
+use anyhow::{Context as _, bail};
+use former::Former;
+use rustix::fs::{FlockOperation, flock};
+use std::fs::{self, File};
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+use thermidor_host::durable_file;
+use thermidor_host::paths::Paths;
+use thermidor_raft::Identity;
+
+/// How often a process looks whether it has to make way.
+const LOOK_EVERY: Duration = Duration::from_millis(500);
+
+/// How often the lock is tried.
+const LOCK_AGAIN: Duration = Duration::from_millis(50);
+
+/// How long the processes of the earlier membership may take to end.
+const END_MAX: Duration = Duration::from_secs(45);
+
+/// How often the lock is tried to find processes that systemd is just restarting.
+const LOOKS_FOR_PROCESSES: usize = 8;
+
+/// The file in the prepared folder with the number under which the earlier membership is kept.
+const NUMBER_FILE: &str = "former";
+
+const IDENTITY: &str = "identity";
+
+fn prepared_dir(paths: &Paths) -> PathBuf {
+    paths.data.join("next")
+}
+
+/// The same folder once the earlier membership is out of the way.
+fn arriving_dir(paths: &Paths) -> PathBuf {
+    paths.data.join("next.arriving")
+}
+
+fn is_pending(paths: &Paths) -> bool {
+    Identity::exists(&prepared_dir(paths)) || arriving_dir(paths).exists()
+}
+
+/// Opens a file in the run folder that is there only to be locked.
+pub fn lock_file(paths: &Paths, name: &str) -> anyhow::Result<File> {
+    paths.create().with_context(|| format!("can't create {}", paths.data.display()))?;
+    let path = paths.run.join(name);
+    File::options()
+        .create(true)
+        .append(true)
+        .open(&path)
+        .with_context(|| format!("can't open {}", path.display()))
+}
+
+/// Shared by the processes that use the identity, and exclusive while it is replaced.
+fn membership_lock(paths: &Paths) -> anyhow::Result<File> {
+    lock_file(paths, "membership.lock")
+}
+
+/// `false` if another process has the lock.
+pub fn try_exclusive(lock: &File) -> anyhow::Result<bool> {
+    match flock(lock, FlockOperation::NonBlockingLockExclusive) {
+        Ok(()) => Ok(true),
+        Err(rustix::io::Errno::WOULDBLOCK) => Ok(false),
+        Err(e) => Err(e).context("can't lock a file in the run folder"),
+    }
+}
+
+/// For daemon, guard and ingress, before they read the identity: it then stays theirs, and they get SIGTERM when it is
+/// to be replaced.
+pub fn hold(paths: &Paths) -> anyhow::Result<()> {
+    let lock = loop {
+        finish(paths)?;
+        let lock = membership_lock(paths)?;
+        flock(&lock, FlockOperation::LockShared).context("can't lock a file in the run folder")?;
+        if !is_pending(paths) {
+            break lock;
+        }
+    };
+    let paths = paths.clone();
+    let watch = move || {
+        // Only the end of the process releases it.
+        std::mem::forget(lock);
+        while !is_pending(&paths) {
+            std::thread::sleep(LOOK_EVERY);
+        }
+        tracing::info!("this machine has a new identity: exiting, to be restarted with it");
+        terminate();
+    };
+    std::thread::Builder::new().name("membership".into()).spawn(watch).context("can't start a thread")?;
+    Ok(())
+}
+
+/// Finishes a pending change, if there is one.
+pub fn finish(paths: &Paths) -> anyhow::Result<()> {
+    let began = Instant::now();
+    while is_pending(paths) {
+        let lock = membership_lock(paths)?;
+        if try_exclusive(&lock)? {
+            return exchange(paths).context("can't replace this machine's identity");
+        }
+        if began.elapsed() > END_MAX {
+            bail!("a process with this machine's earlier identity does not end");
+        }
+        std::thread::sleep(LOCK_AGAIN);
+    }
+    Ok(())
+}
+
+fn exchange(paths: &Paths) -> anyhow::Result<()> {
+    let (prepared, arriving) = (prepared_dir(paths), arriving_dir(paths));
+    if Identity::exists(&prepared) {
+        let number = fs::read_to_string(prepared.join(NUMBER_FILE))?.parse()?;
+        Former::numbered(paths, number).set_aside()?;
+        fs::rename(&prepared, &arriving)?;
+        durable_file::sync_dir(&paths.data)?;
+    }
+    if arriving.exists() {
+        durable_file::remove_if_there(&arriving.join(NUMBER_FILE))?;
+        let mut names = fs::read_dir(&arriving)?
+            .map(|entry| Ok(entry?.file_name()))
+            .collect::<anyhow::Result<Vec<_>>>()?;
+        // With its identity the folder belongs to a member, so that comes last.
+        names.sort_by_key(|name| name == IDENTITY);
+        for name in names {
+            fs::rename(arriving.join(&name), paths.data.join(&name))?;
+            durable_file::sync_dir(&paths.data)?;
+        }
+        fs::remove_dir(&arriving)?;
+        durable_file::sync_dir(&paths.data)?;
+    }
+    Ok(())
+}
+
+/// The folder in which a command prepares the next membership. Nothing else changes until it has an identity.
+pub struct Preparation {
+    paths: Paths,
+    dir: PathBuf,
+    former: Former,
+    /// Whether daemon, guard or ingress run here, and so will be restarted.
+    pub units_run: bool,
+    /// Keeps a second command away.
+    _alone: File,
+}
+
+impl Preparation {
+    pub fn begin(paths: &Paths) -> anyhow::Result<Self> {
+        let alone = lock_file(paths, "preparation.lock")?;
+        if !try_exclusive(&alone)? || is_pending(paths) {
+            bail!("another `thermidor join` or `thermidor init` is running on this machine");
+        }
+        let (dir, former) = (prepared_dir(paths), Former::next(paths)?);
+        let prepare = || {
+            durable_file::remove_dir_if_there(&dir)?;
+            durable_file::make_dir(&dir)?;
+            durable_file::write_atomic(&dir.join(NUMBER_FILE), former.number().to_string().as_bytes())?;
+            durable_file::sync_dir(&paths.data)
+        };
+        prepare().with_context(|| format!("can't write {}", dir.display()))?;
+        let mut units_run = false;
+        for _ in 0..LOOKS_FOR_PROCESSES {
+            units_run = !try_exclusive(&membership_lock(paths)?)?;
+            if units_run {
+                break;
+            }
+            std::thread::sleep(LOCK_AGAIN);
+        }
+        Ok(Self { paths: paths.clone(), dir, former, units_run, _alone: alone })
+    }
+
+    pub fn dir(&self) -> &Path {
+        &self.dir
+    }
+
+    /// Once the folder has its identity: makes it this machine's, and returns where the earlier membership is kept.
+    pub fn finish(self) -> anyhow::Result<Former> {
+        finish(&self.paths)?;
+        Ok(self.former.clone())
+    }
+}
+
+impl Drop for Preparation {
+    fn drop(&mut self) {
+        if !Identity::exists(&self.dir)
+            && let Err(e) = durable_file::remove_dir_if_there(&self.dir)
+        {
+            tracing::warn!("can't remove {}: {e}", self.dir.display());
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

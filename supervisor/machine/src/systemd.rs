@@ -1,0 +1,138 @@
+//! Tells systemd that a process is ready, what it does, and that it lives: the protocol of sd_notify(3). Asks it for
+//! units of their own for processes that outlive the daemon.
+
+use std::ffi::{OsStr, OsString};
+use std::io;
+use std::os::linux::net::SocketAddrExt as _;
+use std::os::unix::ffi::OsStrExt as _;
+use std::os::unix::net::{SocketAddr, UnixDatagram};
+use std::time::Duration;
+use thermidor_raft::Node;
+use tokio::sync::OnceCell;
+
+/// How often a process says that it lives if systemd does not wait for that.
+const SELDOM: Duration = Duration::from_secs(3600);
+
+/// Sends `NAME=value`, one a line. Does nothing if systemd has not asked to be told.
+pub fn notify(lines: &str) {
+    if let Some(socket) = std::env::var_os("NOTIFY_SOCKET")
+        && let Err(e) = send(&socket, lines)
+    {
+        tracing::warn!("can't send this process's status to systemd: {e}");
+    }
+}
+
+fn send(socket: &OsStr, lines: &str) -> io::Result<()> {
+    let address = match socket.as_bytes() {
+        [b'@', name @ ..] => SocketAddr::from_abstract_name(name)?,
+        _ => SocketAddr::from_pathname(socket)?,
+    };
+    UnixDatagram::unbound()?.send_to_addr(lines.as_bytes(), &address).map(drop)
+}
+
+/// How often to say that this process lives: three times while systemd waits for it.
+pub fn watchdog_interval() -> Duration {
+    let told = std::env::var("WATCHDOG_USEC").ok();
+    pause(told.as_deref())
+}
+
+fn pause(watchdog_us: Option<&str>) -> Duration {
+    let us = watchdog_us.and_then(|us| us.parse().ok()).filter(|us: &u64| *us > 0);
+    us.map_or(SELDOM, |us| Duration::from_micros(us / 3))
+}
+
+/// What to put before a command so that it runs in a unit of its own, `thermidor-NAME-ID.scope`; nothing if systemd has
+/// not started this process. The command keeps its environment, its output and its process id.
+pub async fn in_own_unit(name: &str, description: &str, properties: &[&str]) -> Vec<OsString> {
+    static WORKS: OnceCell<()> = OnceCell::const_new();
+    const SCOPE: [&str; 4] = ["systemd-run", "--scope", "--quiet", "--collect"];
+    if std::env::var_os("NOTIFY_SOCKET").is_none() {
+        return Vec::new();
+    }
+    let works = WORKS.get_or_try_init(|| async {
+        let mut trial = tokio::process::Command::new(SCOPE[0]);
+        let done = trial.args(&SCOPE[1..]).arg("true").env_remove("NOTIFY_SOCKET").output().await?;
+        let complaint = String::from_utf8_lossy(&done.stderr).trim().to_owned();
+        if done.status.success() { Ok(()) } else { Err(io::Error::other(complaint)) }
+    });
+    if let Err(e) = works.await {
+        tracing::warn!("systemd creates no unit for the {name}, so it runs in the daemon's: {e}");
+        return Vec::new();
+    }
+    // The unit of the previous process may not have ended yet.
+    let unit = format!("--unit=thermidor-{name}-{:04x}", rand::random::<u16>());
+    let options = [unit, format!("--description={description}")].into_iter();
+    let options = options.chain(properties.iter().map(|property| format!("--property={property}")));
+    let words = ["env", "--unset=NOTIFY_SOCKET"].into_iter().chain(SCOPE).map(String::from);
+    words.chain(options).chain(["--".into()]).map(OsString::from).collect()
+}
+
+/// Says that the daemon is ready; then that it lives and what it does, for as long as its tasks and those of
+/// consensus get their turn.
+pub async fn run(node: Node) {
+    let (mut state, mut leadership) = (node.state(), node.leadership());
+    let every = watchdog_interval();
+    let mut told = String::new();
+    let mut alive_at = tokio::time::Instant::now();
+    notify("READY=1");
+    loop {
+        let now = state.borrow_and_update().clone();
+        let here = now.services.iter().filter(|(_, service)| service.active == Some(node.id()));
+        let names: Vec<_> = here.map(|(name, _)| name.as_str()).collect();
+        let does = what_it_does(&names, leadership.borrow_and_update().is_me);
+        if does != told {
+            notify(&format!("STATUS={does}"));
+            told = does;
+        }
+        if tokio::time::Instant::now() >= alive_at {
+            node.consensus_turn().await;
+            notify("WATCHDOG=1");
+            alive_at = tokio::time::Instant::now() + every;
+        }
+        tokio::select! {
+            () = tokio::time::sleep_until(alive_at) => {}
+            changed = state.changed() => if changed.is_err() { return },
+            changed = leadership.changed() => if changed.is_err() { return },
+        }
+    }
+}
+
+/// One line for `systemctl status`.
+fn what_it_does(services: &[&str], leads: bool) -> String {
+    let runs = if services.is_empty() { "no service".into() } else { services.join(", ") };
+    format!("runs {runs}{}", if leads { "; leads the home" } else { "" })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn notifications_reach_path_and_abstract_sockets() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("notify");
+        let name = format!("thermidor-test-{}", std::process::id());
+        let abstract_address = SocketAddr::from_abstract_name(&name).unwrap();
+        let heard = |listener: UnixDatagram, socket: &OsStr| {
+            send(socket, "READY=1").unwrap();
+            let mut text = [0; 64];
+            let length = listener.recv(&mut text).unwrap();
+            assert_eq!(&text[..length], b"READY=1");
+        };
+        heard(UnixDatagram::bind(&path).unwrap(), path.as_os_str());
+        heard(UnixDatagram::bind_addr(&abstract_address).unwrap(), OsStr::new(&format!("@{name}")));
+        assert!(send(dir.path().join("nobody").as_os_str(), "READY=1").is_err());
+    }
+
+    #[test]
+    fn three_signs_of_life_are_sent_per_watchdog_timeout() {
+        assert_eq!(pause(Some("60000000")), Duration::from_secs(20));
+        assert_eq!([pause(None), pause(Some("0")), pause(Some("soon"))], [SELDOM; 3]);
+    }
+
+    #[test]
+    fn it_names_the_services_that_run_here() {
+        assert_eq!(what_it_does(&[], false), "runs no service");
+        assert_eq!(what_it_does(&["mail", "notes"], true), "runs mail, notes; leads the home");
+    }
+}

@@ -1,0 +1,119 @@
+//! Carries the certificates that the web server obtains for mail into the home's state, from where mail gets them on
+//! any radiator. The radiator on which the web server is active does it.
+
+mod stored;
+
+use super::daemon_parts::MailParts;
+use super::turns::{propose, record};
+use anyhow::Context as _;
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::time::Duration;
+use thermidor_host::clock::unix_ms;
+use thermidor_host::ticks::tick;
+use thermidor_model::mail::MailChange;
+use thermidor_model::mail::acme::{ACME_SECRETS, AcmeChange, acme_secret};
+use thermidor_model::spec::WEB_DATA;
+use thermidor_model::state::Weight;
+use thermidor_model::{Command, NodeId, ServiceName, State};
+use thermidor_radiator::home_keys;
+use tracing::warn;
+
+/// How often the volume is read while a certificate is missing, and when all are there.
+const AWAITED_EVERY: Duration = Duration::from_secs(3);
+const RENEWED_EVERY: Duration = Duration::from_secs(30);
+
+pub(super) async fn run(parts: &MailParts) {
+    let (mut applied, me) = (parts.node.state(), parts.node.id());
+    let mut troubles = BTreeMap::new();
+    loop {
+        let has_work = |state: &State| !wanted(state, me).is_empty() || unused_secret(state, me).is_some();
+        let waited = applied.wait_for(|state| has_work(state)).await.map(|state| state.clone());
+        let Ok(state) = waited else { return };
+        let mut pause = RENEWED_EVERY;
+        for (service, host) in wanted(&state, me) {
+            let trouble = carry_over(parts, &state, service, host).await.err().map(|e| format!("{e:#}"));
+            if trouble.is_some() || state.acme_chain(service).is_none() {
+                pause = AWAITED_EVERY;
+            }
+            let before = troubles.insert(host.to_owned(), trouble.clone()).flatten();
+            if let Some(why) = trouble.filter(|why| before.as_ref() != Some(why)) {
+                warn!(%service, "can't take the web server's certificate for {host}: {why}");
+            }
+        }
+        if let Some(name) = unused_secret(&state, me) {
+            pause = AWAITED_EVERY;
+            if let Err(e) = propose(parts, Command::SetSecret { name: name.clone(), sealed: None }).await {
+                warn!("can't delete the secret {name} yet: {e:#}");
+            }
+        }
+        tick(pause).await;
+    }
+}
+
+fn is_active(state: &State, service: &ServiceName, me: NodeId) -> bool {
+    state.services.get(service).is_some_and(|service| service.active == Some(me))
+}
+
+/// The mail services whose certificates this radiator looks after, with their present and former host names.
+fn wanted(state: &State, me: NodeId) -> Vec<(&ServiceName, &str)> {
+    let server = state.spec().and_then(|home| home.web_server());
+    let is_here = server.is_some_and(|(server, ..)| is_active(state, server, me));
+    if is_here { hosts(state) } else { Vec::new() }
+}
+
+fn hosts(state: &State) -> Vec<(&ServiceName, &str)> {
+    let mut all = Vec::new();
+    for (service, settings) in state.mail_services().filter(|(_, settings)| settings.features.acme) {
+        all.push((service, settings.hostname.as_str()));
+        all.extend(state.former_acme_hosts(service).into_iter().map(|host| (service, host.as_str())));
+    }
+    all
+}
+
+/// A certificate that nobody renews any more. The web server may be gone, so a radiator that runs mail deletes it.
+fn unused_secret(state: &State, me: NodeId) -> Option<&String> {
+    let is_used = |host: &str| hosts(state).iter().any(|(_, used)| *used == host);
+    let unused =
+        state.secrets.keys().find(|name| name.strip_prefix(ACME_SECRETS).is_some_and(|host| !is_used(host)));
+    unused.filter(|_| state.mail_services().any(|(service, _)| is_active(state, service, me)))
+}
+
+async fn carry_over(
+    parts: &MailParts,
+    state: &State,
+    service: &ServiceName,
+    host: &str,
+) -> anyhow::Result<()> {
+    let (server, spec, web) =
+        state.spec().and_then(|home| home.web_server()).context("no web server is declared")?;
+    // Or its volume is not mounted, or about to be taken away.
+    if !parts.shared.lock().containers.get(server).is_some_and(|seen| seen.found.running) {
+        return Ok(());
+    }
+    let mount = spec.volumes.iter().find(|mount| mount.path.trim_end_matches('/') == WEB_DATA);
+    let mount = mount.context("the web server has no volume")?;
+    let volume = parts.paths.volume(mount.volume.as_str()).join("mnt");
+    let below = mount.subpath.as_ref().map(PathBuf::from).unwrap_or_default();
+    let (directory, hostname) = (web.acme.clone(), host.to_owned());
+    let reading = move || stored::read(&volume, &below, directory.as_deref(), &hostname, unix_ms());
+    let Some(found) = tokio::task::spawn_blocking(reading).await?? else { return Ok(()) };
+
+    let known = state.mail.get(service).map(|records| &records.acme);
+    let is_present = state.mail_settings(service).is_some_and(|settings| settings.hostname == host);
+    if is_present && !known.is_some_and(|known| known.hostname == host && known.chain_pem == found.chain_pem)
+    {
+        let change = AcmeChange { hostname: host.to_owned(), chain_pem: found.chain_pem.clone() };
+        record(parts, service, MailChange::Acme(change)).await?;
+    }
+    let (name, value) = (acme_secret(host), found.to_secret());
+    let present =
+        state.secrets.get(&name).map(|sealed| home_keys::open(&parts.node, &name, sealed)).transpose()?;
+    if present.as_ref() == Some(&value) {
+        return Ok(());
+    }
+    let sealed = Some(home_keys::seal(&parts.node, &name, value.as_bytes())?);
+    propose(parts, Command::SetSecret { name, sealed }).await?;
+    let text = format!("{service} has a new certificate for {host}");
+    propose(parts, Command::Tell { weight: Weight::Note, key: format!("acme/{service}"), text }).await
+}

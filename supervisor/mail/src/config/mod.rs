@@ -1,0 +1,188 @@
+//! The configuration files of a mail container: accounts, certificate, names.
+
+mod filter;
+mod people;
+mod routes;
+
+use anyhow::Context as _;
+use parking_lot::Mutex;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use thermidor_host::durable_file;
+use thermidor_host::paths::Paths;
+use thermidor_model::ServiceName;
+use thermidor_model::mail::acme::acme_secret;
+use thermidor_model::spec::{MailSpec, PROBE_ACCOUNT, SecretName};
+use thermidor_model::state::State;
+use thermidor_radiator::home_keys;
+use thermidor_raft::Node;
+use thermidor_services::recipe::{certificate, mail};
+use tracing::info;
+
+/// Makes the configurations from the home's state. Cheap to clone.
+#[derive(Clone)]
+pub struct MailConfigs {
+    node: Node,
+    paths: Paths,
+    /// Hashes of the passwords that home.yaml refers to.
+    hashes: Arc<Mutex<BTreeMap<String, (String, String)>>>,
+}
+
+impl MailConfigs {
+    pub fn new(node: Node, paths: Paths) -> Self {
+        Self { node, paths, hashes: Arc::default() }
+    }
+
+    pub fn secret(&self, state: &State, name: &SecretName) -> Option<String> {
+        home_keys::open_if_set(&self.node, state, name)
+    }
+
+    /// Writes the accounts of YAML and CLI, and the certificate.
+    pub fn write_mail_config(
+        &self,
+        state: &State,
+        name: &ServiceName,
+        settings: &MailSpec,
+        folder: &std::path::Path,
+    ) -> anyhow::Result<()> {
+        if mail::write_config(folder, &self.mail_config(state, name, settings)?)? {
+            info!(service = %name, "its accounts or certificate have changed");
+        }
+        Ok(())
+    }
+
+    /// The content of the configuration files.
+    pub fn mail_config(
+        &self,
+        state: &State,
+        name: &ServiceName,
+        settings: &MailSpec,
+    ) -> anyhow::Result<mail::MailConfig> {
+        let mut accounts = BTreeMap::new();
+        for (account, declared) in &settings.accounts {
+            let secret = &declared.password;
+            let password = self
+                .secret(state, secret)
+                .with_context(|| format!("run `thermidor secret set {}`", secret.0))?;
+            let password_hash = self.hash(&format!("{name}/{account}"), &password)?;
+            // Whole addresses are in the files of `people_files`.
+            let aliases = declared.aliases.iter().filter(|alias| !alias.contains('@')).cloned().collect();
+            accounts.insert(account.clone(), mail::Account { password_hash, aliases });
+        }
+        for (account, made) in state.mail_accounts.get(name).into_iter().flatten() {
+            let password_hash = made.password_hash.clone();
+            accounts.insert(account.clone(), mail::Account { password_hash, aliases: made.aliases.clone() });
+        }
+        let probe_password = probe_password(&self.node, name)?;
+        let probe_hash = Some(self.hash(&format!("{name}/{PROBE_ACCOUNT}"), &probe_password)?);
+        let (certificate_pem, key_pem) = match &settings.certificate {
+            None => match self.acme_certificate(state, settings, &settings.hostname) {
+                Some(obtained) => (obtained.chain_pem, obtained.key_pem),
+                None => self.certificate(name, &settings.hostname)?,
+            },
+            Some(given) => {
+                let key = self.secret(state, &given.key);
+                let key = key.with_context(|| format!("run `thermidor secret set {}`", given.key.0))?;
+                certificate::fits(&given.chain_pem, &key)?;
+                (given.chain_pem.clone(), key)
+            }
+        };
+        let mut files = self.people_files(state, name, settings)?;
+        files.extend(self.filter_files(state, name, settings)?);
+        files.extend(self.route_files(state, name, settings)?);
+        files.extend(mail::calendar_files(settings));
+        files.extend(mail::former_name_files(self.former_certificates(state, name, settings)?)?);
+        Ok(mail::MailConfig {
+            domain: settings.domain.clone(),
+            hostname: settings.hostname.clone(),
+            message_max_bytes: settings.message_max_bytes,
+            accounts,
+            probe_hash,
+            certificate_pem,
+            key_pem,
+            files,
+        })
+    }
+
+    /// The hash of a password; the same on every radiator for as long as the password stays the same.
+    pub(super) fn hash(&self, whose: &str, password: &str) -> anyhow::Result<String> {
+        let mut hashes = self.hashes.lock();
+        if let Some((_, hash)) = hashes.get(whose).filter(|(of, _)| of == password) {
+            return Ok(hash.clone());
+        }
+        let drawn = home_keys::derive(&self.node, &format!("salt of {whose}"))?;
+        let mut seed = [0; mail::SALT];
+        seed.copy_from_slice(&drawn[..mail::SALT]);
+        let hash = mail::hash_password_with(password, &seed)?;
+        hashes.insert(whose.to_string(), (password.to_string(), hash.clone()));
+        Ok(hash)
+    }
+
+    /// The certificate that the web server has obtained, once it is in the home's state.
+    fn acme_certificate(
+        &self,
+        state: &State,
+        settings: &MailSpec,
+        host: &str,
+    ) -> Option<certificate::ChainAndKey> {
+        let name = settings.features.acme.then(|| SecretName(acme_secret(host)))?;
+        certificate::ChainAndKey::from_secret(&self.secret(state, &name)?)
+    }
+
+    /// Those of its former host names. A certificate from a person's files is shown for every name.
+    fn former_certificates<'s>(
+        &self,
+        state: &'s State,
+        name: &ServiceName,
+        settings: &MailSpec,
+    ) -> anyhow::Result<Vec<(&'s str, certificate::ChainAndKey)>> {
+        let mut all = Vec::new();
+        for host in state.former_mail_hosts(name).into_iter().filter(|_| settings.certificate.is_none()) {
+            let found = match self.acme_certificate(state, settings, host) {
+                Some(obtained) => obtained,
+                None => {
+                    let (chain_pem, key_pem) = self.certificate(name, host)?;
+                    certificate::ChainAndKey { chain_pem, key_pem }
+                }
+            };
+            all.push((host.as_str(), found));
+        }
+        Ok(all)
+    }
+
+    /// A service's certificate on this radiator, issued once for each host name and authority.
+    fn certificate(&self, name: &ServiceName, host: &str) -> anyhow::Result<(String, String)> {
+        let identity = self.node.identity();
+        if identity.own.keys != self.node.state().borrow().keys.number {
+            anyhow::bail!(
+                "the home's authority was replaced, and this radiator has not received the new one yet"
+            );
+        }
+        let place = format!("{host}-{}", &identity.fingerprint()[..16]);
+        let dir = self.paths.service(name.as_str()).join("tls").join(place);
+        let (pem, key) = (dir.join("pem"), dir.join("key"));
+        if pem.exists() && key.exists() {
+            return Ok((std::fs::read_to_string(pem)?, std::fs::read_to_string(key)?));
+        }
+        let (pem_text, key_text) = identity.authority()?.issue_for_service(host)?;
+        std::fs::create_dir_all(&dir)?;
+        durable_file::write_atomic(&key, key_text.as_bytes())?;
+        durable_file::write_atomic(&pem, pem_text.as_bytes())?;
+        Ok((pem_text, key_text))
+    }
+}
+
+/// The probe's password: derived from the home key, so that every radiator knows it and none stores it.
+pub fn probe_password(node: &Node, name: &ServiceName) -> anyhow::Result<String> {
+    derived_password(node, &format!("probe password of {name}"))
+}
+
+/// The same for [`mail::IMPORT_LOGIN`].
+pub(crate) fn import_password(node: &Node, name: &ServiceName) -> anyhow::Result<String> {
+    derived_password(node, &format!("import password of {name}"))
+}
+
+fn derived_password(node: &Node, purpose: &str) -> anyhow::Result<String> {
+    let bytes = home_keys::derive(node, purpose)?;
+    Ok(bytes.iter().map(|b| format!("{b:02x}")).collect())
+}

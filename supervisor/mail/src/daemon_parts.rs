@@ -1,0 +1,37 @@
+//! The parts of the daemon that the work for mail uses.
+
+use super::config::MailConfigs;
+use serde_json::Value;
+use thermidor_api::CommandError;
+use thermidor_host::paths::Paths;
+use thermidor_model::mail::MailChange;
+use thermidor_model::state::MAIL_FEATURES_ARE_KNOWN;
+use thermidor_model::{Command, ServiceName};
+use thermidor_radiator::command_support::{older_member, propose_command};
+use thermidor_radiator::observed::SharedObserved;
+use thermidor_raft::Node;
+use thermidor_services::docker::Engine;
+
+#[derive(Clone)]
+pub struct MailParts {
+    pub node: Node,
+    pub paths: Paths,
+    pub engine: Engine,
+    pub shared: SharedObserved,
+    pub configs: MailConfigs,
+}
+
+impl MailParts {
+    /// Changes a service's records in the home's state.
+    pub(super) async fn change(
+        &self,
+        service: &ServiceName,
+        change: MailChange,
+    ) -> Result<Value, CommandError> {
+        if self.node.state().borrow().feature_level < MAIL_FEATURES_ARE_KNOWN {
+            return Err(older_member());
+        }
+        propose_command(&self.node, Command::Mail { service: service.clone(), change: Box::new(change) })
+            .await
+    }
+}

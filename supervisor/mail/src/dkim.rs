@@ -1,0 +1,214 @@
+//! Makes, looks for and retires the DKIM keys of the mail services that are active here.
+
+use super::daemon_parts::MailParts;
+use super::dns::lookup;
+use super::in_container::{Tool, run_in};
+use super::turns::propose;
+use anyhow::Context as _;
+use std::collections::BTreeMap;
+use std::mem::{Discriminant, discriminant};
+use std::time::Duration;
+use thermidor_api::format::timestamp;
+use thermidor_host::clock::unix_ms;
+use thermidor_host::ticks::within;
+use thermidor_model::mail::dkim::{DkimChange, DkimPublic, DkimStep};
+use thermidor_model::mail::{MailChange, MailView};
+use thermidor_model::spec::MailSpec;
+use thermidor_model::state::{State, Weight};
+use thermidor_model::{Command, Outcome, ServiceName};
+use thermidor_radiator::home_keys;
+use thermidor_services::recipe::mail_filter::SigningKey;
+use tokio::time::Instant;
+use tracing::warn;
+
+/// Time limit for recording a change.
+const RECORD_MAX: Duration = Duration::from_secs(5);
+/// The pause after a change or a failure. Mail waits for the first key, which fails until the container runs.
+const STEP_PAUSE: Duration = Duration::from_secs(2);
+/// A person is told of a step that has failed for this long while the container ran. It is then tried less often.
+const FAILURE_TOLD: Duration = Duration::from_secs(300);
+const FAILED_PAUSE: Duration = Duration::from_secs(60);
+/// The wall clock may be set meanwhile.
+const SLEEP_MAX: Duration = Duration::from_secs(24 * 3600);
+
+/// The last step for a service. One of its kind is not taken again at each change of the state.
+struct TakenDkimStep {
+    kind: Discriminant<DkimStep>,
+    again: Instant,
+    failure: Option<DkimFailure>,
+}
+
+struct DkimFailure {
+    why: String,
+    since: Instant,
+    is_told: bool,
+}
+
+impl DkimFailure {
+    /// A container that does not run is shown by `status`, and may be on its way.
+    fn after(before: Option<Self>, why: String, container_runs: bool, now: Instant) -> Self {
+        let is_told = before.as_ref().is_some_and(|before| before.is_told);
+        let since = before.filter(|_| container_runs).map_or(now, |before| before.since);
+        Self { why, since, is_told }
+    }
+
+    fn lasts(&self, now: Instant) -> bool {
+        now.duration_since(self.since) >= FAILURE_TOLD
+    }
+}
+
+pub(super) async fn run(parts: &MailParts) {
+    let mut applied = parts.node.state();
+    let mut taken: BTreeMap<ServiceName, TakenDkimStep> = BTreeMap::new();
+    loop {
+        let state = applied.borrow_and_update().clone();
+        let mut wakes = Vec::new();
+        for (service, settings, step) in steps_here(parts, &state) {
+            let last = taken.remove(service).filter(|last| last.kind == discriminant(&step));
+            let newest = match last {
+                Some(last) if last.again > Instant::now() && !matches!(step, DkimStep::Wait { .. }) => last,
+                last => take(parts, service, settings, step, last.and_then(|last| last.failure)).await,
+            };
+            wakes.push(newest.again);
+            taken.insert(service.clone(), newest);
+        }
+        let wake = wakes.into_iter().min();
+        tokio::select! {
+            Ok(()) = applied.changed() => {}
+            () = tokio::time::sleep_until(wake.unwrap_or_else(Instant::now)), if wake.is_some() => {}
+            else => std::future::pending::<()>().await,
+        }
+    }
+}
+
+fn steps_here<'a>(parts: &MailParts, state: &'a State) -> Vec<(&'a ServiceName, &'a MailSpec, DkimStep)> {
+    let mut steps = Vec::new();
+    for (service, settings) in state.mail_services() {
+        let active = state.services.get(service).and_then(|known| known.active);
+        if settings.features.dkim && active == Some(parts.node.id()) {
+            let view = MailView { at: unix_ms(), service, settings, state };
+            let step = state.mail.get(service).map_or(DkimStep::Make, |records| records.dkim.step(view));
+            steps.push((service, settings, step));
+        }
+    }
+    steps
+}
+
+async fn take(
+    parts: &MailParts,
+    service: &ServiceName,
+    settings: &MailSpec,
+    step: DkimStep,
+    failure_before: Option<DkimFailure>,
+) -> TakenDkimStep {
+    let kind = discriminant(&step);
+    let why = match carry_out(parts, service, settings, step).await {
+        Ok(pause) => return TakenDkimStep { kind, again: within(pause.min(SLEEP_MAX)), failure: None },
+        Err(e) => format!("{e:#}"),
+    };
+    if failure_before.as_ref().is_none_or(|before| before.why != why) {
+        warn!(%service, "its DKIM keys must wait: {why}");
+    }
+    let runs = parts.shared.lock().containers.get(service).is_some_and(|seen| seen.found.running);
+    let now = Instant::now();
+    let mut failure = DkimFailure::after(failure_before, why, runs, now);
+    if failure.lasts(now) && !failure.is_told {
+        let tell = failure_event(&parts.node.state().borrow(), service, &failure.why);
+        failure.is_told = propose(parts, tell)
+            .await
+            .inspect_err(|e| warn!(%service, "can't tell of that yet: {e:#}"))
+            .is_ok();
+    }
+    let pause = if failure.lasts(now) { FAILED_PAUSE } else { STEP_PAUSE };
+    TakenDkimStep { kind, again: within(pause), failure: Some(failure) }
+}
+
+fn failure_event(state: &State, service: &ServiceName, why: &str) -> Command {
+    let key = state.mail.get(service).and_then(|records| records.dkim.signing.as_ref());
+    let meanwhile = if key.is_some_and(|key| state.secrets.contains_key(&key.public.secret())) {
+        "The old key goes on signing"
+    } else {
+        "No account can send without a key; with `dkim: false` they send without a signature"
+    };
+    let text = format!("{service}: can't make or change its DKIM key, and keeps trying: {why}. {meanwhile}");
+    Command::Tell { weight: Weight::Mail, key: format!("dkim/{service}/failure"), text }
+}
+
+/// Returns how long to pause.
+async fn carry_out(
+    parts: &MailParts,
+    service: &ServiceName,
+    settings: &MailSpec,
+    step: DkimStep,
+) -> anyhow::Result<Duration> {
+    let change = match step {
+        DkimStep::Wait { for_ms } => return Ok(Duration::from_millis(for_ms)),
+        DkimStep::Retire => DkimChange::Retire,
+        DkimStep::Make => make(parts, service).await?,
+        DkimStep::Look { public, tell, again_ms } => {
+            let domains = domains_without(settings, &public).await;
+            match (domains.is_empty(), tell) {
+                (true, _) => DkimChange::Seen { name: public.name },
+                (false, true) => DkimChange::Missing { name: public.name, domains },
+                (false, false) => return Ok(Duration::from_millis(again_ms)),
+            }
+        }
+    };
+    let command = Command::Mail { service: service.clone(), change: Box::new(MailChange::Dkim(change)) };
+    if let Outcome::Refused(why) = parts.node.propose(command, within(RECORD_MAX)).await? {
+        anyhow::bail!("{why}");
+    }
+    Ok(STEP_PAUSE)
+}
+
+async fn make(parts: &MailParts, service: &ServiceName) -> anyhow::Result<DkimChange> {
+    let printed = run_in(parts, service, Tool::MakeDkimKeys).await.map_err(anyhow::Error::msg)?;
+    let month = timestamp(unix_ms()).context("the clock is wrong")?.strftime("%Y%m").to_string();
+    let (key, public) = SigningKey::from_output(&printed, &month).map_err(anyhow::Error::msg)?;
+    let private = home_keys::seal(&parts.node, &public.secret(), key.to_secret().as_bytes())?;
+    Ok(DkimChange::Made { public, private })
+}
+
+/// The domains in which one of a key's records is not seen, also because no name server answers.
+async fn domains_without(settings: &MailSpec, public: &DkimPublic) -> Vec<String> {
+    let domains: Vec<String> = settings.all_domains().map(str::to_owned).collect();
+    let mut without = Vec::new();
+    for domain in domains {
+        for record in public.records() {
+            let name = format!("{}._domainkey.{domain}", record.selector);
+            let found = lookup::txt(settings, &name).await;
+            if !found
+                .inspect_err(|e| warn!("can't look up {name}: {e}"))
+                .is_ok_and(|found| record.is_in(&found))
+            {
+                without.push(domain);
+                break;
+            }
+        }
+    }
+    without
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use thermidor_model::testing::{mail, serving_home};
+
+    #[test]
+    fn a_failure_is_mailed_once_it_has_lasted_while_the_container_ran() {
+        let began = Instant::now();
+        let later = began + FAILURE_TOLD;
+        let lasts = |runs: bool| {
+            let first = DkimFailure::after(None, "one".into(), runs, began);
+            assert!(!first.lasts(began));
+            DkimFailure::after(Some(first), "another".into(), runs, later).lasts(later)
+        };
+        assert_eq!([true, false].map(lasts), [true, false]);
+        let Command::Tell { weight, text, .. } = failure_event(&serving_home(1, 1), &mail(), "no entropy")
+        else {
+            panic!("no event")
+        };
+        assert_eq!(weight, Weight::Mail);
+        assert!(text.contains("no entropy. No account can send"), "{text}");
+    }
+}

@@ -1,0 +1,91 @@
+//! What the internet sees of a mail service, asked through the resolver of its settings.
+
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+use thermidor_dns::{Kind, Resolver, public_address, router};
+use thermidor_model::mail::dns_plan::{is_first_mx, mx_parts};
+use thermidor_model::spec::MailSpec;
+
+pub(super) async fn resolver(settings: &MailSpec) -> Result<Resolver, String> {
+    let chosen = settings.features.dns.as_ref().and_then(|dns| dns.resolver.as_deref());
+    Resolver::new(chosen).await.map_err(|e| e.to_string())
+}
+
+pub(super) fn given_addresses(settings: &MailSpec) -> &[IpAddr] {
+    settings.features.dns.as_ref().map(|dns| dns.addresses.as_slice()).unwrap_or_default()
+}
+
+/// The addresses at which mail arrives. No IPv6 address is found out: a radiator's own is not the home's.
+pub(super) async fn addresses(settings: &MailSpec, resolver: &Resolver) -> Result<Vec<IpAddr>, String> {
+    let given = given_addresses(settings);
+    if !given.is_empty() {
+        return Ok(given.to_vec());
+    }
+    public_address::ipv4(resolver).await.map(|address| vec![address]).map_err(|e| e.to_string())
+}
+
+/// The addresses for the records. Connections may leave by a VPN, so the router is asked about one that is new.
+pub(super) async fn arriving(settings: &MailSpec, seen: Vec<IpAddr>, known: &[IpAddr]) -> Vec<IpAddr> {
+    if seen.is_empty() || seen == known || !given_addresses(settings).is_empty() {
+        return seen;
+    }
+    routers_if_public(router::outer_address().await.ok(), seen)
+}
+
+fn routers_if_public(outer: Option<IpAddr>, seen: Vec<IpAddr>) -> Vec<IpAddr> {
+    match outer {
+        Some(outer) if outer.is_ipv4() && !public_address::is_private(outer) => vec![outer],
+        _ => seen,
+    }
+}
+
+pub(super) async fn published(resolver: &Resolver, name: &str, kind: Kind) -> Result<Vec<String>, String> {
+    resolver.at_source(name).await.values(name, kind).await.map_err(|e| e.to_string())
+}
+
+/// The texts at a name, each joined from its pieces.
+pub(crate) async fn txt(settings: &MailSpec, name: &str) -> Result<Vec<String>, String> {
+    published(&resolver(settings).await?, name, Kind::TXT).await
+}
+
+/// The hosts in the MX records of all domains.
+pub(crate) async fn mx_hosts(settings: &MailSpec) -> Result<BTreeSet<String>, String> {
+    let (resolver, mut hosts) = (resolver(settings).await?, BTreeSet::new());
+    for domain in domains(settings) {
+        let values = published(&resolver, &domain, Kind::MX).await?;
+        hosts.extend(values.iter().map(|value| mx_parts(value).1.to_owned()));
+    }
+    Ok(hosts)
+}
+
+/// Whether the mail of all domains comes here first.
+pub(crate) async fn mx_has_turned(settings: &MailSpec) -> Result<bool, String> {
+    let resolver = resolver(settings).await?;
+    for domain in domains(settings) {
+        if !is_first_mx(&published(&resolver, &domain, Kind::MX).await?, &settings.hostname) {
+            return Ok(false);
+        }
+    }
+    // The old provider's server may have had the same name.
+    let own = addresses(settings, &resolver).await?;
+    let kind = if own.iter().any(IpAddr::is_ipv4) { Kind::A } else { Kind::AAAA };
+    let there = published(&resolver, &settings.hostname, kind).await?;
+    Ok(!there.is_empty() && there.iter().all(|value| own.iter().any(|address| address.to_string() == *value)))
+}
+
+/// As a list, for a task can't keep the iterator while it waits.
+pub(super) fn domains(settings: &MailSpec) -> Vec<String> {
+    settings.all_domains().map(String::from).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_routers_address_comes_before_a_vpns_unless_another_router_is_in_front() {
+        let [seen, public, private] = [[198, 51, 100, 1], [192, 0, 2, 1], [192, 168, 0, 2]].map(IpAddr::from);
+        let chosen = [Some(public), Some(private), None].map(|outer| routers_if_public(outer, vec![seen]));
+        assert_eq!(chosen, [[public], [seen], [seen]]);
+    }
+}

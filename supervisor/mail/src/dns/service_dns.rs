@@ -1,0 +1,270 @@
+//! Shows, writes and checks the records of one mail service, as the home's state has it now.
+
+use super::zones::MailZones;
+use super::{line, lookup};
+use crate::daemon_parts::MailParts;
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+use thermidor_api::CommandError;
+use thermidor_dns::{Resolver, Writer};
+use thermidor_host::ticks::within;
+use thermidor_model::mail::checks::{ChecksChange, ChecksRecord};
+use thermidor_model::mail::dns_plan::{PlannedRecord, RecordStanding, plan};
+use thermidor_model::mail::dns_records::{RecordInputs, RecordKind, RecordPurpose, WantedRecord, wanted};
+use thermidor_model::mail::findings::{self, CheckFinding, GIVE_ADDRESS};
+use thermidor_model::mail::{MailChange, sts};
+use thermidor_model::spec::{DnsProviderSpec, MailSpec};
+use thermidor_model::{Command, Outcome, ServiceName, State};
+use thermidor_radiator::command_support::{COMMAND_TIMEOUT, propose_command};
+use tracing::info;
+
+/// A command and the task of this radiator must not act on each other's half-done work.
+static WRITING: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum WriteScope {
+    /// What the home writes without being asked.
+    Automatic,
+    All {
+        turn_mx: bool,
+    },
+}
+
+#[derive(Default)]
+pub(super) struct ZonesOutcome {
+    pub records: Vec<PlannedRecord>,
+    pub written: Vec<String>,
+    pub failures: Vec<String>,
+}
+
+/// All inputs but the addresses.
+pub(super) fn inputs_of(state: &State, service: &ServiceName) -> RecordInputs {
+    let mut inputs = RecordInputs {
+        policy_id: sts::policy_id(state, service),
+        has_usual_authorities: state
+            .spec()
+            .and_then(|home| home.web_server())
+            .is_some_and(|(_, _, web)| web.acme.is_none()),
+        ..RecordInputs::default()
+    };
+    if let Some(records) = state.mail.get(service) {
+        inputs.dkim.extend(records.dkim.published().into_iter().map(|txt| (txt.selector, Some(txt.text))));
+        inputs.dkim.extend(records.dkim.retired_selectors().into_iter().map(|selector| (selector, None)));
+        inputs.backup_hosts = records.holding.backup_hosts();
+    }
+    inputs
+}
+
+pub(super) struct ServiceDns<'a> {
+    parts: &'a MailParts,
+    service: &'a ServiceName,
+    pub settings: MailSpec,
+    pub inputs: RecordInputs,
+    addresses: Result<Vec<IpAddr>, String>,
+    resolver: Resolver,
+}
+
+impl<'a> ServiceDns<'a> {
+    pub(super) async fn of(parts: &'a MailParts, service: &'a ServiceName) -> Result<Self, CommandError> {
+        let state = parts.node.state().borrow().clone();
+        let settings = state.mail_settings(service).cloned().ok_or_else(|| {
+            CommandError::new(format!("{service} is not a service with the recipe `mail`"))
+                .with_hint("name it with `--service`, or make one with `thermidor mail setup DOMAIN`")
+        })?;
+        let resolver = lookup::resolver(&settings).await.map_err(CommandError::new)?;
+        let addresses = lookup::addresses(&settings, &resolver).await;
+        let known =
+            state.mail.get(service).map(|records| records.checks.addresses.clone()).unwrap_or_default();
+        let arriving = lookup::arriving(&settings, addresses.clone().unwrap_or_default(), &known).await;
+        let inputs = RecordInputs { addresses: arriving, ..inputs_of(&state, service) };
+        Ok(Self { parts, service, settings, inputs, addresses, resolver })
+    }
+
+    pub(super) fn provider(&self) -> Option<&DnsProviderSpec> {
+        self.settings.features.dns.as_ref()?.provider.as_ref()
+    }
+
+    pub(super) fn record(&self) -> ChecksRecord {
+        let state = self.parts.node.state().borrow().clone();
+        state.mail.get(self.service).map(|records| records.checks.clone()).unwrap_or_default()
+    }
+
+    pub(super) fn address_trouble(&self) -> Option<String> {
+        let why = self.addresses.as_ref().err()?;
+        Some(format!("the home's address in the internet is not known ({why}): {GIVE_ADDRESS}"))
+    }
+
+    /// Which records are left out.
+    pub(super) fn warnings(&self) -> Vec<String> {
+        let mut warnings = Vec::from_iter(self.address_trouble());
+        if self.settings.features.dkim && self.inputs.dkim.is_empty() {
+            warnings.push("the DKIM keys are not made yet: run this again once mail runs".into());
+        }
+        warnings
+    }
+
+    /// Without `dns:` nothing is recorded.
+    pub(super) async fn note(&self, change: ChecksChange) -> Result<(), CommandError> {
+        if self.settings.features.dns.is_none() {
+            return Ok(());
+        }
+        propose_command(&self.parts.node, self.command(change)).await.map(drop)
+    }
+
+    fn command(&self, change: ChecksChange) -> Command {
+        Command::Mail { service: self.service.clone(), change: Box::new(MailChange::Checks(change)) }
+    }
+
+    /// Takes the inputs from a state that is proved to be the home's present one. A radiator that is cut off from the
+    /// home may still reach the provider, and would write retired keys or former friends again.
+    async fn catch_up(&mut self, scope: WriteScope) -> Result<(), CommandError> {
+        let (parts, number) = (self.parts, rand::random::<u64>());
+        let addresses = self.inputs.addresses.clone();
+        // The state remembers the number, which shows when this radiator has applied all that came before.
+        let own = self.command(ChecksChange::Own { addresses: addresses.clone(), backup_hosts: Vec::new() });
+        let not_written = |why: String| CommandError::no_quorum(format!("no record was written: {why}"));
+        let once = Command::Once { number, command: Box::new(own) };
+        let outcome = parts.node.propose(once, within(COMMAND_TIMEOUT)).await;
+        if let Outcome::Refused(why) = outcome.map_err(|e| not_written(e.to_string()))? {
+            return Err(CommandError::new(why.to_string()));
+        }
+        let mut applied = parts.node.state();
+        let is_applied = applied.wait_for(|state| state.once.iter().any(|(known, _)| *known == number));
+        let waited = tokio::time::timeout(COMMAND_TIMEOUT, is_applied).await;
+        let state = waited.ok().and_then(Result::ok).map(|state| state.clone());
+        let state = state.ok_or_else(|| not_written("this radiator is behind the home".into()))?;
+        let active = state.services.get(self.service).and_then(|service| service.active);
+        let has_moved = scope == WriteScope::Automatic && active != Some(parts.node.id());
+        if has_moved || state.mail_settings(self.service) != Some(&self.settings) {
+            let text = format!("no record was written: {} has just changed", self.service);
+            return Err(CommandError::new(text).with_hint("try again"));
+        }
+        self.inputs = RecordInputs { addresses, ..inputs_of(&state, self.service) };
+        Ok(())
+    }
+
+    /// Records the addresses and friends' hosts, if they are new.
+    pub(super) async fn note_own(&self) -> Result<(), CommandError> {
+        let (record, RecordInputs { addresses, backup_hosts, .. }) = (self.record(), self.inputs.clone());
+        let is_known = (addresses.is_empty() || addresses == record.addresses)
+            && backup_hosts.iter().all(|host| record.own.contains(host));
+        if is_known { Ok(()) } else { self.note(ChecksChange::Own { addresses, backup_hosts }).await }
+    }
+
+    pub(super) async fn show(&self) -> Result<ZonesOutcome, CommandError> {
+        let zones = MailZones::open(&self.settings, &self.resolver, self.writer().await?).await;
+        let records = self.plan(&zones, &wanted(&self.settings, &self.inputs), false).await;
+        Ok(ZonesOutcome { records, ..ZonesOutcome::default() })
+    }
+
+    /// The records are judged as the internet sees them, not as the provider lists them.
+    pub(super) async fn check(&self, is_shown: bool) -> Result<Vec<CheckFinding>, CommandError> {
+        let record = self.record();
+        let records = async {
+            let zones = MailZones::open(&self.settings, &self.resolver, None).await;
+            self.plan(&zones, &wanted(&self.settings, &self.inputs), false).await
+        };
+        let (mut all, records) = tokio::join!(
+            line::findings(&self.settings, &self.resolver, &self.addresses, Some(&record)),
+            records
+        );
+        all.extend(findings::of_records(&records, self.provider().is_some()));
+        self.note(ChecksChange::Checked { findings: all.clone(), is_shown }).await?;
+        Ok(all)
+    }
+
+    pub(super) async fn write(&mut self, scope: WriteScope) -> Result<ZonesOutcome, CommandError> {
+        let writer = self.writer().await?.ok_or_else(|| {
+            CommandError::new(format!(
+                "{} has no DNS provider at which records could be written",
+                self.service
+            ))
+            .with_hint(
+                "name one under `dns:` in its settings, or enter what `thermidor mail dns` shows by hand",
+            )
+        })?;
+        let _one_at_a_time = WRITING.lock().await;
+        self.catch_up(scope).await?;
+        self.note_own().await?;
+        let zones = MailZones::open(&self.settings, &self.resolver, Some(writer)).await;
+        let mut records = wanted(&self.settings, &self.inputs);
+        if scope == WriteScope::Automatic {
+            use RecordPurpose::{Address, Dkim, MtaSts, MtaStsHost, Mx};
+            records.retain(|record| matches!(record.purpose, Address | Dkim | Mx | MtaStsHost | MtaSts));
+        }
+        let mut outcome = ZonesOutcome::default();
+        if self.write_round(&zones, &records, scope, &mut outcome).await && outcome.failures.is_empty() {
+            self.write_round(&zones, &records, scope, &mut outcome).await;
+        }
+        Ok(outcome)
+    }
+
+    /// Returns whether an alias was removed, which has made room for other records.
+    async fn write_round(
+        &self,
+        zones: &MailZones<'_>,
+        records: &[WantedRecord],
+        scope: WriteScope,
+        outcome: &mut ZonesOutcome,
+    ) -> bool {
+        outcome.records = self.plan(zones, records, scope == WriteScope::All { turn_mx: true }).await;
+        let (mut has_made_room, mut is_halted) = (false, false);
+        for planned in &mut outcome.records {
+            let purpose = planned.record.purpose;
+            let what = format!("{} {}", planned.record.name, planned.record.kind.as_str());
+            let is_meant =
+                if scope == WriteScope::Automatic { planned.is_automatic() } else { planned.is_to_write() };
+            let result = if planned.standing == RecordStanding::Unknown {
+                Err(planned.why.clone().unwrap_or_default())
+            } else if is_meant && (!is_halted || purpose == RecordPurpose::Dkim) {
+                zones.write(planned).await.map_err(|why| format!("{what}: {why}"))
+            } else {
+                continue;
+            };
+            if let Err(why) = result {
+                // The records that follow rely on these.
+                is_halted |=
+                    matches!(purpose, RecordPurpose::Address | RecordPurpose::Mx | RecordPurpose::MtaStsHost);
+                if !outcome.failures.contains(&why) {
+                    outcome.failures.push(why);
+                }
+                continue;
+            }
+            info!(service = %self.service, "the DNS record {what} is written");
+            let edits = std::mem::take(&mut planned.edits);
+            has_made_room |=
+                purpose == RecordPurpose::Address && edits.iter().any(|edit| edit.kind == RecordKind::Cname);
+            planned.standing = RecordStanding::Right;
+            outcome.written.push(what);
+        }
+        has_made_room
+    }
+
+    async fn plan(
+        &self,
+        zones: &MailZones<'_>,
+        records: &[WantedRecord],
+        turn_mx: bool,
+    ) -> Vec<PlannedRecord> {
+        let mut own = BTreeSet::from_iter(self.record().own);
+        own.extend(self.inputs.addresses.iter().map(IpAddr::to_string));
+        own.extend(self.inputs.backup_hosts.iter().cloned());
+        own.extend(self.parts.node.state().borrow().former_mail_hosts(self.service).into_iter().cloned());
+        plan(records, &zones.survey(records, own).await, turn_mx)
+    }
+
+    async fn writer(&self) -> Result<Option<Writer>, CommandError> {
+        let Some(provider) = self.provider() else { return Ok(None) };
+        let state = self.parts.node.state().borrow().clone();
+        let mut keys = provider.values.clone();
+        for (key, name) in &provider.secrets {
+            let value = self.parts.configs.secret(&state, name).ok_or_else(|| {
+                CommandError::new(format!("the secret {} for {} is not set", name.0, provider.name))
+                    .with_hint(format!("run `thermidor secret set {}`", name.0))
+            })?;
+            keys.insert(key.clone(), value);
+        }
+        let writer = Writer::new(&provider.name, &keys, &self.resolver).await;
+        writer.map(Some).map_err(|e| CommandError::new(format!("`dns:` of {}: {e}", self.service)))
+    }
+}

@@ -1,0 +1,150 @@
+//! On the radiator that runs mail: follows the home's address, writes what has changed, and runs the checks each night.
+
+use super::service_dns::{ServiceDns, WriteScope, inputs_of};
+use crate::daemon_parts::MailParts;
+use jiff::tz::TimeZone;
+use std::collections::BTreeMap;
+use std::time::Duration;
+use thermidor_api::CommandError;
+use thermidor_api::format::timestamp;
+use thermidor_host::clock::unix_ms;
+use thermidor_host::ticks::within;
+use thermidor_model::mail::checks::{ChecksChange, certificate_awaits_records};
+use thermidor_model::mail::dns_records::RecordInputs;
+use thermidor_model::name::UnixMs;
+use thermidor_model::spec::MailSpec;
+use thermidor_model::{NodeId, ServiceName, State};
+use tokio::time::{Instant, sleep_until};
+use tracing::warn;
+
+/// How often the address is asked for, and a failed write is tried again.
+const EVERY: Duration = Duration::from_secs(300);
+
+/// Time until the first check, if the certificate of the host name waits for it.
+const FIRST: Duration = Duration::from_secs(60);
+
+/// A person is told after this many failed writes in a row.
+const FAILURES_TOLD: u32 = 3;
+
+const NIGHT_HOUR: i8 = 3;
+
+/// What the records of a service depend on in the home's state.
+type DnsDuties = BTreeMap<ServiceName, (MailSpec, RecordInputs)>;
+
+#[derive(Default)]
+struct WriteMemory {
+    /// What the provider is known to have.
+    written: Option<(MailSpec, RecordInputs)>,
+    failures: u32,
+}
+
+fn duties(state: &State, me: NodeId) -> DnsDuties {
+    let mut all = DnsDuties::new();
+    for (service, settings) in state.mail_services() {
+        if settings.features.dns.is_some()
+            && state.services.get(service).is_some_and(|s| s.active == Some(me))
+        {
+            all.insert(service.clone(), (settings.clone(), inputs_of(state, service)));
+        }
+    }
+    all
+}
+
+pub(crate) async fn run(parts: &MailParts) {
+    let (mut states, me) = (parts.node.state(), parts.node.id());
+    let mut memories: BTreeMap<ServiceName, WriteMemory> = BTreeMap::new();
+    let (mut known, mut next) = (DnsDuties::new(), Instant::now());
+    let mut tended_ms = unix_ms();
+    loop {
+        let present = duties(&states.borrow_and_update(), me);
+        // `next` is late after a sleep of the machine, or once its clock has been set.
+        let is_time = Instant::now() >= next || Duration::from_millis(unix_ms().abs_diff(tended_ms)) >= EVERY;
+        // The checks wait for a tick: a service that has just come here may not answer yet.
+        let is_tick = present == known && is_time;
+        if is_tick || present != known {
+            tended_ms = unix_ms();
+            memories.retain(|service, _| present.contains_key(service));
+            for service in Vec::from_iter(present.keys().cloned()) {
+                let memory = memories.entry(service.clone()).or_default();
+                if let Err(e) = tend(parts, &service, memory, is_tick).await {
+                    warn!(%service, "can't look after its DNS records: {e}");
+                }
+            }
+            let is_first =
+                present.keys().any(|service| certificate_awaits_records(&states.borrow(), service));
+            (known, next) = (present, within(if is_first { FIRST } else { EVERY }));
+        }
+        tokio::select! {
+            Ok(()) = states.changed() => {}
+            () = sleep_until(next), if !known.is_empty() => {}
+            else => std::future::pending::<()>().await,
+        }
+    }
+}
+
+async fn tend(
+    parts: &MailParts,
+    service: &ServiceName,
+    memory: &mut WriteMemory,
+    may_check: bool,
+) -> Result<(), CommandError> {
+    let mut dns = ServiceDns::of(parts, service).await?;
+    dns.note_own().await?;
+    let (record, now_ms) = (dns.record(), unix_ms());
+    let is_check_due = may_check && record.is_due(now_ms, last_night_ms(now_ms, TimeZone::system()));
+    let goal = |dns: &ServiceDns<'_>| Some((dns.settings.clone(), dns.inputs.clone()));
+    if dns.provider().is_some() && (is_check_due || memory.written != goal(&dns)) {
+        let trouble = match dns.write(WriteScope::Automatic).await {
+            Ok(outcome) => outcome.failures.into_iter().next().or_else(|| dns.address_trouble()),
+            Err(e) => Some(e.text),
+        };
+        *memory = match &trouble {
+            Some(why) => {
+                warn!(%service, "can't write its DNS records: {why}");
+                WriteMemory { written: None, failures: memory.failures.saturating_add(1) }
+            }
+            None => WriteMemory { written: goal(&dns), failures: 0 },
+        };
+        let is_news = if record.is_unwritten { trouble.is_none() } else { memory.failures >= FAILURES_TOLD };
+        if is_news {
+            dns.note(ChecksChange::Written { trouble }).await?;
+        }
+    }
+    if is_check_due {
+        dns.check(false).await?;
+    }
+    Ok(())
+}
+
+/// The last time that the clock showed [`NIGHT_HOUR`].
+fn last_night_ms(now_ms: UnixMs, zone: TimeZone) -> UnixMs {
+    let night = || {
+        let now = timestamp(now_ms)?.to_zoned(zone.clone());
+        let day = if now.hour() < NIGHT_HOUR { now.date().yesterday().ok()? } else { now.date() };
+        let night = day.at(NIGHT_HOUR, 0, 0, 0).to_zoned(zone).ok()?;
+        u64::try_from(night.timestamp().as_millisecond()).ok()
+    };
+    night().unwrap_or(0)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use thermidor_model::testing::home_with_mail_dns;
+
+    #[test]
+    fn the_night_begins_at_three_by_the_local_clock() {
+        let hour_ms = 3_600_000;
+        let night = |hour: u64| last_night_ms(hour * hour_ms, TimeZone::fixed(jiff::tz::offset(1))) / hour_ms;
+        assert_eq!([25, 26, 49, 50].map(night), [2, 26, 26, 50]);
+    }
+
+    #[test]
+    fn only_the_radiator_that_runs_mail_has_work_and_only_with_dns() {
+        let counts = |has_dns: bool| {
+            let state = home_with_mail_dns(has_dns.then(Default::default));
+            [1, 2].map(|node| duties(&state, node).len())
+        };
+        assert_eq!([false, true].map(counts), [[0, 0], [1, 0]]);
+    }
+}

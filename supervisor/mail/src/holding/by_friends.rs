@@ -1,0 +1,183 @@
+//! Asks the friends in `held_by` to hold this home's mail, and records what they answer.
+
+use super::pace::{OrderPace, TURN};
+use crate::daemon_parts::MailParts;
+use crate::in_container::{Tool, run_in};
+use crate::troubles::LastTroubles;
+use crate::turns::{next_turn, propose, record};
+use anyhow::Context as _;
+use std::collections::BTreeSet;
+use std::time::Duration;
+use thermidor_backup::vault::{VaultClient, VaultClientError};
+use thermidor_friends::friends::vault_connection::connect_to_vault;
+use thermidor_model::friends::Friend;
+use thermidor_model::mail::MailChange;
+use thermidor_model::mail::holding::{
+    HoldOffer, HoldOrder, HoldRequest, HoldingChange, MailHolder, opening_key,
+};
+use thermidor_model::name::HomeName;
+use thermidor_model::spec::{MailSpec, mail_domain};
+use thermidor_model::{Command, ServiceName, State};
+use thermidor_radiator::home_keys;
+use thermidor_services::recipe::mail_routes::hold_request;
+use tokio::net::TcpStream;
+use tracing::{info, warn};
+
+const PATIENCE: Duration = Duration::from_secs(15);
+
+/// After so many tries, about 40 minutes, a friend's silence is told.
+const SILENT_TRIES: u32 = 30;
+
+pub(super) async fn run(parts: &MailParts) {
+    let (mut pace, mut troubles) = (OrderPace::default(), LastTroubles::new());
+    loop {
+        let (state, services) = next_turn(parts, TURN, |state, service, settings| {
+            !concerned(state, service, settings).is_empty()
+        })
+        .await;
+        for (service, settings) in &services {
+            for friend in concerned(&state, service, settings) {
+                let whose = (service.clone(), friend.clone());
+                let outcome = tend(parts, &state, &mut pace, whose.clone(), settings).await;
+                if let Some(why) = troubles.news(whose, outcome) {
+                    warn!(%service, %friend, "can't ask this friend to hold mail yet: {why}");
+                }
+            }
+        }
+    }
+}
+
+/// The friends that are to hold mail, and those that still count as doing so.
+fn concerned(state: &State, service: &ServiceName, settings: &MailSpec) -> BTreeSet<HomeName> {
+    let known = state.mail.get(service).into_iter().flat_map(|records| &records.holding.held_by);
+    let unended = known.filter(|(_, holder)| **holder != MailHolder::default()).map(|(friend, _)| friend);
+    unended.chain(&settings.features.held_by).cloned().collect()
+}
+
+async fn tend(
+    parts: &MailParts,
+    state: &State,
+    pace: &mut OrderPace,
+    whose: (ServiceName, HomeName),
+    settings: &MailSpec,
+) -> anyhow::Result<()> {
+    let (service, friend) = whose.clone();
+    let known = state.mail.get(&service).and_then(|records| records.holding.held_by.get(&friend));
+    let first = state.mail_services().find(|(_, other)| other.features.held_by.contains(&friend));
+    let holder = if !settings.features.held_by.contains(&friend) {
+        pace.forget(&whose);
+        MailHolder::default()
+    } else if !state.friends.get(&friend).is_some_and(Friend::lends) {
+        pace.forget(&whose);
+        troubled(None, "it is no confirmed friend with a vault; see `thermidor friend ls`")
+    } else if first.is_some_and(|(other, _)| *other != service) {
+        troubled(None, "a friend holds the mail of one service, and another one names it in `held_by`")
+    } else {
+        let name = opening_key(&friend);
+        let Some(sealed) = state.secrets.get(&name) else {
+            let keys = run_in(parts, &service, Tool::DrawSealingKey).await.map_err(anyhow::Error::msg)?;
+            let sealed = Some(home_keys::seal(&parts.node, &name, keys.as_bytes())?);
+            return propose(parts, Command::SetSecret { name, sealed }).await;
+        };
+        let keys = home_keys::open(&parts.node, &name, sealed)?;
+        let request = hold_request(settings, &state.mail_addresses(&service), &keys)
+            .with_context(|| format!("the secret {name} is no key of age"))?;
+        if !pace.is_due(&whose, &request.order) {
+            return Ok(());
+        }
+        let host = known.and_then(|known| known.host.clone());
+        let heard = ask(parts, &friend, &request, host.clone()).await.unwrap_or_else(|e| {
+            info!(%service, %friend, "can't ask this friend to hold mail: {e:#}");
+            None
+        });
+        // An answer that is not recorded yet is fetched again soon.
+        let is_settled = heard.as_ref().is_some_and(|heard| heard.trouble.is_none() && Some(heard) == known);
+        let tries = pace.looked(whose, request.order, is_settled);
+        match heard {
+            Some(heard) => heard,
+            None if tries < SILENT_TRIES => return Ok(()),
+            None => troubled(host, "it does not confirm this home's addresses; see `thermidor friend ls`"),
+        }
+    };
+    if known == Some(&holder) {
+        return Ok(());
+    }
+    record(parts, &service, MailChange::Holding(HoldingChange::HeldBy { friend, holder })).await
+}
+
+fn troubled(host: Option<String>, why: &str) -> MailHolder {
+    MailHolder { host, trouble: Some(why.to_owned()) }
+}
+
+/// `None`: the friend has the request, and has not acted on it yet.
+async fn ask(
+    parts: &MailParts,
+    friend: &HomeName,
+    request: &HoldRequest,
+    host: Option<String>,
+) -> anyhow::Result<Option<MailHolder>> {
+    if let Err(why) = request.check() {
+        return Ok(Some(troubled(host, why)));
+    }
+    let connection = connect_to_vault(&parts.node, friend).await?;
+    let stream = TcpStream::connect(connection.local_address()).await?;
+    let (home, vault) = (connection.home.clone(), connection.vault.clone());
+    let mut client = VaultClient::handshake(stream, home, vault, None, PATIENCE).await?;
+    match client.ask_to_hold(request).await {
+        Ok(offer) => Ok(holder_of(&request.order, &offer)),
+        Err(e) if e.is_not_found() => Ok(Some(troubled(
+            None,
+            "its vault is too old. Ask somebody there to upgrade, and to restart the vault",
+        ))),
+        Err(VaultClientError::Refused { status, .. }) if status.as_u16() == 403 && !connection.read_only => {
+            let why =
+                format!("it has not agreed. Its mail service needs `holds_for: [ {} ]`", connection.home);
+            Ok(Some(troubled(None, &why)))
+        }
+        Err(e) => Err(e.into()),
+    }
+}
+
+/// No MX record may name a friend before it knows the domains: it would refuse their mail for good.
+fn holder_of(order: &HoldOrder, offer: &HoldOffer) -> Option<MailHolder> {
+    if offer.order != Some(order.fingerprint()) {
+        return None;
+    }
+    let Some(host) = mail_domain(&offer.host).filter(|host| *host != order.hostname) else {
+        return Some(troubled(None, "it names no valid mail server"));
+    };
+    let missing: Vec<&str> = order.domains.difference(&offer.domains).map(String::as_str).collect();
+    let trouble = (!missing.is_empty()).then(|| {
+        format!(
+            "it waits until the MX records of {} name {} and after it {host}. `thermidor mail dns` shows them",
+            missing.join(", "),
+            order.hostname
+        )
+    });
+    Some(MailHolder { host: Some(host), trouble })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_friends_server_counts_once_it_knows_the_order() {
+        let order = HoldOrder {
+            hostname: "mail.example.org".into(),
+            mailbox: "0".repeat(32),
+            piece_bytes: 4096,
+            domains: ["example.org".to_owned()].into(),
+            recipients: BTreeSet::new(),
+        };
+        let mut offer = HoldOffer { host: "mail.alpes.example".into(), ..HoldOffer::default() };
+        assert_eq!(holder_of(&order, &offer), None);
+        offer.order = Some(order.fingerprint());
+        let waiting = holder_of(&order, &offer).unwrap();
+        assert!(waiting.host.is_some() && waiting.trouble.is_some_and(|why| why.contains("MX records")));
+        offer.domains = order.domains.clone();
+        assert_eq!(holder_of(&order, &offer).unwrap().trouble, None);
+        offer.host = "two words.example".into();
+        assert_eq!(holder_of(&order, &offer).unwrap().host, None);
+    }
+}

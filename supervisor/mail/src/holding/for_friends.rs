@@ -1,0 +1,153 @@
+//! Takes the requests of the friends in `holds_for` from the vault, and checks their domains in the DNS.
+
+use super::pace::{OrderPace, TURN};
+use crate::daemon_parts::MailParts;
+use crate::troubles::LastTroubles;
+use crate::turns::{next_turn, propose, record};
+use anyhow::Context as _;
+use std::collections::BTreeSet;
+use thermidor_dns::{DnsError, Kind, Resolver};
+use thermidor_friends::friends::vault_status;
+use thermidor_model::mail::MailChange;
+use thermidor_model::mail::holding::{HeldHome, HoldOrder, HoldRequest, HoldingChange, sealing_key};
+use thermidor_model::name::HomeName;
+use thermidor_model::spec::MailSpec;
+use thermidor_model::state::Weight;
+use thermidor_model::{Command, ServiceName, State};
+use thermidor_radiator::home_keys;
+use tracing::{debug, info, warn};
+
+pub(super) async fn run(parts: &MailParts) {
+    let (mut pace, mut troubles) = (OrderPace::default(), LastTroubles::new());
+    loop {
+        let (state, services) =
+            next_turn(parts, TURN, |_, _, settings| !settings.features.holds_for.is_empty()).await;
+        let mut friends = match vault_status(&parts.node, &parts.paths, &state).await {
+            Some(Ok(status)) => status.friends,
+            Some(Err(e)) => {
+                debug!("can't read the requests to hold mail: {e}");
+                Default::default()
+            }
+            None => {
+                if let Some(why) = troubles.news(None, tell_of_missing_vault(parts, &state).await) {
+                    warn!("{why}");
+                }
+                continue;
+            }
+        };
+        for (service, settings) in &services {
+            for friend in &settings.features.holds_for {
+                let first =
+                    state.mail_services().find(|(_, other)| other.features.holds_for.contains(friend));
+                if first.is_some_and(|(other, _)| other != service) {
+                    continue;
+                }
+                let request = friends.remove(friend).and_then(|status| status.hold_request);
+                let whose = (service.clone(), friend.clone());
+                let outcome = tend(parts, &state, &mut pace, whose.clone(), settings, request).await;
+                if let Some(why) = troubles.news(Some(whose), outcome) {
+                    warn!(%service, %friend, "can't take this friend's request to hold mail: {why}");
+                }
+            }
+        }
+    }
+}
+
+async fn tell_of_missing_vault(parts: &MailParts, state: &State) -> anyhow::Result<()> {
+    const KEY: &str = "holds-for/vault";
+    if state.events.iter().any(|event| event.key == KEY) {
+        return Ok(());
+    }
+    let text = "`holds_for` has no effect: friends ask through this home's vault. Run `thermidor add vault`";
+    let tell = Command::Tell { weight: Weight::Mail, key: KEY.to_owned(), text: text.to_owned() };
+    propose(parts, tell).await.context(text)
+}
+
+async fn tend(
+    parts: &MailParts,
+    state: &State,
+    pace: &mut OrderPace,
+    whose: (ServiceName, HomeName),
+    settings: &MailSpec,
+    request: Option<HoldRequest>,
+) -> anyhow::Result<()> {
+    let (service, friend) = whose.clone();
+    let known = state.mail.get(&service).and_then(|records| records.holding.holds_for.get(&friend));
+    // A vault forgets requests when it restarts.
+    let order = request.as_ref().map(|request| &request.order).or(known.map(|known| &known.order));
+    let Some(order) = order.filter(|order| pace.is_due(&whose, order)).cloned() else { return Ok(()) };
+    if let Some(request) = &request {
+        request.check().map_err(anyhow::Error::msg)?;
+        keep_key(parts, state, &friend, &request.key).await?;
+    }
+    let mut proved = BTreeSet::new();
+    for domain in &order.domains {
+        let is_proved = match mx_records(settings, domain).await {
+            Ok(records) => comes_after(&records, &order, &settings.hostname),
+            Err(e) => {
+                info!(%service, %friend, "can't look up the MX records of {domain}: {e}");
+                known.is_some_and(|known| {
+                    known.order.hostname == order.hostname && known.proved.contains(domain)
+                })
+            }
+        };
+        if is_proved {
+            proved.insert(domain.clone());
+        }
+    }
+    let is_settled = proved == order.domains;
+    let held = HeldHome { order: order.clone(), proved };
+    if known != Some(&held) {
+        record(parts, &service, MailChange::Holding(HoldingChange::HoldsFor { friend, held })).await?;
+    }
+    pace.looked(whose, order, is_settled);
+    Ok(())
+}
+
+async fn keep_key(parts: &MailParts, state: &State, friend: &HomeName, key: &str) -> anyhow::Result<()> {
+    let name = sealing_key(friend);
+    let kept =
+        state.secrets.get(&name).map(|sealed| home_keys::open(&parts.node, &name, sealed)).transpose()?;
+    if kept.as_deref() == Some(key) {
+        return Ok(());
+    }
+    let sealed = Some(home_keys::seal(&parts.node, &name, key.as_bytes())?);
+    propose(parts, Command::SetSecret { name, sealed }).await
+}
+
+async fn mx_records(settings: &MailSpec, domain: &str) -> Result<Vec<String>, DnsError> {
+    let chosen = settings.features.dns.as_ref().and_then(|dns| dns.resolver.as_deref());
+    Resolver::new(chosen).await?.at_source(domain).await.values(domain, Kind::MX).await
+}
+
+/// Whether the records name the friend's server, and after it this home's.
+fn comes_after(records: &[String], order: &HoldOrder, own_host: &str) -> bool {
+    let rank = |host: &str| {
+        let named =
+            records.iter().filter_map(|record| record.split_once(' ')).filter(|(_, name)| *name == host);
+        named.filter_map(|(rank, _)| rank.parse::<u16>().ok()).min()
+    };
+    rank(&order.hostname).zip(rank(own_host)).is_some_and(|(theirs, own)| theirs < own)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_domain_must_name_the_friend_first_and_this_home_after_it() {
+        let order = HoldOrder {
+            hostname: "mail.alpes.example".into(),
+            mailbox: String::new(),
+            piece_bytes: 0,
+            domains: BTreeSet::new(),
+            recipients: BTreeSet::new(),
+        };
+        let proves =
+            |records: [&str; 2]| comes_after(&records.map(str::to_owned), &order, "mail.example.org");
+        assert!(proves(["20 mail.example.org", "10 mail.alpes.example"]));
+        assert!(!proves(["10 mail.example.org", "10 mail.alpes.example"]));
+        assert!(!proves(["20 mail.example.org", "10 mx.big.example"]));
+        assert!(!proves(["20 mx.big.example", "10 mail.alpes.example"]));
+    }
+}

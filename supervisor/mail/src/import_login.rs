@@ -1,0 +1,76 @@
+//! The login by which imports open an account. It works only from where an import needs it, and only while one does.
+
+use super::daemon_parts::MailParts;
+use super::in_container::{Tool, run_in};
+use super::turns::{next_turn, record};
+use std::net::SocketAddr;
+use std::time::Duration;
+use thermidor_api::CommandError;
+use thermidor_host::clock::unix_ms;
+use thermidor_host::ip_routes::source_towards;
+use thermidor_model::mail::MailChange;
+use thermidor_model::mail::people::PeopleChange;
+use thermidor_model::{ServiceName, State};
+use thermidor_services::recipe::mail::ImportClient;
+use tokio::time::{Instant, sleep};
+use tracing::warn;
+
+/// How often admissions that have run out are looked for, while there are any.
+const CLOSE_EVERY: Duration = Duration::from_secs(30);
+
+/// The container takes new files once a second.
+const ASK_EVERY: Duration = Duration::from_millis(300);
+const TAKEN_MAX: Duration = Duration::from_secs(20);
+
+pub(super) async fn run(parts: &MailParts) {
+    loop {
+        let (state, due) =
+            next_turn(parts, CLOSE_EVERY, |state, service, _| first_end_ms(state, service).is_some()).await;
+        for (service, _) in due {
+            if first_end_ms(&state, &service).is_some_and(|end_ms| end_ms <= unix_ms())
+                && let Err(e) =
+                    record(parts, &service, MailChange::People(PeopleChange::DismissImporters)).await
+            {
+                warn!(%service, "can't close the login for imports yet: {e:#}");
+            }
+        }
+    }
+}
+
+fn first_end_ms(state: &State, service: &ServiceName) -> Option<u64> {
+    state.mail.get(service)?.people.importers.values().copied().min()
+}
+
+/// Lets a command on this radiator log in at a published port.
+pub(super) async fn admit_this_radiator(
+    parts: &MailParts,
+    service: &ServiceName,
+    server: SocketAddr,
+) -> Result<(), CommandError> {
+    let address = source_towards(server)
+        .map_err(|e| CommandError::new(format!("this radiator has no route to {server}: {e}")))?
+        .to_canonical();
+    parts.change(service, MailChange::People(PeopleChange::AdmitImporter { address })).await?;
+    until_admitted(parts, service, ImportClient::Radiator(address)).await.map_err(CommandError::new)
+}
+
+/// A login that came earlier would count as one with a wrong password.
+pub(super) async fn until_admitted(
+    parts: &MailParts,
+    service: &ServiceName,
+    client: ImportClient,
+) -> Result<(), String> {
+    let end = Instant::now() + TAKEN_MAX;
+    loop {
+        match run_in(parts, service, Tool::ListImportClients).await {
+            Ok(listed) if listed.lines().any(|line| line == client.to_string()) => return Ok(()),
+            Ok(_) if Instant::now() >= end => {
+                return Err(format!(
+                    "{service} has not opened its login for imports: see `thermidor logs {service}`"
+                ));
+            }
+            Err(why) if Instant::now() >= end => return Err(why),
+            _ => sleep(ASK_EVERY).await,
+        }
+    }
+}

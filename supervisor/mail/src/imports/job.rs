@@ -1,0 +1,188 @@
+//! Carries imports out: a round every few minutes, longer pauses after failures, and the end.
+
+use super::logins::{self, IMAP_PORT};
+use crate::daemon_parts::MailParts;
+use crate::dns;
+use crate::import_login::until_admitted;
+use anyhow::Context as _;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+use thermidor_host::clock::unix_ms;
+use thermidor_host::ticks::within;
+use thermidor_model::mail::MailChange;
+use thermidor_model::mail::imports::{ImportJob, ImportProgress, ImportsChange, import_secret};
+use thermidor_model::{Command, Outcome, ServiceName, State};
+use thermidor_radiator::home_keys;
+use thermidor_services::mail_import::{ImapCopy, ImportError};
+use thermidor_services::recipe::mail::ImportClient;
+use tokio::time::{Instant, sleep, sleep_until};
+use tracing::{info, warn};
+
+const ROUND_EVERY: Duration = Duration::from_secs(300);
+/// How often progress is written to the home's state during a round.
+const RECORD_EVERY: Duration = Duration::from_secs(10);
+const RECORD_MAX: Duration = Duration::from_secs(10);
+/// The pause after a failure doubles from the first to the longest.
+const PAUSE_FIRST: Duration = Duration::from_secs(2);
+const PAUSE_MAX: Duration = Duration::from_secs(1800);
+/// At this many failures in a row people are told; a move or a provider's hiccup causes fewer. A server that asks for a
+/// pause counts as so many at once.
+const FAILURES_TOLD: u32 = 7;
+
+struct RunningImport {
+    parts: MailParts,
+    service: ServiceName,
+    job: ImportJob,
+    recorded: ImportProgress,
+    failures: u32,
+    due: Instant,
+}
+
+/// Runs the imports of one account until they have ended.
+pub async fn take_turns(parts: MailParts, service: ServiceName, ids: Vec<u32>) {
+    let state = parts.node.state().borrow().clone();
+    let jobs = state.mail.get(&service).into_iter().flat_map(|records| records.imports.running());
+    let mut imports = Vec::new();
+    for job in jobs.filter(|job| ids.contains(&job.id)) {
+        let (parts, service, recorded) = (parts.clone(), service.clone(), job.progress.clone());
+        imports.push(RunningImport {
+            parts,
+            service,
+            job: job.clone(),
+            recorded,
+            failures: 0,
+            due: Instant::now(),
+        });
+    }
+    drop(state);
+    loop {
+        imports.sort_by_key(|import| import.due);
+        let Some(next) = imports.first_mut() else { return };
+        sleep_until(next.due).await;
+        if next.turn().await {
+            imports.remove(0);
+        }
+    }
+}
+
+impl RunningImport {
+    fn state(&self) -> Arc<State> {
+        self.parts.node.state().borrow().clone()
+    }
+
+    /// Returns whether the import has ended.
+    async fn turn(&mut self) -> bool {
+        let address = self.container().await;
+        let (began_ms, mut pause) = (unix_ms(), ROUND_EVERY);
+        if !self.state().mail_account_names(&self.service).contains(&self.job.account) {
+            self.due = Instant::now() + pause;
+            return self
+                .propose(ImportsChange::End { id: self.job.id, why: "its account is gone".into() })
+                .await;
+        }
+        match self.round(address).await {
+            Ok(()) => {
+                (self.failures, self.job.progress.paused) = (0, None);
+                self.record().await;
+                self.look_at_mx().await;
+            }
+            Err(e) => {
+                self.failures += 1;
+                if matches!(e.downcast_ref::<ImportError>(), Some(ImportError::Later(_))) {
+                    self.failures = self.failures.max(FAILURES_TOLD);
+                }
+                pause = PAUSE_FIRST.saturating_mul(1 << (self.failures - 1).min(16)).min(PAUSE_MAX);
+                info!(service = %self.service, "{} pauses for {} s: {e:#}", self.job.title(), pause.as_secs());
+                if self.failures >= FAILURES_TOLD {
+                    self.job.progress.paused = Some(format!("{e:#}"));
+                }
+            }
+        }
+        self.record().await;
+        self.due = Instant::now() + pause;
+        let may_end = self.failures == 0 || self.job.progress.paused.is_some();
+        match self.job.reason_to_end(began_ms).filter(|_| may_end) {
+            Some(why) => self.propose(ImportsChange::End { id: self.job.id, why }).await,
+            None => false,
+        }
+    }
+
+    /// Waits for the container. It is asked directly, so that a radiator that has lost the service stores nothing.
+    async fn container(&self) -> SocketAddr {
+        loop {
+            let ip = self.parts.shared.lock().containers.get(&self.service).and_then(|seen| seen.ip);
+            if let Some(ip) = ip {
+                return SocketAddr::new(ip, IMAP_PORT);
+            }
+            sleep(PAUSE_FIRST).await;
+        }
+    }
+
+    async fn round(&mut self, address: SocketAddr) -> anyhow::Result<()> {
+        until_admitted(&self.parts, &self.service, ImportClient::Host).await.map_err(anyhow::Error::msg)?;
+        let (password, access) = {
+            let (node, state, name) = (&self.parts.node, self.state(), import_secret(self.job.id));
+            let sealed = state.secrets.get(&name).context("its password was deleted: start it again")?;
+            let access = logins::access(node, &state, &self.service, &self.job.account, address)?;
+            (home_keys::open(node, &name, sealed)?, access)
+        };
+        let source = logins::log_in(&self.job.source, &password).await.map_err(|e| match e {
+            ImportError::Refused(said) => {
+                ImportError::Later(format!("{said}; if the password has changed, start the import again"))
+            }
+            other => other,
+        })?;
+        let Some(mut copy) = ImapCopy::begin(source, &access, self.job.id, &mut self.job.progress).await?
+        else {
+            return Ok(());
+        };
+        let (mut recorded_at, before) = (Instant::now(), self.job.progress.counts.dealt_with());
+        if self.job.progress.rounds == 0 {
+            self.record().await;
+        }
+        while copy.step(&mut self.job.progress).await? {
+            if self.job.progress.counts.dealt_with() > before {
+                (self.failures, self.job.progress.paused) = (0, None);
+            }
+            if recorded_at.elapsed() >= RECORD_EVERY {
+                self.record().await;
+                recorded_at = Instant::now();
+            }
+        }
+        copy.finish().await;
+        Ok(())
+    }
+
+    async fn look_at_mx(&mut self) {
+        let Some(settings) = self.state().mail_settings(&self.service).cloned() else { return };
+        let turned = &mut self.job.progress.mx_turned_ms;
+        match dns::mx_has_turned(&settings).await {
+            Ok(true) => *turned = turned.or(Some(unix_ms())),
+            Ok(false) => *turned = None,
+            Err(e) => info!(service = %self.service, "can't tell whether the MX record has turned: {e}"),
+        }
+    }
+
+    /// What is not recorded is only looked at again.
+    async fn record(&mut self) {
+        let progress = self.job.progress.clone();
+        if progress != self.recorded
+            && self.propose(ImportsChange::Advance { id: self.job.id, progress: progress.clone() }).await
+        {
+            self.recorded = progress;
+        }
+    }
+
+    async fn propose(&self, change: ImportsChange) -> bool {
+        let command =
+            Command::Mail { service: self.service.clone(), change: Box::new(MailChange::Imports(change)) };
+        let why = match self.parts.node.propose(command, within(RECORD_MAX)).await {
+            Ok(Outcome::Refused(refusal)) => refusal.to_string(),
+            Ok(_) => return true,
+            Err(e) => e.to_string(),
+        };
+        warn!(service = %self.service, "can't record how far {} is: {why}", self.job.title());
+        false
+    }
+}

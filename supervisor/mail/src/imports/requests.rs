@@ -1,0 +1,164 @@
+//! Answers `thermidor mail import`, on any radiator.
+
+use super::advice;
+use super::logins::{self, IMAP_PORT};
+use crate::daemon_parts::MailParts;
+use crate::import_login::admit_this_radiator;
+use serde_json::Value;
+use std::time::Duration;
+use thermidor_api::CommandError;
+use thermidor_api::mail::imports::{ImportView, ImportsRequest};
+use thermidor_model::mail::MailChange;
+use thermidor_model::mail::imports::{ImportJob, ImportSource, ImportsChange, import_secret};
+use thermidor_model::state::MAIL_FEATURES_ARE_KNOWN;
+use thermidor_model::{ServiceName, State};
+use thermidor_radiator::client_address::client_address;
+use thermidor_radiator::command_support::{older_member, to_json};
+use thermidor_radiator::home_keys;
+use thermidor_raft::Node;
+use thermidor_services::mail_import::MailboxAccess;
+use thermidor_services::recipe::mail::PROXY_OFFSET;
+
+/// Less than the command line waits.
+const LOGIN_MAX: Duration = Duration::from_secs(40);
+
+pub async fn answer(
+    parts: &MailParts,
+    service: ServiceName,
+    ask: ImportsRequest,
+) -> Result<Value, CommandError> {
+    let (node, service) = (&parts.node, &service);
+    let state = node.state().borrow().clone();
+    let Some(settings) = state.mail_settings(service) else {
+        return Err(CommandError::new(format!("{service} is not a service with the recipe `mail`"))
+            .with_hint("name the mail service with `--service`"));
+    };
+    if state.feature_level < MAIL_FEATURES_ARE_KNOWN {
+        return Err(older_member());
+    }
+    match ask {
+        ImportsRequest::List { account } => {
+            let views: Vec<ImportView> =
+                jobs(&state, service, &account).into_iter().map(ImportView::from).collect();
+            if views.is_empty() {
+                ensure_account(&state, service, &account)?;
+            }
+            to_json(&views)
+        }
+        ImportsRequest::Address { account } => {
+            ensure_account(&state, service, &account)?;
+            Ok(format!("{account}@{}", settings.domain).into())
+        }
+        ImportsRequest::Start { account, source, password, again } => {
+            ensure_account(&state, service, &account)?;
+            try_login(&source, &account, &password).await?;
+            if again {
+                forget(node, &state, service, &account).await?;
+            }
+            let id: u32 = rand::random();
+            let password = home_keys::seal(node, &import_secret(id), password.as_bytes());
+            let password = password.map_err(|e| CommandError::new(format!("{e:#}")))?;
+            let start = ImportsChange::Start { id, account, source, password };
+            parts.change(service, MailChange::Imports(start)).await?;
+            Ok(id.into())
+        }
+        ImportsRequest::Stop { account } => {
+            let ids: Vec<u32> = running(&state, service, &account).iter().map(|job| job.id).collect();
+            if ids.is_empty() {
+                return Err(CommandError::new(format!("no import into {account} is running")));
+            }
+            for id in ids {
+                let end = ImportsChange::End { id, why: "it was stopped".into() };
+                parts.change(service, MailChange::Imports(end)).await?;
+            }
+            Ok(Value::Null)
+        }
+        ImportsRequest::Access { account, again } => {
+            ensure_account(&state, service, &account)?;
+            if let Some(job) = running(&state, service, &account).iter().find(|job| job.progress.rounds == 0)
+            {
+                return Err(CommandError::new(format!("{} is still copying", job.title())).with_hint(format!(
+                    "wait until `thermidor mail import {account} --status` says `following`, or end it with `--stop`"
+                )));
+            }
+            if again {
+                forget(node, &state, service, &account).await?;
+            }
+            let access = published_access(node, &state, service, &account)?;
+            admit_this_radiator(parts, service, access.address).await?;
+            to_json(&access)
+        }
+    }
+}
+
+fn jobs<'a>(state: &'a State, service: &ServiceName, account: &str) -> Vec<&'a ImportJob> {
+    let all = state.mail.get(service).into_iter().flat_map(|records| &records.imports.jobs);
+    all.filter(|job| job.account == account).collect()
+}
+
+fn running<'a>(state: &'a State, service: &ServiceName, account: &str) -> Vec<&'a ImportJob> {
+    jobs(state, service, account).into_iter().filter(|job| job.ended.is_none()).collect()
+}
+
+fn ensure_account(state: &State, service: &ServiceName, account: &str) -> Result<(), CommandError> {
+    if state.mail_account_names(service).contains(account) {
+        return Ok(());
+    }
+    Err(CommandError::new(format!("{service} has no account {account}")).with_hint(
+        "`thermidor mail account ls` lists the accounts, and `thermidor mail account add` adds one",
+    ))
+}
+
+async fn try_login(source: &ImportSource, account: &str, password: &str) -> Result<(), CommandError> {
+    let Ok(tried) = tokio::time::timeout(LOGIN_MAX, logins::log_in(source, password)).await else {
+        return Err(CommandError::new(format!(
+            "{} does not answer in {} s",
+            source.host,
+            LOGIN_MAX.as_secs()
+        )));
+    };
+    let error = match tried {
+        Ok(session) => {
+            session.log_out().await;
+            return Ok(());
+        }
+        Err(error) => error,
+    };
+    let hint = advice::after_failed_login(&source.host, account, &error);
+    Err(CommandError::new(format!("can't log in as {}: {error}", source.user)).with_hint(hint))
+}
+
+/// The way in by which mail programs come.
+fn published_access(
+    node: &Node,
+    state: &State,
+    service: &ServiceName,
+    account: &str,
+) -> Result<MailboxAccess, CommandError> {
+    let active = state.services.get(service).and_then(|placed| state.members.get(&placed.active?));
+    let active = active.ok_or_else(|| {
+        CommandError::new(format!("{service} does not run")).with_hint("`thermidor status` says why")
+    })?;
+    let spec = state.spec().and_then(|spec| spec.services.get(service));
+    let ports = [IMAP_PORT, IMAP_PORT + PROXY_OFFSET];
+    let address = spec.and_then(|spec| client_address(state, active.address.ip(), spec, &ports));
+    let address = address.ok_or_else(|| {
+        CommandError::new(format!("{service} does not publish its port {IMAP_PORT}"))
+            .with_hint("add it to `ports:` in home.yaml")
+    })?;
+    logins::access(node, state, service, account, address).map_err(|e| CommandError::new(format!("{e:#}")))
+}
+
+async fn forget(
+    node: &Node,
+    state: &State,
+    service: &ServiceName,
+    account: &str,
+) -> Result<(), CommandError> {
+    if !running(state, service, account).is_empty() {
+        return Err(CommandError::new(format!("an import into {account} is running"))
+            .with_hint(format!("end it first: `thermidor mail import {account} --stop`")));
+    }
+    let access = published_access(node, state, service, account)?;
+    access.forget().await.map_err(|e| CommandError::new(format!("can't forget the earlier imports: {e}")))
+}

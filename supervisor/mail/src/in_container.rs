@@ -1,0 +1,137 @@
+//! Runs one of a fixed set of commands in a mail service's container, wherever that runs.
+
+use super::daemon_parts::MailParts;
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+use std::net::IpAddr;
+use std::time::Duration;
+use thermidor_model::ServiceName;
+use thermidor_model::state::MAIL_FEATURES_ARE_KNOWN;
+use thermidor_services::recipe::mail_filter::MAKE_KEYS;
+
+/// The kind of the message to another member.
+pub const KIND: &str = "mail-tool";
+
+/// Time limit for a command.
+const RUN_MAX: Duration = Duration::from_secs(20);
+
+/// The same with the way to another member and back.
+const CALL_MAX: Duration = Duration::from_secs(25);
+
+const QUEUE: &str = "/usr/share/thermidor/features/relay/queue";
+
+const PASSWORD_NOTICE: &str = "/usr/share/thermidor/features/people/password-notice";
+
+/// It brings its own settings: Dovecot's have no quotas until the container has taken the first one.
+const USED_SPACE: [&str; 12] = [
+    "doveadm",
+    "-o",
+    "mail_plugins=quota",
+    "-o",
+    "plugin/quota=count:Mailbox",
+    "-o",
+    "plugin/quota_vsizes=yes",
+    "-f",
+    "tab",
+    "quota",
+    "get",
+    "-A",
+];
+
+/// Where Debian lists the installed packages.
+const DPKG_STATUS: &str = "/var/lib/dpkg/status";
+
+/// Values become single arguments, never a part of a shell's line. None may be a secret.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) enum Tool {
+    /// Prints [`DPKG_STATUS`], for a radiator below feature level 10.
+    ListPackages,
+    /// Prints a table of the space that each account uses.
+    UsedSpace,
+    /// Prints from where the login for imports works.
+    ListImportClients,
+    SendPasswordNotice {
+        to: String,
+        client: IpAddr,
+        deed: String,
+    },
+    /// Prints private keys.
+    MakeDkimKeys,
+    /// Prints a line of JSON for each waiting message.
+    ListQueue,
+    /// Without ids, all.
+    RetryQueued {
+        ids: Vec<String>,
+    },
+    RemoveQueued {
+        ids: Vec<String>,
+    },
+    SendTest {
+        from: String,
+        to: String,
+        token: String,
+    },
+    /// Prints a new pair of keys for `age`.
+    DrawSealingKey,
+}
+
+impl Tool {
+    fn command(self) -> Vec<String> {
+        let (fixed, values): (&[&str], Vec<String>) = match self {
+            Self::ListPackages => (&["cat", DPKG_STATUS], Vec::new()),
+            Self::UsedSpace => (&USED_SPACE, Vec::new()),
+            Self::ListImportClients => (&["cat", "/run/thermidor/current/importers"], Vec::new()),
+            Self::SendPasswordNotice { to, client, deed } => {
+                (&[PASSWORD_NOTICE], vec![to, client.to_string(), deed])
+            }
+            Self::MakeDkimKeys => (&[MAKE_KEYS], Vec::new()),
+            Self::ListQueue => (&[QUEUE, "list"], Vec::new()),
+            Self::RetryQueued { ids } => (&[QUEUE, "retry"], ids),
+            Self::RemoveQueued { ids } => (&[QUEUE, "remove"], ids),
+            Self::SendTest { from, to, token } => (&[QUEUE, "test"], vec![from, to, token]),
+            Self::DrawSealingKey => (&["sh", "-c", "age-keygen 2>/dev/null"], Vec::new()),
+        };
+        fixed.iter().map(|word| (*word).to_owned()).chain(values).collect()
+    }
+}
+
+#[derive(Serialize, Deserialize)]
+struct ToolRequest {
+    service: ServiceName,
+    tool: Tool,
+}
+
+/// Returns what the command has printed, on both of its outputs. If it fails, that is the error.
+pub(super) async fn run_in(parts: &MailParts, service: &ServiceName, tool: Tool) -> Result<String, String> {
+    let state = parts.node.state().borrow().clone();
+    let known = state.services.get(service).ok_or_else(|| state.unknown_service(service))?;
+    let active = known.active.ok_or_else(|| {
+        format!("{service} is not running on any radiator: see `thermidor explain {service}`")
+    })?;
+    let asked = ToolRequest { service: service.clone(), tool };
+    if active == parts.node.id() {
+        return run_here(parts, asked).await;
+    }
+    if state.feature_level < MAIL_FEATURES_ARE_KNOWN {
+        return Err("a member of the home has an older version: upgrade it first".to_owned());
+    }
+    let body = serde_json::to_vec(&asked).map_err(|e| e.to_string())?;
+    let said = parts.node.call(active, KIND, body.into(), CALL_MAX).await;
+    let said = said.map_err(|e| format!("{} runs it but does not answer: {e}", state.name_of(active)))?;
+    serde_json::from_slice::<Result<String, String>>(&said).map_err(|e| e.to_string())?
+}
+
+async fn run_here(parts: &MailParts, asked: ToolRequest) -> Result<String, String> {
+    let ToolRequest { service, tool } = asked;
+    let is_mail = parts.node.state().borrow().mail_settings(&service).is_some();
+    if !is_mail {
+        return Err(format!("{service} is not a service with the recipe `mail`"));
+    }
+    parts.engine.run_tool(&service, tool.command(), RUN_MAX).await
+}
+
+/// Answers a request of another member.
+pub async fn answer_member(parts: &MailParts, body: Bytes) -> Result<Bytes, String> {
+    let asked: ToolRequest = serde_json::from_slice(&body).map_err(|e| e.to_string())?;
+    serde_json::to_vec(&run_here(parts, asked).await).map(Bytes::from).map_err(|e| e.to_string())
+}

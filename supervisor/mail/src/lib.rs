@@ -1,0 +1,59 @@
+//! What the daemon does for mail services besides running them.
+
+#![forbid(unsafe_code)]
+
+pub(crate) mod acme;
+pub mod config;
+mod daemon_parts;
+mod dkim;
+mod dns;
+mod former_hosts;
+mod holding;
+mod import_login;
+mod imports;
+mod in_container;
+pub(crate) mod pages;
+mod people;
+mod queue;
+mod relays;
+mod send_limit;
+mod troubles;
+mod turns;
+
+pub use config::MailConfigs;
+pub use daemon_parts::MailParts;
+pub use in_container::{KIND, answer_member};
+
+use serde_json::Value;
+use thermidor_api::CommandError;
+use thermidor_api::mail::MailRequest;
+use thermidor_model::ServiceName;
+
+/// Each task sleeps until the state has work for it.
+pub async fn run(parts: MailParts) {
+    tokio::select! {
+        () = acme::run(&parts) => {}
+        () = dkim::run(&parts) => {}
+        () = dns::run(&parts) => {}
+        () = former_hosts::run(&parts) => {}
+        () = holding::run(&parts) => {}
+        () = import_login::run(&parts) => {}
+        () = imports::run(&parts) => {}
+        () = pages::run(&parts) => {}
+        () = relays::run(&parts) => {}
+        () = send_limit::run(&parts) => {}
+    }
+}
+
+pub async fn answer(
+    parts: &MailParts,
+    service: ServiceName,
+    ask: MailRequest,
+) -> Result<Value, CommandError> {
+    match ask {
+        MailRequest::People(ask) => people::answer(parts, service, ask).await,
+        MailRequest::Dns(ask) => dns::answer(parts, service, ask).await,
+        MailRequest::Imports(ask) => imports::answer(parts, service, ask).await,
+        MailRequest::Queue(ask) => queue::answer(parts, service, ask).await,
+    }
+}

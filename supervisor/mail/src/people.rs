@@ -1,0 +1,340 @@
+//! Aliases, quotas and passwords: what the command line asks for, and what a person may do for his own account.
+
+use super::daemon_parts::MailParts;
+use super::in_container::{Tool, run_in};
+use rand::Rng;
+use serde_json::Value;
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+use thermidor_api::CommandError;
+use thermidor_api::mail::people::{AliasLine, AppPasswordLine, PeopleRequest};
+use thermidor_model::mail::MailChange;
+use thermidor_model::mail::people::{PASSWORD_MIN, PeopleChange};
+use thermidor_model::spec::HomeSpec;
+use thermidor_model::state::{MailAccount, Weight};
+use thermidor_model::{Command, ServiceName, State};
+use thermidor_radiator::command_support::{propose_command, to_json};
+use thermidor_radiator::home_keys;
+use thermidor_services::recipe::mail::{hash_password, is_password_of};
+use tracing::warn;
+
+/// Of a password that a person sets for himself, characters.
+const PASSWORD_MAX: usize = 200;
+
+/// Compared with when there is no such account, so that the answer takes as long.
+const NOBODYS_HASH: &str = "$6$0000000000000000$";
+
+/// Easy to type on a phone, and not to be mistaken for one another. Twenty of them have more than 90 bits.
+const APP_PASSWORD_LETTERS: &[u8] = b"abcdefghjkmnpqrstuvwxyz";
+
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub(super) enum PasswordRefusal {
+    /// Does not say which of the two.
+    #[error("the account or the password is wrong")]
+    Wrong,
+    /// The person can mend it, and may read the text.
+    #[error("{0}")]
+    Unfit(String),
+    /// The home can't do it now; the text is for the log.
+    #[error("{0}")]
+    Failed(String),
+}
+
+pub(super) async fn answer(
+    parts: &MailParts,
+    service: ServiceName,
+    ask: PeopleRequest,
+) -> Result<Value, CommandError> {
+    let state = parts.node.state().borrow().clone();
+    if state.mail_settings(&service).is_none() {
+        return Err(CommandError::new(format!("{service} is not a mail service: name one with --service")));
+    }
+    let change = match ask {
+        PeopleRequest::Aliases => return to_json(&aliases(&state, &service)),
+        PeopleRequest::AppPasswords => return to_json(&app_passwords(&state, &service)),
+        PeopleRequest::UsedSpace => {
+            let said = run_in(parts, &service, Tool::UsedSpace).await.map_err(CommandError::new)?;
+            return to_json(&used_bytes(&said));
+        }
+        PeopleRequest::AddAppPassword { account, label } => {
+            return to_json(&add_app_password(parts, &service, account, label).await?);
+        }
+        PeopleRequest::RemoveAlias { alias, accounts } => {
+            return remove_alias(parts, &state, &service, alias, accounts).await;
+        }
+        PeopleRequest::AddAlias { alias, accounts } => PeopleChange::AddAlias { alias, accounts },
+        PeopleRequest::SetQuota { account, bytes } => PeopleChange::SetQuota { account, bytes },
+        PeopleRequest::RemoveAppPassword { account, label } => {
+            PeopleChange::RemoveAppPassword { account, label }
+        }
+    };
+    parts.change(&service, MailChange::People(change)).await
+}
+
+/// An app password is not good for this. For an account of home.yaml it sets the secret.
+pub(super) async fn change_own_password(
+    parts: &MailParts,
+    service: &ServiceName,
+    account: &str,
+    old: &str,
+    new: &str,
+) -> Result<(), PasswordRefusal> {
+    if !(PASSWORD_MIN..=PASSWORD_MAX).contains(&new.chars().count()) || new.contains(char::is_control) {
+        let why =
+            format!("the new password must have {PASSWORD_MIN} to {PASSWORD_MAX} characters, in one line");
+        return Err(PasswordRefusal::Unfit(why));
+    }
+    if new == old {
+        return Err(PasswordRefusal::Unfit("the new password must differ from the present one".to_owned()));
+    }
+    check_password(parts, service, account, old).await?;
+    let state = parts.node.state().borrow().clone();
+    let declared = &state.mail_settings(service).ok_or(PasswordRefusal::Wrong)?.accounts;
+    let made = state.mail_accounts.get(service).and_then(|all| all.get(account));
+    let command = match (made, declared.get(account)) {
+        (Some(made), _) => {
+            let value =
+                Some(MailAccount { password_hash: hash_password(new).map_err(failed)?, ..made.clone() });
+            Command::SetMailAccount { service: service.clone(), account: account.to_owned(), value }
+        }
+        (None, Some(own)) => {
+            if state.spec().is_some_and(|home| has_other_uses(home, &own.password.0)) {
+                let why = "home.yaml uses this password for something else too, so it can't be changed here";
+                return Err(PasswordRefusal::Unfit(why.to_owned()));
+            }
+            let name = own.password.0.clone();
+            let sealed = Some(home_keys::seal(&parts.node, &name, new.as_bytes()).map_err(failed)?);
+            Command::SetSecret { name, sealed }
+        }
+        (None, None) => return Err(PasswordRefusal::Wrong),
+    };
+    propose_command(&parts.node, command).await.map(drop).map_err(failed)
+}
+
+/// An account's owner must not set the password of another account, of a relay or of an app's database.
+fn has_other_uses(home: &HomeSpec, secret: &str) -> bool {
+    home.secrets().get(secret).is_some_and(|places| places.len() > 1)
+}
+
+/// Returns the app password, of which the home keeps only a hash. Another app password is not good for this.
+pub(super) async fn new_own_app_password(
+    parts: &MailParts,
+    service: &ServiceName,
+    account: &str,
+    password: &str,
+    label: &str,
+) -> Result<String, PasswordRefusal> {
+    check_password(parts, service, account, password).await?;
+    let added = add_app_password(parts, service, account.to_owned(), label.trim().to_owned()).await;
+    // The state refuses with exit code 1; a missing majority has another.
+    added.map_err(|e| if e.exit == 1 { PasswordRefusal::Unfit(e.text) } else { failed(e) })
+}
+
+/// Tells of what was done on the page: the account, and also the home, because a thief can delete the account's mail.
+pub(super) async fn tell_of_deed(
+    parts: &MailParts,
+    service: &ServiceName,
+    address: String,
+    client: IpAddr,
+    deed: String,
+) {
+    let text = format!("{service}: on the page, somebody at {client} {deed} for {address}");
+    let tell = Command::Tell { weight: Weight::Mail, key: format!("mail-page/{address}"), text };
+    if let Err(e) = propose_command(&parts.node, tell).await {
+        warn!(%service, "can't record what was done on the page for {address}: {}", e.text);
+    }
+    let notice = Tool::SendPasswordNotice { to: address.clone(), client, deed };
+    if let Err(why) = run_in(parts, service, notice).await {
+        warn!(%service, "can't tell {address} what was done on the page: {why}");
+    }
+}
+
+async fn check_password(
+    parts: &MailParts,
+    service: &ServiceName,
+    account: &str,
+    password: &str,
+) -> Result<(), PasswordRefusal> {
+    let state = parts.node.state().borrow().clone();
+    let hash = parts.configs.account_hash(&state, service, account).map_err(failed)?;
+    let (hash, password) = (hash.unwrap_or_else(|| NOBODYS_HASH.to_owned()), password.to_owned());
+    let is_right =
+        tokio::task::spawn_blocking(move || is_password_of(&hash, &password)).await.map_err(failed)?;
+    if is_right { Ok(()) } else { Err(PasswordRefusal::Wrong) }
+}
+
+fn failed(why: impl std::fmt::Display) -> PasswordRefusal {
+    PasswordRefusal::Failed(format!("{why:#}"))
+}
+
+async fn add_app_password(
+    parts: &MailParts,
+    service: &ServiceName,
+    account: String,
+    label: String,
+) -> Result<String, CommandError> {
+    let password = draw_app_password();
+    let hash = hash_password(&password).map_err(|e| CommandError::new(e.to_string()))?;
+    parts.change(service, MailChange::People(PeopleChange::AddAppPassword { account, label, hash })).await?;
+    Ok(password)
+}
+
+fn draw_app_password() -> String {
+    let letter =
+        |_| char::from(APP_PASSWORD_LETTERS[rand::rng().random_range(0..APP_PASSWORD_LETTERS.len())]);
+    [(); 4].map(|()| (0..5).map(letter).collect::<String>()).join("-")
+}
+
+async fn remove_alias(
+    parts: &MailParts,
+    state: &State,
+    service: &ServiceName,
+    alias: String,
+    accounts: BTreeSet<String>,
+) -> Result<Value, CommandError> {
+    let commands = without_own_alias(state, service, &alias, &accounts)?;
+    let is_recorded =
+        state.mail.get(service).is_some_and(|records| records.people.aliases.contains_key(&alias));
+    let mut done = None;
+    for command in commands {
+        done = Some(propose_command(&parts.node, command).await?);
+    }
+    match done {
+        Some(done) if !is_recorded => Ok(done),
+        _ => parts.change(service, MailChange::People(PeopleChange::RemoveAlias { alias, accounts })).await,
+    }
+}
+
+/// Takes an alias from those of the accounts that have it by `account add --alias`. Without `leaving`, from all.
+fn without_own_alias(
+    state: &State,
+    service: &ServiceName,
+    alias: &str,
+    leaving: &BTreeSet<String>,
+) -> Result<Vec<Command>, CommandError> {
+    let made =
+        state.mail_aliases(service).into_iter().find(|known| known.name == alias && !known.is_declared);
+    if let Some(stranger) = made.as_ref().and_then(|made| leaving.difference(&made.accounts).next()) {
+        return Err(CommandError::new(format!(
+            "no command has led {alias} to {stranger}; nothing was changed"
+        ))
+        .with_hint("`thermidor mail alias ls` lists the accounts of each alias, and where it is set"));
+    }
+    let mut commands = Vec::new();
+    for (account, made) in state.mail_accounts.get(service).into_iter().flatten() {
+        let mut value = made.clone();
+        if (leaving.is_empty() || leaving.contains(account)) && value.aliases.remove(alias) {
+            commands.push(Command::SetMailAccount {
+                service: service.clone(),
+                account: account.clone(),
+                value: Some(value),
+            });
+        }
+    }
+    Ok(commands)
+}
+
+fn aliases(state: &State, service: &ServiceName) -> Vec<AliasLine> {
+    let lines = state.mail_aliases(service).into_iter().map(|alias| AliasLine {
+        alias: alias.name,
+        accounts: alias.accounts.into_iter().collect(),
+        from: if alias.is_declared { "home.yaml" } else { "command line" }.to_owned(),
+    });
+    lines.collect()
+}
+
+fn app_passwords(state: &State, service: &ServiceName) -> Vec<AppPasswordLine> {
+    let mut lines = Vec::new();
+    for (account, own) in
+        state.mail.get(service).into_iter().flat_map(|records| &records.people.app_passwords)
+    {
+        for (label, password) in own {
+            lines.push(AppPasswordLine {
+                account: account.clone(),
+                label: label.clone(),
+                made_ms: password.made_ms,
+            });
+        }
+    }
+    lines
+}
+
+/// Reads the table of `doveadm quota get`, which counts in KiB.
+fn used_bytes(table: &str) -> BTreeMap<String, u64> {
+    let used = |line: &str| match line.split('\t').collect::<Vec<_>>()[..] {
+        [account, _, "STORAGE", kib, ..] => {
+            Some((account.to_owned(), kib.parse::<u64>().ok()?.saturating_mul(1024)))
+        }
+        _ => None,
+    };
+    table.lines().filter_map(used).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use thermidor_model::testing::{mail, serving_home};
+    use thermidor_yaml::parse;
+
+    fn home_that_notifies_with(other: &str) -> HomeSpec {
+        let text = format!(
+            "home: maison
+radiators: {{ salon: {{ heats: room, power: 250 }} }}
+services:
+  mail:
+    recipe: mail
+    settings: {{ domain: example.org, accounts: {{ marie: {{ password: \"secret:marie\" }} }} }}
+    volumes: [mail]
+volumes: {{ mail: }}
+notify: {{ to: a@b.c, smtp: {{ host: s, user: u, password: \"secret:{other}\" }} }}
+"
+        );
+        parse(&text, "home.yaml", &BTreeMap::new(), &|_| Err("gone".into())).unwrap().0
+    }
+
+    #[test]
+    fn only_a_named_account_loses_its_own_alias_and_a_stranger_is_refused() {
+        let mut state = serving_home(1, 1);
+        state.declared.as_mut().unwrap().spec = home_that_notifies_with("notify");
+        for account in ["lea", "paul"] {
+            let made = MailAccount { password_hash: "$6$".into(), aliases: ["office".to_owned()].into() };
+            state.mail_accounts.entry(mail()).or_default().insert(account.into(), made);
+        }
+        let losers = |leaving: &[&str]| {
+            let leaving = leaving.iter().map(|account| (*account).to_owned()).collect();
+            let name = |command| match command {
+                Command::SetMailAccount { account, value: Some(left), .. } if left.aliases.is_empty() => {
+                    account
+                }
+                other => panic!("{other:?}"),
+            };
+            let commands = without_own_alias(&state, &mail(), "office", &leaving);
+            commands.map(|all| all.into_iter().map(name).collect::<Vec<String>>()).map_err(|e| e.text)
+        };
+        assert_eq!(losers(&["paul"]).unwrap(), ["paul"]);
+        assert_eq!(losers(&[]).unwrap(), ["lea", "paul"]);
+        assert!(losers(&["paul", "pol"]).unwrap_err().contains("to pol; nothing was changed"));
+    }
+
+    #[test]
+    fn a_secret_that_anything_else_uses_is_not_the_accounts_own() {
+        let is_shared = |other: &str| has_other_uses(&home_that_notifies_with(other), "marie");
+        assert_eq!(["notify", "marie"].map(is_shared), [false, true]);
+    }
+
+    #[test]
+    fn used_space_is_read_from_dovecots_table() {
+        let table = "Username\tQuota name\tType\tValue\tLimit\t%\nmarie\tMailbox\tSTORAGE\t3\t-\t0\n\
+                     marie\tMailbox\tMESSAGE\t7\t-\t0\n";
+        assert_eq!(used_bytes(table), BTreeMap::from([("marie".to_owned(), 3072)]));
+    }
+
+    #[test]
+    fn an_app_password_is_new_each_time_and_fits_only_its_own_hash() {
+        let (one, other) = (draw_app_password(), draw_app_password());
+        assert_eq!(one.len(), 23);
+        let hash = hash_password(&one).unwrap();
+        assert!(is_password_of(&hash, &one));
+        assert!(!is_password_of(&hash, &other) && !is_password_of(NOBODYS_HASH, ""));
+    }
+}

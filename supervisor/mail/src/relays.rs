@@ -1,0 +1,113 @@
+//! Watches the queue of a service with a relay: for servers that refuse this home's address, and for a relay that fails.
+
+use super::daemon_parts::MailParts;
+use super::queue::read_queue;
+use super::troubles::LastTroubles;
+use super::turns::{next_turn, record};
+use std::collections::BTreeMap;
+use std::time::Duration;
+use thermidor_api::mail::queue::MailQueue;
+use thermidor_host::clock::unix_ms;
+use thermidor_model::mail::MailChange;
+use thermidor_model::mail::relays::{RelaysChange, RelaysRecord};
+use thermidor_model::name::UnixMs;
+use thermidor_model::spec::{RelayUse, mail_domain};
+use thermidor_services::recipe::mail_routes::{ADDRESS_REFUSED, RELAY_FAILS};
+use tracing::{debug, warn};
+
+const LOOK_EVERY: Duration = Duration::from_secs(10);
+
+pub(super) async fn run(parts: &MailParts) {
+    let mut troubles = LastTroubles::new();
+    loop {
+        let (state, services) =
+            next_turn(parts, LOOK_EVERY, |_, _, settings| !settings.features.relays.is_empty()).await;
+        for (service, settings) in services {
+            let queue = match read_queue(parts, &service).await {
+                Ok(queue) => queue,
+                // It is starting or stopping, which `status` shows.
+                Err(e) => {
+                    debug!(%service, "can't read the queue: {e}");
+                    continue;
+                }
+            };
+            let known = state.mail.get(&service).map(|records| records.relays.clone()).unwrap_or_default();
+            let reroutes = settings.features.relays.iter().any(|relay| relay.used_for == RelayUse::Refused);
+            let recorded = async {
+                for change in changes(&known, &queue, reroutes, unix_ms()) {
+                    record(parts, &service, MailChange::Relays(change)).await?;
+                }
+                anyhow::Ok(())
+            };
+            if let Some(why) = troubles.news(service.clone(), recorded.await) {
+                warn!(%service, "can't record what the queue shows yet: {why}");
+            }
+        }
+    }
+}
+
+fn changes(known: &RelaysRecord, queue: &MailQueue, reroutes: bool, now: UnixMs) -> Vec<RelaysChange> {
+    let mut refusing: BTreeMap<String, &str> = BTreeMap::new();
+    let (mut failure, mut is_being_tried) = (None, false);
+    for to in queue.messages.iter().flat_map(|message| &message.recipients) {
+        let Some(reason) = to.delay_reason.as_deref() else {
+            is_being_tried = true;
+            continue;
+        };
+        // Postfix puts words of its own in front when it pauses a destination.
+        let reason = reason.strip_prefix("delivery temporarily suspended: ").unwrap_or(reason);
+        failure = failure.or(reason.strip_prefix(RELAY_FAILS));
+        let domain = to.address.rsplit_once('@').and_then(|(_, domain)| mail_domain(domain));
+        refusing.extend(domain.zip(reason.strip_prefix(ADDRESS_REFUSED)));
+    }
+    let mut changes = Vec::new();
+    for (domain, why) in refusing {
+        if reroutes && known.relayed().all(|relayed| relayed != domain) {
+            changes.push(RelaysChange::Refused { domain, why: why.to_owned() });
+        }
+    }
+    match failure {
+        Some(why) if !known.is_failing => changes.push(RelaysChange::Fails { why: why.to_owned() }),
+        None if known.is_failing && !is_being_tried => changes.push(RelaysChange::Works),
+        _ => {}
+    }
+    if known.has_expired(now) {
+        changes.push(RelaysChange::TryDirectly);
+    }
+    changes
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use thermidor_api::mail::queue::{QueuedMessage, QueuedRecipient};
+
+    fn queue(waiting: &[(&str, Option<&str>)]) -> MailQueue {
+        let to = |(address, reason): &(&str, Option<&str>)| QueuedRecipient {
+            address: address.to_string(),
+            delay_reason: reason.map(str::to_owned),
+        };
+        let recipients = waiting.iter().map(to).collect();
+        let message =
+            QueuedMessage { id: "1".into(), arrived_ms: 0, bytes: 1, sender: String::new(), recipients };
+        MailQueue { messages: vec![message], held: Vec::new() }
+    }
+
+    #[test]
+    fn only_marked_mail_changes_a_route_or_is_told() {
+        let waiting = queue(&[
+            ("a@Big.example", Some("this address is refused: 550")),
+            ("b@known.example", Some("this address is refused: 550")),
+            ("c@grey.example", Some("host x said: 450 this address is refused: greylisted")),
+            ("d@other.example", Some("delivery temporarily suspended: the relay does not take it: 535")),
+        ]);
+        let mut known =
+            RelaysRecord { refusing: [("known.example".to_owned(), Some(1))].into(), is_failing: false };
+        let refused = RelaysChange::Refused { domain: "big.example".into(), why: "550".into() };
+        assert_eq!(changes(&known, &waiting, true, 2), [refused, RelaysChange::Fails { why: "535".into() }]);
+        known.is_failing = true;
+        assert!(changes(&known, &waiting, false, 2).is_empty());
+        assert!(changes(&known, &queue(&[("d@other.example", None)]), true, 2).is_empty());
+        assert_eq!(changes(&known, &MailQueue::default(), true, 2), [RelaysChange::Works]);
+    }
+}

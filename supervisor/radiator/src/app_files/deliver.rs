@@ -1,0 +1,123 @@
+//! Delivers the files that travel with `apply`, and warns of those that the app has changed.
+
+use super::mounted_volume::{in_volume, mountpoint};
+use crate::containers::Containers;
+use anyhow::{Context as _, anyhow, ensure};
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use thermidor_app_data::archive::FileArchive;
+use thermidor_app_data::delivery::{Delivery, kept_files};
+use thermidor_app_data::placing::never_copied;
+use thermidor_backup::restore::OpenFolder;
+use thermidor_host::paths::Paths;
+use thermidor_model::app_data::is_within;
+use thermidor_model::spec::{EnvValue, Origin};
+use thermidor_model::state::Phase;
+use thermidor_model::{NodeId, ServiceName, State};
+
+/// Brings the files in an app's volume up to its declaration. None of its parts may run.
+pub async fn deliver(containers: &Containers, name: &ServiceName) -> anyhow::Result<()> {
+    let session = containers.shared.lock().copy_sessions.entry(name.clone()).or_default().clone();
+    let mut session = session.lock_owned().await;
+    let state = containers.node.state().borrow().clone();
+    let app = containers.specs.sealed.app(&state, name);
+    let app = &app.context("it is not declared in home.yaml, or its variables can't be opened")?;
+    ensure!(!state.awaits_data(name), "it waits for its data");
+    // What a copy has staged is deleted now.
+    *session = None;
+    let mut texts = BTreeMap::new();
+    for (at, content) in &app.contents {
+        let text = match &content.origin {
+            Origin::Text(EnvValue::Plain(text)) => text.clone(),
+            Origin::Text(EnvValue::Secret(secret)) => {
+                let opened = containers.specs.secret(&state, secret);
+                opened
+                    .with_context(|| format!("it needs a secret: run `thermidor secret set {}`", secret.0))?
+            }
+            _ => continue,
+        };
+        texts.insert(PathBuf::from(at), text);
+    }
+    let delivery = Delivery::of(app, texts)?;
+    // The lock goes with the work, which goes on if this step is given up.
+    let check = move |root: &OpenFolder| anyhow::Ok((delivery.is_done(root)?, delivery, session));
+    let (is_done, delivery, session) = in_volume(&containers.paths, name, check).await?;
+    if is_done {
+        return Ok(());
+    }
+    let archive = match &app.files_hash {
+        None => FileArchive::default(),
+        Some(hash) => {
+            let packed = containers.specs.build_contexts.archive(&state, hash).await;
+            FileArchive::unpack(&packed.map_err(|why| anyhow!("it lacks its files: {why}"))?)?
+        }
+    };
+    let work = move |root: &OpenFolder| {
+        let _alone = session;
+        delivery.deliver(root, archive)
+    };
+    in_volume(&containers.paths, name, work).await
+}
+
+/// The apps that are to run on this radiator.
+pub fn apps_here(state: &State, node: NodeId) -> impl Iterator<Item = &ServiceName> {
+    let here = state
+        .services
+        .iter()
+        .filter(move |(_, placed)| placed.active == Some(node) && placed.phase == Phase::Run);
+    here.map(|(name, _)| name).filter(move |name| state.declared_app(name).is_some())
+}
+
+/// Blocks.
+pub fn kept_warnings(state: &State, node: NodeId, paths: &Paths) -> Vec<String> {
+    let of_app = |name: &ServiceName| {
+        let point = mountpoint(paths, name);
+        // A volume that can't be read is reported by its volume process, a damaged record by the next start.
+        let kept = kept_files(&OpenFolder::open(&point).ok()?).ok()?;
+        let path = Path::new(kept.first()?);
+        let app = state.declared_app(name)?;
+        let (at, content) = app.contents.iter().rfind(|(at, _)| path.starts_with(at))?;
+        let source: PathBuf =
+            Path::new(&content.source_text(at)).join(path.strip_prefix(at).ok()?).components().collect();
+        let more = if kept.len() > 1 { format!(" (and {} more)", kept.len() - 1) } else { String::new() };
+        Some(format!(
+            "{name} keeps its own version of {}{more}: both it and you have changed that. Its version is {}. To go on \
+             with it, copy it over yours and run `thermidor apply home.yaml`; to use yours, move it out of the volume \
+             and run `thermidor service stop {name}` and then `start`",
+            source.display(),
+            point.join(path).display()
+        ))
+    };
+    let uncopied = apps_here(state, node).filter_map(|name| uncopied_warning(state, name, paths));
+    apps_here(state, node).filter_map(of_app).chain(uncopied).collect()
+}
+
+/// Data that counts as copied, in a volume that was restored to an earlier time or was lost.
+fn uncopied_warning(state: &State, name: &ServiceName, paths: &Paths) -> Option<String> {
+    if state.awaits_data(name) || state.is_restoring(name) || state.is_between_versions(name) {
+        return None;
+    }
+    let (app, settled) = (state.declared_app(name)?, state.settled_contents(name));
+    // One that lies in another has come with that, or was never to be copied.
+    let is_outermost = |at: &str| !settled.keys().any(|folder| folder != at && is_within(at, folder));
+    let copied = app.contents.iter().filter(|(at, it)| it.arrival.is_copied_once() && is_outermost(at));
+    let copied: Vec<&str> = copied.map(|(at, _)| at.as_str()).collect();
+    let lacking = never_copied(&OpenFolder::open(&mountpoint(paths, name)).ok()?, &copied).ok()?;
+    // `--keep` accepts what the app has written there since.
+    let is_undecided = state.restores.contains_key(name);
+    let lacking = lacking.into_iter().filter(|(_, is_vacant)| *is_vacant || is_undecided);
+    let sources: Vec<String> = lacking.map(|(at, _)| app.contents[at].source_text(at)).collect();
+    let back = if is_undecided {
+        format!("run `thermidor restore {name} --undo`")
+    } else {
+        "restore a later backup".into()
+    };
+    (!sources.is_empty()).then(|| {
+        format!(
+            "{name} runs without what was once copied from {}: its volume is from before that copy, or was lost. To get \
+             it back, {back}; to copy a folder again, rename it, also in the Compose file, and run `thermidor apply \
+             home.yaml`",
+            sources.join(", ")
+        )
+    })
+}

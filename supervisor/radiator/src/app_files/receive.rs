@@ -1,0 +1,221 @@
+//! Takes a copy on the radiator where the app's volume is attached. Only radiators may send one, and they do so only for
+//! root on their own machines.
+
+use super::mounted_volume::in_volume;
+use crate::command_support::COMMAND_TIMEOUT;
+use crate::observed::SharedObserved;
+use anyhow::bail;
+use bytes::Bytes;
+use rustix::io::Errno;
+use std::collections::BTreeSet;
+use thermidor_app_data::protocol::{CopyAnswer, CopyOrder, CopyRequest};
+use thermidor_app_data::staging::AwaitedContents;
+use thermidor_app_data::{placing, staging};
+use thermidor_host::paths::Paths;
+use thermidor_host::ticks::within;
+use thermidor_model::reconcile::Device;
+use thermidor_model::state::Phase;
+use thermidor_model::{Command, NodeId, Outcome, ServiceName, State};
+use thermidor_raft::Node;
+
+/// The name of the request between members. Its body is a [`CopyRequest`], the answer a [`CopyAnswer`].
+pub const KIND: &str = "app-data";
+
+pub async fn answer(
+    node: &Node,
+    paths: &Paths,
+    shared: &SharedObserved,
+    body: Bytes,
+) -> Result<Bytes, String> {
+    let answer = match CopyRequest::decode(&body) {
+        Ok((request, from)) => carry_out(node, paths, shared, request, body.slice(from..)).await,
+        Err(e) => CopyAnswer::Refused(format!("invalid request: {e:#}")),
+    };
+    serde_json::to_vec(&answer).map(Bytes::from).map_err(|e| e.to_string())
+}
+
+async fn carry_out(
+    node: &Node,
+    paths: &Paths,
+    shared: &SharedObserved,
+    request: CopyRequest,
+    bytes: Bytes,
+) -> CopyAnswer {
+    let CopyRequest { app, session: number, order } = request;
+    let session = shared.lock().copy_sessions.entry(app.clone()).or_default().clone();
+    let mut session = session.lock_owned().await;
+    let (begins, finishes) = (matches!(order, CopyOrder::Begin), matches!(order, CopyOrder::Finish { .. }));
+    // The state here may lack the declaration that was applied a moment ago.
+    let state = match begins || finishes {
+        true => node.current_state(within(COMMAND_TIMEOUT)).await,
+        false => Ok(node.state().borrow().clone()),
+    };
+    let state = match state {
+        Ok(state) => state,
+        Err(e) => return CopyAnswer::Again(format!("the home has no leader: {e}")),
+    };
+    let awaited: BTreeSet<String> = state.awaited_contents(&app).into_keys().map(str::to_owned).collect();
+    if begins && awaited.is_empty() && state.declared_app(&app).is_some() {
+        return CopyAnswer::Awaited(awaited);
+    }
+    let epoch = match open_epoch(&state, node.id(), shared, &app) {
+        Ok(epoch) => epoch,
+        Err(why) => return CopyAnswer::Again(why),
+    };
+    match *session {
+        _ if begins => *session = Some((epoch, number)),
+        Some(known) if known == (epoch, number) => {}
+        Some((known, _)) if known == epoch => {
+            return CopyAnswer::Refused(format!("another command has begun to copy the data of {app}"));
+        }
+        _ => return CopyAnswer::Again(format!("{app} has moved, or its daemon was restarted")),
+    }
+    let known = AwaitedContents { awaited: awaited.clone(), settled: state.settled_contents(&app).clone() };
+    let working = in_volume(paths, &app, move |root| {
+        // The lock goes with the work, which goes on if the caller gives up.
+        let _alone = session;
+        let answer = staging::answer(root, &known, order, &bytes)?;
+        Ok((answer, if begins || finishes { placing::arrived(root)? } else { BTreeSet::new() }))
+    });
+    let (answer, arrived) = match working.await {
+        Ok(done) => done,
+        Err(e) => {
+            let now = node.state().borrow().clone();
+            return failed(&app, &e, open_epoch(&now, node.id(), shared, &app) == Ok(epoch));
+        }
+    };
+    match tell_arrived(node, &app, epoch, &arrived & &awaited).await {
+        Ok(()) => answer,
+        Err(e) => CopyAnswer::Again(format!("the home has not recorded that the data is there: {e:#}")),
+    }
+}
+
+/// The epoch in which an app's volume takes a copy here, or why it does not.
+fn open_epoch(
+    state: &State,
+    node: NodeId,
+    shared: &SharedObserved,
+    app: &ServiceName,
+) -> Result<u64, String> {
+    let is_here = state.services.get(app).is_some_and(|s| s.active == Some(node) && s.phase == Phase::Run);
+    let Some(volume) = state.volumes.get(app.as_str()).filter(|_| is_here) else {
+        return Err(format!("{app} is moving"));
+    };
+    if !state.awaits_data(app) {
+        return Err(format!("{app} waits for no data"));
+    }
+    if let Some(why) = state.blocked_by_restore(app) {
+        return Err(format!("{app} {why}"));
+    }
+    // Going back would discard the copy, which would still count as arrived.
+    if state.is_between_versions(app) {
+        return Err(format!("{app} is being updated; `thermidor update {app} --cancel` ends that"));
+    }
+    let found = shared.lock();
+    if found.devices.get(app.as_str()) != Some(&Device::Attached(volume.epoch)) {
+        return Err(format!("the volume of {app} is being attached"));
+    }
+    match found.containers.get(app).is_some_and(|seen| seen.found.running) {
+        true => Err(format!("{app} is stopping")),
+        false => Ok(volume.epoch),
+    }
+}
+
+fn failed(app: &ServiceName, error: &anyhow::Error, is_still_open: bool) -> CopyAnswer {
+    let number = error.chain().find_map(|cause| Errno::from_io_error(cause.downcast_ref()?));
+    let text = format!("{error:#}");
+    match number {
+        Some(Errno::NOSPC) => CopyAnswer::Refused(format!(
+            "the volume of {app} is full ({text}): raise its `size:` in home.yaml, and run `thermidor apply home.yaml`"
+        )),
+        // As a volume fails when its lease ends.
+        Some(Errno::IO | Errno::ROFS) => CopyAnswer::Again(text),
+        _ if is_still_open => CopyAnswer::Refused(text),
+        _ => CopyAnswer::Again(text),
+    }
+}
+
+async fn tell_arrived(
+    node: &Node,
+    app: &ServiceName,
+    epoch: u64,
+    contents: BTreeSet<String>,
+) -> anyhow::Result<()> {
+    if contents.is_empty() {
+        return Ok(());
+    }
+    let command = Command::DataArrived { app: app.clone(), epoch, contents };
+    match node.propose(command, within(COMMAND_TIMEOUT)).await? {
+        Outcome::Refused(refusal) => bail!("{refusal}"),
+        _ => Ok(()),
+    }
+}
+
+/// A restored volume has what was copied into it, also if the home was recovered as it was before that.
+pub async fn tell_restored(
+    node: &Node,
+    paths: &Paths,
+    state: &State,
+    app: &ServiceName,
+) -> anyhow::Result<()> {
+    let Some(volume) = state.volumes.get(app.as_str()).filter(|_| state.awaits_data(app)) else {
+        return Ok(());
+    };
+    let arrived = in_volume(paths, app, placing::arrived).await?;
+    tell_arrived(node, app, volume.epoch, arrived).await
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use thermidor_model::spec::Arrival;
+    use thermidor_model::testing::{app_with_contents, declare, done, home_with_app, joined};
+    use thermidor_model::update::{Update, UpdateStage, UpdateWish};
+
+    #[test]
+    fn a_volume_takes_a_copy_only_where_it_is_attached_and_while_its_app_waits() {
+        let (mut state, shared, wiki) =
+            (joined(1), SharedObserved::default(), ServiceName::new("wiki").unwrap());
+        let command = declare(
+            &state,
+            home_with_app("wiki", app_with_contents(&[("folder/data", Arrival::CopiedOnce)])),
+        );
+        done(&mut state, command);
+        assert_eq!(open_epoch(&state, 1, &shared, &wiki), Err("wiki is moving".into()));
+        state.services.get_mut("wiki").unwrap().active = Some(1);
+        state.volumes.get_mut("wiki").unwrap().epoch = 2;
+        shared.lock().devices.insert("wiki".parse().unwrap(), Device::Attached(1));
+        assert!(
+            open_epoch(&state, 1, &shared, &wiki).is_err(),
+            "that is the mount of an epoch that has ended"
+        );
+        shared.lock().devices.insert("wiki".parse().unwrap(), Device::Attached(2));
+        assert_eq!(open_epoch(&state, 1, &shared, &wiki), Ok(2));
+        assert!(open_epoch(&state, 2, &shared, &wiki).is_err());
+        let wish = UpdateWish { changes: Default::default(), wait_s: 1, timeout_s: 1 };
+        let update = Update {
+            number: 1,
+            wish,
+            stage: UpdateStage::Trying,
+            since_ms: 0,
+            snapshot: None,
+            keeps_data: false,
+            why: String::new(),
+            applied: None,
+        };
+        state.updates.insert(wiki.clone(), update);
+        assert!(open_epoch(&state, 1, &shared, &wiki).unwrap_err().starts_with("wiki is being updated"));
+        state.volumes.get_mut("wiki").unwrap().settled.insert("folder/data".into(), Arrival::CopiedOnce);
+        assert_eq!(open_epoch(&state, 1, &shared, &wiki), Err("wiki waits for no data".into()));
+    }
+
+    #[test]
+    fn a_full_volume_ends_a_copy_and_a_fenced_one_only_interrupts_it() {
+        let wiki = ServiceName::new("wiki").unwrap();
+        let after = |number: Errno| {
+            failed(&wiki, &anyhow::Error::from(std::io::Error::from(number)).context("a"), true)
+        };
+        assert!(matches!(after(Errno::NOSPC), CopyAnswer::Refused(why) if why.contains("`size:`")));
+        assert!(matches!(after(Errno::IO), CopyAnswer::Again(_)));
+    }
+}

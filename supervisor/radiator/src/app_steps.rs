@@ -1,0 +1,208 @@
+//! Carries out the steps of an app. Which parts they concern is decided in `thermidor_model::app_start`.
+
+use super::containers::Containers;
+use super::networks;
+use super::observed::uptime_ms;
+use crate::app_files;
+use anyhow::{Context as _, bail};
+use futures::future::join_all;
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+use thermidor_machine::guard::FenceRegistry;
+use thermidor_model::app_start::{AppDecision, AppRun};
+use thermidor_model::spec::{AppSpec, PartName};
+use thermidor_model::state::Phase;
+use thermidor_model::{ServiceName, State};
+use thermidor_services::docker::{AppPlan, ContainerStatus, EngineError, cgroup_of};
+use tracing::{info, warn};
+
+/// How often a start that takes long asks whether the app is still wanted.
+const WANTED_EVERY: Duration = Duration::from_millis(200);
+
+/// The grace period of an app that is no longer declared.
+const GRACE_S: u64 = 10;
+
+/// The declaration of a service that is an app.
+pub fn declared<'a>(state: &'a State, service: &ServiceName) -> Option<&'a AppSpec> {
+    state.spec()?.services.get(service)?.app.as_deref()
+}
+
+/// What is due now in this epoch, and whether no part has started yet.
+fn decision(containers: &Containers, service: &ServiceName, epoch: u64) -> Option<(AppDecision, bool)> {
+    containers.follow_apps();
+    let found = containers.shared.lock();
+    let run = found.apps.run(service).filter(|run| run.epoch() == epoch)?;
+    Some((found.apps.decisions().get(service)?.clone(), !run.has_started()))
+}
+
+/// Starts the parts that are due, at the same time.
+pub async fn start(containers: &Containers, service: &ServiceName, epoch: u64) -> anyhow::Result<()> {
+    let began = Instant::now();
+    let plans = containers.specs.app_plans();
+    let plan = match plans.get(service) {
+        Some(Ok(plan)) => plan,
+        Some(Err(why)) => bail!("{why}"),
+        None => bail!("it is not declared in home.yaml"),
+    };
+    let due = decision(containers, service, epoch).filter(|(decided, _)| !decided.start.is_empty());
+    let Some((decided, is_first)) = due else { return Ok(()) };
+    if is_first {
+        containers.shared.lock().stopping.remove(service);
+    }
+    if running_parts(containers, service).is_empty() {
+        app_files::deliver(containers, service).await?;
+    }
+    networks::before_start(containers).await;
+    // Registered before each start: if the lease ends from now on, the guard kills what the start produces.
+    containers.register_container(service, epoch).await.context("registering the app with the guard")?;
+    containers.shared.lock().note_start(service);
+    let started = join_all(decided.start.iter().map(|part| start_part(containers, plan, part, epoch))).await;
+    containers.shared.lock().note_start_returned(service);
+    containers.refresh().await;
+    containers.follow_apps();
+    let mut failures = Vec::new();
+    for (part, started) in decided.start.iter().zip(started) {
+        match started {
+            Ok(()) => info!(%service, epoch, ms = began.elapsed().as_millis() as u64, "started {part}"),
+            Err(e) => {
+                // After a failed hook the part has started, and `restart` decides whether it does again.
+                if !e.is_temporary()
+                    && !matches!(e, EngineError::Hook { .. } | EngineError::LeaseEnded { .. })
+                {
+                    let refused = |run: &mut AppRun| run.note_refusal(part, &e.to_string(), uptime_ms());
+                    containers.shared.lock().apps.note(service, refused);
+                }
+                failures.push(format!("starting {part}: {e}"));
+            }
+        }
+    }
+    register_group(containers, service, epoch).await?;
+    if failures.is_empty() { Ok(()) } else { bail!("{}", failures.join("; ")) }
+}
+
+/// Once the container has started only `post_start:` is left, for which no stop waits.
+async fn start_part(
+    containers: &Containers,
+    plan: &AppPlan,
+    part: &str,
+    epoch: u64,
+) -> Result<(), EngineError> {
+    let service = &plan.service;
+    let last_start =
+        || containers.shared.lock().containers.get(service)?.found.parts.get(part)?.started_at.clone();
+    let before = last_start();
+    let is_in_the_way = async {
+        while last_start() == before || is_wanted(containers, service, epoch) {
+            tokio::time::sleep(WANTED_EVERY).await;
+        }
+    };
+    let has_lease = || containers.has_lease(service, epoch);
+    tokio::select! {
+        started = containers.engine.start_leased_part(plan, part, epoch, has_lease) => started.map(drop),
+        () = is_in_the_way => Ok(()),
+    }
+}
+
+fn is_wanted(containers: &Containers, service: &ServiceName, epoch: u64) -> bool {
+    let state = containers.node.state().borrow().clone();
+    containers.has_lease(service, epoch)
+        && state.services.get(service).is_some_and(|placed| placed.phase == Phase::Run)
+        && state.blocked_by_restore(service).or(state.blocked_by_update(service)).is_none()
+        && !containers.shared.lock().stopped_for_backup.contains(service)
+}
+
+/// Tells the guard where the app's control group is. If all that was started has ended already, the guard goes on
+/// knowing it by its id.
+async fn register_group(containers: &Containers, service: &ServiceName, epoch: u64) -> anyhow::Result<()> {
+    let parts = running_parts(containers, service);
+    let group = parts.values().find_map(|part| part.pid.and_then(|pid| Some((cgroup_of(pid).ok()?, pid))));
+    let registered = match group {
+        Some((group, pid)) => {
+            containers.guard.register_cgroup(service, epoch, group.folder().to_path_buf(), Some(pid)).await
+        }
+        None => containers.register_container(service, epoch).await,
+    };
+    if registered.is_err() && !containers.has_lease(service, epoch) {
+        // The lease ended during the start: nothing else may stop these parts now.
+        kill(containers, service).await?;
+    }
+    registered.context("registering the app with the guard")
+}
+
+fn running_parts(containers: &Containers, service: &ServiceName) -> BTreeMap<PartName, ContainerStatus> {
+    let found = containers.shared.lock();
+    let parts = found.containers.get(service).into_iter().flat_map(|seen| &seen.found.parts);
+    parts.filter(|(_, part)| part.running).map(|(name, part)| (name.clone(), part.clone())).collect()
+}
+
+/// Stops the parts that start again with one that they depend on.
+pub async fn stop_parts(containers: &Containers, service: &ServiceName, epoch: u64) -> anyhow::Result<()> {
+    let Some((decided, _)) = decision(containers, service, epoch) else { return Ok(()) };
+    let state = containers.node.state().borrow().clone();
+    let note = |run: &mut AppRun| decided.stop.iter().for_each(|part| run.note_part_stop(part));
+    containers.shared.lock().apps.note(service, note);
+    let app = containers.specs.sealed.app(&state, service);
+    let app = app.as_ref();
+    let stopped =
+        join_all(decided.stop.iter().map(|part| containers.engine.stop_part(service, part, app))).await;
+    containers.refresh().await;
+    for (part, stopped) in decided.stop.iter().zip(stopped) {
+        stopped.with_context(|| format!("stopping {part}"))?;
+    }
+    Ok(())
+}
+
+fn note_stop(containers: &Containers, service: &ServiceName) {
+    let mut found = containers.shared.lock();
+    found.stopping.insert(service.clone());
+    found.apps.note(service, AppRun::note_stop);
+}
+
+/// Stops all parts, each before those that it depends on.
+pub async fn stop(containers: &Containers, service: &ServiceName, epoch: u64) -> anyhow::Result<()> {
+    let state = containers.node.state().borrow().clone();
+    let app = containers.specs.sealed.app(&state, service);
+    note_stop(containers, service);
+    info!(%service, epoch, "stopping its parts");
+    let Err(why) = containers.engine.stop_app(service, app.as_ref()).await else {
+        containers.refresh().await;
+        return Ok(());
+    };
+    warn!(%service, epoch, "stopping it without the engine: {why}");
+    let grace_s =
+        state.spec().and_then(|spec| spec.services.get(service)).map_or(GRACE_S, |spec| spec.stop_grace_s);
+    let stopped = stop_without_engine(containers, service, Duration::from_secs(grace_s)).await;
+    let stopped = stopped.context("stopping the app without the engine");
+    if !why.is_temporary() {
+        containers.refresh().await;
+        return stopped;
+    }
+    // It asks the kernel what still runs.
+    containers.note_engine_failure(&why);
+    stopped
+}
+
+/// The guard knows the control group also if this daemon has never reached the engine.
+async fn stop_without_engine(
+    containers: &Containers,
+    service: &ServiceName,
+    grace: Duration,
+) -> anyhow::Result<()> {
+    let registry = FenceRegistry::read(&containers.paths.run)?;
+    let registered = registry.services.get(service);
+    match registered.and_then(|registered| registered.place.cgroup().zip(registered.pid)) {
+        Some((group, pid)) => Ok(thermidor_fence::stop(group, pid, grace).await?),
+        None => containers.kill_registered(service).await,
+    }
+}
+
+pub async fn kill(containers: &Containers, service: &ServiceName) -> anyhow::Result<()> {
+    note_stop(containers, service);
+    // Through the control group first: the engine may hang, and a process that writes must not wait for it.
+    if let Err(e) = containers.kill_registered(service).await {
+        warn!(%service, "can't kill it through its control group, asking the engine: {e:#}");
+    }
+    let killed = containers.engine.kill(service).await;
+    containers.refresh().await;
+    killed.context("killing the app")
+}

@@ -1,0 +1,238 @@
+//! This radiator's build contexts: it fetches those that home.yaml uses from the other radiators, hands them to builds and
+//! to the home's backup, and deletes the rest. An app's archive of files is kept as one of them.
+
+mod transfer;
+
+use super::command_support::COMMAND_TIMEOUT;
+use crate::observed::SharedObserved;
+use bytes::Bytes;
+use parking_lot::Mutex;
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::{Duration, Instant};
+use thermidor_app_data::context_files::ContextFiles;
+use thermidor_host::paths::Paths;
+use thermidor_host::ticks::within;
+use thermidor_machine::membership::former::Former;
+use thermidor_model::{NodeId, ServiceName, State};
+use thermidor_raft::Node;
+use tokio::task::spawn_blocking;
+use tokio::time::timeout;
+pub use transfer::KIND;
+
+/// Why a service can't be built while its context is looked for. That passes by itself, so it is no failure.
+pub const ON_ITS_WAY: &str = "its build context is being fetched";
+
+/// How often the files are checked against their hashes, and unused ones are looked for.
+const CHECK_EVERY: Duration = Duration::from_secs(600);
+
+/// How soon the others are asked again for a context that none of them had.
+const ASK_AGAIN: Duration = Duration::from_secs(10);
+
+/// How long a file that nothing uses is kept: far longer than an `apply` takes from storing it to declaring it.
+const UNUSED_MAX: Duration = Duration::from_secs(3600);
+
+/// Cheap to clone.
+#[derive(Clone)]
+pub struct BuildContexts {
+    node: Node,
+    paths: Paths,
+    pub files: ContextFiles,
+    /// Each context in use that was looked for, by hash: its bytes, or why it is not here.
+    found: Arc<Mutex<BTreeMap<String, Result<Bytes, String>>>>,
+    /// Counts the changes of `found`.
+    changes: Arc<AtomicU64>,
+    /// Since when nobody has wanted a file, by name. Whoever writes or deletes one holds this lock, so it is only taken on
+    /// threads that may block.
+    unused_since: Arc<Mutex<BTreeMap<String, Instant>>>,
+    /// Held during a download, so that nothing passes a slow line twice.
+    downloading: Arc<tokio::sync::Mutex<()>>,
+}
+
+impl BuildContexts {
+    pub fn new(node: Node, paths: &Paths) -> Self {
+        Self {
+            node,
+            paths: paths.clone(),
+            files: ContextFiles::of(paths),
+            found: Arc::default(),
+            changes: Arc::default(),
+            unused_since: Arc::default(),
+            downloading: Arc::default(),
+        }
+    }
+
+    /// A number that changes when [`Self::for_build`] may answer differently for the same state.
+    pub fn changes(&self) -> u64 {
+        self.changes.load(Ordering::SeqCst)
+    }
+
+    /// A context, if this radiator has it now. The error says why one that should be in a file is not.
+    pub fn for_build(&self, state: &State, hash: &str) -> Result<Option<Bytes>, String> {
+        if !state.is_context_file(hash) {
+            return Ok(state.contexts.get(hash).map(|bytes| Bytes::copy_from_slice(bytes)));
+        }
+        let found = self.found.lock().get(hash).cloned();
+        match found.unwrap_or_else(|| Err(ON_ITS_WAY.to_owned())) {
+            Ok(bytes) => Ok(Some(bytes)),
+            Err(why) => self.files.read(hash).map(|bytes| Some(Bytes::from(bytes))).ok_or(why),
+        }
+    }
+
+    /// An app's archive of files, fetched if need be.
+    pub async fn archive(&self, state: &State, hash: &str) -> Result<Bytes, String> {
+        match self.for_build(state, hash) {
+            Ok(Some(bytes)) => Ok(bytes),
+            _ => self.get(hash, None).await,
+        }
+    }
+
+    /// The state with the contexts that it uses inside, as the home's backup has it. One that nobody has is left out, and
+    /// `status` reports it: accounts, secrets and a new recovery kit must not wait for it.
+    pub async fn state_for_export(&self, state: &State) -> State {
+        let mut whole = state.clone();
+        for (service, hash) in state.used_context_files() {
+            match self.get(&hash, None).await {
+                Ok(bytes) => drop(whole.contexts.insert(hash, bytes.to_vec().into())),
+                Err(why) => tracing::warn!(%service, "the home's backup lacks its build context: {why}"),
+            }
+        }
+        whole
+    }
+
+    /// Returns a context once it is on this radiator's disk. If it has to be fetched, `first` is asked first.
+    pub async fn get(&self, hash: &str, first: Option<NodeId>) -> Result<Bytes, String> {
+        if let Some(bytes) = self.read(hash).await {
+            return Ok(bytes);
+        }
+        let _alone = self.downloading.lock().await;
+        if let Some(bytes) = self.read(hash).await {
+            return Ok(bytes);
+        }
+        // The copy in memory may be the last one.
+        let mut got = self.found.lock().get(hash).and_then(|found| found.clone().ok());
+        if got.is_none() {
+            got = self.read_former(hash).await;
+        }
+        if got.is_none() {
+            got = transfer::download(&self.node, hash, first).await;
+        }
+        let Some(bytes) = got else {
+            return Err("no radiator that answers has its build context: switch on the others, or run \
+                        `thermidor apply` where its folder is"
+                .to_owned());
+        };
+        self.write(hash, bytes.clone()).await.map_err(|e| format!("can't store its build context: {e}"))?;
+        Ok(bytes)
+    }
+
+    /// Reads a file, which is then kept for another [`UNUSED_MAX`].
+    async fn read(&self, hash: &str) -> Option<Bytes> {
+        let (this, hash) = (self.clone(), hash.to_owned());
+        let read = spawn_blocking(move || {
+            let mut unused_since = this.unused_since.lock();
+            unused_since.remove(&hash);
+            this.files.read(&hash)
+        });
+        read.await.ok().flatten().map(Bytes::from)
+    }
+
+    /// Reads a file that `join` has put aside. They are only copied from there, one by one: in the present folder, those
+    /// of another home would be deleted as unused.
+    async fn read_former(&self, hash: &str) -> Option<Bytes> {
+        let (paths, hash) = (self.paths.clone(), hash.to_owned());
+        let read = spawn_blocking(move || {
+            let all = Former::all(&paths).ok()?;
+            all.iter().find_map(|former| ContextFiles::within(former.dir()).read(&hash))
+        });
+        read.await.ok().flatten().map(Bytes::from)
+    }
+
+    pub async fn write(&self, hash: &str, bytes: Bytes) -> io::Result<()> {
+        let (this, hash) = (self.clone(), hash.to_owned());
+        let written = spawn_blocking(move || {
+            let mut unused_since = this.unused_since.lock();
+            unused_since.remove(&hash);
+            this.files.write(&hash, &bytes)
+        });
+        written.await.map_err(io::Error::other)?
+    }
+
+    /// Gets every context in use. Returns why those of some services are not here.
+    pub async fn get_all(&self, used: &BTreeSet<(ServiceName, String)>) -> BTreeMap<ServiceName, String> {
+        self.found.lock().retain(|hash, _| used.iter().any(|(_, wanted)| wanted == hash));
+        let mut missing = BTreeMap::new();
+        for (service, hash) in used {
+            let got = self.get(hash, None).await;
+            if let Err(why) = &got {
+                missing.insert(service.clone(), why.clone());
+            }
+            self.note(hash, got);
+        }
+        missing
+    }
+
+    fn note(&self, hash: &str, got: Result<Bytes, String>) {
+        let mut found = self.found.lock();
+        if found.get(hash) != Some(&got) {
+            found.insert(hash.to_owned(), got);
+            self.changes.fetch_add(1, Ordering::SeqCst);
+        }
+    }
+
+    /// Deletes the files that nobody has wanted for this long.
+    pub async fn delete_unused(&self, unused_max: Duration) -> anyhow::Result<()> {
+        let files = self.files.clone();
+        let mut unused = spawn_blocking(move || files.names()).await??;
+        let applied = self.node.state().borrow().clone();
+        drop_used(&mut unused, &applied);
+        if unused.is_empty() {
+            return Ok(());
+        }
+        // A radiator that is cut off may hold a context for a declaration that it has not seen.
+        let current = self.node.current_state(within(COMMAND_TIMEOUT)).await?;
+        drop_used(&mut unused, &current);
+        let this = self.clone();
+        let deleted = spawn_blocking(move || -> io::Result<()> {
+            let mut unused_since = this.unused_since.lock();
+            for name in unused {
+                if unused_since.entry(name.clone()).or_insert_with(Instant::now).elapsed() >= unused_max {
+                    this.files.remove(&name)?;
+                    unused_since.remove(&name);
+                }
+            }
+            Ok(())
+        });
+        Ok(deleted.await??)
+    }
+
+    /// Runs for as long as the daemon does.
+    pub async fn run(self, shared: SharedObserved) {
+        let mut states = self.node.state();
+        loop {
+            let used = states.borrow_and_update().used_context_files();
+            let missing = self.get_all(&used).await;
+            let pause = if missing.is_empty() { CHECK_EVERY } else { ASK_AGAIN };
+            shared.lock().missing_contexts = missing;
+            let others_are_used = states.wait_for(|state| state.used_context_files() != used);
+            let waited = timeout(pause, others_are_used).await.map(|changed| changed.is_ok());
+            match waited {
+                Ok(true) => {}
+                // The daemon is ending.
+                Ok(false) => return,
+                Err(_) => {
+                    if let Err(e) = self.delete_unused(UNUSED_MAX).await {
+                        tracing::debug!("can't delete unused build contexts now: {e:#}");
+                    }
+                }
+            }
+        }
+    }
+}
+
+fn drop_used(names: &mut Vec<String>, state: &State) {
+    let used: BTreeSet<String> = state.used_context_files().into_iter().map(|(_, hash)| hash).collect();
+    names.retain(|name| !used.contains(name));
+}

@@ -1,0 +1,189 @@
+//! How build contexts get from one radiator to another: whoever lacks one asks for it part by part. `apply` has the
+//! others do that before it proposes its declaration.
+
+use super::BuildContexts;
+use crate::command_support::COMMAND_TIMEOUT;
+use crate::no_quorum;
+use anyhow::ensure;
+use bytes::Bytes;
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+use thermidor_api::CommandError;
+use thermidor_app_data::context_files::has_hash;
+use thermidor_host::ticks::within;
+use thermidor_model::apply::CONTEXT_MAX_BYTES;
+use thermidor_model::base64_bytes::SharedBytes;
+use thermidor_model::spec::HomeSpec;
+use thermidor_model::state::Role;
+use thermidor_model::{NodeId, State};
+use thermidor_raft::Node;
+use tokio::task::spawn_blocking;
+use tokio::time::timeout_at;
+
+/// The name of the request between members. Its body is a [`ContextRequest`].
+pub const KIND: &str = "build-context";
+
+/// How much is sent at once, bytes. Other answers share the connection, and wait behind one part at most.
+const PART_BYTES: usize = 32 << 10;
+
+const PART_MAX: Duration = Duration::from_secs(10);
+
+/// How long another radiator may take to fetch and store one context.
+const HOLD_MAX: Duration = Duration::from_secs(120);
+
+/// How long `apply` waits for the remaining radiators once enough have its contexts. Any of them may be the one on which
+/// the home is rescued.
+const REST_MAX: Duration = Duration::from_secs(3);
+
+const NOT_ON_A_WITNESS: &str = "a witness only votes: run this on a radiator";
+
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+enum ContextRequest {
+    /// The answer is [`PART_BYTES`] of the file; fewer at its end.
+    Part { hash: String, offset: u64 },
+    /// The answer is empty, and comes once the context is on the disk.
+    Hold { hash: String },
+}
+
+async fn ask(node: &Node, to: NodeId, request: ContextRequest, limit: Duration) -> anyhow::Result<Bytes> {
+    let body = Bytes::from(serde_json::to_vec(&request)?);
+    Ok(node.call(to, KIND, body, limit).await?)
+}
+
+/// The other radiators: `first`, then those that are on.
+fn other_radiators(node: &Node, first: Option<NodeId>) -> Vec<NodeId> {
+    let state = node.state().borrow().clone();
+    let mut others: Vec<_> =
+        state.members.iter().filter(|(id, m)| **id != node.id() && m.role == Role::Radiator).collect();
+    others.sort_by_key(|(id, member)| (Some(**id) != first, member.off.is_some()));
+    others.into_iter().map(|(id, _)| *id).collect()
+}
+
+/// Gets a context from the first radiator that has it undamaged.
+pub(super) async fn download(node: &Node, hash: &str, first: Option<NodeId>) -> Option<Bytes> {
+    for from in other_radiators(node, first) {
+        match download_from(node, from, hash).await {
+            Ok(bytes) => return Some(bytes),
+            Err(e) => tracing::debug!(from, hash, "can't get a build context: {e:#}"),
+        }
+    }
+    None
+}
+
+async fn download_from(node: &Node, from: NodeId, hash: &str) -> anyhow::Result<Bytes> {
+    let mut bytes: Vec<u8> = Vec::new();
+    loop {
+        let request = ContextRequest::Part { hash: hash.to_owned(), offset: bytes.len() as u64 };
+        let part = ask(node, from, request, PART_MAX).await?;
+        bytes.extend_from_slice(&part);
+        ensure!(bytes.len() <= CONTEXT_MAX_BYTES, "its copy is too large");
+        if part.len() < PART_BYTES {
+            ensure!(has_hash(&bytes, hash), "its copy is damaged");
+            return Ok(Bytes::from(bytes));
+        }
+    }
+}
+
+/// Has a radiator store these contexts.
+async fn have_held(node: Node, by: NodeId, hashes: BTreeSet<String>) -> (NodeId, anyhow::Result<()>) {
+    for hash in hashes {
+        if let Err(e) = ask(&node, by, ContextRequest::Hold { hash }, HOLD_MAX).await {
+            return (by, Err(e));
+        }
+    }
+    (by, Ok(()))
+}
+
+impl BuildContexts {
+    fn is_witness(&self) -> bool {
+        self.node.identity().own.role == Role::Witness
+    }
+
+    /// Answers another radiator.
+    pub async fn answer(&self, from: NodeId, body: Bytes) -> Result<Bytes, String> {
+        if self.is_witness() {
+            return Err(NOT_ON_A_WITNESS.to_owned());
+        }
+        let request: ContextRequest = serde_json::from_slice(&body).map_err(|e| e.to_string())?;
+        match request {
+            ContextRequest::Part { hash, offset } => {
+                let files = self.files.clone();
+                let read = spawn_blocking(move || files.read_part(&hash, offset, PART_BYTES)).await;
+                read.map_err(|e| e.to_string())?.map(Bytes::from).map_err(|e| e.to_string())
+            }
+            ContextRequest::Hold { hash } => self.get(&hash, Some(from)).await.map(|_| Bytes::new()),
+        }
+    }
+
+    /// Stores the contexts that `apply` has brought, and returns once enough radiators have those that are new to the home.
+    pub async fn distribute(
+        &self,
+        state: &State,
+        spec: &HomeSpec,
+        brought: BTreeMap<String, SharedBytes>,
+    ) -> Result<(), CommandError> {
+        let in_use: BTreeSet<String> = state.used_context_files().into_iter().map(|(_, hash)| hash).collect();
+        let mut new = BTreeSet::new();
+        for (service, hash) in state.context_files_of(spec) {
+            if self.is_witness() {
+                return Err(CommandError::new(NOT_ON_A_WITNESS));
+            }
+            let is_new = !in_use.contains(&hash);
+            let refused = |why: String| CommandError::new(format!("the build context of {service} {why}"));
+            if let Some(bytes) = brought.get(&hash) {
+                if bytes.len() > CONTEXT_MAX_BYTES {
+                    return Err(refused(format!("has more than {CONTEXT_MAX_BYTES} bytes")));
+                }
+                let written = self.write(&hash, Bytes::copy_from_slice(bytes)).await;
+                written.map_err(|e| refused(format!("can't be stored: {e}")))?;
+            } else if is_new && self.read(&hash).await.is_none() {
+                return Err(refused("has not arrived".to_owned()).with_hint("run the command again"));
+            }
+            if is_new {
+                new.insert(hash);
+            }
+        }
+        if new.is_empty() { Ok(()) } else { self.spread(state, new).await }
+    }
+
+    async fn spread(&self, state: &State, hashes: BTreeSet<String>) -> Result<(), CommandError> {
+        let node = &self.node;
+        let voters = node.leadership().borrow().voters.clone();
+        let mut asked = FuturesUnordered::new();
+        for other in other_radiators(node, None) {
+            asked.push(have_held(node.clone(), other, hashes.clone()));
+        }
+        let mut holders = BTreeSet::from([node.id()]);
+        let mut failures: Vec<String> = Vec::new();
+        while !state.are_enough_context_holders(&voters, &holders) {
+            match asked.next().await {
+                Some((other, Ok(()))) => {
+                    holders.insert(other);
+                }
+                Some((other, Err(e))) => failures.push(format!("{}: {e:#}", state.name_of(other))),
+                None => return Err(too_few_holders(node, &failures).await),
+            }
+        }
+        let until = within(REST_MAX);
+        while let Ok(Some(_)) = timeout_at(until, asked.next()).await {}
+        Ok(())
+    }
+}
+
+async fn too_few_holders(node: &Node, failures: &[String]) -> CommandError {
+    if node.current_state(within(COMMAND_TIMEOUT)).await.is_err() {
+        return no_quorum::error(node);
+    }
+    let text = format!(
+        "too few radiators have stored the new build context ({}); nothing was changed",
+        failures.join("; ")
+    );
+    CommandError::new(text).with_hint(
+        "switch them on, and run the command again. For one that stays away, first run \
+         `thermidor off RADIATOR --power-off`",
+    )
+}

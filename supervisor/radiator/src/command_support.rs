@@ -1,0 +1,93 @@
+//! What the files that carry out commands share: finding what a command names, proposing to the home, and answering.
+
+use super::no_quorum;
+use anyhow::Context as _;
+use futures::SinkExt;
+use serde_json::{Value, json};
+use std::time::Duration;
+use thermidor_api::{CommandError, Reply};
+use thermidor_host::clock::unix_ms;
+use thermidor_host::ticks::within;
+use thermidor_model::name::UnixMs;
+use thermidor_model::state::Volume;
+use thermidor_model::timing::CLOCKS_APART_MAX_MS;
+use thermidor_model::{Command, NodeId, Outcome, RadiatorName, State, VolumeName};
+use thermidor_raft::{Node, ProposeError};
+use tokio::net::UnixStream;
+use tokio::time::timeout;
+use tokio_util::codec::{Framed, LinesCodec};
+
+/// How long a command may wait for a majority.
+pub const COMMAND_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// How long the caller may take to accept a line of an answer.
+const TAKE_MAX: Duration = Duration::from_secs(30);
+
+pub fn member(state: &State, name: &RadiatorName) -> Result<NodeId, CommandError> {
+    state.node(name).ok_or_else(|| CommandError::new(state.unknown_radiator(name)))
+}
+
+/// The volume of that name, or an error that a person understands.
+pub fn find_volume<'a>(state: &'a State, volume: &VolumeName) -> Result<&'a Volume, CommandError> {
+    let unknown = || CommandError::new(state.unknown_volume(volume));
+    state.volumes.get(volume).ok_or_else(unknown)
+}
+
+/// Why a command of a later feature level can't be used yet.
+pub fn older_member() -> CommandError {
+    CommandError::new("a radiator with an older version does not know this yet")
+        .with_hint("`thermidor status` names it: upgrade it first")
+}
+
+/// Refuses an option that names a time, if this machine's clock is not that of most members.
+pub async fn ensure_clock_agrees(node: &Node, option: &str) -> Result<(), CommandError> {
+    if node.home_time_ms().await.abs_diff(unix_ms()) <= CLOCKS_APART_MAX_MS {
+        return Ok(());
+    }
+    let text = format!(
+        "this machine's clock differs from the others' by more than a day, so `{option}` can't be used"
+    );
+    Err(CommandError::new(text).with_hint("`thermidor doctor` shows which clock to set"))
+}
+
+/// Proposes a command and reports the result in words.
+pub async fn propose_command(node: &Node, command: Command) -> Result<Value, CommandError> {
+    propose_command_at(node, unix_ms(), command).await
+}
+
+/// The same with another time than that of this machine's clock.
+pub async fn propose_command_at(node: &Node, at_ms: UnixMs, command: Command) -> Result<Value, CommandError> {
+    match node.propose_once_at(at_ms, command, within(COMMAND_TIMEOUT)).await {
+        Ok(Outcome::Refused(refusal)) => Err(CommandError::new(refusal.to_string())),
+        Ok(outcome) => Ok(json!({ "done": format!("{outcome:?}") })),
+        Err(e @ ProposeError::Unknown(_)) => {
+            let why =
+                no_quorum::missing_voters(node).map_or_else(|| e.to_string(), |missing| missing.error().text);
+            Err(CommandError::new(format!(
+                "{why}. The command may have taken effect: check with `thermidor status` before you try again"
+            )))
+        }
+        Err(ProposeError::NoLeader(_)) => Err(no_quorum::error(node)),
+        Err(e) => Err(CommandError::no_quorum(e.to_string())),
+    }
+}
+
+/// Adds what the command line prints as warnings.
+pub fn with_warnings(mut done: Value, warnings: Vec<String>) -> Value {
+    if !warnings.is_empty() {
+        done[thermidor_api::client::COMMAND_WARNINGS] = warnings.into();
+    }
+    done
+}
+
+pub fn to_json<T: serde::Serialize>(of: &T) -> Result<Value, CommandError> {
+    serde_json::to_value(of).map_err(|e| CommandError::new(e.to_string()))
+}
+
+/// The connection of one command.
+pub type ApiConnection = Framed<UnixStream, LinesCodec>;
+
+pub async fn send_reply(line: &mut ApiConnection, reply: Reply) -> anyhow::Result<()> {
+    let sent = line.send(serde_json::to_string(&reply)?);
+    Ok(timeout(TAKE_MAX, sent).await.context("it does not read its answer")??)
+}

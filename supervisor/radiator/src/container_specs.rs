@@ -1,0 +1,215 @@
+//! The configuration of each container: what home.yaml declares, with this radiator's folders, secrets and images.
+
+use crate::build_contexts::BuildContexts;
+use crate::home_keys;
+use crate::sealed_declaration::SealedDeclaration;
+use anyhow::Context as _;
+use parking_lot::Mutex;
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use thermidor_host::paths::{Paths, this_program};
+use thermidor_model::spec::{RecipeSpec, SecretName, ServiceSpec};
+use thermidor_model::state::State;
+use thermidor_model::{ServiceName, VolumeName};
+use thermidor_network::{LanPrefix, lan_prefixes};
+use thermidor_raft::Node;
+use thermidor_services::docker::{AppPlan, ContainerSpec};
+use thermidor_services::recipe::{self, ResolveInputs, VolumePlace};
+
+/// The configuration of each declared service's container, or why there is none.
+pub type ContainerPlans = BTreeMap<ServiceName, Result<ContainerSpec, String>>;
+
+/// The same for each app. An app is not in [`ContainerPlans`].
+pub type AppPlans = BTreeMap<ServiceName, Result<AppPlan, String>>;
+
+/// What the configurations depend on beside the state: [`BuildContexts::changes`], and for a web server the LAN.
+type PlanGround = (u64, Option<BTreeSet<LanPrefix>>);
+
+/// The configurations for one applied state.
+type PlansOfState = (Arc<State>, PlanGround, Arc<ContainerPlans>, Arc<AppPlans>);
+
+/// Writes the files that the container of a recipe reads, into a folder.
+pub type WriteFiles = dyn Fn(&State, &ServiceName, &RecipeSpec, &Path) -> anyhow::Result<()> + Send + Sync;
+
+/// Computes the configurations, once for each applied state. Cheap to clone.
+#[derive(Clone)]
+pub struct ContainerSpecs {
+    pub(super) node: Node,
+    pub(super) paths: Paths,
+    pub build_contexts: BuildContexts,
+    pub sealed: SealedDeclaration,
+    plans: Arc<Mutex<Option<PlansOfState>>>,
+    write_files: Arc<WriteFiles>,
+}
+
+impl ContainerSpecs {
+    pub fn new(
+        node: Node,
+        paths: Paths,
+        build_contexts: BuildContexts,
+        write_files: Arc<WriteFiles>,
+    ) -> Self {
+        let sealed = SealedDeclaration::new(node.clone());
+        Self { node, paths, build_contexts, sealed, plans: Arc::default(), write_files }
+    }
+
+    /// The configurations of the services for the present state.
+    pub fn plans(&self) -> Arc<ContainerPlans> {
+        self.all_plans().0
+    }
+
+    /// Those of the apps.
+    pub(crate) fn app_plans(&self) -> Arc<AppPlans> {
+        self.all_plans().1
+    }
+
+    /// Both, of the same state.
+    pub(super) fn all_plans(&self) -> (Arc<ContainerPlans>, Arc<AppPlans>) {
+        let state = self.node.state().borrow().clone();
+        let mut kept = self.plans.lock();
+        // Writing the web server's files reports a failure.
+        let lan = state.spec().and_then(|home| home.web_server()).and_then(|_| lan_prefixes().ok());
+        let changes = (self.build_contexts.changes(), lan);
+        if let Some((_, _, plans, apps)) =
+            kept.as_ref().filter(|(of, at, ..)| Arc::ptr_eq(of, &state) && *at == changes)
+        {
+            return (plans.clone(), apps.clone());
+        }
+        let (mut plans, mut apps) = (ContainerPlans::new(), AppPlans::new());
+        for (name, spec) in state.spec().into_iter().flat_map(|home| &home.services) {
+            if spec.app.is_some() {
+                apps.insert(name.clone(), self.app_plan(&state, name, spec).map_err(|e| format!("{e:#}")));
+            } else {
+                plans.insert(name.clone(), self.plan(&state, name, spec).map_err(|e| format!("{e:#}")));
+            }
+        }
+        let (plans, apps) = (Arc::new(plans), Arc::new(apps));
+        *kept = Some((state, changes, plans.clone(), apps.clone()));
+        (plans, apps)
+    }
+
+    /// Where a service's volumes are on this radiator.
+    fn places(&self, spec: &ServiceSpec) -> anyhow::Result<BTreeMap<VolumeName, VolumePlace>> {
+        let place = |volume: &VolumeName| {
+            let mount = self.paths.volume(volume.as_str()).join("mnt");
+            (volume.clone(), VolumePlace { folder: mount.clone(), mountpoint: Some(mount) })
+        };
+        let volumes: BTreeMap<_, _> = spec.volumes.iter().map(|m| place(&m.volume)).collect();
+        // Docker creates no container without its mountpoints. That a volume is really mounted there is checked at the
+        // start.
+        for place in volumes.values() {
+            std::fs::create_dir_all(&place.folder).with_context(|| place.folder.display().to_string())?;
+        }
+        Ok(volumes)
+    }
+
+    fn app_plan(&self, state: &State, name: &ServiceName, spec: &ServiceSpec) -> anyhow::Result<AppPlan> {
+        let (config, run) = (self.paths.service(name.as_str()).join("config"), run_folder(&self.paths, name));
+        let plan = self.app_plan_on(state, name, spec, &self.places(spec)?, [&config, &run])?;
+        Ok(AppPlan { host_folders: state.least_in_host_folders(name, self.node.id()), ..plan })
+    }
+
+    /// The configuration of an app's containers on this volume.
+    pub fn app_plan_on(
+        &self,
+        state: &State,
+        name: &ServiceName,
+        spec: &ServiceSpec,
+        volumes: &BTreeMap<VolumeName, VolumePlace>,
+        [config, run]: [&Path; 2],
+    ) -> anyhow::Result<AppPlan> {
+        let spec = &self.sealed.service(state, spec)?;
+        let app = spec.app.as_deref().context("it is not an app")?;
+        let mut packed = BTreeMap::new();
+        for hash in app.parts.values().filter_map(|part| part.build.as_ref()?.hash.as_deref()) {
+            packed.insert(hash, self.build_contexts.for_build(state, hash).map_err(anyhow::Error::msg)?);
+        }
+        let ground = ResolveInputs {
+            volumes,
+            config,
+            run,
+            program: &this_program()?,
+            secret: &|secret| self.secret(state, secret),
+            context: &|hash| packed.get(hash).cloned().flatten(),
+        };
+        let version = |part: &str, image: &str| state.part_version(name, part, image).map(str::to_owned);
+        Ok(recipe::app::resolve(name, spec, app, &ground, &version)?)
+    }
+
+    fn plan(&self, state: &State, name: &ServiceName, spec: &ServiceSpec) -> anyhow::Result<ContainerSpec> {
+        let volumes = self.places(spec)?;
+        let config = self.paths.service(name.as_str()).join("config");
+        std::fs::create_dir_all(&config).with_context(|| config.display().to_string())?;
+        let run = run_folder(&self.paths, name);
+        if matches!(spec.recipe, Some(RecipeSpec::Vault(_))) {
+            std::fs::create_dir_all(&run).with_context(|| run.display().to_string())?;
+        }
+        if let Some(recipe) = &spec.recipe {
+            self.write_files(state, name, recipe, &config)?;
+        }
+        self.plan_on(state, name, spec, &volumes, [&config, &run])
+    }
+
+    pub fn write_files(
+        &self,
+        state: &State,
+        name: &ServiceName,
+        recipe: &RecipeSpec,
+        folder: &Path,
+    ) -> anyhow::Result<()> {
+        (self.write_files)(state, name, recipe, folder)
+    }
+
+    /// The container's configuration on these volumes, with these folders for its files and its sockets.
+    pub fn plan_on(
+        &self,
+        state: &State,
+        name: &ServiceName,
+        spec: &ServiceSpec,
+        volumes: &BTreeMap<VolumeName, VolumePlace>,
+        [config, run]: [&Path; 2],
+    ) -> anyhow::Result<ContainerSpec> {
+        let (program, spec) = (this_program()?, &self.sealed.service(state, spec)?);
+        let packed = match spec.build.as_ref().and_then(|build| build.hash.as_deref()) {
+            Some(hash) => self.build_contexts.for_build(state, hash).map_err(anyhow::Error::msg)?,
+            None => None,
+        };
+        let ground = ResolveInputs {
+            volumes,
+            config,
+            run,
+            program: &program,
+            secret: &|secret| self.secret(state, secret),
+            context: &|_| packed.clone(),
+        };
+        let mut plan = recipe::resolve(name, spec, &ground)?;
+        // A vault reads the home's name only at its start, so a renamed home needs another container.
+        let renamed = state.home.as_ref().filter(|home| **home != self.node.identity().own.home);
+        if let (Some(home), Some(RecipeSpec::Vault(_))) = (renamed, &spec.recipe) {
+            plan.environment.insert("THERMIDOR_HOME_NAME".into(), home.to_string());
+        }
+        // A vault keeps running during an upgrade, and one of an earlier version has one name for all friends.
+        let has_other_names =
+            state.friends.values().any(|friend| friend.is_confirmed() && friend.identity.calls_us.is_some());
+        if has_other_names && matches!(spec.recipe, Some(RecipeSpec::Vault(_))) {
+            plan.environment.insert("THERMIDOR_OTHER_NAMES".into(), "1".into());
+        }
+        // Mail folders get their new numbers at a start, so mail that runs needs another container.
+        if let Some(rewound) = state.mail_rewound(name) {
+            plan.environment.insert("THERMIDOR_REWOUND".into(), rewound.to_string());
+        }
+        let version = state.image_version(name, &plan.image.name()).map(str::to_owned);
+        plan.image = plan.image.at_version(version);
+        Ok(plan)
+    }
+
+    pub(crate) fn secret(&self, state: &State, name: &SecretName) -> Option<String> {
+        home_keys::open_if_set(&self.node, state, name)
+    }
+}
+
+/// The folder for the sockets between the daemon and a service's container.
+pub fn run_folder(paths: &Paths, service: &ServiceName) -> PathBuf {
+    paths.run.join("services").join(service.as_str())
+}

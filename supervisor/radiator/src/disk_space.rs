@@ -1,0 +1,185 @@
+//! Free space on the disk that holds everything of this radiator: warns before it runs out and when it has, and refills
+//! the log's reserve once there is enough again.
+
+use super::observed::SharedObserved;
+use super::volume_space;
+use crate::app_files::{apps_here, kept_warnings};
+use crate::volumes::former_images;
+use crate::volumes::write_back::served_by;
+use std::collections::BTreeMap;
+use std::io;
+use std::path::Path;
+use std::time::Duration;
+use thermidor_host::disk_space::{DiskSpace, FILES_LOW, FILES_MIN};
+use thermidor_host::paths::Paths;
+use thermidor_host::ticks::tick;
+use thermidor_raft::{Node, Reserve};
+
+const EVERY: Duration = Duration::from_secs(2);
+
+/// The disk is nearly full if less than a twentieth of it and less than this many bytes are free.
+const LOW_SHARE: u64 = 20;
+const LOW_MAX_BYTES: u64 = 1 << 30;
+
+/// Less than this counts as full: the file system needs it for itself.
+const NOTHING_BYTES: u64 = 1 << 20;
+
+/// Free space that must remain beside the reserve before it is refilled, bytes, so that the reserve does not fill the
+/// disk.
+const BESIDE_BYTES: u64 = 16 << 20;
+
+/// The warning about this disk, if there is one.
+fn disk_trouble(space: DiskSpace, data: &Path, reserve_missing: u64) -> Option<String> {
+    let mib = |bytes: u64| bytes >> 20;
+    let (free, size, data) = (mib(space.free), mib(space.size), data.display());
+    if space.free < NOTHING_BYTES || reserve_missing > 0 {
+        Some(format!(
+            "the disk is full: {free} of {size} MiB are free under {data}. Free some space on this disk, but delete \
+             nothing in {data}: it holds the home's data. Services that stopped then continue automatically"
+        ))
+    } else if space.free < (space.size / LOW_SHARE).min(LOW_MAX_BYTES) && !is_out_of_files(space) {
+        Some(format!("the disk is nearly full: {free} of {size} MiB are free under {data}"))
+    } else {
+        files_trouble(space, &data)
+    }
+}
+
+fn is_out_of_files(space: DiskSpace) -> bool {
+    space.free_files.is_some_and(|files| files < FILES_MIN)
+}
+
+/// The warning about a disk that has free bytes but hardly any room for more files.
+fn files_trouble(space: DiskSpace, data: &impl std::fmt::Display) -> Option<String> {
+    let files = space.free_files.filter(|files| *files < FILES_LOW)?;
+    let rest = format!(
+        "Delete files that nobody needs on this disk (`du --inodes` shows where many are), but none in {data}: it \
+         holds the home's data"
+    );
+    Some(if is_out_of_files(space) {
+        format!(
+            "the disk is full: it has no room for more files, although {} MiB are free. {rest}",
+            space.free >> 20
+        )
+    } else {
+        format!("the disk is nearly full: it has room for only {files} more files. {rest}")
+    })
+}
+
+/// Checks for as long as the daemon lives.
+pub async fn run(node: Node, paths: Paths, shared: SharedObserved) {
+    loop {
+        let state = node.state().borrow().clone();
+        let (on_disk, of, reserve) = (paths.clone(), state.clone(), node.reserve().clone());
+        let looking = tokio::task::spawn_blocking(move || {
+            // An image that can't be read is no room for anything; the new replica logs why.
+            let reusable = former_images::reusable_bytes(&on_disk, &of).unwrap_or_default();
+            (look(&on_disk.data, &reserve), space_for_volumes(&on_disk.data), reusable)
+        });
+        let (looked, space, reusable) =
+            looking.await.unwrap_or_else(|e| (Err(io::Error::other(e)), None, BTreeMap::new()));
+        tell(&shared, looked.unwrap_or_else(|e| Some(format!("can't read the free space of the disk: {e}"))));
+        shared.lock().disk = space;
+        shared.lock().reusable_bytes = reusable;
+        let (me, paths) = (node.id(), paths.clone());
+        let serves = served_by(&state, me).next().is_some() || apps_here(&state, me).next().is_some();
+        let of_volumes = move || {
+            [
+                volume_space::troubles(&state, me, &paths),
+                kept_warnings(&state, me, &paths),
+                super::set_aside::warnings(&state, me, &paths),
+            ]
+            .concat()
+        };
+        let troubles = match serves {
+            true => tokio::task::spawn_blocking(of_volumes).await,
+            false => Ok(Vec::new()),
+        };
+        match troubles {
+            Ok(troubles) => shared.lock().full_volumes = troubles,
+            Err(e) => tracing::warn!("can't read the free space of the volumes: {e}"),
+        }
+        tick(EVERY).await;
+    }
+}
+
+/// Volumes may be on a disk of their own.
+fn space_for_volumes(data: &Path) -> Option<DiskSpace> {
+    DiskSpace::of(&data.join("volumes")).or_else(|_| DiskSpace::of(data)).ok()
+}
+
+fn look(data: &Path, reserve: &Reserve) -> io::Result<Option<String>> {
+    let space = DiskSpace::of(data)?;
+    let mut missing = reserve.missing_bytes()?;
+    if missing > 0 && space.free > missing + BESIDE_BYTES {
+        reserve.refill()?;
+        missing = 0;
+    }
+    Ok(disk_trouble(space, data, missing))
+}
+
+fn tell(shared: &SharedObserved, trouble: Option<String>) {
+    let mut found = shared.lock();
+    if found.space_trouble.is_some() != trouble.is_some() {
+        match &trouble {
+            Some(trouble) => tracing::warn!("{trouble}"),
+            None => tracing::info!("the disk has enough free space again"),
+        }
+        shared.report_now.notify_one();
+    }
+    found.space_trouble = trouble;
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const GIB: u64 = 1 << 30;
+
+    #[test]
+    fn a_disk_is_called_nearly_full_and_full_with_figures() {
+        let data = Path::new("/var/lib/thermidor");
+        let words =
+            |free, size, missing| disk_trouble(DiskSpace { free, size, free_files: None }, data, missing);
+        assert_eq!(words(2 * GIB, 500 * GIB, 0), None, "a large disk with two GiB goes on for long");
+        assert_eq!(words(30 << 20, 480 << 20, 0), None);
+        let nearly = words(20 << 20, 480 << 20, 0).unwrap();
+        assert!(nearly.contains("nearly full: 20 of 480 MiB are free under /var/lib/thermidor"), "{nearly}");
+        let full = words(1 << 19, 480 << 20, 0).unwrap();
+        assert!(full.contains("the disk is full: 0 of 480 MiB"), "{full}");
+        assert!(
+            words(9 << 20, 480 << 20, 1).unwrap().contains("the disk is full"),
+            "the log lives on its reserve"
+        );
+    }
+
+    #[test]
+    fn a_disk_without_room_for_more_files_is_full_whatever_is_free() {
+        let trouble = |free, free_files| {
+            let space = DiskSpace { free, size: 500 * GIB, free_files };
+            disk_trouble(space, Path::new("/var/lib/thermidor"), 0)
+        };
+        let words = |free_files| trouble(300 * GIB, free_files);
+        assert_eq!(words(None), None, "the file system has no limit");
+        assert_eq!(words(Some(FILES_LOW)), None);
+        let nearly = words(Some(500)).unwrap();
+        assert!(
+            nearly.starts_with("the disk is nearly full: it has room for only 500 more files"),
+            "{nearly}"
+        );
+        let full = words(Some(0)).unwrap();
+        assert!(full.starts_with("the disk is full: it has no room for more files"), "{full}");
+        assert!(full.contains("Delete files") && full.contains("none in /var/lib/thermidor"), "{full}");
+        let both = trouble(GIB / 2, Some(0)).unwrap();
+        assert!(both.starts_with("the disk is full"), "not only nearly full: {both}");
+    }
+
+    #[test]
+    fn the_reserve_is_taken_back_once_there_is_room() {
+        let dir = tempfile::tempdir().unwrap();
+        let reserve = Reserve::open(dir.path()).unwrap();
+        std::fs::File::options().write(true).open(dir.path().join("reserve")).unwrap().set_len(0).unwrap();
+        assert!(reserve.missing_bytes().unwrap() > 0);
+        look(dir.path(), &reserve).unwrap();
+        assert_eq!(reserve.missing_bytes().unwrap(), 0);
+    }
+}

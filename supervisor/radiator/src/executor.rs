@@ -1,0 +1,271 @@
+//! Carries out one step. Decides nothing: the step and its epoch come from the reconciler.
+
+use super::containers::{Containers, KILL_MAX};
+use super::{app_steps, networks};
+use crate::volumes::{VolumeError, Volumes};
+use anyhow::{Context as _, bail};
+use futures::future::join_all;
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+use thermidor_host::slowness;
+use thermidor_host::ticks::within;
+use thermidor_model::reconcile::Step;
+use thermidor_model::{Command, Outcome, Refusal, ServiceName, VolumeName};
+use thermidor_raft::Node;
+use thermidor_services::docker::{EngineError, cgroup_of, ignores_sigterm};
+
+/// Time limit for a command to the home.
+const PROPOSE_MAX: Duration = Duration::from_secs(2);
+
+/// How long the engine may take to report an end once the process is gone, and how often it is asked.
+const ENGINE_TELLS_MAX: Duration = Duration::from_secs(1);
+const ENGINE_TELLS_EVERY: Duration = Duration::from_millis(20);
+
+/// How long to wait after a lease was given back before the service's next step.
+const GIVE_BACK_REST: Duration = Duration::from_millis(200);
+
+/// If an image here cannot prove that it is up to date, the other members of its volume must be reachable before it is
+/// attached. The leader is asked first who they are: the record here may be as old as the disk.
+async fn refresh_in_sync_set(
+    containers: &Containers,
+    volumes: &BTreeMap<VolumeName, u64>,
+) -> anyhow::Result<()> {
+    let unproved: Vec<VolumeName> = {
+        let found = containers.shared.lock();
+        let proves_nothing = |name: &&VolumeName| found.replicas.get(*name).is_none_or(|r| r.unproved);
+        volumes.keys().filter(proves_nothing).cloned().collect()
+    };
+    if unproved.is_empty() {
+        return Ok(());
+    }
+    let state = containers
+        .node
+        .current_state(within(slowness::stretched(PROPOSE_MAX)))
+        .await
+        .context("asking the leader which replicas are in sync")?;
+    let has_others =
+        |name: &VolumeName| state.volumes.get(name).is_some_and(|volume| volume.in_sync.len() > 1);
+    match containers.node.address_missing() {
+        Some(missing) if unproved.iter().any(has_others) => bail!("{missing}; they may hold later writes"),
+        _ => Ok(()),
+    }
+}
+
+/// Carries out a step; after an error the next step starts from what is here then.
+pub async fn execute(
+    containers: &Containers,
+    volumes: &Volumes,
+    service: &ServiceName,
+    step: &Step,
+) -> anyhow::Result<()> {
+    let began = Instant::now();
+    match step {
+        Step::Rest(_) => {}
+        Step::Prepare => containers.prepare(service).await?,
+        Step::Attach { epoch, volumes: wanted } => {
+            refresh_in_sync_set(containers, wanted).await?;
+            let mut attaching = Vec::new();
+            for (volume, volume_epoch) in wanted {
+                attaching.push(volumes.attach(volume, *volume_epoch, *epoch));
+            }
+            let outcomes = join_all(attaching).await;
+            // A process knows that it was attached in this epoch before: something crashed after that.
+            if outcomes.iter().any(|outcome| outcome.as_ref().is_err_and(VolumeError::is_spent_epoch)) {
+                return give_back(containers, service, *epoch).await;
+            }
+            for (volume, outcome) in wanted.keys().zip(outcomes) {
+                outcome.with_context(|| format!("attaching {volume}"))?;
+            }
+            tracing::info!(%service, epoch = *epoch, ms = elapsed_ms(began), "attached its volumes");
+        }
+        Step::Start { epoch } => {
+            let state = containers.node.state().borrow().clone();
+            let starting = async {
+                // This start may have waited while an update copied or exchanged the files.
+                let state = containers.node.state().borrow().clone();
+                if state.blocked_by_update(service).is_some() {
+                    return Ok(());
+                }
+                super::image_versions::ensure_not_outdated(containers, &state, service).await?;
+                match app_steps::declared(&state, service) {
+                    Some(_) => app_steps::start(containers, service, *epoch).await,
+                    None => start(containers, service, *epoch, began).await,
+                }
+            };
+            (containers.hooks.around_start)(
+                &containers.paths,
+                &containers.shared,
+                &state,
+                service,
+                Box::pin(starting),
+            )
+            .await?;
+        }
+        Step::StopParts { epoch } => app_steps::stop_parts(containers, service, *epoch).await?,
+        Step::Stop { epoch } if containers.runs_as_app(service) => {
+            app_steps::stop(containers, service, *epoch).await?;
+        }
+        Step::Stop { epoch } => stop(containers, service, *epoch).await?,
+        Step::Kill if containers.runs_as_app(service) => app_steps::kill(containers, service).await?,
+        Step::Kill => kill(containers, service).await?,
+        Step::Detach { volumes: unwanted, force } => {
+            if !force {
+                end_unlisted(containers, service).await?;
+            }
+            for volume in unwanted {
+                if !force && let Err(e) = (containers.hooks.before_detach)(&containers.paths, volume).await {
+                    tracing::warn!(%service, "can't uncover the folders of its restore: {e:#}");
+                }
+                let detached = volumes.detach(volume, *force).await;
+                detached.with_context(|| format!("detaching {volume}"))?;
+            }
+        }
+        Step::TellStopped { epoch } => {
+            end_unlisted(containers, service).await?;
+            containers.guard.release(service, *epoch).await.context("giving the lease back")?;
+            let (service, node) = (service.clone(), &containers.node);
+            propose(node, Command::Stopped { service, epoch_was: *epoch, node: node.id() }).await?;
+        }
+        Step::GiveBack { epoch } => give_back(containers, service, *epoch).await?,
+    }
+    containers.shared.wake.notify_one();
+    Ok(())
+}
+
+/// The engine may have started a container and then hung, so that it was never listed. The guard has it registered.
+async fn end_unlisted(containers: &Containers, service: &ServiceName) -> anyhow::Result<()> {
+    if containers.shared.lock().engine_trouble.is_none() {
+        return Ok(());
+    }
+    containers.kill_registered(service).await.context("ending what the engine has not listed")
+}
+
+async fn give_back(containers: &Containers, service: &ServiceName, epoch: u64) -> anyhow::Result<()> {
+    containers.guard.release(service, epoch).await.context("giving the lease back")?;
+    // The leader learns it from the guard's next request.
+    tokio::time::sleep(GIVE_BACK_REST).await;
+    Ok(())
+}
+
+fn elapsed_ms(began: Instant) -> u64 {
+    began.elapsed().as_millis() as u64
+}
+
+async fn start(
+    containers: &Containers,
+    service: &ServiceName,
+    epoch: u64,
+    began: Instant,
+) -> anyhow::Result<()> {
+    networks::before_start(containers).await;
+    containers.shared.lock().stopping.remove(service);
+    // Registered before the start: if the lease ends from now on, the guard kills what the start produces.
+    containers
+        .register_container(service, epoch)
+        .await
+        .context("registering the container with the guard")?;
+    containers.shared.lock().note_start(service);
+    let started =
+        containers.engine.start_leased(service, epoch, || containers.has_lease(service, epoch)).await;
+    containers.shared.lock().note_start_returned(service);
+    match &started {
+        Ok(started) => containers.note_started(started).await,
+        Err(_) => containers.refresh().await,
+    }
+    if let Err(refused @ EngineError::Refused { .. }) = &started {
+        let mut found = containers.shared.lock();
+        found.note_failed_start(service, epoch, refused.to_string(), Instant::now());
+    }
+    started.context("starting the container")?;
+    tracing::info!(%service, epoch, ms = elapsed_ms(began), "started its container");
+    let expected = containers.register_cgroup(service, epoch).await;
+    if expected.is_err() && !ended_by_itself(containers, service, epoch).await {
+        // The lease ended during the start: nothing else would stop the container now.
+        kill(containers, service).await?;
+    }
+    expected.context("registering the container with the guard")
+}
+
+/// Whether the container that was just started has ended without being killed. The engine reports an end later than the
+/// kernel, and an end that looks like ours would not be counted, so this waits for the report, unless the lease is
+/// lost.
+async fn ended_by_itself(containers: &Containers, service: &ServiceName, epoch: u64) -> bool {
+    let until = Instant::now() + ENGINE_TELLS_MAX;
+    loop {
+        containers.refresh().await;
+        if !containers.shared.lock().containers.get(service).is_some_and(|c| c.found.running) {
+            return true;
+        }
+        if !containers.has_lease(service, epoch) || Instant::now() >= until {
+            return false;
+        }
+        tokio::time::sleep(ENGINE_TELLS_EVERY).await;
+    }
+}
+
+async fn stop(containers: &Containers, service: &ServiceName, epoch: u64) -> anyhow::Result<()> {
+    let state = containers.node.state().borrow().clone();
+    let spec = state.spec().and_then(|s| s.services.get(service));
+    let grace = Duration::from_secs(spec.map_or(10, |s| s.stop_grace_s));
+    containers.shared.lock().stopping.insert(service.clone());
+    tracing::info!(%service, epoch, "stopping, within {} s", grace.as_secs());
+    // Asked before the first signal: a program that is ending may have no handler any more.
+    let pid = containers.shared.lock().containers.get(service).and_then(|c| c.found.pid);
+    let grace_alone = if pid.is_some_and(ignores_sigterm) { Duration::ZERO } else { grace };
+    let Err(why) = containers.engine.stop(service, grace).await else {
+        containers.refresh().await;
+        return Ok(());
+    };
+    let stopped = match pid {
+        Some(pid) => {
+            tracing::warn!(%service, epoch, "stopping it without the engine: {why}");
+            stop_without_engine(pid, grace_alone).await.context("stopping the container without the engine")
+        }
+        None => Err(anyhow::anyhow!("stopping the container: {why}")),
+    };
+    if !why.is_temporary() {
+        containers.refresh().await;
+        return stopped;
+    }
+    if stopped.is_ok() {
+        containers.shared.lock().set_ended(service);
+    }
+    // Asking the engine again would only take time.
+    containers.note_engine_failure(&why);
+    stopped
+}
+
+/// Returns once nothing runs in the container's control group.
+async fn stop_without_engine(pid: u32, grace: Duration) -> anyhow::Result<()> {
+    let cgroup = cgroup_of(pid).with_context(|| format!("control group of process {pid}"))?;
+    Ok(thermidor_fence::stop(cgroup.folder(), pid, grace).await?)
+}
+
+async fn kill(containers: &Containers, service: &ServiceName) -> anyhow::Result<()> {
+    containers.shared.lock().stopping.insert(service.clone());
+    let pid = containers.shared.lock().containers.get(service).and_then(|c| c.found.pid);
+    // Through the control group first: the engine may hang, and a process that writes must not wait for it.
+    if let Some(pid) = pid {
+        let fenced = tokio::task::spawn_blocking(move || {
+            anyhow::Ok(thermidor_fence::kill(cgroup_of(pid)?.folder(), slowness::stretched(KILL_MAX))?)
+        });
+        if let Err(e) = fenced.await? {
+            tracing::warn!(%service, "can't kill it through its control group, asking the engine: {e:#}");
+        }
+    }
+    let killed = containers.engine.kill(service).await;
+    containers.refresh().await;
+    killed.context("killing the container")
+}
+
+async fn propose(node: &Node, command: Command) -> anyhow::Result<()> {
+    match node.propose(command, within(slowness::stretched(PROPOSE_MAX))).await? {
+        // Reported already, or out of date: the next applied state shows which.
+        Outcome::Refused(Refusal::Stale(why)) => {
+            tracing::debug!("{why}");
+            Ok(())
+        }
+        Outcome::Refused(refusal) => bail!("{refusal}"),
+        _ => Ok(()),
+    }
+}

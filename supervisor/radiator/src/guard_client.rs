@@ -1,0 +1,285 @@
+//! The daemon's side of the guard's socket: shows the guard that the daemon is alive, registers what to kill, gives
+//! leases back, and learns what was fenced.
+
+use super::address_release::AddressRelease;
+use super::observed::SharedObserved;
+use anyhow::{Context as _, bail};
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+use thermidor_fence::lease_page::ADDRESS;
+use thermidor_host::ticks::{next_tick, within};
+use thermidor_ingress::IngressStatus;
+use thermidor_machine::guard::{Call, GuardClient, GuardReply, StatusReply, end_unguarded};
+use thermidor_model::{NodeId, ServiceName, State};
+use thermidor_planner::placement::START_GUARD;
+use thermidor_raft::Leadership;
+use tokio::sync::{Mutex, watch};
+use tracing::warn;
+
+/// How often the daemon asks for the status when nothing has happened.
+const STATUS_EVERY: Duration = Duration::from_millis(500);
+
+/// The same while the floating address is drained: new clients wait for its move.
+const DRAIN_EVERY: Duration = Duration::from_millis(25);
+
+/// How many signs of life the daemon sends within the time for which the guard does without one.
+const HELLOS: u64 = 30;
+
+/// How soon a guard that did not answer is asked again.
+const AGAIN: Duration = Duration::from_millis(100);
+
+/// How long the guard may take to answer for the first time before that is a trouble.
+const FIRST_ANSWER_MAX: Duration = Duration::from_secs(5);
+
+/// The daemon's connection to the guard. Cheap to clone.
+#[derive(Clone)]
+pub struct GuardConnection {
+    run_dir: PathBuf,
+    shared: SharedObserved,
+    line: Arc<Mutex<Option<GuardClient>>>,
+    expected: Arc<Mutex<BTreeMap<ServiceName, Call>>>,
+    address: Arc<Mutex<Option<Call>>>,
+}
+
+impl GuardConnection {
+    /// Connects at the first call.
+    pub fn new(run_dir: PathBuf, shared: SharedObserved) -> Self {
+        Self { run_dir, shared, line: Arc::default(), expected: Arc::default(), address: Arc::default() }
+    }
+
+    /// Makes one call. After an error the next one connects again and repeats every registration.
+    async fn call(&self, call: &Call) -> anyhow::Result<GuardReply> {
+        let mut line = self.line.lock().await;
+        if line.is_none() {
+            let mut fresh = GuardClient::connect(&self.run_dir).await.context("the guard does not answer")?;
+            let known = self.expected.lock().await.values().cloned().collect::<Vec<_>>();
+            let address = self.address.lock().await.clone();
+            for again in known.iter().chain(&address) {
+                if let GuardReply::Refused { why } =
+                    fresh.call(again).await.context("the guard does not answer")?
+                {
+                    warn!(?again, "the guard refuses to register this again: {why}");
+                }
+            }
+            *line = Some(fresh);
+        }
+        let Some(open) = line.as_mut() else { bail!("the guard does not answer") };
+        let replied = open.call(call).await;
+        if replied.is_err() {
+            *line = None;
+        }
+        replied.context("the guard does not answer")
+    }
+
+    async fn done(&self, call: &Call) -> anyhow::Result<()> {
+        match self.call(call).await? {
+            GuardReply::Refused { why } => bail!("the guard refused: {why}"),
+            GuardReply::Done | GuardReply::Status(_) => Ok(()),
+        }
+    }
+
+    /// Registers the container that is about to start in this epoch; if the guard refuses, it must not be started.
+    pub async fn register_container(
+        &self,
+        service: &ServiceName,
+        epoch: u64,
+        container: String,
+    ) -> anyhow::Result<()> {
+        self.watch_over(service, Call::Starting { service: service.clone(), epoch, container }).await
+    }
+
+    /// Registers what to kill when the lease of this epoch ends, once the container runs.
+    pub async fn register_cgroup(
+        &self,
+        service: &ServiceName,
+        epoch: u64,
+        cgroup: PathBuf,
+        pid: Option<u32>,
+    ) -> anyhow::Result<()> {
+        self.watch_over(service, Call::Register { service: service.clone(), epoch, cgroup, pid }).await
+    }
+
+    async fn watch_over(&self, service: &ServiceName, call: Call) -> anyhow::Result<()> {
+        self.done(&call).await?;
+        self.expected.lock().await.insert(service.clone(), call);
+        Ok(())
+    }
+
+    /// Gives a lease back: nothing of that epoch runs or is attached. While the guard does not answer this fails, but
+    /// the leader learns that the service has ended, and records it once the lease must have ended too.
+    pub async fn release(&self, service: &ServiceName, epoch: u64) -> anyhow::Result<()> {
+        let is_missing = self.shared.lock().missing_guard.is_some();
+        if is_missing {
+            let (run_dir, name) = (self.run_dir.clone(), service.clone());
+            tokio::task::spawn_blocking(move || end_unguarded(&run_dir, &name, epoch)).await??;
+            self.expected.lock().await.remove(service);
+            if self.shared.lock().note_end_unguarded(service, epoch) {
+                self.shared.report_now.notify_one();
+            }
+            bail!("the guard does not answer");
+        }
+        self.done(&Call::Release { service: service.clone(), epoch }).await?;
+        self.expected.lock().await.remove(service);
+        Ok(())
+    }
+
+    /// Sets the home's floating address.
+    pub async fn set_floating_address(&self, ip: Option<std::net::IpAddr>, prefix: u8) -> anyhow::Result<()> {
+        let call = Call::Address { ip, prefix, interface: None };
+        if self.address.lock().await.as_ref() == Some(&call) {
+            return Ok(());
+        }
+        self.done(&call).await?;
+        *self.address.lock().await = Some(call);
+        Ok(())
+    }
+
+    async fn status(&self) -> anyhow::Result<StatusReply> {
+        match self.call(&Call::Status).await? {
+            GuardReply::Status(status) => Ok(status),
+            other => bail!("the guard runs another version, and answers: {other:?}"),
+        }
+    }
+
+    /// Has the ingress drain a floating address that the home has taken from this radiator, then gives it back.
+    async fn release_address_if_due(
+        &self,
+        release: &mut AddressRelease,
+        state: &State,
+        node: NodeId,
+        status: &StatusReply,
+    ) -> anyhow::Result<()> {
+        let drain = release.leaving().and_then(|_| IngressStatus::read(&self.run_dir)?.drain);
+        let due = release.advance(state, node, status, drain, Instant::now());
+        let leaving = release.leaving();
+        self.shared.leaving_address.send_if_modified(|known| std::mem::replace(known, leaving) != leaving);
+        let Some(epoch) = due else { return Ok(()) };
+        tracing::info!(epoch, ?drain, "giving the floating address back");
+        self.done(&Call::ReleaseAddress { epoch }).await
+    }
+
+    /// Sends signs of life and reads what was fenced for as long as the daemon lives: periodically, and when the leases
+    /// of this radiator, its right to them or the leader have changed. The guard has to ask a new leader at once: while
+    /// it holds nothing it asks rarely, and would ask the old one just when every moment counts. Gives the floating
+    /// address back when the home has taken it from this radiator.
+    pub async fn run(
+        self,
+        node: NodeId,
+        mut state: watch::Receiver<Arc<State>>,
+        mut leadership: watch::Receiver<Leadership>,
+    ) {
+        let mut asked = Rights::default();
+        let mut release = AddressRelease::default();
+        let (mut known, began) = (None, Instant::now());
+        let mut hello_at = began;
+        loop {
+            let rights = Rights::of(&state.borrow_and_update(), node);
+            let leader = leadership.borrow_and_update().leader;
+            let is_new_leader = leader.is_some() && leader != known;
+            let hello = if is_new_leader || rights.has_more_than(&asked) { Call::Ask } else { Call::Hello };
+            let looked = async {
+                if hello == Call::Ask || Instant::now() >= hello_at {
+                    self.done(&hello).await?;
+                    let absent_max_ms = state.borrow().timing.daemon_absent_max_ms;
+                    hello_at = Instant::now() + Duration::from_millis(absent_max_ms / HELLOS);
+                }
+                asked = rights;
+                known = leader.or(known);
+                let status = self.status().await?;
+                let home = state.borrow().clone();
+                self.release_address_if_due(&mut release, &home, node, &status).await?;
+                anyhow::Ok(status)
+            };
+            match looked.await {
+                Ok(status) => note(&self.shared, status),
+                // After a boot both start at the same time.
+                Err(_) if known.is_none() && began.elapsed() < FIRST_ANSWER_MAX => {
+                    tokio::time::sleep(AGAIN).await;
+                    continue;
+                }
+                Err(e) => {
+                    let why = format!("{e:#}. Without it nothing runs here: `{START_GUARD}` starts it");
+                    if self.shared.lock().note_missing_guard(why) {
+                        self.shared.wake.notify_one();
+                        self.shared.report_now.notify_one();
+                    }
+                    // The registrations are still missing: try again without waiting for anything else.
+                    tokio::time::sleep(AGAIN).await;
+                    continue;
+                }
+            }
+            let others = |s: &Arc<State>| Rights::of(s, node) != asked;
+            let another = |l: &Leadership| l.leader.is_some() && l.leader != known;
+            let due = if release.leaving().is_some() { within(DRAIN_EVERY) } else { next_tick(STATUS_EVERY) };
+            // A lease is requested or given back at once: a client waits for it.
+            tokio::select! {
+                _ = tokio::time::sleep_until(due) => {}
+                _ = self.shared.leases_changed.notified() => {}
+                changed = state.wait_for(others) => if changed.is_err() { return },
+                changed = leadership.wait_for(another) => if changed.is_err() { return },
+            }
+        }
+    }
+}
+
+/// What the applied state entitles a radiator to: epochs of services and of the address.
+#[derive(Debug, Default, PartialEq, Eq)]
+struct Rights(BTreeMap<String, u64>);
+
+impl Rights {
+    fn of(state: &State, node: NodeId) -> Self {
+        let active = state.services.iter().filter(|(_, s)| s.active == Some(node));
+        let mut rights: BTreeMap<_, _> = active.map(|(name, s)| (name.to_string(), s.epoch)).collect();
+        if state.address.holder == Some(node) {
+            rights.insert(ADDRESS.to_string(), state.address.epoch);
+        }
+        Self(rights)
+    }
+
+    fn has_more_than(&self, known: &Self) -> bool {
+        self.0.iter().any(|(name, epoch)| known.0.get(name).is_none_or(|before| before < epoch))
+    }
+}
+
+fn note(shared: &SharedObserved, status: StatusReply) {
+    let fenced: BTreeMap<ServiceName, u64> = status
+        .leases
+        .iter()
+        .filter(|l| l.left_ms == 0)
+        .filter_map(|l| Some((l.name.parse().ok()?, l.epoch)))
+        .collect();
+    let mut found = shared.lock();
+    let news = found.fenced != fenced;
+    found.fenced = fenced;
+    found.guard_trouble = status.troubles.first().cloned();
+    found.address_trouble = status.address_trouble;
+    let is_back = found.missing_guard.take().is_some();
+    drop(found);
+    if news {
+        shared.wake.notify_one();
+    }
+    if is_back {
+        shared.report_now.notify_one();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn what_has_ended_without_its_guard_is_reported_and_not_given_back() {
+        let dir = tempfile::tempdir().unwrap();
+        let shared = SharedObserved::default();
+        let guard = GuardConnection::new(dir.path().to_path_buf(), shared.clone());
+        let mail = ServiceName::new("mail").unwrap();
+        let ended = || shared.lock().missing_guard.clone().map(|missing| missing.ended);
+        assert!(guard.release(&mail, 3).await.is_err());
+        assert_eq!(ended(), None, "the guard may only be restarting");
+        assert!(shared.lock().note_missing_guard("it does not answer".into()));
+        assert!(guard.release(&mail, 3).await.is_err());
+        assert_eq!(ended(), Some(BTreeMap::from([(mail, 3)])));
+    }
+}

@@ -1,0 +1,140 @@
+//! Looks at the folders that apps have under `host:`. The home learns a folder from the app that runs on it; of one that no
+//! app uses yet, the leader gets this radiator's look with its report.
+
+use super::containers::Containers;
+use crate::command_support::{COMMAND_TIMEOUT, older_member, propose_command};
+use crate::no_quorum;
+use serde_json::Value;
+use std::collections::BTreeMap;
+use std::time::Duration;
+use thermidor_api::CommandError;
+use thermidor_host::ticks::{tick, within};
+use thermidor_model::folder_look::{FolderLook, KnownFolder};
+use thermidor_model::state::{Role, SAFEGUARDS_ARE_KNOWN};
+use thermidor_model::{Command, Outcome, ServiceName, State};
+use tracing::debug;
+
+/// How often a folder is looked at while the home does not know it, and an app waits for that.
+const EVERY: Duration = Duration::from_secs(1);
+
+/// A known folder is looked at in one of so many rounds, because each change is a write to the home's log.
+const KNOWN_EVERY_ROUNDS: u64 = 5;
+
+/// By path; `None`: it is missing, or can't be read.
+type Looks = BTreeMap<String, Option<FolderLook>>;
+
+/// Runs for as long as the daemon lives.
+pub async fn run(containers: Containers) {
+    for round in 0_u64.. {
+        let state = containers.node.state().borrow().clone();
+        let mut for_leader = BTreeMap::new();
+        for app in state.services.keys() {
+            let looks = follow(&containers, &state, app, round.is_multiple_of(KNOWN_EVERY_ROUNDS)).await;
+            for_leader.extend((!looks.is_empty()).then(|| (app.clone(), looks)));
+        }
+        let before = std::mem::replace(&mut containers.shared.lock().host_folders, for_leader.clone());
+        if before != for_leader {
+            containers.shared.report_now.notify_one();
+        }
+        tick(EVERY).await;
+    }
+}
+
+/// Tells the home what the running app has in its folders, and returns the looks that the leader needs.
+async fn follow(containers: &Containers, state: &State, app: &ServiceName, with_known: bool) -> Looks {
+    let (node, folders) = (containers.node.id(), state.host_folders_of(app));
+    let is_active = state.services.get(app).is_some_and(|service| service.active == Some(node));
+    let has_unknown = folders.values().any(Option::is_none);
+    let is_due = has_unknown || (is_active && with_known && !folders.is_empty());
+    if !is_due {
+        return Looks::new();
+    }
+    if is_active && !containers.shared.lock().containers.contains_key(app) {
+        // A daemon that has just started does not know yet that the app runs.
+        containers.refresh().await;
+    }
+    let is_in_use = is_active && runs_as_declared(containers, app);
+    let paths = folders.iter().filter(|(_, known)| is_in_use || known.is_none());
+    let paths: Vec<String> = paths.map(|(path, _)| (*path).to_owned()).collect();
+    // The app's readiness says that a path does not answer.
+    let Ok(looks) = containers.engine.look_at_folders(app, paths).await else { return Looks::new() };
+    let is_shared = |path: &str| state.declared_app(app).is_some_and(|declared| declared.is_shared(path));
+    let mut for_leader = Looks::new();
+    for (path, look) in looks {
+        let was = folders[path.as_str()];
+        let now = match (look, was) {
+            (Some(look), None) if is_in_use => KnownFolder::first(&look),
+            (Some(look), Some(was)) => was.after_use(&look, node, is_shared(&path)),
+            (None, Some(_)) => continue,
+            (look, None) => {
+                for_leader.insert(path, look);
+                continue;
+            }
+        };
+        if was != Some(&now) {
+            let was = was.cloned();
+            let note = Command::NoteHostFolder { app: app.clone(), path, was, now, accepted_on: None };
+            // The next round tries again.
+            match containers.node.propose(note, within(COMMAND_TIMEOUT)).await {
+                Ok(Outcome::Refused(why)) => debug!(%app, "a folder was not recorded: {why}"),
+                Err(e) => debug!(%app, "a folder was not recorded: {e}"),
+                Ok(_) => {}
+            }
+        }
+    }
+    for_leader
+}
+
+/// Containers of an earlier declaration may not mount the folder.
+fn runs_as_declared(containers: &Containers, app: &ServiceName) -> bool {
+    let plans = containers.specs.app_plans();
+    let Some(Ok(plan)) = plans.get(app) else { return false };
+    let (hash, observed) = (plan.hash(), containers.shared.lock());
+    observed.containers.get(app).is_some_and(|seen| seen.found.running && seen.found.plan_hash == hash)
+}
+
+/// `thermidor service accept-folders`: the app's folders are right as they are on this radiator. Answers with a sentence
+/// for each one that would have kept the app from starting here.
+pub async fn accept(containers: &Containers, app: ServiceName) -> Result<Value, CommandError> {
+    let node = &containers.node;
+    if node.identity().own.role == Role::Witness {
+        return Err(CommandError::new("a witness runs no apps, so it has none of their folders")
+            .with_hint("run this command on the radiator whose folders are the right ones"));
+    }
+    let state = node.current_state(within(COMMAND_TIMEOUT)).await.map_err(|_| no_quorum::error(node))?;
+    if !state.services.contains_key(&app) {
+        return Err(CommandError::new(state.unknown_service(&app)));
+    }
+    if state.feature_level < SAFEGUARDS_ARE_KNOWN {
+        return Err(older_member());
+    }
+    let (folders, here) = (state.host_folders_of(&app), state.name_of(node.id()));
+    if folders.is_empty() {
+        return Err(CommandError::new(format!("{app} has no folders under `host:` in home.yaml")));
+    }
+    let paths = folders.keys().map(|path| (*path).to_owned()).collect();
+    let looks = containers.engine.look_at_folders(&app, paths).await;
+    let mut found = Vec::new();
+    for (path, look) in looks.map_err(|e| CommandError::new(e.to_string()))? {
+        let Some(look) = look else {
+            return Err(CommandError::new(format!("{path} does not exist on {here}, or can't be read"))
+                .with_hint("create it, or run this command on the radiator that has it"));
+        };
+        found.push((path, look));
+    }
+    let mut sentences = Vec::new();
+    for (path, look) in found {
+        let was = folders[path.as_str()].cloned();
+        if was.as_ref().is_some_and(|was| look.lack(&was.least_on(node.id()), &path).is_none()) {
+            continue;
+        }
+        let files = if look.has_files { "with files" } else { "empty" };
+        let disk =
+            look.mount.as_ref().map_or_else(|| "the system's disk".into(), |at| format!("the mount {at}"));
+        sentences.push(format!("{app} now accepts {path} as it is on {here}: {files}, on {disk}."));
+        let (now, accepted_on) = (KnownFolder::accepted(&look, node.id()), Some(node.id()));
+        propose_command(node, Command::NoteHostFolder { app: app.clone(), path, was, now, accepted_on })
+            .await?;
+    }
+    Ok(sentences.into())
+}

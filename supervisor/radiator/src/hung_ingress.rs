@@ -1,0 +1,150 @@
+//! Kills an ingress that hangs; systemd starts the next one. Its heartbeat alone does not tell a hang from a busy
+//! machine, which is why this is not left to systemd's watchdog: the kernel is asked what keeps its threads.
+
+use rustix::process::{Pid, Signal, kill_process};
+use std::fs;
+use std::time::Duration;
+use thermidor_host::paths::Paths;
+use thermidor_host::slowness;
+use thermidor_host::ticks::tick;
+use thermidor_ingress::LastBeat;
+use thermidor_machine::replaced_program::running_process;
+use tokio::sync::watch;
+use tracing::warn;
+
+/// The ingress beats about once a second.
+const LOOK_EVERY: Duration = Duration::from_secs(2);
+/// At so many looks without a beat, all its threads must have slept. Looks are counted, not seconds, because the whole
+/// machine may have been frozen.
+const ASLEEP_MAX: u32 = 4;
+/// How much processor time it may use without a beat.
+const COMPUTED_MAX: Duration = Duration::from_secs(5);
+/// The unit of processor time in `/proc` (USER_HZ), ms.
+const TICK_MS: u64 = 10;
+
+/// What a thread does; a process does the last of these that any of its threads does.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Activity {
+    /// It sleeps, or was stopped.
+    Asleep,
+    /// It has a processor, or waits for one.
+    Runnable,
+    /// It waits for the disk or the kernel, as the next ingress would.
+    Blocked,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+struct Usage {
+    activity: Activity,
+    /// Processor time since its start.
+    computed: Duration,
+}
+
+impl Usage {
+    /// `None`: the process has ended.
+    fn of(pid: Pid) -> Option<Self> {
+        let process = format!("/proc/{}", pid.as_raw_nonzero());
+        let computed = Self::parse(&fs::read_to_string(format!("{process}/stat")).ok()?)?.computed;
+        let threads = fs::read_dir(format!("{process}/task")).ok()?.flatten();
+        let threads =
+            threads.filter_map(|thread| Self::parse(&fs::read_to_string(thread.path().join("stat")).ok()?));
+        Some(Self { activity: threads.map(|thread| thread.activity).max()?, computed })
+    }
+
+    /// The state follows the name in brackets; user and system time are the 14th and 15th fields (proc(5)).
+    fn parse(stat: &str) -> Option<Self> {
+        let fields: Vec<&str> = stat.rsplit_once(')')?.1.split_whitespace().collect();
+        let activity = match *fields.first()? {
+            "R" => Activity::Runnable,
+            "D" => Activity::Blocked,
+            _ => Activity::Asleep,
+        };
+        let time =
+            |index: usize| Some(Duration::from_millis(fields.get(index)?.parse::<u64>().ok()? * TICK_MS));
+        Some(Self { activity, computed: time(11)? + time(12)? })
+    }
+}
+
+/// What an ingress has done since its last beat.
+#[derive(Debug, Default)]
+struct Silence {
+    asleep_looks: u32,
+    computed_before: Option<Duration>,
+}
+
+impl Silence {
+    /// Takes one more look without a new beat. Returns whether the ingress hangs.
+    fn is_hang(&mut self, usage: Usage, computed_max: Duration) -> bool {
+        let computed = usage.computed.saturating_sub(*self.computed_before.get_or_insert(usage.computed));
+        self.asleep_looks += u32::from(usage.activity == Activity::Asleep);
+        usage.activity != Activity::Blocked && (self.asleep_looks >= ASLEEP_MAX || computed >= computed_max)
+    }
+}
+
+/// Watches the ingress for as long as the daemon lives, and says whether it has been silent for a while.
+pub async fn run(paths: &Paths, is_silent: watch::Sender<bool>) {
+    let (mut known, mut silence) = (None, Silence::default());
+    loop {
+        tick(slowness::stretched_less(LOOK_EVERY)).await;
+        let seen = running_process(paths, "ingress")
+            .and_then(|pid| Some((pid, LastBeat::of(&paths.run, pid.as_raw_nonzero().get())?)));
+        let before = std::mem::replace(&mut known, seen);
+        let unchanged = seen.filter(|_| before == seen);
+        let is_overdue = unchanged.is_some_and(|(_, beat)| beat.is_overdue());
+        is_silent.send_if_modified(|was| std::mem::replace(was, is_overdue) != is_overdue);
+        let Some((pid, _)) = unchanged else {
+            silence = Silence::default();
+            continue;
+        };
+        if Usage::of(pid).is_some_and(|usage| silence.is_hang(usage, slowness::stretched_less(COMPUTED_MAX)))
+        {
+            match kill_process(pid, Signal::KILL) {
+                Ok(()) => warn!(?silence, "killed the ingress, because it hangs"),
+                Err(e) => warn!("the ingress hangs, and can't be killed: {e}"),
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// After how many looks an ingress is killed that does this and computes for so long between two of them.
+    fn killed_after(activities: &[Activity], computed_ms: u64) -> Option<u64> {
+        let (mut silence, mut activities) = (Silence::default(), activities.iter().cycle());
+        (1..=300_u64).find(|look| {
+            let computed = Duration::from_millis(3_600_000 + look * computed_ms);
+            silence.is_hang(Usage { activity: *activities.next().unwrap(), computed }, COMPUTED_MAX)
+        })
+    }
+
+    #[test]
+    fn an_ingress_that_sleeps_or_spins_hangs_and_one_that_the_machine_keeps_waiting_does_not() {
+        use Activity::{Asleep, Blocked, Runnable};
+        assert_eq!(killed_after(&[Asleep], 0), Some(4), "stopped, or in a deadlock");
+        assert_eq!(killed_after(&[Runnable, Asleep], 10), Some(8), "its other threads still work");
+        assert_eq!(killed_after(&[Runnable], 2_000), Some(4), "in an endless loop");
+        assert_eq!(killed_after(&[Runnable], 10), None, "it hardly gets a processor");
+        assert_eq!(killed_after(&[Runnable, Blocked], 0), None, "memory is short");
+        assert_eq!(killed_after(&[Blocked], 2_000), None, "one thread waits for the disk");
+    }
+
+    #[test]
+    fn the_kernel_tells_a_process_that_computes_from_one_that_is_stopped() {
+        let mut child = std::process::Command::new("sh").args(["-c", "while :; do :; done"]).spawn().unwrap();
+        let pid = Pid::from_child(&child);
+        let becomes = |wanted: fn(Usage) -> bool| {
+            (0..6_000).any(|_| {
+                std::thread::sleep(Duration::from_millis(10));
+                Usage::of(pid).is_some_and(wanted)
+            })
+        };
+        let computes = becomes(|usage| usage.activity == Activity::Runnable && !usage.computed.is_zero());
+        kill_process(pid, Signal::STOP).unwrap();
+        let sleeps = becomes(|usage| usage.activity == Activity::Asleep);
+        child.kill().unwrap();
+        child.wait().unwrap();
+        assert_eq!((computes, sleeps, Usage::of(pid)), (true, true, None));
+    }
+}

@@ -1,0 +1,363 @@
+//! One radiator pulls or builds an image and hands it on. Whoever lacks one asks the others of its architecture first, waits
+//! while one of them is getting it, and pulls or builds it only if none has it.
+
+use super::home_keys;
+use crate::containers::Containers;
+use bytes::Bytes;
+use futures::future::{BoxFuture, join_all};
+use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+use std::env::consts::ARCH;
+use std::io;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+use thermidor_model::state::{APPS_ARE_KNOWN, Role};
+use thermidor_model::{NodeId, ServiceName, State};
+use thermidor_raft::Node;
+use thermidor_services::docker::{
+    Engine, EngineError, Fetching, ImageSupply, OfferedImage, RegistryLogin, WantedImage,
+};
+use tokio::sync::mpsc;
+use tokio::task::JoinHandle;
+use tracing::{info, warn};
+
+/// The name of the request between members. Its body is a [`HandoverRequest`].
+pub const KIND: &str = "image";
+
+const ASK_MAX: Duration = Duration::from_secs(2);
+const ASK_EVERY: Duration = Duration::from_millis(300);
+
+/// How often an image that waits for its turn checks whether a service is down without it.
+const URGENT_EVERY: Duration = Duration::from_secs(1);
+
+/// How long another radiator's download or build is waited for.
+const WAIT_MAX: Duration = Duration::from_secs(600);
+
+/// How long after it has arrived an image is handed on by its tag. An older one may not be what the tag means.
+const FRESH: Duration = Duration::from_secs(3600);
+
+/// A piece is sent once it has this many bytes, or after this time. Other answers wait behind one piece at most.
+const PIECE_BYTES: usize = 256 << 10;
+const PIECE_AFTER: Duration = Duration::from_secs(5);
+const PIECE_MAX: Duration = Duration::from_secs(30);
+
+/// How long an export waits for the next request.
+const EXPORT_PATIENCE: Duration = Duration::from_secs(120);
+/// How many of the engine's own pieces are kept ready.
+const EXPORT_AHEAD: usize = 4;
+
+/// The first byte of a piece.
+const MORE: u8 = 0;
+const LAST: u8 = 1;
+
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+enum HandoverRequest {
+    /// The answer is a [`Holding`].
+    Has { image: WantedImage, architecture: String },
+    /// Begins an export, in place of an earlier one of that image for this member.
+    Export { id: String, ticket: u64 },
+    /// The answer is [`MORE`] or [`LAST`], and the next bytes of that export.
+    Piece { ticket: u64 },
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+enum Holding {
+    Nothing,
+    /// It lacks the image too, and asks the others.
+    Asking,
+    /// It pulls or builds the image.
+    Downloading,
+    Here(OfferedImage),
+}
+
+#[derive(Debug, PartialEq, Eq)]
+enum NextSource {
+    Member(NodeId, OfferedImage),
+    Wait,
+    Registry,
+}
+
+/// Of several that lack an image, the one with the lowest number downloads it. In the first [`ASK_MAX`] (`is_early`) it
+/// waits too: another one may have asked just before the image was wanted here, and be about to download it.
+fn next_source(me: NodeId, answers: Vec<(NodeId, Holding)>, is_early: bool) -> NextSource {
+    let mut next = NextSource::Registry;
+    for (member, holding) in answers {
+        match holding {
+            Holding::Here(offered) => return NextSource::Member(member, offered),
+            Holding::Downloading => next = NextSource::Wait,
+            Holding::Asking if is_early || member < me => next = NextSource::Wait,
+            Holding::Asking | Holding::Nothing => {}
+        }
+    }
+    next
+}
+
+struct ImageExport {
+    image: String,
+    asked: Instant,
+    pieces: mpsc::Receiver<Bytes>,
+    task: JoinHandle<Result<(), EngineError>>,
+}
+
+pub struct ImageHandover {
+    node: Node,
+    engine: Engine,
+    containers: Containers,
+    /// What this radiator is getting.
+    wanted: Mutex<BTreeMap<WantedImage, Holding>>,
+    /// When images have arrived here.
+    arrived: Mutex<BTreeMap<WantedImage, Instant>>,
+    /// By member and ticket. One is taken out while a piece is read.
+    exports: Mutex<BTreeMap<(NodeId, u64), ImageExport>>,
+}
+
+/// Tells the others that an image is wanted here, until it is dropped.
+struct WantedHere<'a>(&'a ImageHandover, &'a WantedImage);
+
+impl WantedHere<'_> {
+    fn set(&self, holding: Holding) {
+        self.0.wanted.lock().insert(self.1.clone(), holding);
+    }
+}
+
+impl Drop for WantedHere<'_> {
+    fn drop(&mut self) {
+        self.0.wanted.lock().remove(self.1);
+    }
+}
+
+async fn ask(node: &Node, to: NodeId, request: &HandoverRequest, limit: Duration) -> io::Result<Bytes> {
+    node.call(to, KIND, serde_json::to_vec(request)?.into(), limit).await.map_err(io::Error::other)
+}
+
+/// The next bytes of an export, and whether more follow.
+async fn next_piece(node: &Node, from: NodeId, ticket: u64) -> io::Result<(Bytes, bool)> {
+    let piece = ask(node, from, &HandoverRequest::Piece { ticket }, PIECE_MAX).await?;
+    let has_more = *piece.first().ok_or(io::ErrorKind::UnexpectedEof)? == MORE;
+    Ok((piece.slice(1..), has_more))
+}
+
+impl ImageHandover {
+    pub fn new(containers: Containers) -> Arc<Self> {
+        Arc::new(Self {
+            node: containers.node.clone(),
+            engine: containers.engine.clone(),
+            containers,
+            wanted: Mutex::default(),
+            arrived: Mutex::default(),
+            exports: Mutex::default(),
+        })
+    }
+
+    async fn get(&self, image: &WantedImage, otherwise: Fetching<'_>) -> Result<(), EngineError> {
+        let wanted = WantedHere(self, image);
+        wanted.set(Holding::Asking);
+        if !self.get_from_members(image).await {
+            wanted.set(Holding::Downloading);
+            otherwise.await?;
+        }
+        let mut arrived = self.arrived.lock();
+        arrived.retain(|_, at| at.elapsed() < FRESH);
+        arrived.insert(image.clone(), Instant::now());
+        Ok(())
+    }
+
+    /// Returns whether the image is here now.
+    async fn get_from_members(&self, image: &WantedImage) -> bool {
+        let (state, me) = (self.node.state().borrow().clone(), self.node.id());
+        if state.feature_level < APPS_ARE_KNOWN {
+            return false;
+        }
+        let radiators =
+            state.members.iter().filter(|(id, member)| **id != me && member.role == Role::Radiator);
+        let mut others: BTreeSet<NodeId> = radiators.map(|(id, _)| *id).collect();
+        let began = Instant::now();
+        while began.elapsed() < WAIT_MAX {
+            let is_early = began.elapsed() < ASK_MAX;
+            let asked: Vec<_> = others.iter().map(|member| self.holding_of(*member, image)).collect();
+            match next_source(me, join_all(asked).await, is_early) {
+                NextSource::Registry => break,
+                NextSource::Wait => tokio::time::sleep(ASK_EVERY).await,
+                NextSource::Member(member, offered) => {
+                    let from = state.name_of(member);
+                    info!(image = %image.name, "getting the image from {from}");
+                    match self.load(member, image, &offered).await {
+                        Ok(()) => return true,
+                        Err(e) => warn!(image = %image.name, "can't get the image from {from}: {e:#}"),
+                    }
+                    others.remove(&member);
+                }
+            }
+        }
+        false
+    }
+
+    /// A member that does not answer has nothing to give.
+    async fn holding_of(&self, member: NodeId, image: &WantedImage) -> (NodeId, Holding) {
+        let request = HandoverRequest::Has { image: image.clone(), architecture: ARCH.into() };
+        let answer = ask(&self.node, member, &request, ASK_MAX).await;
+        (
+            member,
+            answer.ok().and_then(|answer| serde_json::from_slice(&answer).ok()).unwrap_or(Holding::Nothing),
+        )
+    }
+
+    /// Whether a service that has this image is down.
+    async fn is_urgent(&self, image: &str) -> bool {
+        let (services, apps) = (self.containers.specs.plans(), self.containers.specs.app_plans());
+        let of_services = services.values().flatten().map(|plan| (&plan.service, &plan.image));
+        let of_apps = apps.values().flatten();
+        let of_apps = of_apps.flat_map(|app| app.parts.values().map(|p| (&app.service, &p.container.image)));
+        let users = of_services.chain(of_apps).filter(|(_, source)| source.reference() == image);
+        let users: BTreeSet<ServiceName> = users.map(|(service, _)| service.clone()).collect();
+        let state = self.node.state().borrow().clone();
+        for service in &users {
+            if self.is_down(&state, service, image).await {
+                return true;
+            }
+        }
+        false
+    }
+
+    /// A service that has never run is not down. The state names a lost active until a standby is ready, so it is asked.
+    async fn is_down(&self, state: &State, service: &ServiceName, image: &str) -> bool {
+        let placed = state.services.get(service).filter(|placed| placed.epoch > 0);
+        let Some(placed) = placed.filter(|_| !state.overrides.stopped.contains(service)) else {
+            return false;
+        };
+        match placed.active {
+            None => true,
+            Some(active) if active == self.node.id() => {
+                !self.containers.shared.lock().containers.get(service).is_some_and(|seen| seen.found.running)
+            }
+            Some(active) => {
+                let image = WantedImage { name: image.to_owned(), platform: None };
+                let request = HandoverRequest::Has { image, architecture: ARCH.into() };
+                ask(&self.node, active, &request, ASK_MAX).await.is_err()
+            }
+        }
+    }
+
+    async fn load(&self, from: NodeId, image: &WantedImage, offered: &OfferedImage) -> anyhow::Result<()> {
+        let (node, ticket) = (self.node.clone(), rand::random::<u64>());
+        ask(&node, from, &HandoverRequest::Export { id: offered.id.clone(), ticket }, ASK_MAX).await?;
+        let archive = futures::stream::unfold(Some(node), move |node: Option<Node>| async move {
+            let node = node?;
+            Some(match next_piece(&node, from, ticket).await {
+                Ok((piece, has_more)) => (Ok(piece), has_more.then_some(node)),
+                Err(e) => (Err(e), None),
+            })
+        });
+        Ok(self.engine.load_image(image, offered, archive).await?)
+    }
+
+    /// Answers another radiator.
+    pub async fn answer(&self, from: NodeId, body: Bytes) -> Result<Bytes, String> {
+        let request: HandoverRequest = serde_json::from_slice(&body).map_err(|e| e.to_string())?;
+        match request {
+            HandoverRequest::Has { image, architecture } => {
+                let holding =
+                    if architecture == ARCH { self.holding(&image).await? } else { Holding::Nothing };
+                serde_json::to_vec(&holding).map(Bytes::from).map_err(|e| e.to_string())
+            }
+            HandoverRequest::Export { id, ticket } => {
+                let ((sender, pieces), engine) = (mpsc::channel(EXPORT_AHEAD), self.engine.clone());
+                let image = id.clone();
+                let task =
+                    tokio::spawn(async move { engine.export_image(&id, &sender, EXPORT_PATIENCE).await });
+                let mut exports = self.exports.lock();
+                exports.retain(|(to, _), earlier| {
+                    earlier.asked.elapsed() < EXPORT_PATIENCE && (*to != from || earlier.image != image)
+                });
+                exports.insert((from, ticket), ImageExport { image, asked: Instant::now(), pieces, task });
+                Ok(Bytes::new())
+            }
+            HandoverRequest::Piece { ticket } => self.piece(from, ticket).await,
+        }
+    }
+
+    async fn holding(&self, image: &WantedImage) -> Result<Holding, String> {
+        let wanted = self.wanted.lock().get(image).cloned();
+        if let Some(holding) = wanted {
+            return Ok(holding);
+        }
+        let is_fresh = self.arrived.lock().get(image).is_some_and(|at| at.elapsed() < FRESH);
+        if !is_fresh && !image.names_its_version() {
+            return Ok(Holding::Nothing);
+        }
+        let offered = self.engine.offer_image(image).await.map_err(|e| e.to_string())?;
+        Ok(offered.map_or(Holding::Nothing, Holding::Here))
+    }
+
+    async fn piece(&self, to: NodeId, ticket: u64) -> Result<Bytes, String> {
+        let mut export = self.exports.lock().remove(&(to, ticket)).ok_or("that export has ended")?;
+        let (mut piece, until) = (vec![MORE], tokio::time::Instant::now() + PIECE_AFTER);
+        while piece.len() < PIECE_BYTES {
+            let Ok(next) = tokio::time::timeout_at(until, export.pieces.recv()).await else { break };
+            let Some(bytes) = next else {
+                export.task.await.map_err(|e| e.to_string())?.map_err(|e| e.to_string())?;
+                piece[0] = LAST;
+                return Ok(piece.into());
+            };
+            piece.extend_from_slice(&bytes);
+        }
+        export.asked = Instant::now();
+        self.exports.lock().insert((to, ticket), export);
+        Ok(piece.into())
+    }
+}
+
+impl ImageSupply for ImageHandover {
+    fn logins(&self) -> BTreeMap<String, RegistryLogin> {
+        let state = self.node.state().borrow().clone();
+        let mut logins = BTreeMap::new();
+        for (registry, login) in state.spec().into_iter().flat_map(|spec| &spec.registries) {
+            match home_keys::open_named(&self.node, &state, &login.password) {
+                Ok(password) => drop(logins.insert(registry.clone(), (login.user.clone(), password))),
+                Err(e) => warn!(%registry, "can't use the login of home.yaml: {e:#}"),
+            }
+        }
+        logins
+    }
+
+    fn fetch<'a>(&'a self, image: &'a WantedImage, otherwise: Fetching<'a>) -> Fetching<'a> {
+        Box::pin(self.get(image, otherwise))
+    }
+
+    fn until_urgent<'a>(&'a self, image: &'a str) -> BoxFuture<'a, ()> {
+        Box::pin(async move {
+            while !self.is_urgent(image).await {
+                tokio::time::sleep(URGENT_EVERY).await;
+            }
+        })
+    }
+
+    fn may_go_back(&self, service: &ServiceName) -> bool {
+        let state = self.node.state().borrow().clone();
+        state.is_update_undecided(service)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn of_all_that_lack_an_image_one_downloads_it_and_the_others_get_it_from_there() {
+        let all_ask =
+            |me| next_source(me, (1..=3).filter(|n| *n != me).map(|n| (n, Holding::Asking)).collect(), false);
+        assert_eq!([1, 2, 3].map(all_ask), [NextSource::Registry, NextSource::Wait, NextSource::Wait]);
+        assert_eq!(
+            next_source(1, vec![(2, Holding::Nothing), (3, Holding::Downloading)], false),
+            NextSource::Wait
+        );
+        assert_eq!(next_source(1, vec![(2, Holding::Asking)], true), NextSource::Wait);
+        assert_eq!(next_source(3, vec![(1, Holding::Nothing)], true), NextSource::Registry);
+        let offered = OfferedImage { id: "sha256:1".into(), layers: vec![], digests: vec![] };
+        let answers = vec![(2, Holding::Downloading), (3, Holding::Here(offered.clone()))];
+        assert_eq!(next_source(1, answers, true), NextSource::Member(3, offered));
+    }
+}

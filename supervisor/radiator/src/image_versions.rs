@@ -1,0 +1,376 @@
+//! Keeps the home on one version of each image. The radiator that runs a service tells the home which version that is, and
+//! all others get the same one. `thermidor apply --pull` changes the home to the newest versions.
+
+use super::containers::Containers;
+use super::observed::ObservedContainer;
+use crate::command_support::{ApiConnection, COMMAND_TIMEOUT, older_member, propose_command, send_reply};
+use crate::no_quorum;
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+use thermidor_api::{CommandError, Reply};
+use thermidor_host::ticks::within;
+use thermidor_model::spec::PartName;
+use thermidor_model::state::{APPS_ARE_KNOWN, ImageVersion, Role};
+use thermidor_model::update::{Update, WHOLE_SERVICE};
+use thermidor_model::{Command, NodeId, Outcome, ServiceName, State};
+use thermidor_services::docker::{ContainerStatus, ImageSource};
+use tracing::{debug, info};
+
+/// The feature level from which on the home knows versions of images.
+const FEATURE_LEVEL: u32 = 2;
+
+/// How often new services are looked for, beside changes of the containers.
+const LOOK_EVERY: Duration = Duration::from_secs(60);
+
+/// How long after a registry did not have an image, or did not answer, it is asked again.
+const ASK_AGAIN: Duration = Duration::from_secs(3600);
+
+/// An image that runs here, and of which the home has agreed on no version.
+#[derive(Debug, PartialEq, Eq)]
+struct UnagreedImage {
+    service: ServiceName,
+    /// [`WHOLE_SERVICE`] unless it is an app.
+    part: PartName,
+    epoch: u64,
+    source: ImageSource,
+    /// Its id on this radiator.
+    id: String,
+}
+
+/// Tells the home which versions run here, for as long as the daemon lives.
+pub async fn run(containers: Containers) {
+    let mut changes = containers.shared.containers_changed.subscribe();
+    // By the image's id: when its registry was asked in vain, and the pause after that.
+    let mut unknown: BTreeMap<String, (Instant, Duration)> = BTreeMap::new();
+    let is_due =
+        |last: Option<&(Instant, Duration)>| last.is_none_or(|(asked, pause)| asked.elapsed() >= *pause);
+    loop {
+        changes.borrow_and_update();
+        unknown.retain(|_, (asked, _)| asked.elapsed() < 2 * ASK_AGAIN);
+        if unagreed_here(&containers).iter().any(|image| is_due(unknown.get(&image.id))) {
+            // A container that was listed before an `apply` may have the image of another tag.
+            containers.refresh().await;
+        }
+        for image in unagreed_here(&containers) {
+            if !is_due(unknown.get(&image.id)) {
+                continue;
+            }
+            match agree(&containers, &image).await {
+                Ok(true) => {}
+                Ok(false) => {
+                    let pause = next_pause(&image.part, unknown.get(&image.id).map(|(_, pause)| *pause));
+                    unknown.insert(image.id, (Instant::now(), pause));
+                }
+                Err(e) => {
+                    debug!(service = %image.service, "the version of its image is not agreed yet: {e:#}")
+                }
+            }
+        }
+        tokio::select! {
+            _ = tokio::time::sleep(LOOK_EVERY) => {}
+            changed = changes.changed() => if changed.is_err() { return },
+        }
+    }
+}
+
+/// An app may migrate its data at its first start, so a part's registry is asked again soon, and then less often.
+fn next_pause(part: &str, last: Option<Duration>) -> Duration {
+    if part == WHOLE_SERVICE { ASK_AGAIN } else { last.map_or(LOOK_EVERY, |last| (last * 2).min(ASK_AGAIN)) }
+}
+
+/// The images of a service in the versions that the home runs: by part, or by [`WHOLE_SERVICE`].
+pub fn images_of(
+    containers: &Containers,
+    service: &ServiceName,
+) -> Result<BTreeMap<PartName, ImageSource>, String> {
+    let (services, apps) = containers.specs.all_plans();
+    match (services.get(service), apps.get(service)) {
+        (Some(Ok(plan)), _) => Ok([(WHOLE_SERVICE.to_owned(), plan.image.clone())].into()),
+        (_, Some(Ok(app))) => {
+            Ok(app.parts.iter().map(|(name, part)| (name.clone(), part.container.image.clone())).collect())
+        }
+        (Some(Err(why)), _) | (_, Some(Err(why))) => Err(why.clone()),
+        (None, None) => Err("it is not declared in home.yaml".into()),
+    }
+}
+
+fn plan_hash(containers: &Containers, service: &ServiceName) -> Option<String> {
+    let (services, apps) = containers.specs.all_plans();
+    let of_service = services.get(service).and_then(|plan| Some(plan.as_ref().ok()?.hash()));
+    of_service.or_else(|| Some(apps.get(service)?.as_ref().ok()?.hash()))
+}
+
+fn container_of<'a>(whole: &'a ContainerStatus, part: &str) -> Option<&'a ContainerStatus> {
+    if part == WHOLE_SERVICE { Some(whole) } else { whole.parts.get(part) }
+}
+
+/// Keeps a container from starting that counts as current only because it was listed before an update changed the
+/// versions. Once an update has gone back, the new version would change the old data again.
+pub(super) async fn ensure_not_outdated(
+    containers: &Containers,
+    state: &State,
+    service: &ServiceName,
+) -> anyhow::Result<()> {
+    let Some(update) = state.updates.get(service) else { return Ok(()) };
+    let is_current = containers.shared.lock().containers.get(service).is_some_and(|seen| seen.current);
+    anyhow::ensure!(
+        !(state.awaits_snapshot(service) && is_current),
+        "it waits for the snapshot before its update"
+    );
+    let has_returned = update.applied.is_some() && update.has_gone_back();
+    let planned = if has_returned { plan_hash(containers, service) } else { None };
+    let has_other_version = |seen: &ObservedContainer| {
+        if !seen.found.running && planned.as_ref().is_some_and(|hash| *hash != seen.found.plan_hash) {
+            return true;
+        }
+        update.wish.changes.iter().any(|(part, change)| {
+            let agreed = state.agreed_version(service, part, &change.image).unwrap_or_default();
+            container_of(&seen.found, part).is_some_and(|found| found.image_version != agreed)
+        })
+    };
+    if !containers.shared.lock().containers.get(service).is_some_and(has_other_version) {
+        return Ok(());
+    }
+    containers.refresh().await;
+    let found = containers.shared.lock();
+    let fits =
+        |seen: &ObservedContainer| seen.current && !(seen.awaits_image && is_rejected(update, &seen.found));
+    let is_known = found.engine_trouble.is_none();
+    anyhow::ensure!(
+        is_known && found.containers.get(service).is_some_and(fits),
+        "its container has another version than the home runs, and is replaced first"
+    );
+    Ok(())
+}
+
+/// Whether a container has the version from which an update has gone back. Any other may stand in for a missing image.
+fn is_rejected(update: &Update, whole: &ContainerStatus) -> bool {
+    update.has_gone_back()
+        && update.wish.changes.iter().any(|(part, change)| {
+            container_of(whole, part).is_some_and(|found| found.image_version == change.new)
+        })
+}
+
+fn unagreed_here(containers: &Containers) -> Vec<UnagreedImage> {
+    let state = containers.node.state().borrow().clone();
+    let active = state.services.iter().filter(|(_, service)| service.active == Some(containers.node.id()));
+    // What can't be planned does not start either.
+    let images =
+        active.filter_map(|(name, _)| Some((name.clone(), images_of(containers, name).ok()?))).collect();
+    unagreed(&state, containers.node.id(), &containers.shared.lock().containers, images)
+}
+
+/// The images of the services that are active here, unless a version is agreed, or home.yaml names one. Those of an app
+/// count from when it is active, also of parts that have ended or wait.
+fn unagreed(
+    state: &State,
+    node: NodeId,
+    containers: &BTreeMap<ServiceName, ObservedContainer>,
+    images: BTreeMap<ServiceName, BTreeMap<PartName, ImageSource>>,
+) -> Vec<UnagreedImage> {
+    if state.feature_level < FEATURE_LEVEL {
+        return Vec::new();
+    }
+    let all =
+        images.into_iter().flat_map(|(name, parts)| parts.into_iter().map(move |part| (name.clone(), part)));
+    let unagreed = all.filter_map(|(service, (part, source))| {
+        let epoch = state.services.get(&service).filter(|placed| placed.active == Some(node))?.epoch;
+        let whole = &containers.get(&service).filter(|container| container.current)?.found;
+        let counts = part != WHOLE_SERVICE || (whole.running && whole.epoch == epoch);
+        let is_open =
+            matches!(&source, ImageSource::Pull { reference, version: None, .. } if !reference.contains('@'));
+        let id = container_of(whole, &part)?.image.clone();
+        (counts && is_open).then_some(UnagreedImage { service, part, epoch, source, id })
+    });
+    unagreed.collect()
+}
+
+/// Returns whether the home has a version now. It has none of an image that was built or loaded by hand, because the
+/// other radiators could not get that.
+async fn agree(containers: &Containers, image: &UnagreedImage) -> anyhow::Result<bool> {
+    // The others can get it from here while the registry is away, and must not start what they have under its tag.
+    let is_handed_on = containers.node.state().borrow().feature_level >= APPS_ARE_KNOWN;
+    let mut version = None;
+    if is_handed_on {
+        version = containers.engine.pulled_digest(&image.id, &image.source).await?;
+    }
+    if version.is_none() {
+        version = containers.engine.registry_digest(&image.id, &image.source).await?;
+    }
+    let Some(version) = version else { return Ok(false) };
+    let (service, epoch) = (image.service.clone(), image.epoch);
+    let agreed = ImageVersion { image: image.source.name(), version };
+    info!(%service, image = %agreed.image, version = %agreed.version, "every radiator gets this version");
+    let command = match image.part.as_str() {
+        WHOLE_SERVICE => Command::AgreeImageVersion { service, epoch, image: agreed },
+        part => Command::AgreePartVersion { service, epoch, part: part.to_owned(), image: agreed },
+    };
+    if let Outcome::Refused(why) = containers.node.propose(command, within(COMMAND_TIMEOUT)).await? {
+        debug!("{why}");
+    }
+    Ok(true)
+}
+
+/// Gets the newest version of every image onto this radiator, then changes the home to them, and reports the progress.
+/// What can't be had here stays as it is everywhere.
+pub async fn renew(containers: &Containers, line: &mut ApiConnection) -> anyhow::Result<()> {
+    let reply = match change_to_newest(containers, line).await {
+        Ok(()) => Reply::Ok(serde_json::Value::Null),
+        Err(refused) => Reply::Refused(refused),
+    };
+    send_reply(line, reply).await
+}
+
+async fn change_to_newest(containers: &Containers, line: &mut ApiConnection) -> Result<(), CommandError> {
+    let node = &containers.node;
+    if node.identity().own.role == Role::Witness {
+        return Err(CommandError::new("a witness runs no services, so it can't get their images")
+            .with_hint("run `thermidor apply --pull` on a radiator"));
+    }
+    // What was applied a moment ago may not be known here yet.
+    let state = node.current_state(within(COMMAND_TIMEOUT)).await;
+    let state = state.map_err(|_| no_quorum::error(node))?;
+    if state.feature_level < FEATURE_LEVEL {
+        return Err(older_member());
+    }
+    let mut wanted: BTreeMap<String, (ImageSource, Vec<ServiceName>)> = BTreeMap::new();
+    let mut failed = Vec::new();
+    for (service, plan) in containers.specs.plans().iter() {
+        match plan {
+            // home.yaml names the version.
+            Ok(plan) if plan.image.name().contains('@') => {}
+            Ok(plan) => {
+                let same = wanted.entry(plan.image.name());
+                same.or_insert_with(|| (plan.image.clone(), Vec::new())).1.push(service.clone());
+            }
+            Err(why) => failed.push(format!("{service}: {why}")),
+        }
+    }
+    for app in containers.specs.app_plans().keys() {
+        say(line, format!("{app}: is an app, which `thermidor update {app}` changes")).await?;
+    }
+    let mut images = BTreeMap::new();
+    for (name, (source, services)) in wanted {
+        let users = services.iter().map(ServiceName::as_str).collect::<Vec<_>>().join(", ");
+        say(line, format!("{users}: getting the newest {name}")).await?;
+        let version = match containers.engine.get_newest(&source).await {
+            Ok(version) => version,
+            Err(e) => {
+                failed.push(format!("{users}: {e}"));
+                continue;
+            }
+        };
+        let has_it = |service| state.image_version(service, &name) == Some(version.as_str());
+        let news = if services.iter().all(has_it) { "runs it already" } else { "changes to it" };
+        say(line, format!("{users}: {news}")).await?;
+        for service in services {
+            images.insert(service, ImageVersion { image: name.clone(), version: version.clone() });
+        }
+    }
+    if !images.is_empty() {
+        propose_command(node, Command::SetImageVersions { images }).await?;
+    }
+    if failed.is_empty() {
+        return Ok(());
+    }
+    Err(CommandError::new(format!("some services keep the version that they have. {}", failed.join("; ")))
+        .with_hint("run `thermidor apply --pull` again once this is fixed"))
+}
+
+async fn say(line: &mut ApiConnection, text: String) -> Result<(), CommandError> {
+    // Who ends the command before the home has changed wants no change.
+    send_reply(line, Reply::Line(text)).await.map_err(|e| CommandError::new(format!("{e:#}")))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use thermidor_model::testing::{done, mail, serving_home};
+    use thermidor_model::update::{UpdateEnd, UpdateStage, UpdateWish, VersionChange};
+
+    fn running(epoch: u64) -> BTreeMap<ServiceName, ObservedContainer> {
+        let found = ContainerStatus {
+            service: mail(),
+            id: "container".into(),
+            epoch,
+            plan_hash: String::new(),
+            image: "sha256:1".into(),
+            image_version: String::new(),
+            running: true,
+            pid: None,
+            exit_code: None,
+            oom: false,
+            started_at: None,
+            healthy: None,
+            address: None,
+            error: String::new(),
+            unkept: vec![],
+            addresses: vec![],
+            parts: Default::default(),
+        };
+        [(mail(), ObservedContainer { found, current: true, awaits_image: false, ip: None })].into()
+    }
+
+    #[test]
+    fn after_going_back_only_the_failed_version_may_not_stand_in() {
+        let change = VersionChange { image: "mail".into(), old: None, new: "7".into() };
+        let update = Update {
+            number: 1,
+            wish: UpdateWish { changes: [(String::new(), change)].into(), wait_s: 1, timeout_s: 1 },
+            stage: UpdateStage::Over(UpdateEnd::WentBack),
+            since_ms: 0,
+            snapshot: None,
+            keeps_data: false,
+            why: String::new(),
+            applied: None,
+        };
+        let old = running(1).remove(&mail()).unwrap().found;
+        assert!(!is_rejected(&update, &old));
+        assert!(is_rejected(&update, &ContainerStatus { image_version: "7".into(), ..old }));
+    }
+
+    #[test]
+    fn the_registry_of_a_part_is_asked_again_after_growing_pauses() {
+        let pauses =
+            std::iter::successors(Some(next_pause("db", None)), |last| Some(next_pause("db", Some(*last))));
+        let minutes: Vec<u64> = pauses.take(8).map(|pause| pause.as_secs() / 60).collect();
+        assert_eq!(minutes, [1, 2, 4, 8, 16, 32, 60, 60]);
+    }
+
+    #[test]
+    fn a_part_that_does_not_run_gets_a_version_too() {
+        let mut containers = running(0);
+        let whole = &mut containers.get_mut(&mail()).unwrap().found;
+        whole.running = false;
+        whole.parts = [("job".to_owned(), whole.clone())].into();
+        let images = [("job".to_owned(), ImageSource::pull("notes:1"))].into();
+        let found = unagreed(&serving_home(3, 1), 1, &containers, [(mail(), images)].into());
+        assert_eq!(
+            found.iter().map(|image| (image.part.as_str(), image.epoch)).collect::<Vec<_>>(),
+            [("job", 1)]
+        );
+    }
+
+    #[test]
+    fn only_the_active_tells_which_version_the_home_runs_and_only_once() {
+        let mut state = serving_home(3, 1);
+        let asked = |state: &State, node, epoch, reference: &str| {
+            let version = state.image_version(&mail(), reference).map(str::to_owned);
+            let images = [(String::new(), ImageSource::pull(reference).at_version(version))].into();
+            unagreed(state, node, &running(epoch), [(mail(), images)].into())
+        };
+        let source = ImageSource::pull("nextcloud:30");
+        let image =
+            UnagreedImage { service: mail(), part: String::new(), epoch: 1, source, id: "sha256:1".into() };
+        assert_eq!(asked(&state, 1, 1, "nextcloud:30"), [image]);
+        assert_eq!(asked(&state, 2, 1, "nextcloud:30"), [], "a standby");
+        assert_eq!(asked(&state, 1, 0, "nextcloud:30"), [], "what runs is of an earlier epoch");
+        assert_eq!(asked(&state, 1, 1, "nextcloud@sha256:a"), [], "home.yaml names the version");
+        let older = State { feature_level: 1, ..state.clone() };
+        assert_eq!(asked(&older, 1, 1, "nextcloud:30"), [], "another member would not know the command");
+
+        let image = ImageVersion { image: "nextcloud:30".into(), version: "sha256:a".into() };
+        done(&mut state, Command::AgreeImageVersion { service: mail(), epoch: 1, image });
+        assert_eq!(asked(&state, 1, 1, "nextcloud:30"), []);
+    }
+}

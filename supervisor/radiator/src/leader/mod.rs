@@ -1,0 +1,496 @@
+//! The leader's loop: observe -> plan -> propose. Telemetry and granted leases stay in memory, so a new leader knows
+//! nothing, and the planner takes that into account.
+
+mod moves;
+mod requests;
+
+use crate::placement_changes::placement_changed;
+use futures::future::join_all;
+use parking_lot::{Mutex, MutexGuard};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+use thermidor_api::leader_view::LeaderView;
+use thermidor_host::clock::{boottime_ns, unix_ms};
+use thermidor_host::slowness;
+use thermidor_host::ticks::within;
+use thermidor_model::lease::{GrantedLeases, LeaseScope, TermStart};
+use thermidor_model::telemetry::{LeaseGrant, LeaseRequest, LeaseState, Observed, Report};
+use thermidor_model::{Command, KnownSince, NodeId, Outcome, Proposal, ServiceName, State};
+use thermidor_planner::placement::{Action, Now, Reason, plan, small_disks};
+use thermidor_raft::{Leadership, Node};
+use tokio::sync::Notify;
+use tracing::{debug, info, warn};
+
+/// Longest pause between two rounds while something is in progress.
+const LOOK_EVERY: Duration = Duration::from_millis(50);
+
+/// The same while the home is at rest: nothing to do, every service in its place, every member heard from.
+const LOOK_AT_REST: Duration = Duration::from_millis(200);
+
+/// At rest no member has been silent for longer, ms. Together with [`LOOK_AT_REST`] this is less than any silence that
+/// the planner acts on.
+const REST_SILENT_MAX_MS: u64 = 250;
+
+/// A new leader is not at rest earlier, ms: until then it may still learn about previous leaders.
+const REST_AFTER_MS: u64 = 5_000;
+
+/// The same on a member that does not lead. Becoming leader wakes it.
+const FOLLOWING: Duration = Duration::from_secs(5);
+
+/// How long an action that failed is not tried again.
+const AGAIN: Duration = Duration::from_millis(100);
+
+/// A leader that is cut off fails in every round, for as long as that lasts.
+const WARN_EVERY: Duration = Duration::from_secs(60);
+
+/// Pause before the other members are asked for the time again.
+const CLOCK_AGAIN: Duration = Duration::from_secs(1);
+
+/// Time limit of one proposal.
+const PROPOSE_MAX: Duration = Duration::from_secs(2);
+
+/// Time limit for a change of the voters: a new one has to receive the log first.
+const VOTERS_MAX: Duration = Duration::from_secs(10);
+
+/// A leader that no majority has answered for longer, ms, does not present itself as one.
+const QUORUM_SILENT_MAX_MS: u64 = 2_000;
+
+/// A proof of leadership that took longer, ms, is logged: it may explain a lost lease.
+const SLOW_PROOF_MS: u64 = 150;
+
+/// An older report does not count.
+const REPORT_MAX_NS: u64 = 2_000_000_000;
+
+/// What a leader keeps in memory while it leads.
+struct LeaderMemory {
+    /// Start of the leadership that this belongs to.
+    since_ns: u64,
+    ledger: GrantedLeases,
+    reports: BTreeMap<NodeId, (Report, u64)>,
+    known: KnownSince,
+    /// When the last round began, ns.
+    looked_ns: u64,
+    reasons: BTreeMap<ServiceName, Reason>,
+    /// Actions that failed, and when.
+    failed: Vec<(Action, Instant)>,
+    /// When a failed action was last logged as a warning.
+    warned: Option<Instant>,
+    /// The last round found nothing to do, and nothing that becomes due with time alone.
+    at_rest: bool,
+}
+
+impl LeaderMemory {
+    fn of(node: &Node, since_ns: u64, beginning: TermStart) -> Self {
+        let ledger = GrantedLeases::begin(node.state().borrow().timing, since_ns, beginning);
+        Self {
+            since_ns,
+            ledger,
+            reports: BTreeMap::new(),
+            known: KnownSince::default(),
+            looked_ns: 0,
+            reasons: BTreeMap::new(),
+            failed: Vec::new(),
+            warned: None,
+            at_rest: false,
+        }
+    }
+
+    /// The time until the next lease ends whose end the last round has not seen.
+    fn until_lease_ends(&self, now_ns: u64) -> Option<Duration> {
+        self.ledger.next_end_ns(self.looked_ns).map(|end| Duration::from_nanos(end.saturating_sub(now_ns)))
+    }
+}
+
+/// The leader's side of a daemon; idle while another member leads.
+#[derive(Clone)]
+pub struct Leader {
+    node: Node,
+    book: Arc<Mutex<LeaderMemory>>,
+    wake: Arc<Notify>,
+    /// Held while the voters change or the leadership is transferred: that may take seconds, and a failover must not
+    /// wait for it.
+    membership: Arc<tokio::sync::Mutex<()>>,
+}
+
+impl Leader {
+    /// The leader's side on this member.
+    pub fn new(node: Node) -> Self {
+        let book = LeaderMemory::of(&node, 0, TermStart::Handed);
+        Self { node, book: Arc::new(Mutex::new(book)), wake: Arc::default(), membership: Arc::default() }
+    }
+
+    /// The memory of the present leadership; a new one begins empty. For an earlier leadership, which a late answer may
+    /// still refer to, this fails: its memory would say nothing about leases granted since.
+    fn book(&self, leadership: &Leadership) -> Result<MutexGuard<'_, LeaderMemory>, String> {
+        // Every writer leaves it consistent, so a panic elsewhere does not spoil it.
+        let mut book = self.book.lock();
+        if book.since_ns > leadership.since_boottime_ns {
+            return Err("that leadership is over".into());
+        }
+        if book.since_ns < leadership.since_boottime_ns {
+            let beginning = if leadership.by_election { TermStart::Elected } else { TermStart::Handed };
+            *book = LeaderMemory::of(&self.node, leadership.since_boottime_ns, beginning);
+        }
+        if let Some(quiet_ns) = self.node.earlier_leaders_silent_since_ns(leadership) {
+            book.ledger.earlier_leaders_silent_since(quiet_ns);
+        }
+        Ok(book)
+    }
+
+    fn leadership(&self) -> Result<Leadership, String> {
+        let leadership = self.node.leadership().borrow().clone();
+        if leadership.is_me { Ok(leadership) } else { Err("not the leader".into()) }
+    }
+
+    /// Answers a guard: grants what the applied state says, after a quorum round that began after the request arrived.
+    pub async fn grant(&self, request: LeaseRequest) -> Result<LeaseGrant, String> {
+        let before = self.leadership()?;
+        let received_ns = boottime_ns();
+        let only_renews = {
+            let state = self.node.state().borrow().clone();
+            let mut book = self.book(&before)?;
+            if book.ledger.record_releases(&state, &request) {
+                self.wake.notify_one();
+            }
+            book.ledger.only_renews(&state, request.node)
+        };
+        // A new service waits for its first lease; a renewal is one of several under way.
+        let proven = match only_renews {
+            true => self.node.read_index_by_heartbeat().await,
+            false => self.node.read_index().await.map(drop),
+        };
+        let ms = boottime_ns().saturating_sub(received_ns) / 1_000_000;
+        if ms > SLOW_PROOF_MS || proven.is_err() {
+            debug!(guard = request.node, ms, only_renews, ?proven, "a proof of leadership took long");
+        }
+        proven.map_err(|e| e.to_string())?;
+        let leadership = self.leadership()?;
+        if leadership.since_boottime_ns != before.since_boottime_ns {
+            return Err("leadership changed meanwhile".into());
+        }
+        let state = self.node.state().borrow().clone();
+        // Counted from when the request arrived, which is later than when the guard sent it: never too short.
+        Ok(self.book(&leadership)?.ledger.grant(&state, &request, received_ns, unix_ms()))
+    }
+
+    /// Takes a radiator's report.
+    pub fn report(&self, report: Report) -> Result<(), String> {
+        let leadership = self.leadership()?;
+        let mut book = self.book(&leadership)?;
+        let news = book.reports.get(&report.node).is_none_or(|(old, _)| differs(old, &report));
+        book.reports.insert(report.node, (report, boottime_ns()));
+        drop(book);
+        if news {
+            self.wake.notify_one();
+        }
+        Ok(())
+    }
+
+    /// Removes a member for good: first its vote, then the member.
+    pub async fn remove_member(&self, node: NodeId) -> Result<(), String> {
+        let leadership = self.leadership()?;
+        let mut after = self.node.state().borrow().as_ref().clone();
+        let leave = Proposal { at_ms: unix_ms(), command: Command::Leave { node } };
+        if let Outcome::Refused(refusal) = after.apply(&leave) {
+            return Err(refusal.to_string());
+        }
+        let voters = thermidor_planner::voters::voters(&after, &self.observe(&leadership)?, &after.timing);
+        self.node.leave(node, voters, within(VOTERS_MAX)).await.map_err(|e| e.to_string())
+    }
+
+    /// What the leader knows, for `status` and `explain`.
+    pub fn view(&self) -> Result<LeaderView, String> {
+        let leadership = self.leadership()?;
+        // A leader that is cut off from the others still calls itself leader.
+        let silent_ms = self.node.quorum_silent_ms().filter(|_| leadership.voters.len() > 1);
+        if silent_ms.is_some_and(|ms| ms > QUORUM_SILENT_MAX_MS) {
+            return Err("no majority answers".into());
+        }
+        let observed = self.observe(&leadership)?;
+        if !thermidor_planner::voters::has_quorum(&observed) {
+            return Err("a majority of the voters is silent".into());
+        }
+        let reasons = self.book(&leadership)?.reasons.clone();
+        let state = self.node.state().borrow().clone();
+        let warning = thermidor_planner::voters::warning(&state, &observed);
+        let small_disks = small_disks(&state, &observed, now());
+        Ok(LeaderView {
+            warning,
+            small_disks,
+            older: self.node.older_members(),
+            leader: observed.leader,
+            reports: observed.reports,
+            silent_ms: observed.silent_ms,
+            leading_ms: observed.leading_ms,
+            voters: observed.voters,
+            reasons,
+        })
+    }
+
+    fn observe(&self, leadership: &Leadership) -> Result<Observed, String> {
+        let now = boottime_ns();
+        let state = self.node.state().borrow().clone();
+        let mut silent_ms = self.node.silent_ms();
+        let mut book = self.book(leadership)?;
+        book.known.observe(&state, now / 1_000_000);
+        for (node, (_, at)) in &book.reports {
+            let ms = now.saturating_sub(*at) / 1_000_000;
+            silent_ms.entry(*node).and_modify(|s| *s = (*s).min(ms)).or_insert(ms);
+        }
+        silent_ms.insert(self.node.id(), 0);
+        let fresh = book.reports.iter().filter(|(_, (_, at))| now.saturating_sub(*at) < REPORT_MAX_NS);
+        Ok(Observed {
+            leader: self.node.id(),
+            reports: fresh.map(|(n, (r, _))| (*n, r.clone())).collect(),
+            silent_ms,
+            leases: state
+                .services
+                .keys()
+                .map(|s| (s.clone(), book.ledger.lease_of(&state, s, now)))
+                .collect(),
+            address_lease: book.ledger.lease_of_address(&state, now),
+            address_given_back: book.ledger.address_given_back(&state),
+            voters: leadership.voters.clone(),
+            leading_ms: now.saturating_sub(leadership.since_boottime_ns) / 1_000_000,
+            known: book.known.clone(),
+        })
+    }
+
+    /// Observes, plans and proposes for as long as the daemon lives.
+    pub async fn run(self) {
+        let mut state = self.node.state();
+        let mut leadership = self.node.leadership();
+        let mut seen = Arc::new(State::default());
+        loop {
+            tokio::select! {
+                _ = tokio::time::sleep(self.look_in()) => {}
+                _ = self.wake.notified() => {}
+                lives = placement_changed(&mut state, &seen) => if !lives { return },
+                changed = leadership.changed() => if changed.is_err() { return },
+            }
+            seen = state.borrow().clone();
+            if let Ok(leading) = self.leadership()
+                && let Err(why) = self.look(&leading).await
+            {
+                debug!("trying again: {why}");
+            }
+        }
+    }
+
+    /// The pause before the next round, which ends early when a lease does.
+    fn look_in(&self) -> Duration {
+        let Ok(leading) = self.leadership() else { return FOLLOWING };
+        let now = boottime_ns();
+        let Ok(book) = self.book(&leading) else { return slowness::stretched_less(LOOK_EVERY) };
+        let pause = if book.at_rest {
+            slowness::stretched_less(LOOK_AT_REST)
+        } else {
+            slowness::stretched_less(LOOK_EVERY)
+        };
+        book.until_lease_ends(now).map_or(pause, |left| left.min(pause))
+    }
+
+    async fn look(&self, leadership: &Leadership) -> Result<(), String> {
+        self.book(leadership)?.looked_ns = boottime_ns();
+        let state: Arc<State> = self.node.state().borrow().clone();
+        let observed = self.observe(leadership)?;
+        let plan = plan(&state, &observed, now());
+        let failed = {
+            let mut book = self.book(leadership)?;
+            for (service, reason) in &plan.reasons {
+                if book.reasons.get(service).is_none_or(|old| old.sentence != reason.sentence) {
+                    info!(%service, "{}", reason.sentence);
+                }
+            }
+            book.reasons = plan.reasons;
+            book.failed.retain(|(_, at)| at.elapsed() < AGAIN);
+            book.at_rest = plan.actions.is_empty() && book.failed.is_empty() && is_at_rest(&state, &observed);
+            book.failed.clone()
+        };
+        let due = plan.actions.into_iter().filter(|action| failed.iter().all(|(known, _)| known != action));
+        // What waits for other members must not hold up a failover.
+        let (commands, membership): (Vec<_>, Vec<_>) = due
+            .partition(|a| matches!(a, Action::Propose(command) if !matches!(command, Command::On { .. })));
+        if let (false, Ok(turn)) = (membership.is_empty(), self.membership.clone().try_lock_owned()) {
+            let (this, leadership) = (self.clone(), leadership.clone());
+            tokio::spawn(async move {
+                for action in membership {
+                    this.execute(&leadership, action).await;
+                }
+                drop(turn);
+            });
+        }
+        join_all(commands.into_iter().map(|action| self.execute(leadership, action))).await;
+        Ok(())
+    }
+
+    /// Bars a lease while a command is under way that relies on its end. `None`: the command relies on none. An error:
+    /// the lease may still be held, or another leadership may have granted it.
+    fn stop_granting(&self, leadership: &Leadership, action: &Action) -> Result<Option<LeaseScope>, String> {
+        let state = self.node.state().borrow().clone();
+        let is_active =
+            |service: &ServiceName| state.services.get(service).is_some_and(|s| s.active.is_some());
+        let (right, epoch) = match action {
+            Action::Propose(Command::Activate { service, epoch_was, .. }) if is_active(service) => {
+                (LeaseScope::Service(service.clone()), *epoch_was)
+            }
+            // Sent in place of a radiator that is gone. The next start follows no active one, and waits for no lease.
+            Action::Propose(Command::Stopped { service, epoch_was, .. }) => {
+                (LeaseScope::Service(service.clone()), *epoch_was)
+            }
+            // Taking the address away gives it to nobody, so it does not rely on the end of a lease.
+            Action::Propose(Command::HoldAddress { epoch_was, to: Some(_) }) => {
+                (LeaseScope::Address, *epoch_was)
+            }
+            _ => return Ok(None),
+        };
+        match self.book(leadership)?.ledger.stop_granting(right.clone(), epoch, boottime_ns()) {
+            true => Ok(Some(right)),
+            false => Err(format!("the lease of {right} may still be held")),
+        }
+    }
+
+    async fn execute(&self, leadership: &Leadership, action: Action) {
+        if let Action::Propose(Command::On { node }) = action
+            && !self.is_time_to_switch_on(node).await
+        {
+            if self.may_warn(leadership) {
+                warn!(node, "a radiator stays off: by the other members' clocks its time has not come");
+            }
+            return tokio::time::sleep(CLOCK_AGAIN).await;
+        }
+        let barred = match self.stop_granting(leadership, &action) {
+            Ok(barred) => barred,
+            Err(why) => return info!("{why}: trying again"),
+        };
+        let failed = match &action {
+            Action::Propose(command) => {
+                match self.node.propose_as_leader(command.clone(), within(PROPOSE_MAX)).await {
+                    Ok(Outcome::Refused(refusal)) => {
+                        if let (Some(right), Ok(mut book)) = (&barred, self.book(leadership)) {
+                            book.ledger.resume_granting(right);
+                        }
+                        Some(refusal.to_string())
+                    }
+                    Ok(_) => None,
+                    Err(e) => Some(e.to_string()),
+                }
+            }
+            Action::SetVoters(voters) => {
+                self.node.set_voters(voters.clone(), within(VOTERS_MAX)).await.err().map(|e| e.to_string())
+            }
+            Action::TransferLeader(to) => {
+                self.node.transfer_leader(*to, within(PROPOSE_MAX)).await.err().map(|e| e.to_string())
+            }
+        };
+        if let Some(why) = failed {
+            // A later round computes the action again from the state of that time.
+            debug!(?action, "a planned action failed: {why}");
+            if self.may_warn(leadership) {
+                warn!(?action, "can't carry out a planned action: {why}");
+            }
+            if let Ok(mut book) = self.book(leadership) {
+                book.failed.push((action, Instant::now()));
+            }
+        }
+    }
+
+    fn may_warn(&self, leadership: &Leadership) -> bool {
+        let Ok(mut book) = self.book(leadership) else { return true };
+        let is_due = book.warned.is_none_or(|at| at.elapsed() > WARN_EVERY);
+        if is_due {
+            book.warned = Some(Instant::now());
+        }
+        is_due
+    }
+}
+
+/// Whether every service and the address hold their leases and every member was heard from just now.
+fn is_at_rest(state: &State, observed: &Observed) -> bool {
+    let heard = |node: &NodeId| observed.silent_ms.get(node).is_some_and(|ms| *ms <= REST_SILENT_MAX_MS);
+    let held = |lease: &LeaseState| *lease == LeaseState::MayBeHeld;
+    // A home that was recovered elsewhere is at rest once no service is active.
+    let stands_down = state.superseded_by().is_some();
+    observed.leading_ms > REST_AFTER_MS
+        && state.members.keys().all(heard)
+        && state.services.values().all(|service| service.active.is_some() != stands_down)
+        && (stands_down || observed.leases.values().all(held))
+        && (state.address.holder.is_none() || held(&observed.address_lease))
+}
+
+/// Whether a report contains something that the planner should see at once.
+fn differs(old: &Report, new: &Report) -> bool {
+    let replicas =
+        |r: &Report| r.replicas.iter().map(|(n, v)| (n.clone(), v.state.clone())).collect::<Vec<_>>();
+    old.images != new.images || old.instances != new.instances || replicas(old) != replicas(new)
+}
+
+/// The wall clock in the form that the planner takes.
+pub fn now() -> Now {
+    let zoned = jiff::Zoned::now();
+    let minute_of_day = zoned.hour() as u16 * 60 + zoned.minute() as u16;
+    Now { unix_ms: zoned.timestamp().as_millisecond().max(0) as u64, minute_of_day }
+}
+
+#[cfg(test)]
+mod late_answer_tests;
+#[cfg(test)]
+mod lease_end_tests;
+#[cfg(test)]
+mod reported_end_tests;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use thermidor_model::testing::serving_home;
+
+    #[test]
+    fn a_home_is_at_rest_only_while_everything_is_in_its_place_and_everybody_was_just_heard() {
+        let state = serving_home(3, 1);
+        let rest = Observed {
+            leader: 1,
+            silent_ms: [(1, 0), (2, 40), (3, 90)].into(),
+            leases: state.services.keys().map(|s| (s.clone(), LeaseState::MayBeHeld)).collect(),
+            leading_ms: 60_000,
+            ..Observed::default()
+        };
+        assert!(is_at_rest(&state, &rest));
+        let but = |change: fn(&mut State, &mut Observed)| {
+            let (mut state, mut observed) = (state.clone(), rest.clone());
+            change(&mut state, &mut observed);
+            is_at_rest(&state, &observed)
+        };
+        assert!(!but(|_, o| o.silent_ms.extend([(3, 300)])), "one is silent");
+        assert!(!but(|_, o| o.silent_ms.retain(|node, _| *node != 2)), "one was never heard");
+        assert!(!but(|_, o| o.leading_ms = 3_000), "it has just begun to lead");
+        assert!(
+            !but(|_, o| o.leases.values_mut().for_each(|lease| *lease = LeaseState::Ended)),
+            "a lease has ended"
+        );
+        assert!(
+            !but(|s, _| s.services.values_mut().for_each(|service| service.active = None)),
+            "nobody serves"
+        );
+        let holder = |s: &mut State, o: &mut Observed| {
+            s.address.holder = Some(1);
+            o.address_lease = LeaseState::Ended;
+        };
+        assert!(!but(holder), "the address's lease has ended");
+        let outlived = |s: &mut State, o: &mut Observed| {
+            let from = thermidor_model::name::HomeName::new("alpes").unwrap();
+            let command = Command::StandDown { generation: 2, since_ms: 0, from };
+            s.apply(&Proposal { at_ms: 0, command });
+            o.leases.values_mut().for_each(|lease| *lease = LeaseState::Ended);
+        };
+        assert!(!but(outlived), "its services are stopping");
+        let stopped = |s: &mut State, o: &mut Observed| {
+            let from = thermidor_model::name::HomeName::new("alpes").unwrap();
+            let command = Command::StandDown { generation: 2, since_ms: 0, from };
+            s.apply(&Proposal { at_ms: 0, command });
+            s.services.values_mut().for_each(|service| service.active = None);
+            o.leases.values_mut().for_each(|lease| *lease = LeaseState::Ended);
+        };
+        assert!(but(stopped), "a home that stands down has nothing left to do");
+    }
+}

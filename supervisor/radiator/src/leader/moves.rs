@@ -1,0 +1,76 @@
+//! `thermidor move` and `thermidor off`: what the planner will make of them is found out while the person waits.
+
+use super::{Leader, now};
+use crate::command_support::{ensure_clock_agrees, member, propose_command, with_warnings};
+use serde_json::Value;
+use std::time::{Duration, Instant};
+use thermidor_api::CommandError;
+use thermidor_api::leader_view::LeaderView;
+use thermidor_host::clock::unix_ms;
+use thermidor_model::state::Off;
+use thermidor_model::telemetry::Observed;
+use thermidor_model::{Command, NodeId, RadiatorName, ServiceName};
+use thermidor_planner::placement::{MoveObstacle, confined_services, move_obstacle};
+use thermidor_raft::PeerCheck;
+
+/// How long a move waits for an obstacle to pass: a new leader, or a radiator that has just started, needs a moment.
+const PASSING_MAX: Duration = Duration::from_secs(8);
+const ASK_EVERY: Duration = Duration::from_millis(200);
+
+impl Leader {
+    /// Asks for a move, unless the radiator can't take the service.
+    pub async fn request_move(
+        &self,
+        service: ServiceName,
+        radiator: &RadiatorName,
+    ) -> Result<Value, CommandError> {
+        let began = Instant::now();
+        loop {
+            // Without a leader the command itself fails.
+            let observed = self.ask_view().await.map(observed);
+            let state = self.node.state().borrow().clone();
+            let to = member(&state, radiator)?;
+            let warnings = match observed.and_then(|seen| move_obstacle(&state, &seen, now(), &service, to)) {
+                None => Vec::new(),
+                Some(MoveObstacle::Image(why)) => {
+                    vec![format!("{service} moves only when {radiator} is ready: {why}")]
+                }
+                Some(MoveObstacle::Passing { .. }) if began.elapsed() < PASSING_MAX => {
+                    tokio::time::sleep(ASK_EVERY).await;
+                    continue;
+                }
+                Some(MoveObstacle::Passing { why, hint } | MoveObstacle::Lasting { why, hint }) => {
+                    let refused = CommandError::new(format!("{service} can't move to {radiator}: {why}"));
+                    return Err(refused.with_hint(hint));
+                }
+            };
+            let done = propose_command(&self.node, Command::Wish { service, to }).await?;
+            return Ok(with_warnings(done, warnings));
+        }
+    }
+
+    /// Switches a radiator off, and names the services that can't leave it.
+    pub async fn request_off(&self, radiator: &RadiatorName, off: Off) -> Result<Value, CommandError> {
+        let state = self.node.state().borrow().clone();
+        let node = member(&state, radiator)?;
+        if off.until_ms.is_some() {
+            ensure_clock_agrees(&self.node, "--until").await?;
+        }
+        let done = propose_command(&self.node, Command::Off { node, off }).await?;
+        Ok(with_warnings(done, confined_services(&state, now(), node, off.power_off)))
+    }
+
+    /// Whether the end of a member's `off --until` has come also by another clock than this one, if another answers.
+    pub(super) async fn is_time_to_switch_on(&self, node: NodeId) -> bool {
+        let until_ms = self.node.state().borrow().members.get(&node).and_then(|member| member.off?.until_ms);
+        let peers = self.node.check_peers(&[]).await;
+        let agrees = |peer: &PeerCheck| until_ms <= Some(unix_ms().saturating_add_signed(peer.ahead_ms));
+        peers.is_empty() || peers.iter().any(agrees)
+    }
+}
+
+/// As much of what the planner sees as every member can ask for.
+fn observed(view: LeaderView) -> Observed {
+    let LeaderView { leader, reports, silent_ms, leading_ms, voters, .. } = view;
+    Observed { leader, reports, silent_ms, leading_ms, voters, ..Observed::default() }
+}

@@ -1,0 +1,52 @@
+//! The core of a radiator: what runs on it, what the home wants of it, and the steps between the two. It also leads the
+//! home when it is elected. Heat, mail and friends build on it, and it imports none of them.
+
+#![forbid(unsafe_code)]
+
+mod address_release;
+pub mod app_files;
+mod app_steps;
+mod blocked_ports;
+pub mod build_contexts;
+pub mod client_address;
+pub mod command_support;
+pub mod container_specs;
+pub mod containers;
+pub mod disk_space;
+pub mod executor;
+pub mod guard_client;
+pub mod home_keys;
+pub mod host_folders;
+mod hung_ingress;
+pub mod image_age;
+pub mod image_handover;
+pub mod image_versions;
+mod kept_sources;
+pub mod leader;
+pub mod lease_page;
+pub mod mail_notifications;
+mod missing_ingress;
+pub mod networks;
+pub mod no_quorum;
+pub mod notifier;
+pub mod observed;
+mod older_ingress;
+mod own_volumes;
+mod part_health;
+mod part_routes;
+mod placement_changes;
+pub mod probe_health;
+pub mod reconciler;
+pub mod reporter;
+pub mod routes;
+mod sealed_declaration;
+pub mod service_hooks;
+pub mod service_logs;
+mod set_aside;
+mod shared_listing;
+pub mod thermostat_dial;
+mod volume_space;
+pub mod volumes;
+pub mod web_config;
+
+pub use thermostat_dial::Measured;

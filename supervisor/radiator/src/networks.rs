@@ -1,0 +1,261 @@
+//! The networks of this radiator's services: keeps their firewall rules in force, reports what those refuse, and removes
+//! the networks of services that have left.
+
+use super::containers::Containers;
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+use std::time::Duration;
+use thermidor_host::slowness;
+use thermidor_host::ticks::{next_tick, tick};
+use thermidor_model::spec::{FillerSpec, HomeSpec, ServiceSpec};
+use thermidor_model::{ServiceName, State};
+use thermidor_network::{AppRules, Firewall, FirewallRules, RefusedTarget, RulesetChanges, kernel_routes};
+use thermidor_services::recipe;
+use thermidor_services::recipe::publications::{PortKind, is_web_server, publications, sees_clients};
+use tokio::time::{Instant, sleep_until};
+use tracing::{debug, warn};
+
+/// How often refusals are read while a container runs, and what has failed is tried again.
+const LOOK_EVERY: Duration = Duration::from_secs(10);
+
+/// Least time between two rounds: the state and the machine's other rules may change hundreds of times a second.
+const ROUND_EVERY: Duration = Duration::from_millis(200);
+
+/// How many refused addresses of a service are named.
+const NAMED_MAX: usize = 3;
+
+/// Brings the rules up to date before a container starts. If they can't be loaded it starts all the same: `status` says
+/// so, and mail must not depend on nft.
+pub async fn before_start(containers: &Containers) {
+    let mut firewall = containers.firewall.lock().await;
+    if let Some(rules) = wanted_rules(containers, &firewall) {
+        firewall.update(&rules).await;
+    }
+}
+
+/// Keeps the rules in force for as long as the daemon lives.
+pub async fn keep_rules(containers: Containers) {
+    let mut changes = RulesetChanges::open().inspect_err(warn_of_no_changes).ok();
+    let mut state = containers.node.state();
+    let (mut look_at, mut rested_at) = (Instant::now(), Instant::now());
+    let mut has_failed = false;
+    loop {
+        let must_verify = tokio::select! {
+            () = sleep_until(look_at) => {
+                look_at = next_tick(slowness::stretched_less(LOOK_EVERY));
+                has_failed || !running(&containers).is_empty()
+            }
+            () = next_change(&mut changes), if !has_failed => true,
+            changed = state.changed() => match changed {
+                Ok(()) => false,
+                Err(_) => return,
+            },
+        };
+        sleep_until(rested_at).await;
+        state.mark_unchanged();
+        let mut firewall = containers.firewall.lock().await;
+        match wanted_rules(&containers, &firewall) {
+            Some(rules) if must_verify => firewall.verify(&rules).await,
+            Some(rules) => firewall.update(&rules).await,
+            None => {}
+        }
+        has_failed = firewall.failure().is_some();
+        let problems = problems(&containers, &firewall);
+        drop(firewall);
+        containers.shared.lock().network_troubles = problems;
+        rested_at = Instant::now() + ROUND_EVERY;
+    }
+}
+
+async fn next_change(changes: &mut Option<RulesetChanges>) {
+    let Some(open) = changes.as_ref() else { return std::future::pending().await };
+    if let Err(e) = open.changed().await {
+        warn_of_no_changes(&e);
+        *changes = None;
+    }
+}
+
+fn warn_of_no_changes(why: &std::io::Error) {
+    warn!("can't follow changes of nftables, so removed rules return only after some seconds: {why}");
+}
+
+fn running(containers: &Containers) -> BTreeSet<ServiceName> {
+    let found = containers.shared.lock();
+    found.containers.iter().filter(|(_, seen)| seen.found.running).map(|(name, _)| name.clone()).collect()
+}
+
+/// `None` while no container has had a network of its own: such a home needs no nft.
+fn wanted_rules(containers: &Containers, firewall: &Firewall) -> Option<FirewallRules> {
+    let state = containers.node.state().borrow().clone();
+    let has_networks = |spec: &HomeSpec| {
+        spec.services.values().any(|service| service.own_network)
+            || spec.heating.filler.iter().any(|filler| matches!(filler, FillerSpec::Boinc { .. }))
+    };
+    if !firewall.is_used() && !has_networks(state.spec()?) {
+        return None;
+    }
+    let routes = kernel_routes().inspect_err(|e| warn!("can't read the table of routes: {e}"));
+    let declared = declared_rules(&state, |network| containers.engine.bridge(&network));
+    Some(FirewallRules { routes: routes.unwrap_or_default(), ..declared })
+}
+
+/// The bridges of a service or an app. `bridge` names that of a network.
+fn bridges_of(name: &ServiceName, service: &ServiceSpec, bridge: &impl Fn(&str) -> String) -> Vec<String> {
+    match &service.app {
+        Some(app) => app.networks.keys().map(|network| bridge(&format!("{name}/{network}"))).collect(),
+        None => vec![bridge(name.as_str())],
+    }
+}
+
+fn app_rules(spec: &HomeSpec, bridge: &impl Fn(&str) -> String) -> Option<AppRules> {
+    if !spec.services.values().any(sees_clients) {
+        return None;
+    }
+    let ports = |kind: PortKind| -> BTreeSet<u16> {
+        let all = spec.services.values().flat_map(publications);
+        all.filter(|port| port.kind == kind).map(|port| port.published).collect()
+    };
+    let mut rules = AppRules { published_udp: ports(PortKind::Udp), ..AppRules::default() };
+    for (name, service) in &spec.services {
+        if service.app.is_some() {
+            rules.bridges.extend(bridges_of(name, service, bridge));
+        } else if is_web_server(service) {
+            rules.inner.extend(ports(PortKind::Inner).into_iter().map(|port| (bridge(name.as_str()), port)));
+        }
+    }
+    Some(rules)
+}
+
+fn declared_rules(state: &State, bridge: impl Fn(&str) -> String) -> FirewallRules {
+    let services = || state.spec().into_iter().flat_map(|spec| &spec.services);
+    let floating = state.spec().and_then(|spec| spec.address).map(|address| address.ip);
+    let addresses = state.members.values().map(|member| member.address.ip()).chain(floating);
+    let ipv4 = |ip: IpAddr| match ip {
+        IpAddr::V4(ip) => Some(ip),
+        IpAddr::V6(_) => None,
+    };
+    FirewallRules {
+        lan: services()
+            .filter(|(_, service)| service.reaches_lan())
+            .flat_map(|(name, service)| bridges_of(name, service, &bridge))
+            .collect(),
+        home: addresses.filter_map(ipv4).collect(),
+        published: services().flat_map(|(_, service)| recipe::ports(service)).map(|p| p.published).collect(),
+        routes: Vec::new(),
+        apps: state.spec().and_then(|spec| app_rules(spec, &bridge)),
+    }
+}
+
+fn problems(containers: &Containers, firewall: &Firewall) -> Vec<String> {
+    if let Some(why) = firewall.failure() {
+        return vec![format!(
+            "services can reach this radiator and the LAN, for lack of firewall rules: {why}"
+        )];
+    }
+    let state = containers.node.state().borrow().clone();
+    let told = |name: ServiceName| {
+        // Who has written `lan: false` wants it refused.
+        let service = state.spec()?.services.get(&name).filter(|service| service.lan.is_none())?;
+        let bridges = bridges_of(&name, service, &|network: &str| containers.engine.bridge(&network));
+        refusals(&name, &bridges, firewall.refused())
+    };
+    running(containers).into_iter().filter_map(told).collect()
+}
+
+fn refusals(service: &ServiceName, bridges: &[String], all: &[RefusedTarget]) -> Option<String> {
+    let own = all.iter().filter(|refused| bridges.contains(&refused.bridge));
+    let mut tried: Vec<String> = own.map(|refused| format!("{}/{}", refused.to, refused.protocol)).collect();
+    let more = tried.len().saturating_sub(NAMED_MAX);
+    tried.truncate(NAMED_MAX);
+    let more = if more > 0 { format!(" and {more} more") } else { String::new() };
+    (!tried.is_empty()).then(|| {
+        format!(
+            "{service}: it was kept from reaching {}{more}. In home.yaml, `lan: true` allows that, and `lan: false` \
+             ends this message",
+            tried.join(", ")
+        )
+    })
+}
+
+/// Removes the networks of services that have left, for as long as the daemon lives.
+pub async fn remove_unused(containers: Containers) {
+    let mut kept = None;
+    loop {
+        let state = containers.node.state().borrow().clone();
+        let mut used: BTreeSet<ServiceName> = state.services.keys().cloned().collect();
+        used.extend(containers.shared.lock().containers.keys().cloned());
+        if state.spec().is_some() && kept.as_ref() != Some(&used) {
+            match containers.engine.remove_networks_except(&used).await {
+                Ok(()) => kept = Some(used),
+                Err(e) if e.is_temporary() => debug!("{e}"),
+                Err(e) => warn!("{e}"),
+            }
+        }
+        tick(slowness::stretched_less(LOOK_EVERY)).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::net::{Ipv4Addr, SocketAddrV4};
+    use thermidor_model::spec::{AddressSpec, AppNetwork, AppSpec, PortSpec, RecipeSpec, WebSite, WebSpec};
+    use thermidor_model::testing::{declare, done, home_spec, joined, mail, plain_service};
+
+    #[test]
+    fn the_rules_open_published_ports_at_the_homes_addresses_and_the_lan_as_declared() {
+        let floating = Ipv4Addr::new(192, 168, 1, 50);
+        let ports = vec![PortSpec { published: 8080, target: 80, proxy_protocol: false }];
+        let mut spec = home_spec(3);
+        spec.address = Some(AddressSpec { ip: floating.into(), prefix: 24 });
+        spec.services
+            .insert("hub".parse().unwrap(), ServiceSpec { lan: Some(true), ports, ..plain_service() });
+        let mut state = joined(3);
+        let declared = declare(&state, spec);
+        done(&mut state, declared);
+        let rules = declared_rules(&state, str::to_owned);
+        assert_eq!(rules.apps, None);
+        assert_eq!(rules.lan, BTreeSet::from(["hub".to_owned()]));
+        assert!(rules.published.contains(&8080) && !rules.published.contains(&80));
+        let is_open = |ip: IpAddr| rules.home.iter().any(|open| IpAddr::V4(*open) == ip);
+        assert!(
+            is_open(floating.into()) && state.members.values().all(|member| is_open(member.address.ip()))
+        );
+    }
+
+    #[test]
+    fn each_network_of_an_app_is_open_inside_and_inner_ports_are_the_web_servers_alone() {
+        let networks = ["back", "default"].map(|name| (name.to_owned(), AppNetwork::default())).into();
+        let site = WebSite { name: "a.lan".into(), part: None, port: 80, tls: false, inner_port: 7700 };
+        let app = Some(AppSpec { networks, ..AppSpec::default() }.into());
+        let recipe = Some(RecipeSpec::Web(WebSpec::default()));
+        let ports =
+            [80, 443].map(|port| PortSpec { published: port, target: port, proxy_protocol: false }).into();
+        let mut spec = home_spec(1);
+        spec.services
+            .insert("cloud".parse().unwrap(), ServiceSpec { app, web: vec![site], ..plain_service() });
+        spec.services.insert("web".parse().unwrap(), ServiceSpec { recipe, ports, ..plain_service() });
+        let wanted = AppRules {
+            bridges: ["cloud/back", "cloud/default"].map(str::to_owned).into(),
+            published_udp: [443].into(),
+            inner: [("web".to_owned(), 7700)].into(),
+        };
+        assert_eq!(app_rules(&spec, &str::to_owned), Some(wanted));
+    }
+
+    #[test]
+    fn a_service_is_told_what_it_was_refused_and_the_way_out() {
+        let refused = |port| RefusedTarget {
+            bridge: "own".into(),
+            to: SocketAddrV4::new(Ipv4Addr::new(192, 168, 1, 9), port),
+            protocol: "tcp".into(),
+        };
+        let all = [21, 22, 23, 24, 25].map(refused);
+        assert_eq!(refusals(&mail(), &["another".to_owned()], &all), None);
+        assert_eq!(
+            refusals(&mail(), &["own".to_owned()], &all).unwrap(),
+            "mail: it was kept from reaching 192.168.1.9:21/tcp, 192.168.1.9:22/tcp, 192.168.1.9:23/tcp and 2 more. \
+             In home.yaml, `lan: true` allows that, and `lan: false` ends this message"
+        );
+    }
+}

@@ -1,0 +1,132 @@
+//! This radiator's reports to the leader: twice a second, and when something has happened.
+
+use super::blocked_ports::BlockedPorts;
+use super::observed::{Observed, SharedObserved};
+use super::thermostat_dial::{Measurements, ThermostatDial};
+use super::{image_age, own_volumes};
+use crate::leader::Leader;
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::time::{Duration, Instant};
+use thermidor_host::clock::unix_ms;
+use thermidor_host::slowness;
+use thermidor_host::ticks::{next_tick, within};
+use thermidor_model::telemetry::{Readiness, Report};
+use thermidor_model::{NodeId, ServiceName, State};
+use thermidor_raft::{Leadership, Node};
+use tokio::sync::watch;
+
+/// Time limit for sending a report.
+const REPORT_MAX: Duration = Duration::from_millis(800);
+
+/// How soon a new report is sent after a failure.
+const AGAIN: Duration = Duration::from_millis(100);
+
+/// Reports for as long as the daemon lives. `reports` gets each report, whether or not a leader does.
+pub async fn run(
+    node: Node,
+    leader: Leader,
+    run_dir: PathBuf,
+    shared: SharedObserved,
+    mut dial: ThermostatDial,
+    reports: watch::Sender<Option<Report>>,
+) {
+    let every = Duration::from_millis(node.state().borrow().timing.report_ms);
+    let mut leadership = node.leadership();
+    let mut blocked_ports = BlockedPorts::default();
+    loop {
+        let state = node.state().borrow().clone();
+        let reading = dial.read(&state).await;
+        let mut report = draw(node.id(), &shared.lock(), &state, reading);
+        blocked_ports.add_to(&mut report, &run_dir, &state, Instant::now());
+        reports.send_replace(Some(report.clone()));
+        let told = leadership.borrow_and_update().leader;
+        // A new leader knows nothing and places nothing here before the first report, so a report that is still on its
+        // way to the previous one is given up.
+        let delivered = tokio::select! {
+            delivered = deliver(&node, &leader, report) => delivered,
+            () = another_leads(&mut leadership, told) => continue,
+        };
+        let due = match delivered {
+            Ok(()) => next_tick(every),
+            Err(e) => {
+                tracing::debug!("can't send the report to the leader: {e}");
+                within(AGAIN)
+            }
+        };
+        tokio::select! {
+            _ = tokio::time::sleep_until(due) => {}
+            _ = shared.report_now.notified() => tokio::time::sleep(Duration::from_millis(20)).await,
+            () = another_leads(&mut leadership, told) => {}
+        }
+    }
+}
+
+/// Returns when another member than `told` leads.
+async fn another_leads(leadership: &mut watch::Receiver<Leadership>, told: Option<NodeId>) {
+    let another = |l: &Leadership| l.leader.is_some() && l.leader != told;
+    if leadership.wait_for(another).await.is_err() {
+        // The daemon is ending.
+        std::future::pending::<()>().await;
+    }
+}
+
+fn draw(node: NodeId, found: &Observed, state: &State, climate: Measurements) -> Report {
+    let at = Instant::now();
+    let declared = || state.services.keys();
+    let images: BTreeMap<ServiceName, Readiness> =
+        declared().map(|s| (s.clone(), found.readiness(s, at))).collect();
+    let mut troubles = found.problems();
+    troubles.extend(own_volumes::warnings(found, state));
+    troubles.extend(climate.troubles);
+    Report {
+        node,
+        demand_w: climate.demand_w,
+        temperature_c: climate.temperature_c,
+        target_c: climate.target_c,
+        power_w: climate.machine.power_w,
+        service_w: climate.machine.service_w,
+        memory_free_bytes: climate.machine.memory_free_bytes,
+        cores: climate.machine.cores,
+        disk_free_bytes: found.disk.map(|space| space.free),
+        disk_size_bytes: found.disk.map(|space| space.size),
+        engine_away_ms: found.engine_away_ms(at),
+        disk_free_files: found.disk.and_then(|space| space.free_files),
+        reusable_bytes: found.reusable_bytes.clone(),
+        images,
+        unagreed_images: declared()
+            .filter_map(|s| Some((s.clone(), unagreed_image(found, state, s)?)))
+            .collect(),
+        awaited_images: declared()
+            .filter(|s| found.containers.get(*s).is_some_and(|seen| seen.awaits_image))
+            .cloned()
+            .collect(),
+        image_age_days: image_age::days(found, unix_ms()),
+        host_folders: found.host_folders.clone(),
+        instances: declared().filter_map(|s| Some((s.clone(), found.instance(s, at)?))).collect(),
+        replicas: found.replicas.clone(),
+        probes: found.probes.iter().filter_map(|(s, h)| Some((s.clone(), h.report(at)?))).collect(),
+        missing_guard: found.missing_guard.clone(),
+        address_trouble: found.address_trouble.clone(),
+        blocked_ports: BTreeMap::new(),
+        heat: climate.heat,
+        troubles,
+    }
+}
+
+/// The id of the image of a service's container, if home.yaml names it by a tag that may mean another one elsewhere.
+fn unagreed_image(found: &Observed, state: &State, service: &ServiceName) -> Option<String> {
+    let declared = state.spec()?.services.get(service)?;
+    let name = declared.image.as_deref().filter(|name| declared.build.is_none() && !name.contains('@'))?;
+    let id = &found.containers.get(service).filter(|container| container.current)?.found.image;
+    (state.image_version(service, name).is_none() && !id.is_empty()).then(|| id.clone())
+}
+
+async fn deliver(node: &Node, leader: &Leader, report: Report) -> anyhow::Result<()> {
+    if leader.report(report.clone()).is_ok() {
+        return Ok(());
+    }
+    let bytes = serde_json::to_vec(&report)?;
+    node.call_leader("report", bytes.into(), within(slowness::stretched(REPORT_MAX))).await?;
+    Ok(())
+}

@@ -1,0 +1,269 @@
+//! Writes the routing table of the ingress whenever it changes.
+
+use super::address_release::EarlyDrain;
+use super::guard_client::GuardConnection;
+use super::missing_ingress::MissingIngress;
+use super::observed::SharedObserved;
+use super::part_routes::{PartRoutes, RunningPart};
+use super::{hung_ingress, older_ingress};
+use crate::placement_changes::placement_changed;
+use std::net::SocketAddr;
+use std::time::{Duration, Instant};
+use thermidor_host::paths::{Paths, TUNNEL_PORT};
+use thermidor_host::ticks::tick;
+use thermidor_ingress::{PortRoute, Route, Routes, SILENT_INGRESS};
+use thermidor_machine::replaced_program::running_process;
+use thermidor_model::state::{Phase, Role, SAFEGUARDS_ARE_KNOWN, State};
+use thermidor_model::{NodeId, ServiceName};
+use thermidor_planner::placement::moves_with_address;
+use thermidor_raft::Node;
+use tokio::sync::watch;
+use tracing::warn;
+
+/// How soon the table is drawn again after a failure, and while ingress or engine are away.
+const AGAIN: Duration = Duration::from_millis(500);
+
+/// The same otherwise: nothing reports that another ingress has started.
+const LOOK_EVERY: Duration = Duration::from_secs(5);
+
+/// How long clients wait for a service that has a radiator: a small machine needs that long to stop and start one.
+const RESTART_MAX_MS: u64 = 60_000;
+/// In a home that was founded with `--slow` they wait longer, up to the five minutes that a mail server would.
+const SLOWNESS_MAX: u64 = 5;
+
+/// Writes the table and watches the ingress for as long as the daemon lives.
+pub async fn run(node: Node, paths: Paths, shared: SharedObserved, guard: GuardConnection) {
+    let (tell, is_silent) = watch::channel(false);
+    tokio::select! {
+        () = write_tables(node, paths.clone(), shared, guard, is_silent) => {}
+        () = hung_ingress::run(&paths, tell) => {}
+    }
+}
+
+async fn write_tables(
+    node: Node,
+    paths: Paths,
+    shared: SharedObserved,
+    guard: GuardConnection,
+    mut is_silent: watch::Receiver<bool>,
+) {
+    let mut state = node.state();
+    let mut written: Option<Routes> = None;
+    let mut seen = shared.containers_changed.subscribe();
+    let mut leaving = shared.leaving_address.subscribe();
+    let mut missing = MissingIngress::default();
+    let mut parts = PartRoutes::default();
+    let mut early = EarlyDrain::default();
+    loop {
+        let home = state.borrow_and_update().clone();
+        seen.borrow_and_update();
+        let mut table = draw(&home, node.id(), |service| shared.lock().backend(service));
+        parts.add_to(&mut table, &home, node.id(), |service, part| {
+            RunningPart::of(&shared.lock(), service, part)
+        });
+        // Clients that have waited for the web server must arrive with their own addresses.
+        if parts.has_new_web_server() && parts.give_ipv6().await {
+            continue;
+        }
+        parts.add_dns_addresses(&mut table, &home, node.id()).await;
+        table.leaving_address = early.leaving(&home, node.id(), *leaving.borrow_and_update());
+        let outdated = older_ingress::renew_for(&table, &paths);
+        // Versions whose ingress has no such file may refuse a table with fields that they don't know.
+        let lacks_ingress = running_process(&paths, "ingress").is_none();
+        if lacks_ingress {
+            keep_to_first_fields(&mut table, outdated.is_some());
+        }
+        let is_missed = lacks_ingress && table.has_ports();
+        let trouble = missing.trouble(&paths, is_missed, Instant::now());
+        let silent = is_silent.borrow_and_update().then(|| SILENT_INGRESS.to_owned());
+        shared.lock().ingress_trouble = trouble.or(silent).or(outdated).or(parts.trouble());
+        let mut is_troubled = lacks_ingress || shared.lock().engine_trouble.is_some();
+        if written.as_ref() != Some(&table) {
+            match table.save(&paths.run) {
+                Ok(()) => written = Some(table),
+                Err(e) => {
+                    warn!("can't write the routing table of the ingress: {e}");
+                    is_troubled = true;
+                }
+            }
+        }
+        if let Some(address) = home.spec().map(|s| s.address) {
+            let (ip, prefix) = address.map_or((None, 0), |a| (Some(a.ip), a.prefix));
+            if let Err(e) = guard.set_floating_address(ip, prefix).await {
+                tracing::debug!("can't register the floating address with the guard: {e:#}");
+                is_troubled = true;
+            }
+        }
+        // After the table is written: no other service waits for this.
+        if parts.give_ipv6().await {
+            continue;
+        }
+        tokio::select! {
+            lives = placement_changed(&mut state, &home) => if !lives { return },
+            changed = seen.changed() => if changed.is_err() { return },
+            changed = leaving.changed() => if changed.is_err() { return },
+            changed = is_silent.changed() => if changed.is_err() { return },
+            () = tick(if is_troubled { AGAIN } else { LOOK_EVERY }) => {}
+        }
+    }
+}
+
+/// Leaves out what the first released ingress does not know. What apps need stays unless an older one has run: the next
+/// ingress must not open port 53 on all addresses, or close the UDP ports that it inherits.
+fn keep_to_first_fields(table: &mut Routes, is_older: bool) {
+    if is_older {
+        table.web_server = None;
+        table.dns_addresses.clear();
+        table.services.iter_mut().for_each(|route| route.parts.clear());
+    }
+    table.leaving_address = None;
+    table.floating_address = None;
+    table.stopping.clear();
+    table.moves_with_address = None;
+    table.services.iter_mut().for_each(|route| route.park_max_ms = None);
+}
+
+fn draw(state: &State, node: NodeId, backend: impl Fn(&ServiceName) -> Option<std::net::IpAddr>) -> Routes {
+    let spec = state.spec();
+    let slowness = u64::from(state.timing.slowness()).min(SLOWNESS_MAX);
+    let restart_max_ms = RESTART_MAX_MS * slowness;
+    let services = state.services.iter().filter_map(|(name, service)| {
+        let declared = spec?.services.get(name)?;
+        let ports = thermidor_services::recipe::ports(declared).into_iter().map(|p| PortRoute {
+            published: p.published,
+            target: p.target,
+            proxy_protocol: p.proxy_protocol,
+        });
+        let mine = service.active == Some(node);
+        Some(Route {
+            name: name.clone(),
+            epoch: service.epoch,
+            active: service.active,
+            backend: if mine { backend(name) } else { None },
+            ports: ports.collect(),
+            park_max_ms: (service.active.is_some() || service.moving.is_some()).then_some(restart_max_ms),
+            parts: Vec::new(),
+        })
+    });
+    let stopping =
+        state.services.iter().filter(|(_, service)| matches!(service.phase, Phase::Stop { next: Some(_) }));
+    let shared_address =
+        spec.and_then(|spec| spec.address).filter(|_| state.feature_level >= SAFEGUARDS_ARE_KNOWN);
+    Routes {
+        version: thermidor_ingress::ROUTES_VERSION,
+        park_max_ms: state.timing.park_max_ms,
+        members: state
+            .members
+            .iter()
+            .filter(|(_, m)| m.role == Role::Radiator)
+            .map(|(n, m)| (*n, SocketAddr::new(m.address.ip(), TUNNEL_PORT)))
+            .collect(),
+        services: services.collect(),
+        floating_address: shared_address.map(|address| address.ip),
+        stopping: stopping.map(|(name, _)| name.clone()).collect(),
+        moves_with_address: moves_with_address(state).map(|(name, _)| name.clone()),
+        ..Routes::default()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::collections::BTreeSet;
+    use thermidor_ingress::{LeavingAddress, PartRoute};
+    use thermidor_model::spec::{
+        AppPort, AppSpec, PartName, PartNetwork, PartSpec, PortSpec, ServiceSpec, WebSite,
+    };
+    use thermidor_model::testing::{mail, plain_service, serving_home};
+
+    /// With parts that have the addresses 10.0.0.N, where N is the length of the name.
+    fn table_with_parts(state: &State, node: NodeId) -> Routes {
+        let running = |_: &ServiceName, part: Option<&PartName>| {
+            let ip = std::net::IpAddr::from([10, 0, 0, part?.len() as u8]);
+            Some(RunningPart { pid: None, addresses: vec![ip] })
+        };
+        let mut table = draw(state, node, |_| None);
+        PartRoutes::default().add_to(&mut table, state, node, running);
+        table
+    }
+
+    #[test]
+    fn the_table_of_a_home_without_apps_has_nothing_about_them() {
+        let state = serving_home(3, 1);
+        let written = serde_json::to_string(&table_with_parts(&state, 1)).unwrap();
+        assert!(["parts", "web_server", "dns"].iter().all(|key| !written.contains(key)), "{written}");
+    }
+
+    #[test]
+    fn ports_lead_to_the_part_that_owns_the_network_and_only_public_tcp_ports_are_listed_for_every_ingress() {
+        let port = |published, udp| AppPort { published, target: 80, udp };
+        let behind_vpn = PartSpec {
+            ports: vec![port(8080, false), port(53, true)],
+            network: PartNetwork::OfPart("vpn".into()),
+            ..PartSpec::default()
+        };
+        let parts = [("a", PartSpec::default()), ("client", behind_vpn), ("vpn", PartSpec::default())];
+        let app = ServiceSpec {
+            app: Some(
+                AppSpec {
+                    parts: parts.map(|(name, part)| (name.to_owned(), part)).into(),
+                    ..AppSpec::default()
+                }
+                .into(),
+            ),
+            ports: vec![PortSpec { published: 8080, target: 80, proxy_protocol: false }],
+            web: vec![WebSite {
+                name: "a.lan".into(),
+                part: Some("a".into()),
+                port: 81,
+                tls: false,
+                inner_port: 7700,
+            }],
+            ..plain_service()
+        };
+        let mut state = serving_home(3, 1);
+        state.declared.as_mut().unwrap().spec.services.insert(mail(), app);
+        let here = table_with_parts(&state, 1).services.remove(0);
+        let at = |ip: &str| PartRoute { backend: ip.parse().ok(), ..PartRoute::default() };
+        let site = PartRoute { inner: [(7700, 81)].into(), ..at("10.0.0.1") };
+        let vpn = PartRoute { tcp: [8080].into(), udp: [(53, 80)].into(), ..at("10.0.0.3") };
+        assert_eq!(here.ports, [PortRoute { published: 8080, target: 80, proxy_protocol: false }]);
+        assert_eq!(here.backend, vpn.backend);
+        assert_eq!(here.parts, [site, vpn]);
+        assert!(table_with_parts(&state, 2).parts().all(|(_, part)| part.backend.is_none()));
+    }
+
+    #[test]
+    fn the_first_released_ingress_gets_only_fields_that_it_knows() {
+        let mut table = draw(&serving_home(3, 1), 1, |_| None);
+        table.leaving_address = Some(LeavingAddress { ip: "10.0.0.50".parse().unwrap(), epoch: 1 });
+        table.floating_address = "10.0.0.50".parse().ok();
+        (table.stopping, table.moves_with_address) = ([mail()].into(), Some(mail()));
+        table.web_server = "172.16.240.2".parse().ok();
+        table.services[0].parts.push(PartRoute::default());
+        keep_to_first_fields(&mut table, true);
+        let keys =
+            |value: &serde_json::Value| value.as_object().unwrap().keys().cloned().collect::<BTreeSet<_>>();
+        let named = |names: &[&str]| names.iter().map(ToString::to_string).collect::<BTreeSet<_>>();
+        let written = serde_json::to_value(&table).unwrap();
+        assert!(
+            keys(&written).is_subset(&named(&["version", "park_max_ms", "members", "services"])),
+            "{written}"
+        );
+        assert!(
+            keys(&written["services"][0]).is_subset(&named(&["name", "epoch", "active", "backend", "ports"])),
+            "{written}"
+        );
+    }
+
+    #[test]
+    fn clients_wait_longer_for_a_service_that_has_a_radiator() {
+        let mut state = serving_home(3, 1);
+        let own_limit = |state: &State| draw(state, 1, |_| None).services[0].park_max_ms;
+        assert_eq!(own_limit(&state), Some(60_000));
+        state.timing = state.timing.slower(20);
+        assert_eq!(own_limit(&state), Some(300_000));
+        state.services.values_mut().for_each(|service| service.active = None);
+        assert_eq!(own_limit(&state), None);
+    }
+}

@@ -1,0 +1,80 @@
+//! What the thermostat has measured last, as the reporter reads it.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+use thermidor_model::heat::HeatReport;
+use thermidor_model::spec::{RadiatorSpec, SensorSpec};
+use thermidor_model::{NodeId, RadiatorName, ServiceName, State};
+use tokio::sync::{Notify, watch};
+
+/// What a radiator's computing takes, and what is left of its memory and cores.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub struct Measured {
+    /// W
+    pub power_w: f64,
+    /// False at the first measurement, and if it has failed.
+    pub is_known: bool,
+    /// How many cores were busy on average.
+    pub busy_cores: f64,
+    /// The share of each service, W.
+    pub service_w: BTreeMap<ServiceName, f64>,
+    pub memory_free_bytes: u64,
+    pub cores: u32,
+    /// What could not be measured, in words.
+    pub trouble: Option<String>,
+}
+
+/// How long a report waits for the first step with a sensor. That step waits half as long for a reading.
+const FIRST_MAX: Duration = Duration::from_secs(1);
+
+/// The result of a step.
+#[derive(Debug, Clone, Default)]
+pub struct Measurements {
+    /// The sensor that was declared then.
+    pub sensor: Option<SensorSpec>,
+    /// W; `None`: unknown.
+    pub demand_w: Option<f64>,
+    /// °C
+    pub temperature_c: Option<f64>,
+    /// °C
+    pub target_c: Option<f64>,
+    pub machine: Measured,
+    /// `None`: home.yaml does not name this radiator.
+    pub heat: Option<HeatReport>,
+    pub troubles: Vec<String>,
+}
+
+/// The reporter's side of the thermostat.
+pub struct ThermostatDial {
+    node: NodeId,
+    latest: watch::Receiver<Option<Measurements>>,
+    step_now: Arc<Notify>,
+    /// The declaration of a sensor for which it has waited.
+    awaited: Option<Option<SensorSpec>>,
+}
+
+impl ThermostatDial {
+    pub fn new(node: NodeId, latest: watch::Receiver<Option<Measurements>>, step_now: Arc<Notify>) -> Self {
+        Self { node, latest, step_now, awaited: None }
+    }
+
+    /// It waits only at the start and once for each new sensor: the first demand decides where new services start.
+    pub async fn read(&mut self, state: &State) -> Measurements {
+        let sensor = declared(state, self.node).and_then(|(_, spec)| spec.sensor.as_ref());
+        if self.awaited.as_ref().map(Option::as_ref) != Some(sensor) {
+            self.awaited = Some(sensor.cloned());
+            self.step_now.notify_one();
+            let is_current =
+                |step: &Option<Measurements>| step.as_ref().is_some_and(|s| s.sensor.as_ref() == sensor);
+            if tokio::time::timeout(FIRST_MAX, self.latest.wait_for(is_current)).await.is_err() {
+                tracing::debug!("the thermostat has not measured yet");
+            }
+        }
+        self.latest.borrow().clone().unwrap_or_default()
+    }
+}
+
+pub fn declared(state: &State, node: NodeId) -> Option<(&RadiatorName, &RadiatorSpec)> {
+    state.spec()?.radiators.get_key_value(&state.members.get(&node)?.name)
+}

@@ -1,0 +1,134 @@
+//! Deletes the images of volumes that somebody removed. Each radiator deletes its own and reports it; one that was away
+//! does so when it returns.
+
+use anyhow::Context as _;
+use std::time::Duration;
+use thermidor_host::paths::Paths;
+use thermidor_host::ticks::within;
+use thermidor_machine::membership::former::Former;
+use thermidor_model::state::{RemovedImage, Weight};
+use thermidor_model::{Command, Outcome, Refusal, VolumeName};
+use thermidor_raft::Node;
+use thermidor_volume::control::{ControlError, VolumeControl};
+use thermidor_volume::host_path::Folder;
+use thermidor_volume::image::delete;
+use tokio::task::spawn_blocking;
+use tracing::{info, warn};
+
+/// How soon a failed deletion is tried again.
+const AGAIN: Duration = Duration::from_secs(2);
+
+/// Time limit for reporting a deletion.
+const TELL_MAX: Duration = Duration::from_secs(5);
+
+/// Deletes for as long as the daemon lives.
+pub async fn run(node: Node, paths: Paths) {
+    let mut state = node.state();
+    loop {
+        let mine: Vec<RemovedImage> = {
+            let state = state.borrow_and_update();
+            let me = node.id();
+            state.removed_images.iter().filter(|r| r.node == me).cloned().collect()
+        };
+        let mut left = false;
+        for removed in mine {
+            if let Err(e) = remove_image(&node, &paths, &removed).await {
+                warn!(volume = %removed.volume, "can't delete the image of a removed volume, trying again: {e:#}");
+                left = true;
+            }
+        }
+        if left {
+            tokio::time::sleep(AGAIN).await;
+        } else if state.changed().await.is_err() {
+            return;
+        }
+    }
+}
+
+/// The folder to delete, unless a new volume of that name has its data there by now.
+fn removed_folder(node: &Node, paths: &Paths, removed: &RemovedImage) -> Option<Folder> {
+    let state = node.state();
+    let state = state.borrow();
+    let used = state.volumes.get(&removed.volume).is_some_and(|v| v.driver.is_folder() && v.epoch > 0);
+    let home = state.home.clone().filter(|_| removed.driver.is_folder() && !used)?;
+    Some(Folder::new(paths.volume(removed.volume.as_str()), home, removed.volume.clone(), &removed.driver))
+}
+
+/// Names the images of a deleted volume's name that are not known to be its own: only a person deletes those.
+fn kept_images(paths: &Paths, volume: &VolumeName, radiator: &str) -> anyhow::Result<Option<String>> {
+    let former = Former::all(paths)?.into_iter().map(|former| former.volumes_dir().join(volume.as_str()));
+    let mut kept = Vec::new();
+    for dir in former.chain([paths.volume(volume.as_str())]) {
+        kept.extend(delete::images(&dir)?.iter().map(|path| path.display().to_string()));
+    }
+    Ok((!kept.is_empty()).then(|| {
+        format!(
+            "{radiator} still has other data under the name {volume}, from before it joined or from another disk. If \
+             nobody needs them, run there: rm {}",
+            kept.join(" ")
+        )
+    }))
+}
+
+async fn remove_image(node: &Node, paths: &Paths, removed: &RemovedImage) -> anyhow::Result<()> {
+    let state = node.state().borrow().clone();
+    let wanted_again =
+        state.volumes.get(&removed.volume).is_some_and(|v| v.replicas.contains_key(&removed.node));
+    let is_deleted = !state.volumes.contains_key(&removed.volume);
+    if !wanted_again {
+        // If this daemon was down when the volume was removed, its process is still running.
+        match VolumeControl::new(&paths.run, removed.volume.clone()).quit().await {
+            Ok(()) | Err(ControlError::Absent { .. }) => {}
+            Err(e) => return Err(e).context("its volume process did not stop"),
+        }
+    }
+    let (dir, id) = (paths.volume(removed.volume.as_str()), removed.id);
+    if let Some(folder) = removed_folder(node, paths, removed) {
+        folder.remove().await?;
+    }
+    spawn_blocking(move || {
+        if is_deleted {
+            delete::remove_damaged(&dir)?;
+            delete::set_aside(&dir)?;
+        }
+        delete::remove(&dir, id, !wanted_again)
+    })
+    .await??;
+    let of_it = |other: &&RemovedImage| other.node == removed.node && other.volume == removed.volume;
+    if is_deleted && state.removed_images.iter().filter(of_it).all(|other| other.id == id) {
+        let (paths, volume) = (paths.clone(), removed.volume.clone());
+        let radiator = state.name_of(removed.node);
+        if let Some(text) = spawn_blocking(move || kept_images(&paths, &volume, &radiator)).await?? {
+            let key = format!("kept/{}/{}", removed.volume, removed.node);
+            node.propose(Command::Tell { weight: Weight::Mail, key, text }, within(TELL_MAX)).await?;
+        }
+    }
+    let RemovedImage { volume, node: holder, id, .. } = removed.clone();
+    let told = Command::ImageRemoved { volume, node: holder, id };
+    match node.propose(told, within(TELL_MAX)).await? {
+        Outcome::Refused(Refusal::Stale(_)) => Ok(()),
+        Outcome::Refused(refusal) => anyhow::bail!("{refusal}"),
+        _ => {
+            info!(volume = %removed.volume, "deleted the image of a removed volume");
+            Ok(())
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use thermidor_model::testing::box_volume;
+
+    #[test]
+    fn images_from_before_a_radiator_joined_are_named() {
+        let dir = tempfile::tempdir().unwrap();
+        let paths = Paths::of(dir.path());
+        assert_eq!(kept_images(&paths, &box_volume(), "cave").unwrap(), None);
+        let former = paths.volume("former.1").join("box");
+        std::fs::create_dir_all(&former).unwrap();
+        std::fs::write(former.join("image"), "data").unwrap();
+        let text = kept_images(&paths, &box_volume(), "cave").unwrap().unwrap();
+        assert!(text.ends_with(&format!("rm {}/image", former.display())), "{text}");
+    }
+}

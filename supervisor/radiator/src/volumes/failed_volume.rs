@@ -1,0 +1,165 @@
+//! Checks the last copy of a volume after it has failed: the request goes to the radiator that has it, and its volume
+//! process does the work.
+
+use super::super::command_support::{find_volume, member};
+use bytes::Bytes;
+use std::collections::BTreeSet;
+use std::time::Duration;
+use thermidor_api::CommandError;
+use thermidor_api::leader_view::LeaderView;
+use thermidor_api::scrub::StartedCheck;
+use thermidor_host::paths::Paths;
+use thermidor_model::state::Volume;
+use thermidor_model::telemetry::ReplicaState;
+use thermidor_model::{NodeId, RadiatorName, State, VolumeName};
+use thermidor_raft::Node;
+use thermidor_volume::control::{ControlError, VolumeControl};
+use thermidor_volume::image_check::{CheckOptions, ImageCheck};
+
+/// How long a radiator may take to answer; the check itself goes on.
+const ANSWER_MAX: Duration = Duration::from_secs(10);
+
+/// What a radiator is asked about its replica. `None`: only the progress.
+type ReplicaQuery = (VolumeName, Option<CheckOptions>);
+
+/// Answers a request of another member.
+pub async fn answer(paths: &Paths, body: Bytes) -> Result<Bytes, String> {
+    let (volume, begin): ReplicaQuery = serde_json::from_slice(&body).map_err(|e| e.to_string())?;
+    let found = VolumeControl::new(&paths.run, volume).check_image(begin).await.map_err(|e| match e {
+        ControlError::Refused { why, .. } => why.to_string(),
+        other => other.to_string(),
+    })?;
+    serde_json::to_vec(&found).map(Bytes::from).map_err(|e| e.to_string())
+}
+
+/// Begins to check a replica, or asks for the progress.
+pub async fn ask_holder(
+    node: &Node,
+    state: &State,
+    volume: &VolumeName,
+    holder: NodeId,
+    begin: Option<CheckOptions>,
+) -> Result<ImageCheck, CommandError> {
+    let refused = |words: String| CommandError::new(format!("{}: {words}", state.name_of(holder)));
+    let asked: ReplicaQuery = (volume.clone(), begin);
+    let body = serde_json::to_vec(&asked).map_err(|e| refused(e.to_string()))?;
+    let said = node.call(holder, "check-image", body.into(), ANSWER_MAX).await;
+    let said = said.map_err(|e| refused(e.to_string()))?;
+    serde_json::from_slice(&said).map_err(|e| refused(e.to_string()))
+}
+
+/// Begins to check the last copy of a volume. `None`: it has not failed, so the replicas can be compared.
+pub async fn begin(
+    node: &Node,
+    state: &State,
+    leader: Option<&LeaderView>,
+    volume: &VolumeName,
+    on: Option<&RadiatorName>,
+    accept_loss: bool,
+) -> Result<Option<StartedCheck>, CommandError> {
+    let record = find_volume(state, volume)?;
+    let failed = failed_copies(volume, record, leader);
+    let Some(holder) = holder(state, volume, &failed, on)? else { return Ok(None) };
+    let failed_too = failed.into_iter().filter(|other| *other != holder).collect();
+    ask_holder(node, state, volume, holder, Some(CheckOptions { failed_too, accept_loss })).await?;
+    Ok(Some(StartedCheck::Failed { node: holder, radiator: state.name_of(holder) }))
+}
+
+/// The radiators with all data of a volume, if the replicas of all of them have failed. Otherwise none: the home uses
+/// the others, or waits for them.
+fn failed_copies(volume: &VolumeName, record: &Volume, leader: Option<&LeaderView>) -> BTreeSet<NodeId> {
+    let has_failed = |node: &NodeId| {
+        let report = leader.and_then(|leader| leader.reports.get(node)?.replicas.get(volume));
+        report.is_some_and(|replica| {
+            matches!(replica.state, ReplicaState::Failed(_)) && !replica.waits_for_room()
+        })
+    };
+    match !record.driver.is_folder() && record.in_sync.iter().all(has_failed) {
+        true => record.in_sync.clone(),
+        false => BTreeSet::new(),
+    }
+}
+
+/// The radiator whose replica is checked.
+fn holder(
+    state: &State,
+    volume: &VolumeName,
+    failed: &BTreeSet<NodeId>,
+    on: Option<&RadiatorName>,
+) -> Result<Option<NodeId>, CommandError> {
+    if let Some(name) = on {
+        let node = member(state, name)?;
+        return match failed.contains(&node) {
+            true => Ok(Some(node)),
+            false => Err(CommandError::new(format!(
+                "{name} does not have the last copy of {volume}, or it has not failed"
+            ))
+            .with_hint(format!("`thermidor volume show {volume}` shows all replicas"))),
+        };
+    }
+    if failed.len() > 1 {
+        let names: Vec<String> = failed.iter().map(|node| state.name_of(*node)).collect();
+        return Err(CommandError::new(format!(
+            "the replicas of {volume} on {} have failed, and each had all data",
+            names.join(" and ")
+        ))
+        .with_hint(format!("check one of them: `thermidor volume check {volume} --on {}`", names[0])));
+    }
+    Ok(failed.first().copied())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+    use thermidor_model::telemetry::Report;
+    use thermidor_model::testing::{box_volume, serving_home};
+
+    /// What radiators report about their replicas.
+    fn reported(states: &[(NodeId, ReplicaState)]) -> LeaderView {
+        let report = |(node, state): &(NodeId, ReplicaState)| {
+            let replica = json!({ "epoch": 1, "state": state, "behind_bytes": 0, "used_bytes": 0 });
+            let report = json!({
+                "node": node, "power_w": 0.0, "service_w": {}, "memory_free_bytes": 0, "cores": 1, "images": {},
+                "instances": {}, "replicas": { "box": replica }, "troubles": [],
+            });
+            (*node, serde_json::from_value::<Report>(report).unwrap())
+        };
+        LeaderView { leader: 1, reports: states.iter().map(report).collect(), ..LeaderView::default() }
+    }
+
+    #[test]
+    fn a_failed_replica_is_checked_only_if_no_other_one_has_all_data() {
+        let (mut state, volume) = (serving_home(3, 1), box_volume());
+        let failed = || ReplicaState::Failed("the disk failed".into());
+        let found = |state: &State, leader: &LeaderView, on: Option<&str>| {
+            let on = on.map(|name| RadiatorName::new(name).unwrap());
+            let copies = failed_copies(&volume, &state.volumes[&volume], Some(leader));
+            holder(state, &volume, &copies, on.as_ref())
+        };
+        let two = reported(&[(1, failed()), (2, failed()), (3, ReplicaState::Following)]);
+        assert_eq!(found(&state, &two, None), Ok(None), "cave has all data");
+        assert!(
+            found(&state, &two, Some("salon")).unwrap_err().text.contains("salon does not have the last")
+        );
+        let all = reported(&[(1, failed()), (2, failed()), (3, failed())]);
+        assert!(found(&state, &all, None).unwrap_err().hint.unwrap().contains("--on salon"));
+        assert_eq!(found(&state, &all, Some("bureau")), Ok(Some(2)));
+        state.volumes.get_mut(&volume).unwrap().in_sync = [1].into();
+        assert_eq!(found(&state, &two, None), Ok(Some(1)));
+        assert_eq!(found(&state, &reported(&[]), None), Ok(None), "salon has not reported");
+    }
+
+    #[test]
+    fn a_replica_that_waits_for_room_is_not_checked_whatever_its_words_are() {
+        let (mut state, volume) = (serving_home(3, 1), box_volume());
+        state.volumes.get_mut(&volume).unwrap().in_sync = [1].into();
+        let is_checked = |words: &str, disk_full| {
+            let mut leader = reported(&[(1, ReplicaState::Failed(words.into()))]);
+            leader.reports.get_mut(&1).unwrap().replicas.get_mut(&volume).unwrap().disk_full = disk_full;
+            !failed_copies(&volume, &state.volumes[&volume], Some(&leader)).is_empty()
+        };
+        assert!(is_checked("no room", false) && !is_checked("no room", true));
+        assert!(!is_checked("the disk is full: free some space", false), "from an earlier version");
+    }
+}

@@ -1,0 +1,518 @@
+//! The volume processes of this radiator. They are started independently, so that they outlive the daemon; each gets
+//! the applied record of its volume whenever that changes, and reports when its own state changes. Volumes that are
+//! host folders have no process: this daemon looks after them.
+
+pub mod deletion;
+pub mod failed_volume;
+pub(crate) mod former_images;
+pub mod scrub;
+pub mod snapshots;
+pub mod trim;
+pub mod write_back;
+
+use crate::observed::SharedObserved;
+use parking_lot::{Mutex, MutexGuard};
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+use thermidor_host::paths::{Paths, this_program};
+use thermidor_host::ticks::tick;
+use thermidor_host::{memory_cgroup, slowness};
+use thermidor_machine::replaced_program::runs_replaced_program;
+use thermidor_machine::systemd;
+use thermidor_model::reconcile::Device;
+use thermidor_model::state::State;
+use thermidor_model::telemetry::{ReplicaReport, ReplicaState};
+use thermidor_model::{NodeId, ServiceName, VolumeName};
+use thermidor_volume::control::{Configuration, ControlError, Status, VolumeControl};
+use thermidor_volume::host_path::{Folder, FolderError};
+use tokio::sync::watch;
+use tokio::task::JoinHandle;
+use tracing::{info, warn};
+
+/// How often a process is asked that does not answer or cannot report changes.
+const LOOK_EVERY: Duration = Duration::from_millis(150);
+
+/// How long a process may take to answer after its start before it is started again.
+const START_MAX: Duration = Duration::from_secs(3);
+
+/// How long a process may be silent before it counts as gone. On a busy machine it may have to wait for the processor;
+/// its own watchdog looks after what it serves, and killing it here would only cause an outage.
+const SILENT_MAX: Duration = Duration::from_secs(10);
+
+/// How often a new daemon checks whether the processes have answered.
+const ASKED_EVERY: Duration = Duration::from_millis(10);
+
+/// How often a folder is checked.
+const FOLDER_EVERY: Duration = Duration::from_secs(4);
+
+/// How long a folder in use may be unusable before it counts as broken.
+const FOLDER_BROKEN: Duration = Duration::from_secs(20);
+
+/// The unit of a volume's process. At a shutdown it stops after the containers that write to the volume, which
+/// Podman keeps in `machine.slice`, and before the network.
+const UNIT: [&str; 5] = [
+    "Before=docker.service machine.slice",
+    "After=network.target",
+    "Delegate=yes",
+    "CPUWeight=1000",
+    "TimeoutStopSec=30",
+];
+
+/// Why a volume was not attached or detached.
+#[derive(Debug, thiserror::Error)]
+pub enum VolumeError {
+    #[error(transparent)]
+    Process(#[from] ControlError),
+    /// The volume is a host folder.
+    #[error(transparent)]
+    Folder(#[from] FolderError),
+}
+
+impl VolumeError {
+    /// Whether it was attached in this epoch before, and something crashed after that.
+    pub fn is_spent_epoch(&self) -> bool {
+        use thermidor_volume::control::Refused;
+        matches!(
+            self,
+            Self::Folder(FolderError::Spent { .. })
+                | Self::Process(ControlError::Refused { why: Refused::SpentEpoch { .. }, .. })
+        )
+    }
+}
+
+/// What a process answered.
+#[expect(clippy::large_enum_variant, reason = "it lives for one look")]
+enum ProcessAnswer {
+    Is(Status),
+    /// It exists but does not answer.
+    Silent,
+    Gone,
+}
+
+/// The volume processes of this radiator. Cheap to clone.
+#[derive(Clone)]
+pub struct Volumes {
+    node: NodeId,
+    paths: Paths,
+    shared: SharedObserved,
+    state: watch::Receiver<Arc<State>>,
+    /// When each process was last started here.
+    started: Arc<Mutex<BTreeMap<VolumeName, Instant>>>,
+}
+
+impl Volumes {
+    pub fn new(
+        node: NodeId,
+        paths: Paths,
+        shared: SharedObserved,
+        state: watch::Receiver<Arc<State>>,
+    ) -> Self {
+        Self { node, paths, shared, state, started: Arc::default() }
+    }
+
+    fn control(&self, volume: &VolumeName) -> VolumeControl {
+        VolumeControl::new(&self.paths.run, volume.clone())
+    }
+
+    /// Attaches the device in the volume's epoch; `service_epoch` is that of the lease.
+    pub async fn attach(
+        &self,
+        volume: &VolumeName,
+        epoch: u64,
+        service_epoch: u64,
+    ) -> Result<(), VolumeError> {
+        if let Some(folder) = self.folder(volume) {
+            let attached = folder.attach(epoch).await;
+            self.check_folder(volume, &folder).await;
+            return Ok(attached?);
+        }
+        self.configure(volume).await?;
+        let attached = self.control(volume).attach(epoch, service_epoch).await.map(drop);
+        self.check(volume).await;
+        Ok(attached?)
+    }
+
+    /// Detaches the device: cleanly, or by force if nothing may be flushed to it.
+    pub async fn detach(&self, volume: &VolumeName, force: bool) -> Result<(), VolumeError> {
+        if let Some(folder) = self.folder(volume) {
+            let detached = folder.detach(force).await;
+            self.check_folder(volume, &folder).await;
+            return Ok(detached?);
+        }
+        let detached = self.control(volume).detach(force).await;
+        // Now, because the service may start here again at once.
+        if let ProcessAnswer::Is(status) = self.check(volume).await {
+            self.quit_if_outdated(volume, &status).await;
+        }
+        Ok(detached?)
+    }
+
+    /// Sends the record of the volume, as applied here, to its process.
+    async fn configure(&self, volume: &VolumeName) -> Result<(), ControlError> {
+        let configuration = configuration(&self.state.borrow(), self.node, volume);
+        match configuration {
+            Some(configuration) => self.control(volume).configure(configuration).await,
+            None => Ok(()),
+        }
+    }
+
+    /// Asks the process for its status and stores it. Without an answer the stored one stays.
+    async fn check(&self, volume: &VolumeName) -> ProcessAnswer {
+        let look = match self.control(volume).status().await {
+            Ok(status) => ProcessAnswer::Is(status),
+            Err(ControlError::Silent(_)) => ProcessAnswer::Silent,
+            Err(_) => ProcessAnswer::Gone,
+        };
+        match &look {
+            ProcessAnswer::Is(status) => self.note(volume, Some(status.clone())),
+            ProcessAnswer::Silent => {}
+            ProcessAnswer::Gone => self.note(volume, None),
+        }
+        look
+    }
+
+    /// Waits until the process reports another state than `seen`, and stores it.
+    async fn changed(&self, volume: &VolumeName, seen: Option<Status>) {
+        let Some(mut seen) = seen else {
+            return tokio::time::sleep(slowness::stretched_less(LOOK_EVERY)).await;
+        };
+        loop {
+            match self.control(volume).changed(&seen).await {
+                Ok(status) => {
+                    self.note(volume, Some(status.clone()));
+                    // An outdated process restarts once no backup reads it, and the volume's record does not show that.
+                    if !status.equals_except_progress(&seen) || is_read(&status) != is_read(&seen) {
+                        return;
+                    }
+                    seen = status;
+                }
+                // The process is of an earlier version: it outlives the daemon that started it.
+                Err(ControlError::Refused { .. }) => {
+                    return tokio::time::sleep(slowness::stretched_less(LOOK_EVERY)).await;
+                }
+                Err(_) => return,
+            }
+        }
+    }
+
+    /// The volume's folder; `None` if it is replicated.
+    fn folder(&self, volume: &VolumeName) -> Option<Folder> {
+        let state = self.state.borrow();
+        let driver = &state.volumes.get(volume)?.driver;
+        let dir = self.paths.volume(volume.as_str());
+        let home = state.home.clone().filter(|_| driver.is_folder())?;
+        Some(Folder::new(dir, home, volume.clone(), driver))
+    }
+
+    /// Checks a folder and stores the result. Returns whether it can be used.
+    async fn check_folder(&self, volume: &VolumeName, folder: &Folder) -> bool {
+        let new = self.state.borrow().volumes.get(volume).is_some_and(|v| v.epoch == 0);
+        let (device, epoch, usable) = match folder.check(new).await {
+            Ok(found) if found.mounted => (Device::Attached(found.epoch), found.epoch, found.usable),
+            Ok(found) => (Device::Detached(found.epoch), found.epoch, found.usable),
+            Err(e) => (Device::Absent, 0, Err(e)),
+        };
+        let well = usable.is_ok();
+        let state = match usable {
+            Ok(()) if matches!(device, Device::Attached(_)) => ReplicaState::Active,
+            Ok(()) => ReplicaState::Following,
+            Err(e) => ReplicaState::Failed(e.to_string()),
+        };
+        self.record_device(
+            volume,
+            device,
+            Some(ReplicaReport {
+                epoch,
+                state,
+                behind_bytes: 0,
+                used_bytes: 0,
+                not_grown_bytes: 0,
+                resyncs: Default::default(),
+                scrub: None,
+                unproved: false,
+                torn: false,
+                disk_full: false,
+            }),
+        );
+        well
+    }
+
+    /// Checks one folder for as long as the home wants it here.
+    async fn keep_folder(self, volume: VolumeName, folder: Folder) {
+        let mut well_at = Instant::now();
+        loop {
+            if self.check_folder(&volume, &folder).await {
+                well_at = Instant::now();
+            } else if well_at.elapsed() > FOLDER_BROKEN {
+                let mut found = self.shared.lock();
+                // This stops the service that uses it, and the home looks for another place.
+                if let Some(Device::Attached(epoch)) = found.devices.get(&volume).copied() {
+                    warn!(%volume, "its folder has been unusable for too long: it counts as broken on this radiator");
+                    found.devices.insert(volume.clone(), Device::Broken(epoch));
+                    self.shared.wake.notify_one();
+                }
+            }
+            tick(FOLDER_EVERY).await;
+        }
+    }
+
+    fn note(&self, volume: &VolumeName, status: Option<Status>) {
+        // Without a record it has no image yet, and without an answer nothing is known. Neither is reported as a failed
+        // replica: that would replace a good one because its process was slow.
+        let known = status.filter(|s| s.set_version > 0);
+        let device = known.as_ref().map_or(Device::Absent, device_of);
+        let short = known.as_ref().and_then(|s| s.blocked_port.clone().or(s.short.clone()));
+        let report = known.map(|s| s.report());
+        {
+            let mut found = self.shared.lock();
+            match short {
+                Some(why) => found.short.insert(volume.clone(), why),
+                None => found.short.remove(volume),
+            };
+        }
+        self.record_device(volume, device, report);
+    }
+
+    fn record_device(&self, volume: &VolumeName, device: Device, report: Option<ReplicaReport>) {
+        let mut found = self.shared.lock();
+        let before = found.devices.insert(volume.clone(), device);
+        let told = match report.clone() {
+            Some(report) => found.replicas.insert(volume.clone(), report),
+            None => found.replicas.remove(volume),
+        };
+        drop(found);
+        if before != Some(device) {
+            self.shared.wake.notify_one();
+        }
+        if told.map(|t| t.state) != report.map(|r| r.state) {
+            self.shared.report_now.notify_one();
+        }
+    }
+
+    /// Keeps one task for each volume that has a replica here, for as long as the daemon lives.
+    pub async fn run(mut self) {
+        let mut keepers: BTreeMap<VolumeName, JoinHandle<()>> = BTreeMap::new();
+        loop {
+            let wanted = self.here();
+            let gone: Vec<_> = keepers.keys().filter(|v| !wanted.contains(*v)).cloned().collect();
+            for volume in gone {
+                if let Some(keeper) = keepers.remove(&volume) {
+                    keeper.abort();
+                }
+                self.end(&volume).await;
+            }
+            for volume in wanted {
+                let this = self.clone();
+                keepers.entry(volume.clone()).or_insert_with(|| match this.folder(&volume) {
+                    Some(folder) => tokio::spawn(this.keep_folder(volume, folder)),
+                    None => tokio::spawn(this.keep(volume)),
+                });
+            }
+            if self.state.changed().await.is_err() {
+                return;
+            }
+        }
+    }
+
+    /// Returns once the state of each volume that is active here is known, or its process counts as gone.
+    pub async fn wait_until_asked(&self) {
+        let is_one_unknown = || {
+            let (state, found) = (self.state.borrow().clone(), self.shared.lock());
+            let mut active = state.volumes.iter().filter(|(_, volume)| volume.active == Some(self.node));
+            active.any(|(name, _)| !found.devices.contains_key(name))
+        };
+        let began = Instant::now();
+        while is_one_unknown() && began.elapsed() < slowness::stretched(START_MAX + SILENT_MAX) {
+            tokio::time::sleep(slowness::stretched(ASKED_EVERY)).await;
+        }
+    }
+
+    fn here(&self) -> BTreeSet<VolumeName> {
+        let state = self.state.borrow();
+        state
+            .volumes
+            .iter()
+            .filter(|(_, v)| v.replicas.contains_key(&self.node))
+            .map(|(n, _)| n.clone())
+            .collect()
+    }
+
+    /// Ends the process of a replica that is no longer wanted here. Its image stays until somebody deletes it.
+    async fn end(&self, volume: &VolumeName) {
+        loop {
+            match self.control(volume).quit().await {
+                // It was started so recently that it does not listen yet.
+                Err(ControlError::Absent { .. }) if self.is_starting(volume) => {
+                    tokio::time::sleep(slowness::stretched_less(LOOK_EVERY)).await;
+                    continue;
+                }
+                Ok(()) | Err(ControlError::Absent { .. }) => {
+                    info!(%volume, "this radiator no longer has a replica")
+                }
+                Err(e) => warn!(%volume, "can't stop its volume process: {e}"),
+            }
+            break;
+        }
+        if let Err(e) = memory_cgroup::remove_empty_groups() {
+            warn!(%volume, "can't remove the control group of its volume process: {e}");
+        }
+        self.started().remove(volume);
+        let mut found = self.shared.lock();
+        found.devices.remove(volume);
+        found.replicas.remove(volume);
+        found.short.remove(volume);
+    }
+
+    fn started(&self) -> MutexGuard<'_, BTreeMap<VolumeName, Instant>> {
+        self.started.lock()
+    }
+
+    fn is_starting(&self, volume: &VolumeName) -> bool {
+        self.started().get(volume).is_some_and(|at| at.elapsed() <= slowness::stretched(START_MAX))
+    }
+
+    /// Keeps one volume's process running and configured, and reads its status.
+    async fn keep(self, volume: VolumeName) {
+        former_images::reuse(&self.paths, self.node, &volume, self.state.clone()).await;
+        let mut given: Option<Configuration> = None;
+        let mut pid = None;
+        let mut silent: Option<Instant> = None;
+        loop {
+            let mut known = configuration(&self.state.borrow(), self.node, &volume);
+            let asked = Instant::now();
+            let mut seen = match self.check(&volume).await {
+                ProcessAnswer::Is(status) => {
+                    silent = None;
+                    Some(status)
+                }
+                ProcessAnswer::Silent
+                    if silent.get_or_insert(asked).elapsed() < slowness::stretched(SILENT_MAX) =>
+                {
+                    continue;
+                }
+                ProcessAnswer::Silent => {
+                    self.note(&volume, None);
+                    None
+                }
+                ProcessAnswer::Gone => None,
+            };
+            let is_needed =
+                self.state.borrow().volumes.get(&volume).is_none_or(|v| v.active == Some(self.node));
+            if let Some(status) = seen.as_ref().filter(|_| !is_needed)
+                && self.quit_if_outdated(&volume, status).await
+            {
+                seen = None;
+            }
+            if let Some(pid_now) = seen.as_ref().map(|status| status.pid) {
+                if pid.replace(pid_now) != Some(pid_now) {
+                    given = None;
+                }
+                known = configuration(&self.state.borrow(), self.node, &volume);
+                if given != known
+                    && let Some(configuration) = known.clone()
+                {
+                    match self.control(&volume).configure(configuration.clone()).await {
+                        Ok(()) => given = Some(configuration),
+                        Err(e) => {
+                            warn!(%volume, "can't configure its volume process: {e}");
+                            seen = None;
+                        }
+                    }
+                }
+            } else {
+                given = None;
+                if !self.is_starting(&volume)
+                    && let Err(e) = self.start(&volume).await
+                {
+                    warn!(%volume, "can't start its volume process: {e}");
+                }
+            }
+            let mut state = self.state.clone();
+            let is_new = |now: &Arc<State>| configuration(now, self.node, &volume) != known;
+            tokio::select! {
+                () = self.changed(&volume, seen) => {}
+                changed = state.wait_for(is_new) => if changed.is_err() { return },
+            }
+        }
+    }
+
+    /// Ends a process that runs a replaced program and has no device attached: fixes reach it in no other way. Returns
+    /// whether it did; the next process is then started as after a crash.
+    async fn quit_if_outdated(&self, volume: &VolumeName, status: &Status) -> bool {
+        if status.state == ReplicaState::Active || status.mounted.is_some() || !is_outdated(status) {
+            return false;
+        }
+        info!(%volume, "restarting its volume process, which runs an earlier version");
+        if let Err(e) = self.control(volume).quit().await {
+            warn!(%volume, "can't stop its volume process: {e}");
+        }
+        self.note(volume, None);
+        true
+    }
+
+    /// The services that have to stop for a moment before the processes of their volumes can restart. One that is being
+    /// restored is left alone.
+    pub async fn services_with_outdated_process(&self) -> BTreeSet<ServiceName> {
+        let state = self.state.borrow().clone();
+        let mut services = BTreeSet::new();
+        for (name, volume) in state.volumes.iter().filter(|(_, volume)| volume.active == Some(self.node)) {
+            if !state.is_restoring(&volume.service)
+                && self.control(name).status().await.is_ok_and(|status| is_outdated(&status))
+            {
+                services.insert(volume.service.clone());
+            }
+        }
+        services
+    }
+
+    async fn start(&self, volume: &VolumeName) -> std::io::Result<()> {
+        if !self.here().contains(volume) {
+            return Ok(());
+        }
+        self.started().insert(volume.clone(), Instant::now());
+        let dir = self.paths.volume(volume.as_str());
+        std::fs::create_dir_all(&dir)?;
+        info!(%volume, "starting its volume process");
+        let program = this_program().map_err(std::io::Error::other)?;
+        let description = format!("Thermidor, the volume {volume}");
+        let mut command = systemd::in_own_unit(&format!("volume-{volume}"), &description, &UNIT).await;
+        command.extend([program.into(), "volume-process".into(), volume.as_str().into(), "--data".into()]);
+        command.push(self.paths.data.clone().into());
+        VolumeControl::spawn(&command, &dir.join("log"))
+    }
+}
+
+/// Whether a process runs a program that an upgrade has replaced. One with a mounted snapshot does not count yet: a
+/// backup may be reading it.
+fn is_outdated(status: &Status) -> bool {
+    !is_read(status) && runs_replaced_program(&status.pid.to_string()) && !runs_replaced_program("self")
+}
+
+/// Whether one of its snapshots is mounted.
+fn is_read(status: &Status) -> bool {
+    status.snapshots.iter().any(|snapshot| snapshot.mounted.is_some())
+}
+
+fn device_of(status: &Status) -> Device {
+    match (&status.state, &status.mounted) {
+        (ReplicaState::Active, Some(_)) if status.fenced.is_none() => Device::Attached(status.epoch),
+        (_, Some(_)) => Device::Broken(status.epoch),
+        (ReplicaState::Active, None) => Device::Broken(status.epoch),
+        (_, None) => Device::Detached(status.epoch),
+    }
+}
+
+/// The record of the volume as applied, and the addresses of its replicas.
+fn configuration(state: &State, node: NodeId, volume: &VolumeName) -> Option<Configuration> {
+    let record = state.volumes.get(volume)?;
+    let ip = |n: &NodeId| state.members.get(n).map(|m| (*n, m.address.ip()));
+    let members: BTreeMap<NodeId, IpAddr> = record.replicas.keys().filter_map(ip).collect();
+    // A replica that is in sync must have its image; a missing one is reported and never created again.
+    let create = record.epoch == 0 || !record.in_sync.contains(&node);
+    Some(Configuration { record: record.clone(), members, create })
+}
+
+#[cfg(test)]
+mod tests;

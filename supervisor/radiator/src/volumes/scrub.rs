@@ -1,0 +1,134 @@
+//! Compares the replicas of a volume: the request goes to the primary, and what the comparison finds becomes an event,
+//! once.
+
+use super::super::command_support::{find_volume, to_json};
+use crate::observed::SharedObserved;
+use bytes::Bytes;
+use serde_json::Value;
+use std::collections::BTreeSet;
+use std::time::Duration;
+use thermidor_api::CommandError;
+use thermidor_api::scrub::StartedCheck;
+use thermidor_host::paths::Paths;
+use thermidor_host::ticks::{tick, within};
+use thermidor_model::scrub::ScrubRecord;
+use thermidor_model::state::{State, Weight};
+use thermidor_model::telemetry::ReplicaState;
+use thermidor_model::{Command, VolumeName};
+use thermidor_raft::Node;
+use thermidor_volume::control::VolumeControl;
+use tracing::warn;
+
+/// How long another radiator may take to start the comparison.
+const BEGIN_MAX: Duration = Duration::from_secs(10);
+/// Time limit for recording an event.
+const TELL_MAX: Duration = Duration::from_secs(5);
+/// How often the results are read.
+const EVERY: Duration = Duration::from_secs(1);
+
+/// Starts comparing a volume's replicas: [`StartedCheck::Pass`].
+pub async fn check_volume(node: &Node, volume: &VolumeName) -> Result<Value, CommandError> {
+    let state = node.state().borrow().clone();
+    let record = find_volume(&state, volume)?;
+    if record.driver.is_folder() {
+        return Err(CommandError::new(format!(
+            "{volume} is {}: it has no replicas to compare",
+            record.driver
+        )));
+    }
+    let Some(active) = record.active else {
+        return Err(CommandError::new(format!(
+            "{volume} is not attached on any radiator, so its replicas can't be compared: see \
+             `thermidor explain {}`",
+            record.service
+        )));
+    };
+    let body = serde_json::to_vec(volume).map_err(|e| CommandError::new(e.to_string()))?;
+    let said = node.call(active, "check", body.into(), BEGIN_MAX).await;
+    let said = said
+        .map_err(|e| CommandError::new(format!("{} did not start the check: {e}", state.name_of(active))))?;
+    let pass: u64 = serde_json::from_slice(&said).map_err(|e| CommandError::new(e.to_string()))?;
+    to_json(&StartedCheck::Pass(pass))
+}
+
+async fn begin_check(paths: &Paths, volume: &VolumeName) -> Result<u64, String> {
+    VolumeControl::new(&paths.run, volume.clone()).check().await.map_err(|e| e.to_string())
+}
+
+async fn record_findings(
+    node: &Node,
+    shared: &SharedObserved,
+    told: &mut BTreeSet<String>,
+) -> anyhow::Result<()> {
+    let state = node.state().borrow().clone();
+    let found: Vec<(VolumeName, ScrubRecord)> = {
+        let found = shared.lock();
+        let here = found.replicas.iter().filter(|(_, r)| r.state == ReplicaState::Active);
+        here.filter_map(|(volume, r)| Some((volume.clone(), r.scrub.clone()?))).collect()
+    };
+    for (volume, record) in found {
+        for text in sentences(&state, &volume, &record) {
+            // The events also have what another primary reported, or this daemon before its restart.
+            if told.contains(&text) || state.events.iter().any(|event| event.text == text) {
+                continue;
+            }
+            warn!("{text}");
+            let key = format!("check/{volume}");
+            let tell = Command::Tell { weight: Weight::Mail, key, text: text.clone() };
+            node.propose(tell, within(TELL_MAX)).await?;
+            told.insert(text);
+        }
+    }
+    Ok(())
+}
+
+/// The events about a comparison.
+fn sentences(state: &State, volume: &VolumeName, record: &ScrubRecord) -> Vec<String> {
+    let name = |node| state.name_of(node);
+    let repairs = record.repairs.iter().map(|repair| format!("{volume}: {}", repair.describe(name)));
+    let open = record.open.iter().map(|(x, finding)| format!("{volume}: {}", finding.describe(*x, name)));
+    repairs.chain(open).collect()
+}
+
+/// Reports for as long as the daemon lives.
+pub async fn run(node: Node, shared: SharedObserved) {
+    let mut told = BTreeSet::new();
+    loop {
+        tick(EVERY).await;
+        if let Err(e) = record_findings(&node, &shared, &mut told).await {
+            tracing::debug!("can't record what a comparison found yet: {e:#}");
+        }
+    }
+}
+
+/// Answers a request of another member.
+pub async fn answer(paths: &Paths, body: Bytes) -> Result<Bytes, String> {
+    let volume: VolumeName = serde_json::from_slice(&body).map_err(|e| e.to_string())?;
+    let pass = begin_check(paths, &volume).await?;
+    serde_json::to_vec(&pass).map(Bytes::from).map_err(|e| e.to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use thermidor_model::scrub::{Finding, Repair};
+    use thermidor_model::testing::{box_volume, serving_home};
+
+    #[test]
+    fn scrub_events_name_the_radiators() {
+        let state = serving_home(3, 1);
+        let mut record = ScrubRecord::default();
+        assert!(sentences(&state, &box_volume(), &record).is_empty());
+        record.repairs.push(Repair { at_ms: 1, extent: 4, wrong: vec![2] });
+        let undecided =
+            Finding { at_ms: 1, groups: vec![vec![1], vec![2]], unreadable: vec![], undecided: true };
+        record.open.insert(9, undecided);
+        assert_eq!(
+            sentences(&state, &box_volume(), &record),
+            [
+                "box: MiB 4 was wrong on bureau and was repaired from another replica",
+                "box: MiB 9 differs: salon against bureau; nobody can tell which is right, nothing was changed",
+            ]
+        );
+    }
+}

@@ -1,0 +1,254 @@
+//! Snapshots of volumes: the request goes to the radiator that is named, or to the most suitable one, and its volume
+//! process does the work.
+
+use super::super::command_support::{find_volume, member, to_json};
+use super::write_back;
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use std::path::PathBuf;
+use std::time::Duration;
+use thermidor_api::status::{SnapshotLine, SnapshotList};
+use thermidor_api::{CommandError, SnapshotCommand};
+use thermidor_host::paths::Paths;
+use thermidor_model::state::Volume;
+use thermidor_model::{NodeId, RadiatorName, SnapshotName, State, VolumeName};
+use thermidor_raft::Node;
+use thermidor_volume::control::{ControlError, VolumeControl};
+use thermidor_volume::snapshot::SnapshotView;
+
+/// How long a radiator may take to list its snapshots.
+const LIST_MAX: Duration = Duration::from_secs(5);
+
+/// How long a radiator may take for anything else: it may have to replay a journal or wait for a flush.
+const DO_MAX: Duration = Duration::from_secs(50);
+
+/// A request to one radiator.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct SnapshotRequest {
+    volume: VolumeName,
+    order: SnapshotCommand,
+}
+
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+struct Answer {
+    snapshots: Vec<SnapshotView>,
+    mount: Option<PathBuf>,
+}
+
+/// Answers a request of another member.
+pub async fn answer(paths: &Paths, body: Bytes) -> Result<Bytes, String> {
+    let SnapshotRequest { volume, order } = serde_json::from_slice(&body).map_err(|e| e.to_string())?;
+    let control = VolumeControl::new(&paths.run, volume);
+    let done = carry_out(&control, order).await.map_err(|e| match e {
+        ControlError::Refused { why, .. } => why.to_string(),
+        other => other.to_string(),
+    })?;
+    serde_json::to_vec(&done).map(Bytes::from).map_err(|e| e.to_string())
+}
+
+async fn carry_out(control: &VolumeControl, order: SnapshotCommand) -> Result<Answer, ControlError> {
+    let mut done = Answer::default();
+    match order {
+        SnapshotCommand::List => done.snapshots = control.snapshots().await?,
+        SnapshotCommand::Take { name } => done.snapshots.push(control.take_snapshot(name).await?),
+        SnapshotCommand::Mount { name } => done.mount = Some(control.mount_snapshot(name).await?),
+        SnapshotCommand::Unmount { name } => control.unmount_snapshot(name).await?,
+        SnapshotCommand::Remove { name } => control.remove_snapshot(name).await?,
+    }
+    Ok(done)
+}
+
+async fn ask_radiator(
+    node: &Node,
+    holder: NodeId,
+    volume: &VolumeName,
+    order: SnapshotCommand,
+) -> Result<Answer, String> {
+    let within = if order == SnapshotCommand::List { LIST_MAX } else { DO_MAX };
+    let asked = SnapshotRequest { volume: volume.clone(), order };
+    let body = serde_json::to_vec(&asked).map_err(|e| e.to_string())?;
+    let said = node.call(holder, "snapshot", body.into(), within).await.map_err(|e| e.to_string())?;
+    serde_json::from_slice(&said).map_err(|e| e.to_string())
+}
+
+/// Has a radiator carry out an order. Returns the snapshots that it has listed or taken.
+pub async fn snapshots_after(
+    node: &Node,
+    holder: NodeId,
+    volume: &VolumeName,
+    order: SnapshotCommand,
+) -> Result<Vec<SnapshotView>, String> {
+    Ok(ask_radiator(node, holder, volume, order).await?.snapshots)
+}
+
+/// Carries out a request about snapshots. Returns a [`SnapshotList`] with all of them, or with the one that was
+/// changed.
+pub async fn snapshot(
+    node: &Node,
+    state: &State,
+    volume: &VolumeName,
+    on: Option<&RadiatorName>,
+    order: SnapshotCommand,
+) -> Result<Value, CommandError> {
+    let record = find_volume(state, volume)?;
+    if record.driver.is_folder() {
+        let why = format!("{volume} is {}: only replicated volumes have snapshots", record.driver);
+        return Err(CommandError::new(why));
+    }
+    let on = on.map(|name| holder(state, volume, record, name)).transpose()?;
+    let holder = match (&order, on) {
+        (SnapshotCommand::List, _) => {
+            let asked = on.map_or_else(|| record.replicas.keys().copied().collect(), |node| vec![node]);
+            return to_json(&list(node, state, volume, asked).await);
+        }
+        (_, Some(holder)) => holder,
+        (SnapshotCommand::Take { .. }, None) => best(record, node.id()).ok_or_else(|| nobody(volume))?,
+        (
+            SnapshotCommand::Mount { name }
+            | SnapshotCommand::Unmount { name }
+            | SnapshotCommand::Remove { name },
+            None,
+        ) => {
+            let all = list(node, state, volume, record.replicas.keys().copied().collect()).await;
+            let found = whose(&all, volume, name, &state.name_of(node.id()))?;
+            RadiatorName::new(found).ok().and_then(|name| state.node(&name)).ok_or_else(|| nobody(volume))?
+        }
+    };
+    let radiator = state.name_of(holder);
+    let warning = match order {
+        SnapshotCommand::Take { .. } => write_back::before_snapshot(node, state, &record.service).await,
+        _ => None,
+    };
+    let done = ask_radiator(node, holder, volume, order).await;
+    let done = done.map_err(|e| CommandError::new(format!("{radiator}: {e}")))?;
+    let items = done.snapshots.into_iter().map(|s| SnapshotLine::of(&radiator, s)).collect();
+    to_json(&SnapshotList { items, silent: vec![], radiator: Some(radiator), mount: done.mount, warning })
+}
+
+async fn list(node: &Node, state: &State, volume: &VolumeName, holders: Vec<NodeId>) -> SnapshotList {
+    let asked = holders.into_iter().map(|holder| async move {
+        (state.name_of(holder), ask_radiator(node, holder, volume, SnapshotCommand::List).await)
+    });
+    let mut list = SnapshotList::default();
+    for (radiator, said) in futures::future::join_all(asked).await {
+        match said {
+            Ok(said) => {
+                list.items.extend(said.snapshots.into_iter().map(|s| SnapshotLine::of(&radiator, s)));
+            }
+            Err(why) => list.silent.push(format!("{radiator}: {why}")),
+        }
+    }
+    list.items.sort_by(|a, b| (a.taken_ms, &a.radiator).cmp(&(b.taken_ms, &b.radiator)));
+    list
+}
+
+fn nobody(volume: &VolumeName) -> CommandError {
+    CommandError::new(format!(
+        "no radiator has an in-sync replica of {volume}: see `thermidor volume show {volume}`"
+    ))
+}
+
+/// The radiator that was named, if it has a replica.
+fn holder(
+    state: &State,
+    volume: &VolumeName,
+    record: &Volume,
+    name: &RadiatorName,
+) -> Result<NodeId, CommandError> {
+    let node = member(state, name)?;
+    if record.replicas.contains_key(&node) {
+        return Ok(node);
+    }
+    let holders: Vec<String> = record.replicas.keys().map(|n| state.name_of(*n)).collect();
+    Err(CommandError::new(format!(
+        "{name} has no replica of {volume}. Radiators that have one: {}",
+        holders.join(", ")
+    )))
+}
+
+/// Where a snapshot is taken if no radiator is named: here if this replica is in sync, else on the primary.
+fn best(record: &Volume, me: NodeId) -> Option<NodeId> {
+    let in_sync = |node: &NodeId| record.in_sync.contains(node);
+    Some(me).filter(in_sync).or(record.active.filter(in_sync)).or(record.in_sync.first().copied())
+}
+
+/// The radiator that has a snapshot of that name: this one, or the only one.
+fn whose(
+    list: &SnapshotList,
+    volume: &VolumeName,
+    name: &SnapshotName,
+    me: &str,
+) -> Result<String, CommandError> {
+    let mut found: Vec<&str> =
+        list.items.iter().filter(|s| s.name == name.as_str()).map(|s| s.radiator.as_str()).collect();
+    found.dedup();
+    match found.as_slice() {
+        [one] => Ok((*one).to_string()),
+        several if several.contains(&me) => Ok(me.to_string()),
+        [] => {
+            let silent = match list.silent.as_slice() {
+                [] => String::new(),
+                silent => format!(" (no answer from {})", silent.join("; ")),
+            };
+            Err(CommandError::new(format!(
+                "there is no snapshot {name} of {volume}: `thermidor volume snapshots {volume}` lists them{silent}"
+            )))
+        }
+        several => Err(CommandError::new(format!(
+            "{} each have a snapshot {name} of {volume}: choose one with --on",
+            several.join(" and ")
+        ))),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use thermidor_model::testing::{box_volume, serving_home};
+
+    fn list(of: &[(&str, &str)]) -> SnapshotList {
+        let line = |(radiator, name): &(&str, &str)| SnapshotLine {
+            radiator: (*radiator).into(),
+            name: (*name).into(),
+            taken_ms: 1,
+            way: "reflink".into(),
+            epoch: 1,
+            kept_bytes: 0,
+            mounted: None,
+            lost: None,
+        };
+        SnapshotList { items: of.iter().map(line).collect(), ..SnapshotList::default() }
+    }
+
+    #[test]
+    fn a_snapshot_is_looked_for_where_it_is() {
+        let (volume, name) = (box_volume(), SnapshotName::new("s").unwrap());
+        let found = |of: &[(&str, &str)]| whose(&list(of), &volume, &name, "salon").map_err(|e| e.text);
+        assert_eq!(found(&[("bureau", "s"), ("salon", "t")]), Ok("bureau".into()));
+        assert_eq!(found(&[("bureau", "s"), ("salon", "s")]), Ok("salon".into()));
+        assert!(found(&[("bureau", "s"), ("ballon", "s")]).unwrap_err().contains("choose one with --on"));
+        assert!(found(&[("bureau", "t")]).unwrap_err().contains("thermidor volume snapshots box"));
+    }
+
+    #[test]
+    fn it_is_taken_here_if_this_replica_is_in_sync_else_on_the_active() {
+        let mut record = serving_home(3, 1).volumes[&box_volume()].clone();
+        let active = record.active;
+        assert_eq!(best(&record, 2), Some(2));
+        record.in_sync.remove(&2);
+        assert_eq!(best(&record, 2), active);
+        record.in_sync.clear();
+        assert_eq!(best(&record, 2), None);
+    }
+
+    #[test]
+    fn an_error_names_the_radiators_that_have_a_replica() {
+        let mut state = serving_home(3, 1);
+        state.volumes.get_mut(&box_volume()).unwrap().replicas.remove(&2);
+        let record = state.volumes[&box_volume()].clone();
+        let second = RadiatorName::new(state.name_of(2)).unwrap();
+        let refused = holder(&state, &box_volume(), &record, &second).unwrap_err().text;
+        assert!(refused.contains("has no replica of box") && refused.contains("salon"), "{refused}");
+    }
+}

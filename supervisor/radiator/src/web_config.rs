@@ -1,0 +1,97 @@
+//! The files of the web server, and the authority that signs the names of the LAN.
+
+use crate::home_keys;
+use anyhow::Context as _;
+use std::path::Path;
+use std::time::Duration;
+use thermidor_api::CommandError;
+use thermidor_host::ticks::within;
+use thermidor_model::mail::{checks, sts};
+use thermidor_model::state::Weight;
+use thermidor_model::{Command, Outcome, State};
+use thermidor_raft::Node;
+use thermidor_services::recipe::web_authority::{AUTHORITY_SECRET, WebAuthority};
+use thermidor_services::recipe::web_config;
+use tracing::{info, warn};
+
+/// Time limit for recording the authority, and the pause after a failure.
+const RECORD_MAX: Duration = Duration::from_secs(5);
+
+pub fn write(node: &Node, state: &State, folder: &Path) -> anyhow::Result<()> {
+    let home = state.spec().context("no home.yaml was applied")?;
+    let awaiting = state.mail_services().filter(|(name, _)| checks::certificate_awaits_records(state, name));
+    let facts = web_config::MailFacts {
+        policies: state.mail_services().map(|(name, _)| (name.clone(), sts::policy(state, name))).collect(),
+        awaiting_records: awaiting.map(|(name, _)| name.clone()).collect(),
+        former_hosts: state
+            .mail_services()
+            .flat_map(|(name, _)| state.former_acme_hosts(name))
+            .cloned()
+            .collect(),
+    };
+    // Only a theft replaces the home key.
+    let thefts = state.keys.sealed_under;
+    let written = web_config::write(folder, home, authority(node, state)?.as_ref(), &facts, thefts);
+    if written.with_context(|| format!("can't write {}", folder.display()))? {
+        info!("the sites of the web server have changed");
+    }
+    Ok(())
+}
+
+/// `None` until the web server has had a radiator.
+fn authority(node: &Node, state: &State) -> anyhow::Result<Option<WebAuthority>> {
+    let Some(sealed) = state.secrets.get(AUTHORITY_SECRET) else { return Ok(None) };
+    let read = WebAuthority::read(&home_keys::open(node, AUTHORITY_SECRET, sealed)?);
+    read.map(Some).with_context(|| format!("`thermidor secret rm {AUTHORITY_SECRET}` makes a new authority"))
+}
+
+pub fn root_pem(node: &Node, state: &State) -> Result<Option<String>, CommandError> {
+    let found = authority(node, state).map_err(|e| CommandError::new(format!("{e:#}")))?;
+    Ok(found.map(|authority| authority.root.pem))
+}
+
+/// Creates the authority, and extends it to new names, while the web server is active here. It wakes only when the
+/// state changes.
+pub async fn keep_authority(node: Node) {
+    let mut applied = node.state();
+    loop {
+        let state = applied.borrow_and_update().clone();
+        if let Err(e) = renew(&node, &state).await {
+            warn!("can't record the authority for the names of the LAN yet: {e:#}");
+            tokio::time::sleep(RECORD_MAX).await;
+        } else if applied.changed().await.is_err() {
+            return;
+        }
+    }
+}
+
+async fn renew(node: &Node, state: &State) -> anyhow::Result<()> {
+    let Some(home) = state.spec() else { return Ok(()) };
+    let Some((server, _, settings)) = home.web_server() else { return Ok(()) };
+    if state.services.get(server).and_then(|service| service.active) != Some(node.id()) {
+        return Ok(());
+    }
+    let (new, text) = match authority(node, state)? {
+        None => (
+            WebAuthority::create(home.home.as_str(), &settings.home_names)?,
+            "the home has a new root certificate for the names of its LAN",
+        ),
+        Some(present) => match present.extended(&settings.home_names)? {
+            Some(extended) => (extended, "devices need the home's root certificate again for its new names"),
+            None => return Ok(()),
+        },
+    };
+    let sealed = Some(home_keys::seal(node, AUTHORITY_SECRET, new.to_secret().as_bytes())?);
+    let text = format!("{text}: see `thermidor web`");
+    let tell = Command::Tell { weight: Weight::Note, key: AUTHORITY_SECRET.into(), text };
+    for command in [Command::SetSecret { name: AUTHORITY_SECRET.into(), sealed }, tell] {
+        if let Outcome::Refused(why) = node.propose(command, within(RECORD_MAX)).await? {
+            anyhow::bail!("{why}");
+        }
+    }
+    // Or the next round would not see it, and create another.
+    let mut applied = node.state();
+    let is_there =
+        applied.wait_for(|now| now.secrets.get(AUTHORITY_SECRET) != state.secrets.get(AUTHORITY_SECRET));
+    tokio::time::timeout(RECORD_MAX, is_there).await?.map(drop).context("the daemon is ending")
+}

@@ -1,0 +1,107 @@
+//! What bob's daemon does for a backup or a restore, in a process of its own, so that its memory can be told apart.
+
+use crate::vault;
+use crate::vault::{ALICE, BOB, GENERATION};
+use anyhow::{Context, Result, bail};
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+use thermidor_backup::job::{FrozenFiles, VaultJob};
+use thermidor_backup::restic::{Progress, Restic, ResticSettings};
+use thermidor_backup::restore::{Contents, FetchProgress, Selection};
+use thermidor_backup::vault::VaultClient;
+use thermidor_model::ServiceName;
+use thermidor_model::backup::{BackupRecord, Subject};
+use thermidor_model::name::HomeName;
+use tokio::net::TcpStream;
+use tokio::sync::watch;
+
+/// The command with which this program runs as that process.
+pub const COMMAND: &str = "backup-home";
+/// The service, and its folder in the vault.
+pub(super) const SERVICE: &str = "mail";
+const PATIENCE: Duration = Duration::from_secs(60);
+
+#[derive(Debug, Clone, Copy, clap::ValueEnum)]
+enum HomeStep {
+    Init,
+    Backup,
+    Restore,
+}
+
+/// The arguments of that process.
+#[derive(Debug, clap::Args)]
+pub struct HomeOrders {
+    step: HomeStep,
+    vault: SocketAddr,
+    /// The folder for caches and records.
+    state: PathBuf,
+    /// The folder to back up, or to restore into.
+    files: PathBuf,
+}
+
+/// Does one step, and prints the most memory that this process has had, in MiB.
+pub fn run(orders: &HomeOrders) -> Result<()> {
+    vault::runtime()?.block_on(take_step(orders))?;
+    println!("{}", vault::peak_mib(std::process::id())?);
+    Ok(())
+}
+
+async fn take_step(orders: &HomeOrders) -> Result<()> {
+    let HomeOrders { step, state, files, .. } = orders;
+    // A restore has nothing of what the backup has cached.
+    let cache = state.join(format!("cache-{step:?}"));
+    std::fs::create_dir_all(&cache).with_context(|| cache.display().to_string())?;
+    let (forwarder, kit) = (vault::forwarder(orders.vault).await?, vault::bobs_kit()?);
+    let restic = Restic::find(ResticSettings::new(cache)).await?;
+    let job = VaultJob {
+        restic: &restic,
+        at: forwarder.at(),
+        kit: &kit,
+        home: HomeName::new(BOB)?,
+        generation: GENERATION,
+        vault: HomeName::new(ALICE)?,
+        subject: Subject::Service(ServiceName::new(SERVICE)?),
+        folder_name: SERVICE.into(),
+        challenges: state.join("challenges.json"),
+    };
+    match step {
+        HomeStep::Init => Ok(restic.init(&job.repository(None)?).await?),
+        HomeStep::Backup => back_up(&job, files, &state.join("record.json")).await,
+        HomeStep::Restore => restore(&job, files, &state.join("contents")).await,
+    }
+}
+
+/// A whole job: compare, back up, sign, prove.
+async fn back_up(job: &VaultJob<'_>, files: &Path, record_file: &Path) -> Result<()> {
+    let was: BackupRecord = match record_file.exists() {
+        true => serde_json::from_slice(&std::fs::read(record_file)?)?,
+        false => BackupRecord::default(),
+    };
+    let now = || jiff::Timestamp::now().as_millisecond().unsigned_abs();
+    let progress = watch::Sender::new(Progress::default());
+    let frozen = FrozenFiles { dir: files, taken: now(), order: None, by: 1, progress: &progress };
+    let record = job.back_up_files(&frozen, &was, now).await;
+    if let Some(failure) = &record.failure {
+        bail!("the backup failed: {}", failure.why);
+    }
+    Ok(std::fs::write(record_file, serde_json::to_vec(&record)?)?)
+}
+
+/// Lists the snapshots, asks which are complete, computes the space that the last one needs, and fetches it.
+async fn restore(job: &VaultJob<'_>, target: &Path, cache: &Path) -> Result<()> {
+    let repository = job.repository(None)?;
+    let snapshots = job.restic.snapshots(&repository).await?;
+    let stream = TcpStream::connect(job.at).await?;
+    let mut client =
+        VaultClient::handshake(stream, job.home.clone(), job.vault.clone(), None, PATIENCE).await?;
+    if !client.unsigned_snapshots(&repository.folder, &job.kit.signer()?.public()).await?.is_empty() {
+        bail!("a snapshot is incomplete");
+    }
+    let tree = snapshots.last().and_then(|snapshot| snapshot.tree).context("there is no snapshot")?;
+    let contents = Contents::new(job.restic.open(&repository, cache).await?);
+    let all = Selection { trees: vec![tree], path: String::new(), present: None };
+    contents.needed_space(&all).await?;
+    Ok(contents.fetch(&all, target, &Arc::new(FetchProgress::default())).await?)
+}

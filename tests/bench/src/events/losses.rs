@@ -1,0 +1,47 @@
+//! The home loses radiators, and must stop something: its service without a majority, a thief's access after a theft.
+
+use super::home::{EventHome, seconds_until};
+use anyhow::{Result, ensure};
+use std::time::{Duration, Instant};
+use thermidor_host::paths::{HOME_PORT, TUNNEL_PORT};
+use thermidor_tests::homes::thief::{TAKEN_AFTER, copied, taken_at};
+
+/// How long the thief waits for a refusal before the next attempt. One that comes later is only seen later.
+const ATTEMPT_MAX: Duration = Duration::from_millis(100);
+
+/// Timed from the loss of the second voter until the service's process has ended on the radiator that remains.
+pub fn majority_lost(home: &EventHome) -> Result<f64> {
+    let (active, lab) = (home.active()?, &home.record.home.lab);
+    let is_record = |words: &[String]| words.iter().any(|word| word == "/usr/local/bin/record");
+    lab.cut_all(home.standby()?.name())?;
+    ensure!(!active.pids_where(is_record).is_empty(), "the service ended although a majority remained");
+    let began = Instant::now();
+    lab.cut_all(home.third()?.name())?;
+    let seconds = seconds_until(began, "the service to end", || Ok(active.pids_where(is_record).is_empty()))?;
+    lab.heal()?;
+    Ok(seconds)
+}
+
+/// Timed from the start of `thermidor leave --stolen` until both other radiators refuse the stolen one's keys.
+pub fn radiator_stolen(home: &EventHome) -> Result<f64> {
+    let (stolen, rest) = (home.standby()?, [home.active()?, home.third()?]);
+    let files = copied(&home.record, stolen.name())?;
+    let is_let_in = |radiator: &str, port: u16, patience: Duration| -> Result<bool> {
+        Ok(taken_at(&home.record, files.path(), radiator, &[port], patience)?.contains(&true))
+    };
+    stolen.power_off()?;
+    home.wait("its silence", |s| s.member(stolen.name()).is_some_and(|m| m.state == "silent"))?;
+    ensure!(is_let_in(rest[0].name(), HOME_PORT, TAKEN_AFTER)?, "its keys were refused before the command");
+    let began = Instant::now();
+    home.record.home.run_here(&["leave", stolen.name(), "--stolen"])?;
+    seconds_until(began, "the thief to be refused", || {
+        for radiator in rest {
+            for port in [HOME_PORT, TUNNEL_PORT] {
+                if is_let_in(radiator.name(), port, ATTEMPT_MAX)? {
+                    return Ok(false);
+                }
+            }
+        }
+        Ok(true)
+    })
+}

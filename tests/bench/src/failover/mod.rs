@@ -1,0 +1,160 @@
+//! `takeover`: how long a client at the floating address is without the service after a power loss, and how much
+//! longer a planned move takes than the service's own stop and start.
+
+mod greetings;
+pub(super) mod plugs;
+mod profile;
+
+use super::figures::{Bound, Figure, quantile};
+use super::{BenchEnvironment, Group};
+use anyhow::{Result, ensure};
+use greetings::Gap;
+use plugs::{GREETER, MAIL, PowerCutHome, Probed, RECORD, Victim};
+use thermidor_tests::homes::timeline::{Line, logged};
+use thermidor_tests::setting;
+
+pub const GROUP: Group = Group {
+    name: "takeover",
+    about: "how long clients are without a service after a power loss and during a move",
+    figures: &[
+        "takeover_p50",
+        "takeover_max",
+        "takeover_leader_p50",
+        "takeover_leader_max",
+        "takeover_volume_p50",
+        "takeover_volume_max",
+        "mail_takeover_p50",
+        "move_overhead_p50",
+        "standby_loss_stall_max",
+    ],
+    chosen_by: Some("THERMIDOR_BENCH_TAKEOVER"),
+    run: measure,
+};
+
+/// Power cuts, half of them of the leader; `THERMIDOR_BENCH_RUNS` overrides it.
+const RUNS: usize = 50;
+/// The most runs for mail, moves and the loss of a standby.
+const FEW_RUNS: usize = 6;
+
+const SERVICES: [Probed; 2] = [GREETER, RECORD];
+const KINDS: [Victim; 2] = [Victim::Active, Victim::ActiveAndLeader];
+
+fn measure(ground: &BenchEnvironment) -> Result<Vec<Figure>> {
+    let wanted = GROUP.wanted_figures()?;
+    let wants = |beginning: &str| wanted.iter().any(|name| name.starts_with(beginning));
+    let runs = setting("THERMIDOR_BENCH_RUNS", RUNS)?;
+    ensure!(runs >= KINDS.len(), "THERMIDOR_BENCH_RUNS must be at least {}", KINDS.len());
+    let few = runs.min(FEW_RUNS);
+    let mut figures = Vec::new();
+    if wanted != ["mail_takeover_p50"] {
+        let mut home = PowerCutHome::form("bench-takeover", &SERVICES)?;
+        if wants("takeover") {
+            figures.extend(takeovers(ground, &mut home, runs)?);
+        }
+        if wants("move") {
+            figures.push(moves(ground, &mut home, few)?);
+        }
+        if wants("standby") {
+            figures.push(standby_losses(ground, &mut home, few)?);
+        }
+    }
+    if wants("mail") {
+        let mut home = PowerCutHome::form("bench-mail", &[MAIL])?;
+        let cuts = cut_power(ground, &mut home, &[MAIL], few)?;
+        figures.push(middle("mail_takeover_p50", &seconds(&cuts, 0, &KINDS)));
+    }
+    figures.retain(|figure| wanted.contains(&figure.name));
+    Ok(figures)
+}
+
+fn middle(name: &'static str, samples: &[f64]) -> Figure {
+    Figure::new(name, "s", quantile(samples, 0.5), samples.to_vec())
+}
+
+fn most(name: &'static str, samples: &[f64]) -> Figure {
+    Figure::new(name, "s", quantile(samples, 1.0), samples.to_vec())
+}
+
+fn takeovers(ground: &BenchEnvironment, home: &mut PowerCutHome, runs: usize) -> Result<Vec<Figure>> {
+    let cuts = cut_power(ground, home, &SERVICES, runs)?;
+    let mut figures = Vec::new();
+    let names = [("takeover_p50", "takeover_max"), ("takeover_leader_p50", "takeover_leader_max")];
+    for (kind, (p50, max)) in KINDS.into_iter().zip(names) {
+        let times = seconds(&cuts, 0, &[kind]);
+        figures.push(middle(p50, &times).with_goal(Bound::AtMost(1.4)).with_requirement(Bound::AtMost(2.0)));
+        figures.push(most(max, &times).with_goal(Bound::AtMost(2.0)).with_requirement(Bound::AtMost(3.5)));
+    }
+    let times = seconds(&cuts, 1, &KINDS);
+    figures.push(middle("takeover_volume_p50", &times).with_goal(Bound::AtMost(1.4)));
+    figures.push(most("takeover_volume_max", &times).with_goal(Bound::AtMost(2.0)));
+    Ok(figures)
+}
+
+struct PowerCut {
+    kind: Victim,
+    /// One for each service of the home.
+    gaps: Vec<Gap>,
+}
+
+/// The gaps of the service with that index, after cuts of these kinds.
+fn gaps(cuts: &[PowerCut], service: usize, kinds: &[Victim]) -> Vec<Gap> {
+    cuts.iter().filter(|cut| kinds.contains(&cut.kind)).map(|cut| cut.gaps[service]).collect()
+}
+
+fn seconds(cuts: &[PowerCut], service: usize, kinds: &[Victim]) -> Vec<f64> {
+    gaps(cuts, service, kinds).iter().map(Gap::seconds).collect()
+}
+
+/// Cuts the power of the active radiator, as often while it leads as while it does not, and prints the profile. The
+/// services are moved only if the last failover has left them on a radiator of a kind that has had all its cuts.
+fn cut_power(
+    ground: &BenchEnvironment,
+    home: &mut PowerCutHome,
+    services: &[Probed],
+    runs: usize,
+) -> Result<Vec<PowerCut>> {
+    let mut left: Vec<Victim> = KINDS.into_iter().cycle().take(runs).collect();
+    let mut cuts = Vec::new();
+    for run in 1..=runs {
+        let (_, present) = home.active()?;
+        let kind = left.swap_remove(left.iter().position(|kind| *kind == present).unwrap_or(0));
+        let gaps = home.pull_active(kind)?;
+        let times: Vec<String> = services
+            .iter()
+            .zip(&gaps)
+            .map(|(of, gap)| format!("{} {:.2} s", of.name, gap.seconds()))
+            .collect();
+        ground.log(format!("cut {run} of {runs}, {kind:?}: {}", times.join(", ")));
+        cuts.push(PowerCut { kind, gaps });
+    }
+    let log: Vec<Line> = home.home.lab.radiators().iter().flat_map(logged).collect();
+    for (index, service) in services.iter().enumerate() {
+        for kind in KINDS {
+            let steps = profile::describe(&log, service.name, &gaps(&cuts, index, &[kind]));
+            ground.log(format!("{}, {kind:?}: {steps}", service.name));
+        }
+    }
+    Ok(cuts)
+}
+
+fn moves(ground: &BenchEnvironment, home: &mut PowerCutHome, runs: usize) -> Result<Figure> {
+    let own = quantile(&home.engine_restart_times(runs)?, 0.5);
+    let mut overheads = Vec::new();
+    for run in 1..=runs {
+        let gap = home.move_greeter()?;
+        ground.log(format!("move {run} of {runs}: {gap:.2} s, of which its own {own:.2} s"));
+        overheads.push((gap - own).max(0.0));
+    }
+    let figure = middle("move_overhead_p50", &overheads);
+    Ok(figure.with_goal(Bound::AtMost(0.3)).with_requirement(Bound::AtMost(0.5)))
+}
+
+fn standby_losses(ground: &BenchEnvironment, home: &mut PowerCutHome, runs: usize) -> Result<Figure> {
+    let mut stalls = Vec::new();
+    for run in 1..=runs {
+        let stall = home.pull_standby(run % 2 == 0)?;
+        ground.log(format!("standby {run} of {runs}: {stall:.2} s"));
+        stalls.push(stall);
+    }
+    Ok(most("standby_loss_stall_max", &stalls).with_requirement(Bound::AtMost(1.5)))
+}

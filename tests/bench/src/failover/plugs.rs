@@ -1,0 +1,255 @@
+//! A home of three in which radiators lose their power and services move, and clients that measure the interruptions.
+
+use super::greetings::{Gap, GreetedClient};
+use anyhow::{Context, Result, ensure};
+use rand::Rng;
+use std::time::{Duration, Instant};
+use thermidor_lab::client::load::DeliveryReport;
+use thermidor_lab::home::{Home, Status};
+use thermidor_lab::{ClientProcess, Lab, Radiator, home_images};
+use thermidor_model::timing::Timing;
+use thermidor_tests::options;
+
+const RADIATORS: [&str; 3] = ["salon", "bureau", "ballon"];
+/// How long steps that are not measured may take, s.
+const PATIENCE_S: u64 = 120;
+/// How long lines are written before a standby fails; three times as long afterwards.
+const WATCH: Duration = Duration::from_secs(1);
+
+/// A service and its port.
+#[derive(Debug, Clone, Copy)]
+pub struct Probed {
+    pub name: &'static str,
+    port: u16,
+    yaml: &'static str,
+    volume: bool,
+}
+
+/// A minimal service in Perl that only greets. It starts at once and has no volume.
+pub const GREETER: Probed = Probed {
+    name: "greeter",
+    port: 7001,
+    yaml: r#"  greeter:
+    image: thermidor/record:1
+    command: [ "perl", "-MIO::Socket::INET", "-e", "$$SIG{TERM}=sub{exit}; $$SIG{PIPE}='IGNORE'; $$s=IO::Socket::INET->new(LocalPort=>7001,Listen=>128,ReuseAddr=>1) or die; while(1){ $$c=$$s->accept or next; print $$c qq(220 greeter\r\n); close $$c }" ]
+    ports: [ "7001:7001" ]
+    stop_grace_period: 2s
+"#,
+    volume: false,
+};
+
+/// The record service, on a replicated volume.
+pub const RECORD: Probed = Probed {
+    name: "record",
+    port: 7000,
+    yaml: r#"  record:
+    image: thermidor/record:1
+    ports: [ "7000:7000" ]
+    volumes: [ "record:/data" ]
+    stop_grace_period: 2s
+"#,
+    volume: true,
+};
+
+/// Real Postfix and Dovecot.
+pub const MAIL: Probed = Probed {
+    name: "mail",
+    port: 25,
+    yaml: r#"  mail:
+    recipe: mail
+    settings:
+      domain: maison.example
+      accounts: { marie: { password: secret:mail/marie } }
+    volumes: [ "mail:/srv/mail" ]
+"#,
+    volume: true,
+};
+
+/// The radiator that loses its power.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Victim {
+    /// The active one, which has the address and is not the leader.
+    Active,
+    /// The active one, which has the address and is the leader.
+    ActiveAndLeader,
+}
+
+pub struct PowerCutHome {
+    pub home: Home,
+    services: Vec<Probed>,
+}
+
+fn yaml(address: &str, services: &[Probed]) -> String {
+    let radiators: String =
+        RADIATORS.iter().map(|name| format!("  {name}: {{ heats: room, power: 250 }}\n")).collect();
+    let volumes: String = services
+        .iter()
+        .filter(|s| s.volume)
+        .map(|s| format!("  {}: {{ size: 256m, replicas: 3, durability: 2 }}\n", s.name))
+        .collect();
+    let services: String = services.iter().map(|s| s.yaml).collect();
+    format!(
+        "home: maison\naddress: {address}/24\nradiators:\n{radiators}\
+         placement: {{ minimum_stay: 1s, moves_per_day: 1000 }}\nservices:\n{services}volumes:\n{volumes}"
+    )
+}
+
+impl PowerCutHome {
+    /// Forms the home and waits until all services run.
+    pub fn form(name: &str, services: &[Probed]) -> Result<Self> {
+        let name = format!("{name}-{}", std::process::id());
+        let mail = services.iter().any(|s| s.name == MAIL.name);
+        let home = Home::new(Lab::new(&name, &RADIATORS, options(&home_images())?)?, RADIATORS[0]);
+        home.form()?;
+        if mail {
+            home.set_secret("mail/marie", "lavande-et-thym-7")?;
+        }
+        home.apply(&yaml(&home.lab.floating().to_string(), services))?;
+        let plugs = Self { home, services: services.to_vec() };
+        plugs.wait_until_healed()?;
+        Ok(plugs)
+    }
+
+    pub fn wait_until_healed(&self) -> Result<Status> {
+        self.home.wait(PATIENCE_S, "the home to heal", |s| {
+            self.services.iter().all(|p| s.runs_on(p.name).is_some())
+                && RADIATORS.iter().all(|r| s.in_sync(r))
+                && RADIATORS.iter().all(|r| s.member(r).is_some_and(|m| m.state == "on" && m.votes))
+        })
+    }
+
+    /// Where the first service runs, and what kind of victim that radiator would be.
+    pub fn active(&self) -> Result<(String, Victim)> {
+        let status = self.wait_until_healed()?;
+        let first = self.services.first().context("a service")?;
+        let active = status.runs_on(first.name).context("it runs")?.to_owned();
+        let leads = status.leader.as_deref() == Some(&*active);
+        Ok((active, if leads { Victim::ActiveAndLeader } else { Victim::Active }))
+    }
+
+    /// Has all services and the address on one radiator of that kind, and returns it. They stay if they are on one.
+    pub fn gather(&self, kind: Victim) -> Result<String> {
+        let (active, present) = self.active()?;
+        let status = self.wait_until_healed()?;
+        let leader = status.leader.as_deref().context("a leader")?;
+        let to = match kind {
+            _ if kind == present => active.as_str(),
+            Victim::ActiveAndLeader => leader,
+            Victim::Active => RADIATORS.into_iter().find(|r| *r != leader).context("a standby")?,
+        };
+        for service in self.services.iter().filter(|service| status.runs_on(service.name) != Some(to)) {
+            self.home.run_here(&["move", service.name, to])?;
+        }
+        let all = |s: &Status| {
+            self.services.iter().all(|p| s.runs_on(p.name) == Some(to)) && s.address_holder() == Some(to)
+        };
+        if !all(&status) {
+            self.home.wait(PATIENCE_S, "everything on one radiator", all)?;
+            ensure!(self.active()? == (to.to_owned(), kind), "another leads by now");
+        }
+        Ok(to.to_owned())
+    }
+
+    fn run_commands_away_from(&mut self, name: &str) -> Result<()> {
+        let seat = RADIATORS.iter().find(|r| **r != name).context("another radiator")?;
+        self.home.switch_to(seat);
+        Ok(())
+    }
+
+    /// Cuts the power; returns for each service the time in which no client was greeted.
+    pub fn pull_active(&mut self, kind: Victim) -> Result<Vec<Gap>> {
+        let dead = self.gather(kind)?;
+        self.run_commands_away_from(&dead)?;
+        let clients: Vec<GreetedClient> =
+            self.services.iter().map(|service| self.client(service)).collect::<Result<_>>()?;
+        // At any moment between two renewals of the lease, and between two reports.
+        let phase_ms = rand::rng().random_range(0..Timing::default().report_ms);
+        std::thread::sleep(Duration::from_millis(phase_ms));
+        self.radiator(&dead)?.power_off()?;
+        self.home.wait(PATIENCE_S, "the services to run elsewhere", |s| {
+            self.services.iter().all(|p| s.runs_on(p.name).is_some_and(|on| on != dead))
+        })?;
+        let gaps = clients.into_iter().map(GreetedClient::longest_gap).collect::<Result<_>>()?;
+        self.power_on(&dead)?;
+        Ok(gaps)
+    }
+
+    /// Returns once the radiator could take the services again.
+    fn power_on(&self, name: &str) -> Result<Status> {
+        let radiator = self.radiator(name)?;
+        radiator.power_on()?;
+        radiator.engine_ready()?;
+        self.wait_until_healed()
+    }
+
+    /// Moves the greeter; returns how long no client was greeted, s.
+    pub fn move_greeter(&mut self) -> Result<f64> {
+        let status = self.wait_until_healed()?;
+        let from = status.runs_on(GREETER.name).context("it runs")?.to_owned();
+        let to = *RADIATORS.iter().find(|r| **r != from).context("another radiator")?;
+        let client = self.client(&GREETER)?;
+        self.home.run_here(&["move", GREETER.name, to])?;
+        self.home.wait(PATIENCE_S, "it to move", |s| s.runs_on(GREETER.name) == Some(to))?;
+        Ok(client.longest_gap()?.seconds())
+    }
+
+    /// How long the engine takes to stop a container like the greeter and start it until it greets again, s.
+    pub fn engine_restart_times(&self, times: usize) -> Result<Vec<f64>> {
+        let radiator = self.radiator(RADIATORS[2])?;
+        let code = "$SIG{TERM}=sub{exit}; $s=IO::Socket::INET->new(LocalPort=>7002,Listen=>128,ReuseAddr=>1) \
+                    or die; print STDERR qq(listens\\n); while(1){ $c=$s->accept or next; close $c }";
+        let run =
+            ["run", "--detach", "--name", "own", "thermidor/record:1", "perl", "-MIO::Socket::INET", "-e"];
+        radiator.run("docker", &[&run[..], &[code]].concat())?;
+        let listens = |count: usize| -> Result<()> {
+            let deadline = Instant::now() + Duration::from_secs(10);
+            let mut seen = 0;
+            while seen < count {
+                ensure!(Instant::now() < deadline, "the container does not listen");
+                seen = radiator.run("sh", &["-c", "docker logs own 2>&1"])?.matches("listens").count();
+            }
+            Ok(())
+        };
+        listens(1)?;
+        let mut samples = Vec::new();
+        for time in 0..times {
+            let began = Instant::now();
+            radiator.run("docker", &["stop", "--time", "2", "own"])?;
+            radiator.run("docker", &["start", "own"])?;
+            listens(time + 2)?;
+            samples.push(began.elapsed().as_secs_f64());
+        }
+        radiator.run("docker", &["rm", "--force", "own"])?;
+        Ok(samples)
+    }
+
+    /// Cuts the power of a standby, which is the leader or not, while lines are written. Returns how long no line was
+    /// acknowledged, s. The service must not move.
+    pub fn pull_standby(&mut self, leads: bool) -> Result<f64> {
+        let active = self.gather(Victim::Active)?;
+        let leader = self.wait_until_healed()?.leader.context("a leader")?;
+        let third = RADIATORS.iter().find(|r| **r != leader && **r != active).context("a third")?.to_string();
+        let dead = if leads { leader } else { third };
+        self.run_commands_away_from(&dead)?;
+        let to = format!("{}:{}", self.home.lab.floating(), RECORD.port);
+        let prefix = format!("stall-{}", jiff::Timestamp::now().as_millisecond());
+        let args = ["record", "--to", &to, "--prefix", &prefix, "--pause-ms", "5"];
+        let writer = ClientProcess::start(&self.home.lab, &args, &[])?;
+        std::thread::sleep(WATCH);
+        self.radiator(&dead)?.power_off()?;
+        std::thread::sleep(WATCH * 3);
+        let delivered: DeliveryReport = writer.stop()?;
+        let status = self.power_on(&dead)?;
+        ensure!(status.runs_on(RECORD.name) == Some(&*active), "a standby's loss moved the service");
+        Ok(delivered.longest_gap_ms as f64 / 1000.0)
+    }
+
+    fn radiator(&self, name: &str) -> Result<&Radiator> {
+        Ok(self.home.lab.radiator(name)?)
+    }
+
+    /// A client of a service, once it is being greeted.
+    pub fn client(&self, service: &Probed) -> Result<GreetedClient> {
+        GreetedClient::start(&self.home.lab, (self.home.lab.floating(), service.port).into())
+    }
+}

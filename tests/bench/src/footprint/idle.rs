@@ -1,0 +1,97 @@
+//! A home that runs mail and has nothing to do: what its standbys and its active radiator use.
+
+use super::usage::{self, Usage};
+use crate::failover::plugs::{MAIL, PowerCutHome, Victim};
+use crate::figures::{Bound, Figure, quantile};
+use crate::group::BenchEnvironment;
+use anyhow::{Context, Result, ensure};
+use rustix::fs::{Advice, fadvise};
+use std::fs::File;
+use std::io;
+use std::path::Path;
+use std::time::Duration;
+use thermidor_tests::setting;
+
+/// Pause after mail has greeted, before the home counts as idle.
+const SETTLE: Duration = Duration::from_secs(15);
+/// How long all windows last together, s; `THERMIDOR_BENCH_IDLE_S` overrides it.
+const IDLE_S: u64 = 60;
+const WINDOWS: u32 = 5;
+
+pub fn measure(ground: &BenchEnvironment) -> Result<Vec<Figure>> {
+    let window = Duration::from_secs(setting("THERMIDOR_BENCH_IDLE_S", IDLE_S)?) / WINDOWS;
+    ensure!(!window.is_zero(), "THERMIDOR_BENCH_IDLE_S must be at least 1");
+    drop_from_cache(&ground.thermidor).context("drop the program from the page cache")?;
+    let home = PowerCutHome::form("bench-idle", &[MAIL])?;
+    // A standby that leads takes the most.
+    home.gather(Victim::Active)?;
+    drop(home.client(&MAIL)?);
+    std::thread::sleep(SETTLE);
+    let before = home.wait_until_healed()?;
+    let radiators = home.home.lab.radiators();
+    let active = radiators.iter().position(|radiator| before.runs_on(MAIL.name) == Some(radiator.name()));
+    let active = active.context("mail runs")?;
+    let mut windows = Vec::new();
+    for number in 1..=WINDOWS {
+        let usages = usage::watch(radiators, &usage::ALL, window)?;
+        for (index, (radiator, usage)) in radiators.iter().zip(&usages).enumerate() {
+            let role = if index == active { "active" } else { "standby" };
+            let leads = if before.leader.as_deref() == Some(radiator.name()) { ", leader" } else { "" };
+            usage.log(ground, &format!("idle {number} of {WINDOWS}, {} ({role}{leads})", radiator.name()));
+        }
+        windows.push(usages);
+    }
+    let after = home.wait_until_healed()?;
+    let is_same = after.leader == before.leader && after.runs_on(MAIL.name) == before.runs_on(MAIL.name);
+    ensure!(is_same, "the home was not at rest: mail has moved, or another radiator leads");
+    Ok(figures(&windows, active))
+}
+
+/// Makes the program come from the disk, as after a boot. Of a file that was just written the kernel has large pieces in
+/// memory, and maps them whole.
+fn drop_from_cache(program: &Path) -> io::Result<()> {
+    let file = File::open(program)?;
+    file.sync_all()?;
+    Ok(fadvise(file, 0, None, Advice::DontNeed)?)
+}
+
+/// `windows` has the usage of each radiator in each window; `active` is the index of the one that runs mail.
+fn figures(windows: &[Vec<Usage>], active: usize) -> Vec<Figure> {
+    let most = |of: &dyn Fn(usize) -> bool, what: fn(&Usage) -> f64| -> Vec<f64> {
+        let of_window = |usages: &Vec<Usage>| {
+            let chosen = usages.iter().enumerate().filter(|(index, _)| of(*index));
+            chosen.map(|(_, usage)| what(usage)).fold(0.0, f64::max)
+        };
+        windows.iter().map(of_window).collect()
+    };
+    let median = |name, unit, samples: Vec<f64>| Figure::new(name, unit, quantile(&samples, 0.5), samples);
+    let (is_standby, is_active) = (|index: usize| index != active, |index: usize| index == active);
+    // Writes come in bursts, which a median would hide.
+    let writes = most(&|_| true, |usage| usage.written_kb_s);
+    let mean = writes.iter().sum::<f64>() / writes.len() as f64;
+    vec![
+        median("idle_cpu", "% of a core", most(&is_standby, |usage| usage.cpu_percent))
+            .with_goal(Bound::AtMost(1.0)),
+        median("idle_rss", "MiB", most(&is_standby, |usage| usage.memory_mib)).with_goal(Bound::AtMost(25.0)),
+        median("idle_active_cpu", "% of a core", most(&is_active, |usage| usage.cpu_percent)),
+        median("idle_active_rss", "MiB", most(&is_active, |usage| usage.memory_mib)),
+        Figure::new("idle_disk_writes", "KB/s", mean, writes).with_goal(Bound::AtMost(10.0)),
+    ]
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_busier_standby_counts_and_the_active_radiator_apart() {
+        let window = |values: [f64; 3]| {
+            let usage =
+                |value| Usage { memory_mib: value, cpu_percent: value, written_kb_s: value, each: vec![] };
+            values.map(usage).to_vec()
+        };
+        let windows = [window([1.0, 9.0, 2.0]), window([3.0, 5.0, 1.0]), window([4.0, 4.0, 1.0])];
+        let values: Vec<f64> = figures(&windows, 1).iter().map(|figure| figure.value).collect();
+        assert_eq!(values, [3.0, 3.0, 5.0, 5.0, 6.0]);
+    }
+}

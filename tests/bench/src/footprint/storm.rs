@@ -1,0 +1,105 @@
+//! A storm: all machines are busy, lose packets and freeze for short times. No radiator is away for long, so there
+//! must be no failover.
+
+use crate::group::BenchEnvironment;
+use crate::processes::ChildProcess;
+use anyhow::{Context, Result};
+use rand::Rng;
+use rustix::process::{getpriority_process, setpriority_process};
+use std::path::Path;
+use std::time::{Duration, Instant};
+use thermidor_api::{Request, client};
+use thermidor_host::paths::Paths;
+use thermidor_model::{ServiceName, State};
+use thermidor_tests::homes::three_radiators::{RADIATORS, RecordHome, SERVICE};
+
+/// Busy processes for each core.
+const BUSY: usize = 8;
+/// Percentage of the packets from each radiator and the client that are lost.
+const LOST_PERCENT: u8 = 10;
+/// The longest freeze, ms.
+const FREEZE_MAX_MS: u64 = 400;
+/// The shortest freeze, ms.
+const FREEZE_MIN_MS: u64 = 50;
+/// The priority of the thread that freezes machines, so that the load does not make freezes longer than intended.
+const PRIORITY: i32 = -15;
+const PAUSE: Duration = Duration::from_millis(1000);
+
+/// The effects of a storm.
+#[derive(Debug)]
+pub struct StormEffects {
+    /// For each freeze, the number of failovers of the service and the address until the next freeze.
+    pub failovers: Vec<f64>,
+    /// Longest time without an acknowledged line, s.
+    pub gap_s: f64,
+}
+
+/// Runs a storm while lines are written; every acknowledged line must be there afterwards.
+pub fn run_storm(ground: &BenchEnvironment, home: &mut RecordHome, time: Duration) -> Result<StormEffects> {
+    let mut counts = Vec::new();
+    let mut longest = Duration::ZERO;
+    let storm = |home: &RecordHome| -> Result<()> {
+        let _busy = busy(ground)?;
+        for name in RADIATORS.into_iter().chain(["client"]) {
+            home.home.lab.drop_percent(name, LOST_PERCENT)?;
+        }
+        let priority = getpriority_process(None).context("its own priority")?;
+        setpriority_process(None, PRIORITY).context("raise its own priority")?;
+        let end = Instant::now() + time;
+        let mut before = epochs(home)?;
+        while Instant::now() < end {
+            longest = longest.max(freeze_one(home)?);
+            std::thread::sleep(PAUSE);
+            let now = epochs(home)?;
+            counts.push((now - before) as f64);
+            before = now;
+        }
+        setpriority_process(None, priority).context("lower its own priority")?;
+        Ok(home.home.lab.heal()?)
+    };
+    let delivered = home.audit_during(storm)?;
+    ground.log(format!(
+        "storm of {} s: {} freezes, the longest {} ms; {} lines acknowledged, longest gap {} ms",
+        time.as_secs(),
+        counts.len(),
+        longest.as_millis(),
+        delivered.acknowledged.len(),
+        delivered.longest_gap_ms
+    ));
+    Ok(StormEffects { failovers: counts, gap_s: delivered.longest_gap_ms as f64 / 1000.0 })
+}
+
+/// Starts processes that only use processor time, each in its own session like a container.
+fn busy(ground: &BenchEnvironment) -> Result<Vec<ChildProcess>> {
+    let cores = std::thread::available_parallelism().context("count the cores")?.get();
+    let log = ground.scratch.join("busy.log");
+    let start = |_| ChildProcess::start(Path::new("setsid"), ["sh", "-c", "while :; do :; done"], &[], &log);
+    (0..BUSY * cores).map(start).collect()
+}
+
+/// Freezes a random radiator for a random time; returns that time.
+fn freeze_one(home: &RecordHome) -> Result<Duration> {
+    let mut random = rand::rng();
+    let radiator = home.radiator(RADIATORS[random.random_range(0..RADIATORS.len())])?;
+    let time = Duration::from_millis(random.random_range(FREEZE_MIN_MS..=FREEZE_MAX_MS));
+    let began = Instant::now();
+    radiator.freeze()?;
+    std::thread::sleep(time);
+    radiator.thaw()?;
+    Ok(began.elapsed())
+}
+
+/// The number of failovers and moves so far: the sum of the epochs of service and address, from the member with the
+/// newest state.
+fn epochs(home: &RecordHome) -> Result<u64> {
+    let service = ServiceName::new(SERVICE).map_err(|e| anyhow::anyhow!("{e}"))?;
+    let mut most = None;
+    for radiator in home.home.lab.radiators() {
+        let paths = Paths { data: radiator.dir().join("data"), run: radiator.dir().join("run") };
+        let state: State = client::ask_for(&paths, &Request::State)
+            .with_context(|| format!("ask {} for its state", radiator.name()))?;
+        let epoch = state.services.get(&service).context("the service is declared")?.epoch;
+        most = most.max(Some(epoch + state.address.epoch));
+    }
+    most.context("a home without radiators")
+}

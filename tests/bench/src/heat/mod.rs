@@ -1,0 +1,100 @@
+//! `heat`: the regulator in a reference room, a simulated year of six radiators, and filler on real processors.
+
+mod processors;
+mod siblings;
+
+use super::figures::{Bound, Figure, quantile};
+use super::{BenchEnvironment, Group};
+use anyhow::{Result, anyhow};
+use std::collections::BTreeMap;
+use std::time::Instant;
+use thermidor_planner::simulate::{Heating, HomeTotals, Scenario, WeatherYear, simulate};
+use thermidor_regulator::reference::{ControlRule, RoomTrial, boptest};
+use thermidor_yaml::parse;
+
+pub const GROUP: Group = Group {
+    name: "heat",
+    about: "a room under Thermidor and under other rules; a simulated year; filler on real processors",
+    figures: &[
+        "room_under_hysteresis",
+        "room_under_tpi",
+        "room_under_qarnot",
+        "room_outside_band",
+        "room_not_on_time",
+        "room_boptest",
+        "year_seconds",
+        "year_moves_max",
+        "year_downtime",
+        "filler_power_error",
+        "filler_latency",
+        "filler_latency_p99",
+        "load_power_error",
+        "load_latency",
+        "load_latency_p99",
+    ],
+    chosen_by: Some("THERMIDOR_BENCH_HEAT"),
+    run: measure,
+};
+
+const WEATHER: &str = include_str!("../../../../examples/weather/mannheim.csv");
+const HOME: &str = include_str!("../../../../examples/home-simulated.yaml");
+
+/// How often the year is simulated.
+const YEARS: usize = 5;
+
+fn measure(ground: &BenchEnvironment) -> Result<Vec<Figure>> {
+    let wanted = GROUP.wanted_figures()?;
+    let weather = WeatherYear::parse(WEATHER).map_err(anyhow::Error::msg)?;
+    let mut figures = room(&weather);
+    figures.extend(year(&weather)?);
+    for work in &processors::WORKS {
+        if work.figures.iter().any(|name| wanted.contains(name)) {
+            figures.extend(processors::measure(ground, work)?);
+        }
+    }
+    figures.retain(|figure| wanted.contains(&figure.name));
+    Ok(figures)
+}
+
+/// A figure that is the same in every run.
+fn exact(name: &'static str, unit: &'static str, value: f64) -> Figure {
+    Figure::new(name, unit, value, vec![value])
+}
+
+fn room(weather: &WeatherYear) -> Vec<Figure> {
+    let ours = RoomTrial::default().run(weather.hours());
+    let mornings = RoomTrial { night_setback: true, ..RoomTrial::default() }.run(weather.hours());
+    let beside = |name, other, rule| {
+        let theirs = RoomTrial { rule, ..RoomTrial::default() }.run(weather.hours()).under_kh;
+        exact(name, "K·h", ours.under_kh).with_baseline(other, theirs, vec![theirs])
+    };
+    let missed = |share: f64| 100.0 * (1.0 - share);
+    vec![
+        beside("room_under_hysteresis", "hysteresis", ControlRule::Hysteresis)
+            .with_requirement(Bound::AtMost(302.0)),
+        beside("room_under_tpi", "TPI", ControlRule::Tpi),
+        beside("room_under_qarnot", "Qarnot's rule", ControlRule::Qarnot),
+        exact("room_outside_band", "%", missed(ours.within_share)).with_requirement(Bound::AtMost(5.0)),
+        exact("room_not_on_time", "%", missed(mornings.on_time_share()))
+            .with_requirement(Bound::AtMost(10.0)),
+        exact("room_boptest", "ppm", 1e6 * boptest::run().deviation()).with_requirement(Bound::AtMost(100.0)),
+    ]
+}
+
+fn year(weather: &WeatherYear) -> Result<Vec<Figure>> {
+    let (spec, _) = parse(HOME, "home-simulated.yaml", &BTreeMap::new(), &|_| Err("no file".into()))
+        .map_err(|errors| anyhow!("{}", errors.render(false)))?;
+    let (mut seconds, mut totals) = (Vec::new(), HomeTotals::default());
+    for _ in 0..YEARS {
+        let began = Instant::now();
+        totals = simulate(&Scenario::new(&spec, weather), Heating::AsDeclared).map_err(anyhow::Error::msg)?;
+        seconds.push(began.elapsed().as_secs_f64());
+    }
+    Ok(vec![
+        Figure::new("year_seconds", "s", quantile(&seconds, 0.5), seconds)
+            .with_requirement(Bound::AtMost(1.0)),
+        exact("year_moves_max", "1/d", totals.most_moves_in_a_day as f64)
+            .with_requirement(Bound::AtMost(5.0)),
+        exact("year_downtime", "s", totals.downtime_s).with_requirement(Bound::AtMost(60.0)),
+    ])
+}

@@ -1,0 +1,108 @@
+//! What one round asks of a mail server.
+
+use anyhow::{Context, Result, anyhow, ensure};
+use std::fmt::Debug;
+use std::net::Ipv4Addr;
+use std::time::{Duration, Instant};
+use thermidor_lab::client::smtp::Smtp;
+use thermidor_tests::homes::mail_clients::{PASSWORD, USER};
+use thermidor_tests::mail_load::imap::Imap;
+
+const CLIENTS: usize = 4;
+/// Messages that each client sends in a round.
+const MESSAGES: usize = 75;
+/// How often each client fetches each of its messages.
+const READINGS: usize = 5;
+/// Messages of a round that are sent alone, and timed.
+const SINGLE: usize = 50;
+const DELIVERY_MAX: Duration = Duration::from_secs(60);
+const LINE: &str = "The boiler is warm again, and so is the room in which this mail is kept.";
+/// About 8 kB.
+const LINES: usize = 110;
+
+pub struct MailRound {
+    pub delivered_per_s: f64,
+    pub fetched_per_s: f64,
+    /// For each single message, from connecting until IMAP counts it.
+    pub deliveries_s: Vec<f64>,
+}
+
+fn failed(error: impl Debug) -> anyhow::Error {
+    anyhow!("{error:?}")
+}
+
+fn log_in(server: Ipv4Addr) -> Result<Imap> {
+    Imap::open((server, 993).into(), USER, PASSWORD).map_err(failed)
+}
+
+/// On a connection of its own, as most mail arrives.
+fn send(server: Ipv4Addr) -> Result<()> {
+    let to = [USER.to_owned()];
+    let mut smtp = Smtp::open((server, 25).into(), "paul@elsewhere.example", &to).map_err(failed)?;
+    let name = format!("{:x}", rand::random::<u64>());
+    smtp.send(&name, &[LINE; LINES].join("\r\n")).map_err(failed)
+}
+
+fn count(imap: &mut Imap) -> Result<usize> {
+    let answer = imap.ask("STATUS INBOX (MESSAGES)").map_err(failed)?;
+    let number = answer.iter().find_map(|line| line.split_once("(MESSAGES ")?.1.strip_suffix(')'));
+    Ok(number.with_context(|| format!("no count in {answer:?}"))?.parse()?)
+}
+
+fn wait_for_count(imap: &mut Imap, wanted: usize, pause_ms: u64) -> Result<()> {
+    let began = Instant::now();
+    while count(imap)? < wanted {
+        ensure!(began.elapsed() < DELIVERY_MAX, "an accepted message was not delivered");
+        std::thread::sleep(Duration::from_millis(pause_ms));
+    }
+    Ok(())
+}
+
+/// Calls `act` for each of the clients, all at once.
+fn side_by_side<T: Send>(clients: Vec<T>, act: impl Fn(T) -> Result<()> + Sync) -> Result<()> {
+    let act = &act;
+    std::thread::scope(|scope| {
+        let threads: Vec<_> = clients.into_iter().map(|client| scope.spawn(move || act(client))).collect();
+        threads.into_iter().try_for_each(|thread| thread.join().map_err(|_| anyhow!("a client panicked"))?)
+    })
+}
+
+pub fn warm_up(server: Ipv4Addr) -> Result<()> {
+    deliver_one(server, &mut log_in(server)?).map(drop)
+}
+
+fn deliver_one(server: Ipv4Addr, imap: &mut Imap) -> Result<f64> {
+    let before = count(imap)?;
+    let began = Instant::now();
+    send(server)?;
+    wait_for_count(imap, before + 1, 2)?;
+    Ok(began.elapsed().as_secs_f64())
+}
+
+pub fn round(server: Ipv4Addr) -> Result<MailRound> {
+    let mut imap = log_in(server)?;
+    let before = count(&mut imap)?;
+    let began = Instant::now();
+    side_by_side(vec![server; CLIENTS], |server| (0..MESSAGES).try_for_each(|_| send(server)))?;
+    wait_for_count(&mut imap, before + CLIENTS * MESSAGES, 20)?;
+    let delivered_per_s = (CLIENTS * MESSAGES) as f64 / began.elapsed().as_secs_f64();
+
+    let mut readers = Vec::new();
+    for client in 0..CLIENTS {
+        let mut reader = log_in(server)?;
+        reader.select("INBOX").map_err(failed)?;
+        readers.push((reader, before + 1 + client * MESSAGES));
+    }
+    let began = Instant::now();
+    side_by_side(readers, |(mut reader, first)| {
+        for number in (first..first + MESSAGES).cycle().take(READINGS * MESSAGES) {
+            let lines = reader.ask(&format!("FETCH {number} BODY.PEEK[]")).map_err(failed)?;
+            ensure!(lines.len() > LINES, "message {number} has only {} lines", lines.len());
+        }
+        Ok(())
+    })?;
+    let fetched_per_s = (CLIENTS * READINGS * MESSAGES) as f64 / began.elapsed().as_secs_f64();
+
+    let deliveries_s = (0..SINGLE).map(|_| deliver_one(server, &mut imap)).collect::<Result<_>>()?;
+    Ok(MailRound { delivered_per_s, fetched_per_s, deliveries_s })
+}

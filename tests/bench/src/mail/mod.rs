@@ -1,0 +1,108 @@
+//! `mail`: messages delivered and fetched a second, and the time until a message can be read. A home of three stands
+//! beside the same container on a plain folder, and beside the same programs with docker-mailserver's settings.
+
+mod load;
+
+use super::figures::{Bound, Figure, quantile};
+use super::volumes::rounds::{compared, in_turn, rounds};
+use super::{BenchEnvironment, Group};
+use anyhow::{Context, Result};
+use load::MailRound;
+use std::net::Ipv4Addr;
+use std::process::Command;
+use thermidor_lab::command::output;
+use thermidor_lab::home::Home;
+use thermidor_lab::home_images;
+use thermidor_services::recipe::mail::{CONFIG, DATA, mail_image};
+use thermidor_tests::homes::apps::{eventually, radiator_of, wait_until_whole};
+use thermidor_tests::homes::mail_clients::{MAIL_SERVICE, set_password};
+use thermidor_tests::homes::three_radiators::RADIATORS;
+
+pub const GROUP: Group = Group {
+    name: "mail",
+    about: "mail on three replicas, compared with a plain folder and with docker-mailserver's settings",
+    figures: &[
+        "mail_delivered",
+        "mail_fetched",
+        "mail_delivered_dms",
+        "mail_fetched_dms",
+        "mail_delivery_p99",
+    ],
+    chosen_by: None,
+    run: measure,
+};
+
+const PLAIN: &str = "a plain folder";
+const DMS: &str = "docker-mailserver's settings";
+const DMS_START: &str = include_str!("../../../mail/docker-mailserver.sh");
+
+fn measure(ground: &BenchEnvironment) -> Result<Vec<Figure>> {
+    let mut home = Home::new(thermidor_tests::lab("bench-mail", &RADIATORS, &home_images())?, RADIATORS[0]);
+    home.form()?;
+    set_password(&home)?;
+    let (address, radiators) =
+        (home.lab.floating(), RADIATORS.map(|r| format!("{r}: {{ heats: room, power: 250 }}")).join(", "));
+    home.apply(&format!(
+        "home: maison\naddress: {address}/24\nradiators: {{ {radiators} }}\nservices:\n{MAIL_SERVICE}\
+         volumes:\n  mail: {{ size: 1g, replicas: 3 }}\n"
+    ))?;
+    wait_until_whole(&home, "mail")?;
+    let image = mail_image().reference();
+    let read_only = ["--read-only", "--tmpfs", "/run:mode=755", "--tmpfs", "/tmp:mode=1777", &image];
+    let plain = start_alone(&mut home, "plain", &read_only)?;
+    let dms = start_alone(&mut home, "dms", &["--entrypoint", "bash", &image, "-c", DMS_START])?;
+
+    let sides = [("the home", address), (PLAIN, plain), (DMS, dms)];
+    for (name, address) in sides {
+        eventually(name, || home.lab.as_client(|| load::warm_up(address))?)?;
+    }
+    let mut measured: [Vec<MailRound>; 3] = Default::default();
+    for round in rounds()? {
+        for side in in_turn(round, [0, 1, 2]) {
+            let (name, address) = sides[side];
+            let one = home.lab.as_client(|| load::round(address))?.context(name)?;
+            ground.log(format!(
+                "round {round}, {name}: {:.0} delivered and {:.0} fetched a second, the slowest delivery {:.3} s",
+                one.delivered_per_s,
+                one.fetched_per_s,
+                quantile(&one.deliveries_s, 1.0)
+            ));
+            measured[side].push(one);
+        }
+    }
+    figures(&measured)
+}
+
+/// Of the home, the plain folder and docker-mailserver's settings.
+fn figures(measured: &[Vec<MailRound>; 3]) -> Result<Vec<Figure>> {
+    let all = |of: fn(&MailRound) -> Vec<f64>| {
+        measured.each_ref().map(|side| side.iter().flat_map(of).collect::<Vec<_>>())
+    };
+    let delivered = all(|round| vec![round.delivered_per_s]);
+    let fetched = all(|round| vec![round.fetched_per_s]);
+    let [ours, plain, dms] = all(|round| round.deliveries_s.clone());
+    let aim = Bound::RatioAtLeast(0.8);
+    Ok(vec![
+        compared("mail_delivered", "1/s", &delivered[0], PLAIN, &delivered[1])?.with_goal(aim),
+        compared("mail_fetched", "1/s", &fetched[0], PLAIN, &fetched[1])?.with_goal(aim),
+        compared("mail_delivered_dms", "1/s", &delivered[0], DMS, &delivered[2])?,
+        compared("mail_fetched_dms", "1/s", &fetched[0], DMS, &fetched[2])?,
+        Figure::new("mail_delivery_p99", "s", quantile(&ours, 0.99), ours)
+            .with_baseline(DMS, quantile(&dms, 0.99), dms)
+            .with_plain_folder(quantile(&plain, 0.99), plain)
+            .with_goal(Bound::AtMost(1.0)),
+    ])
+}
+
+/// Starts a container on a machine of its own, with the home's accounts and a folder. Returns the machine's address.
+fn start_alone(home: &mut Home, name: &str, how: &[&str]) -> Result<Ipv4Addr> {
+    home.lab.add(name)?.engine_ready()?;
+    let machine = home.lab.radiator(name)?;
+    let given = radiator_of(home, "mail")?.paths()?.service("mail").join("config");
+    output(Command::new("cp").arg("-a").arg(given).arg(machine.dir()))?;
+    let config = format!("--volume={}/config:{CONFIG}:ro", machine.dir().display());
+    let data = format!("--volume={}/data/mail:{DATA}", machine.dir().display());
+    let run = ["run", "--detach", "--init", "--network=host", &config, &data];
+    machine.run("docker", &[&run[..], how].concat())?;
+    Ok(machine.address())
+}

@@ -1,0 +1,203 @@
+//! A home of a given size in a lab, and the times of what people do with it.
+
+use crate::group::BenchEnvironment;
+use anyhow::{Context, Result, ensure};
+use futures::{StreamExt, TryStreamExt, stream};
+use std::cell::Cell;
+use std::net::Ipv4Addr;
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::time::{Duration, Instant};
+use thermidor_api::{Request, client};
+use thermidor_lab::command::until;
+use thermidor_lab::home::{Home, Replica, Status};
+use thermidor_lab::supervised_process::Unit;
+use thermidor_lab::{Lab, Radiator, home_images};
+use thermidor_model::state::{State, Weight};
+use thermidor_model::{Command, Outcome};
+use thermidor_raft::HomeClient;
+use thermidor_tests::options;
+
+/// How long anything may take, s.
+const WAIT_S: u64 = 240;
+const REPLICAS: usize = 3;
+/// How many entries of history are proposed at once, and how long each may take.
+const CALLERS: usize = 100;
+const ENTRY_MAX: Duration = Duration::from_secs(30);
+
+#[derive(Debug, Clone, Copy)]
+pub struct HomeSize {
+    pub radiators: u32,
+    /// The first of them has the volume.
+    pub services: u32,
+    pub volume_gib: u32,
+    /// How many events are recorded beforehand, each by its own entry of the log.
+    pub history: u32,
+}
+
+impl HomeSize {
+    pub const LEAST: Self = Self { radiators: 3, services: 1, volume_gib: 1, history: 0 };
+
+    fn radiator_names(self) -> Vec<String> {
+        (1..=self.radiators).map(|number| format!("r{number}")).collect()
+    }
+
+    /// Each service only sleeps, and has a published port and its own network.
+    fn yaml(self, address: Ipv4Addr, power_w: u32) -> String {
+        let mut lines = vec![format!("home: maison\naddress: {address}/24\nradiators:")];
+        for name in self.radiator_names() {
+            lines.push(format!("  {name}: {{ heats: room, power: {power_w} }}"));
+        }
+        lines.push("services:".into());
+        for number in 1..=self.services {
+            lines.push(format!("  service-{number}:\n    image: thermidor/record:1"));
+            lines.push(format!("    command: [ sleep, 1d ]\n    ports: [ \"{}:7000\" ]", 20_000 + number));
+            if number == 1 {
+                lines.push("    volumes: [ \"data:/data\" ]".into());
+            }
+        }
+        lines.push(format!("volumes:\n  data: {{ size: {}g, replicas: {REPLICAS} }}\n", self.volume_gib));
+        lines.join("\n")
+    }
+
+    /// Whether all radiators are on, all services run, and all replicas are in sync.
+    fn is_healthy(self, status: &Status) -> bool {
+        let works = |r: &&Replica| r.in_sync && matches!(r.state.as_str(), "active" | "following");
+        status.quorum
+            && status.address_holder().is_some()
+            && status.radiators.iter().filter(|m| m.state == "on").count() == self.radiators as usize
+            && status.services.iter().filter(|s| s.state == "runs").count() == self.services as usize
+            && status.volumes.iter().flat_map(|v| &v.replicas).filter(works).count() == REPLICAS
+    }
+}
+
+pub struct SizedHome {
+    home: Home,
+    size: HomeSize,
+    /// The radiators' declared power. Every `apply` raises it: a change that restarts nothing.
+    power_w: Cell<u32>,
+}
+
+impl SizedHome {
+    /// Forms the home and waits until it is healthy.
+    pub fn form(ground: &BenchEnvironment, size: HomeSize) -> Result<Self> {
+        static FORMED: AtomicU32 = AtomicU32::new(0);
+        let name = format!("scale{}-{}", FORMED.fetch_add(1, Ordering::Relaxed), std::process::id());
+        let names = size.radiator_names();
+        let names: Vec<&str> = names.iter().map(String::as_str).collect();
+        let home = Home::new(Lab::new(&name, &names, options(&home_images())?)?, names[0]);
+        home.form()?;
+        let formed = Self { home, size, power_w: Cell::new(250) };
+        formed.record_history()?;
+        let began = Instant::now();
+        formed.time_apply()?;
+        formed.wait_until_healthy()?;
+        let seconds = began.elapsed().as_secs_f64();
+        let used = formed.seat()?.run("sh", &["-c", "du -shx $THERMIDOR_DATA/ | cut -f1"])?;
+        ground.log(format!(
+            "{size:?}: healthy {seconds:.1} s after the first apply; the first radiator's data take {}",
+            used.trim()
+        ));
+        Ok(formed)
+    }
+
+    pub fn radiators(&self) -> &[Radiator] {
+        self.home.lab.radiators()
+    }
+
+    pub fn time_status(&self) -> Result<f64> {
+        self.time_command(&["status"], &format!("service-{}", self.size.services))
+    }
+
+    pub fn time_apply(&self) -> Result<f64> {
+        self.power_w.set(self.power_w.get() + 1);
+        let path = self.seat()?.dir().join("home.yaml");
+        let yaml = self.size.yaml(self.home.lab.floating(), self.power_w.get());
+        std::fs::write(&path, yaml).context("write home.yaml")?;
+        self.time_command(&["apply", &path.to_string_lossy(), "--yes"], "Applied")
+    }
+
+    /// Kills all daemons, and waits until the guards have ended all containers: otherwise it would be chance whether
+    /// the leases last. The time is from the start of the daemons until the home is healthy.
+    pub fn time_start(&self) -> Result<f64> {
+        let before = self.wait_until_healthy()?;
+        self.with_daemons(Unit::down9)?;
+        for radiator in self.radiators() {
+            until(Duration::from_secs(WAIT_S), "all containers to end", || {
+                std::thread::sleep(Duration::from_millis(100));
+                Ok(radiator.run("docker", &["ps", "-q"])?.trim().is_empty().then_some(()))
+            })?;
+        }
+        let began = Instant::now();
+        self.with_daemons(Unit::up)?;
+        self.home.wait(WAIT_S, "all services to run again", |status| {
+            let mut services = status.services.iter().zip(&before.services);
+            self.size.is_healthy(status) && services.all(|(now, was)| now.epoch > was.epoch)
+        })?;
+        Ok(began.elapsed().as_secs_f64())
+    }
+
+    fn with_daemons(&self, act: fn(&Unit)) -> Result<()> {
+        Ok(self.radiators().iter().try_for_each(|radiator| radiator.unit("run", act))?)
+    }
+
+    fn seat(&self) -> Result<&Radiator> {
+        Ok(self.home.lab.radiator(self.home.current_radiator())?)
+    }
+
+    fn wait_until_healthy(&self) -> Result<Status> {
+        self.home.wait(WAIT_S, "a healthy home", |status| self.size.is_healthy(status))
+    }
+
+    /// The time of a command that must succeed and print a text.
+    fn time_command(&self, args: &[&str], expected: &str) -> Result<f64> {
+        let began = Instant::now();
+        let output = self.seat()?.thermidor(args, WAIT_S)?;
+        let seconds = began.elapsed().as_secs_f64();
+        let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+        ensure!(output.status.success() && text.contains(expected), "`thermidor {}`: {text}", args.join(" "));
+        Ok(seconds)
+    }
+
+    fn record_history(&self) -> Result<()> {
+        let (seat, entries) = (self.seat()?, self.size.history);
+        let paths = seat.paths()?;
+        seat.on_network(|| -> Result<()> {
+            let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+            runtime.block_on(async {
+                let home = HomeClient::open(&paths.data)?;
+                let numbers = stream::iter(0..entries).map(anyhow::Ok);
+                numbers.try_for_each_concurrent(CALLERS, |number| record_event(&home, number)).await
+            })
+        })??;
+        let what = "the first radiator to have all events";
+        Ok(until(ENTRY_MAX, what, || {
+            let state = client::ask_for::<State>(&paths, &Request::State);
+            Ok(state.is_ok_and(|state| state.next_event > u64::from(entries)).then_some(()))
+        })?)
+    }
+}
+
+async fn record_event(home: &HomeClient, number: u32) -> Result<()> {
+    let text = format!("this is entry {number} of the home's history");
+    let tell = Command::Tell { weight: Weight::Note, key: "history".into(), text };
+    let outcome = home.propose(tell, tokio::time::Instant::now() + ENTRY_MAX).await?;
+    ensure!(outcome == Outcome::Done, "an event was refused: {outcome:?}");
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::collections::BTreeMap;
+
+    #[test]
+    fn the_largest_home_is_valid() {
+        let size = HomeSize { radiators: 9, services: 100, volume_gib: 100, history: 0 };
+        let yaml = size.yaml(Ipv4Addr::new(192, 168, 1, 50), 250);
+        let parsed =
+            thermidor_yaml::parse(&yaml, "home.yaml", &BTreeMap::new(), &|_| Err("no file".to_string()));
+        let (spec, _) = parsed.unwrap_or_else(|errors| panic!("{}", errors.render(false)));
+        assert_eq!((spec.radiators.len(), spec.services.len()), (9, 100));
+        assert_eq!(spec.volumes.values().map(|volume| volume.size_bytes).sum::<u64>(), 100 << 30);
+    }
+}

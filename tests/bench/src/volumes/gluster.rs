@@ -1,0 +1,118 @@
+//! GlusterFS for comparison: Debian's package, a volume of three replicas with its bricks on the measured disk,
+//! default settings otherwise. It runs in a lab and uses the lab's folders instead of the system's, so its mounts and
+//! processes end with the lab.
+
+use super::tool::tool;
+use crate::processes::ChildProcess;
+use anyhow::{Context, Result, ensure};
+use std::io::ErrorKind;
+use std::net::Ipv4Addr;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+use thermidor_host::priority;
+
+const VOLUME: &str = "bench";
+/// glusterd's own folders, except `/run`, which belongs to the lab.
+const OWN: [&str; 2] = ["/var/lib/glusterd", "/var/log/glusterfs"];
+const PATIENCE: Duration = Duration::from_secs(60);
+
+/// A mounted volume. Its processes end when this is dropped, at the latest with the lab.
+pub struct Gluster {
+    dir: PathBuf,
+    _daemon: ChildProcess,
+}
+
+impl Gluster {
+    /// Starts it in that folder and mounts it. It needs the machine's address, since it refuses loopback.
+    pub fn start(dir: &Path, address: Ipv4Addr) -> Result<Self> {
+        for folder in OWN {
+            let own = dir.join(folder.trim_start_matches('/').replace('/', "-"));
+            std::fs::create_dir_all(&own)?;
+            std::fs::create_dir_all(folder)?;
+            tool("mount", &["--bind", &own.to_string_lossy(), folder])?;
+        }
+        std::fs::create_dir_all("/run/gluster")?;
+        let mut glusterd = ["/usr/sbin/glusterd", "/usr/bin/glusterd"].into_iter();
+        let glusterd = glusterd.find(|path| Path::new(path).exists()).context("glusterd is not installed")?;
+        let daemon = ChildProcess::start_peer(glusterd, &["--no-daemon"], &dir.join("glusterd.log"))?;
+        let began = Instant::now();
+        while let Err(e) = tool("gluster", &["--mode=script", "volume", "list"]) {
+            ensure!(began.elapsed() < PATIENCE, "glusterd does not answer: {e:#}");
+            std::thread::sleep(Duration::from_millis(100));
+        }
+        let brick = |n: usize| format!("{address}:{}", dir.join(format!("brick{n}")).display());
+        for n in 1..=3 {
+            std::fs::create_dir_all(dir.join(format!("brick{n}")))?;
+        }
+        // It warns about replicas on one machine, but both sides have them here.
+        let create = ["--mode=script", "volume", "create", VOLUME, "replica", "3"];
+        let bricks = [brick(1), brick(2), brick(3)];
+        let bricks: Vec<&str> = bricks.iter().map(String::as_str).collect();
+        tool("gluster", &[&create[..], &bricks, &["force"]].concat())?;
+        tool("gluster", &["--mode=script", "volume", "start", VOLUME])?;
+        let gluster = Self { dir: dir.to_owned(), _daemon: daemon };
+        let point = gluster.mount();
+        std::fs::create_dir_all(&point)?;
+        let (nice, source) = (priority::OTHERS.to_string(), format!("{address}:/{VOLUME}"));
+        tool("nice", &["-n", &nice, "mount", "-t", "glusterfs", &source, &point.to_string_lossy()])?;
+        gluster.raise_sessions()?;
+        // Wait until all bricks are connected; before that, files would have fewer than three copies.
+        let began = Instant::now();
+        loop {
+            let probe = point.join("probe");
+            let written = std::fs::write(&probe, "x").is_ok();
+            let in_all = (1..=3).all(|n| dir.join(format!("brick{n}/probe")).exists());
+            if written && in_all {
+                std::fs::remove_file(&probe)?;
+                return Ok(gluster);
+            }
+            ensure!(began.elapsed() < PATIENCE, "the bricks are not all connected");
+            std::fs::remove_file(&probe).ok();
+            std::thread::sleep(Duration::from_millis(100));
+        }
+    }
+
+    /// Bricks and client have sessions of their own, like volume processes, and get the same priority between sessions.
+    fn raise_sessions(&self) -> Result<()> {
+        let pids = tool("pgrep", &["-f", &format!("^[^ ]*/glusterfsd? .*{}", self.dir.display())])?;
+        for pid in pids.lines() {
+            match std::fs::write(format!("/proc/{pid}/autogroup"), priority::OTHERS.to_string()) {
+                // The kernel does not group by session.
+                Err(e) if e.kind() == ErrorKind::NotFound => {}
+                written => written.context("raise the priority of GlusterFS")?,
+            }
+        }
+        Ok(())
+    }
+
+    pub fn mount(&self) -> PathBuf {
+        self.dir.join("mnt")
+    }
+
+    pub fn bricks(&self) -> Vec<PathBuf> {
+        (1..=3).map(|n| self.dir.join(format!("brick{n}"))).collect()
+    }
+
+    /// Its name in the figures, with the version.
+    pub fn name() -> Result<String> {
+        let said = tool("glusterfs", &["--version"])?;
+        let first = said.lines().next().unwrap_or_default();
+        let version = first.split_whitespace().nth(1).context("no version")?;
+        Ok(format!("GlusterFS {version}, replica 3"))
+    }
+}
+
+impl Drop for Gluster {
+    fn drop(&mut self) {
+        let point = self.mount();
+        let steps: [(&str, &[&str]); 2] = [
+            ("umount", &["-l", &point.to_string_lossy()]),
+            ("gluster", &["--mode=script", "volume", "stop", VOLUME, "force"]),
+        ];
+        for (program, args) in steps {
+            if let Err(e) = tool(program, args) {
+                eprintln!("left to the lab's end: {e:#}");
+            }
+        }
+    }
+}

@@ -1,0 +1,331 @@
+//! Our side: three volume processes on loopback with mutual TLS and their lease files. A state in this process
+//! replaces the home's Raft group.
+
+use super::raft::{Raft, propose};
+use super::tls;
+use anyhow::{Context, Result, bail, ensure};
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+use std::ffi::OsString;
+use std::net::{IpAddr, Ipv4Addr};
+use std::path::{Path, PathBuf};
+use std::process::Child;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+use thermidor_fence::lease_page::{LeasePage, PageLease};
+use thermidor_host::priority;
+use thermidor_model::scrub::Pace;
+use thermidor_model::spec::OnDegraded;
+use thermidor_model::state::{Member, Role, Volume};
+use thermidor_model::telemetry::ReplicaState;
+use thermidor_model::{Command, NodeId, Outcome, RadiatorName, ReplicaId, ServiceName, State, VolumeName};
+use thermidor_volume::control::{Configuration, VolumeControl};
+use thermidor_volume::loop_device::VolumePaths;
+use thermidor_volume::process::{VolumeOptions, prepare, run};
+use thermidor_volume::{Unknown, watchdog};
+use tokio::net::UnixListener;
+
+pub const NODES: [NodeId; 3] = [1, 2, 3];
+const PORT: u16 = 47_113;
+/// A home's default, ms.
+const REPLICA_TIMEOUT_MS: u64 = 500;
+/// How long steps that are not measured may take.
+const PATIENCE: Duration = Duration::from_secs(60);
+/// How often a step is checked whose time is not measured, and one whose time is.
+const LOOK: Duration = Duration::from_millis(20);
+const LOOK_TIMED: Duration = Duration::from_millis(2);
+const SERVICE: &str = "mail";
+
+/// The command with which this program runs as a volume process.
+pub const REPLICA: &str = "volumes-replica";
+/// The command with which this program runs as a volume's watchdog.
+pub const WATCHDOG: &str = "volumes-watchdog";
+
+fn volume() -> Result<VolumeName> {
+    VolumeName::new("mail").map_err(|e| anyhow::anyhow!("{e}"))
+}
+
+/// A radiator's address.
+pub fn address(node: NodeId) -> IpAddr {
+    IpAddr::V4(Ipv4Addr::new(127, 0, 77, node as u8))
+}
+
+/// A radiator's folders. They are where a lab's radiator has its volumes, so that the lab removes them at its end.
+fn places(root: &Path, node: NodeId) -> VolumePaths {
+    VolumePaths { dir: root.join(format!("volumes/mail-{node}")) }
+}
+
+/// The arguments of a volume process.
+#[derive(Debug, Serialize, Deserialize)]
+struct ProcessArguments {
+    node: NodeId,
+    root: PathBuf,
+    listen: IpAddr,
+}
+
+/// Runs as a volume process, like `thermidor volume`. Must be called before any thread starts.
+pub fn run_replica(orders: &str) -> Result<()> {
+    for refused in prepare(&volume()?) {
+        eprintln!("refused: {refused}");
+    }
+    priority::raise(priority::OTHERS);
+    let ProcessArguments { node, root, listen } = serde_json::from_str(orders).context("orders")?;
+    tracing_subscriber::fmt().with_writer(std::io::stderr).with_max_level(tracing::Level::INFO).init();
+    let (dir, raft) = (root.join(node.to_string()), root.join("raft.sock"));
+    let options = VolumeOptions {
+        name: volume()?,
+        dir: places(&root, node).dir,
+        link: tls::link(&root, node, &NODES)?,
+        lease_page: dir.join("leases"),
+        run_dir: dir,
+        node,
+        listen,
+        propose: Arc::new(move |command| {
+            let raft = raft.clone();
+            Box::pin(async move { propose(&raft, &command).await.map_err(|_| Unknown) })
+        }),
+        watchdog: vec![std::env::current_exe()?.into(), WATCHDOG.into()],
+        replica_timeout: Duration::from_millis(REPLICA_TIMEOUT_MS),
+        pace: Pace::default(),
+        trim_every: Duration::from_secs(24 * 3600),
+    };
+    std::fs::create_dir_all(&options.dir)?;
+    let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?;
+    Ok(runtime.block_on(run(options))?)
+}
+
+/// Runs as a volume's watchdog.
+pub fn run_watchdog(arguments: &[OsString]) -> Result<()> {
+    let watch = watchdog::Watch::from_arguments(arguments).context("only volume processes start this")?;
+    watchdog::run(&watch, std::io::stdin())?;
+    Ok(())
+}
+
+/// Records a replica with a new identity.
+fn add_replica(raft: &Raft, node: NodeId) -> Result<()> {
+    let set_was = raft.volume(&volume()?)?.set_version;
+    let id = ReplicaId(77_000 + set_was);
+    let added = raft.apply(Command::AddReplica { volume: volume()?, set_was, node, id });
+    ensure!(matches!(added, Outcome::Set(_)), "a replica was refused: {added:?}");
+    Ok(())
+}
+
+struct Radiator {
+    ip: IpAddr,
+    places: VolumePaths,
+    control: VolumeControl,
+    page: LeasePage,
+    child: Option<Child>,
+}
+
+/// The three volume processes.
+pub struct VolumeHome {
+    root: PathBuf,
+    raft: Arc<Raft>,
+    radiators: BTreeMap<NodeId, Radiator>,
+    runtime: tokio::runtime::Runtime,
+}
+
+impl VolumeHome {
+    /// Starts them in that folder, with a volume of this size that is not attached.
+    pub fn start(root: &Path, size_bytes: u64) -> Result<Self> {
+        tls::issue(root, &NODES)?;
+        let mut state = State::default();
+        let service = ServiceName::new(SERVICE).map_err(|e| anyhow::anyhow!("{e}"))?;
+        let record = Volume {
+            service,
+            driver: Default::default(),
+            size_bytes,
+            replicas_wanted: NODES.len() as u32,
+            durability: 2,
+            on_degraded: OnDegraded::Continue,
+            port: PORT,
+            epoch: 0,
+            active: None,
+            replicas: BTreeMap::new(),
+            in_sync: BTreeSet::new(),
+            set_version: 0,
+            passed_over: Default::default(),
+            settled: Default::default(),
+        };
+        state.volumes.insert(volume()?, record);
+        let mut radiators = BTreeMap::new();
+        for node in NODES {
+            let ip = address(node);
+            let name = RadiatorName::new(format!("r{node}")).map_err(|e| anyhow::anyhow!("{e}"))?;
+            state
+                .members
+                .insert(node, Member { name, address: (ip, 1).into(), role: Role::Radiator, off: None });
+            let dir = root.join(node.to_string());
+            for dir in [&dir, &root.join("volumes")] {
+                std::fs::create_dir_all(dir).with_context(|| format!("make {}", dir.display()))?;
+            }
+            let page = LeasePage::create(&dir.join("leases")).context("make a lease page")?;
+            let places = places(root, node);
+            let control = VolumeControl::new(&dir, volume()?);
+            radiators.insert(node, Radiator { ip, places, control, page, child: None });
+        }
+        let raft = Arc::new(Raft::new(state));
+        for node in NODES {
+            add_replica(&raft, node)?;
+        }
+        let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
+        let listener = {
+            let _inside = runtime.enter();
+            UnixListener::bind(root.join("raft.sock")).context("listen for proposals")?
+        };
+        runtime.spawn(raft.clone().serve(listener));
+        let mut home = Self { root: root.to_owned(), raft, radiators, runtime };
+        for node in NODES {
+            home.launch(node)?;
+        }
+        Ok(home)
+    }
+
+    fn radiator(&self, node: NodeId) -> Result<&Radiator> {
+        self.radiators.get(&node).with_context(|| format!("no radiator {node}"))
+    }
+
+    /// Starts a radiator's process and sends it the volume's state.
+    pub fn launch(&mut self, node: NodeId) -> Result<()> {
+        let orders = ProcessArguments { node, root: self.root.clone(), listen: self.radiator(node)?.ip };
+        let command: [OsString; 3] =
+            [std::env::current_exe()?.into(), REPLICA.into(), serde_json::to_string(&orders)?.into()];
+        let log = self.root.join(format!("{node}.log"));
+        let child = VolumeControl::command(&command, &log)?.spawn().context("start a volume process")?;
+        let radiator = self.radiators.get_mut(&node).with_context(|| format!("no radiator {node}"))?;
+        radiator.child = Some(child);
+        let control = radiator.control.clone();
+        self.until("a volume process to answer", LOOK, || Ok(self.runtime.block_on(control.is_running())))?;
+        self.configure(node)
+    }
+
+    /// What the home knows of the volume.
+    pub fn record(&self) -> Result<Volume> {
+        self.raft.volume(&volume()?)
+    }
+
+    fn configure(&self, node: NodeId) -> Result<()> {
+        let record = self.record()?;
+        let create = record.epoch == 0 || !record.in_sync.contains(&node);
+        let members = self.radiators.iter().map(|(n, r)| (*n, r.ip)).collect();
+        let configuration = Configuration { record, members, create };
+        let control = &self.radiator(node)?.control;
+        Ok(self.runtime.block_on(control.configure(configuration))?)
+    }
+
+    fn configure_all(&self) -> Result<()> {
+        let mut run = self.radiators.iter().filter(|(_, radiator)| radiator.child.is_some());
+        run.try_for_each(|(node, _)| self.configure(*node))
+    }
+
+    /// Makes a radiator the active in a new epoch and returns the volume's mount point. `lost` is the previous active,
+    /// if it died.
+    pub fn promote(&self, node: NodeId, lost: Option<NodeId>) -> Result<PathBuf> {
+        let epoch = self.raft.promote(&volume()?, node, lost)?;
+        for (other, radiator) in &self.radiators {
+            let (epoch, until_ns) = if *other == node { (epoch, u64::MAX) } else { (0, 0) };
+            radiator.page.set(SERVICE, PageLease { epoch, until_ns })?;
+        }
+        self.configure_all()?;
+        Ok(self.runtime.block_on(self.radiator(node)?.control.attach(epoch, epoch))?)
+    }
+
+    /// kill -9 of a radiator's process.
+    pub fn kill9(&mut self, node: NodeId) -> Result<()> {
+        let child = self.radiators.get_mut(&node).and_then(|radiator| radiator.child.take());
+        let mut child = child.context("it does not run")?;
+        child.kill().context("kill a volume process")?;
+        child.wait().context("wait for a killed volume process")?;
+        Ok(())
+    }
+
+    pub fn until_in_sync(&self) -> Result<()> {
+        self.until("all three to be in sync", LOOK, || {
+            self.configure_all()?;
+            Ok(self.record()?.in_sync.len() == NODES.len())
+        })
+    }
+
+    /// Kills a standby's process, and waits until its replica has left the in-sync set.
+    pub fn lose(&mut self, node: NodeId) -> Result<()> {
+        self.kill9(node)?;
+        self.until("a replica to be dropped", LOOK, || Ok(!self.record()?.in_sync.contains(&node)))
+    }
+
+    /// Deletes a lost replica, and records a new one on the same radiator.
+    pub fn replace_replica(&self, node: NodeId) -> Result<()> {
+        let set_was = self.record()?.set_version;
+        let removed = self.raft.apply(Command::RemoveReplica { volume: volume()?, set_was, node });
+        ensure!(!self.record()?.replicas.contains_key(&node), "a replica was not removed: {removed:?}");
+        self.configure_all()?;
+        let places = &self.radiator(node)?.places;
+        places.unprotect()?;
+        std::fs::remove_dir_all(&places.dir).with_context(|| format!("remove {}", places.dir.display()))?;
+        add_replica(&self.raft, node)?;
+        self.configure_all()
+    }
+
+    /// Starts a lost radiator's process. Returns the time from the active's connection until the replica is in the
+    /// in-sync set, which it joins only with everything on its disk.
+    pub fn time_sync(&mut self, node: NodeId) -> Result<Duration> {
+        self.launch(node)?;
+        let control = &self.radiator(node)?.control;
+        self.until("the active to connect", LOOK_TIMED, || {
+            let state = self.runtime.block_on(control.status())?.state;
+            Ok(matches!(state, ReplicaState::Resyncing | ReplicaState::Following))
+        })?;
+        let began = Instant::now();
+        self.until("a replica to be in sync", LOOK_TIMED, || Ok(self.record()?.in_sync.contains(&node)))?;
+        Ok(began.elapsed())
+    }
+
+    pub fn image(&self, node: NodeId) -> Result<PathBuf> {
+        Ok(self.radiator(node)?.places.image())
+    }
+
+    /// The image files of all radiators.
+    pub fn images(&self) -> Vec<PathBuf> {
+        self.radiators.values().map(|radiator| radiator.places.image()).collect()
+    }
+
+    /// Ids of the running processes.
+    pub fn pids(&self) -> Vec<u32> {
+        self.radiators.values().filter_map(|radiator| radiator.child.as_ref()).map(Child::id).collect()
+    }
+
+    /// An error if a process has ended unexpectedly.
+    pub fn check_running(&mut self) -> Result<()> {
+        for (node, radiator) in &mut self.radiators {
+            let ended = radiator.child.as_mut().map(Child::try_wait).transpose()?.flatten();
+            if let Some(status) = ended {
+                bail!("the volume process of radiator {node} ended unexpectedly: {status}");
+            }
+        }
+        Ok(())
+    }
+
+    fn until(&self, what: &str, look: Duration, mut now: impl FnMut() -> Result<bool>) -> Result<()> {
+        let began = Instant::now();
+        while !now()? {
+            ensure!(began.elapsed() < PATIENCE, "after {} s still waiting for {what}", PATIENCE.as_secs());
+            std::thread::sleep(look);
+        }
+        Ok(())
+    }
+}
+
+impl Drop for VolumeHome {
+    fn drop(&mut self) {
+        for radiator in self.radiators.values_mut() {
+            if let Some(mut child) = radiator.child.take() {
+                // `kill` fails if it has ended already; `wait` reaps it in both cases.
+                child.kill().ok();
+                child.wait().ok();
+            }
+            if let Err(e) = radiator.places.unprotect() {
+                eprintln!("something of {} is left to the lab's end: {e}", radiator.places.dir.display());
+            }
+        }
+    }
+}

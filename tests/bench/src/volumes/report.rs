@@ -1,0 +1,121 @@
+//! The report of the measurement in the lab.
+
+use super::rounds::compared;
+use crate::figures::{Figure, quantile};
+use anyhow::{Result, ensure};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Storage {
+    /// A folder on the disk.
+    Directory,
+    /// ext4 on a loop device over a plain file.
+    Loop,
+    /// A replicated volume with three replicas.
+    Volume,
+    Gluster,
+}
+
+impl Storage {
+    /// All sides, in the order of the first round.
+    pub const ALL: [Storage; 4] = [Storage::Directory, Storage::Loop, Storage::Volume, Storage::Gluster];
+}
+
+pub const TAKEOVER: &str = "volume_takeover_p50";
+pub const PROCESS_RSS: &str = "volume_process_rss";
+pub const CPU_PER_GB: &str = "volume_cpu_per_gb";
+
+/// The figure for the rounds of the volume, beside those of GlusterFS, which has this name, and of the folder.
+pub fn figure_of_sides<'a>(
+    name: &'static str,
+    unit: &'static str,
+    gluster: &str,
+    of: impl Fn(Storage) -> &'a [f64],
+) -> Result<Figure> {
+    let plain = of(Storage::Directory);
+    ensure!(!plain.is_empty(), "{name} was not measured in a folder");
+    let figure = compared(name, unit, of(Storage::Volume), gluster, of(Storage::Gluster))?;
+    Ok(figure.with_plain_folder(quantile(plain, 0.5), plain.to_vec()))
+}
+
+/// The measured values of each side.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Measure {
+    /// Random overwrites of 4 KiB with an fsync after each, 1/s.
+    FsyncIops,
+    /// Median time of these fsyncs, ms.
+    FsyncP50,
+    /// 99th percentile of these fsyncs, ms.
+    FsyncP99,
+    /// Random overwrites of 4 KiB with an fsync after every 32, 1/s.
+    Fsync32Iops,
+    /// Appends of 4 KiB with an fsync after each, 1/s.
+    AppendIops,
+    /// Sequential writes with a final fsync, MB/s.
+    SeqWrite,
+    /// Sequential reads without the page cache, MB/s.
+    SeqRead,
+    /// Eight parallel deliveries into Maildirs, messages/s.
+    Mail,
+    /// Files of 4 KiB created, then synced, files/s.
+    SmallFiles,
+    /// Messages that Postfix accepted, 1/s.
+    Postfix,
+}
+
+impl Measure {
+    pub const ALL: [Measure; 10] = [
+        Measure::FsyncIops,
+        Measure::FsyncP50,
+        Measure::FsyncP99,
+        Measure::Fsync32Iops,
+        Measure::AppendIops,
+        Measure::SeqWrite,
+        Measure::SeqRead,
+        Measure::Mail,
+        Measure::SmallFiles,
+        Measure::Postfix,
+    ];
+
+    /// The figure's name, its unit, and a description.
+    pub fn words(self) -> (&'static str, &'static str, &'static str) {
+        match self {
+            Measure::FsyncIops => ("volume_fsync_iops", "1/s", "4k overwrite, fsync each"),
+            Measure::FsyncP50 => ("volume_fsync_p50", "ms", "its fsync, median"),
+            Measure::FsyncP99 => ("volume_fsync_p99", "ms", "its fsync, 99 of 100"),
+            Measure::Fsync32Iops => ("volume_fsync32_iops", "1/s", "4k overwrite, fsync after 32"),
+            Measure::AppendIops => ("volume_append_iops", "1/s", "4k append, fsync each"),
+            Measure::SeqWrite => ("volume_seq_write", "MB/s", "sequential write"),
+            Measure::SeqRead => ("volume_seq_read", "MB/s", "sequential read"),
+            Measure::Mail => ("volume_mail", "1/s", "mail-like, messages"),
+            Measure::SmallFiles => ("volume_small_files", "1/s", "small files, made and synced"),
+            Measure::Postfix => ("volume_postfix", "1/s", "Postfix, accepted messages"),
+        }
+    }
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+pub struct Report {
+    /// All samples, one for each round.
+    pub samples: BTreeMap<Measure, BTreeMap<Storage, Vec<f64>>>,
+    /// Times from the promotion of the next radiator until the volume is mounted there, s.
+    pub failovers: Vec<f64>,
+    /// Peak memory of each volume process, MiB.
+    pub rss_mib: Vec<f64>,
+    /// Processor time of all three volume processes per GB of sequential writes, s.
+    pub cpu_s_per_gb: Vec<f64>,
+    /// Times of a network round trip between two processes, ms.
+    pub round_trip_ms: Vec<f64>,
+    pub gluster: String,
+}
+
+impl Report {
+    pub fn add(&mut self, measure: Measure, side: Storage, value: f64) {
+        self.samples.entry(measure).or_default().entry(side).or_default().push(value);
+    }
+
+    pub fn of(&self, measure: Measure, side: Storage) -> &[f64] {
+        self.samples.get(&measure).and_then(|sides| sides.get(&side)).map_or(&[], Vec::as_slice)
+    }
+}

@@ -1,0 +1,138 @@
+//! Which crate may depend on which, and how large one may be.
+
+use super::import_circles::code;
+use super::{root, rust};
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
+
+/// The product's crates, each with those that it may use. It may also use whatever those may.
+const ARROWS: [(&str, &[&str]); 26] = [
+    ("model", &[]),
+    ("yaml", &["model"]),
+    ("replication", &["model"]),
+    ("regulator", &["model"]),
+    ("planner", &["regulator"]),
+    ("host", &[]),
+    ("tls", &[]),
+    ("dns", &[]),
+    ("native-tls", &[]),
+    ("histogram", &[]),
+    ("raft", &["model", "host", "tls"]),
+    ("backup", &["model", "host", "tls"]),
+    ("fence", &["model", "host", "tls"]),
+    ("network", &["host"]),
+    ("volume", &["replication", "fence", "network"]),
+    ("ingress", &["fence", "network"]),
+    ("services", &["volume"]),
+    ("api", &["planner", "raft", "backup", "volume"]),
+    ("app-data", &["api", "services"]),
+    ("machine", &["app-data", "ingress"]),
+    // The commands see the daemon's interface, and not the daemon.
+    ("cli", &["machine", "yaml", "dns"]),
+    // The core sees no feature.
+    ("radiator", &["machine", "yaml"]),
+    ("heat", &["radiator"]),
+    ("friends", &["radiator"]),
+    // Friends hold mail for one another.
+    ("mail", &["friends", "dns"]),
+    ("supervisor", &["cli", "heat", "mail"]),
+];
+
+/// What only tests and benchmarks use. An edit of a feature does not build the lab or the tests again.
+const TOOLS: [(&str, &[&str]); 6] = [
+    ("testing", &["raft", "backup"]),
+    ("lab", &["cli"]),
+    ("tests", &["lab", "testing"]),
+    ("bench", &["tests", "heat"]),
+    ("examples", &["yaml"]),
+    ("libraries", &[]),
+];
+
+/// The most that one crate may have of the product's lines, in percent.
+const SHARE_MAX: usize = 12;
+
+fn workspace() -> String {
+    fs::read_to_string(root().join("Cargo.toml")).unwrap()
+}
+
+/// The folders of all crates.
+pub fn members() -> Vec<String> {
+    let workspace = workspace();
+    let list = workspace.split_once("members = [").unwrap().1.split_once(']').unwrap().0;
+    list.split('"').skip(1).step_by(2).map(str::to_owned).collect()
+}
+
+fn name_of(folder: &str) -> String {
+    folder.rsplit('/').next().unwrap().replace('_', "-")
+}
+
+/// The packages in a manifest's tables of dependencies, without those of its tests.
+fn dependencies(manifest: &str) -> BTreeSet<&str> {
+    let (mut inside, mut found) = (false, BTreeSet::new());
+    for line in manifest.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#')) {
+        if let Some(table) = line.strip_prefix('[').and_then(|l| l.strip_suffix(']')) {
+            inside = table.ends_with("dependencies") && !table.ends_with("dev-dependencies");
+            found.extend(table.strip_prefix("dependencies."));
+        } else if inside {
+            found.extend(line.split(['.', ' ', '=']).next());
+        }
+    }
+    found
+}
+
+fn may_use(user: &str, used: &str) -> bool {
+    let (_, direct) = ARROWS.iter().chain(&TOOLS).find(|(name, _)| *name == user).expect(user);
+    direct.iter().any(|next| *next == used || may_use(next, used))
+}
+
+#[test]
+fn every_arrow_points_the_way_the_design_says() {
+    let mut wrong = Vec::new();
+    for folder in members() {
+        let manifest = fs::read_to_string(root().join(&folder).join("Cargo.toml")).unwrap();
+        let ours = dependencies(&manifest).into_iter().filter_map(|name| name.strip_prefix("thermidor-"));
+        wrong.extend(
+            ours.filter(|used| !may_use(&name_of(&folder), used)).map(|used| format!("{folder} uses {used}")),
+        );
+    }
+    assert_eq!(wrong, Vec::<String>::new());
+    assert_eq!(members().len(), ARROWS.len() + TOOLS.len());
+}
+
+#[test]
+fn a_forbidden_arrow_would_be_seen_however_it_is_written() {
+    let manifest = "[dependencies]\nserde = \"1\"\nthermidor-raft.workspace = true\n\
+        [dev-dependencies]\nthermidor-yaml = { path = \"../yaml\" }\n\
+        [dependencies.thermidor-heat]\npath = \"../heat\"\n";
+    assert_eq!(dependencies(manifest), ["serde", "thermidor-heat", "thermidor-raft"].into());
+    assert!(may_use("supervisor", "model") && !may_use("cli", "radiator") && !may_use("radiator", "heat"));
+}
+
+#[test]
+fn no_crate_has_too_much_of_the_product() {
+    let mut lines: BTreeMap<String, usize> = BTreeMap::new();
+    for (path, text) in rust() {
+        let Some(source) = path.ancestors().find(|part| part.ends_with("src")) else { continue };
+        let mut below = path.strip_prefix(source).unwrap().iter().map(|part| part.to_string_lossy());
+        let name = name_of(&source.parent().unwrap().to_string_lossy());
+        let is_test = below.any(|part| part.trim_end_matches(".rs").ends_with("tests"));
+        if !is_test && ARROWS.iter().any(|(product, _)| *product == name) {
+            *lines.entry(name).or_default() += code(&text).lines().count();
+        }
+    }
+    let all: usize = lines.values().sum();
+    assert_eq!(lines.len(), ARROWS.len());
+    lines.retain(|_, count| *count * 100 > all * SHARE_MAX);
+    assert_eq!(lines, BTreeMap::new(), "of {all} lines");
+}
+
+#[test]
+fn one_package_depends_on_every_library() {
+    let (workspace, manifest) =
+        (workspace(), fs::read_to_string(root().join("tests/libraries/Cargo.toml")).unwrap());
+    let table = workspace.split_once("[workspace.dependencies]").unwrap().1.split("\n[").next().unwrap();
+    let names = table.lines().filter_map(|line| Some(line.split_once(" = ")?.0));
+    let libraries: BTreeSet<&str> =
+        names.filter(|name| !name.starts_with(['#', ' ']) && !name.starts_with("thermidor-")).collect();
+    assert_eq!(dependencies(&manifest), libraries);
+}
