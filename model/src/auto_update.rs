@@ -1,10 +1,11 @@
 //! Security updates of the images of mail and the web server: when one was last built again, what waits to be taken, and
 //! what has failed.
 
+use crate::Feature;
 use crate::command::{Command, Refusal};
 use crate::mail::MailChange;
 use crate::name::{ServiceName, UnixMs};
-use crate::state::{SAFEGUARDS_ARE_KNOWN, State, Weight};
+use crate::state::{State, Weight};
 use crate::update::{Update, UpdateEnd, VersionChange, WHOLE_SERVICE};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -65,7 +66,7 @@ impl State {
         let two_probes = |every_s: u64| (2 * every_s).clamp(WAIT_MIN_S, WAIT_MAX_S);
         let mail = mail.map(|(name, settings)| (name.clone(), two_probes(settings.probe_every_s)));
         let web = self.spec().and_then(|spec| spec.web_server());
-        let web = web.filter(|(.., web)| !web.auto_update_off && self.feature_level >= SAFEGUARDS_ARE_KNOWN);
+        let web = web.filter(|(.., web)| !web.auto_update_off && self.has(Feature::Safeguards));
         mail.chain(web.map(|(name, ..)| (name.clone(), WAIT_MIN_S))).collect()
     }
 
@@ -90,7 +91,7 @@ impl State {
     /// accepted mail or a new certificate must not be lost.
     pub fn keeps_data_in_update(&self, service: &ServiceName) -> bool {
         self.mail_settings(service).is_some()
-            || (self.is_web_server(service) && self.feature_level >= SAFEGUARDS_ARE_KNOWN)
+            || (self.is_web_server(service) && self.has(Feature::Safeguards))
     }
 
     pub(crate) fn is_web_server(&self, service: &ServiceName) -> bool {
@@ -208,14 +209,13 @@ mod tests {
     use super::*;
     use crate::command::{Outcome, Proposal};
     use crate::spec::{RecipeSpec, WebSpec};
-    use crate::state::MAIL_FEATURES_ARE_KNOWN;
     use crate::testing::{box_volume, mail, mail_on, serving_home};
     use crate::update::{FIRST_BUILD, StageResult, UpdateOrder, UpdateStage, UpdateWish};
 
     const IMAGE: &str = "thermidor/mail:1";
 
     fn home() -> State {
-        let mut state = State { feature_level: MAIL_FEATURES_ARE_KNOWN, ..serving_home(3, 1) };
+        let mut state = State { feature_level: Feature::MailFeatures.level(), ..serving_home(3, 1) };
         let mut recipe = mail_on(box_volume()).recipe;
         if let Some(RecipeSpec::Mail(settings)) = &mut recipe {
             settings.features.auto_update = true;
@@ -320,7 +320,7 @@ mod tests {
 
     #[test]
     fn the_web_server_is_updated_without_a_setting_and_keeps_its_certificates() {
-        let mut state = web_home(SAFEGUARDS_ARE_KNOWN, false);
+        let mut state = web_home(Feature::Safeguards.level(), false);
         let prepared = build(&mut state, 10, &[("caddy", "2")]).unwrap();
         let (done, failed) = (StageResult::Done, StageResult::Failed("no handshake".into()));
         try_image(&mut state, 11, prepared, &[done.clone(), done.clone(), failed, done]);
@@ -333,11 +333,13 @@ mod tests {
 
     #[test]
     fn the_web_server_is_left_alone_if_home_yaml_says_so_or_a_member_is_older() {
-        for mut state in [web_home(SAFEGUARDS_ARE_KNOWN, true), web_home(SAFEGUARDS_ARE_KNOWN - 1, false)] {
+        for mut state in
+            [web_home(Feature::Safeguards.level(), true), web_home(Feature::Safeguards.level() - 1, false)]
+        {
             assert!(state.auto_updated_services().is_empty());
             assert!(!step(&mut state, 10, AutoUpdateChange::Begin));
         }
-        assert!(!web_home(SAFEGUARDS_ARE_KNOWN - 1, false).keeps_data_in_update(&mail()));
+        assert!(!web_home(Feature::Safeguards.level() - 1, false).keeps_data_in_update(&mail()));
     }
 
     #[test]

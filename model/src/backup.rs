@@ -1,7 +1,8 @@
 //! Backup settings, and the records of what was backed up. The records are part of the home's state, so that any
 //! radiator can continue. The crate `backup` decides when a backup is made.
 
-use crate::backup_order::{BACKUPS_ARE_ORDERED, BackupOrder};
+use crate::Feature;
+use crate::backup_order::BackupOrder;
 use crate::name::{HomeName, NodeId, ServiceName, UnixMs};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
@@ -16,12 +17,6 @@ pub const HOME_EVERY_MS: u64 = 24 * 3_600_000;
 pub const RETRY_DEFAULT_MS: u64 = 120_000;
 /// The longest such pause, ms.
 pub const RETRY_MAX_MS: u64 = 2 * 3_600_000;
-
-/// From this feature level on, a record has the size of its backup, and says if only a part was restored as a test.
-pub const SIZES_ARE_RECORDED: u32 = 4;
-
-/// From this feature level on, a record says if old snapshots stay because of a clock.
-pub const CLOCKS_ARE_RECORDED: u32 = 5;
 
 /// `backup:` of a service.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -306,14 +301,14 @@ impl ChallengeResults {
 impl BackupRecord {
     /// The record without what some member of a home with that feature level would drop.
     pub fn at_feature_level(mut self, level: u32) -> Self {
-        if level < SIZES_ARE_RECORDED {
+        if level < Feature::BackupSizes.level() {
             self.size = None;
             self.drill = self.drill.map(|drill| TestRestore { part_of: None, ..drill });
         }
-        if level < CLOCKS_ARE_RECORDED {
+        if level < Feature::BackupClocks.level() {
             self.clock_ahead_ms = None;
         }
-        if level < BACKUPS_ARE_ORDERED {
+        if level < Feature::OrderedBackups.level() {
             self.order = None;
         }
         self

@@ -2,9 +2,6 @@
 
 use serde::{Deserialize, Serialize};
 
-/// From this feature level on, each backup has a [`BackupOrder`], and backups go on while a restore fetches files.
-pub const BACKUPS_ARE_ORDERED: u32 = 6;
-
 /// The place of a backup among those of its subject. Backups of one capture have the same.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct BackupOrder {

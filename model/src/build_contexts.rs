@@ -1,13 +1,11 @@
 //! Build contexts as files on the radiators: which ones a home needs, and how many copies make one safe. The state has
 //! only their hashes. A context from before that feature level stays in [`State::contexts`] for as long as it is used.
 
+use crate::Feature;
 use crate::name::{NodeId, ServiceName};
 use crate::spec::HomeSpec;
 use crate::state::{Role, State};
 use std::collections::BTreeSet;
-
-/// From this feature level on, new build contexts are files.
-pub(crate) const FILES_FROM: u32 = 5;
 
 impl HomeSpec {
     /// The hash of each build context, and of each app's archive of files, with the service that uses it.
@@ -26,7 +24,7 @@ impl HomeSpec {
 impl State {
     /// Whether new build contexts travel outside of the log.
     pub fn has_context_files(&self) -> bool {
-        self.feature_level >= FILES_FROM
+        self.has(Feature::ContextFiles)
     }
 
     /// Whether the build context with this hash is to be found in a file.

@@ -145,7 +145,7 @@ pub enum Command {
         service: ServiceName,
         to: NodeId,
     },
-    /// `thermidor mode`; from [`crate::state::HEATING_IS_KNOWN`] on.
+    /// `thermidor mode`; from `Feature::Heating` on.
     SetMode {
         mode: crate::heat::ModeOverride,
     },
@@ -486,7 +486,7 @@ pub enum Command {
         radiator: RadiatorName,
         on: bool,
     },
-    /// What a folder of an app under `host:` looks like. From [`crate::state::SAFEGUARDS_ARE_KNOWN`] on.
+    /// What a folder of an app under `host:` looks like. From `Feature::Safeguards` on.
     NoteHostFolder {
         app: ServiceName,
         path: String,

@@ -1,6 +1,7 @@
 //! The new state of a home of which only an export is left. What people declared and set stays; members, replicas and
 //! the places of services do not.
 
+use crate::Feature;
 use crate::backup::HOME_EVERY_MS;
 use crate::name::{NodeId, RadiatorName, ServiceName, UnixMs};
 use crate::restore::{Restore, RestoreOptions};
@@ -15,9 +16,6 @@ const NUMBERS_APART: NodeId = 1000;
 
 /// Numbers left out for restores that began after the export. Backups and the journals in shared folders name them.
 const RESTORES_APART: u64 = 1000;
-
-/// From this feature level on, a backup corrects the time of a loss that lies in the future.
-const LOSS_IS_REDATED: u32 = 4;
 
 /// The first member of a recovered home.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -131,8 +129,8 @@ impl State {
     /// recovered by a clock that was ahead, and this backup would pass for one with that data.
     pub(crate) fn redate_loss(&mut self, service: &ServiceName, made: UnixMs) {
         let is_plausible = self.last_backup_of_the_lost_home().is_some_and(|last| last < made);
-        if let Some(lost) = self.unrestored.get_mut(service)
-            && self.feature_level >= LOSS_IS_REDATED
+        if self.has(Feature::RedatedLoss)
+            && let Some(lost) = self.unrestored.get_mut(service)
             && is_plausible
             && lost.saturating_sub(made) > HOME_EVERY_MS
         {
@@ -390,9 +388,9 @@ mod tests {
             state.redate_loss(&mail(), made);
             state.unrestored[&mail()] / DAY
         };
-        assert_eq!(after_backup(LOSS_IS_REDATED, 103 * DAY), 103);
-        assert_eq!(after_backup(LOSS_IS_REDATED, 3 * DAY), 900, "this clock is behind");
-        assert_eq!(after_backup(LOSS_IS_REDATED, 901 * DAY), 900);
-        assert_eq!(after_backup(LOSS_IS_REDATED - 1, 103 * DAY), 900);
+        assert_eq!(after_backup(Feature::RedatedLoss.level(), 103 * DAY), 103);
+        assert_eq!(after_backup(Feature::RedatedLoss.level(), 3 * DAY), 900, "this clock is behind");
+        assert_eq!(after_backup(Feature::RedatedLoss.level(), 901 * DAY), 900);
+        assert_eq!(after_backup(Feature::RedatedLoss.level() - 1, 103 * DAY), 900);
     }
 }

@@ -18,9 +18,6 @@ pub const OLD_KIT_SECRET: &str = "thermidor/kit-before";
 /// replaces none.
 pub const KIT_CLAIMS_MAX: usize = 4;
 
-/// From this feature level on, a friend may know this home by another name than its own.
-pub const OTHER_NAMES_FROM: u32 = 5;
-
 /// A public key, Ed25519.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct PublicKey(pub [u8; 32]);

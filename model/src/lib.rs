@@ -15,6 +15,7 @@ pub mod command;
 pub mod disaster_recovery;
 pub mod energy;
 pub mod energy_ledger;
+mod feature;
 pub mod folder_look;
 pub mod friends;
 pub mod heat;
@@ -46,6 +47,7 @@ pub mod update;
 mod weight;
 
 pub use command::{Command, Outcome, Proposal, Refusal};
+pub use feature::Feature;
 pub use known_since::KnownSince;
 pub use name::{NodeId, RadiatorName, ReplicaId, ServiceName, SnapshotName, VolumeName};
 pub use state::State;

@@ -1,7 +1,8 @@
 //! Which order the next backup of a subject gets: a number above those that the home has recorded.
 
+use crate::Feature;
 use crate::backup::Subject;
-use crate::backup_order::{BACKUPS_ARE_ORDERED, BackupOrder};
+use crate::backup_order::BackupOrder;
 use crate::state::State;
 
 impl State {
@@ -14,7 +15,7 @@ impl State {
             Subject::HomeItself => 0,
         };
         let first = BackupOrder { generation: self.generation, number: 1, restore };
-        (self.feature_level >= BACKUPS_ARE_ORDERED).then(|| first.after(last))
+        (self.has(Feature::OrderedBackups)).then(|| first.after(last))
     }
 }
 
@@ -38,7 +39,7 @@ mod tests {
         assert_eq!(state.next_backup_order(&subject), order(10));
         state.generation += 1;
         assert!(state.next_backup_order(&subject) > order(u64::MAX));
-        state.feature_level = BACKUPS_ARE_ORDERED - 1;
+        state.feature_level = Feature::OrderedBackups.level() - 1;
         assert_eq!(state.next_backup_order(&subject), None);
     }
 }

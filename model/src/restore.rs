@@ -1,7 +1,7 @@
 //! Restores from friends, as part of the home's state: what was asked for, and the stage of each. The radiator on which
 //! the service is active copies and swaps the files; after a failover the next active continues at the same stage.
 
-use crate::backup_order::BACKUPS_ARE_ORDERED;
+use crate::Feature;
 use crate::name::{HomeName, ServiceName, UnixMs, VolumeName};
 use crate::spec::RecipeSpec;
 use crate::state::{Event, State};
@@ -12,15 +12,6 @@ use std::fmt;
 pub const MAIL_DATA: &str = "/srv/mail";
 /// The folder of that volume with the mailboxes.
 pub const MAIL_BOXES: &str = "boxes";
-
-/// From this feature level on, a restore ends if what was asked for does not exist.
-pub const RESTORES_END: u32 = 2;
-/// From this feature level on, a restore records which backup it uses, and can be limited to deleted files.
-pub const RESTORES_NAME_SOURCE: u32 = 3;
-/// From this feature level on, a restore can finish without damaged files, and its source can have a remark.
-pub const RESTORES_ACCEPT_DAMAGE: u32 = 4;
-/// From this feature level on, each undo has an event of its own, which says which files are in use.
-pub const UNDO_NAMES_FILES: u32 = 6;
 
 /// What a person asked to restore.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -34,10 +25,10 @@ pub struct RestoreOptions {
     /// One folder, `VOLUME/PATH`, to merge with the present files; `None`: all files are swapped.
     pub path: Option<String>,
     /// Restore only what is missing at `path`, from all backups since this time, seconds since the Unix epoch. Only with
-    /// feature level [`RESTORES_NAME_SOURCE`].
+    /// feature level `Feature::RestoreSources`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub deleted_since_s: Option<u64>,
-    /// Finish without the files that are damaged in the backup. Only with feature level [`RESTORES_ACCEPT_DAMAGE`].
+    /// Finish without the files that are damaged in the backup. Only with feature level `Feature::DamagedRestores`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub accept_damaged: bool,
 }
@@ -50,7 +41,7 @@ pub struct RestoreSource {
     pub snapshot: String,
     pub made_ms: UnixMs,
     /// Sentences for the end of the restore, about what it may lack. Only with feature level
-    /// [`RESTORES_ACCEPT_DAMAGE`].
+    /// `Feature::DamagedRestores`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub remarks: Vec<String>,
 }
@@ -86,7 +77,7 @@ pub struct Restore {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub source: Option<RestoreSource>,
     /// The first of the restores of the same files that this one has replaced. Only with feature level
-    /// [`BACKUPS_ARE_ORDERED`].
+    /// `Feature::OrderedBackups`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replaces: Option<u64>,
 }
@@ -122,7 +113,7 @@ pub enum RestoreOrder {
     /// `thermidor restore --cancel`: gives up a restore that has changed nothing yet. A service that waited for it
     /// starts with empty volumes, and [`State::unrestored`] remembers that its earlier data is missing.
     Cancel,
-    /// From the active: it fetches the files from this backup. Only with feature level [`RESTORES_NAME_SOURCE`].
+    /// From the active: it fetches the files from this backup. Only with feature level `Feature::RestoreSources`.
     Chosen {
         /// The restore's number.
         number: u64,
@@ -149,7 +140,7 @@ pub enum RestoreOrder {
         never_kept: bool,
     },
     /// From the active: what a person asked for does not exist, so the restore ends before it has changed anything. Only
-    /// with feature level [`RESTORES_END`].
+    /// with feature level `Feature::RestoresEnd`.
     Impossible {
         /// The restore's number.
         number: u64,
@@ -325,7 +316,7 @@ impl State {
         match restore.stage {
             RestoreStage::Swapped => false,
             // The restore would take such a backup for the newest.
-            _ if self.feature_level < BACKUPS_ARE_ORDERED => true,
+            _ if !self.has(Feature::OrderedBackups) => true,
             RestoreStage::Filling { held: false } if restore.wish.path.is_none() => {
                 self.volumes_of(service).any(|(_, volume)| volume.driver.is_folder())
             }

@@ -1,8 +1,9 @@
 //! Volumes that went back in time: they go on from a replica that may lack acknowledged writes. Mail programs remember
 //! numbers that the lost writes gave out, so the folders of such a volume need new ones.
 
+use crate::Feature;
 use crate::name::{ServiceName, UnixMs, VolumeName};
-use crate::state::{SAFEGUARDS_ARE_KNOWN, State};
+use crate::state::State;
 
 /// UIDVALIDITY values that are skipped: Dovecot counts up by one for each folder, also for those that are lost.
 const VALIDITIES_APART: u64 = 1000;
@@ -12,7 +13,7 @@ const VALIDITY_END: u64 = 4_000_000_000;
 impl State {
     /// Records that a volume goes on from a replica that lacks acknowledged writes.
     pub(crate) fn note_rewind(&mut self, at: UnixMs, volume: &VolumeName) {
-        if self.feature_level >= SAFEGUARDS_ARE_KNOWN {
+        if self.has(Feature::Safeguards) {
             self.mark_rewound(at, volume.clone());
         }
     }
@@ -99,7 +100,7 @@ mod tests {
     /// Mail runs on radiator 1 of 3.
     fn mail_home() -> State {
         let (mut state, mut spec) = (serving_home(3, 1), home_spec(3));
-        state.feature_level = SAFEGUARDS_ARE_KNOWN;
+        state.feature_level = Feature::Safeguards.level();
         spec.services.insert(mail(), mail_on(box_volume()));
         let command = declare(&state, spec);
         done(&mut state, command);
@@ -130,7 +131,7 @@ mod tests {
 
         state.volumes.get_mut(&box_volume()).unwrap().active = None;
         state.services.get_mut(&mail()).unwrap().active = None;
-        let mut older = State { feature_level: SAFEGUARDS_ARE_KNOWN - 1, ..state.clone() };
+        let mut older = State { feature_level: Feature::Safeguards.level() - 1, ..state.clone() };
         promote(&mut older, 3);
         assert!(older.rewound.is_empty(), "a member with an older version would have another state");
         promote(&mut state, 3);

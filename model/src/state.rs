@@ -1,6 +1,7 @@
 //! The home's replicated state: what Raft agrees on, and nothing else. Reports from radiators stay out of it, so an
 //! idle home writes next to nothing to disk.
 
+use crate::Feature;
 use crate::auto_update::AutoUpdateRecord;
 use crate::backup::{BackupRecord, Subject};
 use crate::base64_bytes::SharedBytes;
@@ -32,18 +33,6 @@ pub const EVENTS_MAX: usize = 500;
 /// The highest feature level that this program understands: which commands it knows, and what they do to the state.
 /// `docs/compatibility.md` says when to raise it.
 pub const FEATURE_LEVEL: u32 = 10;
-
-/// From this feature level on, every member knows the keys, modes and records of making heat.
-pub const HEATING_IS_KNOWN: u32 = 8;
-
-/// From this feature level on, every member knows apps, UDP ports and the recipe `web`.
-pub const APPS_ARE_KNOWN: u32 = 9;
-
-/// From this feature level on, every member knows [`crate::spec::MailFeatures`] and [`MailRecords`].
-pub const MAIL_FEATURES_ARE_KNOWN: u32 = 9;
-
-/// From this feature level on, every member knows the records that guard apps' data and secrets, mail and heaters.
-pub const SAFEGUARDS_ARE_KNOWN: u32 = 10;
 
 /// How many results of [`Command::Once`](crate::Command::Once) are remembered. A command sent again after more others
 /// than that is applied again; in practice a sender gives up within seconds.
@@ -534,7 +523,7 @@ impl State {
     /// one of its own has that of another part with the same image.
     pub fn part_version(&self, service: &ServiceName, part: &str, image: &str) -> Option<&str> {
         let all = self.part_versions.get(service)?;
-        let app = self.declared_app(service).filter(|_| self.feature_level >= SAFEGUARDS_ARE_KNOWN);
+        let app = self.declared_app(service).filter(|_| self.has(Feature::Safeguards));
         let others = app.into_iter().flat_map(|app| app.parts.keys()).filter_map(|other| all.get(other));
         let agreed = all.get(part).into_iter().chain(others).find(|agreed| agreed.image == image);
         agreed.map(|agreed| agreed.version.as_str())

@@ -44,12 +44,13 @@ impl State {
 
 #[cfg(test)]
 mod tests {
+    use crate::Feature;
     use crate::app_data::UNNAMED;
     use crate::command::{Command, Outcome, Proposal, Refusal};
     use crate::name::ServiceName;
     use crate::reconcile::{Actual, Container, Device, Step, reconcile};
     use crate::spec::{Arrival, HomeSpec};
-    use crate::state::{APPS_ARE_KNOWN, State};
+    use crate::state::State;
     use crate::testing::{app_with_contents, declare, done, home_spec, home_with_app, joined};
 
     fn wiki() -> ServiceName {
@@ -131,7 +132,7 @@ mod tests {
 
     #[test]
     fn no_app_is_declared_while_a_member_would_take_it_for_a_service() {
-        let mut state = State { feature_level: APPS_ARE_KNOWN - 1, ..joined(1) };
+        let mut state = State { feature_level: Feature::Apps.level() - 1, ..joined(1) };
         let command = declare(&state, with(&[]));
         let refused = format!("{:?}", state.apply(&Proposal { at_ms: 0, command }));
         assert!(refused.contains("`apps.wiki`: a radiator with an older version"), "{refused}");

@@ -1,10 +1,11 @@
 //! The steps of the web server's security updates. Those of mail are among the changes of its records.
 
 use super::{Applied, invalid};
+use crate::Feature;
 use crate::auto_update::AutoUpdateChange;
 use crate::command::Outcome;
 use crate::name::{ServiceName, UnixMs};
-use crate::state::{SAFEGUARDS_ARE_KNOWN, State};
+use crate::state::State;
 
 impl State {
     pub(super) fn change_web_auto_update(
@@ -13,7 +14,7 @@ impl State {
         service: &ServiceName,
         change: &AutoUpdateChange,
     ) -> Applied {
-        if self.feature_level < SAFEGUARDS_ARE_KNOWN {
+        if !self.has(Feature::Safeguards) {
             return invalid("a member of the home has an older version: upgrade it first");
         }
         if !self.is_web_server(service) {

@@ -1,14 +1,12 @@
 //! The folders in which friends keep a service's backups. A service that gets another name in home.yaml goes on in the
 //! folder that it had, so its backups follow it.
 
+use crate::Feature;
 use crate::backup::{HOME_ITSELF, NOT_FOLDERS, Subject};
 use crate::name::ServiceName;
 use crate::spec::HomeSpec;
 use crate::state::{State, declared_service_of};
 use std::collections::BTreeMap;
-
-/// From this feature level on, backups follow a service to its new name.
-const BACKUPS_FOLLOW: u32 = 2;
 
 impl State {
     /// The name of a subject's folder in every friend's vault, and its tag in restic.
@@ -28,7 +26,7 @@ impl State {
 
     /// The renamed services whose backups follow them, old name to new.
     pub fn renamed_with_backups(&self, spec: &HomeSpec) -> BTreeMap<ServiceName, ServiceName> {
-        if self.feature_level < BACKUPS_FOLLOW {
+        if !self.has(Feature::BackupsFollowRename) {
             return BTreeMap::new();
         }
         let renamed = self.renamed(spec);

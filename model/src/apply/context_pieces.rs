@@ -4,14 +4,12 @@
 //! Pieces are kept among the contexts, as `HASH/NUMBER`, until the next declaration joins or drops them.
 
 use super::{Applied, invalid};
+use crate::Feature;
 use crate::base64_bytes::SharedBytes;
 use crate::command::{Command, Outcome, Refusal};
 use crate::spec::HomeSpec;
 use crate::state::State;
 use std::collections::BTreeMap;
-
-/// From this feature level on, every member knows pieces.
-const KNOWN_FROM: u32 = 3;
 
 const PIECE_BYTES: usize = 64 << 10;
 
@@ -21,7 +19,7 @@ const PIECES_MAX: usize = 1024;
 /// Takes the contexts out of a declaration, and returns the commands to propose before it instead. During an upgrade they
 /// stay where they are.
 pub fn context_pieces(state: &State, contexts: &mut BTreeMap<String, SharedBytes>) -> Vec<Command> {
-    if state.feature_level < KNOWN_FROM {
+    if !state.has(Feature::ContextPieces) {
         return Vec::new();
     }
     let mut pieces = Vec::new();
@@ -54,7 +52,7 @@ impl State {
         brought: &BTreeMap<String, SharedBytes>,
     ) -> Result<BTreeMap<String, SharedBytes>, Refusal> {
         let mut contexts = brought.clone();
-        if self.feature_level < KNOWN_FROM {
+        if !self.has(Feature::ContextPieces) {
             return Ok(contexts);
         }
         for (name, service) in &spec.services {
@@ -79,7 +77,6 @@ impl State {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::build_contexts::FILES_FROM;
     use crate::command::Proposal;
     use crate::spec::{BuildSpec, ServiceSpec};
     use crate::testing::{declare, done, home_spec, joined};
@@ -98,7 +95,8 @@ mod tests {
 
     #[test]
     fn a_context_arrives_in_small_entries_and_counts_only_if_it_is_whole() {
-        let (mut state, (spec, whole)) = (State { feature_level: FILES_FROM - 1, ..joined(1) }, built());
+        let (mut state, (spec, whole)) =
+            (State { feature_level: Feature::ContextFiles.level() - 1, ..joined(1) }, built());
         let mut left = whole.clone();
         let mut pieces = context_pieces(&state, &mut left);
         assert_eq!((pieces.len(), left.len()), (13, 0));
@@ -130,11 +128,12 @@ mod tests {
 
     #[test]
     fn a_context_that_was_sent_before_the_level_was_raised_stays_in_the_state_while_it_is_used() {
-        let (mut state, (mut spec, whole)) = (State { feature_level: FILES_FROM - 1, ..joined(1) }, built());
+        let (mut state, (mut spec, whole)) =
+            (State { feature_level: Feature::ContextFiles.level() - 1, ..joined(1) }, built());
         for piece in context_pieces(&state, &mut whole.clone()) {
             done(&mut state, piece);
         }
-        let raise = state.feature_level_raised(FILES_FROM, 7);
+        let raise = state.feature_level_raised(Feature::ContextFiles.level(), 7);
         done(&mut state, raise);
         for _ in 0..2 {
             let command = declare(&state, spec.clone());

@@ -1,14 +1,14 @@
 //! What people declare: home.yaml, targets, secrets, mail accounts.
 
 use super::{Applied, invalid, stale};
+use crate::Feature;
 use crate::base64_bytes::SharedBytes;
 use crate::command::Outcome;
 use crate::name::{RadiatorName, ServiceName, UnixMs, VolumeName};
 use crate::restore::RestoreStage;
 use crate::spec::{HomeSpec, RecipeSpec, ServiceSpec, unknown_apps, unknown_mail_features};
 use crate::state::{
-    APPLIED_EVENT, Declared, MailAccount, Phase, SAFEGUARDS_ARE_KNOWN, Sealed, Service, State, Volume,
-    Weight, declared_service_of,
+    APPLIED_EVENT, Declared, MailAccount, Phase, Sealed, Service, State, Volume, Weight, declared_service_of,
 };
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,9 +17,6 @@ pub const VOLUME_PORT_FIRST: u16 = 7500;
 
 /// Largest packed build context, bytes: every radiator has it in memory, and every backup of the home contains it.
 pub const CONTEXT_MAX_BYTES: usize = 4 << 20;
-
-/// From this feature level on, a stopped service stays stopped under a new name.
-const STAYS_STOPPED_FROM: u32 = 4;
 
 impl State {
     #[allow(clippy::too_many_arguments)] // the fields of one command
@@ -73,7 +70,7 @@ impl State {
             return invalid(why);
         }
         self.home = Some(spec.home.clone());
-        if self.feature_level >= SAFEGUARDS_ARE_KNOWN {
+        if self.has(Feature::Safeguards) {
             self.begin_applied_updates(at, spec);
             self.inherit_versions(spec);
         }
@@ -146,7 +143,7 @@ impl State {
 
     /// A service that a person has stopped does not start because it is renamed.
     fn rename_stopped(&mut self, spec: &HomeSpec) {
-        if self.feature_level < STAYS_STOPPED_FROM {
+        if !self.has(Feature::StopOutlastsRename) {
             return;
         }
         for (old, new) in self.renamed(spec) {
@@ -328,7 +325,7 @@ impl State {
             None => {
                 let was_set = self.overrides.targets_c.remove(radiator).is_some();
                 // An older member records nothing here, and all must have the same events.
-                if was_set && self.feature_level >= crate::state::HEATING_IS_KNOWN {
+                if was_set && self.has(Feature::Heating) {
                     let text = format!("target temperature of {radiator} is again the one in home.yaml");
                     self.record_event(at, Weight::Note, &format!("target/{radiator}"), text);
                 }

@@ -1,10 +1,11 @@
 //! The radiators' ledgers in the home's state.
 
 use super::{Applied, invalid, stale};
+use crate::Feature;
 use crate::command::Outcome;
 use crate::energy_ledger::{Ledger, RadiatorLedger};
 use crate::name::NodeId;
-use crate::state::{HEATING_IS_KNOWN, Role, State};
+use crate::state::{Role, State};
 use std::sync::Arc;
 
 /// Ledgers of members that have left; those of the earliest members go first.
@@ -12,7 +13,7 @@ const FORMER_LEDGERS_MAX: usize = 16;
 
 impl State {
     pub(super) fn note_energy(&mut self, node: NodeId, news: &Ledger) -> Applied {
-        if self.feature_level < HEATING_IS_KNOWN {
+        if !self.has(Feature::Heating) {
             return invalid("the home keeps no energy until every member has the new version");
         }
         let Some(member) = self.members.get(&node).filter(|member| member.role == Role::Radiator) else {
@@ -60,9 +61,11 @@ mod tests {
     fn only_radiators_of_a_home_that_knows_heating_have_a_ledger() {
         let mut state = joined(1);
         let witness = join(&mut state, "pi", Role::Witness);
-        for (feature_level, node) in
-            [(HEATING_IS_KNOWN - 1, 1), (HEATING_IS_KNOWN, witness), (HEATING_IS_KNOWN, 9)]
-        {
+        for (feature_level, node) in [
+            (Feature::Heating.level() - 1, 1),
+            (Feature::Heating.level(), witness),
+            (Feature::Heating.level(), 9),
+        ] {
             state.feature_level = feature_level;
             let outcome = state.apply(&Proposal { at_ms: 0, command: note(node, 1.0) });
             assert!(matches!(outcome, Outcome::Refused(_)) && state.energy.is_empty(), "{outcome:?}");

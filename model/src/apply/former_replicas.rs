@@ -1,11 +1,9 @@
 //! Which images of radiators that have left may be overwritten when such a machine joins again. An image is listed only
 //! while the volume is known to have every acknowledged write that the image has.
 
+use crate::Feature;
 use crate::name::{NodeId, ReplicaId, VolumeName};
 use crate::state::State;
-
-/// From this feature level on, the state lists the replicas of members that left.
-const FORMER_REPLICAS_ARE_LISTED: u32 = 3;
 
 /// How many are listed for one volume. The oldest goes first: its image is then kept like any other.
 const FORMER_MAX: usize = 8;
@@ -13,7 +11,7 @@ const FORMER_MAX: usize = 8;
 impl State {
     /// Lists the replicas of a member that leaves, except those that may have later writes than the others.
     pub(super) fn list_former_replicas(&mut self, node: NodeId) {
-        if self.feature_level < FORMER_REPLICAS_ARE_LISTED {
+        if !self.has(Feature::FormerReplicas) {
             return;
         }
         for (name, volume) in &self.volumes {

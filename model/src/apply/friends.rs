@@ -1,11 +1,11 @@
 //! Friends: pairing, confirming and removing them; the recovery kit; the results of backups.
 
 use super::{Applied, invalid, stale};
+use crate::Feature;
 use crate::backup::{BackupRecord, Subject};
 use crate::command::Outcome;
 use crate::friends::{
-    ADDRESSES_MAX, Friend, FriendIdentity, KIT_SECRET, KitRecord, KitSplit, OTHER_NAMES_FROM,
-    PairingInvitation,
+    ADDRESSES_MAX, Friend, FriendIdentity, KIT_SECRET, KitRecord, KitSplit, PairingInvitation,
 };
 use crate::name::{HomeName, UnixMs};
 use crate::state::{Sealed, State, Weight};
@@ -16,7 +16,7 @@ const OLDER_MEMBER: &str =
 impl State {
     /// Why no friend can be given this name with `--as`, whoever it is.
     pub fn given_name_refusal(&self, name: &HomeName) -> Option<String> {
-        if self.feature_level < OTHER_NAMES_FROM {
+        if !self.has(Feature::OtherNames) {
             return Some(OLDER_MEMBER.into());
         }
         (self.home.as_ref() == Some(name))
@@ -29,7 +29,7 @@ impl State {
         if self.home.as_ref() == Some(home) {
             return Some(format!("both homes are called {home}: pair again, with `--as NAME` in both"));
         }
-        if identity.calls_us.is_some() && self.feature_level < OTHER_NAMES_FROM {
+        if identity.calls_us.is_some() && !self.has(Feature::OtherNames) {
             return Some(OLDER_MEMBER.into());
         }
         if identity.addresses.len() > ADDRESSES_MAX {

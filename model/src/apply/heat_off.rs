@@ -1,13 +1,14 @@
 //! Radiators whose heat a person has switched off. No home.yaml names that, so `apply` leaves it as it is.
 
 use super::{Applied, invalid};
+use crate::Feature;
 use crate::command::Outcome;
 use crate::name::{RadiatorName, UnixMs};
-use crate::state::{SAFEGUARDS_ARE_KNOWN, State, Weight};
+use crate::state::{State, Weight};
 
 impl State {
     pub(super) fn set_heat(&mut self, at: UnixMs, radiator: &RadiatorName, on: bool) -> Applied {
-        if self.feature_level < SAFEGUARDS_ARE_KNOWN {
+        if !self.has(Feature::Safeguards) {
             return invalid("a radiator with an older version does not know this yet: upgrade it first");
         }
         if !self.spec().is_some_and(|spec| spec.radiators.contains_key(radiator)) {
@@ -65,7 +66,7 @@ mod tests {
     #[test]
     fn an_unknown_radiator_and_a_home_with_an_older_member_are_refused() {
         for (feature_level, radiator) in
-            [(SAFEGUARDS_ARE_KNOWN, "attic"), (SAFEGUARDS_ARE_KNOWN - 1, "salon")]
+            [(Feature::Safeguards.level(), "attic"), (Feature::Safeguards.level() - 1, "salon")]
         {
             let before = State { feature_level, ..home_of(1) };
             let mut state = before.clone();

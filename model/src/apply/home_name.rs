@@ -3,11 +3,9 @@
 //!
 //! Only the state's name changes. The one in a member's identity stays; it labels containers, certificates and tokens.
 
+use crate::Feature;
 use crate::spec::HomeSpec;
 use crate::state::State;
-
-/// From this feature level on, every member knows `formerly:`.
-const KNOWN_FROM: u32 = 3;
 
 impl State {
     /// Why a declaration with this `home:` can't be applied here. A file of another home must not pass for a renaming,
@@ -25,7 +23,7 @@ impl State {
         }
         let volumes = self.volumes.iter().map(|(name, volume)| (name, &volume.driver));
         let removed = self.removed_images.iter().map(|image| (&image.volume, &image.driver));
-        let why = if self.feature_level < KNOWN_FROM {
+        let why = if !self.has(Feature::FormerHomeName) {
             "a radiator with an older version does not know `formerly`: upgrade those that `thermidor status` names".into()
         } else if let Some(friend) = self.friends.keys().next() {
             format!(

@@ -1,16 +1,17 @@
 //! What the home remembers of the folders that apps have under `host:`.
 
 use super::{Applied, invalid, stale};
+use crate::Feature;
 use crate::command::Outcome;
 use crate::folder_look::{FolderLook, KnownFolder};
 use crate::name::{NodeId, ServiceName, UnixMs};
-use crate::state::{SAFEGUARDS_ARE_KNOWN, State, Weight};
+use crate::state::{State, Weight};
 use std::collections::BTreeMap;
 
 impl State {
     /// Each folder of an app under `host:`, with what is known of it. Empty while a member would not know the record.
     pub fn host_folders_of(&self, app: &ServiceName) -> BTreeMap<&str, Option<&KnownFolder>> {
-        let declared = self.declared_app(app).filter(|_| self.feature_level >= SAFEGUARDS_ARE_KNOWN);
+        let declared = self.declared_app(app).filter(|_| self.has(Feature::Safeguards));
         let paths = declared.into_iter().flat_map(|declared| declared.host_folders());
         paths.map(|path| (path, self.host_folders.get(app).and_then(|known| known.get(path)))).collect()
     }
@@ -103,7 +104,7 @@ mod tests {
 
     #[test]
     fn during_an_upgrade_no_folder_is_awaited_and_the_new_keys_are_refused() {
-        let mut state = State { feature_level: SAFEGUARDS_ARE_KNOWN - 1, ..joined(1) };
+        let mut state = State { feature_level: Feature::Safeguards.level() - 1, ..joined(1) };
         apply(&mut state, home_with_app("photos", app()));
         assert!(state.least_in_host_folders(&photos(), 1).is_empty());
         for (key, app) in [

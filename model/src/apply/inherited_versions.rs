@@ -92,10 +92,10 @@ impl State {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::Feature;
     use crate::app_data::UNNAMED;
     use crate::command::{Command, Proposal};
     use crate::spec::{Arrival, PartSpec};
-    use crate::state::SAFEGUARDS_ARE_KNOWN;
     use crate::testing::{
         app_with_contents, declare, done, home_spec, home_with_app, joined, mail, serving_home,
     };
@@ -169,7 +169,7 @@ mod tests {
         apply_parts(&mut state, &[("app", "mine"), ("cron", "mine")]);
         set(&mut state, "app", built, "1700000000");
         assert_eq!(state.part_version(&wiki(), "cron", built), Some("1700000000"));
-        state.feature_level = SAFEGUARDS_ARE_KNOWN - 1;
+        state.feature_level = Feature::Safeguards.level() - 1;
         assert_eq!(state.part_version(&wiki(), "cron", built), None);
     }
 

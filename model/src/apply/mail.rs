@@ -1,17 +1,18 @@
 //! Changes of a mail service's records.
 
 use super::{Applied, invalid};
+use crate::Feature;
 use crate::command::Outcome;
 use crate::mail::dkim::{DKIM_SECRETS, DkimChange};
 use crate::mail::imports::{IMPORT_SECRETS, ImportsChange, import_secret};
 use crate::mail::{MailChange, MailEvent, MailView};
 use crate::name::{ServiceName, UnixMs};
 use crate::spec::{HomeSpec, RecipeSpec};
-use crate::state::{MAIL_FEATURES_ARE_KNOWN, SAFEGUARDS_ARE_KNOWN, State};
+use crate::state::State;
 
 impl State {
     pub(super) fn change_mail(&mut self, at: UnixMs, service: &ServiceName, change: &MailChange) -> Applied {
-        if self.feature_level < MAIL_FEATURES_ARE_KNOWN {
+        if !self.has(Feature::MailFeatures) {
             return invalid("a member of the home has an older version: upgrade it first");
         }
         let Some(settings) = self.mail_settings(service) else {
@@ -60,7 +61,7 @@ impl State {
     /// Before `new` is declared: remembers each host name that it replaces, if the MX record of a domain that stays may
     /// have that name.
     pub(super) fn keep_former_mail_hosts(&mut self, new: &HomeSpec) {
-        if self.feature_level < SAFEGUARDS_ARE_KNOWN {
+        if !self.has(Feature::Safeguards) {
             return;
         }
         let renamed = self.renamed(new);

@@ -1,14 +1,12 @@
 //! Members: founding the home, invitations, joining, leaving, off and on, generations.
 
 use super::{Applied, invalid, stale};
+use crate::Feature;
 use crate::command::Outcome;
 use crate::name::{HomeName, NodeId, RadiatorName, UnixMs, VolumeName};
 use crate::state::{Invitation, Member, Off, Phase, Role, State, TOKENS_MAX, Volume, Weight};
 use crate::timing::Timing;
 use std::net::SocketAddr;
-
-/// From this feature level on, a member may take an address that another one had.
-const READDRESS_TAKES: u32 = 2;
 
 impl State {
     pub(super) fn create_home(
@@ -149,7 +147,7 @@ impl State {
 
     pub(super) fn readdress(&mut self, at: UnixMs, node: NodeId, address: SocketAddr) -> Applied {
         // A router gives the address of a radiator that is off to another one. The member that has it reports it itself.
-        let may_take = self.feature_level >= READDRESS_TAKES;
+        let may_take = self.has(Feature::ReusedAddresses);
         let twin = self.members.iter().find(|(id, m)| **id != node && m.address == address);
         if let Some((_, twin)) = twin.filter(|_| !may_take) {
             return invalid(format!("{} already uses the address {address}", twin.name));

@@ -1,10 +1,11 @@
 //! The mode of the whole home. No home.yaml names it, so `apply` leaves it as it is.
 
 use super::{Applied, invalid};
+use crate::Feature;
 use crate::command::Outcome;
 use crate::heat::{Mode, ModeOverride};
 use crate::name::UnixMs;
-use crate::state::{HEATING_IS_KNOWN, State, Weight};
+use crate::state::{State, Weight};
 
 impl Mode {
     pub const ALL: [Self; 4] = [Self::Home, Self::Away, Self::Holiday, Self::Summer];
@@ -33,7 +34,7 @@ impl State {
 
     pub(super) fn set_mode(&mut self, at: UnixMs, wanted: ModeOverride) -> Applied {
         let word = wanted.mode.word();
-        if self.feature_level < HEATING_IS_KNOWN {
+        if !self.has(Feature::Heating) {
             return invalid("a radiator with an older version does not know modes yet: upgrade it first");
         }
         match wanted.until_ms {
@@ -93,9 +94,9 @@ mod tests {
     #[test]
     fn an_end_that_makes_no_sense_and_a_home_with_an_older_member_are_refused() {
         for (level, mode, until_ms, why) in [
-            (HEATING_IS_KNOWN, Mode::Away, Some(NOW), "can't end in the past"),
-            (HEATING_IS_KNOWN, Mode::Home, Some(NOW + 1), "has no end"),
-            (HEATING_IS_KNOWN - 1, Mode::Away, None, "older version"),
+            (Feature::Heating.level(), Mode::Away, Some(NOW), "can't end in the past"),
+            (Feature::Heating.level(), Mode::Home, Some(NOW + 1), "has no end"),
+            (Feature::Heating.level() - 1, Mode::Away, None, "older version"),
         ] {
             let before = State { feature_level: level, ..home_of(1) };
             let mut state = before.clone();

@@ -1,6 +1,7 @@
 //! Which radiator runs a service, and which one holds the floating address.
 
 use super::{Applied, invalid, stale};
+use crate::Feature;
 use crate::command::{ActivationReason, Outcome, Refusal};
 use crate::name::{NodeId, ServiceName, UnixMs, VolumeName};
 use crate::state::{Moving, Phase, Role, Service, State, Weight};
@@ -9,10 +10,6 @@ use std::collections::{BTreeMap, BTreeSet};
 const DAY_MS: u64 = 24 * 3600 * 1000;
 
 const MOVES_KEPT: usize = 32;
-
-/// From this feature level on, a start forgets times that were written by a clock that was far ahead. They would stay
-/// for years, and keep moves for heat from being counted.
-const FORGETS_THE_FUTURE_FROM: u32 = 3;
 
 impl State {
     fn service_at(&self, service: &ServiceName, epoch_was: u64) -> Result<&Service, Refusal> {
@@ -120,6 +117,7 @@ impl State {
             self.leave_sets(at, service, lost)?;
         }
         let epoch = epoch_was + 1;
+        let forgets_future = self.has(Feature::ForgottenFuture);
         if let Some(s) = self.services.get_mut(service) {
             s.epoch = epoch;
             s.active = Some(to);
@@ -129,7 +127,7 @@ impl State {
             s.moving = None;
             s.avoid.retain(|_, until| *until > at);
             s.moved_ms.retain(|moved| moved + DAY_MS > at);
-            if self.feature_level >= FORGETS_THE_FUTURE_FROM {
+            if forgets_future {
                 s.avoid.retain(|_, until| *until <= at + DAY_MS);
                 s.moved_ms.retain(|moved| *moved <= at + DAY_MS);
             }

@@ -1,13 +1,11 @@
 //! Replicas and in-sync sets. Every command names the epoch and the set version it was computed from.
 
 use super::{Applied, invalid, stale};
+use crate::Feature;
 use crate::command::{Outcome, Refusal};
 use crate::name::{NodeId, ReplicaId, ServiceName, UnixMs, VolumeName};
 use crate::replica::Position;
 use crate::state::{PassedOver, RemovedImage, Role, State, Volume, Weight};
-
-/// From this feature level on, the state lists the images that stay when their replicas are removed.
-const SPARES_ARE_LISTED: u32 = 2;
 
 impl State {
     fn volume_at(&self, name: &VolumeName, epoch: Option<u64>, set_was: u64) -> Result<&Volume, Refusal> {
@@ -76,7 +74,7 @@ impl State {
 
     /// Lists images that stay on their radiators until the volume is deleted. A shared folder has one copy for all.
     fn list_spare_images(&mut self, images: Vec<RemovedImage>) {
-        if self.feature_level >= SPARES_ARE_LISTED {
+        if self.has(Feature::SpareImages) {
             self.spare_images.extend(images.into_iter().filter(|image| !image.driver.is_folder()));
         }
     }

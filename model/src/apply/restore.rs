@@ -1,12 +1,10 @@
 //! The stages of a restore: each one follows only from the one before it.
 
 use super::{Applied, invalid, stale};
-use crate::backup_order::BACKUPS_ARE_ORDERED;
+use crate::Feature;
 use crate::command::Outcome;
 use crate::name::{ServiceName, UnixMs};
-use crate::restore::{
-    Restore, RestoreOptions, RestoreOrder, RestoreStage, UNDO_NAMES_FILES, event_key, impossible_event_key,
-};
+use crate::restore::{Restore, RestoreOptions, RestoreOrder, RestoreStage, event_key, impossible_event_key};
 use crate::state::{State, Weight};
 
 impl State {
@@ -70,8 +68,7 @@ impl State {
         // For a service that waits for its data this is the time since when it has had nothing that could be backed up.
         let begun_ms = known.filter(|_| held).map_or(at, |r| r.begun_ms);
         self.restores_begun += 1;
-        let replaced =
-            self.fetching_restore_of(service, wish).filter(|_| self.feature_level >= BACKUPS_ARE_ORDERED);
+        let replaced = self.fetching_restore_of(service, wish).filter(|_| self.has(Feature::OrderedBackups));
         let replaces = replaced.map(Restore::first_number);
         let restore = Restore { replaces, ..Restore::new(self.restores_begun, wish.clone(), held, begun_ms) };
         self.restores.insert(service.clone(), restore);
@@ -151,12 +148,13 @@ impl State {
         stage: RestoreStage,
         earlier: bool,
     ) -> Applied {
-        let is_all_back = self.restores_everything(service);
+        let (is_all_back, has_undo_events) =
+            (self.restores_everything(service), self.has(Feature::UndoEvents));
         let Some(restore) = self.restores.get_mut(service).filter(|r| r.number == number && r.stage == stage)
         else {
             return stale(format!("that restore of {service} is at another stage by now"));
         };
-        if stage == RestoreStage::Undoing && self.feature_level >= UNDO_NAMES_FILES {
+        if stage == RestoreStage::Undoing && has_undo_events {
             restore.stage = RestoreStage::Swapped;
             restore.trouble.clear();
             // Under the restore's key it would not be mailed within the hour, and the last mail would name the wrong files.
@@ -280,7 +278,7 @@ mod tests {
     #[test]
     fn each_undo_says_which_files_are_in_use_and_which_would_be_deleted() {
         let mut state = serving_home(3, 1);
-        state.feature_level = UNDO_NAMES_FILES;
+        state.feature_level = Feature::UndoEvents.level();
         order(&mut state, RestoreOrder::Begin { wish: wish(None) });
         ended(&mut state, 1, false);
         ended(&mut state, 1, true);
@@ -379,7 +377,7 @@ mod tests {
         other.volumes.get_mut(&box_volume()).unwrap().driver = crate::spec::VolumeDriver::Local;
         assert!(other.pauses_backups(&mail()), "a folder may be read while it is exchanged");
         let mut older = state.clone();
-        older.feature_level = BACKUPS_ARE_ORDERED - 1;
+        older.feature_level = Feature::OrderedBackups.level() - 1;
         assert!(older.pauses_backups(&mail()));
         assert!(!state.has_swapped_since(&fetching, &mail()));
         ended(&mut state, 3, false);

@@ -4,10 +4,11 @@
 mod applied;
 
 use super::{Applied, invalid, stale};
+use crate::Feature;
 use crate::command::Outcome;
 use crate::name::{ServiceName, UnixMs};
 use crate::spec::{HomeSpec, ServiceSpec};
-use crate::state::{APPS_ARE_KNOWN, ImageVersion, SAFEGUARDS_ARE_KNOWN, State, Weight};
+use crate::state::{ImageVersion, State, Weight};
 use crate::update::{
     FIRST_BUILD, GOING_BACK_GRACE_MS, IF_FULL, StageResult, UPDATE_LIMIT_MAX_S, Update, UpdateEnd,
     UpdateOrder, UpdateSnapshot, UpdateStage, UpdateWish, WHOLE_SERVICE,
@@ -35,7 +36,7 @@ impl State {
                     _ => return stale(format!("the update of {service} has gone on meanwhile")),
                 }
             }
-            _ if self.feature_level < SAFEGUARDS_ARE_KNOWN => {
+            _ if !self.has(Feature::Safeguards) => {
                 return invalid("a radiator with an older version does not know this yet: upgrade it first");
             }
             UpdateOrder::Watch { wait_s, timeout_s } => {
@@ -70,7 +71,7 @@ impl State {
     }
 
     fn begin_update(&mut self, at: UnixMs, service: &ServiceName, wish: &UpdateWish) -> Applied {
-        if self.feature_level < APPS_ARE_KNOWN {
+        if !self.has(Feature::Apps) {
             return invalid("a radiator with an older version does not know updates yet: upgrade it first");
         }
         if let Some(why) = self.update_refusal(service) {

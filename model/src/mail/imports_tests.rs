@@ -1,8 +1,8 @@
 //! An import's life in the home's state.
 
 use super::*;
+use crate::Feature;
 use crate::mail::MailChange;
-use crate::state::MAIL_FEATURES_ARE_KNOWN;
 use crate::testing::{box_volume, declare, done, home_spec, joined, mail, mail_on};
 use crate::{Command, State};
 
@@ -22,7 +22,7 @@ fn importing() -> State {
     spec.services.insert(mail(), mail_on(box_volume()));
     let command = declare(&state, spec);
     done(&mut state, command);
-    state.feature_level = MAIL_FEATURES_ARE_KNOWN;
+    state.feature_level = Feature::MailFeatures.level();
     start(&mut state, 1);
     state
 }

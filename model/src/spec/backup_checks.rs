@@ -3,17 +3,11 @@
 
 use super::units::size_text;
 use super::{HomeSpec, RecipeSpec, ServiceSpec, VaultSpec};
+use crate::Feature;
 use crate::backup::{BackupMode, NOT_FOLDERS};
 use crate::name::{ServiceName, VolumeName};
 use crate::state::State;
 use std::collections::BTreeSet;
-
-/// From this feature level on, every member stores `while:`.
-const MODE_IS_STORED: u32 = 3;
-/// From this one on, every member stores `backup.up` and keeps to it.
-const UP_IS_STORED: u32 = 4;
-/// From this one on, the same holds for a friend's `up` by spans of the day.
-const FRIENDS_SPANS_ARE_STORED: u32 = 6;
 
 impl HomeSpec {
     /// What a service does while its volumes are captured. Snapshots of several volumes are of one moment only if it
@@ -57,16 +51,13 @@ impl HomeSpec {
     pub fn backup_refusals(&self, state: &State) -> Vec<String> {
         let has_mode =
             |service: &ServiceSpec| service.backup.as_ref().is_some_and(|backup| backup.mode.is_some());
-        let early = self
-            .services
-            .iter()
-            .filter(|(_, service)| state.feature_level < MODE_IS_STORED && has_mode(service));
+        let early =
+            self.services.iter().filter(|(_, service)| !state.has(Feature::BackupModes) && has_mode(service));
         let mut keys: Vec<String> = early.map(|(name, _)| format!("services.{name}.backup.while")).collect();
-        if state.feature_level < UP_IS_STORED && !self.backup_up.is_empty() {
+        if !state.has(Feature::UploadLimits) && !self.backup_up.is_empty() {
             keys.push("backup.up".into());
         }
-        for (name, service) in self.services.iter().filter(|_| state.feature_level < FRIENDS_SPANS_ARE_STORED)
-        {
+        for (name, service) in self.services.iter().filter(|_| !state.has(Feature::FriendsUploadSpans)) {
             let Some(RecipeSpec::Vault(vault)) = &service.recipe else { continue };
             let by_hours = vault.friends.iter().filter(|(_, terms)| !terms.up_by_hours.is_empty());
             keys.extend(by_hours.map(|(friend, _)| format!("services.{name}.settings.friends.{friend}.up")));

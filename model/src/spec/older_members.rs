@@ -1,8 +1,9 @@
 //! Keys that the home refuses during an upgrade, while a member would not know them.
 
+use crate::Feature;
 use crate::name::ServiceName;
 use crate::spec::{HomeSpec, MailFeatures, MailSpec, RecipeSpec, ServiceSpec};
-use crate::state::{APPS_ARE_KNOWN, MAIL_FEATURES_ARE_KNOWN, SAFEGUARDS_ARE_KNOWN, State};
+use crate::state::State;
 
 pub fn mail_of(spec: &HomeSpec) -> impl Iterator<Item = (&ServiceName, &MailSpec)> {
     spec.services.iter().filter_map(|(name, service)| match &service.recipe {
@@ -13,11 +14,11 @@ pub fn mail_of(spec: &HomeSpec) -> impl Iterator<Item = (&ServiceName, &MailSpec
 
 /// Why the newer settings of mail can't be used yet, during an upgrade.
 pub fn unknown_mail_features(new: &HomeSpec, state: &State) -> Option<String> {
-    if state.home.is_none() || state.feature_level >= SAFEGUARDS_ARE_KNOWN {
+    if state.home.is_none() || state.has(Feature::Safeguards) {
         return None;
     }
     let unknown = |settings: &MailSpec| {
-        let feature = first_new_key(settings).filter(|_| state.feature_level < MAIL_FEATURES_ARE_KNOWN);
+        let feature = first_new_key(settings).filter(|_| !state.has(Feature::MailFeatures));
         feature.or_else(|| first_send_limit(&settings.features))
     };
     let (name, key) = mail_of(new).find_map(|(name, settings)| Some((name, unknown(settings)?)))?;
@@ -80,7 +81,7 @@ pub fn first_new_key(settings: &MailSpec) -> Option<String> {
 
 /// Why apps and web sites can't be used yet, during an upgrade.
 pub fn unknown_apps(new: &HomeSpec, state: &State) -> Option<String> {
-    if state.home.is_none() || state.feature_level >= SAFEGUARDS_ARE_KNOWN {
+    if state.home.is_none() || state.has(Feature::Safeguards) {
         return None;
     }
     let first =
@@ -102,7 +103,7 @@ pub fn unknown_apps(new: &HomeSpec, state: &State) -> Option<String> {
             first(|s| matches!(s.recipe, Some(RecipeSpec::Web(_))))
                 .map(|name| format!("services.{name}.recipe"))
         })
-        .filter(|_| state.feature_level < APPS_ARE_KNOWN)
+        .filter(|_| !state.has(Feature::Apps))
         .or(of_safeguards)?;
     Some(format!(
         "`{path}`: a radiator with an older version does not know it: upgrade those that `thermidor status` names"

@@ -24,7 +24,7 @@ use std::fmt;
 use std::net::IpAddr;
 use thermidor_model::backup::{BackupSpec, RETRY_DEFAULT_MS, Subject};
 use thermidor_model::spec::units::{clock_text, duration_text, size_text};
-use thermidor_model::{ServiceName, State};
+use thermidor_model::{Feature, ServiceName, State};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
@@ -397,9 +397,6 @@ fn source_text(service: &ServiceSpec) -> String {
     }
 }
 
-/// From this feature level on, every member knows `lan:` and the networks of services.
-const OWN_NETWORKS_FROM: u32 = 6;
-
 const RESTARTS: &str = "the service restarts";
 
 fn lan_field(name: &ServiceName, was: &ServiceSpec, now: &ServiceSpec, out: &mut Difference) {
@@ -411,7 +408,7 @@ fn lan_field(name: &ServiceName, was: &ServiceSpec, now: &ServiceSpec, out: &mut
 /// Why `lan:` can't be used yet, during an upgrade.
 fn unknown_lan(new: &HomeSpec, state: &State) -> Option<String> {
     let (name, _) = new.services.iter().find(|(_, service)| service.lan.is_some())?;
-    (state.home.is_some() && state.feature_level < OWN_NETWORKS_FROM).then(|| {
+    (state.home.is_some() && !state.has(Feature::OwnNetworks)).then(|| {
         format!(
             "`services.{name}.lan`: a radiator with an older version does not know it: upgrade those that \
              `thermidor status` names. Until then every service reaches the LAN"

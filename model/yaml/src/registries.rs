@@ -57,9 +57,9 @@ mod tests {
     use crate::diff::difference;
     use crate::home::parse;
     use std::collections::BTreeMap;
+    use thermidor_model::Feature;
     use thermidor_model::State;
     use thermidor_model::spec::HomeSpec;
-    use thermidor_model::state::APPS_ARE_KNOWN;
     use thermidor_model::testing::joined;
 
     fn read(registries: &str) -> Result<HomeSpec, String> {
@@ -74,9 +74,9 @@ mod tests {
         assert_eq!(spec.secrets()["ghcr"], ["registries.ghcr.io.password"]);
         let shown = |feature_level| difference(None, &spec, &State { feature_level, ..joined(1) });
         let line = "+ registries.ghcr.io: user marie, password secret:ghcr";
-        assert!(shown(APPS_ARE_KNOWN).to_string().contains(line));
+        assert!(shown(Feature::Apps.level()).to_string().contains(line));
         let is_refused = |level| shown(level).refusals.iter().any(|why| why.starts_with("`registries`"));
-        assert!(is_refused(APPS_ARE_KNOWN - 1) && !is_refused(APPS_ARE_KNOWN));
+        assert!(is_refused(Feature::Apps.level() - 1) && !is_refused(Feature::Apps.level()));
         let hub = read("index.docker.io: { user: marie, password: \"secret:hub\" }").unwrap();
         assert!(hub.registries.contains_key("docker.io"));
     }

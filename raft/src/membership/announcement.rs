@@ -7,11 +7,10 @@ use crate::identity::Signature;
 use mdns_sd::{ResolvedService, ServiceInfo, TxtProperty};
 use rustls::sign::CertifiedKey;
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
+use thermidor_model::Feature;
 use thermidor_model::NodeId;
 
 pub(super) const SERVICE: &str = "_thermidor._tcp.local.";
-/// From this feature level on, every member signs its announcements.
-const ALL_SIGN: u32 = 5;
 /// Bytes of a signed address; one of IPv4 is mapped to IPv6.
 const IP_BYTES: usize = 16;
 /// More addresses do not fit into one property (RFC 6763, 6.1).
@@ -86,7 +85,7 @@ pub(super) fn believed(
         addresses.retain(|address| signed.chunks(IP_BYTES).any(|ip| *ip == octets(address.ip())));
         return Some(Sighting { member, addresses, is_signed: true });
     }
-    let must_sign = feature_level >= ALL_SIGN && key.is_some();
+    let must_sign = feature_level >= Feature::SignedAnnouncements.level() && key.is_some();
     let is_of_this_home = service.get_property_val_str("id") == Some(own_id);
     (is_of_this_home && !must_sign).then_some(Sighting { member, addresses, is_signed: false })
 }
@@ -169,7 +168,11 @@ mod tests {
     fn a_signed_announcement_is_believed_also_across_a_key_rotation() {
         let (own, hash) = key();
         let service = announced(&own, &ips());
-        for (id, level) in [(ID, ALL_SIGN), (ID, 0), ("after a rotation", ALL_SIGN)] {
+        for (id, level) in [
+            (ID, Feature::SignedAnnouncements.level()),
+            (ID, 0),
+            ("after a rotation", Feature::SignedAnnouncements.level()),
+        ] {
             assert_eq!(
                 believed(&service, id, level, |_| Some(hash.clone())),
                 sighting(true),
@@ -181,7 +184,9 @@ mod tests {
     #[test]
     fn nothing_is_believed_that_the_members_key_has_not_signed() {
         let ((own, hash), (other, _)) = (key(), key());
-        let believe = |service: &ResolvedService| believed(service, ID, ALL_SIGN, |_| Some(hash.clone()));
+        let believe = |service: &ResolvedService| {
+            believed(service, ID, Feature::SignedAnnouncements.level(), |_| Some(hash.clone()))
+        };
         let real = || announced(&own, &ips());
         let elsewhere: IpAddr = "192.168.178.2".parse().unwrap();
         let mut other_port = real();
@@ -206,8 +211,14 @@ mod tests {
     #[test]
     fn an_unsigned_announcement_counts_while_its_member_may_not_sign_or_its_key_is_unknown() {
         let (_, hash) = key();
-        assert_eq!(believed(&unsigned(), ID, ALL_SIGN - 1, |_| Some(hash.clone())), sighting(false));
-        assert_eq!(believed(&unsigned(), ID, ALL_SIGN, |_| None), sighting(false));
+        assert_eq!(
+            believed(&unsigned(), ID, Feature::SignedAnnouncements.level() - 1, |_| Some(hash.clone())),
+            sighting(false)
+        );
+        assert_eq!(
+            believed(&unsigned(), ID, Feature::SignedAnnouncements.level(), |_| None),
+            sighting(false)
+        );
         assert_eq!(believed(&unsigned(), "another home", 0, |_| None), None);
     }
 
@@ -224,7 +235,10 @@ mod tests {
     fn a_machine_with_very_many_addresses_signs_the_first_ones() {
         let (own, hash) = key();
         let many: Vec<IpAddr> = (1..=40).map(|host: u8| IpAddr::from([10, 0, 0, host])).collect();
-        let seen = believed(&announced(&own, &many), ID, ALL_SIGN, |_| Some(hash.clone())).unwrap();
+        let seen = believed(&announced(&own, &many), ID, Feature::SignedAnnouncements.level(), |_| {
+            Some(hash.clone())
+        })
+        .unwrap();
         assert_eq!(seen.addresses.len(), IPS_MAX);
     }
 }

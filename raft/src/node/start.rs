@@ -14,7 +14,7 @@ use crate::rpc::connection_pool::ConnectionPool;
 use crate::rpc::raft_network::Network;
 use crate::rpc::{listener, server};
 use crate::storage::disk_reserve::Reserve;
-use crate::storage::log_store::{FILE_FROM, LogStore};
+use crate::storage::log_store::LogStore;
 use crate::storage::state_machine::StateMachine;
 use crate::type_config::Raft;
 use crate::{leadership, members_file};
@@ -28,6 +28,7 @@ use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 use thermidor_host::clock::boottime_ns;
 use thermidor_host::durable_file;
+use thermidor_model::Feature;
 use thermidor_model::state::FEATURE_LEVEL;
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -180,7 +181,7 @@ impl Node {
 /// Converts the log as soon as no earlier version can follow the home any more.
 async fn convert_log(node: Node) {
     let mut state = node.state();
-    let is_due = state.wait_for(|state| state.feature_level >= FILE_FROM).await.is_ok();
+    let is_due = state.wait_for(|state| state.has(Feature::LogFile)).await.is_ok();
     if is_due && let Err(e) = node.0.log.convert().await {
         tracing::warn!(error = %e, "can't convert the home's log; trying again at the next start");
     }

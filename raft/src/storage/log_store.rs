@@ -23,9 +23,6 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 use tokio::sync::oneshot;
 
-/// The feature level from which the log is a file of records, and no longer in redb.
-pub(crate) const FILE_FROM: u32 = 7;
-
 /// Jobs queued for the writer; when the queue is full (the disk is slower than the network), appends wait.
 const JOBS_MAX: usize = 4096;
 /// The most jobs written with one fsync.

@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use thermidor_model::state::{State, Volume};
 use thermidor_model::telemetry::Report;
-use thermidor_model::{NodeId, ServiceName, VolumeName};
+use thermidor_model::{Feature, NodeId, ServiceName, VolumeName};
 use thermidor_planner::placement::Reason;
 
 /// What only the leader knows, in addition to the replicated state.
@@ -44,7 +44,7 @@ impl LeaderView {
     /// The volumes whose devices can't grow to their declared size, and the size that they have, bytes. Empty while a
     /// member's program is too old to understand that: it would refuse a declaration that the others apply.
     pub fn undersized_volumes(&self, state: &State) -> BTreeMap<VolumeName, u64> {
-        if state.feature_level < 1 {
+        if !state.has(Feature::ShrinkingDeclaration) {
             return BTreeMap::new();
         }
         let known = |(name, volume): (&VolumeName, &Volume)| {

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use thermidor_model::image_name::is_same_image;
 use thermidor_model::spec::{AppSpec, PartName};
-use thermidor_model::state::{ImageVersion, SAFEGUARDS_ARE_KNOWN};
-use thermidor_model::{ServiceName, State};
+use thermidor_model::state::ImageVersion;
+use thermidor_model::{Feature, ServiceName, State};
 use thermidor_services::docker::compose_project::RanImage;
 
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -28,7 +28,7 @@ pub fn first_versions(
     app: &AppSpec,
     ran: &BTreeMap<PartName, RanImage>,
 ) -> FirstVersions {
-    let may_adopt = state.awaits_first_data(name) && state.feature_level >= SAFEGUARDS_ARE_KNOWN;
+    let may_adopt = state.awaits_first_data(name) && state.has(Feature::Safeguards);
     let mut first = FirstVersions::default();
     for part in app.parts.keys() {
         let (image, found) = match (app.pulled_image(part), ran.get(part)) {
@@ -116,16 +116,20 @@ mod tests {
                 shown: vec![format!("= web: {name} at 1111  (as the project ran it{later})")],
                 unlike: vec![],
             };
-            assert_eq!(first(SAFEGUARDS_ARE_KNOWN, ran(name, Some("sha256:1111"))), wanted);
+            assert_eq!(first(Feature::Safeguards.level(), ran(name, Some("sha256:1111"))), wanted);
         }
     }
 
     #[test]
     fn a_version_that_cannot_be_handed_on_is_shown_beside_the_one_that_would_run() {
         for (level, ran, text) in [
-            (SAFEGUARDS_ARE_KNOWN, ran("mine", None), "web ran mine at aaaa, and gets example/web:1 at 3333"),
             (
-                SAFEGUARDS_ARE_KNOWN,
+                Feature::Safeguards.level(),
+                ran("mine", None),
+                "web ran mine at aaaa, and gets example/web:1 at 3333",
+            ),
+            (
+                Feature::Safeguards.level(),
                 None,
                 "Docker does not know what web ran, so it gets today's example/web:1",
             ),

@@ -13,8 +13,7 @@ use thermidor_host::ticks::within;
 use thermidor_model::energy::EnergySample;
 use thermidor_model::energy_ledger::{CalendarMonth, Ledger, RadiatorLedger};
 use thermidor_model::heat::ByClass;
-use thermidor_model::state::HEATING_IS_KNOWN;
-use thermidor_model::{Command, NodeId, Outcome, ServiceName, State};
+use thermidor_model::{Command, Feature, NodeId, Outcome, ServiceName, State};
 use thermidor_radiator::observed::SharedObserved;
 use thermidor_raft::Node;
 use tracing::warn;
@@ -100,8 +99,7 @@ impl EnergyRecorder {
                 .noted
                 .as_ref()
                 .is_none_or(|noted| news.counted_s - noted.ledger.counted_s >= NOTE_EVERY_S);
-            let home =
-                (state.feature_level >= HEATING_IS_KNOWN && (is_due || goes_off)).then(|| self.node.clone());
+            let home = (state.has(Feature::Heating) && (is_due || goes_off)).then(|| self.node.clone());
             tokio::spawn(keep(self.file.clone(), news, home));
         }
     }
@@ -237,7 +235,7 @@ mod tests {
 
     async fn founded() -> SmallHome {
         let home = SmallHome::new().await;
-        until(|| home.state().feature_level >= HEATING_IS_KNOWN).await;
+        until(|| home.state().has(Feature::Heating)).await;
         home
     }
 

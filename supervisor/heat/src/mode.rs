@@ -3,15 +3,14 @@
 use serde_json::Value;
 use thermidor_api::CommandError;
 use thermidor_model::heat::ModeOverride;
-use thermidor_model::state::HEATING_IS_KNOWN;
-use thermidor_model::{Command, RadiatorName};
+use thermidor_model::{Command, Feature, RadiatorName};
 use thermidor_radiator::command_support::{ensure_clock_agrees, member, older_member, propose_command};
 use thermidor_raft::Node;
 
 pub async fn set_mode(node: &Node, mode: ModeOverride) -> Result<Value, CommandError> {
     // An older member could not even read the command.
     let level = node.state().borrow().feature_level;
-    if level < HEATING_IS_KNOWN {
+    if level < Feature::Heating.level() {
         return Err(older_member());
     }
     if mode.until_ms.is_some() {

@@ -5,8 +5,7 @@ use serde_json::Value;
 use thermidor_api::CommandError;
 use thermidor_host::paths::Paths;
 use thermidor_model::mail::MailChange;
-use thermidor_model::state::MAIL_FEATURES_ARE_KNOWN;
-use thermidor_model::{Command, ServiceName};
+use thermidor_model::{Command, Feature, ServiceName};
 use thermidor_radiator::command_support::{older_member, propose_command};
 use thermidor_radiator::observed::SharedObserved;
 use thermidor_raft::Node;
@@ -28,7 +27,7 @@ impl MailParts {
         service: &ServiceName,
         change: MailChange,
     ) -> Result<Value, CommandError> {
-        if self.node.state().borrow().feature_level < MAIL_FEATURES_ARE_KNOWN {
+        if !self.node.state().borrow().has(Feature::MailFeatures) {
             return Err(older_member());
         }
         propose_command(&self.node, Command::Mail { service: service.clone(), change: Box::new(change) })

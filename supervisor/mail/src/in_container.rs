@@ -5,8 +5,8 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use std::net::IpAddr;
 use std::time::Duration;
+use thermidor_model::Feature;
 use thermidor_model::ServiceName;
-use thermidor_model::state::MAIL_FEATURES_ARE_KNOWN;
 use thermidor_services::recipe::mail_filter::MAKE_KEYS;
 
 /// The kind of the message to another member.
@@ -112,7 +112,7 @@ pub(super) async fn run_in(parts: &MailParts, service: &ServiceName, tool: Tool)
     if active == parts.node.id() {
         return run_here(parts, asked).await;
     }
-    if state.feature_level < MAIL_FEATURES_ARE_KNOWN {
+    if !state.has(Feature::MailFeatures) {
         return Err("a member of the home has an older version: upgrade it first".to_owned());
     }
     let body = serde_json::to_vec(&asked).map_err(|e| e.to_string())?;

@@ -8,8 +8,8 @@ use thermidor_api::CommandError;
 use thermidor_host::ticks::tick;
 use thermidor_model::mail::MailChange;
 use thermidor_model::spec::MailSpec;
-use thermidor_model::state::{MAIL_FEATURES_ARE_KNOWN, State};
-use thermidor_model::{Command, ServiceName};
+use thermidor_model::state::State;
+use thermidor_model::{Command, Feature, ServiceName};
 use thermidor_radiator::command_support::propose_command;
 
 /// Waits for the next tick, and then until a service that `has_work` is active here. Returns those services.
@@ -26,7 +26,7 @@ pub(super) async fn next_turn(
         for (name, settings) in state.mail_services() {
             let is_here =
                 state.services.get(name).and_then(|service| service.active) == Some(parts.node.id());
-            if is_here && state.feature_level >= MAIL_FEATURES_ARE_KNOWN && has_work(&state, name, settings) {
+            if is_here && state.has(Feature::MailFeatures) && has_work(&state, name, settings) {
                 due.push((name.clone(), settings.clone()));
             }
         }

@@ -10,8 +10,8 @@ use std::time::Duration;
 use thermidor_api::CommandError;
 use thermidor_host::ticks::{tick, within};
 use thermidor_model::folder_look::{FolderLook, KnownFolder};
-use thermidor_model::state::{Role, SAFEGUARDS_ARE_KNOWN};
-use thermidor_model::{Command, Outcome, ServiceName, State};
+use thermidor_model::state::Role;
+use thermidor_model::{Command, Feature, Outcome, ServiceName, State};
 use tracing::debug;
 
 /// How often a folder is looked at while the home does not know it, and an app waits for that.
@@ -105,7 +105,7 @@ pub async fn accept(containers: &Containers, app: ServiceName) -> Result<Value, 
     if !state.services.contains_key(&app) {
         return Err(CommandError::new(state.unknown_service(&app)));
     }
-    if state.feature_level < SAFEGUARDS_ARE_KNOWN {
+    if !state.has(Feature::Safeguards) {
         return Err(older_member());
     }
     let (folders, here) = (state.host_folders_of(&app), state.name_of(node.id()));

@@ -12,8 +12,8 @@ use std::env::consts::ARCH;
 use std::io;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-use thermidor_model::state::{APPS_ARE_KNOWN, Role};
-use thermidor_model::{NodeId, ServiceName, State};
+use thermidor_model::state::Role;
+use thermidor_model::{Feature, NodeId, ServiceName, State};
 use thermidor_raft::Node;
 use thermidor_services::docker::{
     Engine, EngineError, Fetching, ImageSupply, OfferedImage, RegistryLogin, WantedImage,
@@ -168,7 +168,7 @@ impl ImageHandover {
     /// Returns whether the image is here now.
     async fn get_from_members(&self, image: &WantedImage) -> bool {
         let (state, me) = (self.node.state().borrow().clone(), self.node.id());
-        if state.feature_level < APPS_ARE_KNOWN {
+        if !state.has(Feature::Apps) {
             return false;
         }
         let radiators =

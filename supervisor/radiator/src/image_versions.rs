@@ -10,14 +10,11 @@ use std::time::{Duration, Instant};
 use thermidor_api::{CommandError, Reply};
 use thermidor_host::ticks::within;
 use thermidor_model::spec::PartName;
-use thermidor_model::state::{APPS_ARE_KNOWN, ImageVersion, Role};
+use thermidor_model::state::{ImageVersion, Role};
 use thermidor_model::update::{Update, WHOLE_SERVICE};
-use thermidor_model::{Command, NodeId, Outcome, ServiceName, State};
+use thermidor_model::{Command, Feature, NodeId, Outcome, ServiceName, State};
 use thermidor_services::docker::{ContainerStatus, ImageSource};
 use tracing::{debug, info};
-
-/// The feature level from which on the home knows versions of images.
-const FEATURE_LEVEL: u32 = 2;
 
 /// How often new services are looked for, beside changes of the containers.
 const LOOK_EVERY: Duration = Duration::from_secs(60);
@@ -168,7 +165,7 @@ fn unagreed(
     containers: &BTreeMap<ServiceName, ObservedContainer>,
     images: BTreeMap<ServiceName, BTreeMap<PartName, ImageSource>>,
 ) -> Vec<UnagreedImage> {
-    if state.feature_level < FEATURE_LEVEL {
+    if !state.has(Feature::ImageVersions) {
         return Vec::new();
     }
     let all =
@@ -189,7 +186,7 @@ fn unagreed(
 /// other radiators could not get that.
 async fn agree(containers: &Containers, image: &UnagreedImage) -> anyhow::Result<bool> {
     // The others can get it from here while the registry is away, and must not start what they have under its tag.
-    let is_handed_on = containers.node.state().borrow().feature_level >= APPS_ARE_KNOWN;
+    let is_handed_on = containers.node.state().borrow().has(Feature::Apps);
     let mut version = None;
     if is_handed_on {
         version = containers.engine.pulled_digest(&image.id, &image.source).await?;
@@ -230,7 +227,7 @@ async fn change_to_newest(containers: &Containers, line: &mut ApiConnection) -> 
     // What was applied a moment ago may not be known here yet.
     let state = node.current_state(within(COMMAND_TIMEOUT)).await;
     let state = state.map_err(|_| no_quorum::error(node))?;
-    if state.feature_level < FEATURE_LEVEL {
+    if !state.has(Feature::ImageVersions) {
         return Err(older_member());
     }
     let mut wanted: BTreeMap<String, (ImageSource, Vec<ServiceName>)> = BTreeMap::new();

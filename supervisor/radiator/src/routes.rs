@@ -13,8 +13,8 @@ use thermidor_host::paths::{Paths, TUNNEL_PORT};
 use thermidor_host::ticks::tick;
 use thermidor_ingress::{PortRoute, Route, Routes, SILENT_INGRESS};
 use thermidor_machine::replaced_program::running_process;
-use thermidor_model::state::{Phase, Role, SAFEGUARDS_ARE_KNOWN, State};
-use thermidor_model::{NodeId, ServiceName};
+use thermidor_model::state::{Phase, Role, State};
+use thermidor_model::{Feature, NodeId, ServiceName};
 use thermidor_planner::placement::moves_with_address;
 use thermidor_raft::Node;
 use tokio::sync::watch;
@@ -147,8 +147,7 @@ fn draw(state: &State, node: NodeId, backend: impl Fn(&ServiceName) -> Option<st
     });
     let stopping =
         state.services.iter().filter(|(_, service)| matches!(service.phase, Phase::Stop { next: Some(_) }));
-    let shared_address =
-        spec.and_then(|spec| spec.address).filter(|_| state.feature_level >= SAFEGUARDS_ARE_KNOWN);
+    let shared_address = spec.and_then(|spec| spec.address).filter(|_| state.has(Feature::Safeguards));
     Routes {
         version: thermidor_ingress::ROUTES_VERSION,
         park_max_ms: state.timing.park_max_ms,

@@ -229,7 +229,7 @@ mod tests {
     use crate::build_contexts::BuildContexts;
     use crate::container_specs::ContainerSpecs;
     use thermidor_model::Command;
-    use thermidor_model::state::SAFEGUARDS_ARE_KNOWN;
+    use thermidor_model::Feature;
     use thermidor_model::testing::declare;
     use thermidor_model::update::{Update, UpdateStage, UpdateWish};
     use thermidor_testing::small_home::SmallHome;
@@ -267,7 +267,8 @@ mod tests {
             SourceFiles { files: [(".env".into(), "PW=hunter2".into())].into(), ..Default::default() };
         let mut again = declare(&home.state(), declared());
         let Command::Declare { text, spec, sealed, .. } = &mut again else { unreachable!() };
-        let upgrading = State { feature_level: SAFEGUARDS_ARE_KNOWN - 1, ..State::clone(&home.state()) };
+        let upgrading =
+            State { feature_level: Feature::Safeguards.level() - 1, ..State::clone(&home.state()) };
         assert!(specs.sealed.seal(&upgrading, text, spec, Some(&sources)).unwrap().is_empty());
         assert_eq!(**spec, declared());
         *sealed = specs.sealed.seal(&home.state(), text, spec, Some(&sources)).unwrap();

@@ -21,7 +21,7 @@ use thermidor_model::spec::{
 };
 use thermidor_model::state::{MailAccount, Off};
 use thermidor_model::telemetry::ReplicaState;
-use thermidor_model::{Command, NodeId, RadiatorName, ServiceName, State, VolumeName};
+use thermidor_model::{Command, Feature, NodeId, RadiatorName, ServiceName, State, VolumeName};
 use thermidor_radiator::command_support::{find_volume, member, older_member, propose_command, to_json};
 use thermidor_radiator::leader::Leader;
 use thermidor_radiator::volumes::failed_volume;
@@ -38,9 +38,6 @@ const HOLDER_SILENT_MAX_MS: u64 = 10_000;
 
 /// How long a command waits for the home's state on a member that has just joined.
 const FIRST_STATE_MAX: Duration = Duration::from_secs(3);
-
-/// From this feature level on, what a health check leaves out is taken from the image.
-const HEALTH_DEFAULTS_ARE_THE_IMAGES: u32 = 2;
 
 /// Answers every request that has a single answer. If it fails because the home refuses this machine or has no majority,
 /// the error says so.
@@ -203,7 +200,7 @@ fn fit_to_older_members(spec: &mut HomeSpec, state: &State) -> Result<(), Comman
     if let Some(why) = unknown.iter().find_map(|unknown| unknown(spec, state)) {
         return Err(CommandError::new(why));
     }
-    if state.feature_level < HEALTH_DEFAULTS_ARE_THE_IMAGES {
+    if !state.has(Feature::HealthDefaultsOfImage) {
         // Older radiators would see another container in each health check that leaves something out.
         for service in spec.services.values_mut() {
             service.healthcheck = service.healthcheck.take().map(|health| health.with_defaults());
@@ -215,7 +212,7 @@ fn fit_to_older_members(spec: &mut HomeSpec, state: &State) -> Result<(), Comman
 /// The command that a request stands for.
 fn command(node: &Node, state: &State, request: Request) -> Result<Command, CommandError> {
     Ok(match request {
-        Request::SetStopped { .. } if state.feature_level < 2 => {
+        Request::SetStopped { .. } if !state.has(Feature::StoppedServices) => {
             return Err(older_member());
         }
         Request::SetStopped { service, stopped: true } if state.is_restoring(&service) => {
@@ -452,7 +449,6 @@ mod tests {
     use super::*;
     use std::collections::BTreeMap;
     use thermidor_model::spec::FillerSpec;
-    use thermidor_model::state::HEATING_IS_KNOWN;
     use thermidor_model::telemetry::{ReplicaReport, Report};
     use thermidor_model::testing::{box_volume, home_spec, joined, serving_home};
 
@@ -460,11 +456,11 @@ mod tests {
     fn keys_that_an_older_member_would_drop_are_not_proposed() {
         let at = |feature_level| State { feature_level, ..joined(1) };
         let mut spec = home_spec(1);
-        fit_to_older_members(&mut spec, &at(HEATING_IS_KNOWN - 1)).unwrap();
+        fit_to_older_members(&mut spec, &at(Feature::Heating.level() - 1)).unwrap();
         spec.heating.filler = vec![FillerSpec::Load];
-        let refused = fit_to_older_members(&mut spec, &at(HEATING_IS_KNOWN - 1)).unwrap_err();
+        let refused = fit_to_older_members(&mut spec, &at(Feature::Heating.level() - 1)).unwrap_err();
         assert!(refused.text.starts_with("`filler`: a radiator with an older version"), "{refused}");
-        fit_to_older_members(&mut spec, &at(HEATING_IS_KNOWN)).unwrap();
+        fit_to_older_members(&mut spec, &at(Feature::Heating.level())).unwrap();
     }
 
     #[test]

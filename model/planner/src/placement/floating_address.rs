@@ -6,9 +6,9 @@
 
 use super::Action;
 use super::view::{View, principal, within};
-use thermidor_model::state::{Phase, SAFEGUARDS_ARE_KNOWN, Service};
+use thermidor_model::state::{Phase, Service};
 use thermidor_model::telemetry::LeaseState;
-use thermidor_model::{Command, NodeId, ServiceName, State};
+use thermidor_model::{Command, Feature, NodeId, ServiceName, State};
 
 /// How long a new leader keeps an address without a holder for the principal service, which may be starting, ms.
 const IDLE_WAIT_MS: u64 = 10_000;
@@ -19,8 +19,7 @@ const SETTLED_MS: u64 = 5_000;
 /// The principal service while it moves, and the radiator to which it takes the address along. Earlier versions would
 /// reset the clients that wait for a slow move, so with them the address follows later.
 pub fn moves_with_address(state: &State) -> Option<(&ServiceName, NodeId)> {
-    let spec =
-        state.spec().filter(|spec| spec.address.is_some() && state.feature_level >= SAFEGUARDS_ARE_KNOWN)?;
+    let spec = state.spec().filter(|spec| spec.address.is_some() && state.has(Feature::Safeguards))?;
     let name = principal(spec)?;
     Some((name, state.services.get(name)?.moving?.to?))
 }

@@ -2,11 +2,12 @@
 //! after the snapshot. The update keeps the former declaration of the service, and going back puts that in force again.
 
 use super::super::{Applied, invalid};
+use crate::Feature;
 use crate::command::Outcome;
 use crate::image_name::{is_same_image, is_same_repository};
 use crate::name::{ServiceName, UnixMs};
 use crate::spec::{HomeSpec, PartName, ServiceSpec};
-use crate::state::{ImageVersion, SAFEGUARDS_ARE_KNOWN, State, Weight};
+use crate::state::{ImageVersion, State, Weight};
 use crate::update::{
     AppliedChange, FormerService, ImageChange, TIMEOUT_DEFAULT_S, UPDATE_LIMIT_MAX_S, Update, UpdateEnd,
     UpdateStage, UpdateWish, WAIT_DEFAULT_S, WHOLE_SERVICE,
@@ -82,7 +83,7 @@ impl State {
     /// Why a service would start with other images at once, without an update.
     pub fn why_no_update(&self, name: &ServiceName, now: &ServiceSpec) -> Option<String> {
         let was = self.spec()?.services.get(name)?;
-        let why = if self.feature_level < SAFEGUARDS_ARE_KNOWN {
+        let why = if !self.has(Feature::Safeguards) {
             "a radiator has an older version of Thermidor"
         } else if was.recipe.is_some() || now.recipe.is_some() {
             "it is a recipe"

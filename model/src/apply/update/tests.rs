@@ -1,6 +1,7 @@
 //! Every way through an update, and what must wait for it.
 
 use super::*;
+use crate::Feature;
 use crate::command::{Command, Proposal, Refusal};
 use crate::restore::{RestoreOptions, RestoreOrder};
 use crate::testing::{declare, done, mail, serving_home};
@@ -30,7 +31,7 @@ fn begin(part: &str) -> Command {
 }
 
 fn agreed(part: &str) -> State {
-    let mut state = State { feature_level: APPS_ARE_KNOWN, ..serving_home(3, 1) };
+    let mut state = State { feature_level: Feature::Apps.level(), ..serving_home(3, 1) };
     let image = ImageVersion { image: IMAGE.into(), version: OLD.into() };
     let agree = match part {
         WHOLE_SERVICE => Command::AgreeImageVersion { service: mail(), epoch: 1, image },
@@ -184,7 +185,7 @@ fn what_would_change_the_same_data_or_versions_waits() {
 #[test]
 fn it_begins_only_from_the_version_that_was_shown_and_if_all_members_know_it() {
     assert!(is_refused(&mut agreed("db"), begin("web")));
-    assert!(is_refused(&mut State { feature_level: APPS_ARE_KNOWN - 1, ..agreed("db") }, begin("db")));
+    assert!(is_refused(&mut State { feature_level: Feature::Apps.level() - 1, ..agreed("db") }, begin("db")));
 }
 
 #[test]
@@ -201,7 +202,7 @@ fn the_first_version_of_a_part_stays_until_its_tag_changes() {
 
 #[test]
 fn going_back_from_the_first_rebuild_names_the_build_before() {
-    let mut state = State { feature_level: APPS_ARE_KNOWN, ..serving_home(3, 1) };
+    let mut state = State { feature_level: Feature::Apps.level(), ..serving_home(3, 1) };
     let change = VersionChange { image: IMAGE.into(), old: None, new: "1700000000".into() };
     let wish =
         UpdateWish { changes: [(WHOLE_SERVICE.to_owned(), change)].into(), wait_s: 60, timeout_s: 600 };

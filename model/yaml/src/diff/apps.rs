@@ -276,8 +276,8 @@ fn mounts(
 mod tests {
     use super::super::difference;
     use super::*;
+    use thermidor_model::Feature;
     use thermidor_model::spec::{EnvValue, WebSite, unknown_apps};
-    use thermidor_model::state::APPS_ARE_KNOWN;
     use thermidor_model::testing::{
         app_with_contents, declare, done, home_spec, home_with_app, joined, mail,
     };
@@ -378,10 +378,12 @@ mod tests {
     fn a_web_site_waits_for_the_upgrade_of_all_members() {
         let at = |feature_level| State { feature_level, ..joined(1) };
         let mut spec = home_spec(1);
-        assert_eq!(unknown_apps(&spec, &at(APPS_ARE_KNOWN - 1)), None);
+        assert_eq!(unknown_apps(&spec, &at(Feature::Apps.level() - 1)), None);
         let site = WebSite { name: "example.org".into(), part: None, port: 80, tls: false, inner_port: 7600 };
         spec.services.get_mut(&mail()).unwrap().web = vec![site];
-        assert!(unknown_apps(&spec, &at(APPS_ARE_KNOWN - 1)).unwrap().starts_with("`services.mail.web`"));
-        assert_eq!(unknown_apps(&spec, &at(APPS_ARE_KNOWN)), None);
+        assert!(
+            unknown_apps(&spec, &at(Feature::Apps.level() - 1)).unwrap().starts_with("`services.mail.web`")
+        );
+        assert_eq!(unknown_apps(&spec, &at(Feature::Apps.level())), None);
     }
 }

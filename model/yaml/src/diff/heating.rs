@@ -8,11 +8,7 @@ use thermidor_model::spec::{
     AirMailSpec, ElementSpec, FillerSpec, HomeHeating, HomeSpec, MqttSpec, PriceSpec, RadiatorHeating,
     RadiatorSpec, RoomSpec, SensorSpec, SwitchSpec,
 };
-use thermidor_model::state::HEATING_IS_KNOWN;
-use thermidor_model::{RadiatorName, State};
-
-/// From this feature level on, every member keeps `token:` and `headers:` of a sensor.
-const LOGINS_ARE_KNOWN: u32 = 3;
+use thermidor_model::{Feature, RadiatorName, State};
 
 const LEFT_ALONE: &str = "the heater is no longer switched: see that it is off";
 
@@ -49,16 +45,14 @@ pub(super) fn of_removed_member(old: Option<&HomeSpec>, radiator: &RadiatorSpec)
 
 /// Why keys can't be used yet, during an upgrade.
 pub fn unknown_to_a_member(new: &HomeSpec, state: &State) -> Option<String> {
-    let is_below = |level: u32| state.home.is_some() && state.feature_level < level;
-    let (path, what) = match first_new_key(new).filter(|_| is_below(HEATING_IS_KNOWN)) {
+    let lacks = |feature| state.home.is_some() && !state.has(feature);
+    let (path, what) = match first_new_key(new).filter(|_| lacks(Feature::Heating)) {
         Some(path) => (path, "it"),
-        None if is_below(thermidor_model::state::SAFEGUARDS_ARE_KNOWN) && first_case_limit(new).is_some() => {
+        None if lacks(Feature::Safeguards) && first_case_limit(new).is_some() => {
             (first_case_limit(new)?, "it")
         }
-        None if !new.registries.is_empty() && is_below(thermidor_model::state::APPS_ARE_KNOWN) => {
-            ("registries".into(), "it")
-        }
-        None => (first_login(new).filter(|_| is_below(LOGINS_ARE_KNOWN))?, "`token` and `headers`"),
+        None if !new.registries.is_empty() && lacks(Feature::Apps) => ("registries".into(), "it"),
+        None => (first_login(new).filter(|_| lacks(Feature::SensorLogins))?, "`token` and `headers`"),
     };
     Some(format!(
         "`{path}`: a radiator with an older version does not know {what}: upgrade those that `thermidor status` names"

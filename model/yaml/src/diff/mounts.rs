@@ -4,10 +4,7 @@ use super::{Difference, RESTARTS};
 use std::collections::BTreeSet;
 use thermidor_model::spec::{HomeSpec, MountSpec, ServiceSpec};
 use thermidor_model::state::declared_service_of;
-use thermidor_model::{ServiceName, State};
-
-/// From this feature level on every member knows [`MountSpec::subpath`]. An older one would mount the volume's root.
-const SUBPATHS_FROM: u32 = 2;
+use thermidor_model::{Feature, ServiceName, State};
 
 /// Why a subfolder can't take the place of a volume's root. Version 0.1.0 ignored `subpath`, so a service that has one
 /// may have its files in the root.
@@ -38,7 +35,7 @@ pub(super) fn hidden_files(old: Option<&HomeSpec>, new: &HomeSpec, state: &State
 pub(super) fn unknown_subpath(new: &HomeSpec, state: &State) -> Option<String> {
     let has_subpath = |service: &ServiceSpec| service.volumes.iter().any(|mount| mount.subpath.is_some());
     let (name, _) = new.services.iter().find(|(_, service)| has_subpath(service))?;
-    let is_known = state.home.is_none() || state.feature_level >= SUBPATHS_FROM;
+    let is_known = state.home.is_none() || state.has(Feature::Subpaths);
     (!is_known).then(|| {
         format!(
             "`services.{name}.volumes`: a radiator with an older version does not know `subpath`: upgrade those that `thermidor status` names"

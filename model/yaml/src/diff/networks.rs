@@ -1,7 +1,8 @@
 //! When services get networks of their own. Earlier versions had all on the engine's default bridge, with the LAN open,
 //! and an upgrade alone does not change that.
 
-use super::{Difference, OWN_NETWORKS_FROM, RESTARTS};
+use super::{Difference, RESTARTS};
+use thermidor_model::Feature;
 use thermidor_model::State;
 use thermidor_model::spec::{HomeSpec, RecipeSpec, ServiceSpec};
 
@@ -18,7 +19,7 @@ pub fn separate_networks(
     plan: &mut Difference,
     can_be_asked: bool,
 ) -> Option<&'static str> {
-    if state.feature_level < OWN_NETWORKS_FROM {
+    if !state.has(Feature::OwnNetworks) {
         return None;
     }
     let changes = !plan.changes.is_empty();

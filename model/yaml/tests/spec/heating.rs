@@ -1,14 +1,13 @@
 //! The keys for making heat: what they become, their secrets, their changes, and their refusal during an upgrade.
 
 use std::collections::BTreeMap;
-use thermidor_model::Command;
 use thermidor_model::backup::Window;
 use thermidor_model::spec::{
     AirMailSpec, FillerSpec, HomeSpec, MqttSpec, PriceSpec, RoomSpec, SecretName, SensorSpec, SwitchSpec,
 };
 use thermidor_model::state::State;
-use thermidor_model::state::{HEATING_IS_KNOWN, SAFEGUARDS_ARE_KNOWN};
 use thermidor_model::testing::{done, joined};
+use thermidor_model::{Command, Feature};
 use thermidor_yaml::{Entry, adds_only, difference, extended, parse};
 
 fn read(text: &str) -> (HomeSpec, Vec<String>) {
@@ -313,12 +312,12 @@ fn whatever_is_new_is_refused_during_an_upgrade() {
         let refusal = format!(
             "`{path}`: a radiator with an older version does not know it: upgrade those that `thermidor status` names"
         );
-        assert_eq!(refusals(&spec, HEATING_IS_KNOWN - 1), [refusal]);
-        assert_eq!(refusals(&spec, HEATING_IS_KNOWN), Vec::<String>::new());
+        assert_eq!(refusals(&spec, Feature::Heating.level() - 1), [refusal]);
+        assert_eq!(refusals(&spec, Feature::Heating.level()), Vec::<String>::new());
     }
     let released =
         home("sensor: { file: /t }, comfort: { target: 20 }", "services: { a: { image: a, heat: elastic } }");
-    assert_eq!(refusals(&released, HEATING_IS_KNOWN - 1), Vec::<String>::new());
+    assert_eq!(refusals(&released, Feature::Heating.level() - 1), Vec::<String>::new());
 }
 
 #[test]
@@ -330,7 +329,7 @@ fn adding_a_service_leaves_the_filler_as_it_is() {
 
 #[test]
 fn the_return_to_the_declared_target_is_an_event_once_every_member_records_it() {
-    for (feature_level, events) in [(HEATING_IS_KNOWN - 1, 1), (HEATING_IS_KNOWN, 2)] {
+    for (feature_level, events) in [(Feature::Heating.level() - 1, 1), (Feature::Heating.level(), 2)] {
         let mut state = State { feature_level, ..joined(1) };
         for celsius in [Some(21.0), None, None] {
             done(&mut state, Command::Target { radiator: "salon".parse().unwrap(), celsius });
@@ -400,7 +399,8 @@ fn a_case_limit_is_stored_only_if_it_is_given_and_refused_during_an_upgrade() {
     assert_eq!(spec.radiators["salon"].heating.case_limit_c, Some(60.0));
     let refusals = |feature_level| difference(None, &spec, &State { feature_level, ..joined(1) }).refusals;
     assert!(
-        refusals(SAFEGUARDS_ARE_KNOWN - 1)[0].starts_with("`radiators.salon.case_limit`: a radiator with")
+        refusals(Feature::Safeguards.level() - 1)[0]
+            .starts_with("`radiators.salon.case_limit`: a radiator with")
     );
-    assert_eq!(refusals(SAFEGUARDS_ARE_KNOWN), Vec::<String>::new());
+    assert_eq!(refusals(Feature::Safeguards.level()), Vec::<String>::new());
 }

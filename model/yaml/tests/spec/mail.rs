@@ -6,10 +6,9 @@ use thermidor_model::mail::acme::{AcmeChange, acme_secret};
 use thermidor_model::mail::former_hosts::FormerHostsChange;
 use thermidor_model::mail::{MailChange, sts};
 use thermidor_model::spec::{HomeSpec, MailSpec, RecipeSpec, RelayUse, unknown_mail_features};
-use thermidor_model::state::{MAIL_FEATURES_ARE_KNOWN, SAFEGUARDS_ARE_KNOWN};
 use thermidor_model::state::{MailAccount, Sealed, State};
 use thermidor_model::testing::{declare, done, joined};
-use thermidor_model::{Command, ServiceName};
+use thermidor_model::{Command, Feature, ServiceName};
 use thermidor_yaml::{difference, parse};
 
 const ALL: &str = r#"domains: [ Example.NET ]
@@ -180,13 +179,14 @@ shows the records to write)
 #[test]
 fn a_home_with_an_older_member_refuses_only_the_new_settings() {
     let at = |feature_level| State { home: "maison".parse().ok(), feature_level, ..State::default() };
-    let older = |settings: &str| unknown_mail_features(&home(settings), &at(MAIL_FEATURES_ARE_KNOWN - 1));
+    let older =
+        |settings: &str| unknown_mail_features(&home(settings), &at(Feature::MailFeatures.level() - 1));
     let marie = |more: &str| format!("accounts: {{ marie: {{ password: \"secret:m\", {more} }} }}");
     assert_eq!(older(&marie("aliases: [ info ]")), None);
     assert!(older(&marie("aliases: [ info@example.org ]")).unwrap().contains("accounts.marie.aliases`"));
     assert!(older(&marie("quota: 1g")).unwrap().contains("accounts.marie.quota`"));
     assert!(older("dkim: true").unwrap().starts_with("`services.mail.settings.dkim`"));
-    assert_eq!(unknown_mail_features(&home(ALL), &at(MAIL_FEATURES_ARE_KNOWN)), None);
+    assert_eq!(unknown_mail_features(&home(ALL), &at(Feature::MailFeatures.level())), None);
 }
 
 #[test]
@@ -215,10 +215,11 @@ fn send_limits_are_read_and_shown_and_wait_for_every_member() {
     );
 
     let at = |feature_level| State { home: "maison".parse().ok(), feature_level, ..State::default() };
-    let older =
-        |settings: &str| unknown_mail_features(&home(settings), &at(SAFEGUARDS_ARE_KNOWN - 1)).unwrap();
+    let older = |settings: &str| {
+        unknown_mail_features(&home(settings), &at(Feature::Safeguards.level() - 1)).unwrap()
+    };
     assert!(older(&both).contains("settings.send_limit`") && older(&own).contains("marie.send_limit`"));
-    assert_eq!(unknown_mail_features(&home(&both), &at(SAFEGUARDS_ARE_KNOWN)), None);
+    assert_eq!(unknown_mail_features(&home(&both), &at(Feature::Safeguards.level())), None);
 }
 
 #[test]
@@ -244,12 +245,15 @@ fn a_former_host_name_stays_in_the_policy_until_no_mx_record_has_it() {
     };
     let policy = |state: &State| Vec::from_iter(sts::policy(state, &name()).lines().skip(1)).join(", ");
     let (first, other) = (home(pages), read(&file(pages).replace("example.org", "example.com")).0);
-    assert!(declared(SAFEGUARDS_ARE_KNOWN - 1, &[&first, &moved]).mail.is_empty());
-    assert!(declared(SAFEGUARDS_ARE_KNOWN, &[&first, &first, &other]).mail.is_empty(), "no domain stays");
-    let back = declared(SAFEGUARDS_ARE_KNOWN, &[&first, &moved, &first]);
+    assert!(declared(Feature::Safeguards.level() - 1, &[&first, &moved]).mail.is_empty());
+    assert!(
+        declared(Feature::Safeguards.level(), &[&first, &first, &other]).mail.is_empty(),
+        "no domain stays"
+    );
+    let back = declared(Feature::Safeguards.level(), &[&first, &moved, &first]);
     assert_eq!(back.former_mail_hosts(&name()), ["mail.example.net"]);
 
-    let mut state = declared(SAFEGUARDS_ARE_KNOWN, &[&first, &moved]);
+    let mut state = declared(Feature::Safeguards.level(), &[&first, &moved]);
     certify(&mut state, "mail.example.net");
     assert!(policy(&state).starts_with("mode: testing"), "the former name has no public certificate");
     certify(&mut state, "mail.example.org");

@@ -1,5 +1,6 @@
 //! `web:`, and the web server that it brings.
 
+use thermidor_model::Feature;
 use std::collections::BTreeMap;
 use thermidor_model::Feature;
 use thermidor_model::mail::acme::{AcmeChange, acme_secret};
@@ -53,7 +54,7 @@ fn security_updates_are_on_unless_home_yaml_turns_them_off() {
     assert_eq!(with("true"), plain);
     assert!(!serde_json::to_string(&plain).unwrap().contains("auto_update"), "an upgrade changes nothing");
     let mut state = joined(1);
-    state.feature_level = thermidor_model::state::SAFEGUARDS_ARE_KNOWN;
+    state.feature_level = Feature::Safeguards.level();
     let off = difference(Some(&plain), &with("false"), &state);
     assert!(off.changes.iter().any(|change| change.what.ends_with("auto_update")), "{off:?}");
     assert!(!off.refusals.concat().contains("auto_update"), "{off:?}");

@@ -353,7 +353,7 @@ pub(super) mod tests {
 
     #[test]
     fn a_backup_with_far_fewer_files_than_the_one_before_is_mailed() {
-        use thermidor_model::backup::{BackupSize, SIZES_ARE_RECORDED};
+        use thermidor_model::backup::BackupSize;
         let mails_at = |level| {
             let (mut state, mut was) = (state(), Box::<BackupRecord>::default());
             for (made, files) in [(1, 1000), (2, 900), (3, 12), (4, 13)] {
@@ -372,9 +372,9 @@ pub(super) mod tests {
                 .map(|event| event.text)
                 .collect()
         };
-        let mailed: Vec<String> = mails_at(SIZES_ARE_RECORDED);
+        let mailed: Vec<String> = mails_at(thermidor_model::Feature::BackupSizes.level());
         let words = "far less (12 files, 12 MiB) than the one before (900 files, 900 MiB)";
         assert!(matches!(&mailed[..], [one] if one.contains(words)), "{mailed:?}");
-        assert_eq!(mails_at(SIZES_ARE_RECORDED - 1), [""; 0]);
+        assert_eq!(mails_at(thermidor_model::Feature::BackupSizes.level() - 1), [""; 0]);
     }
 }

@@ -18,8 +18,8 @@ use std::time::Duration;
 use thermidor_backup::pairing::Introduction;
 use thermidor_backup::recovery_kit::Kit;
 use thermidor_backup::transport::OwnCertificate;
+use thermidor_model::Feature;
 use thermidor_model::ServiceName;
-use thermidor_model::friends::OTHER_NAMES_FROM;
 use thermidor_model::name::HomeName;
 use thermidor_model::spec::{RecipeSpec, ServiceSpec, VAULT_PORT, VaultSpec};
 use thermidor_model::state::State;
@@ -60,7 +60,7 @@ fn introduction(kit: &Kit, state: &State, calls_you: Option<HomeName>) -> anyhow
         transport: kit.transport()?.public(),
         addresses: own_addresses(state),
         calls_you,
-        takes_other_name: state.feature_level >= OTHER_NAMES_FROM,
+        takes_other_name: state.has(Feature::OtherNames),
     })
 }
 

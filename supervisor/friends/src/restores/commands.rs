@@ -3,8 +3,8 @@
 use std::path::{Component, Path};
 use thermidor_api::{CommandError, RestoreRequest};
 use thermidor_backup::restic::SnapshotId;
-use thermidor_model::restore::{RESTORES_ACCEPT_DAMAGE, RESTORES_NAME_SOURCE, RestoreOptions, RestoreOrder};
-use thermidor_model::{ServiceName, State};
+use thermidor_model::restore::{RestoreOptions, RestoreOrder};
+use thermidor_model::{Feature, ServiceName, State};
 use thermidor_radiator::command_support::older_member;
 
 /// What a request stands for.
@@ -30,7 +30,7 @@ pub(super) fn resolve_options(
     wish: RestoreOptions,
 ) -> Result<RestoreOptions, CommandError> {
     let mut wish = validate_request(state, service, wish)?;
-    if wish.accept_damaged && state.feature_level < RESTORES_ACCEPT_DAMAGE {
+    if wish.accept_damaged && !state.has(Feature::DamagedRestores) {
         return Err(older_member());
     }
     if wish.deleted_since_s.is_none() {
@@ -39,7 +39,7 @@ pub(super) fn resolve_options(
         }
         return Ok(wish);
     }
-    if state.feature_level < RESTORES_NAME_SOURCE {
+    if !state.has(Feature::RestoreSources) {
         return Err(older_member());
     }
     // A database's temporary files would come back too, so only for mail it is clear what is meant.
@@ -169,7 +169,7 @@ mod tests {
         assert_eq!(path(&state, Some("box/.")), Ok("box/.".into()));
         state.declared.as_mut().unwrap().spec.services.insert(mail(), mail_on(box_volume()));
         assert_eq!(path(&state, None), Ok("box/boxes".into()));
-        state.feature_level = RESTORES_NAME_SOURCE - 1;
+        state.feature_level = Feature::RestoreSources.level() - 1;
         assert!(path(&state, None).unwrap_err().contains("older version"));
     }
 

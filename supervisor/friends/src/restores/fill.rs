@@ -16,10 +16,8 @@ use thermidor_backup::restic::{ContentSize, ResticError};
 use thermidor_backup::restore::{self, Contents, DamagedFiles, FetchProgress, PresentFiles, Selection};
 use thermidor_host::disk_space::DiskSpace;
 use thermidor_host::ticks::within;
-use thermidor_model::restore::{
-    RESTORES_ACCEPT_DAMAGE, RESTORES_NAME_SOURCE, Restore, RestoreOptions, RestoreOrder,
-};
-use thermidor_model::{Command, ServiceName, State};
+use thermidor_model::restore::{Restore, RestoreOptions, RestoreOrder};
+use thermidor_model::{Command, Feature, ServiceName, State};
 
 /// Pause before damaged files are fetched once more.
 const DAMAGE_AGAIN: Duration = Duration::from_secs(if cfg!(test) { 0 } else { 60 });
@@ -47,13 +45,13 @@ impl Restores {
         let plan =
             self.plan(state, service, wish, held.then_some(wanted.begun_ms), ReadPurpose::Home).await?;
         let (offer, mut source) = (&plan.offer, plan.offer.source());
-        let has_remarks = state.feature_level >= RESTORES_ACCEPT_DAMAGE;
+        let has_remarks = state.has(Feature::DamagedRestores);
         if has_remarks {
             let remark = |friend| format!("The backups at {friend} were not available, and may be newer");
             source.remarks = offer.absent.iter().map(remark).collect();
         }
         tracing::info!(%service, "restoring from {source}{}", offer.remark());
-        if state.feature_level >= RESTORES_NAME_SOURCE && wanted.source.as_ref() != Some(&source) {
+        if state.has(Feature::RestoreSources) && wanted.source.as_ref() != Some(&source) {
             self.tell_restore(service, RestoreOrder::Chosen { number, source: source.clone() }).await;
         }
         let fetches = self.make_room(state, service, wish, &plan).await?;

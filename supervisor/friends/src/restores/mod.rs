@@ -29,9 +29,9 @@ use std::time::Duration;
 use thermidor_backup::restic::ResticError;
 use thermidor_backup::restore;
 use thermidor_host::ticks::within;
-use thermidor_model::restore::{RESTORES_END, Restore, RestoreOrder, RestoreStage};
+use thermidor_model::restore::{Restore, RestoreOrder, RestoreStage};
 use thermidor_model::state::{Phase, Weight};
-use thermidor_model::{Command, Outcome, ServiceName, State};
+use thermidor_model::{Command, Feature, Outcome, ServiceName, State};
 use tokio::task::JoinHandle;
 use tracing::{info, warn};
 
@@ -120,7 +120,7 @@ impl Restores {
                 info!(%service, ?stage, "finished a stage of its restore");
                 RestoreOrder::Done { number, stage, earlier }
             }
-            Err(e) if e.is::<MissingPath>() && home.feature_level >= RESTORES_END && !stage.holds() => {
+            Err(e) if e.is::<MissingPath>() && home.has(Feature::RestoresEnd) && !stage.holds() => {
                 let why = format!("{e:#}");
                 info!(%service, "its restore ends: {why}");
                 RestoreOrder::Impossible { number, why }

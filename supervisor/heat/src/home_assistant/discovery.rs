@@ -2,10 +2,11 @@
 
 use super::topics::{DECLARED_TARGET, DeviceTopics, RetainedPayloads, mode_when_on};
 use serde_json::{Value, json};
+use thermidor_model::Feature;
 use thermidor_model::State;
 use thermidor_model::heat::Mode;
 use thermidor_model::spec::Heats;
-use thermidor_model::state::{Role, SAFEGUARDS_ARE_KNOWN};
+use thermidor_model::state::Role;
 
 /// Component, name within its device, and the keys that are its own.
 type Entity = (&'static str, &'static str, Value);
@@ -39,7 +40,7 @@ pub fn discovery(state: &State, prefix: &str, home: &DeviceTopics) -> RetainedPa
         }
     };
     // An older radiator does not listen to the topic `heat`.
-    let switch = if state.feature_level >= SAFEGUARDS_ARE_KNOWN { "heat" } else { "mode" };
+    let switch = if state.has(Feature::Safeguards) { "heat" } else { "mode" };
     let mut wills = Vec::new();
     for (name, heats, topics) in radiators(state, home) {
         let will = json!({ "topic": topics.state("availability") });

@@ -10,11 +10,11 @@ use serde_json::{Value, json};
 use thermidor_api::leader_view::LeaderView;
 use thermidor_model::heat::{Activity, Mode, ModeOverride};
 use thermidor_model::spec::{Heats, MqttSpec};
-use thermidor_model::state::{Off, SAFEGUARDS_ARE_KNOWN};
+use thermidor_model::state::Off;
 use thermidor_model::superseded::NewerGeneration;
 use thermidor_model::telemetry::Report;
 use thermidor_model::testing::{done, home_of};
-use thermidor_model::{Command, State};
+use thermidor_model::{Command, Feature, State};
 
 const CLIMATE: &str = "ha/climate/thermidor_maison/thermidor_maison_salon_thermostat/config";
 
@@ -204,7 +204,7 @@ fn a_radiator_that_died_with_the_broker_is_said_to_be_offline() {
 
 #[test]
 fn the_thermostat_keeps_its_old_topic_until_every_radiator_knows_the_new_one() {
-    let state = State { feature_level: SAFEGUARDS_ARE_KNOWN - 1, ..home_of(1) };
+    let state = State { feature_level: Feature::Safeguards.level() - 1, ..home_of(1) };
     let climate: Value = serde_json::from_str(&discovery(&state, "ha", &home())[CLIMATE]).unwrap();
     assert_eq!(climate["mode_command_topic"], "thermidor/maison/salon/mode/set");
 }

@@ -10,8 +10,7 @@ use thermidor_api::CommandError;
 use thermidor_api::mail::imports::{ImportView, ImportsRequest};
 use thermidor_model::mail::MailChange;
 use thermidor_model::mail::imports::{ImportJob, ImportSource, ImportsChange, import_secret};
-use thermidor_model::state::MAIL_FEATURES_ARE_KNOWN;
-use thermidor_model::{ServiceName, State};
+use thermidor_model::{Feature, ServiceName, State};
 use thermidor_radiator::client_address::client_address;
 use thermidor_radiator::command_support::{older_member, to_json};
 use thermidor_radiator::home_keys;
@@ -33,7 +32,7 @@ pub async fn answer(
         return Err(CommandError::new(format!("{service} is not a service with the recipe `mail`"))
             .with_hint("name the mail service with `--service`"));
     };
-    if state.feature_level < MAIL_FEATURES_ARE_KNOWN {
+    if !state.has(Feature::MailFeatures) {
         return Err(older_member());
     }
     match ask {

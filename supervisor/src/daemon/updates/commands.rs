@@ -10,9 +10,9 @@ use thermidor_api::CommandError;
 use thermidor_api::updates::{UpdateLine, UpdateOffer, UpdateRequest};
 use thermidor_host::clock::unix_ms;
 use thermidor_host::ticks::within;
-use thermidor_model::state::{APPS_ARE_KNOWN, Role, SAFEGUARDS_ARE_KNOWN};
+use thermidor_model::state::Role;
 use thermidor_model::update::{UpdateOrder, VersionChange};
-use thermidor_model::{Command, ServiceName, State};
+use thermidor_model::{Command, Feature, ServiceName, State};
 use thermidor_radiator::command_support::{COMMAND_TIMEOUT, older_member, propose_command, to_json};
 use thermidor_radiator::image_versions::images_of;
 use thermidor_radiator::no_quorum;
@@ -26,7 +26,7 @@ impl Updates {
             return Err(CommandError::new("a witness runs no services, so it can't look for their images")
                 .with_hint("run `thermidor update` on a radiator"));
         }
-        if state.feature_level < APPS_ARE_KNOWN {
+        if !state.has(Feature::Apps) {
             return Err(older_member());
         }
         let (service, order) = match request {
@@ -34,7 +34,7 @@ impl Updates {
             UpdateRequest::Show { service } => return line(state, &service),
             UpdateRequest::Begin { service, wish } => (service, UpdateOrder::Begin { wish }),
             UpdateRequest::Cancel { service } => (service, UpdateOrder::Cancel),
-            _ if state.feature_level < SAFEGUARDS_ARE_KNOWN => return Err(older_member()),
+            _ if !state.has(Feature::Safeguards) => return Err(older_member()),
             UpdateRequest::Order { service, order } => (service, order),
             UpdateRequest::Prepared { service, versions } => {
                 return to_json(&self.ask_active(state, PreparedQuestion { service, versions }).await);

@@ -1,6 +1,7 @@
 //! A changed image in `apply`: the snapshot first, the way back, and what a script may do meanwhile.
 
 use super::*;
+use crate::Feature;
 use crate::command::{Command, Proposal};
 use crate::reconcile::{Actual, Container, Device, Step, reconcile};
 use crate::restore::{RestoreOptions, RestoreOrder};
@@ -230,7 +231,9 @@ fn the_files_of_the_former_declaration_are_kept_for_as_long_as_it_may_return() {
 
 #[test]
 fn no_update_begins_before_the_first_start_or_while_a_member_would_not_know_it() {
-    for mut state in [home_of(3), State { feature_level: SAFEGUARDS_ARE_KNOWN - 1, ..serving_home(3, 1) }] {
+    for mut state in
+        [home_of(3), State { feature_level: Feature::Safeguards.level() - 1, ..serving_home(3, 1) }]
+    {
         apply_image(&mut state, NEW);
         assert!(state.updates.is_empty());
     }

@@ -24,8 +24,7 @@ use thermidor_api::{CommandError, Request, client};
 use thermidor_host::paths::Paths;
 use thermidor_model::mail::findings::{CheckFinding, CheckVerdict};
 use thermidor_model::spec::{HomeSpec, MailSpec, RecipeSpec};
-use thermidor_model::state::MAIL_FEATURES_ARE_KNOWN;
-use thermidor_model::{ServiceName, State};
+use thermidor_model::{Feature, ServiceName, State};
 use thermidor_yaml::NewKey;
 
 #[derive(Debug, Args)]
@@ -69,7 +68,7 @@ struct MailDraft<'a> {
 
 pub fn setup(paths: &Paths, service: ServiceName, args: SetupArgs) -> Result<(), CommandError> {
     let state: State = client::ask_for(paths, &Request::State)?;
-    if state.feature_level < MAIL_FEATURES_ARE_KNOWN {
+    if !state.has(Feature::MailFeatures) {
         return Err(CommandError::new("a member of the home has an older version; nothing was changed")
             .with_hint("upgrade those that `thermidor status` names"));
     }
