@@ -7,6 +7,7 @@ mod apps_mounts;
 mod backup_checks;
 mod difference;
 mod errors;
+mod examples;
 mod exposure;
 mod golden;
 mod heating;

@@ -1,11 +1,8 @@
 //! Disks that changed while the volume process was not running: an image that was lost, reset to an older state,
 //! damaged in its first block, or full for a while. Needs root; otherwise the tests are skipped.
 
-#[path = "volume/fixture.rs"]
-mod home;
-
-use home::letters::{deliver, has_all};
-use home::{Home, skip};
+use crate::home::letters::{deliver, has_all};
+use crate::home::{Home, skip};
 use std::fs::File;
 use std::io::{self, Write};
 use std::os::unix::fs::FileExt;
@@ -17,18 +14,6 @@ use thermidor_model::telemetry::ReplicaState;
 const MIB: u64 = 1 << 20;
 /// Offset of ext4's magic bytes in an image: the device begins at 1 MiB.
 const MAGIC: u64 = MIB + 1080;
-
-/// Not a test: lets this binary run as a volume process.
-#[test]
-fn be_a_process() {
-    home::be_a_process();
-}
-
-/// Not a test: lets this binary run as the watchdog.
-#[test]
-fn be_a_watchdog() {
-    home::be_a_watchdog();
-}
 
 /// Writes a file of this many MiB durably.
 fn write(path: &Path, mib: u64) -> io::Result<()> {

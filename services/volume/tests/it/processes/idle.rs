@@ -1,7 +1,7 @@
 //! A replica that has nothing to do.
 
 use super::SIZE;
-use super::home::{Home, skip};
+use crate::home::{Home, skip};
 use rustix::process::Signal;
 use std::collections::BTreeMap;
 use std::path::PathBuf;

@@ -1,10 +1,7 @@
 //! A small home for the tests: volume processes on loopback addresses, a Raft that is one state in this process, lease
 //! pages and certificates.
 
-#![allow(dead_code, reason = "each test file uses its part")]
-#[path = "keys.rs"]
 mod keys;
-#[path = "files.rs"]
 pub mod letters;
 
 use keys::{issue, link, refusal};

@@ -2,14 +2,9 @@
 //! stopped replica, a distant one, radiators that reboot again and again. Each problem is reported clearly, and no
 //! acknowledged write is lost. Needs root; otherwise the tests are skipped.
 
-#[path = "volume/check.rs"]
-mod check;
-#[path = "volume/fixture.rs"]
-mod home;
-
-use check::check_failed;
-use home::letters::{self, has_all};
-use home::{Home, skip};
+use crate::check::check_failed;
+use crate::home::letters::{self, has_all};
+use crate::home::{Home, skip};
 use rustix::process::Signal;
 use std::fs::File;
 use std::io::{Read, Write};
@@ -25,18 +20,6 @@ use thermidor_volume::loop_device::loops_of;
 
 const MIB: u64 = 1 << 20;
 const SIZE: u64 = 64 * MIB;
-
-/// Not a test: lets this binary run as a volume process.
-#[test]
-fn be_a_process() {
-    home::be_a_process();
-}
-
-/// Not a test: lets this binary run as the watchdog.
-#[test]
-fn be_a_watchdog() {
-    home::be_a_watchdog();
-}
 
 /// Delivers letters one by one and returns how long the slowest took.
 fn deliver(mount: &Path, numbers: std::ops::Range<u32>) -> Duration {

@@ -1,14 +1,9 @@
 //! A disk that cannot read one sector, under the last copy of a volume and under others: only one place of one file is
 //! lost. Needs root; otherwise the tests are skipped.
 
-#[path = "volume/check.rs"]
-mod check;
-#[path = "volume/fixture.rs"]
-mod home;
-
-use check::check_failed;
-use home::letters::{self, has_all};
-use home::{Home, skip};
+use crate::check::check_failed;
+use crate::home::letters::{self, has_all};
+use crate::home::{Home, skip};
 use std::collections::BTreeSet;
 use std::fs::File;
 use std::io::Write;
@@ -29,18 +24,6 @@ use thermidor_volume::image_check::{CheckStage, Loss};
 
 const MIB: u64 = 1 << 20;
 const SIZE: u64 = 64 * MIB;
-
-/// Not a test: lets this binary run as a volume process.
-#[test]
-fn be_a_process() {
-    home::be_a_process();
-}
-
-/// Not a test: lets this binary run as the watchdog.
-#[test]
-fn be_a_watchdog() {
-    home::be_a_watchdog();
-}
 
 fn deliver(mount: &Path, numbers: std::ops::Range<u32>) {
     letters::deliver(mount, numbers).unwrap();
@@ -285,7 +268,8 @@ fn a_failed_image_is_used_again_if_no_other_replica_has_the_data() {
     deliver(&mount, 0..5);
     home.detach(1).unwrap();
     home.kill(1);
-    let image = Image::open(&home.radiators[&1].places.image(), &home::volume(), home.record().replicas[&1]);
+    let image =
+        Image::open(&home.radiators[&1].places.image(), &crate::home::volume(), home.record().replicas[&1]);
     let give_up = |header: &mut Header| {
         header.image.failed = true;
         header.words = "the disk failed: Input/output error".into();
@@ -348,7 +332,8 @@ const PLACE: Op = Op { kind: OpKind::Write, offset: MIB, len: SECTOR };
 fn with_an_image(check: impl FnOnce(Image, &Path, &Ageing)) {
     let (ageing, disk) = (Ageing::new(), tempfile::tempdir().unwrap());
     ageing.mount(disk.path());
-    let image = Image::create(&disk.path().join("image"), &home::volume(), ReplicaId(1), 8 * MIB).unwrap();
+    let image =
+        Image::create(&disk.path().join("image"), &crate::home::volume(), ReplicaId(1), 8 * MIB).unwrap();
     image.store(&PLACE, &film()[..SECTOR as usize]).unwrap();
     image.sync().unwrap();
     let checked = catch_unwind(AssertUnwindSafe(|| check(image, disk.path(), &ageing)));
@@ -381,7 +366,7 @@ fn the_next_process_does_not_read_what_the_disk_has_refused() {
         drop(image);
         ageing.sectors.bad.lock().unwrap().clear();
         let (image, mut read) =
-            (Image::open(&dir.join("image"), &home::volume(), ReplicaId(1)).unwrap(), [0; 32]);
+            (Image::open(&dir.join("image"), &crate::home::volume(), ReplicaId(1)).unwrap(), [0; 32]);
         image.read(&mut read, PLACE.offset).unwrap();
         assert_eq!(read, film()[..32]);
     });

@@ -1,7 +1,7 @@
 //! A replica that was away resyncs with the dirty-extent map: only the changes since then are copied.
 
-use super::home::{Home, skip};
 use super::{MIB, all_alike};
+use crate::home::{Home, skip};
 use std::fs::File;
 use std::io::Write;
 use std::path::Path;

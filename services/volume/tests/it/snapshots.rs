@@ -1,11 +1,8 @@
 //! Snapshots of real volume processes while mail is written: they are exact on the primary and on a secondary, in spite
 //! of kills, full disks and failovers. Needs root; otherwise the tests are skipped.
 
-#[path = "volume/fixture.rs"]
-mod home;
-
-use home::letters::text;
-use home::{Home, skip};
+use crate::home::letters::text;
+use crate::home::{Home, skip};
 use rustix::process::Signal;
 use std::fs::File;
 use std::io::{Read, Write};
@@ -28,18 +25,6 @@ const MIB: u64 = 1 << 20;
 const SIZE: u64 = 64 * MIB;
 /// A write is sent together with the next frame, or after this time.
 const SENT_WITHIN: Duration = Duration::from_millis(400);
-
-/// Not a test: lets this binary run as a volume process.
-#[test]
-fn be_a_process() {
-    home::be_a_process();
-}
-
-/// Not a test: lets this binary run as the watchdog.
-#[test]
-fn be_a_watchdog() {
-    home::be_a_watchdog();
-}
 
 fn name(text: &str) -> SnapshotName {
     SnapshotName::new(text).unwrap()

@@ -1,9 +1,9 @@
 //! A volume is still in use when it should be detached: a forgotten shell must neither keep the service down nor write
 //! anything once the volume is attached elsewhere.
 
-use super::home::letters::{deliver, has_all, read, text};
-use super::home::{Home, skip};
 use super::{SIZE, all_alike};
+use crate::home::letters::{deliver, has_all, read, text};
+use crate::home::{Home, skip};
 use rustix::mount::UnmountFlags;
 use std::fs::{File, OpenOptions};
 use std::io::Write;

@@ -5,11 +5,8 @@
 //! device grows, the process reports why the file system did not, and the new part of the device is written and
 //! compared directly. `tests/machine/home.sh` tests the last step wherever it runs.
 
-#[path = "volume/fixture.rs"]
-mod home;
-
-use home::letters::{deliver, has_all};
-use home::{Home, skip};
+use crate::home::letters::{deliver, has_all};
+use crate::home::{Home, skip};
 use std::fs::File;
 use std::io::Write;
 use std::os::unix::fs::{FileExt, PermissionsExt};
@@ -24,18 +21,6 @@ use thermidor_model::telemetry::ReplicaState;
 
 const MIB: u64 = 1 << 20;
 const SIZE: u64 = 64 * MIB;
-
-/// Not a test: lets this binary run as a volume process.
-#[test]
-fn be_a_process() {
-    home::be_a_process();
-}
-
-/// Not a test: lets this binary run as the watchdog.
-#[test]
-fn be_a_watchdog() {
-    home::be_a_watchdog();
-}
 
 /// Pause between two letters of the writer, so that no fast disk fills the volume.
 const PAUSE: Duration = Duration::from_millis(3);

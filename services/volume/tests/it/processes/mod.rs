@@ -1,17 +1,12 @@
 //! Volume processes with real FUSE, loop devices and ext4, and what they do when something breaks. Needs root;
 //! otherwise the tests are skipped.
 
-#[path = "volume/resync.rs"]
-mod away;
-#[path = "volume/fixture.rs"]
-mod home;
-#[path = "volume/idle.rs"]
 mod idle;
-#[path = "volume/in_use.rs"]
 mod in_use;
+mod resync;
 
-use home::letters::{deliver, has_all, read, write_synced};
-use home::{Home, PATIENCE, skip};
+use crate::home::letters::{deliver, has_all, read, write_synced};
+use crate::home::{Home, PATIENCE, skip};
 use rustix::process::Signal;
 use std::fs::File;
 use std::io::{self, Read, Write};
@@ -25,18 +20,6 @@ use thermidor_volume::control::VolumeControl;
 
 const MIB: u64 = 1 << 20;
 const SIZE: u64 = 64 * MIB;
-
-/// Not a test: lets this binary run as a volume process.
-#[test]
-fn be_a_process() {
-    home::be_a_process();
-}
-
-/// Not a test: lets this binary run as the watchdog.
-#[test]
-fn be_a_watchdog() {
-    home::be_a_watchdog();
-}
 
 /// Checks that after a planned detach every replica has the same device, without errors.
 fn all_alike(home: &Home) {

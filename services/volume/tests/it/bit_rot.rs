@@ -1,10 +1,7 @@
 //! Bit rot under real volume processes: bytes of an image change behind its process's back. The comparison of replicas
 //! finds the change and repairs it, or reports that it cannot be repaired. Needs root; otherwise the tests are skipped.
 
-#[path = "volume/fixture.rs"]
-mod home;
-
-use home::{Home, skip};
+use crate::home::{Home, skip};
 use std::fs::File;
 use std::io::Write;
 use std::os::unix::fs::FileExt;
@@ -21,18 +18,6 @@ const SIZE: u64 = 64 * MIB;
 const DATA: u64 = MIB;
 /// So long that no search starts automatically during a test.
 const NEVER: Option<(u64, u64)> = Some((1 << 40, 1 << 40));
-
-/// Not a test: lets this binary run as a volume process.
-#[test]
-fn be_a_process() {
-    home::be_a_process();
-}
-
-/// Not a test: lets this binary run as the watchdog.
-#[test]
-fn be_a_watchdog() {
-    home::be_a_watchdog();
-}
 
 /// Bytes that occur nowhere else.
 fn marker(text: &str) -> [u8; 32] {

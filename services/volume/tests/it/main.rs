@@ -1,0 +1,23 @@
+//! Real volume processes, with FUSE, loop devices and ext4. The tests need root.
+
+mod bit_rot;
+mod changed_disk;
+mod check;
+mod disk_faults;
+mod home;
+mod processes;
+mod snapshots;
+mod trim_and_resize;
+mod unreadable;
+
+/// Not a test: lets this binary run as a volume process.
+#[test]
+fn be_a_process() {
+    home::be_a_process();
+}
+
+/// Not a test: lets this binary run as the watchdog.
+#[test]
+fn be_a_watchdog() {
+    home::be_a_watchdog();
+}
