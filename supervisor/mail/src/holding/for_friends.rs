@@ -58,7 +58,7 @@ async fn tell_of_missing_vault(parts: &MailParts, state: &State) -> anyhow::Resu
     if state.events.iter().any(|event| event.key == KEY) {
         return Ok(());
     }
-    let text = "`holds_for` has no effect: friends ask through this home's vault. Run `thermidor add vault`";
+    let text = "`holds_for` has no effect: friends ask through this home's vault. Declare a service with `recipe: vault`";
     let tell = Command::Tell { weight: Weight::Mail, key: KEY.to_owned(), text: text.to_owned() };
     propose(parts, tell).await.context(text)
 }
