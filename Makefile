@@ -1,4 +1,4 @@
-# The commands for people; docs/testing.md explains them. All output is in target/, which `make clean` deletes.
+# The commands for people; CONTRIBUTING.md explains them. All output is in target/, which `make clean` deletes.
 
 export PATH := $(HOME)/.cargo/bin:$(PATH):/usr/sbin:/sbin
 TIER ?=

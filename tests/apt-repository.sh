@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Makes an apt repository of tiny packages and installs from it as docs/install.md says, in folders of its own: no
+# Makes an apt repository of tiny packages and installs from it as docs/reference/install.md says, in folders of its own: no
 # system is changed.
 set -euo pipefail
 cd "$(dirname "$0")/.."

@@ -17,7 +17,7 @@ PROFILE=dev PROGRAM=$program OUTPUT=$folder scripts/package >&2
 dpkg-deb --raw-extract "$folder"/thermidor_*.deb "$folder/root"
 rm "$folder"/thermidor_*.deb
 
-# What docs/install.md says that the package contains.
+# What docs/reference/install.md says that the package contains.
 for file in \
   share/man/man1/thermidor{,-upgrade,-system-install}.1.gz \
   share/bash-completion/completions/thermidor \
@@ -26,7 +26,7 @@ for file in \
   lib/systemd/system/thermidor{,-guard,-ingress}.service; do
   has "$file"
 done
-for file in README.md docs/*.md examples/*.yaml examples/apps/guestbook/src/index.php; do has "share/doc/thermidor/$file"; done
+for file in README.md docs/*/*.md examples/*.yaml examples/apps/guestbook/src/index.php; do has "share/doc/thermidor/$file"; done
 
 build() { # name, version
   sed -i "s/^Version: .*/Version: $2/" "$folder/root/DEBIAN/control"

@@ -31,7 +31,7 @@ pub const STATE_VERSION: u32 = 1;
 pub const EVENTS_MAX: usize = 500;
 
 /// The highest feature level that this program understands: which commands it knows, and what they do to the state.
-/// `docs/compatibility.md` says when to raise it.
+/// `CONTRIBUTING.md` says when to raise it.
 pub const FEATURE_LEVEL: u32 = 10;
 
 /// How many results of [`Command::Once`](crate::Command::Once) are remembered. A command sent again after more others

@@ -1,6 +1,6 @@
 #!/bin/bash
 # Starts the mail image's Postfix and Dovecot with those defaults of docker-mailserver that cost time: LMTP into Maildir
-# with Sieve, a counted quota that Postfix asks about, and Dovecot's own `mail_fsync`. docs/benchmarks.md says what is left out.
+# with Sieve, a counted quota that Postfix asks about, and Dovecot's own `mail_fsync`. tests/bench/DESIGN.md says what is left out.
 set -eu
 install -m 0640 -g dovecot /etc/thermidor/current/{passwd,tls.crt,tls.key} /etc/dovecot/
 install -d -o vmail -g vmail /srv/mail/boxes

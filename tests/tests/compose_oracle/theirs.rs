@@ -71,7 +71,7 @@ fn milliseconds(value: &Value) -> Result<Option<u64>> {
 
 fn put_process(facts: &mut Facts, name: &str, service: &Value) -> Result<()> {
     let policy = &service["deploy"]["restart_policy"];
-    // Without any, a part is started again after a failure: docs/compose.md.
+    // Without any, a part is started again after a failure: docs/reference/compose.md.
     let restart = match policy["condition"].as_str().or(service["restart"].as_str()).unwrap_or("on-failure") {
         "any" | "unless-stopped" => "always".to_owned(),
         "none" => "no".to_owned(),

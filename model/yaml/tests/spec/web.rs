@@ -1,7 +1,7 @@
 //! `web:`, and the web server that it brings.
 
-use thermidor_model::Feature;
 use std::collections::BTreeMap;
+use thermidor_model::Feature;
 use thermidor_model::Feature;
 use thermidor_model::mail::acme::{AcmeChange, acme_secret};
 use thermidor_model::mail::sts;

@@ -326,7 +326,8 @@ fn only_the_machine_s_own_battery_counts() {
 
 #[test]
 fn every_line_of_the_manual_is_valid_in_a_home_yaml() {
-    let manual = fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/sensors.md")).unwrap();
+    let manual =
+        fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/sensors.md")).unwrap();
     let mut tried = 0;
     for line in manual.split('`').filter(|part| part.contains(": {") && !part.contains('\n')) {
         let (of_home, of_radiator) = match line.split(':').next() {

@@ -1,4 +1,4 @@
-//! `events`: causes the events of `docs/what-happens.md` one after another, and measures how long the home takes to do
+//! `events`: causes the events of `docs/concepts/what-happens.md` one after another, and measures how long the home takes to do
 //! what that page promises.
 
 mod clients;
