@@ -168,13 +168,22 @@ async fn only_submitted_mail_gets_a_date_and_a_message_id() {
 }
 
 #[tokio::test]
-async fn a_client_that_comes_before_dovecot_listens_waits_for_it() {
-    let Some(stage) = TestEngine::set("a_client_that_comes_before_dovecot").await else { return };
+async fn a_client_waits_until_dovecot_listens_and_needs_no_socket_that_a_reload_removes() {
+    let Some(stage) = TestEngine::set("a_client_waits_until_dovecot_listens").await else { return };
     let paper = paper();
     let ip = serve(&stage, &household(&paper)).await;
-    shell(&stage, "cd /run/dovecot; until [ -e master.pid ]; do sleep 0.1; done; mv auth-client auth-late && mv master.pid master.late").await;
-    let listen =
-        shell(&stage, "cd /run/dovecot && sleep 2 && mv auth-late auth-client && mv master.late master.pid");
-    let (mut sender, _) = tokio::join!(log_in(ip, &paper, MARIE), listen);
+    let hide = "cd /run/dovecot; until [ -e master.pid ]; do sleep 0.1; done; rm auth-client && mv master.pid master.late";
+    shell(&stage, hide).await;
+    let late = async {
+        let sender = log_in(ip, &paper, MARIE).await;
+        assert_eq!(
+            shell(&stage, "ls /run/dovecot | grep -c master.late || true").await.trim(),
+            "0",
+            "it did not wait"
+        );
+        sender
+    };
+    let listen = shell(&stage, "cd /run/dovecot && sleep 2 && mv master.late master.pid");
+    let (mut sender, _) = tokio::join!(late, listen);
     assert_eq!(send(&mut sender, 0).await, TAKEN);
 }
