@@ -74,10 +74,14 @@ def records():
 
 
 def write_out():
-    eventually("the first message to be taken", lambda: send_out("to post", "paul@post.example.com") or True)
-    for server in "refusing", "greylisting", "slow", "full":
-        send_out(f"to {server}", f"paul@{server}.example.com")
-    send_out("to nobody", "nobody@post.example.com")
+    """The first certificate arrives about now. Its reload may end a session, and a mail program then tries again."""
+
+    def send(subject, recipient):
+        eventually(f"`{subject}` to be taken", lambda: send_out(subject, recipient) or True)
+
+    for server in "post", "refusing", "greylisting", "slow", "full":
+        send(f"to {server}", f"paul@{server}.example.com")
+    send("to nobody", "nobody@post.example.com")
 
 
 def sent_to(server, subject):
@@ -195,6 +199,8 @@ def password_page():
         eventually("the notice", lambda: imap.select() and ok(imap.search(None, "BODY", '"changed the password"'))[0])
     for old in drawn, password("paul"):
         assert is_refused(lambda: mailbox("paul", old)), f"{old} still opens the mailbox"
+    # A login ends the penalty for those, which would come close to how long Postfix waits for Dovecot.
+    mailbox("paul", new).logout()
 
 
 def sieve():

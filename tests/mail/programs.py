@@ -18,7 +18,8 @@ DOMAIN = "example.org"
 HOST = f"mail.{DOMAIN}"
 # A person at the server that sends to the home.
 STRANGER = "paul@post.example.com"
-PATIENCE_S = 60
+# More than Postfix waits before it tries a delivery again.
+PATIENCE_S = 100
 # Most steps go by address and take any certificate, so that they tell something when records or certificate are wrong.
 ADDRESS = "203.0.113.10"
 TLS = ssl.create_default_context()

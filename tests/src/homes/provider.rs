@@ -9,7 +9,7 @@ use std::path::PathBuf;
 use std::process::{Command, Stdio};
 use std::time::Instant;
 use thermidor_lab::command::output;
-use thermidor_lab::home::Home;
+use thermidor_lab::home::{Home, Status};
 use thermidor_lab::{Lab, Options, Radiator, home_images, switch};
 
 pub const MAIL: &str = "mail";
@@ -28,22 +28,27 @@ impl ProviderHome {
     /// Forms a home of three without services. The router forwards to its floating address; that of a friend forwards
     /// to the machine that is added next.
     pub fn form(test: &str, disk_mib: Option<u64>) -> Result<Self> {
-        Self::form_on(test, Options { disk_mib, ..crate::options(&home_images())? })
+        Self::form_on(test, Options { disk_mib, ..crate::options(&home_images())? }, &[])
+    }
+
+    /// The same with long leases, for steps that ask only once: a stall of a second would restart mail under them.
+    pub fn form_patient(test: &str) -> Result<Self> {
+        Self::form_on(test, crate::options(&home_images())?, &["--slow", "4"])
     }
 
     /// The same with clocks that [`Self::set_clocks`] can set.
     pub fn form_with_clocks(test: &str) -> Result<Self> {
-        Self::form_on(test, Options { own_clocks: true, ..crate::options(&home_images())? })
+        Self::form_on(test, Options { own_clocks: true, ..crate::options(&home_images())? }, &[])
     }
 
-    fn form_on(test: &str, options: Options) -> Result<Self> {
+    fn form_on(test: &str, options: Options, init: &[&str]) -> Result<Self> {
         let options = Options { routed: true, ..options };
         let lab = Lab::new(&format!("{test}-{}", std::process::id()), &RADIATORS, options)?;
         let friend = switch::address(lab.radiator(RADIATORS[2])?.port() + 1);
         let forwarded = [lab.floating(), friend].map(|address| address.to_string());
         output(lab.client(&format!("{FILES}/internet.sh")).args(forwarded).args(lab.clock_library()))?;
         let it = Self { home: Home::new(lab, RADIATORS[0]) };
-        it.home.form()?;
+        it.home.form_with(init)?;
         let radiators = RADIATORS.map(|name| format!("  {name}: {{ heats: room, power: 250 }}\n")).concat();
         let address = it.home.lab.floating();
         it.begin_file(&format!("home: maison\naddress: {address}/24\nradiators:\n{radiators}"), "")?;
@@ -186,7 +191,14 @@ impl ProviderHome {
     }
 
     pub fn move_mail(&self) -> Result<()> {
-        move_app(&self.home, MAIL, self.spare()?)
+        move_app(&self.home, MAIL, self.spare()?)?;
+        self.wait_for_address()
+    }
+
+    /// The floating address may follow mail some seconds later, which cuts the sessions that are open then.
+    fn wait_for_address(&self) -> Result<()> {
+        let is_with_mail = |s: &Status| s.runs_on(MAIL).is_some_and(|on| s.address_holder() == Some(on));
+        self.home.wait(120, "the address to be where mail runs", is_with_mail).map(drop)
     }
 
     /// Cuts the power of mail's radiator until mail runs elsewhere.
@@ -211,7 +223,8 @@ impl ProviderHome {
         let elsewhere =
             self.home.wait(120, "a failover", |s| s.runs_on(MAIL).is_some_and(|on| on != active.name()));
         active.power_on()?;
-        elsewhere.map(drop)
+        elsewhere?;
+        self.wait_for_address()
     }
 
     /// Prints the ends of the logs, which end with the lab.

@@ -16,11 +16,12 @@ fn add_relay(home: &ProviderHome) -> Result<()> {
     home.add_setting(RELAY)?;
     // Until the container has read it, a refusal would return the message.
     let active = radiator_of(&home.home, "mail")?;
+    let taken = "test -e /run/thermidor/current/relays && readlink /run/thermidor/current";
     eventually("the relay in the container", || {
-        Ok(active.run(
-            "docker",
-            &["exec", "thermidor.maison.mail", "test", "-e", "/run/thermidor/current/relays"],
-        )?)
+        let folder = active.run("docker", &["exec", "thermidor.maison.mail", "sh", "-c", taken])?;
+        let version = folder.trim().trim_start_matches("/run/thermidor/v-");
+        let line = format!("docker logs thermidor.maison.mail 2>&1 | grep -F 'took configuration {version}'");
+        Ok(active.run("sh", &["-c", &line])?)
     })
     .map(drop)
 }
@@ -94,7 +95,7 @@ fn all_is_there(home: &ProviderHome, steps: &mut TestSteps<'_>, after: &str) {
 
 #[test]
 fn a_household_leaves_its_provider() -> Result<()> {
-    let home = &ProviderHome::form("evening", None)?;
+    let home = &ProviderHome::form_patient("evening")?;
     let mut steps = TestSteps::of(home);
     steps.take("mail setup", || home.set_up_at_terminal("example.org"));
     let runs = || home.home.wait(60, "mail to run", |s| s.runs_on("mail").is_some());
