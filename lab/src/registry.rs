@@ -9,9 +9,9 @@ use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
-use thermidor_host::memory_cgroup;
-use thermidor_volume::fuse_export;
+use thermidor_host::{memory_cgroup, mountinfo};
 use thermidor_volume::loop_device::loops_of;
+use thermidor_volume::{fuse_export, loop_device};
 
 /// The folder with one file for each lab. On a lab's machines it contains their own folders.
 pub const REGISTRY: &str = "/run/thermidor-lab";
@@ -201,7 +201,7 @@ fn unprotect_mountpoints(lab: &Path) -> Result<(), LabError> {
     // A data folder may have been renamed, e.g. to `data.away`.
     for data in inside(lab).flat_map(|radiator| inside(&radiator)) {
         for dir in inside(&data.join("volumes")) {
-            let places = thermidor_volume::loop_device::VolumePaths { dir };
+            let places = loop_device::VolumePaths { dir };
             places.unprotect().map_err(|e| at("free", &places.dir)(std::io::Error::other(e)))?;
         }
     }
@@ -247,7 +247,7 @@ fn detach_orphans() -> Result<(), LabError> {
 /// Unmounts this computer's own mounts in a folder. Machines mount in their own namespaces, so there are none unless a
 /// person made one.
 fn unmount_below(dir: &Path) -> Result<(), LabError> {
-    let mounts = thermidor_host::mountinfo::all().map_err(at("list the mounts below", dir))?;
+    let mounts = mountinfo::all().map_err(at("list the mounts below", dir))?;
     for mount in mounts.iter().filter(|mount| mount.point.starts_with(dir)) {
         output(Command::new("umount").arg("-l").arg(&mount.point))?;
     }

@@ -16,13 +16,14 @@ use thermidor_cli::process_commands::{ProcessCommand, RunArgs, VolumeArgs};
 use thermidor_cli::waiting_daemon::{HOME_AGAIN, waiting_file};
 use thermidor_fence::lease_page::LeasePage;
 use thermidor_fence::peer_tls::PeerTls;
+use thermidor_heat::filler;
 use thermidor_host::clock::boottime_ns;
 use thermidor_host::paths::{HOME_PORT, Paths, TUNNEL_PORT};
-use thermidor_host::{descriptors, memory_cgroup, priority};
+use thermidor_host::{descriptors, memory_cgroup, priority, slowness};
 use thermidor_ingress::{Handover, IngressOptions};
 use thermidor_machine::guard::GuardOptions;
 use thermidor_machine::replaced_program::{change_to, new_program, terminate, when_replaced};
-use thermidor_machine::{guard, membership, systemd};
+use thermidor_machine::{guard, membership, systemd, upgrade};
 use thermidor_model::scrub::Pace;
 use thermidor_model::telemetry::LeaseGrant;
 use thermidor_raft::{HomeClient, Identity, listening_ip};
@@ -52,13 +53,11 @@ pub fn run(paths: &Paths, process: ProcessCommand) -> Result<(), CommandError> {
         ProcessCommand::Run(args) => rested(run_daemon(paths, args)),
         ProcessCommand::Guard => guard(paths),
         ProcessCommand::Ingress { inherit } => ingress(paths, inherit),
-        ProcessCommand::InstallPackage { member } => {
-            thermidor_machine::upgrade::installer::run(paths, &member).map_err(refused)
-        }
+        ProcessCommand::InstallPackage { member } => upgrade::installer::run(paths, &member).map_err(refused),
         ProcessCommand::VolumeProcess(args) => volume(paths, args),
         ProcessCommand::VaultProcess => vault(),
         ProcessCommand::VolumeWatchdog { arguments } => volume_watchdog(&arguments),
-        ProcessCommand::Filler { load } => thermidor_heat::filler::process::run(load).map_err(refused),
+        ProcessCommand::Filler { load } => filler::process::run(load).map_err(refused),
     }
 }
 
@@ -66,7 +65,7 @@ pub fn run(paths: &Paths, process: ProcessCommand) -> Result<(), CommandError> {
 fn identity(paths: &Paths) -> Result<Identity, CommandError> {
     paths.create().map_err(refused)?;
     let identity = Identity::load(&paths.data).map_err(refused)?;
-    thermidor_host::slowness::set(identity.own.timing.slowness());
+    slowness::set(identity.own.timing.slowness());
     Ok(identity)
 }
 

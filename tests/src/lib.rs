@@ -23,7 +23,7 @@ pub fn program(name: &str) -> Result<PathBuf> {
     // Tests are one folder deeper.
     let beside = if folder.ends_with("deps") { folder.parent().unwrap_or(folder) } else { folder };
     let path = beside.join(name);
-    anyhow::ensure!(path.exists(), "{} is not built; run `cargo build --workspace --bins`", path.display());
+    anyhow::ensure!(path.exists(), "{} is not built; run `make`", path.display());
     Ok(path)
 }
 

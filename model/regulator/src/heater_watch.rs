@@ -4,8 +4,7 @@
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use thermidor_model::spec::{Heats, RadiatorSpec, SensorSpec};
-use thermidor_model::state::Role;
-use thermidor_model::state::Weight;
+use thermidor_model::state::{Role, Weight};
 use thermidor_model::{NodeId, State};
 
 /// After this silence the first of the other radiators sends `off`, ms.

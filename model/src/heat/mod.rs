@@ -1,4 +1,4 @@
-//! Heat: how much a radiator wants, and how rooms and tanks react.
+//! What the regulator gets and decides, as reports and the state have it.
 
 mod decision;
 mod prices;

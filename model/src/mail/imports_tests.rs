@@ -1,10 +1,9 @@
 //! An import's life in the home's state.
 
 use super::*;
-use crate::Feature;
 use crate::mail::MailChange;
 use crate::testing::{box_volume, declare, done, home_spec, joined, mail, mail_on};
-use crate::{Command, State};
+use crate::{Command, Feature, State};
 
 fn change(state: &mut State, change: ImportsChange) {
     done(state, Command::Mail { service: mail(), change: Box::new(MailChange::Imports(change)) });

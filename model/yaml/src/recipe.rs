@@ -11,9 +11,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use thermidor_model::friends::ADDRESSES_MAX;
 use thermidor_model::name::HomeName;
 use thermidor_model::restore::MAIL_DATA;
-use thermidor_model::spec::STOP_GRACE_DEFAULT_S;
 use thermidor_model::spec::{
-    PortSpec, RecipeSpec, VAULT_PORT, VaultSpec, VaultTermsSpec, WEB_DATA, WebSpec, YacySpec, mail_domain,
+    PortSpec, RecipeSpec, STOP_GRACE_DEFAULT_S, VAULT_PORT, VaultSpec, VaultTermsSpec, WEB_DATA, WebSpec,
+    YacySpec, mail_domain,
 };
 
 /// What a recipe fills in where home.yaml sets nothing.

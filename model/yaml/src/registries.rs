@@ -57,10 +57,9 @@ mod tests {
     use crate::diff::difference;
     use crate::home::parse;
     use std::collections::BTreeMap;
-    use thermidor_model::Feature;
-    use thermidor_model::State;
     use thermidor_model::spec::HomeSpec;
     use thermidor_model::testing::joined;
+    use thermidor_model::{Feature, State};
 
     fn read(registries: &str) -> Result<HomeSpec, String> {
         let text = format!("home: maison\nregistries:\n  {registries}\n");

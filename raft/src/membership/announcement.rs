@@ -7,8 +7,7 @@ use crate::identity::Signature;
 use mdns_sd::{ResolvedService, ServiceInfo, TxtProperty};
 use rustls::sign::CertifiedKey;
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
-use thermidor_model::Feature;
-use thermidor_model::NodeId;
+use thermidor_model::{Feature, NodeId};
 
 pub(super) const SERVICE: &str = "_thermidor._tcp.local.";
 /// Bytes of a signed address; one of IPv4 is mapped to IPv6.

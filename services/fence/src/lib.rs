@@ -1,4 +1,6 @@
-//! Kills a container through its cgroup, whatever state Docker is in: with `cgroup.kill` where it exists (version 2),
+//! The right to serve, which processes read from the [`lease_page`], and what happens to a service that has lost it.
+//!
+//! [`kill`] ends a container through its cgroup, whatever state Docker is in: with `cgroup.kill` where it exists (version 2),
 //! else with SIGKILL to every listed process until none is left (version 1).
 
 #![forbid(unsafe_code)]

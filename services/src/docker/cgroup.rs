@@ -1,10 +1,9 @@
-//! A container's control group. CPU time is measured through it, and [`crate::fence::kill`] kills through it, both
+//! A container's control group. CPU time is measured through it, and [`thermidor_fence::kill`] kills through it, both
 //! without asking Docker, which may hang.
 
 use rustix::process::Pid;
-use std::fs;
-use std::io;
 use std::path::{Path, PathBuf};
+use std::{fs, io};
 use thermidor_host::cgroup::{Membership, is_container, processes, whole};
 
 /// A container's control group on this machine. It stays valid while the container runs, even if its first process

@@ -3,7 +3,7 @@
 //!
 //! [`process::run`] is the process, [`control::VolumeControl`] its client in the daemon.
 //! [`thermidor_replication`] decides what is replicated, when a flush is answered and which replicas are in
-//! sync. This module contains the disk, the sessions, the kernel's device and the mounts.
+//! sync. This crate contains the disk, the sessions, the kernel's device and the mounts.
 //!
 //! Unsafe code is allowed here in one place: the call that starts writing an image back.
 

@@ -12,7 +12,8 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 use thermidor_api::recovery::{RestoreLine, stage_text};
 use thermidor_api::restores::FoundBackup;
-use thermidor_api::{CommandError, Reply, Request, RestoreRequest, client};
+use thermidor_api::{CommandError, Reply, Request, RestoreRequest, client, format};
+use thermidor_host::clock;
 use thermidor_host::paths::Paths;
 use thermidor_model::name::HomeName;
 use thermidor_model::restore::{Restore, RestoreOptions, RestoreStage};
@@ -258,10 +259,9 @@ fn announce(
             "Restoring what was deleted from {what} since {}, from {source} and those before it.",
             local_time(since_s * 1000)
         ),
-        None => eprintln!(
-            "Restoring {what} ({files} files, {}) from {source}{remark}.",
-            thermidor_api::format::bytes(bytes)
-        ),
+        None => {
+            eprintln!("Restoring {what} ({files} files, {}) from {source}{remark}.", format::bytes(bytes))
+        }
     }
     Ok(true)
 }
@@ -367,7 +367,7 @@ pub fn moment_s(text: &str) -> Result<u64, CommandError> {
 /// The same for the start of a period that lasts until now: a day means its beginning.
 fn past_start_s(text: &str) -> Result<u64, CommandError> {
     let start = parse_moment_s(text, jiff::civil::Time::midnight())?;
-    if start > thermidor_host::clock::unix_ms() / 1000 {
+    if start > clock::unix_ms() / 1000 {
         return Err(
             CommandError::new(format!("`{text}` is in the future")).with_hint("give a time in the past")
         );

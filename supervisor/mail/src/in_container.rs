@@ -5,8 +5,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use std::net::IpAddr;
 use std::time::Duration;
-use thermidor_model::Feature;
-use thermidor_model::ServiceName;
+use thermidor_model::{Feature, ServiceName};
 use thermidor_services::recipe::mail_filter::MAKE_KEYS;
 
 /// The kind of the message to another member.

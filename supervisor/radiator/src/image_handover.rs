@@ -22,7 +22,7 @@ use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 use tracing::{info, warn};
 
-/// The name of the request between members. Its body is a [`HandoverRequest`].
+/// The name of the request between members. Its body is a `HandoverRequest`.
 pub const KIND: &str = "image";
 
 const ASK_MAX: Duration = Duration::from_secs(2);

@@ -228,10 +228,9 @@ mod tests {
     use super::*;
     use crate::build_contexts::BuildContexts;
     use crate::container_specs::ContainerSpecs;
-    use thermidor_model::Command;
-    use thermidor_model::Feature;
     use thermidor_model::testing::declare;
     use thermidor_model::update::{Update, UpdateStage, UpdateWish};
+    use thermidor_model::{Command, Feature};
     use thermidor_testing::small_home::SmallHome;
 
     fn declared() -> HomeSpec {

@@ -9,6 +9,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 use tempfile::TempDir;
 use thermidor_api::{CommandError, Request};
+use thermidor_app_data::context_files;
 use thermidor_app_data::context_files::ContextFiles;
 use thermidor_host::paths::Paths;
 use thermidor_host::ticks::within;
@@ -156,8 +157,7 @@ async fn a_radiator_that_missed_apply_fetches_the_context_from_any_that_has_it_u
     let is_planned = || cave.parts.containers.specs.plans()[&mail()].is_ok();
     assert!(!is_planned());
 
-    std::fs::write(salon.parts.paths.data.join(thermidor_app_data::context_files::FOLDER).join(&hash), "rot")
-        .unwrap();
+    std::fs::write(salon.parts.paths.data.join(context_files::FOLDER).join(&hash), "rot").unwrap();
     tokio::spawn(cave.contexts().clone().run(cave.parts.shared.clone()));
     until("its container can be configured", is_planned).await;
     assert!(cave.has(&site));
@@ -192,7 +192,7 @@ async fn a_context_that_join_has_put_aside_is_used_again_and_others_stay_there()
     let (site, other) = (packed(1), packed(2));
     salon.apply(&other).await.unwrap();
     salon.apply(&site).await.unwrap();
-    let (data, folder) = (&salon.parts.paths.data, thermidor_app_data::context_files::FOLDER);
+    let (data, folder) = (&salon.parts.paths.data, context_files::FOLDER);
     std::fs::create_dir(data.join("former.1")).unwrap();
     std::fs::rename(data.join(folder), data.join("former.1").join(folder)).unwrap();
     let later = data.join("former.2").join(folder);

@@ -10,7 +10,7 @@ use std::time::Duration;
 use thermidor_api::leader_view::LeaderView;
 use thermidor_api::peers::PeerReport;
 use thermidor_api::status::{AccountLine, Explanation, HomeStatus, VERSION};
-use thermidor_api::{CommandError, Request, RestoreRequest, refusal};
+use thermidor_api::{CommandError, Request, RestoreRequest, refusal, status};
 use thermidor_friends::{backups, friends, recovery_kit, restores};
 use thermidor_heat::energy_report;
 use thermidor_heat::mode::{set_mode, turn_on};
@@ -28,7 +28,7 @@ use thermidor_radiator::volumes::failed_volume;
 use thermidor_radiator::volumes::scrub::check_volume;
 use thermidor_radiator::volumes::snapshots::snapshot;
 use thermidor_radiator::volumes::trim::trim;
-use thermidor_radiator::{home_keys, no_quorum, web_config};
+use thermidor_radiator::{home_keys, host_folders, no_quorum, web_config};
 use thermidor_raft::Node;
 use thermidor_services::docker::Engine;
 use thermidor_yaml::unknown_to_a_member;
@@ -179,9 +179,7 @@ async fn execute(context: &Context, request: Request) -> Result<Value, CommandEr
         Request::On { radiator } => turn_on(node, radiator).await,
         Request::Target { radiator, celsius } => set_target(node, radiator, celsius).await,
         Request::SetMode { mode } => set_mode(node, mode).await,
-        Request::AcceptFolders { app } => {
-            thermidor_radiator::host_folders::accept(&context.containers, app).await
-        }
+        Request::AcceptFolders { app } => host_folders::accept(&context.containers, app).await,
         Request::Trim { volume } => trim(node, &state, &volume).await,
         Request::Snapshot { volume, on, order } => snapshot(node, &state, &volume, on.as_ref(), order).await,
         Request::Logs { .. } | Request::Events { .. } | Request::RestoreTo { .. } | Request::RenewImages => {
@@ -304,7 +302,7 @@ async fn explain(
                 service: service.to_string(),
                 reason: reason.clone(),
                 containers,
-                obstacles: thermidor_api::status::app_obstacles(state, &view, &service),
+                obstacles: status::app_obstacles(state, &view, &service),
             })
         }
         None => {

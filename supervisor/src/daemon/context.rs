@@ -143,3 +143,32 @@ impl Context {
         Upgrades { node, paths, volumes, containers }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::fs;
+    use thermidor_backup::restore::{BEFORE, STAGING};
+    use thermidor_model::reconcile::Step;
+    use thermidor_model::testing::{declare, home_spec, mail};
+    use thermidor_radiator::executor::execute;
+    use thermidor_testing::small_home::SmallHome;
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn a_start_goes_through_the_hooks_of_restores() {
+        let home = SmallHome::new().await;
+        home.apply(declare(&home.state(), home_spec(1))).await;
+        let root = home.paths.volume("box").join("mnt");
+        let staged = root.join(STAGING).join("volumes/box");
+        [&staged, &root.join(BEFORE)].iter().for_each(|folder| fs::create_dir_all(folder).unwrap());
+        fs::write(staged.join("a"), "restored").unwrap();
+        fs::write(root.join(".thermidor-swap"), r#"{"version":1,"turn":0,"phase":"Out"}"#).unwrap();
+
+        let (paths, listen) = (home.paths.clone(), home.node.address());
+        let options = RunOptions { paths, listen, advertise: None, engine_socket: "/nowhere".into() };
+        let context = Context::new(options, home.node.clone()).unwrap();
+        // The start itself fails, because there is no guard.
+        execute(&context.containers, &context.volumes, &mail(), &Step::Start { epoch: 1 }).await.unwrap_err();
+        assert_eq!(fs::read_to_string(root.join("a")).unwrap(), "restored");
+    }
+}

@@ -23,10 +23,17 @@ use std::collections::BTreeMap;
 use std::future::ready;
 use std::sync::{Arc, OnceLock};
 use thermidor_api::refusal;
+use thermidor_friends::{backups, friends, recovery_kit, restores};
 use thermidor_heat::thermostat::{Thermostat, ThermostatStop};
+use thermidor_heat::{air_mail, energy_report, heater_watch, home_assistant};
 use thermidor_host::paths::Paths;
+use thermidor_machine::{filler_floors, systemd};
 use thermidor_model::NodeId;
 use thermidor_model::state::Role;
+use thermidor_radiator::{
+    app_files, build_contexts, containers, disk_space, host_folders, image_age, image_handover,
+    image_versions, networks, notifier, reconciler, reporter, routes, volumes, web_config,
+};
 use thermidor_raft::{Handler, Node, StartOptions};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -35,7 +42,7 @@ use tracing::{info, warn};
 /// Runs until a signal ends it. Services go on without it for as long as their leases can be renewed.
 pub async fn run(options: RunOptions) -> anyhow::Result<()> {
     options.paths.create().with_context(|| options.paths.data.display().to_string())?;
-    if let Err(e) = thermidor_machine::filler_floors::throttle_left_over(&options.paths.run) {
+    if let Err(e) = filler_floors::throttle_left_over(&options.paths.run) {
         warn!("the previous daemon's filler may keep its quota: {e:#}");
     }
     let here: Arc<OnceLock<Arc<Context>>> = Arc::default();
@@ -58,8 +65,8 @@ pub async fn run(options: RunOptions) -> anyhow::Result<()> {
     let mut tasks = JoinSet::new();
     tasks.spawn(context.leader.clone().run());
     tasks.spawn(api_server::run(context.clone(), listener));
-    tasks.spawn(thermidor_radiator::notifier::run(node.clone(), context.leader.clone()));
-    tasks.spawn(thermidor_machine::systemd::run(node.clone()));
+    tasks.spawn(notifier::run(node.clone(), context.leader.clone()));
+    tasks.spawn(systemd::run(node.clone()));
     tasks.spawn(context.upgrades().run());
     let thermostat_stop = ThermostatStop::default();
     if node.identity().own.role == Role::Radiator {
@@ -70,7 +77,7 @@ pub async fn run(options: RunOptions) -> anyhow::Result<()> {
         why = must_end(&node, &paths) => Err(anyhow::anyhow!(why)),
         Some(task) = tasks.join_next() => Err(anyhow::anyhow!("a task of the daemon ended unexpectedly: {task:?}")),
     };
-    thermidor_machine::systemd::notify("STOPPING=1");
+    systemd::notify("STOPPING=1");
     thermostat_stop.end_heat().await;
     if ended.is_ok() {
         step_down::step_down(&node).await;
@@ -103,46 +110,36 @@ fn start_radiator(tasks: &mut JoinSet<()>, context: Context, thermostat_stop: &T
     tasks.spawn(guard.clone().run(node.id(), node.state(), node.leadership()));
     tasks.spawn(volumes.clone().run());
     tasks.spawn(build_contexts.run(shared.clone()));
-    tasks.spawn(thermidor_radiator::containers::run(containers.clone()));
-    tasks.spawn(thermidor_radiator::networks::keep_rules(containers.clone()));
-    tasks.spawn(thermidor_radiator::networks::remove_unused(containers.clone()));
+    tasks.spawn(containers::run(containers.clone()));
+    tasks.spawn(networks::keep_rules(containers.clone()));
+    tasks.spawn(networks::remove_unused(containers.clone()));
     tasks.spawn(auto_update::run(containers.clone()));
-    tasks.spawn(thermidor_radiator::host_folders::run(containers.clone()));
-    tasks.spawn(thermidor_radiator::image_age::run(containers.clone()));
-    tasks.spawn(thermidor_radiator::image_versions::run(containers.clone()));
-    tasks.spawn(thermidor_radiator::routes::run(node.clone(), paths.clone(), shared.clone(), guard));
-    tasks.spawn(thermidor_radiator::reconciler::run(containers, volumes));
-    tasks.spawn(thermidor_radiator::disk_space::run(node.clone(), paths.clone(), shared.clone()));
+    tasks.spawn(host_folders::run(containers.clone()));
+    tasks.spawn(image_age::run(containers.clone()));
+    tasks.spawn(image_versions::run(containers.clone()));
+    tasks.spawn(routes::run(node.clone(), paths.clone(), shared.clone(), guard));
+    tasks.spawn(reconciler::run(containers, volumes));
+    tasks.spawn(disk_space::run(node.clone(), paths.clone(), shared.clone()));
     let thermostat = Thermostat::new(node.clone(), engine.clone(), &paths, shared.clone(), thermostat_stop);
     let probes = Probes { node: node.clone(), paths: paths.clone(), engine, shared: shared.clone() };
     tasks.spawn(probes::run(probes));
-    tasks.spawn(thermidor_radiator::web_config::keep_authority(node.clone()));
-    tasks.spawn(thermidor_radiator::volumes::deletion::run(node.clone(), paths.clone()));
-    tasks.spawn(thermidor_radiator::volumes::scrub::run(node.clone(), shared.clone()));
-    tasks.spawn(thermidor_radiator::volumes::write_back::run(node.clone(), paths.clone()));
-    tasks.spawn(thermidor_friends::restores::run(restores));
+    tasks.spawn(web_config::keep_authority(node.clone()));
+    tasks.spawn(volumes::deletion::run(node.clone(), paths.clone()));
+    tasks.spawn(volumes::scrub::run(node.clone(), shared.clone()));
+    tasks.spawn(volumes::write_back::run(node.clone(), paths.clone()));
+    tasks.spawn(restores::run(restores));
     tasks.spawn(updates::run(updates));
-    tasks.spawn(thermidor_friends::friends::run(node.clone(), paths.clone(), shared.clone()));
-    tasks.spawn(thermidor_friends::friends::generations::run(node.clone(), backups.refused.clone()));
-    tasks.spawn(thermidor_friends::recovery_kit::rotation::run(
-        node.clone(),
-        paths.clone(),
-        backups.queue.clone(),
-    ));
-    tasks.spawn(thermidor_friends::backups::lateness::run(node.clone()));
-    tasks.spawn(thermidor_friends::backups::run(backups));
-    tasks.spawn(thermidor_heat::heater_watch::run(node.clone(), shared.clone()));
+    tasks.spawn(friends::run(node.clone(), paths.clone(), shared.clone()));
+    tasks.spawn(friends::generations::run(node.clone(), backups.refused.clone()));
+    tasks.spawn(recovery_kit::rotation::run(node.clone(), paths.clone(), backups.queue.clone()));
+    tasks.spawn(backups::lateness::run(node.clone()));
+    tasks.spawn(backups::run(backups));
+    tasks.spawn(heater_watch::run(node.clone(), shared.clone()));
     let (reports, last_report) = watch::channel(None);
-    tasks.spawn(thermidor_heat::air_mail::run(node.clone(), last_report.clone()));
-    tasks.spawn(thermidor_heat::home_assistant::run(
-        node.clone(),
-        leader.clone(),
-        shared.clone(),
-        last_report,
-    ));
+    tasks.spawn(air_mail::run(node.clone(), last_report.clone()));
+    tasks.spawn(home_assistant::run(node.clone(), leader.clone(), shared.clone(), last_report));
     // The two loops share a task, so a tick wakes one thread.
-    let reporter =
-        thermidor_radiator::reporter::run(node, leader, paths.run, shared, thermostat.dial(), reports);
+    let reporter = reporter::run(node, leader, paths.run, shared, thermostat.dial(), reports);
     tasks.spawn(futures::future::join(thermostat.run(), reporter).map(drop));
 }
 
@@ -155,49 +152,26 @@ fn handlers(here: &Arc<OnceLock<Arc<Context>>>) -> BTreeMap<&'static str, Handle
         ("report", handler(here, |c, from, body| async move { c.leader.answer_report(from, body) })),
         ("leave", handler(here, |c, _, body| async move { c.leader.answer_removal(body).await })),
         ("view", handler(here, |c, _, _| async move { c.leader.answer_view() })),
-        (
-            "backup",
-            handler(
-                here,
-                |c, _, body| async move { thermidor_friends::backups::answer(&c.backups.queue, body) },
-            ),
-        ),
+        ("backup", handler(here, |c, _, body| async move { backups::answer(&c.backups.queue, body) })),
         ("backup-hold", handler(here, |c, _, body| async move { c.backups.holds.answer(body).await })),
-        (
-            "restore",
-            handler(
-                here,
-                |c, _, body| async move { thermidor_friends::restores::answer(&c.restores, &body) },
-            ),
-        ),
-        (
-            "vault",
-            handler(
-                here,
-                |c, _, body| async move { thermidor_friends::friends::answer(&c.paths, body).await },
-            ),
-        ),
+        ("restore", handler(here, |c, _, body| async move { restores::answer(&c.restores, &body) })),
+        ("vault", handler(here, |c, _, body| async move { friends::answer(&c.paths, body).await })),
         (upgrade::KIND, handler(here, |c, from, body| async move { c.upgrades().answer(from, body).await })),
         (
-            thermidor_radiator::build_contexts::KIND,
+            build_contexts::KIND,
             handler(here, |c, from, body| async move { c.build_contexts.answer(from, body).await }),
         ),
         (
-            thermidor_radiator::app_files::KIND,
-            handler(here, |c, _, body| async move {
-                thermidor_radiator::app_files::answer(&c.node, &c.paths, &c.shared, body).await
-            }),
+            app_files::KIND,
+            handler(
+                here,
+                |c, _, body| async move { app_files::answer(&c.node, &c.paths, &c.shared, body).await },
+            ),
         ),
+        (heater_watch::KIND, handler(here, |c, _, _| async move { heater_watch::answer(&c.shared) })),
+        (energy_report::KIND, handler(here, |c, _, _| async move { energy_report::answer(&c.shared) })),
         (
-            thermidor_heat::heater_watch::KIND,
-            handler(here, |c, _, _| async move { thermidor_heat::heater_watch::answer(&c.shared) }),
-        ),
-        (
-            thermidor_heat::energy_report::KIND,
-            handler(here, |c, _, _| async move { thermidor_heat::energy_report::answer(&c.shared) }),
-        ),
-        (
-            thermidor_radiator::image_handover::KIND,
+            image_handover::KIND,
             handler(here, |c, from, body| async move { c.images.answer(from, body).await }),
         ),
         (

@@ -47,6 +47,9 @@ const TOOLS: [(&str, &[&str]); 5] = [
     ("libraries", &[]),
 ];
 
+/// The tests of any crate may use these too.
+const FOR_ALL_TESTS: [&str; 3] = ["model", "testing", "yaml"];
+
 /// The most that one crate may have of the product's lines, in percent.
 const SHARE_MAX: usize = 12;
 
@@ -65,13 +68,13 @@ fn name_of(folder: &str) -> String {
     folder.rsplit('/').next().unwrap().replace('_', "-")
 }
 
-/// The packages in a manifest's tables of dependencies, without those of its tests.
-fn dependencies(manifest: &str) -> BTreeSet<&str> {
+/// The packages in a manifest's tables `dependencies` or `dev-dependencies`.
+fn dependencies<'m>(manifest: &'m str, kind: &str) -> BTreeSet<&'m str> {
     let (mut inside, mut found) = (false, BTreeSet::new());
     for line in manifest.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#')) {
         if let Some(table) = line.strip_prefix('[').and_then(|l| l.strip_suffix(']')) {
-            inside = table.ends_with("dependencies") && !table.ends_with("dev-dependencies");
-            found.extend(table.strip_prefix("dependencies."));
+            inside = table.rsplit('.').next() == Some(kind);
+            found.extend(table.strip_prefix(kind).and_then(|rest| rest.strip_prefix('.')));
         } else if inside {
             found.extend(line.split(['.', ' ', '=']).next());
         }
@@ -89,10 +92,12 @@ fn every_arrow_points_the_way_the_design_says() {
     let mut wrong = Vec::new();
     for folder in members() {
         let manifest = fs::read_to_string(root().join(&folder).join("Cargo.toml")).unwrap();
-        let ours = dependencies(&manifest).into_iter().filter_map(|name| name.strip_prefix("thermidor-"));
-        wrong.extend(
-            ours.filter(|used| !may_use(&name_of(&folder), used)).map(|used| format!("{folder} uses {used}")),
-        );
+        for (kind, besides) in [("dependencies", &[][..]), ("dev-dependencies", &FOR_ALL_TESTS)] {
+            let ours =
+                dependencies(&manifest, kind).into_iter().filter_map(|name| name.strip_prefix("thermidor-"));
+            let others = ours.filter(|used| !besides.contains(used) && !may_use(&name_of(&folder), used));
+            wrong.extend(others.map(|used| format!("{folder} uses {used}")));
+        }
     }
     assert_eq!(wrong, Vec::<String>::new());
     assert_eq!(members().len(), ARROWS.len() + TOOLS.len());
@@ -103,7 +108,7 @@ fn a_forbidden_arrow_would_be_seen_however_it_is_written() {
     let manifest = "[dependencies]\nserde = \"1\"\nthermidor-raft.workspace = true\n\
         [dev-dependencies]\nthermidor-yaml = { path = \"../yaml\" }\n\
         [dependencies.thermidor-heat]\npath = \"../heat\"\n";
-    assert_eq!(dependencies(manifest), ["serde", "thermidor-heat", "thermidor-raft"].into());
+    assert_eq!(dependencies(manifest, "dependencies"), ["serde", "thermidor-heat", "thermidor-raft"].into());
     assert!(may_use("supervisor", "model") && !may_use("cli", "radiator") && !may_use("radiator", "heat"));
 }
 
@@ -133,5 +138,5 @@ fn one_package_depends_on_every_library() {
     let names = table.lines().filter_map(|line| Some(line.split_once(" = ")?.0));
     let libraries: BTreeSet<&str> =
         names.filter(|name| !name.starts_with(['#', ' ']) && !name.starts_with("thermidor-")).collect();
-    assert_eq!(dependencies(&manifest), libraries);
+    assert_eq!(dependencies(&manifest, "dependencies"), libraries);
 }

@@ -12,7 +12,7 @@ pub(super) const WARM_WATER_C: f64 = 40.0;
 #[derive(Debug, Clone, Copy, Default, PartialEq, Serialize)]
 pub struct HeatTotals {
     pub kwh: ByClass,
-    /// As [`crate::energy`] judges it.
+    /// As [`thermidor_model::energy`] judges it.
     pub wanted_kwh: f64,
     pub wasted_kwh: f64,
     /// Rooms below their target.

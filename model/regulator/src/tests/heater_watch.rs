@@ -4,8 +4,7 @@ use super::*;
 use crate::heater_watch::HeaterNotice::{Back, Cold, MayBeOn, SentOff};
 use std::collections::{BTreeMap, BTreeSet};
 use thermidor_model::spec::FillerSpec;
-use thermidor_model::state::Off;
-use thermidor_model::state::Weight;
+use thermidor_model::state::{Off, Weight};
 use thermidor_model::testing::home_of;
 use thermidor_model::{NodeId, State};
 

@@ -2,9 +2,8 @@
 //! and an upgrade alone does not change that.
 
 use super::{Difference, RESTARTS};
-use thermidor_model::Feature;
-use thermidor_model::State;
 use thermidor_model::spec::{HomeSpec, RecipeSpec, ServiceSpec};
+use thermidor_model::{Feature, State};
 
 const STAY_SHARED: &str = "the services still share one network, and reach one another and the LAN. To give each its \
     own, write `lan: true` for those that need the LAN, or `lan: false` for any one, and run `thermidor apply` on a terminal";

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use thermidor_api::mail::MailRequest;
 use thermidor_api::mail::people::{AliasLine, AppPasswordLine, PeopleRequest};
 use thermidor_api::status::AccountLine;
-use thermidor_api::{CommandError, Request, client};
+use thermidor_api::{CommandError, Request, client, format};
 use thermidor_host::paths::Paths;
 use thermidor_model::mail::addresses::MailAlias;
 use thermidor_model::spec::size_bytes;
@@ -116,8 +116,7 @@ pub fn account(paths: &Paths, service: ServiceName, verb: AccountArgs) -> Result
                     .with_hint("write it like `10g` or `500m`, or `default`"));
             }
             let account = account_named(paths, &service, account)?;
-            let quota = bytes
-                .map_or_else(|| "that of home.yaml, if it has one".to_owned(), thermidor_api::format::bytes);
+            let quota = bytes.map_or_else(|| "that of home.yaml, if it has one".to_owned(), format::bytes);
             let done = format!("the quota of {account} is now {quota}");
             (people(service, PeopleRequest::SetQuota { account, bytes }), done)
         }
@@ -238,7 +237,7 @@ fn list_accounts(paths: &Paths, service: ServiceName, format: Format) -> Result<
         }
         Err(e) => eprintln!("warning: the used space is not known: {e}"),
     }
-    let size = |bytes: Option<u64>| bytes.map_or_else(|| "-".to_owned(), thermidor_api::format::bytes);
+    let size = |bytes: Option<u64>| bytes.map_or_else(|| "-".to_owned(), format::bytes);
     let row = |line: AccountLine| {
         [line.address, line.aliases.join(" "), line.from, size(line.used_bytes), size(line.quota_bytes)]
     };

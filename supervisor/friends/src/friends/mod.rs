@@ -1,7 +1,7 @@
 //! Friends: pairing, what is known of each friend, and the status of the vaults.
 
 pub mod generations;
-pub(super) mod list;
+mod list;
 mod pairing;
 mod remove;
 pub mod vault_config;
@@ -18,11 +18,10 @@ use std::time::Duration;
 use thermidor_backup::pairing::Introduction;
 use thermidor_backup::recovery_kit::Kit;
 use thermidor_backup::transport::OwnCertificate;
-use thermidor_model::Feature;
-use thermidor_model::ServiceName;
 use thermidor_model::name::HomeName;
 use thermidor_model::spec::{RecipeSpec, ServiceSpec, VAULT_PORT, VaultSpec};
 use thermidor_model::state::State;
+use thermidor_model::{Feature, ServiceName};
 use thermidor_services::recipe;
 
 /// Time limit for each message of a pairing.

@@ -1,4 +1,4 @@
-//! The connection to a friend's vault for restic: a local port that forwards to the vault while this is held.
+//! Connects to a friend's vault with its pinned key, the recovery kit that it knows, and the home's upload limit.
 
 use crate::recovery_kit::kit_for;
 use anyhow::Context as _;

@@ -14,7 +14,7 @@ mod history;
 mod plan;
 mod progress;
 mod stages;
-pub(super) mod to_folder;
+mod to_folder;
 
 pub use commands::{resolve_request, validate_request};
 pub use covers::HOOKS;

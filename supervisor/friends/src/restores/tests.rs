@@ -7,10 +7,12 @@ use crate::recovery_kit::kit;
 use std::ops::Deref;
 use std::path::{Path, PathBuf};
 use std::time::Instant;
+use thermidor_api::format;
 use thermidor_backup::home_export::make_private;
 use thermidor_backup::restic::{Repository, Restic, ResticSettings, Source};
 use thermidor_backup::restore::{BEFORE, STAGING};
 use thermidor_backup::vault::Folder;
+use thermidor_host::clock;
 use thermidor_model::backup::{BackupRecord, Subject};
 use thermidor_model::backup_order::BackupOrder;
 use thermidor_model::command::ActivationReason;
@@ -106,7 +108,7 @@ impl MailHome {
         time_ms: u64,
         order: Option<BackupOrder>,
     ) -> String {
-        let time = thermidor_api::format::timestamp(time_ms).unwrap().strftime("%Y-%m-%d %H:%M:%S");
+        let time = format::timestamp(time_ms).unwrap().strftime("%Y-%m-%d %H:%M:%S");
         let script = format!(r#"[ "$1" != backup ] || set -- "$@" --time '{time}'; TZ=UTC exec restic "$@""#);
         let program = self.dir.path().join("restic-at");
         std::fs::write(&program, format!("#!/bin/sh\n{script}\n")).unwrap();
@@ -292,7 +294,7 @@ async fn a_recovered_service_takes_what_was_made_before_the_fire() {
     let mut exported = (*home.state()).clone();
     let kept = [(alice.name.clone(), BackupRecord::default())].into();
     exported.backups.insert(Subject::Service(mail()), kept);
-    let (_, recovered) = exported.recovered(thermidor_host::clock::unix_ms(), &recoverer());
+    let (_, recovered) = exported.recovered(clock::unix_ms(), &recoverer());
     let restore = recovered.restores[&mail()].clone();
     assert_eq!(restore.stage, RestoreStage::Filling { held: true });
     home.back_up(&alice).await;
@@ -308,7 +310,7 @@ async fn a_person_chooses_the_snapshot_of_a_service_that_started_empty() {
     let early = home.back_up(&alice).await;
     tokio::time::sleep(Duration::from_millis(1100)).await;
     let mut state = (*home.state()).clone();
-    let lost = thermidor_host::clock::unix_ms();
+    let lost = clock::unix_ms();
     state.unrestored.insert(mail(), lost);
     let fill = async |state: &State, wish: RestoreOptions| {
         let done = home.restores.do_stage(state, &mail(), &Restore::new(1, wish, false, lost)).await;
@@ -334,7 +336,7 @@ async fn a_person_chooses_the_snapshot_of_a_service_that_started_empty() {
     assert_eq!(fill(&state, named(&early)).await, Ok((before.clone(), false)));
     assert_eq!(fill(&state, named(&later)).await, Ok((since.clone(), true)));
     let as_of = |ms: u64| RestoreOptions { as_of_s: Some(ms / 1000), ..wish() };
-    assert_eq!(fill(&state, as_of(thermidor_host::clock::unix_ms())).await, Ok((since.clone(), true)));
+    assert_eq!(fill(&state, as_of(clock::unix_ms())).await, Ok((since.clone(), true)));
     // `as_of` has whole seconds: the earlier backup existed by then.
     assert_eq!(fill(&state, as_of(lost - 1)).await, Ok((before, false)));
     // There was no backup before the home was lost, so there is no question.
@@ -359,7 +361,7 @@ async fn mail_that_began_empty_gets_what_it_had_beside_what_has_come_since() {
     home.put(&of_marie("cur/2.b:2,S"), "after the fire");
 
     let mut state = (*home.state()).clone();
-    state.unrestored.insert(mail(), thermidor_host::clock::unix_ms() + 1000);
+    state.unrestored.insert(mail(), clock::unix_ms() + 1000);
     let order = resolve_request(&state, &mail(), thermidor_api::RestoreRequest::Begin { wish: wish() });
     home.order(order.map_err(|e| e.text).unwrap()).await;
     home.until_stage(None).await;
@@ -373,7 +375,7 @@ async fn a_recovered_service_takes_nothing_old_unasked_while_a_friend_may_have_n
     let home = MailHome::new().await;
     let (alice, carol) = (home.add_friend("alice").await, home.add_friend("carol").await);
     // The export is as old as carol's backup, and does not know that alice has a newer one.
-    let record = BackupRecord { made: Some(thermidor_host::clock::unix_ms()), ..BackupRecord::default() };
+    let record = BackupRecord { made: Some(clock::unix_ms()), ..BackupRecord::default() };
     let mut state = (*home.state()).clone();
     let records = [&alice, &carol].map(|friend| (friend.name.clone(), record.clone()));
     state.backups.insert(Subject::Service(mail()), records.into());
@@ -383,7 +385,7 @@ async fn a_recovered_service_takes_nothing_old_unasked_while_a_friend_may_have_n
     home.back_up(&alice).await;
     alice.task.abort();
     let fill = async |wish: RestoreOptions, days: u64| {
-        let restore = Restore::new(1, wish, true, thermidor_host::clock::unix_ms() + days * DAY_MS);
+        let restore = Restore::new(1, wish, true, clock::unix_ms() + days * DAY_MS);
         home.restores.do_stage(&state, &mail(), &restore).await.map_err(|e| format!("{e:#}"))
     };
     let asked = fill(wish(), 21).await.unwrap_err();
@@ -401,7 +403,7 @@ async fn a_service_that_was_never_backed_up_reports_that() {
     let home = MailHome::new().await;
     home.add_friend("alice").await.task.abort();
     let carol = home.add_friend("carol").await;
-    let restore = Restore::new(1, wish(), true, thermidor_host::clock::unix_ms());
+    let restore = Restore::new(1, wish(), true, clock::unix_ms());
     let mut state = (*home.state()).clone();
     let fill = async |state: &State| home.restores.do_stage(state, &mail(), &restore).await.unwrap_err();
     let unsaid =

@@ -201,7 +201,7 @@ async fn expect(commands: &mut mpsc::Receiver<Message>, payload: &str) {
 }
 
 async fn subscribed(server: &Mosquitto) -> (Broker, mpsc::Receiver<Message>) {
-    let plug = Broker::connect(crate::mqtt::Login::at(&server), "plug", None);
+    let plug = Broker::connect(crate::mqtt::Login::at(server), "plug", None);
     let commands = plug.subscribe("cmnd/plug/POWER");
     plug.deliver("ready", "", false).await.unwrap();
     (plug, commands)

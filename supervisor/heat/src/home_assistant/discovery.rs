@@ -2,11 +2,10 @@
 
 use super::topics::{DECLARED_TARGET, DeviceTopics, RetainedPayloads, mode_when_on};
 use serde_json::{Value, json};
-use thermidor_model::Feature;
-use thermidor_model::State;
 use thermidor_model::heat::Mode;
 use thermidor_model::spec::Heats;
 use thermidor_model::state::Role;
+use thermidor_model::{Feature, State};
 
 /// Component, name within its device, and the keys that are its own.
 type Entity = (&'static str, &'static str, Value);

@@ -296,7 +296,7 @@ impl PowerMeter {
     }
 }
 
-pub(crate) fn memory_free_bytes(path: &Path) -> Result<u64, PowerError> {
+fn memory_free_bytes(path: &Path) -> Result<u64, PowerError> {
     let text = read(path)?;
     let kib = text.lines().find_map(|l| l.strip_prefix("MemAvailable:")?.split_whitespace().next());
     let kib: Option<u64> = kib.and_then(|k| k.parse().ok());

@@ -1,9 +1,9 @@
-//! The daemon's side of [`crate::app_data`]: delivers an app's files before it starts, and takes what is copied once.
+//! The daemon's side of [`thermidor_app_data`]: delivers an app's files before it starts, and takes what is copied once.
 
-pub(super) mod deliver;
+mod deliver;
 mod mounted_volume;
 mod receive;
-pub(super) mod relay;
+mod relay;
 
 pub use deliver::{apps_here, deliver, kept_warnings};
 pub use receive::{KIND, answer, tell_restored};

@@ -23,7 +23,7 @@ use thermidor_raft::Node;
 use tokio::task::spawn_blocking;
 use tokio::time::timeout_at;
 
-/// The name of the request between members. Its body is a [`ContextRequest`].
+/// The name of the request between members. Its body is a `ContextRequest`.
 pub const KIND: &str = "build-context";
 
 /// How much is sent at once, bytes. Other answers share the connection, and wait behind one part at most.

@@ -18,6 +18,7 @@ use thermidor_model::lease::{GrantedLeases, LeaseScope, TermStart};
 use thermidor_model::telemetry::{LeaseGrant, LeaseRequest, LeaseState, Observed, Report};
 use thermidor_model::{Command, KnownSince, NodeId, Outcome, Proposal, ServiceName, State};
 use thermidor_planner::placement::{Action, Now, Reason, plan, small_disks};
+use thermidor_planner::voters;
 use thermidor_raft::{Leadership, Node};
 use tokio::sync::Notify;
 use tracing::{debug, info, warn};
@@ -195,7 +196,7 @@ impl Leader {
         if let Outcome::Refused(refusal) = after.apply(&leave) {
             return Err(refusal.to_string());
         }
-        let voters = thermidor_planner::voters::voters(&after, &self.observe(&leadership)?, &after.timing);
+        let voters = voters::voters(&after, &self.observe(&leadership)?, &after.timing);
         self.node.leave(node, voters, within(VOTERS_MAX)).await.map_err(|e| e.to_string())
     }
 
@@ -208,12 +209,12 @@ impl Leader {
             return Err("no majority answers".into());
         }
         let observed = self.observe(&leadership)?;
-        if !thermidor_planner::voters::has_quorum(&observed) {
+        if !voters::has_quorum(&observed) {
             return Err("a majority of the voters is silent".into());
         }
         let reasons = self.book(&leadership)?.reasons.clone();
         let state = self.node.state().borrow().clone();
-        let warning = thermidor_planner::voters::warning(&state, &observed);
+        let warning = voters::warning(&state, &observed);
         let small_disks = small_disks(&state, &observed, now());
         Ok(LeaderView {
             warning,

@@ -350,8 +350,7 @@ impl Probes {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::net::IpAddr;
-    use std::net::SocketAddr;
+    use std::net::{IpAddr, SocketAddr};
     use thermidor_model::Proposal;
     use thermidor_model::testing::{mail as service, serving_home};
 

@@ -204,6 +204,6 @@ mod tests {
         let mut process = WatchedProcess::new("test", std::process::id());
         process.look().unwrap();
         let used = process.looks[0];
-        assert!(used.own_kib > 0 && used.locked_kib > 0 && used.threads.cpu_ns > 0, "{used:?}");
+        assert!(used.own_kib > 0 && used.locked_kib == 0 && used.threads.cpu_ns > 0, "{used:?}");
     }
 }

@@ -12,6 +12,7 @@ use std::future::Future;
 use std::net::{IpAddr, Ipv4Addr};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command as Process};
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 use thermidor_fence::lease_page::{LeasePage, PageLease};
@@ -32,8 +33,9 @@ use tokio::net::{UnixListener, UnixStream};
 use tokio::task::JoinHandle;
 
 const ROLE: &str = "THERMIDOR_VOLUME_TEST";
-/// Test programs run side by side, so each has a port of its own from here on, below those that clients get.
+/// Tests run side by side, so each home has a port of its own from here on, below those that clients get.
 const FIRST_PORT: u16 = 27_000;
+static HOMES: AtomicU32 = AtomicU32::new(0);
 pub const PATIENCE: Duration = Duration::from_secs(60);
 
 pub fn volume() -> VolumeName {
@@ -253,7 +255,7 @@ impl Home {
             replicas_wanted: replicas as u32,
             durability: 1,
             on_degraded: OnDegraded::Continue,
-            port: FIRST_PORT + (std::process::id() % 4000) as u16,
+            port: FIRST_PORT + ((std::process::id() + HOMES.fetch_add(1, Ordering::Relaxed)) % 4000) as u16,
             epoch: 0,
             active: None,
             replicas: BTreeMap::new(),

@@ -14,9 +14,11 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::sync::mpsc::channel;
 use thermidor_fence::volume_locks::ServiceVolumes;
+use thermidor_host::mountinfo;
 use thermidor_model::Outcome;
 use thermidor_model::telemetry::ReplicaState;
 use thermidor_volume::control::VolumeControl;
+use thermidor_volume::loop_device;
 
 const MIB: u64 = 1 << 20;
 const SIZE: u64 = 64 * MIB;
@@ -431,7 +433,7 @@ fn a_volume_in_use_stays_attached_until_force_is_used() {
     home.wait(home.radiators[&1].control.detach(true)).unwrap();
     drop(open);
     home.until("nothing is left", || {
-        thermidor_volume::loop_device::loops_of(&home.radiators[&1].places.exported()).unwrap().is_empty()
+        loop_device::loops_of(&home.radiators[&1].places.exported()).unwrap().is_empty()
     });
     home.is_gone(1);
     let mount = home.attach(1).unwrap();
@@ -539,7 +541,7 @@ fn a_volume_process_survives_its_daemon_and_ends_on_request() {
     home.until("it has left", || !home.wait(home.radiators[&1].control.is_running()));
     home.until("its mounts are gone", || {
         let places = &home.radiators[&1].places;
-        thermidor_host::mountinfo::all().unwrap().iter().all(|m| !m.point.starts_with(&places.dir))
+        mountinfo::all().unwrap().iter().all(|m| !m.point.starts_with(&places.dir))
     });
     home.is_gone(1);
 }
