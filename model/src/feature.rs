@@ -1,7 +1,5 @@
 //! What came after the first release. A home uses a feature once every member has a version that knows it.
 
-use crate::state::State;
-
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Feature {
     /// A volume may be declared smaller than a size that it never reached.
@@ -106,11 +104,5 @@ impl Feature {
             Self::Apps | Self::MailFeatures => 9,
             Self::Safeguards => 10,
         }
-    }
-}
-
-impl State {
-    pub fn has(&self, feature: Feature) -> bool {
-        self.feature_level >= feature.level()
     }
 }

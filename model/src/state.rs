@@ -1,12 +1,12 @@
 //! The home's replicated state: what Raft agrees on, and nothing else. Reports from radiators stay out of it, so an
 //! idle home writes next to nothing to disk.
 
-use crate::Feature;
 use crate::auto_update::AutoUpdateRecord;
 use crate::backup::{BackupRecord, Subject};
 use crate::base64_bytes::SharedBytes;
 use crate::command::{ActivationReason, Outcome};
 use crate::energy_ledger::RadiatorLedger;
+use crate::feature::Feature;
 use crate::folder_look::KnownFolder;
 use crate::friends::{Friend, KitChange, KitRecord, PairingInvitation};
 use crate::mail::MailRecords;
@@ -495,6 +495,10 @@ pub fn declared_service_of<'a>(spec: &'a HomeSpec, volume: &VolumeName) -> Optio
 }
 
 impl State {
+    pub fn has(&self, feature: Feature) -> bool {
+        self.feature_level >= feature.level()
+    }
+
     pub fn spec(&self) -> Option<&HomeSpec> {
         self.declared.as_ref().map(|d| &d.spec)
     }
