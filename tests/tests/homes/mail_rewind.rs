@@ -159,6 +159,8 @@ fn restore(home: &Home, device: &Device) -> Result<()> {
     ensure!(said.contains("will drop the mail") && said.contains("`--path mail/boxes`"), "{said}");
     deliver(home, "new", "")?;
     device.delete(home, "old")?;
+    // If mail arrives before anybody has looked, Dovecot's first SELECT finds only that, and the next one the restored mail.
+    imap(home, &["SELECT INBOX"])?;
     device.sync(home, "deleted kept new")?;
 
     let said = said_by(home, &["restore", "mail", "--undo"])?;
