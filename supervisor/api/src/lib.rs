@@ -196,7 +196,7 @@ pub enum Request {
         #[serde(default)]
         accept_loss: bool,
     },
-    /// The check of a failed replica: [`scrub::ImageCheck`].
+    /// The check of a failed replica: `ImageCheck`.
     ImageCheck {
         volume: VolumeName,
         node: NodeId,
