@@ -8,7 +8,7 @@ use serde::Deserialize;
 use std::io::Write;
 use std::process::{Output, Stdio};
 use std::time::Duration;
-use thermidor_api::{Reply, Request, client};
+use thermidor_api::{Ask, Request, client, request};
 use thermidor_model::heat::HeatReport;
 use thermidor_planner::voters::VOTERS_MAX;
 
@@ -18,6 +18,18 @@ const HOME_PORT: u16 = 7470;
 const COMMAND_S: u64 = 60;
 /// How long the daemon may take to send the status.
 const STATUS_MAX: Duration = Duration::from_secs(10);
+
+/// Asks for the status, and reads only the parts that every released version sends.
+struct StatusParts;
+
+impl Ask for StatusParts {
+    type Table = Request;
+    type Answer = Status;
+
+    fn into_table(self) -> Request {
+        request::Status.into_table()
+    }
+}
 
 /// The parts of `thermidor status -o json` that are used here.
 #[derive(Debug, Clone, Deserialize)]
@@ -317,14 +329,8 @@ impl Home {
 
     /// The same from that radiator.
     pub fn status_on(&self, radiator: &str) -> Result<Option<Status>, LabError> {
-        let (paths, mut status) = (self.lab.radiator(radiator)?.paths()?, None);
-        let asked = client::follow(&paths, &Request::Status, Some(STATUS_MAX), |reply| {
-            if let Reply::Ok(value) = reply {
-                status = serde_json::from_value(value).ok();
-            }
-            false
-        });
-        Ok(asked.ok().and(status))
+        let paths = self.lab.radiator(radiator)?.paths()?;
+        Ok(client::follow(&paths, StatusParts, Some(STATUS_MAX), |_| true).ok().flatten())
     }
 
     /// Waits until the status meets a condition; the error contains the last status.

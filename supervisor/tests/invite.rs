@@ -11,7 +11,7 @@ use std::sync::{Arc, Mutex};
 use std::thread::sleep;
 use std::time::Duration;
 use thermidor_api::friends::{FriendInvitation, FriendLine, FriendList, InvitationLine};
-use thermidor_api::{Reply, Request};
+use thermidor_api::{EncodedAnswer, Reply, Request};
 
 const UNTIL_MS: u64 = u64::MAX;
 
@@ -23,15 +23,15 @@ struct Home {
 }
 
 impl Home {
-    fn answer(&mut self, request: &Request) -> Value {
+    fn answer(&mut self, request: Request) -> EncodedAnswer {
         let told = match request {
-            Request::InviteFriend { .. } => serde_json::to_value(FriendInvitation {
+            Request::InviteFriend { reply, .. } => reply.with(FriendInvitation {
                 id: 7,
                 code: "one-two-three".into(),
                 until_ms: UNTIL_MS,
                 addresses: vec!["maison.example:7746".into()],
             }),
-            Request::Friends { .. } => serde_json::to_value(FriendList {
+            Request::Friends { reply, .. } => reply.with(FriendList {
                 items: self.friends.clone(),
                 invitation: Some(InvitationLine {
                     id: 7,
@@ -59,7 +59,7 @@ fn plays(data: &Path) -> Arc<Mutex<Home>> {
             BufReader::new(&stream).read_line(&mut line).unwrap();
             let mut home = at.lock().unwrap();
             home.asked.push(serde_json::from_str(&line).unwrap());
-            let reply = Reply::Ok(home.answer(&serde_json::from_str(&line).unwrap()));
+            let reply = Reply::Ok(home.answer(serde_json::from_str(&line).unwrap()));
             drop(home);
             // After Ctrl-C nobody reads the answer.
             let _gone = writeln!(&stream, "{}", serde_json::to_string(&reply).unwrap());

@@ -1,6 +1,6 @@
 //! Requests to the daemon over its socket.
 
-use super::{CommandError, Reply, Request, refusal};
+use super::{Ask, CommandError, EncodedAnswer, Reply, Request, refusal};
 use std::io::{BufRead, BufReader, Write};
 use std::os::unix::net::UnixStream;
 use std::time::Duration;
@@ -9,48 +9,21 @@ use thermidor_host::paths::Paths;
 /// How long the daemon may take to answer. A request that it has accepted continues after that.
 const ANSWER_MAX: Duration = Duration::from_secs(60);
 
-/// The key of an answer with sentences about a command that was accepted, but will not do all that a person expects.
-pub const COMMAND_WARNINGS: &str = "command_warnings";
-
-/// Sends a request and returns its result. Warnings about it go to standard error.
-pub fn ask(paths: &Paths, request: &Request) -> Result<serde_json::Value, CommandError> {
-    ask_within(paths, request, Some(ANSWER_MAX))
-}
-
-fn ask_within(
-    paths: &Paths,
-    request: &Request,
-    limit: Option<Duration>,
-) -> Result<serde_json::Value, CommandError> {
-    let mut value = None;
-    follow(paths, request, limit, |reply| {
-        if let Reply::Ok(v) = reply {
-            value = Some(v);
-        }
-        true
-    })?;
-    let warnings = value.iter().filter_map(|answer| answer.get(COMMAND_WARNINGS)?.as_array()).flatten();
-    for words in warnings.filter_map(|words| words.as_str()) {
-        // `eprintln!` would panic if nobody reads.
-        let _nowhere_to_report = writeln!(std::io::stderr(), "warning: {words}");
-    }
-    value.ok_or_else(|| {
-        refusal::recorded(paths).unwrap_or_else(|| {
-            CommandError::new("the daemon closed the connection without an answer")
-                .with_hint("`journalctl -u thermidor` shows why")
-        })
-    })
-}
-
-/// Sends a request and parses its result.
-pub fn ask_for<T: serde::de::DeserializeOwned>(paths: &Paths, request: &Request) -> Result<T, CommandError> {
-    let value = ask(paths, request)?;
-    serde_json::from_value(value).map_err(other_version)
+/// Sends a request and returns its answer. Warnings about it go to standard error.
+pub fn ask<A: Ask<Table = Request>>(paths: &Paths, request: A) -> Result<A::Answer, CommandError> {
+    follow(paths, request, Some(ANSWER_MAX), |_| true)?.ok_or_else(|| no_answer(paths))
 }
 
 /// The same without a time limit, for an answer that needs friends.
-pub fn wait_for<T: serde::de::DeserializeOwned>(paths: &Paths, request: &Request) -> Result<T, CommandError> {
-    serde_json::from_value(ask_within(paths, request, None)?).map_err(other_version)
+pub fn wait_for<A: Ask<Table = Request>>(paths: &Paths, request: A) -> Result<A::Answer, CommandError> {
+    follow(paths, request, None, |_| true)?.ok_or_else(|| no_answer(paths))
+}
+
+fn no_answer(paths: &Paths) -> CommandError {
+    refusal::recorded(paths).unwrap_or_else(|| {
+        CommandError::new("the daemon closed the connection without an answer")
+            .with_hint("`journalctl -u thermidor` shows why")
+    })
 }
 
 fn other_version(error: serde_json::Error) -> CommandError {
@@ -60,27 +33,41 @@ fn other_version(error: serde_json::Error) -> CommandError {
     .with_hint("restart the daemon: `systemctl restart thermidor`")
 }
 
-/// Sends a request and passes each reply to `more`, until that returns false or the daemon closes the connection.
-pub fn follow(
+/// Sends a request, and passes each line before its answer to `more`. There is no answer if `more` returns false, or if
+/// the daemon closes the connection first.
+pub fn follow<A: Ask<Table = Request>>(
     paths: &Paths,
-    request: &Request,
+    request: A,
     silent_max: Option<Duration>,
-    mut more: impl FnMut(Reply) -> bool,
-) -> Result<(), CommandError> {
-    let stream = send(paths, request, silent_max)?;
+    mut more: impl FnMut(String) -> bool,
+) -> Result<Option<A::Answer>, CommandError> {
+    let answer = read_replies(paths, send(paths, &request.into_table(), silent_max)?, &mut more)?;
+    answer.map(EncodedAnswer::decode::<A>).transpose().map_err(other_version)
+}
+
+fn read_replies(
+    paths: &Paths,
+    stream: UnixStream,
+    more: &mut dyn FnMut(String) -> bool,
+) -> Result<Option<EncodedAnswer>, CommandError> {
     for line in BufReader::new(stream).lines() {
-        let reply: Reply =
-            serde_json::from_str(&line.map_err(|e| broken(paths, e))?).map_err(other_version)?;
-        match reply {
+        match serde_json::from_str(&line.map_err(|e| broken(paths, e))?).map_err(other_version)? {
             Reply::Refused(refused) => return Err(refused),
-            reply => {
-                if !more(reply) {
-                    return Ok(());
+            Reply::Line(text) => {
+                if !more(text) {
+                    break;
                 }
+            }
+            Reply::Ok(answer) => {
+                for words in answer.warnings() {
+                    // `eprintln!` would panic if nobody reads.
+                    let _nowhere_to_report = writeln!(std::io::stderr(), "warning: {words}");
+                }
+                return Ok(Some(answer));
             }
         }
     }
-    Ok(())
+    Ok(None)
 }
 
 /// Connects and sends a request.

@@ -1,5 +1,6 @@
 //! Requests of `thermidor update`, and their answers.
 
+use crate::answer::requests;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use thermidor_model::name::UnixMs;
@@ -11,35 +12,20 @@ use thermidor_model::{ServiceName, State};
 /// How long `status` shows how an update has ended, ms.
 const SHOWN_MS: u64 = 24 * 3_600_000;
 
-#[derive(Debug, Clone, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-pub enum UpdateRequest {
-    /// Asks the registries: a list of [`UpdateOffer`]. `None`: for all apps and services.
-    Check {
-        service: Option<ServiceName>,
-    },
-    /// The answer is that of `Show`.
-    Begin {
-        service: ServiceName,
-        wish: UpdateWish,
-    },
-    Cancel {
-        service: ServiceName,
-    },
-    /// The update under way, or the last one: [`UpdateLine`], or `null`.
-    Show {
-        service: ServiceName,
-    },
-    /// One of the orders of feature level 10. The answer is that of `Show`.
-    Order {
-        service: ServiceName,
-        order: UpdateOrder,
-    },
-    /// Why the app's radiator could not start it in these versions yet, or `null`.
-    Prepared {
-        service: ServiceName,
-        versions: BTreeMap<PartName, ImageVersion>,
-    },
+requests! {
+    #[serde(rename_all = "kebab-case")]
+    pub enum UpdateRequest {
+        /// Asks the registries. `None`: for all apps and services.
+        Check { service: Option<ServiceName> } -> Vec<UpdateOffer>,
+        Begin { service: ServiceName, wish: UpdateWish } -> UpdateLine,
+        Cancel { service: ServiceName } -> UpdateLine,
+        /// The update under way, or the last one.
+        Show { service: ServiceName } -> Option<UpdateLine>,
+        /// One of the orders of feature level 10. The answer is that of `Show`.
+        Order { service: ServiceName, order: UpdateOrder } -> Option<UpdateLine>,
+        /// Why the app's radiator could not start it in these versions yet.
+        Prepared { service: ServiceName, versions: BTreeMap<PartName, ImageVersion> } -> Option<String>,
+    }
 }
 
 /// What is newer for an app or a service.

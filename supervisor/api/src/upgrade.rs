@@ -1,6 +1,7 @@
 //! The steps of `thermidor upgrade`. The command and the daemons run different versions meanwhile, so only optional
 //! fields may be added here.
 
+use crate::answer::requests;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -9,25 +10,26 @@ use thermidor_model::telemetry::Readiness;
 /// The error of a step for a member that can't be reached.
 pub const NO_ANSWER: &str = "it does not answer";
 
-/// What a member is asked to do.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-pub enum UpgradeStep {
-    /// What is installed and what runs: [`Software`].
-    Inspect,
-    /// Stores a part of a package file of the machine on which the command runs. The answer is the next offset.
-    Receive { file: PathBuf, offset: u64 },
-    /// Starts to install the package that was received; [`Software::installation`] shows how that goes.
-    Install {
-        /// BLAKE3 of the package, hex.
-        hash: String,
-        /// How long the new version may take to become healthy, s.
-        patience_s: u64,
-    },
-    /// Restarts the first of [`Software::outdated`].
-    RestartOutdated,
-    /// Records the result of the last installation as an event, unless that was done.
-    Report,
+requests! {
+    /// What a member is asked to do.
+    #[serde(rename_all = "kebab-case")]
+    pub enum UpgradeStep {
+        /// What is installed and what runs.
+        Inspect -> Software,
+        /// Stores a part of a package file of the machine on which the command runs. The answer is the next offset.
+        Receive { file: PathBuf, offset: u64 } -> u64,
+        /// Starts to install the package that was received; [`Software::installation`] shows how that goes.
+        Install {
+            /// BLAKE3 of the package, hex.
+            hash: String,
+            /// How long the new version may take to become healthy, s.
+            patience_s: u64,
+        } -> (),
+        /// Restarts the first of [`Software::outdated`].
+        RestartOutdated -> (),
+        /// Records the result of the last installation as an event, unless that was done.
+        Report -> (),
+    }
 }
 
 /// The Thermidor of one member.

@@ -19,7 +19,7 @@ use clap::Args;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 use thermidor_api::status::HomeStatus;
-use thermidor_api::{CommandError, Request, client};
+use thermidor_api::{CommandError, client, request};
 use thermidor_host::paths::Paths;
 use thermidor_model::state::State;
 use thermidor_yaml::Addition;
@@ -52,8 +52,8 @@ pub struct AddArgs {
 
 pub fn main(paths: &Paths, args: &AddArgs) -> Result<(), CommandError> {
     let limit = Duration::from_secs(duration_s(&args.give_up_after)?);
-    let state: State = client::ask_for(paths, &Request::State)?;
-    let home: HomeStatus = client::ask_for(paths, &Request::Status)?;
+    let state: State = client::ask(paths, request::State)?;
+    let home: HomeStatus = client::ask(paths, request::Status)?;
     let file = &args.file;
     let home_file = HomeFile::of(file, &state)?;
     let text = &home_file.text;

@@ -19,7 +19,7 @@ use std::path::{Path, PathBuf};
 use thermidor_api::format::bytes;
 use thermidor_api::sources::SourceFiles;
 use thermidor_api::status::{HomeStatus, RadiatorLine};
-use thermidor_api::{CommandError, Reply, Request, client};
+use thermidor_api::{CommandError, client, request};
 use thermidor_app_data::context_files::ContextFiles;
 use thermidor_host::paths::Paths;
 use thermidor_model::VolumeName;
@@ -94,16 +94,11 @@ fn apply(
 
 /// Changes the home to the newest images. That takes as long as downloading and building them here.
 fn renew_images(paths: &Paths) -> Result<(), CommandError> {
-    let mut done = false;
-    client::follow(paths, &Request::RenewImages, None, |reply| {
-        match reply {
-            Reply::Line(text) => eprintln!("{text}"),
-            Reply::Ok(_) => done = true,
-            Reply::Refused(_) => {}
-        }
-        !done
+    let done = client::follow(paths, request::RenewImages, None, |text| {
+        eprintln!("{text}");
+        true
     })?;
-    if !done {
+    if done.is_none() {
         return Err(CommandError::new("the daemon closed the connection before the images were here")
             .with_hint("run `thermidor apply --pull` again"));
     }
@@ -113,13 +108,13 @@ fn renew_images(paths: &Paths) -> Result<(), CommandError> {
 
 /// What the last `apply` has read, if the home has kept that.
 pub fn kept_sources(paths: &Paths, state: &State) -> Result<Option<SourceFiles>, CommandError> {
-    if state.seals_declarations() { client::ask_for(paths, &Request::Sources) } else { Ok(None) }
+    if state.seals_declarations() { client::ask(paths, request::Sources) } else { Ok(None) }
 }
 
 /// Points to the home's copy of a file that this machine lacks.
 fn with_hint_of_sources(paths: &Paths, reader: &HomeReader<'_>, error: CommandError) -> CommandError {
     // Errors in the file are reported without a daemon too.
-    match client::ask_for::<Option<SourceFiles>>(paths, &Request::Sources) {
+    match client::ask(paths, request::Sources) {
         Ok(Some(kept)) if reader.has_missed_one_of(&kept) => error
             .with_hint("the home keeps the files that were applied last: `thermidor home-yaml --to FOLDER` writes them out"),
         _ => error,
@@ -151,7 +146,7 @@ impl Proposal {
         let ParsedHome { mut spec, notices, variables } = parsed;
         notices.iter().for_each(|notice| eprintln!("warning: {}:{notice}", notice.file));
         let mut contexts = pack_contexts(file, &mut spec)?;
-        let state: Result<State, CommandError> = client::ask_for(paths, &Request::State);
+        let state: Result<State, CommandError> = client::ask(paths, request::State);
         let mut folders = AppFolders::of(paths, file, &mut spec, state.as_ref().ok())?;
         let mut state =
             state.inspect_err(|_| folders.refusals.iter().for_each(|words| eprintln!("! {words}")))?;
@@ -173,7 +168,7 @@ impl Proposal {
         }
         let old = state.declared.as_ref().map(|d| &d.spec);
         spec.keep_inner_ports(old);
-        let home: HomeStatus = client::ask_for(paths, &Request::Status)?;
+        let home: HomeStatus = client::ask(paths, request::Status)?;
         let mut difference = compared(old, &spec, &state, &home, keep_overrides);
         folders.add_to(&mut difference);
         if let Some(old) = old {
@@ -279,7 +274,7 @@ impl Proposal {
 
     pub fn execute(self, paths: &Paths) -> Result<(), CommandError> {
         certificates::seal(paths, &self.keys)?;
-        let apply = Request::Apply {
+        let apply = request::Apply {
             revision_was: self.state.declared.as_ref().map_or(0, |d| d.revision),
             text: self.text,
             spec: Box::new(self.spec),
@@ -288,7 +283,7 @@ impl Proposal {
             sources: Some(Box::new(self.sources)),
         };
         // Passing build contexts to the other radiators may take minutes.
-        client::wait_for::<serde_json::Value>(paths, &apply)?;
+        client::wait_for(paths, apply)?;
         certificates::delete_unused(paths, &self.state, &self.keys)
     }
 
@@ -306,7 +301,7 @@ impl Proposal {
         if declared.text == text && kept_sources.as_ref() == Some(&sources) {
             return;
         }
-        let again = Request::Apply {
+        let again = request::Apply {
             revision_was: declared.revision,
             text,
             spec: Box::new(declared.spec),
@@ -314,7 +309,7 @@ impl Proposal {
             contexts: BTreeMap::new(),
             sources: Some(Box::new(sources)),
         };
-        match client::wait_for::<serde_json::Value>(paths, &again) {
+        match client::wait_for(paths, again) {
             Ok(_) => eprintln!("The home keeps a sealed copy of these files now."),
             Err(e) => eprintln!("warning: the home has no copy of these files yet: {}", e.text),
         }

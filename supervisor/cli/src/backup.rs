@@ -8,7 +8,7 @@ use std::io::{IsTerminal, Write};
 use std::time::{Duration, Instant};
 use thermidor_api::backups::{BackupLine, BackupList, BackupTask, StartedTasks};
 use thermidor_api::format::bytes;
-use thermidor_api::{CommandError, Request, client};
+use thermidor_api::{CommandError, client, request};
 use thermidor_host::paths::Paths;
 use thermidor_model::ServiceName;
 use thermidor_model::backup::{HOME_ITSELF, Subject};
@@ -122,7 +122,7 @@ fn asked(line: &BackupLine) -> String {
 }
 
 fn list(paths: &Paths, format: Format) -> Result<(), CommandError> {
-    let list: BackupList = client::ask_for(paths, &Request::Backups)?;
+    let list: BackupList = client::ask(paths, request::Backups)?;
     for silent in &list.silent {
         eprintln!("warning: no answer from {silent}; its entries are missing");
     }
@@ -158,7 +158,7 @@ fn order(
     task: BackupTask,
 ) -> Result<(), CommandError> {
     let subject = service.map(subject).transpose()?;
-    let ordered: StartedTasks = client::ask_for(paths, &Request::RunBackup { subject, to, task })?;
+    let ordered: StartedTasks = client::ask(paths, request::RunBackup { subject, to, task })?;
     eprintln!("Started. Ctrl-C does not stop it; `thermidor backup ls` shows the progress.");
     let mut failed = Vec::new();
     for (subject, friend, at_ms) in &ordered.pairs {
@@ -188,7 +188,7 @@ fn wait(
     let on_terminal = std::io::stderr().is_terminal();
     let mut seen = Instant::now();
     loop {
-        let list: BackupList = client::ask_for(paths, &Request::Backups)?;
+        let list: BackupList = client::ask(paths, request::Backups)?;
         let line = list.items.iter().find(|l| l.subject == subject && l.friend == friend);
         let line = line.ok_or_else(|| CommandError::new(format!("{friend} is no longer a friend")))?;
         let ended =

@@ -3,13 +3,13 @@
 use crate::output::{Format, local_time, print_line, print_list, table};
 use thermidor_api::format::bytes;
 use thermidor_api::restores::{BackupHistory, StoredBackupLine};
-use thermidor_api::{CommandError, Request, client};
+use thermidor_api::{CommandError, client, request};
 use thermidor_host::paths::Paths;
 use thermidor_model::backup::Subject;
 
 pub fn list(paths: &Paths, subject: Subject, format: Format) -> Result<(), CommandError> {
-    let request = Request::BackupHistory { subject: subject.clone() };
-    let history: BackupHistory = client::wait_for(paths, &request)?;
+    let request = request::BackupHistory { subject: subject.clone() };
+    let history: BackupHistory = client::wait_for(paths, request)?;
     for warning in &history.warnings {
         eprintln!("warning: {warning}");
     }

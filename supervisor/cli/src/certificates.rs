@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::io::IsTerminal;
 use std::path::Path;
-use thermidor_api::{CommandError, Request, client};
+use thermidor_api::{CommandError, client, request};
 use thermidor_host::paths::Paths;
 use thermidor_model::spec::{CertificateSpec, HomeSpec, MailSpec, RecipeSpec};
 use thermidor_model::state::State;
@@ -61,7 +61,7 @@ pub fn read_keys(file: &Path, text: &str, spec: &HomeSpec) -> Result<PrivateKeys
 pub fn seal(paths: &Paths, keys: &PrivateKeys) -> Result<(), CommandError> {
     for (name, key) in keys {
         let value = Some(key.as_str().to_owned());
-        client::ask(paths, &Request::SetSecret { name: name.clone(), value })?;
+        client::ask(paths, request::SetSecret { name: name.clone(), value })?;
     }
     Ok(())
 }
@@ -70,7 +70,7 @@ pub fn seal(paths: &Paths, keys: &PrivateKeys) -> Result<(), CommandError> {
 pub fn delete_unused(paths: &Paths, before: &State, keys: &PrivateKeys) -> Result<(), CommandError> {
     let old = before.secrets.keys().filter(|name| name.starts_with(CERTIFICATE_KEYS));
     for name in old.filter(|name| !keys.contains_key(*name)) {
-        client::ask(paths, &Request::SetSecret { name: name.clone(), value: None })?;
+        client::ask(paths, request::SetSecret { name: name.clone(), value: None })?;
     }
     Ok(())
 }

@@ -7,7 +7,7 @@ use std::os::unix::net::UnixStream;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
-use thermidor_api::{Request, client};
+use thermidor_api::{Ask, client, request};
 use thermidor_app_data::copy::DataCopy;
 use thermidor_app_data::protocol::{CopyAnswer, CopyOrder, CopyRequest, MESSAGE_MAX, ORDER_MAX};
 use thermidor_app_data::sender::{CopyInterrupted, Destination};
@@ -80,7 +80,7 @@ impl<'a> CopyConnection<'a> {
         let mut stream = match self.stream.take() {
             Some(stream) => stream,
             None => {
-                let opening = Request::CopyData { app: self.app.clone() };
+                let opening = request::CopyData { app: self.app.clone() }.into_table();
                 client::send(self.paths, &opening, Some(ORDER_MAX * 2)).map_err(io::Error::other)?
             }
         };

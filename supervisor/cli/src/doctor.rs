@@ -5,7 +5,7 @@ use super::listen_address::saved_address;
 use crate::output::Format;
 use serde::Serialize;
 use std::collections::BTreeMap;
-use thermidor_api::{CommandError, Request, client, status};
+use thermidor_api::{CommandError, client, request, status};
 use thermidor_host::paths::{HOME_PORT, Paths};
 use thermidor_ingress::{IngressStatus, LastBeat, Routes, SILENT_INGRESS};
 use thermidor_machine::replaced_program::{NO_INGRESS, may_run_first_ingress, running_process};
@@ -75,7 +75,7 @@ fn home(paths: &Paths) -> Option<String> {
                 .into(),
         );
     }
-    match client::ask_for::<status::HomeStatus>(paths, &Request::Status) {
+    match client::ask(paths, request::Status) {
         Err(CommandError { text, hint: Some(hint), .. }) => Some(format!("{text}; {hint}")),
         Err(CommandError { text, .. }) => Some(text),
         Ok(home) if !home.quorum => {

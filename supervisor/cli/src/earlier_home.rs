@@ -10,7 +10,7 @@ use std::io::IsTerminal;
 use std::net::SocketAddr;
 use std::path::Path;
 use thermidor_api::status::HomeStatus;
-use thermidor_api::{CommandError, Request, client, refusal};
+use thermidor_api::{CommandError, client, refusal, request};
 use thermidor_host::paths::{HOME_PORT, Paths};
 use thermidor_machine::membership;
 use thermidor_machine::membership::Preparation;
@@ -45,7 +45,7 @@ impl EarlierHome {
         if !Identity::exists(&paths.data) {
             return Ok(None);
         }
-        let membership = match client::ask_for::<HomeStatus>(paths, &Request::Status) {
+        let membership = match client::ask(paths, request::Status) {
             Ok(HomeStatus { refused: Some(why), .. }) => LocalMembership::Refused(why),
             Ok(home) if home.outlived.as_ref().is_some_and(|newer| newer.stands_down) => {
                 LocalMembership::Refused(thermidor_raft::Refusal::Outdated.to_string())
@@ -68,7 +68,7 @@ impl EarlierHome {
 /// Says what ends with the home that this machine gives up, and asks in a terminal. Scripts have given the flag.
 pub fn confirm_start_over(paths: &Paths) -> Result<(), CommandError> {
     // Without a daemon nothing is known here, and nothing runs.
-    let Ok(state) = client::ask_for::<State>(paths, &Request::State) else { return Ok(()) };
+    let Ok(state) = client::ask(paths, request::State) else { return Ok(()) };
     let losses = losses(&state);
     losses.iter().for_each(|words| eprintln!("warning: {words}"));
     if !losses.is_empty() && std::io::stdin().is_terminal() && !confirmed("Start over?")? {

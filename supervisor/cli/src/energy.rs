@@ -3,7 +3,7 @@
 use crate::output::{Format, Output, print, print_line, table};
 use clap::Args;
 use thermidor_api::energy::{EnergyLine, EnergyReport};
-use thermidor_api::{CommandError, Request, client};
+use thermidor_api::{CommandError, client, request};
 use thermidor_host::paths::Paths;
 use thermidor_model::energy_ledger::CalendarMonth;
 
@@ -21,7 +21,7 @@ pub struct EnergyArgs {
 
 pub fn main(paths: &Paths, args: &EnergyArgs) -> Result<(), CommandError> {
     let month = args.month.map(|given| given.unwrap_or_else(|| CalendarMonth::of(jiff::Zoned::now().date())));
-    let report: EnergyReport = client::ask_for(paths, &Request::Energy { month })?;
+    let report: EnergyReport = client::ask(paths, request::Energy { month })?;
     match args.output.format {
         Format::Table => print_line(&text(&report)),
         format => print(&report, format)?,

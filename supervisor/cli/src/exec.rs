@@ -6,7 +6,7 @@ use clap::Args;
 use std::io::{IsTerminal, stdin, stdout};
 use std::os::unix::process::CommandExt;
 use std::process::Command;
-use thermidor_api::{CommandError, Request, client};
+use thermidor_api::{CommandError, client, request};
 use thermidor_host::paths::Paths;
 use thermidor_model::{NodeId, ServiceName, State};
 use thermidor_raft::Identity;
@@ -27,7 +27,7 @@ pub struct ExecArgs {
 
 /// Returns only if the client can't be run.
 pub fn main(paths: &Paths, args: &ExecArgs) -> Result<(), CommandError> {
-    let state: State = client::ask_for(paths, &Request::State)?;
+    let state: State = client::ask(paths, request::State)?;
     let identity = Identity::load(&paths.data).map_err(refused)?;
     let (service, part) = find_here(&state, identity.own.node, &args.target)?;
     let engine =

@@ -3,7 +3,7 @@
 
 use std::io::{IsTerminal, Write};
 use std::time::Duration;
-use thermidor_api::{CommandError, Request, client};
+use thermidor_api::{CommandError, client, request};
 use thermidor_host::paths::Paths;
 use thermidor_model::scrub::offset_text;
 use thermidor_model::{NodeId, VolumeName};
@@ -26,8 +26,8 @@ pub fn check(
     );
     let on_terminal = std::io::stderr().is_terminal();
     let checked = loop {
-        let asked = Request::ImageCheck { volume: volume.clone(), node };
-        let checked: ImageCheck = client::ask_for(paths, &asked)?;
+        let asked = request::ImageCheck { volume: volume.clone(), node };
+        let checked: ImageCheck = client::ask(paths, asked)?;
         if !checked.is_running() {
             break checked;
         }

@@ -10,7 +10,7 @@ use std::io::IsTerminal;
 use thermidor_api::format::bytes;
 use thermidor_api::friends::{FriendInvitation, FriendLine, FriendList, PairedHome, RemovedFriendLine};
 use thermidor_api::status::VERSION;
-use thermidor_api::{CommandError, Request, client};
+use thermidor_api::{CommandError, client, request};
 use thermidor_backup::pairing::Code;
 use thermidor_host::clock::unix_ms;
 use thermidor_host::paths::Paths;
@@ -88,7 +88,7 @@ pub fn main(paths: &Paths, verb: FriendCommand) -> Result<(), CommandError> {
         FriendCommand::Confirm { home, words, yes } => confirm(paths, &home, words.as_deref(), yes),
         FriendCommand::Ls(output) => list(paths, output.format),
         FriendCommand::Readdress { home, addresses } => {
-            client::ask(paths, &Request::ReaddressFriend { home: home.clone(), addresses })?;
+            client::ask(paths, request::ReaddressFriend { home: home.clone(), addresses })?;
             eprintln!("Changed the addresses of {home}.");
             Ok(())
         }
@@ -97,7 +97,7 @@ pub fn main(paths: &Paths, verb: FriendCommand) -> Result<(), CommandError> {
 }
 
 fn friends(paths: &Paths, look: bool) -> Result<FriendList, CommandError> {
-    client::ask_for(paths, &Request::Friends { look })
+    client::ask(paths, request::Friends { look })
 }
 
 fn invite(
@@ -109,7 +109,7 @@ fn invite(
 ) -> Result<(), CommandError> {
     let ttl_s = crate::arguments::duration_s(ttl)?;
     let before = friends(paths, false)?;
-    let given: FriendInvitation = client::ask_for(paths, &Request::InviteFriend { ttl_s, name })?;
+    let given: FriendInvitation = client::ask(paths, request::InviteFriend { ttl_s, name })?;
     print_line(&given.code);
     eprintln!("Valid for {ttl}, for one try. Give it to the other person by voice, not by mail. They run:");
     eprintln!("    thermidor friend accept {} {}", given.code, given.addresses.join(" "));
@@ -159,7 +159,7 @@ fn accept(
         return Err(CommandError::new("the code and the address are swapped: the code comes first")
             .with_hint(format!("run `thermidor friend accept {last} {addresses}`")));
     }
-    let met: PairedHome = client::ask_for(paths, &Request::AcceptFriend { code, addresses, name })?;
+    let met: PairedHome = client::ask(paths, request::AcceptFriend { code, addresses, name })?;
     if met.addresses.is_empty() {
         eprintln!(
             "{} lends no space: it can keep its backups here, but keeps none of this home's.",
@@ -188,7 +188,7 @@ fn compare(paths: &Paths, home: &str, words: &[String; 4], yes: bool) -> Result<
         return Ok(());
     }
     let home = crate::arguments::home_name(home).map_err(CommandError::new)?;
-    client::ask(paths, &Request::ConfirmFriend { home: home.clone(), words: words.clone() })?;
+    client::ask(paths, request::ConfirmFriend { home: home.clone(), words: words.clone() })?;
     eprintln!("{home} is now a friend.");
     Ok(())
 }
@@ -242,7 +242,7 @@ fn confirm_kit(paths: &Paths, line: &FriendLine, words: Option<&str>, yes: bool)
     if !yes && !confirmed("Did its person read these words to you?")? {
         return Err(not_confirmed(&home));
     }
-    client::ask(paths, &Request::ConfirmKit { home: home.clone(), words: claim.clone() })?;
+    client::ask(paths, request::ConfirmKit { home: home.clone(), words: claim.clone() })?;
     eprintln!("Confirmed the new recovery kit of {home}. Its old kit is refused from now on.");
     Ok(())
 }
@@ -263,7 +263,7 @@ fn confirm(paths: &Paths, home: &HomeName, words: Option<&str>, yes: bool) -> Re
     if !line.confirmed {
         eprintln!("The person of {home} must see the same words: {}", line.words.join(" "));
         ask("Do they?")?;
-        client::ask(paths, &Request::ConfirmFriend { home: home.clone(), words: line.words })?;
+        client::ask(paths, request::ConfirmFriend { home: home.clone(), words: line.words })?;
         eprintln!("{home} is now a friend.");
         return Ok(());
     }
@@ -281,7 +281,7 @@ fn confirm(paths: &Paths, home: &HomeName, words: Option<&str>, yes: bool) -> Re
         line.generation
     );
     ask("Has your friend confirmed this, by phone or in person?")?;
-    client::ask(paths, &Request::ConfirmGeneration { home: home.clone(), generation })?;
+    client::ask(paths, request::ConfirmGeneration { home: home.clone(), generation })?;
     eprintln!("Confirmed generation {generation} of {home}.");
     Ok(())
 }

@@ -9,7 +9,7 @@ use clap::Args;
 use source_tree::SourceTree;
 use std::path::{Path, PathBuf};
 use thermidor_api::sources::SourceFiles;
-use thermidor_api::{CommandError, Request, client};
+use thermidor_api::{CommandError, client, request};
 use thermidor_app_data::context_files::ContextFiles;
 use thermidor_host::paths::Paths;
 use thermidor_model::State;
@@ -25,7 +25,7 @@ pub struct HomeYamlArgs {
 }
 
 pub fn main(paths: &Paths, args: &HomeYamlArgs) -> Result<(), CommandError> {
-    let state: State = client::ask_for(paths, &Request::State)?;
+    let state: State = client::ask(paths, request::State)?;
     let declared = state.declared.as_ref().ok_or_else(|| {
         CommandError::new("no home.yaml was applied yet").with_hint(
             "`thermidor add mail` writes and applies the first one, `thermidor apply home.yaml` one of yours",

@@ -13,8 +13,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 use thermidor_api::format::bytes;
-use thermidor_api::updates::UpdateRequest;
-use thermidor_api::{CommandError, Request, client};
+use thermidor_api::updates::Prepared;
+use thermidor_api::{CommandError, client, request};
 use thermidor_app_data::copy::DataCopy;
 use thermidor_app_data::origins::AppOrigins;
 use thermidor_app_data::project_images::{FirstVersions, first_versions};
@@ -50,7 +50,7 @@ pub struct ImportArgs {
 }
 
 pub fn main(paths: &Paths, args: &ImportArgs) -> Result<(), CommandError> {
-    let (name, state): (_, State) = (&args.app, client::ask_for(paths, &Request::State)?);
+    let (name, state): (_, State) = (&args.app, client::ask(paths, request::State)?);
     let app = waiting_app(&state, name, args.start_empty)?;
     if args.start_empty {
         return start_empty(paths, args, &state);
@@ -203,10 +203,9 @@ fn until_prepared(
     if first.versions.is_empty() {
         return Ok(());
     }
-    let ask = UpdateRequest::Prepared { service: name.clone(), versions: first.versions.clone() };
-    let request = Request::Update { ask };
-    while let Some(why) = client::ask_for::<Option<String>>(paths, &request).unwrap_or_else(|e| Some(e.text))
-    {
+    let ask = Prepared { service: name.clone(), versions: first.versions.clone() };
+    let request = request::Update(ask);
+    while let Some(why) = client::ask(paths, request.clone()).unwrap_or_else(|e| Some(e.text)) {
         to.wait(&CopyInterrupted(why))?;
     }
     Ok(())

@@ -7,7 +7,7 @@ use crate::listen_address::{choose_address, print_ports, try_address};
 use crate::{checks, join_code};
 use clap::Args;
 use std::time::{Duration, Instant};
-use thermidor_api::{CommandError, Request, client};
+use thermidor_api::{CommandError, client, request};
 use thermidor_host::paths::Paths;
 use thermidor_model::RadiatorName;
 use thermidor_model::name::HomeName;
@@ -108,7 +108,7 @@ fn invite_the_next(paths: &Paths) {
     let began = Instant::now();
     let token: String = loop {
         // The new home first has to elect its leader.
-        match client::ask_for(paths, &Request::Invite { ttl_s: INVITATION_S }) {
+        match client::ask(paths, request::Invite { ttl_s: INVITATION_S }) {
             Err(_) if began.elapsed() < LEADER_MAX => std::thread::sleep(Duration::from_millis(200)),
             Err(refused) => {
                 return print_obstacle(&format!(

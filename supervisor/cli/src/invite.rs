@@ -3,7 +3,7 @@
 use crate::arguments::duration_s;
 use crate::join_code;
 use clap::Args;
-use thermidor_api::{CommandError, Request, client};
+use thermidor_api::{CommandError, client, request};
 use thermidor_host::paths::Paths;
 
 #[derive(Debug, Args)]
@@ -20,11 +20,11 @@ pub fn invite(paths: &Paths, args: &InviteArgs) -> Result<(), CommandError> {
     let InviteArgs { ttl, witness } = args;
     let ttl_s = duration_s(ttl)?;
     // A request of its own: a daemon of an earlier version must refuse it, and not invite a radiator instead.
-    let (request, machine) = match witness {
-        true => (Request::InviteWitness { ttl_s }, "witness"),
-        false => (Request::Invite { ttl_s }, "machine"),
+    let (token, machine) = match witness {
+        true => (client::ask(paths, request::InviteWitness { ttl_s })?, "witness"),
+        false => (client::ask(paths, request::Invite { ttl_s })?, "machine"),
     };
-    println!("{}", client::ask_for::<String>(paths, &request)?);
+    println!("{token}");
     eprintln!("Valid for {ttl}, for one {machine}. Run this on the other machine: thermidor join TOKEN");
     if let Some(words) = join_code::join_hint(paths) {
         eprintln!("{words}");

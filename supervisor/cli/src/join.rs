@@ -8,7 +8,7 @@ use crate::{checks, join_code};
 use clap::Args;
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
-use thermidor_api::{CommandError, Request, client};
+use thermidor_api::{CommandError, client, request};
 use thermidor_host::paths::Paths;
 use thermidor_model::state::Role;
 use thermidor_model::{RadiatorName, State};
@@ -162,7 +162,7 @@ fn print_arrival(paths: &Paths, radiator: &RadiatorName, listen: SocketAddr, wit
     let began = Instant::now();
     // The leader sends the state to this address.
     let arrived = loop {
-        let state = client::ask_for::<State>(paths, &Request::State).ok();
+        let state = client::ask(paths, request::State).ok();
         let address =
             state.as_ref().and_then(|state| Some(state.members.get(&state.node(radiator)?)?.address));
         match state.zip(address) {

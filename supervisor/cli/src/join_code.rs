@@ -4,7 +4,7 @@
 use crate::arguments::{refused, runtime};
 use std::io::{IsTerminal, Write};
 use std::time::Duration;
-use thermidor_api::{CommandError, Request, client};
+use thermidor_api::{CommandError, client, request};
 use thermidor_host::paths::Paths;
 use thermidor_raft::{CodeError, NearbyHome, nearby, token_of};
 
@@ -17,7 +17,7 @@ const ATTEMPTS: u32 = 3;
 /// How a machine in the same network can join without the token.
 pub fn join_hint(paths: &Paths) -> Option<String> {
     // A daemon of an older version has no codes.
-    let code: Option<String> = client::ask_for(paths, &Request::JoinCode).ok()?;
+    let code: Option<String> = client::ask(paths, request::JoinCode).ok()?;
     Some(format!("In this network `thermidor join` is enough there; it asks for this code: {}", code?))
 }
 

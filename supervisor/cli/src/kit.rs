@@ -5,7 +5,7 @@ use crate::standard_streams::write_output;
 use clap::{Subcommand, ValueEnum};
 use thermidor_api::recovery::{KitLine, KitPrint, KitReplaced, unconfirmed_kit_text};
 use thermidor_api::status::HomeStatus;
-use thermidor_api::{CommandError, Request, client};
+use thermidor_api::{CommandError, client, request};
 use thermidor_host::paths::Paths;
 
 #[derive(Debug, Subcommand)]
@@ -42,7 +42,7 @@ pub enum KitFormat {
 pub fn main(paths: &Paths, verb: &KitCommand) -> Result<(), CommandError> {
     match verb {
         KitCommand::Print { form } => {
-            let kit: KitPrint = client::ask_for(paths, &Request::PrintKit)?;
+            let kit: KitPrint = client::ask(paths, request::PrintKit)?;
             match form {
                 KitFormat::Page => write_output(kit.page.as_bytes()),
                 KitFormat::Words => print_line(&kit.words.join(" ")),
@@ -55,7 +55,7 @@ pub fn main(paths: &Paths, verb: &KitCommand) -> Result<(), CommandError> {
         }
         KitCommand::Split(args) => super::kit_split::main(paths, args),
         KitCommand::Show(output) => {
-            let home: HomeStatus = client::ask_for(paths, &Request::Status)?;
+            let home: HomeStatus = client::ask(paths, request::Status)?;
             let Some(kit) = home.kit else {
                 return Err(CommandError::new("there is no recovery kit yet")
                     .with_hint("`thermidor kit print` creates one"));
@@ -74,7 +74,7 @@ pub fn main(paths: &Paths, verb: &KitCommand) -> Result<(), CommandError> {
 }
 
 fn replace(paths: &Paths, yes: bool) -> Result<(), CommandError> {
-    let home: HomeStatus = client::ask_for(paths, &Request::Status)?;
+    let home: HomeStatus = client::ask(paths, request::Status)?;
     let Some(kit) = home.kit else {
         return Err(CommandError::new("there is no recovery kit to replace")
             .with_hint("`thermidor kit print` creates one"));
@@ -95,7 +95,7 @@ fn replace(paths: &Paths, yes: bool) -> Result<(), CommandError> {
         return Err(CommandError::new("nothing was changed")
             .with_hint("`thermidor kit replace --yes` replaces it without asking"));
     }
-    let done: KitReplaced = client::ask_for(paths, &Request::ReplaceKit)?;
+    let done: KitReplaced = client::ask(paths, request::ReplaceKit)?;
     eprintln!("The recovery kit was replaced. Print it now with `thermidor kit print`.");
     done.waits.iter().for_each(|line| eprintln!("{}", unconfirmed_kit_text(line)));
     Ok(())

@@ -5,7 +5,7 @@ use crate::standard_streams::write_output;
 use clap::Args;
 use std::path::{Path, PathBuf};
 use thermidor_api::recovery::{KitShares, SharePage};
-use thermidor_api::{CommandError, Request, client};
+use thermidor_api::{CommandError, client, request};
 use thermidor_host::durable_file;
 use thermidor_host::paths::Paths;
 
@@ -26,8 +26,8 @@ pub fn main(paths: &Paths, args: &SplitArgs) -> Result<(), CommandError> {
     if let Some(dir) = &args.to {
         prepare(dir)?;
     }
-    let request = Request::SplitKit { among: args.among.clone(), needed: args.needed };
-    let shares: KitShares = client::ask_for(paths, &request)?;
+    let request = request::SplitKit { among: args.among.clone(), needed: args.needed };
+    let shares: KitShares = client::ask(paths, request)?;
     let pages = &shares.pages;
     match &args.to {
         None => {

@@ -4,15 +4,15 @@ use crate::arguments::refused;
 use crate::output::confirmed;
 use std::collections::BTreeMap;
 use std::io::IsTerminal;
-use thermidor_api::status::{HomeStatus, RemovedStolenRadiator};
-use thermidor_api::{CommandError, Request, client, refusal};
+use thermidor_api::status::RemovedStolenRadiator;
+use thermidor_api::{CommandError, client, refusal, request};
 use thermidor_host::paths::Paths;
 use thermidor_model::{NodeId, RadiatorName, State};
 use thermidor_raft::Refusal;
 
 pub fn leave(paths: &Paths, radiator: Option<RadiatorName>, yes: bool) -> Result<(), CommandError> {
     // If the daemon does not answer, the removal fails too, and says why.
-    let state = client::ask_for::<State>(paths, &Request::State);
+    let state = client::ask(paths, request::State);
     let (radiator, state) = match radiator {
         Some(radiator) => (radiator, state.ok()),
         None => {
@@ -40,7 +40,7 @@ pub fn leave(paths: &Paths, radiator: Option<RadiatorName>, yes: bool) -> Result
                 .with_hint(format!("`thermidor off {radiator}` switches it off for a while")));
         }
     }
-    let left = client::ask(paths, &Request::Leave { radiator: radiator.clone() });
+    let left = client::ask(paths, request::Leave { radiator: radiator.clone() });
     left.map_err(|refused| match refused.text.contains("is the last member") {
         true => refused.with_hint(
             "`thermidor init HOME --start-over` creates a new home on this machine, and `thermidor join --start-over` joins \
@@ -54,7 +54,7 @@ pub fn leave(paths: &Paths, radiator: Option<RadiatorName>, yes: bool) -> Result
 
 /// The error for a machine that its home refuses.
 fn refused_by_home(paths: &Paths) -> Option<CommandError> {
-    match client::ask_for::<HomeStatus>(paths, &Request::Status) {
+    match client::ask(paths, request::Status) {
         Ok(home) => home.refused.as_deref().map(refusal::error),
         Err(_) => refusal::recorded(paths),
     }
@@ -102,9 +102,9 @@ fn last_copies(state: &State, node: NodeId) -> Vec<String> {
 
 /// Removes a stolen radiator, replaces the keys that are on its disk, and lists what the thief can read.
 pub fn stolen(paths: &Paths, radiator: RadiatorName) -> Result<(), CommandError> {
-    warn_of_last_copies(client::ask_for::<State>(paths, &Request::State).ok().as_ref(), &radiator);
+    warn_of_last_copies(client::ask(paths, request::State).ok().as_ref(), &radiator);
     let done: RemovedStolenRadiator =
-        client::ask_for(paths, &Request::LeaveStolen { radiator: radiator.clone() })?;
+        client::ask(paths, request::LeaveStolen { radiator: radiator.clone() })?;
     eprintln!(
         "{radiator} was removed from the home. The home has a new certificate authority and a new home key."
     );

@@ -5,7 +5,7 @@ use crate::output::{Format, Output, local_time, print, print_line};
 use clap::Args;
 use serde_json::json;
 use thermidor_api::status::VERSION;
-use thermidor_api::{CommandError, Request, client};
+use thermidor_api::{CommandError, client, request};
 use thermidor_host::clock::unix_ms;
 use thermidor_host::paths::Paths;
 use thermidor_model::State;
@@ -30,7 +30,7 @@ fn mode_named(text: &str) -> Result<Mode, String> {
 pub fn main(paths: &Paths, args: &ModeArgs) -> Result<(), CommandError> {
     let Some(mode) = args.mode else { return show(paths, args.output.format) };
     let mode = ModeOverride { mode, until_ms: args.until.as_deref().map(moment_ms).transpose()? };
-    client::ask(paths, &Request::SetMode { mode })?;
+    client::ask(paths, request::SetMode { mode })?;
     eprintln!("Mode set to {}.", describe(mode));
     if mode.mode != Mode::Home && mode.until_ms.is_none() {
         eprintln!("`thermidor mode home` ends it.");
@@ -39,7 +39,7 @@ pub fn main(paths: &Paths, args: &ModeArgs) -> Result<(), CommandError> {
 }
 
 fn show(paths: &Paths, format: Format) -> Result<(), CommandError> {
-    let state: State = client::ask_for(paths, &Request::State)?;
+    let state: State = client::ask(paths, request::State)?;
     let now = state.mode_at(unix_ms());
     if format != Format::Table {
         return print(&json!({ "version": VERSION, "mode": now.mode, "until_ms": now.until_ms }), format);

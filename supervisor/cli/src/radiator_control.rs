@@ -3,7 +3,7 @@
 use crate::arguments::{MemberAddress, moment_ms};
 use crate::output::local_time;
 use std::net::SocketAddr;
-use thermidor_api::{CommandError, Request, client};
+use thermidor_api::{CommandError, client, request};
 use thermidor_host::paths::Paths;
 use thermidor_model::RadiatorName;
 
@@ -14,7 +14,7 @@ pub fn off(
     power_off: bool,
 ) -> Result<(), CommandError> {
     let until_ms = until.map(moment_ms).transpose()?;
-    client::ask(paths, &Request::Off { radiator: radiator.clone(), until_ms, power_off })?;
+    client::ask(paths, request::Off { radiator: radiator.clone(), until_ms, power_off })?;
     match power_off {
         true => {
             eprintln!(
@@ -32,7 +32,7 @@ pub fn off(
 }
 
 pub fn on(paths: &Paths, radiator: RadiatorName) -> Result<(), CommandError> {
-    client::ask(paths, &Request::On { radiator: radiator.clone() })?;
+    client::ask(paths, request::On { radiator: radiator.clone() })?;
     eprintln!("{radiator} is on.");
     Ok(())
 }
@@ -49,7 +49,7 @@ pub fn target(paths: &Paths, radiator: RadiatorName, text: &str) -> Result<(), C
             )?,
         ),
     };
-    client::ask(paths, &Request::Target { radiator: radiator.clone(), celsius })?;
+    client::ask(paths, request::Target { radiator: radiator.clone(), celsius })?;
     match celsius {
         Some(c) => eprintln!("Target temperature of {radiator} set to {c} °C (overrides home.yaml)."),
         None => eprintln!("Target temperature of {radiator} is again the one in home.yaml."),
@@ -59,7 +59,7 @@ pub fn target(paths: &Paths, radiator: RadiatorName, text: &str) -> Result<(), C
 
 pub fn readdress(paths: &Paths, radiator: RadiatorName, address: MemberAddress) -> Result<(), CommandError> {
     let MemberAddress { ip, port } = address;
-    client::ask(paths, &Request::TryAddress { radiator: radiator.clone(), ip, port })?;
+    client::ask(paths, request::TryAddress { radiator: radiator.clone(), ip, port })?;
     let there = port.map_or_else(|| ip.to_string(), |port| SocketAddr::new(ip, port).to_string());
     eprintln!(
         "This machine now also looks for {radiator} at {there}. `thermidor status` shows when it answers."

@@ -2,7 +2,7 @@
 
 use crate::arguments::{refused, runtime};
 use crate::restore::mail_devices::before_loss;
-use thermidor_api::{CommandError, Request, client, refusal};
+use thermidor_api::{CommandError, client, refusal, request};
 use thermidor_host::paths::Paths;
 use thermidor_model::VolumeName;
 use thermidor_volume::control::{ControlError, VolumeControl};
@@ -75,7 +75,7 @@ pub fn resume(paths: &Paths, kit_was_stolen: bool) -> Result<(), CommandError> {
              `thermidor resume --kit-was-stolen`",
         ));
     }
-    client::ask(paths, &Request::Resume)?;
+    client::ask(paths, request::Resume)?;
     eprintln!("This home's services are starting again.");
     eprintln!(
         "The thief can read every backup at your friends. Run `thermidor kit replace`, and call your friends. A friend \

@@ -12,7 +12,7 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 use thermidor_api::recovery::{RestoreLine, stage_text};
 use thermidor_api::restores::FoundBackup;
-use thermidor_api::{CommandError, Reply, Request, RestoreRequest, client, format};
+use thermidor_api::{CommandError, RestoreRequest, client, format, request};
 use thermidor_host::clock;
 use thermidor_host::paths::Paths;
 use thermidor_model::name::HomeName;
@@ -81,7 +81,7 @@ pub fn main(paths: &Paths, args: RestoreArgs) -> Result<(), CommandError> {
     let service = args.service;
     let path = match &args.part {
         Some(part) => {
-            let state: State = client::ask_for(paths, &Request::State)?;
+            let state: State = client::ask(paths, request::State)?;
             Some(state.path_of_part(&service, part).map_err(CommandError::new)?)
         }
         None => args.path,
@@ -109,7 +109,7 @@ pub fn main(paths: &Paths, args: RestoreArgs) -> Result<(), CommandError> {
             RestoreRequest::Begin { wish }
         }
     };
-    let before: State = client::ask_for(paths, &Request::State)?;
+    let before: State = client::ask(paths, request::State)?;
     let is_asked = !args.yes && std::io::stdin().is_terminal();
     if let Some(warning) = mail_devices::before_restore(&before, &service, &ask) {
         mail_devices::warn(&warning, is_asked)?;
@@ -131,7 +131,7 @@ pub fn main(paths: &Paths, args: RestoreArgs) -> Result<(), CommandError> {
             )));
         }
     }
-    client::ask(paths, &Request::Restore { service: service.clone(), ask: ask.clone() })?;
+    client::ask(paths, request::Restore { service: service.clone(), ask: ask.clone() })?;
     if is_source_unknown {
         eprintln!(
             "Can't tell yet which backup will be used. The restore has begun, and `thermidor status` names the backup \
@@ -171,7 +171,7 @@ fn wait_until_heard(
     before: &State,
 ) -> Result<(), CommandError> {
     let asked = Instant::now();
-    while !is_heard(service, ask, before, &client::ask_for::<State>(paths, &Request::State)?) {
+    while !is_heard(service, ask, before, &client::ask(paths, request::State)?) {
         if asked.elapsed() > HEARD_WITHIN {
             return Err(CommandError::new(
                 "the home carries this out, but this radiator hears nothing of it",
@@ -248,8 +248,8 @@ fn announce(
     part: Option<&str>,
     wish: &RestoreOptions,
 ) -> Result<bool, CommandError> {
-    let request = Request::FindBackup { service: service.clone(), wish: wish.clone() };
-    let Some(FoundBackup { source, files, bytes, remark }) = client::wait_for(paths, &request)? else {
+    let request = request::FindBackup { service: service.clone(), wish: wish.clone() };
+    let Some(FoundBackup { source, files, bytes, remark }) = client::wait_for(paths, request)? else {
         return Ok(false);
     };
     let what =
@@ -300,7 +300,7 @@ fn follow(
         let home = home(paths)?;
         let Some(line) = home.restores.iter().find(|r| r.service == service.as_str()) else {
             eprint!("{}", meter.clear());
-            let now: State = client::ask_for(paths, &Request::State)?;
+            let now: State = client::ask(paths, request::State)?;
             eprintln!("Done. {}.", end_text(service, ask, before, &now)?);
             return Ok(());
         };
@@ -317,7 +317,7 @@ fn follow(
             let _ = std::io::stderr().flush();
         }
         if line.waits_for_a_person {
-            let now: State = client::ask_for(paths, &Request::State)?;
+            let now: State = client::ask(paths, request::State)?;
             if let Some(restore) = now.restores.get(service) {
                 eprintln!("{}.", swapped_text(service, restore));
             }
@@ -338,17 +338,9 @@ fn into_folder(
     wish: RestoreOptions,
     dir: PathBuf,
 ) -> Result<(), CommandError> {
-    let mut done = None;
-    client::follow(paths, &Request::RestoreTo { service, wish, dir }, None, |reply| match reply {
-        Reply::Line(text) => {
-            eprintln!("{text}");
-            true
-        }
-        Reply::Ok(text) => {
-            done = text.as_str().map(str::to_owned);
-            false
-        }
-        Reply::Refused(_) => false,
+    let done = client::follow(paths, request::RestoreTo { service, wish, dir }, None, |text| {
+        eprintln!("{text}");
+        true
     })?;
     let done = done.ok_or_else(|| {
         CommandError::new("the daemon closed the connection before the restore was done")

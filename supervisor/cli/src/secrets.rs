@@ -3,17 +3,17 @@
 use super::output::confirmed;
 use super::secret_input::{ensure_long_enough, read_value};
 use std::io::IsTerminal;
-use thermidor_api::{CommandError, Request, client};
+use thermidor_api::{CommandError, client, request};
 use thermidor_host::paths::Paths;
 use thermidor_model::{ServiceName, State};
 
 pub fn set(paths: &Paths, name: String) -> Result<(), CommandError> {
     let value = read_value(&format!("value of {name}: "))?;
-    let state: State = client::ask_for(paths, &Request::State)?;
+    let state: State = client::ask(paths, request::State)?;
     if state.mail_services().flat_map(|(_, mail)| mail.accounts.values()).any(|own| own.password.0 == name) {
         ensure_long_enough(&value)?;
     }
-    client::ask(paths, &Request::SetSecret { name: name.clone(), value: Some(value) })?;
+    client::ask(paths, request::SetSecret { name: name.clone(), value: Some(value) })?;
     for (service, settings) in state.mail_services() {
         for (account, _) in settings.accounts.iter().filter(|(_, declared)| declared.password.0 == name) {
             print_lost_app_passwords(&state, service, account);
@@ -38,7 +38,7 @@ pub fn print_lost_app_passwords(before: &State, service: &ServiceName, account: 
 }
 
 pub fn remove(paths: &Paths, name: String, yes: bool) -> Result<(), CommandError> {
-    let state: State = client::ask_for(paths, &Request::State)?;
+    let state: State = client::ask(paths, request::State)?;
     // Without a terminal it never asked, and scripts rely on that.
     let asks = !yes && std::io::stdin().is_terminal();
     let users = state.spec().and_then(|spec| spec.secrets().remove(name.as_str()));
@@ -56,5 +56,5 @@ pub fn remove(paths: &Paths, name: String, yes: bool) -> Result<(), CommandError
             return Err(CommandError::new("nothing was changed"));
         }
     }
-    client::ask(paths, &Request::SetSecret { name, value: None }).map(drop)
+    client::ask(paths, request::SetSecret { name, value: None }).map(drop)
 }

@@ -5,7 +5,7 @@ use super::output::confirmed;
 use clap::Subcommand;
 use std::time::Duration;
 use thermidor_api::status::HomeStatus;
-use thermidor_api::{CommandError, Request, client};
+use thermidor_api::{CommandError, client, request};
 use thermidor_host::paths::Paths;
 use thermidor_model::{RadiatorName, ServiceName, State};
 use tokio::signal::unix::{SignalKind, signal};
@@ -37,7 +37,7 @@ pub enum ServiceVerb {
 }
 
 pub fn move_service(paths: &Paths, service: ServiceName, radiator: RadiatorName) -> Result<(), CommandError> {
-    client::ask(paths, &Request::Move { service: service.clone(), radiator: radiator.clone() })?;
+    client::ask(paths, request::Move { service: service.clone(), radiator: radiator.clone() })?;
     eprintln!("{service} is moving to {radiator}; `thermidor status` shows when it runs there.");
     Ok(())
 }
@@ -55,7 +55,7 @@ pub fn main(paths: &Paths, verb: ServiceVerb) -> Result<(), CommandError> {
             eprintln!("{}", needless.unwrap_or_else(|| starts(&name)));
         }
         ServiceVerb::Restart { name } => {
-            let home = client::ask_for(paths, &Request::Status).ok();
+            let home = client::ask(paths, request::Status).ok();
             if let Some(why) = home.and_then(|home| would_wait(&home, &name)) {
                 eprintln!("warning: {why}");
                 if !confirmed(&format!("Stop {name} anyway?"))? {
@@ -70,7 +70,7 @@ pub fn main(paths: &Paths, verb: ServiceVerb) -> Result<(), CommandError> {
             eprintln!("{}", starts(&name));
         }
         ServiceVerb::AcceptFolders { name } => {
-            let changes: Vec<String> = client::ask_for(paths, &Request::AcceptFolders { app: name.clone() })?;
+            let changes: Vec<String> = client::ask(paths, request::AcceptFolders { app: name.clone() })?;
             match changes.is_empty() {
                 true => eprintln!(
                     "Nothing changes: the folders of {name} on this radiator are as the home knows them."
@@ -83,7 +83,7 @@ pub fn main(paths: &Paths, verb: ServiceVerb) -> Result<(), CommandError> {
 }
 
 fn set_stopped(paths: &Paths, service: &ServiceName, stopped: bool) -> Result<(), CommandError> {
-    client::ask(paths, &Request::SetStopped { service: service.clone(), stopped }).map(drop)
+    client::ask(paths, request::SetStopped { service: service.clone(), stopped }).map(drop)
 }
 
 fn starts(service: &ServiceName) -> String {
@@ -100,11 +100,11 @@ fn would_wait(home: &HomeStatus, service: &ServiceName) -> Option<String> {
 
 /// What to say of a service that nobody has stopped, if that can be found out.
 fn needless_start(paths: &Paths, service: &ServiceName) -> Option<String> {
-    let state: State = client::ask_for(paths, &Request::State).ok()?;
+    let state: State = client::ask(paths, request::State).ok()?;
     if state.overrides.stopped.contains(service) {
         return None;
     }
-    let home: HomeStatus = client::ask_for(paths, &Request::Status).ok()?;
+    let home: HomeStatus = client::ask(paths, request::Status).ok()?;
     let line = home.services.into_iter().find(|line| line.name == service.as_str());
     Some(match line.filter(|line| line.state == "runs").and_then(|line| line.active) {
         Some(radiator) => format!("{service} runs already, on {radiator}."),
@@ -134,7 +134,7 @@ async fn wait_until_stopped(paths: &Paths, service: &ServiceName) -> Result<(), 
     // This radiator may hear of the stop a moment after the leader.
     let mut has_heard = false;
     loop {
-        let state: State = client::ask_for(paths, &Request::State)?;
+        let state: State = client::ask(paths, request::State)?;
         let is_asked = state.overrides.stopped.contains(service);
         has_heard |= is_asked;
         let has_active = state.services.get(service).is_some_and(|placed| placed.active.is_some());

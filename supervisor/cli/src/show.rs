@@ -8,7 +8,7 @@ use crate::problems::problems;
 use serde::Serialize;
 use thermidor_api::format::bytes;
 use thermidor_api::status::{EventLine, Explanation, HomeStatus, RadiatorLine, ServiceLine, VolumeLine};
-use thermidor_api::{CommandError, Reply, Request, client, recovery, refusal};
+use thermidor_api::{CommandError, client, recovery, refusal, request};
 use thermidor_host::paths::Paths;
 use thermidor_model::ServiceName;
 use thermidor_model::spec::unknown_name_hint;
@@ -26,7 +26,7 @@ pub fn require_quorum(home: &HomeStatus) -> Result<(), CommandError> {
 }
 
 pub fn home(paths: &Paths) -> Result<HomeStatus, CommandError> {
-    client::ask_for(paths, &Request::Status)
+    client::ask(paths, request::Status)
 }
 
 pub fn status(paths: &Paths, format: Format) -> Result<(), CommandError> {
@@ -210,7 +210,7 @@ pub fn volumes(paths: &Paths, name: Option<&str>, format: Format) -> Result<(), 
 }
 
 pub fn secrets(paths: &Paths, format: Format) -> Result<(), CommandError> {
-    let names: Vec<String> = client::ask_for(paths, &Request::Secrets)?;
+    let names: Vec<String> = client::ask(paths, request::Secrets)?;
     match format {
         Format::Table => print_line(&table(["SECRET"], names.into_iter().map(|n| [n]))),
         format => print_list(names, format)?,
@@ -219,7 +219,7 @@ pub fn secrets(paths: &Paths, format: Format) -> Result<(), CommandError> {
 }
 
 pub fn explain(paths: &Paths, service: ServiceName, format: Format) -> Result<(), CommandError> {
-    let explained: Explanation = client::ask_for(paths, &Request::Explain { service })?;
+    let explained: Explanation = client::ask(paths, request::Explain { service })?;
     if format != Format::Table {
         return print(&explained, format);
     }
@@ -257,18 +257,16 @@ impl std::str::FromStr for LogSource {
 
 pub fn logs(paths: &Paths, source: LogSource, follow: bool, tail: u32) -> Result<(), CommandError> {
     let LogSource { service, part } = source;
-    client::follow(paths, &Request::Logs { service, part, follow, tail }, None, |reply| {
-        if let Reply::Line(line) = reply {
-            print_line(&line);
-        }
+    client::follow(paths, request::Logs { service, part, follow, tail }, None, |line| {
+        print_line(&line);
         true
     })
+    .map(drop)
 }
 
 pub fn events(paths: &Paths, follow: bool, format: Format) -> Result<(), CommandError> {
     let mut printed = Ok(());
-    client::follow(paths, &Request::Events { follow }, None, |reply| {
-        let Reply::Line(line) = reply else { return true };
+    client::follow(paths, request::Events { follow }, None, |line| {
         match (format, serde_json::from_str::<EventLine>(&line)) {
             (Format::Table, Ok(event)) => print_line(&format!("{}  {}", local_time(event.at_ms), event.text)),
             (Format::Yaml, Ok(event)) => {

@@ -3,7 +3,7 @@
 use crate::output::{Format, local_time, print_line, print_list, table};
 use thermidor_api::format::bytes;
 use thermidor_api::status::{SnapshotLine, SnapshotList};
-use thermidor_api::{CommandError, Request, SnapshotCommand, client};
+use thermidor_api::{CommandError, SnapshotCommand, client, request};
 use thermidor_host::paths::Paths;
 use thermidor_model::{RadiatorName, SnapshotName, VolumeName};
 
@@ -13,7 +13,7 @@ fn ask(
     on: Option<RadiatorName>,
     order: SnapshotCommand,
 ) -> Result<SnapshotList, CommandError> {
-    client::ask_for(paths, &Request::Snapshot { volume: volume.clone(), on, order })
+    client::ask(paths, request::Snapshot { volume: volume.clone(), on, order })
 }
 
 fn where_it_is(list: &SnapshotList) -> &str {

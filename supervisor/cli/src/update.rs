@@ -5,8 +5,8 @@ use super::output::{Format, Output, confirmed, print, print_line, table};
 use clap::Args;
 use std::time::{Duration, Instant};
 use thermidor_api::status::VERSION;
-use thermidor_api::updates::{UpdateLine, UpdateOffer, UpdateRequest};
-use thermidor_api::{CommandError, Request, client};
+use thermidor_api::updates::{Begin, Cancel, Check, Order, Show, UpdateLine, UpdateOffer};
+use thermidor_api::{CommandError, client, request};
 use thermidor_host::clock::unix_ms;
 use thermidor_host::paths::Paths;
 use thermidor_model::app_data::needs_import;
@@ -82,15 +82,13 @@ pub fn main(paths: &Paths, args: &UpdateArgs) -> Result<(), CommandError> {
     let (mut offers, mut ends) = (Vec::new(), Vec::new());
     let done = match args.app.clone().filter(|_| args.cancel || args.undo) {
         Some(service) if args.undo => undo(paths, &service, args.yes, &mut ends),
-        Some(service) => {
-            client::ask_for(paths, &request(UpdateRequest::Cancel { service })).map(|line: UpdateLine| {
-                eprintln!("{}.", line.text);
-                ends.push(line);
-            })
-        }
+        Some(service) => client::ask(paths, request::Update(Cancel { service })).map(|line| {
+            eprintln!("{}.", line.text);
+            ends.push(line);
+        }),
         None => {
             let limits = args.limits.seconds()?;
-            offers = client::wait_for(paths, &request(UpdateRequest::Check { service: args.app.clone() }))?;
+            offers = client::wait_for(paths, request::Update(Check { service: args.app.clone() }))?;
             match format {
                 Format::Table => print_line(&offers_text(&offers)),
                 _ if !args.check && !args.yes => eprintln!("{}", offers_text(&offers)),
@@ -103,10 +101,6 @@ pub fn main(paths: &Paths, args: &UpdateArgs) -> Result<(), CommandError> {
         print(&serde_json::json!({ "version": VERSION, "items": offers, "updates": ends }), format)?;
     }
     done
-}
-
-fn request(ask: UpdateRequest) -> Request {
-    Request::Update { ask }
 }
 
 fn limit_s(text: &str) -> Result<u64, CommandError> {
@@ -171,8 +165,7 @@ fn update_all(
     }
     for UpdateOffer { service, changes, .. } in due {
         let wish = UpdateWish { changes: changes.clone(), wait_s, timeout_s };
-        let begun =
-            client::ask_for(paths, &request(UpdateRequest::Begin { service: service.clone(), wish }))?;
+        let begun = client::ask(paths, request::Update(Begin { service: service.clone(), wish }))?;
         let end = follow(paths, service, begun)?;
         if !end.is_good() {
             failed.push(service.to_string());
@@ -193,7 +186,7 @@ fn undo(
     ends: &mut Vec<UpdateLine>,
 ) -> Result<(), CommandError> {
     // Nobody is asked about what is refused anyway.
-    let state: State = client::ask_for(paths, &Request::State)?;
+    let state: State = client::ask(paths, request::State)?;
     if !yes && state.updates.get(service).is_some_and(|update| update.can_be_undone(unix_ms())) {
         eprintln!(
             "{service} goes back to the snapshot from before its update. What was written since is set aside."
@@ -216,7 +209,7 @@ pub fn send_order(
     service: &ServiceName,
     order: UpdateOrder,
 ) -> Result<Option<UpdateLine>, CommandError> {
-    client::ask_for(paths, &request(UpdateRequest::Order { service: service.clone(), order }))
+    client::ask(paths, request::Update(Order { service: service.clone(), order }))
 }
 
 /// Follows the update that [`send_order`] has returned. `None`: it waits for another command.
@@ -227,7 +220,7 @@ pub fn follow_order(
 ) -> Result<Option<UpdateLine>, CommandError> {
     let line =
         line.ok_or_else(|| CommandError::new(format!("the update of {service} is no longer known")))?;
-    let state: State = client::ask_for(paths, &Request::State)?;
+    let state: State = client::ask(paths, request::State)?;
     if state.overrides.stopped.contains(service) {
         eprintln!("{}. This goes on after `thermidor service start {service}`.", line.text);
     } else if needs_import(&state.awaited_contents(service)) {
@@ -244,10 +237,7 @@ fn follow(paths: &Paths, service: &ServiceName, mut line: UpdateLine) -> Result<
     let mut heard = Instant::now();
     while !line.over {
         std::thread::sleep(LOOK_EVERY);
-        match client::ask_for::<Option<UpdateLine>>(
-            paths,
-            &request(UpdateRequest::Show { service: service.clone() }),
-        ) {
+        match client::ask(paths, request::Update(Show { service: service.clone() })) {
             Ok(Some(now)) if now.number == line.number => {
                 if now.text != line.text {
                     eprintln!("{}.", now.text);

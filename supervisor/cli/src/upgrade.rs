@@ -11,8 +11,10 @@ use std::io::IsTerminal;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 use thermidor_api::status::HomeStatus;
-use thermidor_api::upgrade::{InstallationStage, Software, UpgradeStep};
-use thermidor_api::{CommandError, Request, client};
+use thermidor_api::upgrade::{
+    Inspect, Install, InstallationStage, Receive, RestartOutdated, Software, UpgradeStep,
+};
+use thermidor_api::{Ask, CommandError, client, request};
 use thermidor_host::paths::Paths;
 use thermidor_machine::upgrade::dpkg::PackageFile;
 use thermidor_machine::upgrade::health::MemberHealth;
@@ -95,7 +97,7 @@ fn survey<'a>(
     patience: Duration,
     force: bool,
 ) -> Result<(HomeStatus, UpgradeSteps<'a>), CommandError> {
-    let home: HomeStatus = client::ask_for(paths, &Request::Status)?;
+    let home: HomeStatus = client::ask(paths, request::Status)?;
     if !home.quorum {
         return Err(CommandError::no_quorum("the home has no quorum")
             .with_hint("`thermidor status` shows which members are missing; apt upgrades a single machine"));
@@ -103,7 +105,7 @@ fn survey<'a>(
     let mut steps = Vec::new();
     for name in plan::order(&home) {
         let member = UpgradedMember { paths, name: name.parse().map_err(refused)?, patience };
-        let action = match member.ask(UpgradeStep::Inspect) {
+        let action = match member.ask(Inspect) {
             Ok(software) => plan::action(software, packages, force),
             Err(e) => plan::without_answer(&home, name, e.text),
         };
@@ -203,8 +205,8 @@ fn confirm(args: &UpgradeArgs, home: &HomeStatus) -> Result<(), CommandError> {
 }
 
 impl UpgradedMember<'_> {
-    fn ask<T: serde::de::DeserializeOwned>(&self, step: UpgradeStep) -> Result<T, CommandError> {
-        client::ask_for(self.paths, &Request::Upgrade { radiator: Some(self.name.clone()), step })
+    fn ask<A: Ask<Table = UpgradeStep>>(&self, step: A) -> Result<A::Answer, CommandError> {
+        client::ask(self.paths, request::Upgrade { radiator: Some(self.name.clone()), step })
     }
 
     fn stopped(&self, why: String) -> CommandError {
@@ -222,8 +224,7 @@ impl UpgradedMember<'_> {
         eprintln!("  sending the package to {name}");
         let mut offset = 0;
         while offset < package.bytes {
-            let next =
-                self.ask(UpgradeStep::Receive { file: package.path.clone(), offset }).map_err(failed)?;
+            let next = self.ask(Receive { file: package.path.clone(), offset }).map_err(failed)?;
             if next == offset {
                 return Err(failed(CommandError::new(format!(
                     "{} was changed meanwhile",
@@ -232,9 +233,8 @@ impl UpgradedMember<'_> {
             }
             offset = next;
         }
-        let install =
-            UpgradeStep::Install { hash: package.hash.clone(), patience_s: self.patience.as_secs() };
-        self.ask::<()>(install).map_err(failed)?;
+        let install = Install { hash: package.hash.clone(), patience_s: self.patience.as_secs() };
+        self.ask(install).map_err(failed)?;
         self.wait_for_installer()
     }
 
@@ -243,7 +243,7 @@ impl UpgradedMember<'_> {
         let (name, mut heard, mut shown) = (self.name.as_str(), Instant::now(), String::new());
         loop {
             let asked = Instant::now();
-            let software = self.ask::<Software>(UpgradeStep::Inspect);
+            let software = self.ask(Inspect);
             let awaited = software.iter().flat_map(Software::preparing).next();
             let awaited = awaited.map(|(service, what)| format!(" ({service}: {what})")).unwrap_or_default();
             match software.map(|software| software.installation) {
@@ -277,7 +277,7 @@ impl UpgradedMember<'_> {
         let (name, began) = (self.name.as_str(), Instant::now());
         loop {
             let asked = Instant::now();
-            let problem = match self.ask::<Software>(UpgradeStep::Inspect) {
+            let problem = match self.ask(Inspect) {
                 Ok(software) => match software.preparing().next() {
                     Some((service, what)) => format!("{service} stays as it is for now: {what}"),
                     None => return Ok(()),
@@ -297,20 +297,16 @@ impl UpgradedMember<'_> {
 
     fn restart_outdated(&self) -> Result<(), CommandError> {
         let (name, began) = (self.name.as_str(), Instant::now());
-        let before = MemberHealth::of(
-            &self.ask(UpgradeStep::Inspect)?,
-            &client::ask_for(self.paths, &Request::Status)?,
-            name,
-        );
+        let before = MemberHealth::of(&self.ask(Inspect)?, &client::ask(self.paths, request::Status)?, name);
         let next = || -> Result<Option<String>, CommandError> {
-            let software: Software = self.ask(UpgradeStep::Inspect)?;
+            let software: Software = self.ask(Inspect)?;
             if let Some(problem) =
-                before.regression(&software, &client::ask_for(self.paths, &Request::Status)?, name)
+                before.regression(&software, &client::ask(self.paths, request::Status)?, name)
             {
                 return Ok(Some(problem));
             }
             let Some(first) = software.outdated.first() else { return Ok(None) };
-            self.ask::<()>(UpgradeStep::RestartOutdated)?;
+            self.ask(RestartOutdated)?;
             Ok(Some(format!("{first} does not restart")))
         };
         while let Some(problem) = next().unwrap_or_else(|e| Some(e.text)) {
@@ -319,7 +315,7 @@ impl UpgradedMember<'_> {
             }
             std::thread::sleep(CHECK_EVERY);
         }
-        let unready: Vec<String> = self.ask::<Software>(UpgradeStep::Inspect)?.unready.into_keys().collect();
+        let unready: Vec<String> = self.ask(Inspect)?.unready.into_keys().collect();
         match unready.is_empty() {
             true => eprintln!("✓ {name} runs the version that is installed on it"),
             false => eprintln!(

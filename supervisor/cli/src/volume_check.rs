@@ -6,7 +6,7 @@ use std::io::{IsTerminal, Write};
 use std::time::{Duration, Instant};
 use thermidor_api::scrub::{ScrubStatus, StartedCheck};
 use thermidor_api::status::HomeStatus;
-use thermidor_api::{CommandError, Request, client};
+use thermidor_api::{CommandError, client, request};
 use thermidor_host::paths::Paths;
 use thermidor_model::{RadiatorName, VolumeName};
 
@@ -21,8 +21,8 @@ pub fn main(
     on: Option<RadiatorName>,
     accept_loss: bool,
 ) -> Result<(), CommandError> {
-    let asked = Request::CheckVolume { volume: volume.clone(), on: on.clone(), accept_loss };
-    let started: StartedCheck = client::ask_for(paths, &asked)?;
+    let asked = request::CheckVolume { volume: volume.clone(), on: on.clone(), accept_loss };
+    let started: StartedCheck = client::ask(paths, asked)?;
     match started {
         StartedCheck::Pass(pass) => compare(paths, volume, pass),
         StartedCheck::Failed { node, radiator } => {
@@ -48,7 +48,7 @@ fn wait(paths: &Paths, volume: &VolumeName, pass: u64) -> Result<ScrubStatus, Co
     let (mut done, mut moved, mut told) = (None, Instant::now(), false);
     let on_terminal = std::io::stderr().is_terminal();
     loop {
-        let home: HomeStatus = client::ask_for(paths, &Request::Status)?;
+        let home: HomeStatus = client::ask(paths, request::Status)?;
         let line = home.volumes.into_iter().find(|v| v.name == volume.as_str());
         let line = line.ok_or_else(|| CommandError::new(format!("volume {volume} was deleted")))?;
         if let Some(checked) = line.check.filter(|checked| checked.pass >= pass) {

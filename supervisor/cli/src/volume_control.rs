@@ -5,14 +5,14 @@ use crate::output::confirmed;
 use crate::restore::mail_devices::before_loss;
 use thermidor_api::format::bytes;
 use thermidor_api::status::{HomeStatus, Trimmed};
-use thermidor_api::{CommandError, Request, client};
+use thermidor_api::{CommandError, client, request};
 use thermidor_host::paths::Paths;
 use thermidor_model::spec::unknown_name_hint;
 use thermidor_model::{RadiatorName, VolumeName};
 use thermidor_volume::image::header::DATA_OFFSET;
 
 pub fn trim(paths: &Paths, volume: VolumeName) -> Result<(), CommandError> {
-    let done: Trimmed = client::ask_for(paths, &Request::Trim { volume: volume.clone() })?;
+    let done: Trimmed = client::ask(paths, request::Trim { volume: volume.clone() })?;
     eprintln!(
         "Freed what {volume} does not use: {} take no disk space now, on {} and every other replica.",
         bytes(done.bytes),
@@ -27,7 +27,7 @@ pub fn promote(
     radiator: RadiatorName,
     accept_loss: bool,
 ) -> Result<(), CommandError> {
-    let before: Result<thermidor_model::State, _> = client::ask_for(paths, &Request::State);
+    let before: Result<thermidor_model::State, _> = client::ask(paths, request::State);
     if before.as_ref().is_ok_and(|state| state.mail_volumes().any(|of_mail| *of_mail == volume)) {
         eprintln!("warning: {}", before_loss(&format!("the replica on {radiator}")));
     }
@@ -41,7 +41,7 @@ pub fn promote(
         ));
     }
     let before = before?;
-    client::ask(paths, &Request::Promote { volume: volume.clone(), radiator: radiator.clone() })?;
+    client::ask(paths, request::Promote { volume: volume.clone(), radiator: radiator.clone() })?;
     eprintln!("{volume} continues with the replica of {radiator}.");
     if let Some(left) =
         before.node(&radiator).and_then(|node| before.images_with_missing_writes(&volume, node))
@@ -56,13 +56,13 @@ pub fn promote(
 }
 
 pub fn remove_volume(paths: &Paths, volume: VolumeName, yes: bool) -> Result<(), CommandError> {
-    let home: HomeStatus = client::ask_for(paths, &Request::Status)?;
+    let home: HomeStatus = client::ask(paths, request::Status)?;
     let Some(line) = home.volumes.iter().find(|v| v.name == volume.as_str()) else {
         let hint = unknown_name_hint("volume", volume.as_str(), home.volumes.iter().map(|v| v.name.as_str()));
         return Err(refused(format!("there is no volume {volume}")).with_hint(hint));
     };
     // Nobody is asked about, or told to confirm, what is refused anyway.
-    let state: thermidor_model::State = client::ask_for(paths, &Request::State)?;
+    let state: thermidor_model::State = client::ask(paths, request::State)?;
     if let Some(why) = state.use_of_volume(&volume) {
         return Err(refused(why));
     }
@@ -77,7 +77,7 @@ pub fn remove_volume(paths: &Paths, volume: VolumeName, yes: bool) -> Result<(),
                 .with_hint(format!("`thermidor volume rm {volume} --yes` deletes it without asking")));
         }
     }
-    client::ask(paths, &Request::RemoveVolume { volume: volume.clone() })?;
+    client::ask(paths, request::RemoveVolume { volume: volume.clone() })?;
     eprintln!("Deleted {volume}. A radiator that is off deletes its replica when it returns.");
     Ok(())
 }

@@ -8,7 +8,7 @@ use serde::Serialize;
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 use thermidor_api::status::VERSION;
-use thermidor_api::{CommandError, Request, client};
+use thermidor_api::{CommandError, client, request};
 use thermidor_host::clock::unix_ms;
 use thermidor_host::paths::Paths;
 use thermidor_model::spec::{WEB_HTTP, WEB_HTTPS};
@@ -57,7 +57,7 @@ pub fn main(paths: &Paths, format: Format) -> Result<(), CommandError> {
 }
 
 fn report(paths: &Paths) -> Result<WebReport, CommandError> {
-    let state: State = client::ask_for(paths, &Request::State)?;
+    let state: State = client::ask(paths, request::State)?;
     let mut report = WebReport { version: VERSION, ..WebReport::default() };
     let Some(home) = state.spec() else { return Ok(report) };
     let Some((_, server, settings)) = home.web_server() else { return Ok(report) };
@@ -85,7 +85,7 @@ fn report(paths: &Paths) -> Result<WebReport, CommandError> {
             trouble,
         });
     }
-    let pem: Option<String> = client::ask_for(paths, &Request::WebAuthority)?;
+    let pem: Option<String> = client::ask(paths, request::WebAuthority)?;
     let root = pem.as_deref().map(WebRoot::read).transpose().map_err(refused)?;
     report.root =
         root.map(|root| RootReport { name: root.name, fingerprint: root.fingerprint, pem: root.pem });

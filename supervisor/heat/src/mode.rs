@@ -1,13 +1,12 @@
 //! Sets the home's mode and switches a radiator on, for the command line and for Home Assistant.
 
-use serde_json::Value;
-use thermidor_api::CommandError;
+use thermidor_api::{CommandError, Done};
 use thermidor_model::heat::ModeOverride;
 use thermidor_model::{Command, Feature, RadiatorName};
 use thermidor_radiator::command_support::{ensure_clock_agrees, member, older_member, propose_command};
 use thermidor_raft::Node;
 
-pub async fn set_mode(node: &Node, mode: ModeOverride) -> Result<Value, CommandError> {
+pub async fn set_mode(node: &Node, mode: ModeOverride) -> Result<Done, CommandError> {
     // An older member could not even read the command.
     let level = node.state().borrow().feature_level;
     if level < Feature::Heating.level() {
@@ -20,7 +19,7 @@ pub async fn set_mode(node: &Node, mode: ModeOverride) -> Result<Value, CommandE
 }
 
 /// `thermidor on`: the radiator takes services again, and its heat is on.
-pub async fn turn_on(node: &Node, radiator: RadiatorName) -> Result<Value, CommandError> {
+pub async fn turn_on(node: &Node, radiator: RadiatorName) -> Result<Done, CommandError> {
     let state = node.state().borrow().clone();
     let done = propose_command(node, Command::On { node: member(&state, &radiator)? }).await?;
     if !state.overrides.heat_off.contains(&radiator) {

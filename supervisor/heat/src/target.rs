@@ -1,12 +1,11 @@
 //! Overrides a radiator's target, for the command line and for Home Assistant.
 
-use serde_json::Value;
-use thermidor_api::CommandError;
+use thermidor_api::{CommandError, Done, Warned};
 use thermidor_host::clock::unix_ms;
 use thermidor_model::heat::Mode;
 use thermidor_model::spec::{Heats, RadiatorSpec};
 use thermidor_model::{Command, RadiatorName, State};
-use thermidor_radiator::command_support::{propose_command, with_warnings};
+use thermidor_radiator::command_support::propose_command;
 use thermidor_raft::Node;
 use thermidor_regulator::{FROST_C, target_in_mode};
 use thermidor_yaml::{tank_notice, target_refusal};
@@ -15,14 +14,14 @@ pub async fn set_target(
     node: &Node,
     radiator: RadiatorName,
     celsius: Option<f64>,
-) -> Result<Value, CommandError> {
+) -> Result<Warned<Done>, CommandError> {
     let state = node.state().borrow().clone();
     let warnings = match celsius {
         Some(target_c) => check(&state, &radiator, target_c)?,
         None => Vec::new(),
     };
     let done = propose_command(node, Command::Target { radiator, celsius }).await?;
-    Ok(with_warnings(done, warnings))
+    Ok(Warned { answer: done, warnings })
 }
 
 /// Returns the warnings. The range is checked before the log, whose commands every version must apply alike.

@@ -1,8 +1,7 @@
 //! The parts of the daemon that the work for mail uses.
 
 use super::config::MailConfigs;
-use serde_json::Value;
-use thermidor_api::CommandError;
+use thermidor_api::{CommandError, Done};
 use thermidor_host::paths::Paths;
 use thermidor_model::mail::MailChange;
 use thermidor_model::{Command, Feature, ServiceName};
@@ -26,7 +25,7 @@ impl MailParts {
         &self,
         service: &ServiceName,
         change: MailChange,
-    ) -> Result<Value, CommandError> {
+    ) -> Result<Done, CommandError> {
         if !self.node.state().borrow().has(Feature::MailFeatures) {
             return Err(older_member());
         }

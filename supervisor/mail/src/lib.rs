@@ -24,9 +24,8 @@ pub use config::MailConfigs;
 pub use daemon_parts::MailParts;
 pub use in_container::{KIND, answer_member};
 
-use serde_json::Value;
-use thermidor_api::CommandError;
 use thermidor_api::mail::MailRequest;
+use thermidor_api::{CommandError, EncodedAnswer};
 use thermidor_model::ServiceName;
 
 /// Each task sleeps until the state has work for it.
@@ -49,7 +48,7 @@ pub async fn answer(
     parts: &MailParts,
     service: ServiceName,
     ask: MailRequest,
-) -> Result<Value, CommandError> {
+) -> Result<EncodedAnswer, CommandError> {
     match ask {
         MailRequest::People(ask) => people::answer(parts, service, ask).await,
         MailRequest::Dns(ask) => dns::answer(parts, service, ask).await,

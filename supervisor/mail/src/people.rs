@@ -3,17 +3,16 @@
 use super::daemon_parts::MailParts;
 use super::in_container::{Tool, run_in};
 use rand::Rng;
-use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
-use thermidor_api::CommandError;
 use thermidor_api::mail::people::{AliasLine, AppPasswordLine, PeopleRequest};
+use thermidor_api::{CommandError, Done, EncodedAnswer};
 use thermidor_model::mail::MailChange;
 use thermidor_model::mail::people::{PASSWORD_MIN, PeopleChange};
 use thermidor_model::spec::HomeSpec;
 use thermidor_model::state::{MailAccount, Weight};
 use thermidor_model::{Command, ServiceName, State};
-use thermidor_radiator::command_support::{propose_command, to_json};
+use thermidor_radiator::command_support::propose_command;
 use thermidor_radiator::home_keys;
 use thermidor_services::recipe::mail::{hash_password, is_password_of};
 use tracing::warn;
@@ -44,31 +43,35 @@ pub(super) async fn answer(
     parts: &MailParts,
     service: ServiceName,
     ask: PeopleRequest,
-) -> Result<Value, CommandError> {
+) -> Result<EncodedAnswer, CommandError> {
     let state = parts.node.state().borrow().clone();
     if state.mail_settings(&service).is_none() {
         return Err(CommandError::new(format!("{service} is not a mail service: name one with --service")));
     }
-    let change = match ask {
-        PeopleRequest::Aliases => return to_json(&aliases(&state, &service)),
-        PeopleRequest::AppPasswords => return to_json(&app_passwords(&state, &service)),
-        PeopleRequest::UsedSpace => {
+    let (change, reply) = match ask {
+        PeopleRequest::Aliases(reply) => return reply.with(aliases(&state, &service)),
+        PeopleRequest::AppPasswords(reply) => return reply.with(app_passwords(&state, &service)),
+        PeopleRequest::UsedSpace(reply) => {
             let said = run_in(parts, &service, Tool::UsedSpace).await.map_err(CommandError::new)?;
-            return to_json(&used_bytes(&said));
+            return reply.with(used_bytes(&said));
         }
-        PeopleRequest::AddAppPassword { account, label } => {
-            return to_json(&add_app_password(parts, &service, account, label).await?);
+        PeopleRequest::AddAppPassword { account, label, reply } => {
+            return reply.with(add_app_password(parts, &service, account, label).await?);
         }
-        PeopleRequest::RemoveAlias { alias, accounts } => {
-            return remove_alias(parts, &state, &service, alias, accounts).await;
+        PeopleRequest::RemoveAlias { alias, accounts, reply } => {
+            return reply.with(remove_alias(parts, &state, &service, alias, accounts).await?);
         }
-        PeopleRequest::AddAlias { alias, accounts } => PeopleChange::AddAlias { alias, accounts },
-        PeopleRequest::SetQuota { account, bytes } => PeopleChange::SetQuota { account, bytes },
-        PeopleRequest::RemoveAppPassword { account, label } => {
-            PeopleChange::RemoveAppPassword { account, label }
+        PeopleRequest::AddAlias { alias, accounts, reply } => {
+            (PeopleChange::AddAlias { alias, accounts }, reply)
+        }
+        PeopleRequest::SetQuota { account, bytes, reply } => {
+            (PeopleChange::SetQuota { account, bytes }, reply)
+        }
+        PeopleRequest::RemoveAppPassword { account, label, reply } => {
+            (PeopleChange::RemoveAppPassword { account, label }, reply)
         }
     };
-    parts.change(&service, MailChange::People(change)).await
+    reply.with(parts.change(&service, MailChange::People(change)).await?)
 }
 
 /// An app password is not good for this. For an account of home.yaml it sets the secret.
@@ -191,7 +194,7 @@ async fn remove_alias(
     service: &ServiceName,
     alias: String,
     accounts: BTreeSet<String>,
-) -> Result<Value, CommandError> {
+) -> Result<Done, CommandError> {
     let commands = without_own_alias(state, service, &alias, &accounts)?;
     let is_recorded =
         state.mail.get(service).is_some_and(|records| records.people.aliases.contains_key(&alias));

@@ -3,15 +3,13 @@
 use super::daemon_parts::MailParts;
 use super::in_container::{Tool, run_in};
 use serde::Deserialize;
-use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
-use thermidor_api::CommandError;
 use thermidor_api::mail::queue::{
     AttemptEnd, DeliveryAttempt, HeldMail, MailQueue, QueueRequest, QueuedMessage, QueuedRecipient, SentTest,
 };
+use thermidor_api::{CommandError, EncodedAnswer};
 use thermidor_model::ServiceName;
 use thermidor_model::spec::mail_domain;
-use thermidor_radiator::command_support::to_json;
 use thermidor_radiator::service_logs;
 use thermidor_radiator::service_logs::{LINES_MAX, LogRequest};
 use thermidor_services::recipe::mail_routes::ADDRESS_REFUSED;
@@ -37,23 +35,25 @@ pub(super) async fn answer(
     parts: &MailParts,
     service: ServiceName,
     ask: QueueRequest,
-) -> Result<Value, CommandError> {
+) -> Result<EncodedAnswer, CommandError> {
     let state = parts.node.state().borrow().clone();
     let Some(settings) = state.mail_settings(&service) else {
         return Err(CommandError::new(format!("{service} is not a service with the recipe `mail`"))
             .with_hint("name one with `--service`"));
     };
     match ask {
-        QueueRequest::List => to_json(&read_queue(parts, &service).await.map_err(CommandError::new)?),
-        QueueRequest::Retry { ids } => {
-            ensure_queued(parts, &service, &ids).await?;
-            to_json(&run_in(parts, &service, Tool::RetryQueued { ids }).await.map_err(CommandError::new)?)
+        QueueRequest::List(reply) => {
+            reply.with(read_queue(parts, &service).await.map_err(CommandError::new)?)
         }
-        QueueRequest::Remove { ids } => {
+        QueueRequest::Retry { ids, reply } => {
             ensure_queued(parts, &service, &ids).await?;
-            to_json(&run_in(parts, &service, Tool::RemoveQueued { ids }).await.map_err(CommandError::new)?)
+            reply.with(run_in(parts, &service, Tool::RetryQueued { ids }).await.map_err(CommandError::new)?)
         }
-        QueueRequest::SendTest { to, from } => {
+        QueueRequest::Remove { ids, reply } => {
+            ensure_queued(parts, &service, &ids).await?;
+            reply.with(run_in(parts, &service, Tool::RemoveQueued { ids }).await.map_err(CommandError::new)?)
+        }
+        QueueRequest::SendTest { to, from, reply } => {
             let (to, recipients) = (plain_address(&to)?, state.mail_recipients(&service));
             let is_own = settings.all_domains().any(|own| to.ends_with(&format!("@{own}")));
             if is_own && !has_recipient(&recipients, &to) {
@@ -73,14 +73,14 @@ pub(super) async fn answer(
             let token = format!("test-{:032x}", rand::random::<u128>());
             let tool = Tool::SendTest { from: from.clone(), to, token: token.clone() };
             run_in(parts, &service, tool).await.map_err(CommandError::new)?;
-            to_json(&SentTest { token, from })
+            reply.with(SentTest { token, from })
         }
-        QueueRequest::FollowTest { token } => {
+        QueueRequest::FollowTest { token, reply } => {
             let asked = LogRequest { service, part: None, tail: LINES_MAX, after: None };
             let lines =
                 service_logs::lines(&parts.node, &parts.engine, &asked).await.map_err(CommandError::new)?;
             let lines: Vec<&str> = lines.iter().map(|line| line.text.as_str()).collect();
-            to_json(&attempts(&lines, &token))
+            reply.with(attempts(&lines, &token))
         }
     }
 }

@@ -1,10 +1,9 @@
 //! For work that is done in turns, by the radiator on which a mail service is active.
 
 use super::daemon_parts::MailParts;
-use serde_json::Value;
 use std::sync::Arc;
 use std::time::Duration;
-use thermidor_api::CommandError;
+use thermidor_api::{CommandError, Done};
 use thermidor_host::ticks::tick;
 use thermidor_model::mail::MailChange;
 use thermidor_model::spec::MailSpec;
@@ -52,6 +51,6 @@ pub(super) async fn record(
     for_the_log(parts.change(service, change).await)
 }
 
-fn for_the_log(answer: Result<Value, CommandError>) -> anyhow::Result<()> {
+fn for_the_log(answer: Result<Done, CommandError>) -> anyhow::Result<()> {
     answer.map(drop).map_err(|e| anyhow::anyhow!(e.text))
 }

@@ -3,15 +3,14 @@
 use super::no_quorum;
 use anyhow::Context as _;
 use futures::SinkExt;
-use serde_json::{Value, json};
 use std::time::Duration;
-use thermidor_api::{CommandError, Reply};
+use thermidor_api::{CommandError, Done, Reply};
 use thermidor_host::clock::unix_ms;
 use thermidor_host::ticks::within;
 use thermidor_model::name::UnixMs;
 use thermidor_model::state::Volume;
 use thermidor_model::timing::CLOCKS_APART_MAX_MS;
-use thermidor_model::{Command, NodeId, Outcome, RadiatorName, State, VolumeName};
+use thermidor_model::{Command, NodeId, RadiatorName, State, VolumeName};
 use thermidor_raft::{Node, ProposeError};
 use tokio::net::UnixStream;
 use tokio::time::timeout;
@@ -51,15 +50,14 @@ pub async fn ensure_clock_agrees(node: &Node, option: &str) -> Result<(), Comman
 }
 
 /// Proposes a command and reports the result in words.
-pub async fn propose_command(node: &Node, command: Command) -> Result<Value, CommandError> {
+pub async fn propose_command(node: &Node, command: Command) -> Result<Done, CommandError> {
     propose_command_at(node, unix_ms(), command).await
 }
 
 /// The same with another time than that of this machine's clock.
-pub async fn propose_command_at(node: &Node, at_ms: UnixMs, command: Command) -> Result<Value, CommandError> {
+pub async fn propose_command_at(node: &Node, at_ms: UnixMs, command: Command) -> Result<Done, CommandError> {
     match node.propose_once_at(at_ms, command, within(COMMAND_TIMEOUT)).await {
-        Ok(Outcome::Refused(refusal)) => Err(CommandError::new(refusal.to_string())),
-        Ok(outcome) => Ok(json!({ "done": format!("{outcome:?}") })),
+        Ok(outcome) => outcome.try_into(),
         Err(e @ ProposeError::Unknown(_)) => {
             let why =
                 no_quorum::missing_voters(node).map_or_else(|| e.to_string(), |missing| missing.error().text);
@@ -70,18 +68,6 @@ pub async fn propose_command_at(node: &Node, at_ms: UnixMs, command: Command) ->
         Err(ProposeError::NoLeader(_)) => Err(no_quorum::error(node)),
         Err(e) => Err(CommandError::no_quorum(e.to_string())),
     }
-}
-
-/// Adds what the command line prints as warnings.
-pub fn with_warnings(mut done: Value, warnings: Vec<String>) -> Value {
-    if !warnings.is_empty() {
-        done[thermidor_api::client::COMMAND_WARNINGS] = warnings.into();
-    }
-    done
-}
-
-pub fn to_json<T: serde::Serialize>(of: &T) -> Result<Value, CommandError> {
-    serde_json::to_value(of).map_err(|e| CommandError::new(e.to_string()))
 }
 
 /// The connection of one command.

@@ -4,7 +4,6 @@
 use super::containers::Containers;
 use crate::command_support::{COMMAND_TIMEOUT, older_member, propose_command};
 use crate::no_quorum;
-use serde_json::Value;
 use std::collections::BTreeMap;
 use std::time::Duration;
 use thermidor_api::CommandError;
@@ -95,7 +94,7 @@ fn runs_as_declared(containers: &Containers, app: &ServiceName) -> bool {
 
 /// `thermidor service accept-folders`: the app's folders are right as they are on this radiator. Answers with a sentence
 /// for each one that would have kept the app from starting here.
-pub async fn accept(containers: &Containers, app: ServiceName) -> Result<Value, CommandError> {
+pub async fn accept(containers: &Containers, app: ServiceName) -> Result<Vec<String>, CommandError> {
     let node = &containers.node;
     if node.identity().own.role == Role::Witness {
         return Err(CommandError::new("a witness runs no apps, so it has none of their folders")
@@ -136,5 +135,5 @@ pub async fn accept(containers: &Containers, app: ServiceName) -> Result<Value, 
         propose_command(node, Command::NoteHostFolder { app: app.clone(), path, was, now, accepted_on })
             .await?;
     }
-    Ok(sentences.into())
+    Ok(sentences)
 }

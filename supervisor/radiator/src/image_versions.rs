@@ -7,7 +7,7 @@ use crate::command_support::{ApiConnection, COMMAND_TIMEOUT, older_member, propo
 use crate::no_quorum;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
-use thermidor_api::{CommandError, Reply};
+use thermidor_api::{CommandError, Expected, Reply};
 use thermidor_host::ticks::within;
 use thermidor_model::spec::PartName;
 use thermidor_model::state::{ImageVersion, Role};
@@ -210,9 +210,13 @@ async fn agree(containers: &Containers, image: &UnagreedImage) -> anyhow::Result
 
 /// Gets the newest version of every image onto this radiator, then changes the home to them, and reports the progress.
 /// What can't be had here stays as it is everywhere.
-pub async fn renew(containers: &Containers, line: &mut ApiConnection) -> anyhow::Result<()> {
+pub async fn renew(
+    containers: &Containers,
+    line: &mut ApiConnection,
+    reply: Expected<()>,
+) -> anyhow::Result<()> {
     let reply = match change_to_newest(containers, line).await {
-        Ok(()) => Reply::Ok(serde_json::Value::Null),
+        Ok(()) => reply.with(()).map_or_else(Reply::Refused, Reply::Ok),
         Err(refused) => Reply::Refused(refused),
     };
     send_reply(line, reply).await

@@ -9,7 +9,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 use thermidor_api::status::{EventLine, VERSION};
-use thermidor_api::{CommandError, LINE_MAX, Reply, Request};
+use thermidor_api::{CommandError, Expected, LINE_MAX, Reply, Request};
 use thermidor_friends::restores::{Restores, to_folder, validate_request};
 use thermidor_host::paths::Paths;
 use thermidor_model::ServiceName;
@@ -82,16 +82,16 @@ async fn converse(context: Context, stream: UnixStream) -> anyhow::Result<()> {
         }
     };
     match request {
-        Request::Logs { service, part, follow, tail } => {
+        Request::Logs { service, part, follow, tail, .. } => {
             let asked = LogRequest { service, part, tail, after: None };
             logs(&context.node, &context.engine, &mut line, asked, follow).await
         }
-        Request::RestoreTo { service, wish, dir } => {
-            restore_to(&context.restores, &mut line, service, wish, dir).await
+        Request::RestoreTo { service, wish, dir, reply } => {
+            restore_to(&context.restores, &mut line, service, wish, dir, reply).await
         }
-        Request::RenewImages => image_versions::renew(&context.containers, &mut line).await,
-        Request::CopyData { app } => app_files::relay(&context.node, &context.leader, line, app).await,
-        Request::Events { follow } => events(&context.node, &mut line, follow).await,
+        Request::RenewImages(reply) => image_versions::renew(&context.containers, &mut line, reply).await,
+        Request::CopyData { app, .. } => app_files::relay(&context.node, &context.leader, line, app).await,
+        Request::Events { follow, .. } => events(&context.node, &mut line, follow).await,
         request => {
             let reply = commands::answer(&context, request).await.map_or_else(Reply::Refused, Reply::Ok);
             send_reply(&mut line, reply).await
@@ -138,10 +138,11 @@ async fn restore_to(
     service: ServiceName,
     wish: RestoreOptions,
     dir: PathBuf,
+    reply: Expected<String>,
 ) -> anyhow::Result<()> {
     let checked = validate_request(&restores.node.state().borrow(), &service, wish);
     match checked {
-        Ok(wish) => to_folder(restores, line, service, wish, dir).await,
+        Ok(wish) => to_folder(restores, line, service, wish, dir, reply).await,
         Err(refused) => send_reply(line, Reply::Refused(refused)).await,
     }
 }

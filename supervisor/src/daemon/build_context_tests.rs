@@ -8,7 +8,7 @@ use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 use tempfile::TempDir;
-use thermidor_api::{CommandError, Request};
+use thermidor_api::{Ask, CommandError, request};
 use thermidor_app_data::context_files;
 use thermidor_app_data::context_files::ContextFiles;
 use thermidor_host::paths::Paths;
@@ -85,7 +85,7 @@ impl TestMember {
             args: BTreeMap::new(),
             hash: Some(hash_of(packed)),
         });
-        let request = Request::Apply {
+        let request = request::Apply {
             revision_was: self.state().await.declared.as_ref().map_or(0, |declared| declared.revision),
             text: String::new(),
             spec: Box::new(spec),
@@ -93,7 +93,7 @@ impl TestMember {
             contexts: BTreeMap::from([(hash_of(packed), packed.to_vec().into())]),
             sources: None,
         };
-        commands::answer(&self.parts, request).await.map(drop)
+        commands::answer(&self.parts, request.into_table()).await.map(drop)
     }
 }
 

@@ -4,13 +4,12 @@ use super::readdress::try_address;
 use super::revoke_member::leave_stolen;
 use super::upgrade;
 use crate::daemon::context::Context;
-use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::time::Duration;
 use thermidor_api::leader_view::LeaderView;
 use thermidor_api::peers::PeerReport;
 use thermidor_api::status::{AccountLine, Explanation, HomeStatus, VERSION};
-use thermidor_api::{CommandError, Request, RestoreRequest, refusal, status};
+use thermidor_api::{CommandError, Done, EncodedAnswer, Request, RestoreRequest, refusal, status};
 use thermidor_friends::{backups, friends, recovery_kit, restores};
 use thermidor_heat::energy_report;
 use thermidor_heat::mode::{set_mode, turn_on};
@@ -22,7 +21,7 @@ use thermidor_model::spec::{
 use thermidor_model::state::{MailAccount, Off};
 use thermidor_model::telemetry::ReplicaState;
 use thermidor_model::{Command, Feature, NodeId, RadiatorName, ServiceName, State, VolumeName};
-use thermidor_radiator::command_support::{find_volume, member, older_member, propose_command, to_json};
+use thermidor_radiator::command_support::{find_volume, member, older_member, propose_command};
 use thermidor_radiator::leader::Leader;
 use thermidor_radiator::volumes::failed_volume;
 use thermidor_radiator::volumes::scrub::check_volume;
@@ -41,7 +40,7 @@ const FIRST_STATE_MAX: Duration = Duration::from_secs(3);
 
 /// Answers every request that has a single answer. If it fails because the home refuses this machine or has no majority,
 /// the error says so.
-pub async fn answer(context: &Context, request: Request) -> Result<Value, CommandError> {
+pub async fn answer(context: &Context, request: Request) -> Result<EncodedAnswer, CommandError> {
     let (node, needs_others) = (&context.node, no_quorum::needs_others(&request));
     match execute(context, request).await {
         Ok(value) => Ok(value),
@@ -66,15 +65,16 @@ async fn wait_for_first_state(node: &Node) {
     }
 }
 
-async fn execute(context: &Context, request: Request) -> Result<Value, CommandError> {
+async fn execute(context: &Context, request: Request) -> Result<EncodedAnswer, CommandError> {
     let Context { node, leader, paths, .. } = context;
     // These show what is wrong when the state does not arrive.
-    if !matches!(request, Request::Status | Request::State | Request::CheckPeers { .. }) {
+    if !matches!(request, Request::Status(_) | Request::State(_) | Request::CheckPeers { .. }) {
         wait_for_first_state(node).await;
     }
     let state = node.state().borrow().clone();
+    let propose = |command| propose_command(node, command);
     match request {
-        Request::Status => {
+        Request::Status(reply) => {
             let view = leader.ask_view().await;
             let mut home = HomeStatus::of(&state, view.as_ref());
             home.refused = node.refusal().filter(|_| view.is_none()).map(|why| why.to_string());
@@ -89,70 +89,86 @@ async fn execute(context: &Context, request: Request) -> Result<Value, CommandEr
             home.warnings.extend(node.address_missing());
             home.warnings.extend(node.rolled_back_disk_warning());
             context.restores.add_progress(&state, &mut home.restores).await;
-            to_json(&home)
+            reply.with(home)
         }
-        Request::FindBackup { service, wish } => {
-            to_json(&context.restores.preview(&state, &service, wish).await?)
+        Request::FindBackup { service, wish, reply } => {
+            reply.with(context.restores.preview(&state, &service, wish).await?)
         }
-        Request::BackupHistory { subject } => to_json(&context.restores.history(&state, &subject).await?),
-        Request::Explain { service } => explain(leader, &context.engine, &state, service).await,
-        Request::Energy { month } => to_json(&energy_report::report(node, &state, month).await),
-        Request::State => to_json(&context.containers.specs.sealed.opened_state(&state)),
-        Request::Sources => to_json(&context.containers.specs.sealed.sources(&state)?),
-        Request::Secrets => to_json(&state.secret_names().collect::<Vec<_>>()),
-        Request::WebAuthority => to_json(&web_config::root_pem(node, &state)?),
-        Request::MailAccounts { service } => mail_accounts(&state, &service),
-        Request::Invite { ttl_s } => {
+        Request::BackupHistory { subject, reply } => {
+            reply.with(context.restores.history(&state, &subject).await?)
+        }
+        Request::Explain { service, reply } => {
+            reply.with(explain(leader, &context.engine, &state, service).await?)
+        }
+        Request::Energy { month, reply } => reply.with(energy_report::report(node, &state, month).await),
+        Request::State(reply) => reply.with(context.containers.specs.sealed.opened_state(&state)),
+        Request::Sources(reply) => reply.with(context.containers.specs.sealed.sources(&state)?),
+        Request::Secrets(reply) => reply.with(state.secret_names().map(ToString::to_string).collect()),
+        Request::WebAuthority(reply) => reply.with(web_config::root_pem(node, &state)?),
+        Request::MailAccounts { service, reply } => reply.with(mail_accounts(&state, &service)?),
+        Request::Invite { ttl_s, reply } => {
             let token = node.invite(Duration::from_secs(ttl_s)).await;
-            token.map(|t| Value::from(t.text())).map_err(|e| CommandError::new(e.to_string()))
+            reply.with(token.map_err(|e| CommandError::new(e.to_string()))?.text())
         }
-        Request::InviteWitness { ttl_s } => {
+        Request::InviteWitness { ttl_s, reply } => {
             let token = node.invite_witness(Duration::from_secs(ttl_s)).await;
-            token.map(|t| Value::from(t.text())).map_err(|e| CommandError::new(e.to_string()))
+            reply.with(token.map_err(|e| CommandError::new(e.to_string()))?.text())
         }
-        Request::CheckPeers { ports } => to_json(&PeerReport::of(&state, node.check_peers(&ports).await)),
-        Request::TryAddress { radiator, ip, port } => try_address(node, leader, &radiator, ip, port).await,
-        Request::JoinCode => to_json(&node.join_code()),
-        Request::Leave { radiator } => {
+        Request::CheckPeers { ports, reply } => {
+            reply.with(PeerReport::of(&state, node.check_peers(&ports).await))
+        }
+        Request::TryAddress { radiator, ip, port, reply } => {
+            reply.with(try_address(node, leader, &radiator, ip, port).await?)
+        }
+        Request::JoinCode(reply) => reply.with(node.join_code()),
+        Request::Leave { radiator, reply } => {
             let member = member(&state, &radiator)?;
             ensure_data_stays(leader, &state, &radiator, member).await?;
             leader.request_removal(member).await.map_err(CommandError::new)?;
-            Ok(json!({ "done": "left" }))
+            reply.with(Done::left())
         }
-        Request::LeaveStolen { radiator } => leave_stolen(leader, node, &state, &radiator).await,
-        Request::PrintKit => recovery_kit::print_kit(node).await,
-        Request::ReplaceKit => recovery_kit::replace_kit(node).await,
-        Request::SplitKit { among, needed } => recovery_kit::split_kit(node, &among, needed).await,
-        Request::InviteFriend { ttl_s, name } => friends::invite_friend(node, ttl_s, name).await,
-        Request::AcceptFriend { code, addresses, name } => {
-            friends::accept_friend(node, &code, &addresses, name).await
+        Request::LeaveStolen { radiator, reply } => {
+            reply.with(leave_stolen(leader, node, &state, &radiator).await?)
         }
-        Request::Friends { look } => friends::list(node, paths, look).await,
-        Request::RemoveFriend { home, delete_data } => {
+        Request::PrintKit(reply) => reply.with(recovery_kit::print_kit(node).await?),
+        Request::ReplaceKit(reply) => reply.with(recovery_kit::replace_kit(node).await?),
+        Request::SplitKit { among, needed, reply } => {
+            reply.with(recovery_kit::split_kit(node, &among, needed).await?)
+        }
+        Request::InviteFriend { ttl_s, name, reply } => {
+            reply.with(friends::invite_friend(node, ttl_s, name).await?)
+        }
+        Request::AcceptFriend { code, addresses, name, reply } => {
+            reply.with(friends::accept_friend(node, &code, &addresses, name).await?)
+        }
+        Request::Friends { look, reply } => reply.with(friends::list(node, paths, look).await?),
+        Request::RemoveFriend { home, delete_data, reply } => {
             let command = friends::removal_command(node, paths, &state, home, delete_data).await?;
-            propose_command(node, command).await
+            reply.with(propose(command).await?)
         }
-        Request::Backups => backups::list(node, &state).await,
-        Request::RunBackup { subject, to, task } => {
-            backups::start_backups(node, &state, subject, to, task.into()).await
+        Request::Backups(reply) => reply.with(backups::list(node, &state).await?),
+        Request::RunBackup { subject, to, task, reply } => {
+            reply.with(backups::start_backups(node, &state, subject, to, task.into()).await?)
         }
-        Request::ChangeBackups(asked) => backups::start_change(node, &state, asked).await,
-        Request::CheckVolume { volume, on, accept_loss } => {
+        Request::ChangeBackups { request, reply } => {
+            reply.with(backups::start_change(node, &state, request).await?)
+        }
+        Request::CheckVolume { volume, on, accept_loss, reply } => {
             let view = leader.ask_view().await;
             let (view, on) = (view.as_ref(), on.as_ref());
             match failed_volume::begin(node, &state, view, &volume, on, accept_loss).await? {
-                Some(started) => to_json(&started),
-                None => check_volume(node, &volume).await,
+                Some(started) => reply.with(started),
+                None => reply.with(check_volume(node, &volume).await?),
             }
         }
-        Request::ImageCheck { volume, node: holder } => {
-            to_json(&failed_volume::ask_holder(node, &state, &volume, holder, None).await?)
+        Request::ImageCheck { volume, node: holder, reply } => {
+            reply.with(failed_volume::ask_holder(node, &state, &volume, holder, None).await?)
         }
-        Request::Promote { volume, radiator } => {
+        Request::Promote { volume, radiator, reply } => {
             let command = promote(&state, volume, &radiator, leader.ask_view().await.as_ref())?;
-            propose_command(node, command).await
+            reply.with(propose(command).await?)
         }
-        Request::Apply { revision_was, mut text, mut spec, keep_overrides, mut contexts, sources } => {
+        Request::Apply { revision_was, mut text, mut spec, keep_overrides, mut contexts, sources, reply } => {
             fit_to_older_members(&mut spec, &state)?;
             let sealed = &context.containers.specs.sealed;
             let sealed = sealed.seal(&state, &mut text, &mut spec, sources.as_deref())?;
@@ -166,28 +182,68 @@ async fn execute(context: &Context, request: Request) -> Result<Value, CommandEr
             let not_grown = view.map(|leader| leader.undersized_volumes(&state)).unwrap_or_default();
             let declare =
                 Command::Declare { revision_was, text, spec, keep_overrides, contexts, not_grown, sealed };
-            propose_command(node, declare).await
+            reply.with(propose(declare).await?)
         }
         Request::Mail { service, ask } => thermidor_mail::answer(&context.mail(), service, ask).await,
         Request::Update { ask } => context.updates.answer(&state, ask).await,
         Request::Upgrade { radiator, step } => upgrade::forward(node, radiator, step).await,
-        Request::Put { value } => propose_command(node, Command::Put { value: value.into_bytes() }).await,
-        Request::Move { service, radiator } => leader.request_move(service, &radiator).await,
-        Request::Off { radiator, until_ms, power_off } => {
-            leader.request_off(&radiator, Off { until_ms, power_off }).await
+        Request::Put { value, reply } => {
+            reply.with(propose(Command::Put { value: value.into_bytes() }).await?)
         }
-        Request::On { radiator } => turn_on(node, radiator).await,
-        Request::Target { radiator, celsius } => set_target(node, radiator, celsius).await,
-        Request::SetMode { mode } => set_mode(node, mode).await,
-        Request::AcceptFolders { app } => host_folders::accept(&context.containers, app).await,
-        Request::Trim { volume } => trim(node, &state, &volume).await,
-        Request::Snapshot { volume, on, order } => snapshot(node, &state, &volume, on.as_ref(), order).await,
-        Request::Logs { .. } | Request::Events { .. } | Request::RestoreTo { .. } | Request::RenewImages => {
+        Request::Move { service, radiator, reply } => {
+            reply.with_warnings(leader.request_move(service, &radiator).await?)
+        }
+        Request::Off { radiator, until_ms, power_off, reply } => {
+            reply.with_warnings(leader.request_off(&radiator, Off { until_ms, power_off }).await?)
+        }
+        Request::On { radiator, reply } => reply.with(turn_on(node, radiator).await?),
+        Request::Target { radiator, celsius, reply } => {
+            reply.with_warnings(set_target(node, radiator, celsius).await?)
+        }
+        Request::SetMode { mode, reply } => reply.with(set_mode(node, mode).await?),
+        Request::AcceptFolders { app, reply } => {
+            reply.with(host_folders::accept(&context.containers, app).await?)
+        }
+        Request::Trim { volume, reply } => reply.with(trim(node, &state, &volume).await?),
+        Request::Snapshot { volume, on, order, reply } => {
+            reply.with(snapshot(node, &state, &volume, on.as_ref(), order).await?)
+        }
+        Request::SetStopped { service, stopped, reply } => {
+            reply.with(propose(set_stopped(&state, service, stopped)?).await?)
+        }
+        Request::SetSecret { name, value, reply } => {
+            reply.with(propose(set_secret(node, &state, name, value)?).await?)
+        }
+        Request::MailAccount { service, account, password, aliases, remove, reply } => {
+            reply.with(propose(mail_account(&state, service, account, password, aliases, remove)?).await?)
+        }
+        Request::ConfirmFriend { home, words, reply } => {
+            reply.with(propose(Command::ConfirmFriend { home, words }).await?)
+        }
+        Request::ReaddressFriend { home, addresses, reply } => {
+            reply.with(propose(Command::ReaddressFriend { home, addresses }).await?)
+        }
+        Request::ConfirmGeneration { home, generation, reply } => {
+            reply.with(propose(Command::ConfirmGeneration { home, generation }).await?)
+        }
+        Request::ConfirmKit { home, words, reply } => {
+            reply.with(propose(Command::ConfirmKit { home, words }).await?)
+        }
+        Request::Resume(reply) => {
+            reply.with(propose(Command::Overrule { generation: later_generation(&state)? }).await?)
+        }
+        Request::Restore { service, ask, reply } => {
+            reply.with(propose(restore(&state, service, ask)?).await?)
+        }
+        Request::RemoveVolume { volume, reply } => {
+            reply.with(propose(Command::RemoveVolume { volume }).await?)
+        }
+        Request::Logs { .. }
+        | Request::Events { .. }
+        | Request::RestoreTo { .. }
+        | Request::RenewImages(_)
+        | Request::CopyData { .. } => {
             Err(CommandError::new("this request has several answers and can't be sent here"))
-        }
-        request => {
-            let command = command(node, &state, request)?;
-            propose_command(node, command).await
         }
     }
 }
@@ -207,53 +263,43 @@ fn fit_to_older_members(spec: &mut HomeSpec, state: &State) -> Result<(), Comman
     Ok(())
 }
 
-/// The command that a request stands for.
-fn command(node: &Node, state: &State, request: Request) -> Result<Command, CommandError> {
-    Ok(match request {
-        Request::SetStopped { .. } if !state.has(Feature::StoppedServices) => {
-            return Err(older_member());
-        }
-        Request::SetStopped { service, stopped: true } if state.is_restoring(&service) => {
-            return Err(CommandError::new(format!(
-                "a restore of {service} is under way, and needs its volumes"
-            ))
+fn set_stopped(state: &State, service: ServiceName, stopped: bool) -> Result<Command, CommandError> {
+    if !state.has(Feature::StoppedServices) {
+        return Err(older_member());
+    }
+    if stopped && state.is_restoring(&service) {
+        return Err(CommandError::new(format!("a restore of {service} is under way, and needs its volumes"))
             .with_hint(format!("wait for its end, or run `thermidor restore {service} --cancel` first")));
-        }
-        Request::SetStopped { service, stopped } => Command::SetStopped { service, stopped },
-        Request::SetSecret { name, value } => {
-            // The same value stays the same bytes, so that an account whose password it is keeps its app passwords.
-            let seal = |v: String| match state.secrets.get(&name) {
-                Some(known)
-                    if known.key == state.keys.sealed_under
-                        && home_keys::open(node, &name, known).is_ok_and(|known| known == v) =>
-                {
-                    Ok(known.clone())
-                }
-                _ => home_keys::seal(node, &name, v.as_bytes()).map_err(|e| CommandError::new(e.to_string())),
-            };
-            let sealed = value.map(seal).transpose()?;
-            Command::SetSecret { name, sealed }
-        }
-        Request::MailAccount { service, account, password, aliases, remove } => {
-            mail_account(state, service, account, password, aliases, remove)?
-        }
-        Request::ConfirmFriend { home, words } => Command::ConfirmFriend { home, words },
-        Request::ReaddressFriend { home, addresses } => Command::ReaddressFriend { home, addresses },
-        Request::ConfirmGeneration { home, generation } => Command::ConfirmGeneration { home, generation },
-        Request::ConfirmKit { home, words } => Command::ConfirmKit { home, words },
-        Request::Resume => Command::Overrule { generation: later_generation(state)? },
-        Request::Restore { service, ask: RestoreRequest::Begin { .. } }
-            if state.overrides.stopped.contains(&service) =>
+    }
+    Ok(Command::SetStopped { service, stopped })
+}
+
+fn set_secret(
+    node: &Node,
+    state: &State,
+    name: String,
+    value: Option<String>,
+) -> Result<Command, CommandError> {
+    // The same value stays the same bytes, so that an account whose password it is keeps its app passwords.
+    let seal = |v: String| match state.secrets.get(&name) {
+        Some(known)
+            if known.key == state.keys.sealed_under
+                && home_keys::open(node, &name, known).is_ok_and(|known| known == v) =>
         {
-            return Err(CommandError::new(format!("{service} is stopped, and a restore needs its volumes"))
-                .with_hint(format!("run `thermidor service start {service}` first")));
+            Ok(known.clone())
         }
-        Request::Restore { service, ask } => {
-            Command::Restore { order: restores::resolve_request(state, &service, ask)?, service }
-        }
-        Request::RemoveVolume { volume } => Command::RemoveVolume { volume },
-        other => return Err(CommandError::new(format!("{other:?} is not a command"))),
-    })
+        _ => home_keys::seal(node, &name, v.as_bytes()).map_err(|e| CommandError::new(e.to_string())),
+    };
+    let sealed = value.map(seal).transpose()?;
+    Ok(Command::SetSecret { name, sealed })
+}
+
+fn restore(state: &State, service: ServiceName, ask: RestoreRequest) -> Result<Command, CommandError> {
+    if matches!(ask, RestoreRequest::Begin { .. }) && state.overrides.stopped.contains(&service) {
+        return Err(CommandError::new(format!("{service} is stopped, and a restore needs its volumes"))
+            .with_hint(format!("run `thermidor service start {service}` first")));
+    }
+    Ok(Command::Restore { order: restores::resolve_request(state, &service, ask)?, service })
 }
 
 /// Fails if a radiator may be the last one that still has some data.
@@ -286,7 +332,7 @@ async fn explain(
     engine: &Engine,
     state: &State,
     service: ServiceName,
-) -> Result<Value, CommandError> {
+) -> Result<Explanation, CommandError> {
     let Some(view) = leader.ask_view().await else {
         return Err(CommandError::no_quorum("no leader answers: a majority of the voters must be reachable"));
     };
@@ -297,7 +343,7 @@ async fn explain(
             let parts = app.filter(|_| is_active).into_iter().flat_map(|app| app.parts.keys());
             let containers =
                 parts.map(|part| (part.clone(), engine.part_container(&service, part))).collect();
-            to_json(&Explanation {
+            Ok(Explanation {
                 version: VERSION,
                 service: service.to_string(),
                 reason: reason.clone(),
@@ -319,7 +365,7 @@ fn later_generation(state: &State) -> Result<u64, CommandError> {
     })
 }
 
-fn mail_accounts(state: &State, service: &ServiceName) -> Result<Value, CommandError> {
+fn mail_accounts(state: &State, service: &ServiceName) -> Result<Vec<AccountLine>, CommandError> {
     let spec = state.spec().and_then(|s| s.services.get(service));
     let Some(RecipeSpec::Mail(mail)) = spec.and_then(|s| s.recipe.as_ref()) else {
         return Err(CommandError::new(format!("{service} is not a mail service"))
@@ -336,7 +382,7 @@ fn mail_accounts(state: &State, service: &ServiceName) -> Result<Value, CommandE
     let made = state.mail_accounts.get(service).into_iter().flatten();
     let lines: Vec<AccountLine> =
         declared.chain(made.map(|(n, a)| line(n, &a.aliases, "command line"))).collect();
-    to_json(&lines)
+    Ok(lines)
 }
 
 fn mail_account(

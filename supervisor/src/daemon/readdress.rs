@@ -1,6 +1,5 @@
 //! `radiator readdress`: a person says where another member is, in a network that passes no announcements on.
 
-use serde_json::Value;
 use std::net::{IpAddr, SocketAddr, UdpSocket};
 use thermidor_api::CommandError;
 use thermidor_api::leader_view::LeaderView;
@@ -19,7 +18,7 @@ pub(super) async fn try_address(
     radiator: &RadiatorName,
     ip: IpAddr,
     port: Option<u16>,
-) -> Result<Value, CommandError> {
+) -> Result<(), CommandError> {
     let state = node.state().borrow().clone();
     let wanted = member(&state, radiator)?;
     if wanted == node.id() {
@@ -35,7 +34,7 @@ pub(super) async fn try_address(
             .with_hint(format!("`hostname -I` on {radiator} shows its addresses")));
     }
     node.try_address(wanted, address);
-    Ok(Value::Null)
+    Ok(())
 }
 
 /// Whose address this is, if it is certainly not that of the wanted member. The state alone does not tell: a new router

@@ -1,6 +1,5 @@
 //! `leave --stolen`: removes the radiator from the home, then replaces the keys that are on its disk.
 
-use serde_json::Value;
 use std::time::Duration;
 use thermidor_api::CommandError;
 use thermidor_api::status::{RemovedStolenRadiator, VERSION, members_without_keys};
@@ -9,7 +8,7 @@ use thermidor_model::mail::acme::ACME_SECRETS;
 use thermidor_model::mail::dkim::DKIM_SECRETS;
 use thermidor_model::state::Role;
 use thermidor_model::{Command, NodeId, Outcome, Proposal, RadiatorName, State};
-use thermidor_radiator::command_support::{COMMAND_TIMEOUT, member, to_json};
+use thermidor_radiator::command_support::{COMMAND_TIMEOUT, member};
 use thermidor_radiator::leader::Leader;
 use thermidor_raft::Node;
 
@@ -22,7 +21,7 @@ pub(super) async fn leave_stolen(
     node: &Node,
     state: &State,
     radiator: &RadiatorName,
-) -> Result<Value, CommandError> {
+) -> Result<RemovedStolenRadiator, CommandError> {
     let identity = node.identity();
     if identity.own.role == Role::Witness {
         return Err(CommandError::new("a witness holds no keys: run this on a radiator"));
@@ -53,7 +52,7 @@ pub(super) async fn leave_stolen(
     let sealed = applied.wait_for(|s| s.keys.number >= number && !s.keys.is_rotating_keys());
     let sealed_anew = tokio::time::timeout(SEALED_MAX, sealed).await.is_ok_and(|s| s.is_ok());
     let waits_for = members_without_keys(&node.state().borrow());
-    to_json(&RemovedStolenRadiator { version: VERSION, secrets, variables_of, waits_for, sealed_anew })
+    Ok(RemovedStolenRadiator { version: VERSION, secrets, variables_of, waits_for, sealed_anew })
 }
 
 /// The member that was stolen; `None`: it has left already, and only the keys are still to be replaced.

@@ -5,15 +5,14 @@ use anyhow::{Context as _, Result, bail, ensure};
 use bytes::Bytes;
 use rustix::fs::{Access, access};
 use rustix::process::{Pid, Signal, getpid, kill_process};
-use serde_json::Value;
 use std::collections::BTreeMap;
 use std::fs::{File, OpenOptions};
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::process::Stdio;
 use std::time::Duration;
-use thermidor_api::CommandError;
 use thermidor_api::upgrade::{Installation, InstallationStage, NO_ANSWER, Software, UpgradeStep};
+use thermidor_api::{CommandError, EncodedAnswer};
 use thermidor_host::disk_space::DiskSpace;
 use thermidor_host::durable_file::{make_dir, remove_if_there, sync_dir};
 use thermidor_host::paths::{Paths, this_program};
@@ -27,7 +26,7 @@ use thermidor_machine::upgrade::{dpkg, installer, record};
 use thermidor_model::state::{FEATURE_LEVEL, Phase, Role, Weight};
 use thermidor_model::telemetry::Readiness;
 use thermidor_model::{Command, NodeId, RadiatorName, ServiceName};
-use thermidor_radiator::command_support::{member, propose_command, to_json};
+use thermidor_radiator::command_support::{member, propose_command};
 use thermidor_radiator::containers::Containers;
 use thermidor_radiator::volumes::Volumes;
 use thermidor_raft::{CallError, Node};
@@ -77,11 +76,11 @@ pub async fn forward(
     node: &Node,
     radiator: Option<RadiatorName>,
     step: UpgradeStep,
-) -> Result<Value, CommandError> {
+) -> Result<EncodedAnswer, CommandError> {
     let to = radiator.map_or(Ok(node.id()), |name| member(&node.state().borrow(), &name))?;
-    let mut body = to_json(&step)?.to_string().into_bytes();
+    let mut body = serde_json::to_vec(&step).map_err(|e| CommandError::new(e.to_string()))?;
     body.push(b'\n');
-    if let UpgradeStep::Receive { file, offset } = &step {
+    if let UpgradeStep::Receive { file, offset, .. } = &step {
         let part = read_part(file, *offset);
         body.extend(part.map_err(|e| CommandError::new(format!("can't read {}: {e}", file.display())))?);
     }
@@ -108,10 +107,10 @@ impl Upgrades {
     /// Answers a request of a member.
     pub async fn answer(&self, from: NodeId, body: Bytes) -> Result<Bytes, String> {
         let answer = self.execute(from, body).await.map_err(|e| format!("{e:#}"))?;
-        Ok(answer.to_string().into())
+        serde_json::to_vec(&answer).map(Bytes::from).map_err(|e| e.to_string())
     }
 
-    async fn execute(&self, from: NodeId, body: Bytes) -> Result<Value> {
+    async fn execute(&self, from: NodeId, body: Bytes) -> Result<EncodedAnswer> {
         let role = self.node.state().borrow().members.get(&from).map(|member| member.role);
         // A package runs as root.
         ensure!(
@@ -121,17 +120,18 @@ impl Upgrades {
         let end = body.iter().position(|byte| *byte == b'\n').context("the request is incomplete")?;
         let (paths, part) = (self.paths.clone(), body.slice(end + 1..));
         Ok(match serde_json::from_slice(&body[..end])? {
-            UpgradeStep::Inspect => serde_json::to_value(self.inspect().await?)?,
-            UpgradeStep::Receive { offset, .. } => {
-                spawn_blocking(move || receive(&paths, offset, &part)).await??.into()
+            UpgradeStep::Inspect(reply) => reply.with(self.inspect().await?)?,
+            UpgradeStep::Receive { offset, reply, .. } => {
+                reply.with(spawn_blocking(move || receive(&paths, offset, &part)).await??)?
             }
-            UpgradeStep::Install { hash, patience_s } => {
+            UpgradeStep::Install { hash, patience_s, reply } => {
                 spawn_blocking(move || record_installation(&paths, &hash, patience_s)).await??;
-                self.start_installer().await?;
-                Value::Null
+                self.start_installer().await.map(|()| reply.with(()))??
             }
-            UpgradeStep::RestartOutdated => self.restart_outdated().await.map(|()| Value::Null)?,
-            UpgradeStep::Report => self.report().await.map(|()| Value::Null)?,
+            UpgradeStep::RestartOutdated(reply) => {
+                self.restart_outdated().await.map(|()| reply.with(()))??
+            }
+            UpgradeStep::Report(reply) => self.report().await.map(|()| reply.with(()))??,
         })
     }
 

@@ -8,9 +8,8 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
-use thermidor_api::status::HomeStatus;
-use thermidor_api::upgrade::UpgradeStep;
-use thermidor_api::{Request, client};
+use thermidor_api::upgrade::RestartOutdated;
+use thermidor_api::{client, request};
 use thermidor_lab::command::until;
 use thermidor_lab::home::{Home, Status};
 use thermidor_lab::images::Image;
@@ -84,7 +83,7 @@ pub fn upgrade_without_mirror(test: &str, old: &Path, images: &[Image]) -> Resul
 fn wait_until_both_are_ready(home: &Home) -> Result<String> {
     let paths = home.lab.radiator(home.current_radiator())?.paths()?;
     let are_ready = || {
-        let status = client::ask_for::<HomeStatus>(&paths, &Request::Status);
+        let status = client::ask(&paths, request::Status);
         status.is_ok_and(|status| status.services.iter().any(|mail| mail.ready.len() == PLACES.len()))
     };
     let status = home.wait(240, "mail to run, and to be ready on its standby", |s| {
@@ -110,8 +109,8 @@ fn mail_is_not_stopped(home: &Home) -> Result<()> {
     }
     // The night's restart does the same, and so does the installer of an earlier version.
     let active = wait_until_both_are_ready(home)?;
-    let restart = Request::Upgrade { radiator: None, step: UpgradeStep::RestartOutdated };
-    client::ask_for::<()>(&home.lab.radiator(&active)?.paths()?, &restart)?;
+    let restart = request::Upgrade { radiator: None, step: RestartOutdated };
+    client::ask(&home.lab.radiator(&active)?.paths()?, restart)?;
     let events = home.run_here(&["events"])?;
     ensure!(!events.contains("for the new version of Thermidor"), "{events}");
     println!("still outdated: {:?}", outdated(&home.lab));

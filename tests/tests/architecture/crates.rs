@@ -24,8 +24,8 @@ const ARROWS: [(&str, &[&str]); 26] = [
     ("volume", &["replication", "fence", "network"]),
     ("ingress", &["fence", "network"]),
     ("services", &["volume"]),
-    ("api", &["planner", "raft", "backup", "volume"]),
-    ("app-data", &["api", "services"]),
+    ("api", &["planner", "raft", "backup", "services"]),
+    ("app-data", &["api"]),
     ("machine", &["app-data", "ingress"]),
     // The commands see the daemon's interface, and not the daemon.
     ("cli", &["machine", "yaml", "dns"]),

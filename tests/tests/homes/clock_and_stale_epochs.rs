@@ -4,7 +4,7 @@ use anyhow::{Result, ensure};
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 use thermidor_api::peers::PeerReport;
-use thermidor_api::{Request, client};
+use thermidor_api::{client, request};
 use thermidor_lab::Radiator;
 use thermidor_lab::command::until;
 use thermidor_lab::home::Status;
@@ -20,13 +20,13 @@ const YEARS_S: i64 = 5 * 365 * 24 * HOUR_S;
 const HOUR_MS: i64 = HOUR_S * 1_000;
 
 fn state_of(radiator: &Radiator) -> State {
-    client::ask_for(&radiator.paths().unwrap(), &Request::State).unwrap()
+    client::ask(&radiator.paths().unwrap(), request::State).unwrap()
 }
 
 /// How far a radiator's daemon is ahead of our clock, ms.
 fn ahead_ms(home: &RecordHome, radiator: &str) -> Result<i64> {
     let report: PeerReport =
-        client::ask_for(&home.radiator(radiator)?.paths()?, &Request::CheckPeers { ports: vec![] })?;
+        client::ask(&home.radiator(radiator)?.paths()?, request::CheckPeers { ports: vec![] })?;
     let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH)?.as_millis();
     Ok(i64::try_from(report.now_ms)? - i64::try_from(now)?)
 }

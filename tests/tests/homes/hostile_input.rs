@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
-use thermidor_api::{Request, client};
+use thermidor_api::{client, request};
 use thermidor_lab::Radiator;
 use thermidor_model::State;
 use thermidor_tests::homes::three_radiators::{RADIATORS, RecordHome};
@@ -19,7 +19,7 @@ const MEMORY_MAX_KIB: u64 = 160 << 10;
 
 fn state(home: &RecordHome) -> State {
     let radiator = home.radiator(RADIATORS[0]).unwrap();
-    client::ask_for(&radiator.paths().unwrap(), &Request::State).unwrap()
+    client::ask(&radiator.paths().unwrap(), request::State).unwrap()
 }
 
 /// The token with one part replaced and a correct checksum.

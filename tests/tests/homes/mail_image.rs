@@ -10,7 +10,7 @@ use serde_json::json;
 use std::os::unix::fs::PermissionsExt;
 use std::process::Command;
 use std::time::Duration;
-use thermidor_api::{Request, client};
+use thermidor_api::{client, request};
 use thermidor_lab::command::until;
 use thermidor_lab::home::Home;
 use thermidor_lab::images::BASE;
@@ -81,7 +81,7 @@ impl UpdatingHome {
 
     fn state(&self) -> State {
         let paths = self.home.lab.radiator(RADIATORS[0]).unwrap().paths().unwrap();
-        client::ask_for(&paths, &Request::State).unwrap()
+        client::ask(&paths, request::State).unwrap()
     }
 
     fn record(&self) -> AutoUpdateRecord {

@@ -2,7 +2,7 @@
 
 use anyhow::{Context, Result, ensure};
 use std::cell::Cell;
-use thermidor_api::{Request, client};
+use thermidor_api::{client, request};
 use thermidor_lab::command::output;
 use thermidor_model::State;
 use thermidor_model::mail::MailRecords;
@@ -31,7 +31,7 @@ struct AgeingHome {
 
 impl AgeingHome {
     fn state(&self) -> Result<State> {
-        Ok(client::ask_for(&self.provider.home.lab.radiator(RADIATORS[0])?.paths()?, &Request::State)?)
+        Ok(client::ask(&self.provider.home.lab.radiator(RADIATORS[0])?.paths()?, request::State)?)
     }
 
     fn records(&self) -> Result<MailRecords> {

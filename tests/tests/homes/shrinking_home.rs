@@ -3,7 +3,7 @@
 
 use anyhow::{Context, Result, ensure};
 use std::time::Duration;
-use thermidor_api::{Request, client};
+use thermidor_api::{client, request};
 use thermidor_host::paths::Paths;
 use thermidor_lab::command::until;
 use thermidor_lab::home::Status;
@@ -64,7 +64,7 @@ fn a_home_shrinks_to_one_radiator_and_grows_back_serving_all_the_while() {
 fn fill_log(paths: &Paths) -> Result<()> {
     let put = || -> Result<()> {
         for _ in 0..ENTRIES / PARALLEL {
-            client::ask(paths, &Request::Put { value: "x".repeat(100) })?;
+            client::ask(paths, request::Put { value: "x".repeat(100) })?;
         }
         Ok(())
     };

@@ -3,7 +3,7 @@
 
 use anyhow::{Result, ensure};
 use std::time::Duration;
-use thermidor_api::{Request, client};
+use thermidor_api::{client, request};
 use thermidor_host::paths::{HOME_PORT, TUNNEL_PORT};
 use thermidor_lab::client::load::DeliveryReport;
 use thermidor_model::State;
@@ -11,7 +11,7 @@ use thermidor_tests::homes::thief::{TAKEN_AFTER, copied, taken_at};
 use thermidor_tests::homes::three_radiators::{RADIATORS, RecordHome, SERVICE};
 
 fn state(home: &RecordHome, seat: &str) -> Result<State> {
-    Ok(client::ask_for(&home.radiator(seat)?.paths()?, &Request::State)?)
+    Ok(client::ask(&home.radiator(seat)?.paths()?, request::State)?)
 }
 
 #[test]

@@ -1,20 +1,21 @@
 //! Requests of `thermidor mail dns` and `thermidor mail check`, and their answers.
 
+use crate::answer::requests;
 use serde::{Deserialize, Serialize};
 use std::net::IpAddr;
 use thermidor_model::mail::dns_plan::PlannedRecord;
+use thermidor_model::mail::findings::CheckFinding;
 use thermidor_model::spec::MailSpec;
 
-#[derive(Debug, Clone, Serialize, Deserialize)]
-pub enum DnsRequest {
-    /// Answered with a [`DnsReport`].
-    Show,
-    /// The same. `turn_mx`: also what takes mail away from the old provider.
-    Write { turn_mx: bool },
-    /// Answered with findings.
-    Check,
-    /// The findings about the line and the domains of a service that is not declared yet.
-    CheckBefore { settings: Box<MailSpec> },
+requests! {
+    pub enum DnsRequest {
+        Show -> DnsReport,
+        /// `turn_mx`: also what takes mail away from the old provider.
+        Write { turn_mx: bool } -> DnsReport,
+        Check -> Vec<CheckFinding>,
+        /// The findings about the line and the domains of a service that is not declared yet.
+        CheckBefore { settings: Box<MailSpec> } -> Vec<CheckFinding>,
+    }
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]

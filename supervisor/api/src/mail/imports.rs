@@ -1,20 +1,23 @@
 //! Requests of `thermidor mail import`, and their answers.
 
+use crate::answer::requests;
 use serde::{Deserialize, Serialize};
 use thermidor_model::mail::imports::{ImportJob, ImportSource};
+use thermidor_services::mail_import::MailboxAccess;
 
-#[derive(Debug, Clone, Serialize, Deserialize)]
-pub enum ImportsRequest {
-    /// Answered with the account's [`ImportView`]s, oldest first.
-    List { account: String },
-    /// Answered with the account's address.
-    Address { account: String },
-    /// Tries the login, and starts an import. Answered with its number.
-    Start { account: String, source: ImportSource, password: String, again: bool },
-    /// Ends the account's imports.
-    Stop { account: String },
-    /// Answered with a `MailboxAccess`, with which the command itself stores messages.
-    Access { account: String, again: bool },
+requests! {
+    pub enum ImportsRequest {
+        /// The account's imports, oldest first.
+        List { account: String } -> Vec<ImportView>,
+        /// The account's address.
+        Address { account: String } -> String,
+        /// Tries the login, and starts an import. Answered with its number.
+        Start { account: String, source: ImportSource, password: String, again: bool } -> u32,
+        /// Ends the account's imports.
+        Stop { account: String } -> (),
+        /// A way in, by which the command itself stores messages.
+        Access { account: String, again: bool } -> MailboxAccess,
+    }
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]

@@ -1,39 +1,27 @@
 //! Requests about aliases, quotas and app passwords.
 
+use crate::answer::{Done, requests};
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
-#[derive(Debug, Clone, Serialize, Deserialize)]
-pub enum PeopleRequest {
-    /// A list of [`AliasLine`].
-    Aliases,
-    AddAlias {
-        alias: String,
-        accounts: BTreeSet<String>,
-    },
-    /// Takes these accounts out of an alias; without any, all.
-    RemoveAlias {
-        alias: String,
-        #[serde(default)]
-        accounts: BTreeSet<String>,
-    },
-    SetQuota {
-        account: String,
-        bytes: Option<u64>,
-    },
-    /// Bytes by account. Only a service with a quota counts them.
-    UsedSpace,
-    /// A list of [`AppPasswordLine`].
-    AppPasswords,
-    /// Answered with the password.
-    AddAppPassword {
-        account: String,
-        label: String,
-    },
-    RemoveAppPassword {
-        account: String,
-        label: String,
-    },
+requests! {
+    pub enum PeopleRequest {
+        Aliases -> Vec<AliasLine>,
+        AddAlias { alias: String, accounts: BTreeSet<String> } -> Done,
+        /// Takes these accounts out of an alias; without any, all.
+        RemoveAlias {
+            alias: String,
+            #[serde(default)]
+            accounts: BTreeSet<String>,
+        } -> Done,
+        SetQuota { account: String, bytes: Option<u64> } -> Done,
+        /// Bytes by account. Only a service with a quota counts them.
+        UsedSpace -> BTreeMap<String, u64>,
+        AppPasswords -> Vec<AppPasswordLine>,
+        /// Answered with the password.
+        AddAppPassword { account: String, label: String } -> String,
+        RemoveAppPassword { account: String, label: String } -> Done,
+    }
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

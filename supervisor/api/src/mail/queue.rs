@@ -1,27 +1,18 @@
 //! Requests of `thermidor mail queue` and `thermidor mail test`, and their answers.
 
+use crate::answer::requests;
 use serde::{Deserialize, Serialize};
 
-#[derive(Debug, Clone, Serialize, Deserialize)]
-pub enum QueueRequest {
-    /// Answered with [`MailQueue`].
-    List,
-    /// Without ids, all.
-    Retry {
-        ids: Vec<String>,
-    },
-    Remove {
-        ids: Vec<String>,
-    },
-    /// Answered with [`SentTest`].
-    SendTest {
-        to: String,
-        from: Option<String>,
-    },
-    /// Answered with each [`DeliveryAttempt`] so far.
-    FollowTest {
-        token: String,
-    },
+requests! {
+    pub enum QueueRequest {
+        List -> MailQueue,
+        /// Without ids, all. Answered with what the queue's tool has printed.
+        Retry { ids: Vec<String> } -> String,
+        Remove { ids: Vec<String> } -> String,
+        SendTest { to: String, from: Option<String> } -> SentTest,
+        /// Answered with each attempt so far.
+        FollowTest { token: String } -> Vec<DeliveryAttempt>,
+    }
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]

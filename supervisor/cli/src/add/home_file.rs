@@ -8,7 +8,7 @@ use crate::apply::Proposal;
 use crate::checks::print_step;
 use std::fmt::Write as _;
 use std::path::Path;
-use thermidor_api::{CommandError, Request, client};
+use thermidor_api::{CommandError, client, request};
 use thermidor_host::paths::Paths;
 use thermidor_model::spec::HomeSpec;
 use thermidor_model::state::{Role, State};
@@ -89,7 +89,7 @@ fn carry_out(
     secrets: &[(&FirstLogin, &Password)],
 ) -> Result<(), CommandError> {
     let set = |name: &str, value: Option<&str>| {
-        client::ask(paths, &Request::SetSecret { name: name.to_owned(), value: value.map(str::to_owned) })
+        client::ask(paths, request::SetSecret { name: name.to_owned(), value: value.map(str::to_owned) })
             .map(drop)
     };
     let new = secrets.iter().filter_map(|(login, password)| Some((login.secret.as_str(), password.text()?)));
@@ -105,7 +105,7 @@ fn carry_out(
     }
     };
     // An answer that came too late is no refusal.
-    let state: State = client::ask_for(paths, &Request::State).map_err(with_password)?;
+    let state: State = client::ask(paths, request::State).map_err(with_password)?;
     if state.declared.is_some_and(|declared| declared.text == text) {
         return Ok(());
     }

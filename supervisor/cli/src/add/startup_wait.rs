@@ -8,7 +8,7 @@ use rustls::pki_types::ServerName;
 use std::net::{IpAddr, SocketAddr};
 use std::time::{Duration, Instant};
 use thermidor_api::status::{HomeStatus, ServiceLine, VolumeLine};
-use thermidor_api::{CommandError, Request, client};
+use thermidor_api::{CommandError, client, request};
 use thermidor_host::paths::Paths;
 use thermidor_model::ServiceName;
 use thermidor_planner::placement::REMEDY_WAIT;
@@ -56,7 +56,7 @@ impl StartupWait<'_> {
         let (mut shown, mut started, mut wrong) = (0, None, None);
         let (mut waits_for, mut since, mut told) = (String::new(), began, false);
         loop {
-            let home: Result<HomeStatus, CommandError> = client::ask_for(self.paths, &Request::Status);
+            let home: Result<HomeStatus, CommandError> = client::ask(self.paths, request::Status);
             let obstacle = match &home {
                 Err(refused) => Obstacle::passing(&refused.text, refused.hint.clone()),
                 Ok(home) => {

@@ -6,7 +6,7 @@ use crate::restore::moment_s;
 use clap::Args;
 use thermidor_api::backup_change::{BackupChange, ChangeRequest};
 use thermidor_api::backups::{BackupLine, BackupList, StartedTasks};
-use thermidor_api::{CommandError, Request, client};
+use thermidor_api::{CommandError, client, request};
 use thermidor_host::paths::Paths;
 use thermidor_model::name::HomeName;
 
@@ -54,9 +54,9 @@ pub(super) fn repair(paths: &Paths, args: RepairArgs) -> Result<(), CommandError
 }
 
 fn carry_out(paths: &Paths, request: ChangeRequest, yes: bool) -> Result<(), CommandError> {
-    let planned: StartedTasks = client::ask_for(paths, &Request::ChangeBackups(request.clone()))?;
+    let planned: StartedTasks = client::ask(paths, request::ChangeBackups { request: request.clone() })?;
     let friends: Vec<&str> = planned.pairs.iter().map(|(_, friend, _)| friend.as_str()).collect();
-    let list: BackupList = client::ask_for(paths, &Request::Backups)?;
+    let list: BackupList = client::ask(paths, request::Backups)?;
     let name = request.subject.as_str();
     losses(name, &friends, request.change, &list.items).iter().for_each(|line| eprintln!("{line}"));
     let question = if request.change == BackupChange::Repair { "Repair them?" } else { "Delete them?" };
@@ -67,8 +67,8 @@ fn carry_out(paths: &Paths, request: ChangeRequest, yes: bool) -> Result<(), Com
     // Only at the friends that were named, whatever has changed meanwhile.
     for friend in friends {
         let at = Some(HomeName::new(friend).map_err(|e| CommandError::new(e.to_string()))?);
-        let one = Request::ChangeBackups(ChangeRequest { at, dry_run: false, ..request.clone() });
-        let started: StartedTasks = client::ask_for(paths, &one)?;
+        let one = request::ChangeBackups { request: ChangeRequest { at, dry_run: false, ..request.clone() } };
+        let started: StartedTasks = client::ask(paths, one)?;
         eprintln!(
             "Started at {friend}. Ctrl-C does not stop it there; `thermidor backup ls` shows the progress."
         );

@@ -11,7 +11,7 @@ use serde::Serialize;
 use std::path::{Path, PathBuf};
 use thermidor_api::format::bytes;
 use thermidor_api::peers::PeerReport;
-use thermidor_api::{Request, client};
+use thermidor_api::{client, request};
 use thermidor_host::disk_space::{DiskSpace, FILES_LOW};
 use thermidor_host::memory_cgroup;
 use thermidor_host::paths::Paths;
@@ -166,7 +166,7 @@ pub fn other_holder(port: u16) -> Option<PortHolder> {
 
 /// Has the other members compare their clocks and try these ports. `None`: no daemon of this version answers.
 pub fn ask_peers(paths: &Paths, ports: &[u16]) -> Option<PeerReport> {
-    client::ask_for(paths, &Request::CheckPeers { ports: ports.to_vec() }).ok()
+    client::ask(paths, request::CheckPeers { ports: ports.to_vec() }).ok()
 }
 
 #[cfg(test)]

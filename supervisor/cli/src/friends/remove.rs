@@ -4,7 +4,7 @@ use super::{friends, time};
 use crate::output::{confirmed, local_time};
 use thermidor_api::format::bytes;
 use thermidor_api::friends::{FriendLine, FriendList, RemovedFriendLine};
-use thermidor_api::{CommandError, Request, client};
+use thermidor_api::{CommandError, client, request};
 use thermidor_host::paths::Paths;
 use thermidor_model::name::HomeName;
 
@@ -21,7 +21,7 @@ pub(super) fn main(paths: &Paths, home: &HomeName, delete_data: bool, yes: bool)
                 .with_hint(format!("`thermidor friend rm {home}{flag} --yes` does it without asking")));
         }
     }
-    client::ask(paths, &Request::RemoveFriend { home: home.clone(), delete_data })?;
+    client::ask(paths, request::RemoveFriend { home: home.clone(), delete_data })?;
     eprintln!("{}", parting.done());
     Ok(())
 }

@@ -4,11 +4,12 @@ use crate::output::{Format, Output, local_time, print_line, print_list, table};
 use crate::secret_input::read_new_password;
 use crate::secrets::print_lost_app_passwords;
 use clap::Subcommand;
-use std::collections::BTreeMap;
-use thermidor_api::mail::MailRequest;
-use thermidor_api::mail::people::{AliasLine, AppPasswordLine, PeopleRequest};
+use thermidor_api::mail::people::{
+    AddAlias, AddAppPassword, AliasLine, Aliases, AppPasswordLine, AppPasswords, RemoveAlias,
+    RemoveAppPassword, SetQuota, UsedSpace,
+};
 use thermidor_api::status::AccountLine;
-use thermidor_api::{CommandError, Request, client, format};
+use thermidor_api::{CommandError, client, format, request};
 use thermidor_host::paths::Paths;
 use thermidor_model::mail::addresses::MailAlias;
 use thermidor_model::spec::size_bytes;
@@ -91,7 +92,7 @@ pub fn account(paths: &Paths, service: ServiceName, verb: AccountArgs) -> Result
         AccountArgs::Ls(output) => return list_accounts(paths, service, output.format),
         AccountArgs::Add { account, alias } => {
             let account = account_named(paths, &service, account)?;
-            let state: State = client::ask_for(paths, &Request::State)?;
+            let state: State = client::ask(paths, request::State)?;
             let done = if state.mail_account_names(&service).contains(&account) {
                 format!(
                     "the account {account} existed already: its password was changed, and it keeps its aliases"
@@ -101,13 +102,13 @@ pub fn account(paths: &Paths, service: ServiceName, verb: AccountArgs) -> Result
             };
             let done = with_aliases(done, "it also gets the mail of", &alias);
             let password = Some(read_new_password(&format!("password of {account}: "))?);
-            (Request::MailAccount { service, account, password, aliases: Some(alias), remove: false }, done)
+            (request::MailAccount { service, account, password, aliases: Some(alias), remove: false }, done)
         }
         AccountArgs::Password { account } => {
             let account = account_named(paths, &service, account)?;
             let password = Some(read_new_password(&format!("new password of {account}: "))?);
             let done = format!("the password of {account} was changed; sessions with the old one end");
-            (Request::MailAccount { service, account, password, aliases: None, remove: false }, done)
+            (request::MailAccount { service, account, password, aliases: None, remove: false }, done)
         }
         AccountArgs::Quota { account, size } => {
             let bytes = size_bytes(&size);
@@ -118,24 +119,25 @@ pub fn account(paths: &Paths, service: ServiceName, verb: AccountArgs) -> Result
             let account = account_named(paths, &service, account)?;
             let quota = bytes.map_or_else(|| "that of home.yaml, if it has one".to_owned(), format::bytes);
             let done = format!("the quota of {account} is now {quota}");
-            (people(service, PeopleRequest::SetQuota { account, bytes }), done)
+            return client::ask(paths, request::Mail { service, ask: SetQuota { account, bytes } })
+                .map(|_| eprintln!("{done}"));
         }
         AccountArgs::Rm { account } => {
             let account = account_named(paths, &service, account)?;
-            let state: State = client::ask_for(paths, &Request::State)?;
+            let state: State = client::ask(paths, request::State)?;
             let gone = aliases_only_of(state.mail_aliases(&service), &account);
             let done = format!("the account {account} was deleted, and its mail stays on the volume");
             let done = with_aliases(done, "these aliases went with it:", &gone);
-            (Request::MailAccount { service, account, password: None, aliases: None, remove: true }, done)
+            (request::MailAccount { service, account, password: None, aliases: None, remove: true }, done)
         }
     };
-    let Request::MailAccount { service, account, password: Some(_), .. } = &request else {
-        return client::ask(paths, &request).map(|_| eprintln!("{done}"));
-    };
-    let before: State = client::ask_for(paths, &Request::State)?;
-    client::ask(paths, &request)?;
+    if request.password.is_none() {
+        return client::ask(paths, request).map(|_| eprintln!("{done}"));
+    }
+    let before: State = client::ask(paths, request::State)?;
+    client::ask(paths, request.clone())?;
     eprintln!("{done}");
-    print_lost_app_passwords(&before, service, account);
+    print_lost_app_passwords(&before, &request.service, &request.account);
     Ok(())
 }
 
@@ -158,7 +160,7 @@ pub(super) fn account_named(
     if !given.contains('@') {
         return Ok(given);
     }
-    let state: State = client::ask_for(paths, &Request::State)?;
+    let state: State = client::ask(paths, request::State)?;
     // The daemon says what is wrong with a service that is not one for mail.
     let Some(settings) = state.mail_settings(service) else { return Ok(given) };
     let address = given.to_ascii_lowercase();
@@ -173,16 +175,18 @@ pub fn alias(paths: &Paths, service: ServiceName, verb: AliasArgs) -> Result<(),
     let named = |accounts: Vec<String>| -> Result<Vec<String>, CommandError> {
         accounts.into_iter().map(|account| account_named(paths, &service, account)).collect()
     };
-    let (ask, done) = match verb {
+    let done = match verb {
         AliasArgs::Ls(output) => {
-            let lines: Vec<AliasLine> = client::ask_for(paths, &people(service, PeopleRequest::Aliases))?;
+            let lines: Vec<AliasLine> = client::ask(paths, request::Mail { service, ask: Aliases })?;
             let row = |line: AliasLine| [line.alias, line.accounts.join(" "), line.from];
             return list(lines, output.format, ["ALIAS", "ACCOUNTS", "SET IN"], row);
         }
         AliasArgs::Add { alias, accounts } => {
             let accounts = named(accounts)?;
             let done = format!("mail for {alias} now reaches {}", accounts.join(", "));
-            (PeopleRequest::AddAlias { alias, accounts: accounts.into_iter().collect() }, done)
+            let ask = AddAlias { alias, accounts: accounts.into_iter().collect() };
+            client::ask(paths, request::Mail { service, ask })?;
+            done
         }
         AliasArgs::Rm { alias, accounts } => {
             let accounts = named(accounts)?;
@@ -190,24 +194,27 @@ pub fn alias(paths: &Paths, service: ServiceName, verb: AliasArgs) -> Result<(),
                 true => format!("the alias {alias} was deleted"),
                 false => format!("{alias} no longer leads to {}", accounts.join(", ")),
             };
-            (PeopleRequest::RemoveAlias { alias, accounts: accounts.into_iter().collect() }, done)
+            let ask = RemoveAlias { alias, accounts: accounts.into_iter().collect() };
+            client::ask(paths, request::Mail { service, ask })?;
+            done
         }
     };
-    client::ask(paths, &people(service, ask)).map(|_| eprintln!("{done}"))
+    eprintln!("{done}");
+    Ok(())
 }
 
 pub fn app_password(paths: &Paths, service: ServiceName, verb: AppPasswordArgs) -> Result<(), CommandError> {
     match verb {
         AppPasswordArgs::Ls(output) => {
             let lines: Vec<AppPasswordLine> =
-                client::ask_for(paths, &people(service, PeopleRequest::AppPasswords))?;
+                client::ask(paths, request::Mail { service, ask: AppPasswords })?;
             let row = |line: AppPasswordLine| [line.account, line.label, local_time(line.made_ms)];
             list(lines, output.format, ["ACCOUNT", "LABEL", "MADE"], row)
         }
         AppPasswordArgs::Add { account, label } => {
             let account = account_named(paths, &service, account)?;
-            let ask = PeopleRequest::AddAppPassword { account, label };
-            let password: String = client::ask_for(paths, &people(service, ask))?;
+            let ask = AddAppPassword { account, label };
+            let password: String = client::ask(paths, request::Mail { service, ask })?;
             eprintln!(
                 "Type this in place of the account's password. It is not shown again, and holds until that is changed."
             );
@@ -216,20 +223,18 @@ pub fn app_password(paths: &Paths, service: ServiceName, verb: AppPasswordArgs) 
         }
         AppPasswordArgs::Rm { account, label } => {
             let account = account_named(paths, &service, account)?;
-            client::ask(paths, &people(service, PeopleRequest::RemoveAppPassword { account, label }))
-                .map(drop)
+            client::ask(paths, request::Mail { service, ask: RemoveAppPassword { account, label } }).map(drop)
         }
     }
 }
 
 fn list_accounts(paths: &Paths, service: ServiceName, format: Format) -> Result<(), CommandError> {
-    let mut lines: Vec<AccountLine> =
-        client::ask_for(paths, &Request::MailAccounts { service: service.clone() })?;
+    let mut lines: Vec<AccountLine> = client::ask(paths, request::MailAccounts { service: service.clone() })?;
     if lines.iter().all(|line| line.quota_bytes.is_none()) {
         let row = |line: AccountLine| [line.address, line.aliases.join(" "), line.from];
         return list(lines, format, ["ACCOUNT", "ALIASES", "SET IN"], row);
     }
-    match client::ask_for::<BTreeMap<String, u64>>(paths, &people(service, PeopleRequest::UsedSpace)) {
+    match client::ask(paths, request::Mail { service, ask: UsedSpace }) {
         Ok(used) => {
             for line in &mut lines {
                 line.used_bytes = line.address.split_once('@').and_then(|(name, _)| used.get(name)).copied();
@@ -255,10 +260,6 @@ fn list<T: serde::Serialize, const N: usize>(
     }
     print_line(&table(header, lines.into_iter().map(row)));
     Ok(())
-}
-
-fn people(service: ServiceName, ask: PeopleRequest) -> Request {
-    Request::Mail { service, ask: MailRequest::People(ask) }
 }
 
 #[cfg(test)]

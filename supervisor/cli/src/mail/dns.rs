@@ -3,13 +3,11 @@
 use crate::checks::{print_obstacle, print_step};
 use crate::output::{Format, Output, confirmed, print, print_line, print_list};
 use clap::Args;
-use serde::de::DeserializeOwned;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
-use thermidor_api::mail::MailRequest;
-use thermidor_api::mail::dns::{DnsReport, DnsRequest};
+use thermidor_api::mail::dns::{Check, CheckBefore, DnsReport, DnsRequest, Show, Write};
 use thermidor_api::status::VERSION;
-use thermidor_api::{CommandError, Request, client};
+use thermidor_api::{Ask, CommandError, client, request};
 use thermidor_host::paths::Paths;
 use thermidor_model::ServiceName;
 use thermidor_model::mail::dns_plan::{PlannedRecord, RecordStanding};
@@ -37,20 +35,28 @@ pub struct CheckArgs {
     output: Output,
 }
 
-fn ask<T: DeserializeOwned>(
+fn ask<A: Ask<Table = DnsRequest>>(
     paths: &Paths,
     service: &ServiceName,
-    ask: DnsRequest,
-) -> Result<T, CommandError> {
-    client::wait_for(paths, &Request::Mail { service: service.clone(), ask: MailRequest::Dns(ask) })
+    ask: A,
+) -> Result<A::Answer, CommandError> {
+    client::wait_for(paths, request::Mail { service: service.clone(), ask })
+}
+
+/// The records as they are, after writing them if that is asked for.
+fn report(paths: &Paths, service: &ServiceName, write: Option<Write>) -> Result<DnsReport, CommandError> {
+    match write {
+        Some(write) => ask(paths, service, write),
+        None => ask(paths, service, Show),
+    }
 }
 
 pub fn dns(paths: &Paths, service: ServiceName, args: DnsArgs) -> Result<(), CommandError> {
-    let request = if args.write { DnsRequest::Write { turn_mx: args.turn_mx } } else { DnsRequest::Show };
+    let write = args.write.then_some(Write { turn_mx: args.turn_mx });
     if args.output.format == Format::Table {
-        return records(paths, &service, request);
+        return records(paths, &service, write);
     }
-    let report: DnsReport = ask(paths, &service, request)?;
+    let report = report(paths, &service, write)?;
     let mut value = serde_json::json!(report);
     value["version"] = VERSION.into();
     print(&value, args.output.format)?;
@@ -58,15 +64,19 @@ pub fn dns(paths: &Paths, service: ServiceName, args: DnsArgs) -> Result<(), Com
 }
 
 /// Shows the records, after writing them if that is asked for. On a terminal it then offers to turn the MX.
-pub(super) fn records(paths: &Paths, service: &ServiceName, request: DnsRequest) -> Result<(), CommandError> {
-    let may_ask = matches!(request, DnsRequest::Write { turn_mx: false });
-    let mut report: DnsReport = ask(paths, service, request)?;
+pub(super) fn records(
+    paths: &Paths,
+    service: &ServiceName,
+    write: Option<Write>,
+) -> Result<(), CommandError> {
+    let may_ask = matches!(write, Some(Write { turn_mx: false }));
+    let mut report = report(paths, service, write)?;
     print_line(&zone_file(&report));
     print_written(&report)?;
     let question = "Mail for an address without an account here would be returned, and the router must forward port 25.\n\
         Write the records that wait, so that mail comes here and no longer to the old provider?";
     if may_ask && has_waiting(&report) && confirmed(question)? {
-        report = ask(paths, service, DnsRequest::Write { turn_mx: true })?;
+        report = ask(paths, service, Write { turn_mx: true })?;
         print_written(&report)?;
     }
     if has_waiting(&report) {
@@ -146,7 +156,7 @@ fn zone_file(report: &DnsReport) -> String {
 }
 
 pub fn check(paths: &Paths, service: ServiceName, args: CheckArgs) -> Result<(), CommandError> {
-    let findings: Vec<CheckFinding> = ask(paths, &service, DnsRequest::Check)?;
+    let findings: Vec<CheckFinding> = ask(paths, &service, Check)?;
     let problems = findings.iter().filter(|finding| finding.verdict == CheckVerdict::Problem).count();
     let is_blind = findings.iter().all(says_nothing);
     match args.output.format {
@@ -173,12 +183,12 @@ pub(super) fn check_before(
     service: &ServiceName,
     settings: MailSpec,
 ) -> Result<Vec<CheckFinding>, CommandError> {
-    shown_as_steps(ask(paths, service, DnsRequest::CheckBefore { settings: Box::new(settings) }))
+    shown_as_steps(ask(paths, service, CheckBefore { settings: Box::new(settings) }))
 }
 
 /// Shows all findings about a service as steps. A problem is no error.
 pub(super) fn check_again(paths: &Paths, service: &ServiceName) -> Result<(), CommandError> {
-    shown_as_steps(ask(paths, service, DnsRequest::Check)).map(drop)
+    shown_as_steps(ask(paths, service, Check)).map(drop)
 }
 
 fn shown_as_steps(

@@ -3,7 +3,7 @@
 use crate::output::print_line;
 use crate::web::qr_code;
 use clap::Args;
-use thermidor_api::{CommandError, Request, client};
+use thermidor_api::{CommandError, client, request};
 use thermidor_host::paths::Paths;
 use thermidor_model::spec::{HomeSpec, MailSpec};
 use thermidor_model::{ServiceName, State};
@@ -16,7 +16,7 @@ pub struct ProfileArgs {
 }
 
 pub fn profile(paths: &Paths, service: ServiceName, args: ProfileArgs) -> Result<(), CommandError> {
-    let state: State = client::ask_for(paths, &Request::State)?;
+    let state: State = client::ask(paths, request::State)?;
     let Some((home, settings)) = state.spec().zip(state.mail_settings(&service)) else {
         return Err(CommandError::new(format!("{service} is not a service with the recipe `mail`"))
             .with_hint("name the service with `--service`, or run `thermidor mail setup`"));

@@ -2,14 +2,14 @@
 
 use crate::output::{Format, Output, confirmed, local_time, print, print_line, table};
 use clap::{Args, Subcommand};
-use serde::de::DeserializeOwned;
-use serde_json::{Value, json};
+use serde_json::json;
 use std::time::{Duration, Instant};
 use thermidor_api::format::bytes;
-use thermidor_api::mail::MailRequest;
-use thermidor_api::mail::queue::{AttemptEnd, DeliveryAttempt, MailQueue, QueueRequest, SentTest};
+use thermidor_api::mail::queue::{
+    AttemptEnd, DeliveryAttempt, FollowTest, List, MailQueue, QueueRequest, Remove, Retry, SendTest, SentTest,
+};
 use thermidor_api::status::VERSION;
-use thermidor_api::{CommandError, Request, client};
+use thermidor_api::{Ask, CommandError, client, request};
 use thermidor_host::paths::Paths;
 use thermidor_model::ServiceName;
 
@@ -53,18 +53,18 @@ pub struct TestArgs {
     from: Option<String>,
 }
 
-fn ask<T: DeserializeOwned>(
+fn ask<A: Ask<Table = QueueRequest>>(
     paths: &Paths,
     service: &ServiceName,
-    ask: QueueRequest,
-) -> Result<T, CommandError> {
-    client::ask_for(paths, &Request::Mail { service: service.clone(), ask: MailRequest::Queue(ask) })
+    ask: A,
+) -> Result<A::Answer, CommandError> {
+    client::ask(paths, request::Mail { service: service.clone(), ask })
 }
 
 pub fn queue(paths: &Paths, service: ServiceName, args: QueueArgs) -> Result<(), CommandError> {
     match args.verb.unwrap_or(QueueVerb::Ls(Output { format: Format::Table })) {
         QueueVerb::Ls(Output { format }) => {
-            let queue: MailQueue = ask(paths, &service, QueueRequest::List)?;
+            let queue: MailQueue = ask(paths, &service, List)?;
             if format != Format::Table {
                 return print(
                     &json!({ "version": VERSION, "items": queue.messages, "held": queue.held }),
@@ -74,7 +74,7 @@ pub fn queue(paths: &Paths, service: ServiceName, args: QueueArgs) -> Result<(),
             print_line(&queue_text(&queue));
         }
         QueueVerb::Retry { ids } => {
-            ask::<Value>(paths, &service, QueueRequest::Retry { ids })?;
+            ask(paths, &service, Retry { ids })?;
             eprintln!("delivery is tried now: `thermidor mail queue` shows what still waits");
         }
         QueueVerb::Rm { ids, yes } => {
@@ -83,7 +83,7 @@ pub fn queue(paths: &Paths, service: ServiceName, args: QueueArgs) -> Result<(),
                     CommandError::new("nothing was deleted").with_hint("`--yes` deletes without asking")
                 );
             }
-            ask::<Value>(paths, &service, QueueRequest::Remove { ids })?;
+            ask(paths, &service, Remove { ids })?;
         }
     }
     Ok(())
@@ -116,7 +116,7 @@ fn queue_text(queue: &MailQueue) -> String {
 
 pub fn test(paths: &Paths, service: ServiceName, args: TestArgs) -> Result<(), CommandError> {
     let TestArgs { address, from } = args;
-    let sent: SentTest = ask(paths, &service, QueueRequest::SendTest { to: address.clone(), from })?;
+    let sent: SentTest = ask(paths, &service, SendTest { to: address.clone(), from })?;
     eprintln!("sending from {} to {address}", sent.from);
     let (began, mut shown) = (Instant::now(), 0);
     let waits = || {
@@ -125,8 +125,7 @@ pub fn test(paths: &Paths, service: ServiceName, args: TestArgs) -> Result<(), C
     };
     while began.elapsed() < TEST_MAX {
         std::thread::sleep(LOOK_EVERY);
-        let attempts: Vec<DeliveryAttempt> =
-            ask(paths, &service, QueueRequest::FollowTest { token: sent.token.clone() })?;
+        let attempts: Vec<DeliveryAttempt> = ask(paths, &service, FollowTest { token: sent.token.clone() })?;
         for attempt in attempts.iter().skip(shown) {
             print_line(&format!("{}: {}", attempt.server.as_deref().unwrap_or("no server"), attempt.answer));
             match attempt.end {

@@ -4,7 +4,6 @@
 use super::commands::{BackupRequest, begun_by_one, ensure_lends, ensure_not_superseded, running};
 use super::due::is_wanted;
 use super::wanted::{backup_candidates, home_backup_radiator, records, wanted_backups};
-use serde_json::Value;
 use std::collections::BTreeSet;
 use std::time::Duration;
 use thermidor_api::CommandError;
@@ -18,14 +17,18 @@ use thermidor_model::Command;
 use thermidor_model::backup::{BackupRecord, Subject};
 use thermidor_model::name::UnixMs;
 use thermidor_model::state::{State, Weight};
-use thermidor_radiator::command_support::{ensure_clock_agrees, to_json};
+use thermidor_radiator::command_support::ensure_clock_agrees;
 use thermidor_raft::Node;
 
 /// Time limit for recording an event.
 const TELL_MAX: Duration = Duration::from_secs(10);
 
 /// Starts the change at each friend: the [`StartedTasks`].
-pub async fn start_change(node: &Node, state: &State, asked: ChangeRequest) -> Result<Value, CommandError> {
+pub async fn start_change(
+    node: &Node,
+    state: &State,
+    asked: ChangeRequest,
+) -> Result<StartedTasks, CommandError> {
     ensure_not_superseded(state)?;
     let pairs = pairs_to_change(state, &asked)?;
     if matches!(asked.change, BackupChange::ForgetBefore(_)) {
@@ -61,7 +64,7 @@ pub async fn start_change(node: &Node, state: &State, asked: ChangeRequest) -> R
         };
         started.pairs.push((subject.to_string(), friend.to_string(), at_ms));
     }
-    to_json(&started)
+    Ok(started)
 }
 
 fn not_begun(subject: &Subject, why: Option<String>) -> CommandError {

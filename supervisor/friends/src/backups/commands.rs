@@ -6,7 +6,6 @@ use super::queue::{BackupQueue, TaskEnd};
 use super::wanted::{backup_candidates, declared, records, wanted_backups};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 use std::collections::BTreeSet;
 use std::time::Duration;
 use thermidor_api::CommandError;
@@ -19,7 +18,6 @@ use thermidor_model::NodeId;
 use thermidor_model::backup::{BackupRecord, Subject};
 use thermidor_model::name::HomeName;
 use thermidor_model::state::{Role, State};
-use thermidor_radiator::command_support::to_json;
 use thermidor_raft::Node;
 
 /// How long a radiator may take to report its progress or to begin.
@@ -133,7 +131,7 @@ pub(super) async fn running_elsewhere(
 }
 
 /// The state of all backups: a [`BackupList`].
-pub async fn list(node: &Node, state: &State) -> Result<Value, CommandError> {
+pub async fn list(node: &Node, state: &State) -> Result<BackupList, CommandError> {
     let (known, wishes) = (records(state), wanted_backups(state));
     let answers = ask_all(node, state, &BTreeSet::new()).await;
     // An empty record is what remains of deleted backups.
@@ -166,7 +164,7 @@ pub async fn list(node: &Node, state: &State) -> Result<Value, CommandError> {
             Err(why) => list.silent.push(format!("{}: {why}", state.name_of(radiator))),
         }
     }
-    to_json(&list)
+    Ok(list)
 }
 
 pub(super) fn ensure_not_superseded(state: &State) -> Result<(), CommandError> {
@@ -182,7 +180,7 @@ pub async fn start_backups(
     subject: Option<Subject>,
     to: Option<HomeName>,
     task: Task,
-) -> Result<Value, CommandError> {
+) -> Result<StartedTasks, CommandError> {
     ensure_not_superseded(state)?;
     let pairs = wanted(state, subject.as_ref(), to.as_ref())?;
     let leader = node.leadership().borrow().leader;
@@ -199,7 +197,7 @@ pub async fn start_backups(
         })?;
         ordered.pairs.push((subject.to_string(), friend.to_string(), doing.now_ms));
     }
-    to_json(&ordered)
+    Ok(ordered)
 }
 
 /// Sends the request to the first radiator that answers. Fails with why none begins, or `None` if there was none to

@@ -6,7 +6,6 @@ use super::vaults::vault_status;
 use super::{transport_identity, vault_of};
 use crate::recovery_kit::kit_for;
 use futures::future::join_all;
-use serde_json::Value;
 use std::time::Duration;
 use thermidor_api::CommandError;
 use thermidor_api::friends::{FriendLine, FriendList, InvitationLine};
@@ -15,7 +14,6 @@ use thermidor_host::paths::Paths;
 use thermidor_model::friends::Friend;
 use thermidor_model::name::{HomeName, UnixMs};
 use thermidor_model::state::State;
-use thermidor_radiator::command_support::to_json;
 use thermidor_raft::Node;
 
 /// Time limit for each address of a friend.
@@ -25,7 +23,7 @@ const DIAL_MAX: Duration = Duration::from_secs(4);
 type Reach = (Option<bool>, String);
 
 /// All friends; with `look` each one is contacted.
-pub async fn list(node: &Node, paths: &Paths, look: bool) -> Result<Value, CommandError> {
+pub async fn list(node: &Node, paths: &Paths, look: bool) -> Result<FriendList, CommandError> {
     let state = node.state().borrow().clone();
     let vault = if look { vault_status(node, paths, &state).await } else { None };
     let (status, vault_trouble) = match vault {
@@ -73,7 +71,7 @@ pub async fn list(node: &Node, paths: &Paths, look: bool) -> Result<Value, Comma
         refusal: super::pairing::recorded_refusal(&state, open.id),
     });
     let left = super::remove::left_backups(&state, status.as_ref());
-    to_json(&FriendList { items: lines.collect(), invitation, vault_trouble, left })
+    Ok(FriendList { items: lines.collect(), invitation, vault_trouble, left })
 }
 
 /// When the newest backup in a friend's vault was made.

@@ -3,7 +3,6 @@
 
 use super::{FRAME_MAX, introduction, own_addresses, vault_of};
 use crate::recovery_kit::{ensure_kit, kit};
-use serde_json::Value;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -20,7 +19,7 @@ use thermidor_model::friends::{ADDRESSES_MAX, FriendIdentity, PairingInvitation,
 use thermidor_model::name::HomeName;
 use thermidor_model::state::{State, Weight};
 use thermidor_model::{Command, Outcome};
-use thermidor_radiator::command_support::{COMMAND_TIMEOUT, propose_command, propose_command_at, to_json};
+use thermidor_radiator::command_support::{COMMAND_TIMEOUT, propose_command, propose_command_at};
 use thermidor_radiator::home_keys;
 use thermidor_raft::Node;
 use tokio::net::UnixStream;
@@ -45,7 +44,11 @@ fn check_given_name(state: &State, name: Option<&HomeName>) -> Result<(), Comman
 }
 
 /// Creates a code, if there is a vault that a friend can reach. `name` is what this home will call that friend.
-pub async fn invite_friend(node: &Node, ttl_s: u64, name: Option<HomeName>) -> Result<Value, CommandError> {
+pub async fn invite_friend(
+    node: &Node,
+    ttl_s: u64,
+    name: Option<HomeName>,
+) -> Result<FriendInvitation, CommandError> {
     let state = node.state().borrow().clone();
     // Before the proposal: an older member would apply it without the name.
     check_given_name(&state, name.as_ref())?;
@@ -74,7 +77,7 @@ pub async fn invite_friend(node: &Node, ttl_s: u64, name: Option<HomeName>) -> R
     let invitation = PairingInvitation { id, sealed, expires_ms: drawn.until, burnt: false, name };
     propose_command_at(node, now_ms, Command::InviteFriend { invitation }).await?;
     let until_ms = unix_ms() + ttl_s * 1000;
-    to_json(&FriendInvitation { id, code: drawn.code.to_string(), until_ms, addresses })
+    Ok(FriendInvitation { id, code: drawn.code.to_string(), until_ms, addresses })
 }
 
 /// Receives a guest that the vault forwards to this radiator.
@@ -166,7 +169,7 @@ pub async fn accept_friend(
     code: &str,
     addresses: &[String],
     name: Option<HomeName>,
-) -> Result<Value, CommandError> {
+) -> Result<PairedHome, CommandError> {
     // A typing mistake is noticed before the only guess is spent.
     let code = Code::read(code).map_err(refused)?;
     let kit = ensure_kit(node).await?;
@@ -189,7 +192,7 @@ pub async fn accept_friend(
         return Err(why);
     }
     let words = paired.words.map(str::to_owned);
-    to_json(&PairedHome { home: friend, words, addresses: paired.friend.addresses })
+    Ok(PairedHome { home: friend, words, addresses: paired.friend.addresses })
 }
 
 /// Adds the addresses at which a home that lends space was reached to those that it reported.

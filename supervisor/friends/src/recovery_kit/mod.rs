@@ -7,7 +7,6 @@ mod shares;
 pub use shares::split_kit;
 
 use anyhow::Context as _;
-use serde_json::Value;
 use thermidor_api::CommandError;
 use thermidor_api::recovery::{KitPrint, KitReplaced, unconfirmed_kits};
 use thermidor_api::status::VERSION;
@@ -21,7 +20,7 @@ use thermidor_model::friends::{KIT_SECRET, KitRecord, KitSplit, OLD_KIT_SECRET, 
 use thermidor_model::name::{HomeName, UnixMs};
 use thermidor_model::state::{Role, State};
 use thermidor_model::{Command, Outcome, Refusal};
-use thermidor_radiator::command_support::{COMMAND_TIMEOUT, to_json};
+use thermidor_radiator::command_support::COMMAND_TIMEOUT;
 use thermidor_raft::{Node, ProposeError};
 use tracing::info;
 
@@ -101,7 +100,7 @@ pub async fn ensure_kit(node: &Node) -> Result<Kit, CommandError> {
 
 /// Creates another kit; each friend keeps to the previous one until somebody there has confirmed the new one.
 /// Returns a [`KitReplaced`].
-pub async fn replace_kit(node: &Node) -> Result<Value, CommandError> {
+pub async fn replace_kit(node: &Node) -> Result<KitReplaced, CommandError> {
     let refused = |e: &dyn std::fmt::Display| CommandError::new(format!("{e:#}"));
     holds_keys(node)?;
     for _ in 0..DRAWN_MAX {
@@ -112,7 +111,7 @@ pub async fn replace_kit(node: &Node) -> Result<Value, CommandError> {
             Ok(Outcome::Refused(why)) => return Err(refused(&why)),
             Ok(_) => {
                 let state = node.state().borrow().clone();
-                return to_json(&KitReplaced { version: VERSION, waits: unconfirmed_kits(&state) });
+                return Ok(KitReplaced { version: VERSION, waits: unconfirmed_kits(&state) });
             }
             Err(e @ ProposeError::Unknown(_)) => {
                 return Err(CommandError::new(format!(
@@ -160,7 +159,7 @@ async fn replacement(node: &Node) -> anyhow::Result<Command> {
 }
 
 /// The page and the words, to be printed. That somebody has them from now on is recorded.
-pub async fn print_kit(node: &Node) -> Result<Value, CommandError> {
+pub async fn print_kit(node: &Node) -> Result<KitPrint, CommandError> {
     let refused = |e: &dyn std::fmt::Display| CommandError::new(e.to_string());
     let kit = ensure_kit(node).await?;
     let state = node.state().borrow().clone();
@@ -168,7 +167,7 @@ pub async fn print_kit(node: &Node) -> Result<Value, CommandError> {
     let page = kit.page(&home, &today(), &printed_friends(&state)).map_err(|e| refused(&e))?;
     let words = kit.words().map_err(|e| refused(&e))?.map(str::to_owned).to_vec();
     record_printed(node, Some(unix_ms()), None).await;
-    to_json(&KitPrint { version: VERSION, page, words })
+    Ok(KitPrint { version: VERSION, page, words })
 }
 
 /// Records that the kit was printed, as a page or in shares. A failure does not undo the printing.

@@ -2,18 +2,16 @@
 //! exist.
 
 use super::{ensure_kit, printed_friends, record_printed, today};
-use serde_json::Value;
 use thermidor_api::CommandError;
 use thermidor_api::recovery::{KitShares, SharePage};
 use thermidor_api::status::VERSION;
 use thermidor_backup::recovery_kit::{SplitTerms, check_names};
 use thermidor_host::clock::unix_ms;
 use thermidor_model::friends::KitSplit;
-use thermidor_radiator::command_support::to_json;
 use thermidor_raft::Node;
 
 /// Splits the home's kit into new shares, of which any `needed` restore it.
-pub async fn split_kit(node: &Node, among: &[String], needed: usize) -> Result<Value, CommandError> {
+pub async fn split_kit(node: &Node, among: &[String], needed: usize) -> Result<KitShares, CommandError> {
     let refused = |e: &dyn std::fmt::Display| CommandError::new(e.to_string());
     let persons = check_names(among).map_err(|e| refused(&e))?;
     let terms = SplitTerms::new(needed, persons.len()).map_err(|e| refused(&e))?;
@@ -31,5 +29,5 @@ pub async fn split_kit(node: &Node, among: &[String], needed: usize) -> Result<V
     }
     let noted = KitSplit { at_ms: unix_ms(), needed: terms.needed() as u8, of: terms.of() as u8 };
     record_printed(node, None, Some(noted)).await;
-    to_json(&KitShares { version: VERSION, split, needed: terms.needed(), pages })
+    Ok(KitShares { version: VERSION, split, needed: terms.needed(), pages })
 }

@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use thermidor_api::recovery::progress_text;
-use thermidor_api::{CommandError, Reply};
+use thermidor_api::{CommandError, Expected, Reply};
 use thermidor_backup::restic::ResticError;
 use thermidor_backup::restore::{self, DamagedFiles, FetchProgress, FolderClaim, Selection};
 use thermidor_model::ServiceName;
@@ -36,6 +36,7 @@ pub async fn to_folder(
     service: ServiceName,
     wish: RestoreOptions,
     dir: PathBuf,
+    reply: Expected<String>,
 ) -> anyhow::Result<()> {
     let (telling, mut told) = watch::channel(String::new());
     let restores = restores.clone();
@@ -51,7 +52,7 @@ pub async fn to_folder(
         tokio::select! {
             done = &mut done => {
                 let reply = match done.context("the restore ended unexpectedly")? {
-                    Ok(text) => Reply::Ok(text.into()),
+                    Ok(text) => reply.with(text).map_or_else(Reply::Refused, Reply::Ok),
                     Err(e) => Reply::Refused(CommandError::new(format!("{e:#}"))),
                 };
                 return send_reply(line, reply).await;

@@ -7,7 +7,6 @@ use super::topics::{DeviceTopics, OFFLINE, ONLINE, RetainedPayloads};
 use crate::mode::set_mode;
 use crate::mqtt::{Broker, Login, Message, PublishError, Will};
 use crate::target::set_target;
-use serde_json::Value;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use thermidor_api::CommandError;
@@ -262,30 +261,30 @@ impl AssistantBridge {
         }
     }
 
-    async fn carry_out(&self, order: KnobOrder) -> Result<Value, CommandError> {
+    async fn carry_out(&self, order: KnobOrder) -> Result<(), CommandError> {
         let (node, radiator) = (&self.node, self.settings.radiator.clone());
         match order {
-            KnobOrder::Target(celsius) => set_target(node, radiator, celsius).await,
+            KnobOrder::Target(celsius) => set_target(node, radiator, celsius).await.map(drop),
             KnobOrder::HeatOff | KnobOrder::HeatOn => self.switch_heat(order == KnobOrder::HeatOff).await,
             KnobOrder::Off => {
-                self.leader.request_off(&radiator, Off { until_ms: None, power_off: false }).await
+                self.leader.request_off(&radiator, Off { until_ms: None, power_off: false }).await.map(drop)
             }
-            KnobOrder::On => propose_command(node, Command::On { node: node.id() }).await,
-            KnobOrder::Mode(mode) => set_mode(node, ModeOverride { mode, until_ms: None }).await,
-            KnobOrder::EndSummer => set_mode(node, ModeOverride::default()).await,
+            KnobOrder::On => propose_command(node, Command::On { node: node.id() }).await.map(drop),
+            KnobOrder::Mode(mode) => set_mode(node, ModeOverride { mode, until_ms: None }).await.map(drop),
+            KnobOrder::EndSummer => set_mode(node, ModeOverride::default()).await.map(drop),
         }
     }
 
     /// The thermostat obeys at once, also without a majority.
-    async fn switch_heat(&self, off: bool) -> Result<Value, CommandError> {
+    async fn switch_heat(&self, off: bool) -> Result<(), CommandError> {
         self.shared.lock().unstored_heat_off = Some(off);
         self.store_heat().await;
         let id = self.node.id();
         let is_in_service = KnobOrder::On.is_in_force(&self.node.state().borrow(), id, unix_ms());
         if off || is_in_service {
-            return Ok(Value::Null);
+            return Ok(());
         }
-        propose_command(&self.node, Command::On { node: id }).await
+        propose_command(&self.node, Command::On { node: id }).await.map(drop)
     }
 
     /// Gives the home what the thermostat obeys already, as soon as the home can take it.

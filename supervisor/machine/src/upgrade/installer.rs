@@ -10,8 +10,8 @@ use std::fs;
 use std::path::Path;
 use std::time::{Duration, Instant};
 use thermidor_api::status::HomeStatus;
-use thermidor_api::upgrade::{InstallationStage, Software, UpgradeStep};
-use thermidor_api::{CommandError, Request, client};
+use thermidor_api::upgrade::{Inspect, InstallationStage, Report, RestartOutdated, Software, UpgradeStep};
+use thermidor_api::{Ask, CommandError, client, request};
 use thermidor_host::durable_file::{remove_if_there, write_atomic, write_atomic_with_mode};
 use thermidor_host::paths::Paths;
 use thermidor_raft::FEATURE_LEVEL_LIMIT_FILE;
@@ -67,7 +67,7 @@ pub fn run(paths: &Paths, member: &str) -> Result<()> {
     installer.record.write(paths)?;
     clean_up(paths)?;
     // No failure, for which systemd would start another installer.
-    if let Err(e) = installer.ask::<serde_json::Value>(UpgradeStep::Report) {
+    if let Err(e) = installer.ask(Report) {
         warn!("the daemon will report the result later: {e}");
     }
     Ok(())
@@ -236,17 +236,17 @@ impl Installer<'_> {
     /// Returns what still runs the replaced program.
     fn restart_next(&self, software: &Software) -> Option<String> {
         let first = software.outdated.first()?;
-        Some(match self.ask::<serde_json::Value>(UpgradeStep::RestartOutdated) {
-            Ok(_) => format!("{first} does not restart"),
+        Some(match self.ask(RestartOutdated) {
+            Ok(()) => format!("{first} does not restart"),
             Err(e) => format!("can't restart {first}: {e}"),
         })
     }
 
     fn observe(&self) -> Result<(Software, HomeStatus), CommandError> {
-        Ok((self.ask(UpgradeStep::Inspect)?, client::ask_for(self.paths, &Request::Status)?))
+        Ok((self.ask(Inspect)?, client::ask(self.paths, request::Status)?))
     }
 
-    fn ask<T: serde::de::DeserializeOwned>(&self, step: UpgradeStep) -> Result<T, CommandError> {
-        client::ask_for(self.paths, &Request::Upgrade { radiator: None, step })
+    fn ask<A: Ask<Table = UpgradeStep>>(&self, step: A) -> Result<A::Answer, CommandError> {
+        client::ask(self.paths, request::Upgrade { radiator: None, step })
     }
 }

@@ -10,27 +10,27 @@ pub(super) use lookup::mx_has_turned;
 pub(super) use upkeep::run;
 
 use super::daemon_parts::MailParts;
-use serde_json::Value;
 use service_dns::{ServiceDns, WriteScope};
-use thermidor_api::CommandError;
 use thermidor_api::mail::dns::{DnsReport, DnsRequest};
+use thermidor_api::{CommandError, EncodedAnswer, Warned};
 use thermidor_model::ServiceName;
-use thermidor_radiator::command_support::{to_json, with_warnings};
 
 pub(super) async fn answer(
     parts: &MailParts,
     service: ServiceName,
     ask: DnsRequest,
-) -> Result<Value, CommandError> {
-    let scope = match ask {
-        DnsRequest::CheckBefore { settings } => {
+) -> Result<EncodedAnswer, CommandError> {
+    let (scope, reply) = match ask {
+        DnsRequest::CheckBefore { settings, reply } => {
             let resolver = lookup::resolver(&settings).await.map_err(CommandError::new)?;
             let addresses = lookup::addresses(&settings, &resolver).await;
-            return to_json(&line::findings(&settings, &resolver, &addresses, None).await);
+            return reply.with(line::findings(&settings, &resolver, &addresses, None).await);
         }
-        DnsRequest::Check => return to_json(&ServiceDns::of(parts, &service).await?.check(true).await?),
-        DnsRequest::Show => None,
-        DnsRequest::Write { turn_mx } => Some(WriteScope::All { turn_mx }),
+        DnsRequest::Check(reply) => {
+            return reply.with(ServiceDns::of(parts, &service).await?.check(true).await?);
+        }
+        DnsRequest::Show(reply) => (None, reply),
+        DnsRequest::Write { turn_mx, reply } => (Some(WriteScope::All { turn_mx }), reply),
     };
     let mut dns = ServiceDns::of(parts, &service).await?;
     let outcome = match scope {
@@ -45,5 +45,5 @@ pub(super) async fn answer(
         written: outcome.written,
         failures: outcome.failures,
     };
-    Ok(with_warnings(to_json(&report)?, dns.warnings()))
+    reply.with_warnings(Warned { answer: report, warnings: dns.warnings() })
 }

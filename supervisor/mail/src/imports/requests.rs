@@ -4,15 +4,14 @@ use super::advice;
 use super::logins::{self, IMAP_PORT};
 use crate::daemon_parts::MailParts;
 use crate::import_login::admit_this_radiator;
-use serde_json::Value;
 use std::time::Duration;
-use thermidor_api::CommandError;
 use thermidor_api::mail::imports::{ImportView, ImportsRequest};
+use thermidor_api::{CommandError, EncodedAnswer};
 use thermidor_model::mail::MailChange;
 use thermidor_model::mail::imports::{ImportJob, ImportSource, ImportsChange, import_secret};
 use thermidor_model::{Feature, ServiceName, State};
 use thermidor_radiator::client_address::client_address;
-use thermidor_radiator::command_support::{older_member, to_json};
+use thermidor_radiator::command_support::older_member;
 use thermidor_radiator::home_keys;
 use thermidor_raft::Node;
 use thermidor_services::mail_import::MailboxAccess;
@@ -25,7 +24,7 @@ pub async fn answer(
     parts: &MailParts,
     service: ServiceName,
     ask: ImportsRequest,
-) -> Result<Value, CommandError> {
+) -> Result<EncodedAnswer, CommandError> {
     let (node, service) = (&parts.node, &service);
     let state = node.state().borrow().clone();
     let Some(settings) = state.mail_settings(service) else {
@@ -36,19 +35,19 @@ pub async fn answer(
         return Err(older_member());
     }
     match ask {
-        ImportsRequest::List { account } => {
+        ImportsRequest::List { account, reply } => {
             let views: Vec<ImportView> =
                 jobs(&state, service, &account).into_iter().map(ImportView::from).collect();
             if views.is_empty() {
                 ensure_account(&state, service, &account)?;
             }
-            to_json(&views)
+            reply.with(views)
         }
-        ImportsRequest::Address { account } => {
+        ImportsRequest::Address { account, reply } => {
             ensure_account(&state, service, &account)?;
-            Ok(format!("{account}@{}", settings.domain).into())
+            reply.with(format!("{account}@{}", settings.domain))
         }
-        ImportsRequest::Start { account, source, password, again } => {
+        ImportsRequest::Start { account, source, password, again, reply } => {
             ensure_account(&state, service, &account)?;
             try_login(&source, &account, &password).await?;
             if again {
@@ -59,9 +58,9 @@ pub async fn answer(
             let password = password.map_err(|e| CommandError::new(format!("{e:#}")))?;
             let start = ImportsChange::Start { id, account, source, password };
             parts.change(service, MailChange::Imports(start)).await?;
-            Ok(id.into())
+            reply.with(id)
         }
-        ImportsRequest::Stop { account } => {
+        ImportsRequest::Stop { account, reply } => {
             let ids: Vec<u32> = running(&state, service, &account).iter().map(|job| job.id).collect();
             if ids.is_empty() {
                 return Err(CommandError::new(format!("no import into {account} is running")));
@@ -70,9 +69,9 @@ pub async fn answer(
                 let end = ImportsChange::End { id, why: "it was stopped".into() };
                 parts.change(service, MailChange::Imports(end)).await?;
             }
-            Ok(Value::Null)
+            reply.with(())
         }
-        ImportsRequest::Access { account, again } => {
+        ImportsRequest::Access { account, again, reply } => {
             ensure_account(&state, service, &account)?;
             if let Some(job) = running(&state, service, &account).iter().find(|job| job.progress.rounds == 0)
             {
@@ -85,7 +84,7 @@ pub async fn answer(
             }
             let access = published_access(node, &state, service, &account)?;
             admit_this_radiator(parts, service, access.address).await?;
-            to_json(&access)
+            reply.with(access)
         }
     }
 }

@@ -1,11 +1,10 @@
 //! `thermidor move` and `thermidor off`: what the planner will make of them is found out while the person waits.
 
 use super::{Leader, now};
-use crate::command_support::{ensure_clock_agrees, member, propose_command, with_warnings};
-use serde_json::Value;
+use crate::command_support::{ensure_clock_agrees, member, propose_command};
 use std::time::{Duration, Instant};
-use thermidor_api::CommandError;
 use thermidor_api::leader_view::LeaderView;
+use thermidor_api::{CommandError, Done, Warned};
 use thermidor_host::clock::unix_ms;
 use thermidor_model::state::Off;
 use thermidor_model::telemetry::Observed;
@@ -23,7 +22,7 @@ impl Leader {
         &self,
         service: ServiceName,
         radiator: &RadiatorName,
-    ) -> Result<Value, CommandError> {
+    ) -> Result<Warned<Done>, CommandError> {
         let began = Instant::now();
         loop {
             // Without a leader the command itself fails.
@@ -45,19 +44,19 @@ impl Leader {
                 }
             };
             let done = propose_command(&self.node, Command::Wish { service, to }).await?;
-            return Ok(with_warnings(done, warnings));
+            return Ok(Warned { answer: done, warnings });
         }
     }
 
     /// Switches a radiator off, and names the services that can't leave it.
-    pub async fn request_off(&self, radiator: &RadiatorName, off: Off) -> Result<Value, CommandError> {
+    pub async fn request_off(&self, radiator: &RadiatorName, off: Off) -> Result<Warned<Done>, CommandError> {
         let state = self.node.state().borrow().clone();
         let node = member(&state, radiator)?;
         if off.until_ms.is_some() {
             ensure_clock_agrees(&self.node, "--until").await?;
         }
         let done = propose_command(&self.node, Command::Off { node, off }).await?;
-        Ok(with_warnings(done, confined_services(&state, now(), node, off.power_off)))
+        Ok(Warned { answer: done, warnings: confined_services(&state, now(), node, off.power_off) })
     }
 
     /// Whether the end of a member's `off --until` has come also by another clock than this one, if another answers.

@@ -1,10 +1,9 @@
 //! Compares the replicas of a volume: the request goes to the primary, and what the comparison finds becomes an event,
 //! once.
 
-use super::super::command_support::{find_volume, to_json};
+use super::super::command_support::find_volume;
 use crate::observed::SharedObserved;
 use bytes::Bytes;
-use serde_json::Value;
 use std::collections::BTreeSet;
 use std::time::Duration;
 use thermidor_api::CommandError;
@@ -27,7 +26,7 @@ const TELL_MAX: Duration = Duration::from_secs(5);
 const EVERY: Duration = Duration::from_secs(1);
 
 /// Starts comparing a volume's replicas: [`StartedCheck::Pass`].
-pub async fn check_volume(node: &Node, volume: &VolumeName) -> Result<Value, CommandError> {
+pub async fn check_volume(node: &Node, volume: &VolumeName) -> Result<StartedCheck, CommandError> {
     let state = node.state().borrow().clone();
     let record = find_volume(&state, volume)?;
     if record.driver.is_folder() {
@@ -48,7 +47,7 @@ pub async fn check_volume(node: &Node, volume: &VolumeName) -> Result<Value, Com
     let said = said
         .map_err(|e| CommandError::new(format!("{} did not start the check: {e}", state.name_of(active))))?;
     let pass: u64 = serde_json::from_slice(&said).map_err(|e| CommandError::new(e.to_string()))?;
-    to_json(&StartedCheck::Pass(pass))
+    Ok(StartedCheck::Pass(pass))
 }
 
 async fn begin_check(paths: &Paths, volume: &VolumeName) -> Result<u64, String> {

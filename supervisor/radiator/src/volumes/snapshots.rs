@@ -1,11 +1,10 @@
 //! Snapshots of volumes: the request goes to the radiator that is named, or to the most suitable one, and its volume
 //! process does the work.
 
-use super::super::command_support::{find_volume, member, to_json};
+use super::super::command_support::{find_volume, member};
 use super::write_back;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 use std::path::PathBuf;
 use std::time::Duration;
 use thermidor_api::status::{SnapshotLine, SnapshotList};
@@ -90,7 +89,7 @@ pub async fn snapshot(
     volume: &VolumeName,
     on: Option<&RadiatorName>,
     order: SnapshotCommand,
-) -> Result<Value, CommandError> {
+) -> Result<SnapshotList, CommandError> {
     let record = find_volume(state, volume)?;
     if record.driver.is_folder() {
         let why = format!("{volume} is {}: only replicated volumes have snapshots", record.driver);
@@ -100,7 +99,7 @@ pub async fn snapshot(
     let holder = match (&order, on) {
         (SnapshotCommand::List, _) => {
             let asked = on.map_or_else(|| record.replicas.keys().copied().collect(), |node| vec![node]);
-            return to_json(&list(node, state, volume, asked).await);
+            return Ok(list(node, state, volume, asked).await);
         }
         (_, Some(holder)) => holder,
         (SnapshotCommand::Take { .. }, None) => best(record, node.id()).ok_or_else(|| nobody(volume))?,
@@ -123,7 +122,7 @@ pub async fn snapshot(
     let done = ask_radiator(node, holder, volume, order).await;
     let done = done.map_err(|e| CommandError::new(format!("{radiator}: {e}")))?;
     let items = done.snapshots.into_iter().map(|s| SnapshotLine::of(&radiator, s)).collect();
-    to_json(&SnapshotList { items, silent: vec![], radiator: Some(radiator), mount: done.mount, warning })
+    Ok(SnapshotList { items, silent: vec![], radiator: Some(radiator), mount: done.mount, warning })
 }
 
 async fn list(node: &Node, state: &State, volume: &VolumeName, holders: Vec<NodeId>) -> SnapshotList {

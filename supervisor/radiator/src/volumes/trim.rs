@@ -1,8 +1,7 @@
 //! Frees the blocks that a volume's file system no longer uses, on request, on the radiator where it is mounted.
 
-use super::super::command_support::{find_volume, to_json};
+use super::super::command_support::find_volume;
 use bytes::Bytes;
-use serde_json::Value;
 use std::time::Duration;
 use thermidor_api::CommandError;
 use thermidor_api::status::Trimmed;
@@ -25,7 +24,7 @@ pub async fn answer(paths: &Paths, body: Bytes) -> Result<Bytes, String> {
 }
 
 /// Trims a volume and returns a [`Trimmed`].
-pub async fn trim(node: &Node, state: &State, volume: &VolumeName) -> Result<Value, CommandError> {
+pub async fn trim(node: &Node, state: &State, volume: &VolumeName) -> Result<Trimmed, CommandError> {
     let record = find_volume(state, volume)?;
     if record.driver.is_folder() {
         let why = format!("{volume} is {}: deleting a file there frees its space at once", record.driver);
@@ -42,5 +41,5 @@ pub async fn trim(node: &Node, state: &State, volume: &VolumeName) -> Result<Val
     let said = node.call(active, "trim", asked.into(), TRIM_MAX).await;
     let said = said.map_err(|e| refused(e.to_string()))?;
     let bytes = serde_json::from_slice(&said).map_err(|e| refused(e.to_string()))?;
-    to_json(&Trimmed { radiator, bytes })
+    Ok(Trimmed { radiator, bytes })
 }

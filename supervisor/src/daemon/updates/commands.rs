@@ -3,23 +3,22 @@
 use super::daemon_parts::Updates;
 use super::prepared::PreparedQuestion;
 use futures::future::join_all;
-use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use thermidor_api::CommandError;
 use thermidor_api::updates::{UpdateLine, UpdateOffer, UpdateRequest};
+use thermidor_api::{CommandError, EncodedAnswer};
 use thermidor_host::clock::unix_ms;
 use thermidor_host::ticks::within;
 use thermidor_model::state::Role;
 use thermidor_model::update::{UpdateOrder, VersionChange};
 use thermidor_model::{Command, Feature, ServiceName, State};
-use thermidor_radiator::command_support::{COMMAND_TIMEOUT, older_member, propose_command, to_json};
+use thermidor_radiator::command_support::{COMMAND_TIMEOUT, older_member, propose_command};
 use thermidor_radiator::image_versions::images_of;
 use thermidor_radiator::no_quorum;
 use thermidor_services::docker::ImageSource;
 
 impl Updates {
-    pub async fn answer(&self, state: &State, request: UpdateRequest) -> Result<Value, CommandError> {
+    pub async fn answer(&self, state: &State, request: UpdateRequest) -> Result<EncodedAnswer, CommandError> {
         let node = &self.containers.node;
         let needs_images = !matches!(request, UpdateRequest::Order { .. } | UpdateRequest::Show { .. });
         if node.identity().own.role == Role::Witness && needs_images {
@@ -29,20 +28,33 @@ impl Updates {
         if !state.has(Feature::Apps) {
             return Err(older_member());
         }
-        let (service, order) = match request {
-            UpdateRequest::Check { service } => return to_json(&self.check(service).await?),
-            UpdateRequest::Show { service } => return line(state, &service),
-            UpdateRequest::Begin { service, wish } => (service, UpdateOrder::Begin { wish }),
-            UpdateRequest::Cancel { service } => (service, UpdateOrder::Cancel),
-            _ if !state.has(Feature::Safeguards) => return Err(older_member()),
-            UpdateRequest::Order { service, order } => (service, order),
-            UpdateRequest::Prepared { service, versions } => {
-                return to_json(&self.ask_active(state, PreparedQuestion { service, versions }).await);
+        match request {
+            UpdateRequest::Check { service, reply } => reply.with(self.check(service).await?),
+            UpdateRequest::Show { service, reply } => reply.with(line(state, &service)),
+            UpdateRequest::Begin { service, wish, reply } => {
+                let begun = self.order(&service, UpdateOrder::Begin { wish }).await?;
+                reply.with(begun.ok_or_else(|| no_update(&service))?)
             }
-        };
-        propose_command(node, Command::Update { service: service.clone(), order }).await?;
-        let state = self.current_state().await?;
-        line(&state, &service)
+            UpdateRequest::Cancel { service, reply } => {
+                let cancelled = self.order(&service, UpdateOrder::Cancel).await?;
+                reply.with(cancelled.ok_or_else(|| no_update(&service))?)
+            }
+            _ if !state.has(Feature::Safeguards) => Err(older_member()),
+            UpdateRequest::Order { service, order, reply } => reply.with(self.order(&service, order).await?),
+            UpdateRequest::Prepared { service, versions, reply } => {
+                reply.with(self.ask_active(state, PreparedQuestion { service, versions }).await)
+            }
+        }
+    }
+
+    /// Proposes an order, and returns the service's update as it is afterwards.
+    async fn order(
+        &self,
+        service: &ServiceName,
+        order: UpdateOrder,
+    ) -> Result<Option<UpdateLine>, CommandError> {
+        propose_command(&self.containers.node, Command::Update { service: service.clone(), order }).await?;
+        Ok(line(&*self.current_state().await?, service))
     }
 
     /// With what was agreed on a moment ago.
@@ -113,8 +125,12 @@ impl Updates {
     }
 }
 
-fn line(state: &State, service: &ServiceName) -> Result<Value, CommandError> {
-    to_json(&state.updates.get(service).map(|update| UpdateLine::of(service, update)))
+fn line(state: &State, service: &ServiceName) -> Option<UpdateLine> {
+    state.updates.get(service).map(|update| UpdateLine::of(service, update))
+}
+
+fn no_update(service: &ServiceName) -> CommandError {
+    CommandError::new(format!("the home has no record of an update of {service}"))
 }
 
 /// Why no newer version of an image is looked for.

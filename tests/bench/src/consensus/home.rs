@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-use thermidor_api::{Request, client};
+use thermidor_api::{client, request};
 use thermidor_host::paths::Paths;
 use thermidor_lab::home::Status;
 use thermidor_model::state::{Sealed, State};
@@ -153,7 +153,7 @@ impl RaftHome {
     /// The state that a member has applied.
     fn state(&self, index: usize) -> Result<State> {
         let member = &self.members[index];
-        let asked = client::ask_for(&member.paths, &Request::State);
+        let asked = client::ask(&member.paths, request::State);
         asked.with_context(|| format!("ask {} for its state", member.name))
     }
 

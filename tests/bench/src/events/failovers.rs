@@ -6,7 +6,7 @@ use rustix::process::Signal;
 use std::fs::File;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
-use thermidor_api::{Request, client};
+use thermidor_api::{client, request};
 use thermidor_lab::Radiator;
 use thermidor_lab::radiator::ENGINE;
 use thermidor_model::State;
@@ -137,5 +137,5 @@ fn has_other_active(home: &EventHome) -> Result<bool> {
 
 /// Unlike the status, this does not wait for a leader that may be cut off.
 fn state(home: &EventHome) -> Result<State> {
-    Ok(client::ask_for(&home.third()?.paths()?, &Request::State)?)
+    Ok(client::ask(&home.third()?.paths()?, request::State)?)
 }

@@ -8,7 +8,7 @@ use rand::Rng;
 use rustix::process::{getpriority_process, setpriority_process};
 use std::path::Path;
 use std::time::{Duration, Instant};
-use thermidor_api::{Request, client};
+use thermidor_api::{client, request};
 use thermidor_host::paths::Paths;
 use thermidor_model::{ServiceName, State};
 use thermidor_tests::homes::three_radiators::{RADIATORS, RecordHome, SERVICE};
@@ -96,7 +96,7 @@ fn epochs(home: &RecordHome) -> Result<u64> {
     let mut most = None;
     for radiator in home.home.lab.radiators() {
         let paths = Paths { data: radiator.dir().join("data"), run: radiator.dir().join("run") };
-        let state: State = client::ask_for(&paths, &Request::State)
+        let state: State = client::ask(&paths, request::State)
             .with_context(|| format!("ask {} for its state", radiator.name()))?;
         let epoch = state.services.get(&service).context("the service is declared")?.epoch;
         most = most.max(Some(epoch + state.address.epoch));

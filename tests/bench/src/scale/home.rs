@@ -7,12 +7,12 @@ use std::cell::Cell;
 use std::net::Ipv4Addr;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
-use thermidor_api::{Request, client};
+use thermidor_api::{client, request};
 use thermidor_lab::command::until;
 use thermidor_lab::home::{Home, Replica, Status};
 use thermidor_lab::supervised_process::Unit;
 use thermidor_lab::{Lab, Radiator, home_images};
-use thermidor_model::state::{State, Weight};
+use thermidor_model::state::Weight;
 use thermidor_model::{Command, Outcome};
 use thermidor_raft::HomeClient;
 use thermidor_tests::options;
@@ -171,7 +171,7 @@ impl SizedHome {
         })??;
         let what = "the first radiator to have all events";
         Ok(until(ENTRY_MAX, what, || {
-            let state = client::ask_for::<State>(&paths, &Request::State);
+            let state = client::ask(&paths, request::State);
             Ok(state.is_ok_and(|state| state.next_event > u64::from(entries)).then_some(()))
         })?)
     }

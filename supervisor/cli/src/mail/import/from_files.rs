@@ -8,9 +8,8 @@ use std::fs::File;
 use std::path::Path;
 use std::time::{Duration, Instant};
 use thermidor_api::format::bytes;
-use thermidor_api::mail::MailRequest;
-use thermidor_api::mail::imports::ImportsRequest;
-use thermidor_api::{CommandError, Request, client};
+use thermidor_api::mail::imports::{Access, Address};
+use thermidor_api::{CommandError, client, request};
 use thermidor_host::paths::Paths;
 use thermidor_model::ServiceName;
 use thermidor_model::mail::imports::ImportCounts;
@@ -31,13 +30,15 @@ pub fn import(
 ) -> Result<(), CommandError> {
     let files = survey(from).map_err(CommandError::new)?;
     let _lock = lock(from)?;
-    let request = |ask| Request::Mail { service: service.clone(), ask: MailRequest::Imports(ask) };
     let ask = |again: bool| {
-        let access = ImportsRequest::Access { account: account.clone(), again };
-        client::ask_for::<MailboxAccess>(paths, &request(access))
+        let ask = Access { account: account.clone(), again };
+        client::ask(paths, request::Mail { service: service.clone(), ask })
     };
     // A wrong account is refused at once. An access would run out while a large export is counted.
-    client::ask(paths, &request(ImportsRequest::Address { account: account.clone() }))?;
+    client::ask(
+        paths,
+        request::Mail { service: service.clone(), ask: Address { account: account.clone() } },
+    )?;
     eprintln!("Counting the messages in {}", from.display());
     let total = count_messages(&files);
     let runtime = runtime()?;

@@ -3,13 +3,11 @@
 use crate::output::{Format, local_time, print_line, print_list};
 use crate::secret_input::read_secret;
 use crate::text_file;
-use serde::de::DeserializeOwned;
 use std::path::Path;
 use std::time::Duration;
 use thermidor_api::format::bytes;
-use thermidor_api::mail::MailRequest;
-use thermidor_api::mail::imports::{ImportPhase, ImportView, ImportsRequest};
-use thermidor_api::{CommandError, Request, client};
+use thermidor_api::mail::imports::{Address, ImportPhase, ImportView, ImportsRequest, List, Start, Stop};
+use thermidor_api::{Ask, CommandError, client, request};
 use thermidor_host::paths::Paths;
 use thermidor_model::ServiceName;
 use thermidor_model::mail::imports::{DAYS_AFTER_MX, ImportSource};
@@ -27,15 +25,12 @@ pub struct ServerImports<'a> {
 }
 
 impl ServerImports<'_> {
-    fn ask<T: DeserializeOwned>(&self, ask: ImportsRequest) -> Result<T, CommandError> {
-        client::ask_for(
-            self.paths,
-            &Request::Mail { service: self.service.clone(), ask: MailRequest::Imports(ask) },
-        )
+    fn ask<A: Ask<Table = ImportsRequest>>(&self, ask: A) -> Result<A::Answer, CommandError> {
+        client::ask(self.paths, request::Mail { service: self.service.clone(), ask })
     }
 
     fn list(&self) -> Result<Vec<ImportView>, CommandError> {
-        self.ask(ImportsRequest::List { account: self.account.clone() })
+        self.ask(List { account: self.account.clone() })
     }
 
     pub fn start(
@@ -47,7 +42,7 @@ impl ServerImports<'_> {
         again: bool,
     ) -> Result<u32, CommandError> {
         let account = self.account.clone();
-        let address: String = self.ask(ImportsRequest::Address { account: account.clone() })?;
+        let address: String = self.ask(Address { account: account.clone() })?;
         let user = user.unwrap_or(address);
         if user.is_empty() || user.len() > 256 || user.contains(char::is_control) {
             return Err(CommandError::new("`--user` must be one line of 1 to 256 characters"));
@@ -55,7 +50,7 @@ impl ServerImports<'_> {
         let root_pem = root.map(read_root).transpose()?;
         let password = read_secret(&format!("password of {user} at {host}: "))?;
         let source = ImportSource { host, port, user, root_pem };
-        let id = self.ask(ImportsRequest::Start { account, source, password, again })?;
+        let id = self.ask(Start { account, source, password, again })?;
         eprintln!(
             "The import has begun, and goes on without this command: `thermidor mail import {} --status` shows it.",
             self.account
@@ -112,7 +107,7 @@ impl ServerImports<'_> {
     pub fn stop(&self) -> Result<(), CommandError> {
         let is_behind = |view: &ImportView| matches!(view.state, ImportPhase::Copying | ImportPhase::Paused);
         let was_behind = self.list()?.iter().any(is_behind);
-        self.ask::<()>(ImportsRequest::Stop { account: self.account.clone() })?;
+        self.ask(Stop { account: self.account.clone() })?;
         eprintln!("The import into {} has ended, and its password is deleted.", self.account);
         if was_behind {
             eprintln!("It had not caught up, so mail may be missing.");

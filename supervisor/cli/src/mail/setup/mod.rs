@@ -20,7 +20,7 @@ use clap::{Args, ValueEnum};
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 use thermidor_api::status::HomeStatus;
-use thermidor_api::{CommandError, Request, client};
+use thermidor_api::{CommandError, client, request};
 use thermidor_host::paths::Paths;
 use thermidor_model::mail::findings::{CheckFinding, CheckVerdict};
 use thermidor_model::spec::{HomeSpec, MailSpec, RecipeSpec};
@@ -67,12 +67,12 @@ struct MailDraft<'a> {
 }
 
 pub fn setup(paths: &Paths, service: ServiceName, args: SetupArgs) -> Result<(), CommandError> {
-    let state: State = client::ask_for(paths, &Request::State)?;
+    let state: State = client::ask(paths, request::State)?;
     if !state.has(Feature::MailFeatures) {
         return Err(CommandError::new("a member of the home has an older version; nothing was changed")
             .with_hint("upgrade those that `thermidor status` names"));
     }
-    let home: HomeStatus = client::ask_for(paths, &Request::Status)?;
+    let home: HomeStatus = client::ask(paths, request::Status)?;
     let home_file = HomeFile::of(&args.file, &state)?;
     let mut draft = MailDraft::of(&home_file.text, &service, &args, &state, &home)?;
     let spec = draft.add_features(&args)?;

@@ -6,9 +6,9 @@ use crate::add::startup_wait::StartupWait;
 use crate::checks::print_step;
 use crate::mail::dns;
 use std::time::{Duration, Instant};
-use thermidor_api::mail::dns::DnsRequest;
+use thermidor_api::mail::dns::Write;
 use thermidor_api::status::HomeStatus;
-use thermidor_api::{CommandError, Request, client};
+use thermidor_api::{CommandError, client, request};
 use thermidor_host::paths::Paths;
 use thermidor_model::mail::home_address::lacks_floating_address;
 use thermidor_model::spec::{HomeSpec, MailSpec};
@@ -37,7 +37,7 @@ impl StartedMail<'_> {
     pub fn finish(&self) -> Result<(), CommandError> {
         self.wait_for_answer()?;
         self.wait_for_keys()?;
-        let home: HomeStatus = client::ask_for(self.paths, &Request::Status)?;
+        let home: HomeStatus = client::ask(self.paths, request::Status)?;
         let to =
             startup_wait::address(&home, self.service).map_or_else(|| "the home".into(), |ip| ip.to_string());
         eprintln!(
@@ -45,8 +45,8 @@ impl StartedMail<'_> {
              has its account: mail to any other is returned.\n"
         );
         let writes = self.settings.features.dns.as_ref().is_some_and(|dns| dns.provider.is_some());
-        let request = if writes { DnsRequest::Write { turn_mx: false } } else { DnsRequest::Show };
-        let done = dns::records(self.paths, self.service, request).and_then(|()| {
+        let write = writes.then_some(Write { turn_mx: false });
+        let done = dns::records(self.paths, self.service, write).and_then(|()| {
             eprintln!("\nChecking again. A new record may take some minutes to be seen.");
             dns::check_again(self.paths, self.service)
         });
@@ -71,7 +71,7 @@ impl StartedMail<'_> {
         }
         let began = Instant::now();
         while began.elapsed() < KEYS_MAX {
-            let state: State = client::ask_for(self.paths, &Request::State)?;
+            let state: State = client::ask(self.paths, request::State)?;
             if state.mail.get(self.service).is_some_and(|records| !records.dkim.published().is_empty()) {
                 print_step("has its DKIM keys");
                 return Ok(());

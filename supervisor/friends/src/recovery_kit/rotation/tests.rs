@@ -97,7 +97,7 @@ async fn a_new_kit_comes_to_a_friend_who_holds_to_the_old_one_until_its_person_h
     let old = kit(&home.node).unwrap().unwrap();
 
     let said = replace_kit(&home.node).await.unwrap();
-    assert_eq!(said["waits"][0]["friend"], "alpes");
+    assert_eq!(said.waits[0].friend, "alpes");
     let again = replace_kit(&home.node).await.unwrap_err().text;
     assert!(again.contains("alpes must confirm that first"), "{again}");
     let (state, new) = (home.state(), kit(&home.node).unwrap().unwrap());

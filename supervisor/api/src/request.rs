@@ -1,0 +1,333 @@
+//! The table of the command line's requests, each with the type of its answer.
+
+use crate::answer::{Ask, Done, requests};
+use crate::backup_change::ChangeRequest;
+use crate::backups::{BackupList, BackupTask, StartedTasks};
+use crate::energy::EnergyReport;
+use crate::friends::{FriendInvitation, FriendList, PairedHome};
+use crate::mail::MailRequest;
+use crate::peers::PeerReport;
+use crate::recovery::{KitPrint, KitReplaced, KitShares};
+use crate::restores::{self, FoundBackup};
+use crate::scrub::StartedCheck;
+use crate::sources::SourceFiles;
+use crate::status::{AccountLine, Explanation, HomeStatus, RemovedStolenRadiator, SnapshotList, Trimmed};
+use crate::updates::UpdateRequest;
+use crate::upgrade::UpgradeStep;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use thermidor_model::backup::Subject;
+use thermidor_model::base64_bytes::SharedBytes;
+use thermidor_model::energy_ledger::CalendarMonth;
+use thermidor_model::name::HomeName;
+use thermidor_model::restore::RestoreOptions;
+use thermidor_model::spec::HomeSpec;
+use thermidor_model::{NodeId, RadiatorName, ServiceName, SnapshotName, VolumeName};
+
+requests! {
+    #[serde(tag = "do", rename_all = "kebab-case")]
+    pub enum Request {
+        /// The state of the whole home.
+        Status -> HomeStatus,
+        /// Why a service runs where it does.
+        Explain { service: ServiceName } -> Explanation,
+        /// What the heat was good for and what it cost.
+        Energy {
+            /// `None`: all that are kept.
+            month: Option<CalendarMonth>,
+        } -> EnergyReport,
+        /// The replicated state as applied on this member, with the declaration opened as far as this member can.
+        State -> thermidor_model::State,
+        /// What the last `apply` has read, if the home has kept that.
+        Sources -> Option<SourceFiles>,
+        /// Replaces the home's declaration.
+        Apply {
+            /// Revision of the declaration that the user saw; the request fails if another one was applied since.
+            revision_was: u64,
+            text: String,
+            spec: Box<HomeSpec>,
+            keep_overrides: bool,
+            /// Packed build contexts that this radiator does not have yet, by hash.
+            contexts: BTreeMap<String, SharedBytes>,
+            #[serde(default, skip_serializing_if = "Option::is_none")]
+            sources: Option<Box<SourceFiles>>,
+        } -> Done,
+        /// Copies data into an app's volume: the connection goes on with the messages of a copy.
+        CopyData { app: ServiceName } -> (),
+        /// Changes every service to the newest version of its image; the replies are lines of progress.
+        RenewImages -> (),
+        Update { ask: UpdateRequest },
+        /// Lets this member look for another one at an address.
+        TryAddress {
+            radiator: RadiatorName,
+            ip: std::net::IpAddr,
+            /// `None`: the port that it had.
+            #[serde(default, skip_serializing_if = "Option::is_none")]
+            port: Option<u16>,
+        } -> (),
+        /// Creates a token with which a machine can join.
+        Invite {
+            /// How long the token is valid, s.
+            ttl_s: u64,
+        } -> String,
+        /// The same for a machine that may only be a witness.
+        InviteWitness { ttl_s: u64 } -> String,
+        /// Compares clocks with the other members, which also try these ports of this machine.
+        CheckPeers { ports: Vec<u16> } -> PeerReport,
+        /// The short code for the token that this radiator created last; `None`: there is none.
+        JoinCode -> Option<String>,
+        /// Removes a member.
+        Leave { radiator: RadiatorName } -> Done,
+        /// Removes a stolen member and replaces the keys that are on its disk.
+        LeaveStolen { radiator: RadiatorName } -> RemovedStolenRadiator,
+        /// Moves a radiator's services away, then stops heating with it.
+        Off {
+            radiator: RadiatorName,
+            /// When it is switched on again, Unix ms.
+            until_ms: Option<u64>,
+            /// Gives up the vote, because the power will be cut.
+            power_off: bool,
+        } -> Done,
+        On { radiator: RadiatorName } -> Done,
+        /// Overrides a radiator's target temperature.
+        Target {
+            radiator: RadiatorName,
+            /// °C; `None` clears it.
+            celsius: Option<f64>,
+        } -> Done,
+        /// Sets the mode of the whole home.
+        SetMode { mode: thermidor_model::heat::ModeOverride } -> Done,
+        Move { service: ServiceName, radiator: RadiatorName } -> Done,
+        /// Stops a service until a person starts it again, or starts it.
+        SetStopped { service: ServiceName, stopped: bool } -> Done,
+        /// Takes an app's folders under `host:` as they are on this radiator. Answered with a sentence for each change.
+        AcceptFolders { app: ServiceName } -> Vec<String>,
+        SetSecret {
+            name: String,
+            /// `None` deletes the secret.
+            value: Option<String>,
+        } -> Done,
+        /// Names of all secrets.
+        Secrets -> Vec<String>,
+        /// The root certificate for the names of the LAN, PEM, if the home has one.
+        WebAuthority -> Option<String>,
+        /// Adds a mail account, or changes its password or aliases.
+        MailAccount {
+            service: ServiceName,
+            account: String,
+            /// New password; `None` with `remove: false` keeps the old one.
+            password: Option<String>,
+            /// Other local parts whose mail it receives; `None` keeps the old ones.
+            aliases: Option<Vec<String>>,
+            /// Deletes the account.
+            remove: bool,
+        } -> Done,
+        /// Mail accounts, from home.yaml and from the command line.
+        MailAccounts { service: ServiceName } -> Vec<AccountLine>,
+        Mail { service: ServiceName, ask: MailRequest },
+        /// Continues with an older replica; everything written later is lost.
+        Promote { volume: VolumeName, radiator: RadiatorName } -> Done,
+        /// The state of all backups.
+        Backups -> BackupList,
+        /// Makes a backup, reads part of one back, or tests its restore.
+        RunBackup {
+            /// `None`: everything that home.yaml backs up.
+            subject: Option<Subject>,
+            /// `None`: all friends that home.yaml names for it.
+            to: Option<HomeName>,
+            task: BackupTask,
+        } -> StartedTasks,
+        /// Deletes or repairs backups.
+        ChangeBackups {
+            #[serde(flatten)]
+            request: ChangeRequest,
+        } -> StartedTasks,
+        /// Starts a comparison of a volume's replicas, or a check of the last copy if that has failed.
+        CheckVolume {
+            volume: VolumeName,
+            /// The radiator whose failed replica is checked; needed if several have failed.
+            #[serde(default)]
+            on: Option<RadiatorName>,
+            /// Use the last copy again even if parts of it are lost.
+            #[serde(default)]
+            accept_loss: bool,
+        } -> StartedCheck,
+        /// The check of a failed replica.
+        ImageCheck { volume: VolumeName, node: NodeId } -> thermidor_volume::image_check::ImageCheck,
+        /// Deletes a volume and its images on every radiator.
+        RemoveVolume { volume: VolumeName } -> Done,
+        /// Frees the disk space that a volume's file system does not use.
+        Trim { volume: VolumeName } -> Trimmed,
+        /// Lists or changes the snapshots of a volume.
+        Snapshot {
+            volume: VolumeName,
+            /// `None`: the daemon chooses the radiator.
+            on: Option<RadiatorName>,
+            order: SnapshotCommand,
+        } -> SnapshotList,
+        /// Creates a code with which another home becomes a friend.
+        InviteFriend {
+            /// How long the code is valid, s.
+            ttl_s: u64,
+            /// What this home will call the other one; `None`: by its own name.
+            #[serde(default, skip_serializing_if = "Option::is_none")]
+            name: Option<HomeName>,
+        } -> FriendInvitation,
+        /// Pairs with the home that created the code.
+        AcceptFriend {
+            code: String,
+            /// Addresses of the other home, tried in turn.
+            addresses: Vec<String>,
+            /// What this home will call the other one; `None`: by its own name.
+            #[serde(default, skip_serializing_if = "Option::is_none")]
+            name: Option<HomeName>,
+        } -> PairedHome,
+        /// All friends.
+        Friends {
+            /// Connects to each friend to see whether it is reachable.
+            look: bool,
+        } -> FriendList,
+        /// Confirms a friend after both people read the same words.
+        ConfirmFriend { home: HomeName, words: [String; 4] } -> Done,
+        /// Confirms that a friend's home was recovered or rescued by its own people.
+        ConfirmGeneration {
+            home: HomeName,
+            /// The generation that the friend reports.
+            generation: u64,
+        } -> Done,
+        /// Confirms that a friend's recovery kit was replaced by its own people.
+        ConfirmKit {
+            home: HomeName,
+            /// Words that identify the new kit, as the friend's person read them.
+            words: [String; 4],
+        } -> Done,
+        /// Restarts this home's services although a thief created a later generation of it.
+        Resume -> Done,
+        /// Changes a friend's addresses.
+        ReaddressFriend {
+            home: HomeName,
+            /// The preferred one first.
+            addresses: Vec<String>,
+        } -> Done,
+        /// Removes a friend.
+        RemoveFriend {
+            home: HomeName,
+            /// Also deletes its backups here; `home` may then be a friend that was removed before.
+            #[serde(default)]
+            delete_data: bool,
+        } -> Done,
+        /// All backups of a service, as the friends list them.
+        BackupHistory { subject: Subject } -> restores::BackupHistory,
+        /// The backup that a restore would use; `None`: that can't be told now.
+        FindBackup { service: ServiceName, wish: RestoreOptions } -> Option<FoundBackup>,
+        /// Starts a restore of a service, or decides about one.
+        Restore { service: ServiceName, ask: RestoreRequest } -> Done,
+        /// Restores a service's files into a folder of this radiator; the replies are lines of progress.
+        RestoreTo {
+            service: ServiceName,
+            wish: RestoreOptions,
+            /// An absolute path.
+            dir: std::path::PathBuf,
+        } -> String,
+        /// The recovery kit's page and words; creates the kit if there is none.
+        PrintKit -> KitPrint,
+        /// Replaces the recovery kit.
+        ReplaceKit -> KitReplaced,
+        /// Splits the recovery kit into shares, one page for each person.
+        SplitKit {
+            among: Vec<String>,
+            /// Number of shares that are enough to recover the home.
+            needed: usize,
+        } -> KitShares,
+        /// A service's log, line by line.
+        Logs {
+            service: ServiceName,
+            /// Of an app; `None`: all its parts.
+            #[serde(default, skip_serializing_if = "Option::is_none")]
+            part: Option<String>,
+            follow: bool,
+            /// Number of lines from the end of the log.
+            tail: u32,
+        } -> (),
+        /// Events of the home, as lines of [`crate::status::EventLine`].
+        Events { follow: bool } -> (),
+        Upgrade { radiator: Option<RadiatorName>, step: UpgradeStep },
+        /// One linearizable write of `value`, answered once a majority has it.
+        Put { value: String } -> Done,
+    }
+}
+
+/// A request about a mail service: one of [`crate::mail`].
+#[derive(Debug, Clone)]
+pub struct Mail<A> {
+    pub service: ServiceName,
+    pub ask: A,
+}
+
+impl<A: Ask<Table: Into<MailRequest>>> Ask for Mail<A> {
+    type Table = Request;
+    type Answer = A::Answer;
+
+    fn into_table(self) -> Request {
+        Request::Mail { service: self.service, ask: self.ask.into_table().into() }
+    }
+}
+
+/// Looks for newer images, or begins, ends or shows an update: one of [`crate::updates`].
+#[derive(Debug, Clone)]
+pub struct Update<A>(pub A);
+
+impl<A: Ask<Table = UpdateRequest>> Ask for Update<A> {
+    type Table = Request;
+    type Answer = A::Answer;
+
+    fn into_table(self) -> Request {
+        Request::Update { ask: self.0.into_table() }
+    }
+}
+
+/// One step of an upgrade: one of [`crate::upgrade`].
+#[derive(Debug, Clone)]
+pub struct Upgrade<A> {
+    /// `None`: this member.
+    pub radiator: Option<RadiatorName>,
+    pub step: A,
+}
+
+impl<A: Ask<Table = UpgradeStep>> Ask for Upgrade<A> {
+    type Table = Request;
+    type Answer = A::Answer;
+
+    fn into_table(self) -> Request {
+        Request::Upgrade { radiator: self.radiator, step: self.step.into_table() }
+    }
+}
+
+/// What to do with a volume's snapshots.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum SnapshotCommand {
+    List,
+    Take { name: SnapshotName },
+    Mount { name: SnapshotName },
+    Unmount { name: SnapshotName },
+    Remove { name: SnapshotName },
+}
+
+/// What to do about a restore.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum RestoreRequest {
+    Begin {
+        wish: RestoreOptions,
+    },
+    /// Put the files from before the restore back.
+    Undo,
+    /// Delete the files from before the restore.
+    Keep,
+    /// Stop the restore before it changes anything.
+    Cancel,
+}
+
+#[cfg(test)]
+mod tests;
