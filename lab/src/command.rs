@@ -64,12 +64,7 @@ pub(crate) fn line(command: &Command) -> String {
 
 /// Runs a command without standard input and returns its output; an exit code other than 0 is an error.
 pub fn output(command: &mut Command) -> Result<String, LabError> {
-    output_with_input(command.stdin(Stdio::null()))
-}
-
-/// The same with the command's own standard input.
-pub fn output_with_input(command: &mut Command) -> Result<String, LabError> {
-    let said = command.output().map_err(|source| LabError::Start { command: line(command), source })?;
+    let said = output_and_status(command)?;
     if said.status.success() {
         return Ok(String::from_utf8_lossy(&said.stdout).into_owned());
     }

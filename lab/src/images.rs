@@ -1,17 +1,15 @@
-//! The container images of a lab's radiators. They are built once on this computer without an image registry:
-//! debootstrap makes the Debian base, and a separate engine builds the other images on it. That engine's store is then
-//! copied to each radiator; this copy is called the seed.
+//! The container images of a lab's radiators. `images/build.sh` builds them once on this computer, without an image
+//! registry. Its engine's store is then copied to each radiator; this copy is called the seed.
 
 use super::cgroup::Cgroup;
-use super::command::{LabError, at, line, output, output_with_input, until};
+use super::command::{LabError, at, output};
 use super::namespaces::{Machine, OwnNamespaces};
 use super::registry::{REGISTRY, Registration};
 use rustix::fs::{FlockOperation, flock};
-use rustix::process::{Pid, Signal, kill_process};
 use std::fs::{self, File};
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::Command;
 use std::sync::Arc;
 use std::time::Duration;
 use thermidor_services::docker::ImageSource;
@@ -23,17 +21,8 @@ use thermidor_services::recipe::yacy;
 /// The tag of the base image, which Dockerfiles name in `FROM`.
 pub const BASE: &str = "debian:bookworm-slim";
 const BASE_FILE: &str = "base.tar";
-/// As in the image of that name, packages are installed without fsync, manuals and translations.
-const SLIM: [(&str, &str); 2] = [
-    (
-        "etc/dpkg/dpkg.cfg.d/slim",
-        "force-unsafe-io\npath-exclude /usr/share/doc/*\npath-exclude /usr/share/info/*\n\
-         path-exclude /usr/share/locale/*\npath-exclude /usr/share/man/*\n",
-    ),
-    ("etc/apt/apt.conf.d/slim", "Acquire::Languages \"none\";\n"),
-];
-/// How long the engine that builds images may take to start or stop.
-const ENGINE_SETTLE: Duration = Duration::from_secs(60);
+/// A seed stays for so long, because labs with different images take turns.
+const SEED_KEPT: Duration = Duration::from_secs(24 * 3600);
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Image {
@@ -48,6 +37,15 @@ pub enum BuildSource {
     Dockerfile(String),
     /// A tar archive with a `Dockerfile`.
     Packed(Vec<u8>),
+}
+
+impl BuildSource {
+    fn bytes(&self) -> &[u8] {
+        match self {
+            Self::Dockerfile(text) => text.as_bytes(),
+            Self::Packed(tar) => tar,
+        }
+    }
 }
 
 impl Image {
@@ -76,6 +74,11 @@ pub fn record() -> Image {
 pub fn home_images() -> Vec<Image> {
     let recipes = [mail_image(), web_image(), yacy::stand_in(), boinc_image()];
     std::iter::once(record()).chain(recipes.into_iter().filter_map(Image::of_recipe)).collect()
+}
+
+/// Those of them that the demo runs.
+pub fn demo_images() -> Vec<Image> {
+    Image::of_recipe(mail_image()).into_iter().collect()
 }
 
 /// An engine's store with all images. It is locked, so that no other process removes it while a lab may copy it.
@@ -147,10 +150,7 @@ fn copy_store(from: &Path, to: &Path, may_refer: bool) -> Result<(), LabError> {
 fn digest(images: &[Image]) -> String {
     let mut hash = blake3::Hasher::new();
     for image in images {
-        let context = match &image.context {
-            BuildSource::Dockerfile(text) => text.as_bytes(),
-            BuildSource::Packed(tar) => tar,
-        };
+        let context = image.context.bytes();
         hash.update(image.tag.as_bytes()).update(&[0]);
         hash.update(&(context.len() as u64).to_le_bytes()).update(context);
     }
@@ -167,18 +167,16 @@ pub fn seed(cache: &Path, images: &[Image], reaper: &[String], say: &dyn Fn(&str
     if done.exists() {
         return Seed::take(done);
     }
-    let base = base(cache, say)?;
-    let builder = Builder::start(cache, reaper)?;
-    builder.import(&base)?;
-    for image in images {
-        say(&format!("building the image {}...", image.tag));
-        builder.build(cache, image)?;
+    if !cache.join(BASE_FILE).exists() {
+        say("making the Debian base image with debootstrap; this takes about a minute, the first time only");
     }
-    builder.stop()?;
+    let tags: Vec<&str> = images.iter().map(|image| image.tag.as_str()).collect();
+    say(&format!("building the images {}...", [&[BASE], &tags[..]].concat().join(", ")));
+    build(cache, images, reaper)?;
     let unfinished = cache.join("seed.part");
     remove_tree(&unfinished)?;
     copy_store(&cache.join("store"), &unfinished, false)?;
-    remove_unused(cache)?;
+    remove_unused(cache, SEED_KEPT)?;
     fs::rename(&unfinished, &done).map_err(at("rename", &unfinished))?;
     Seed::take(done)
 }
@@ -195,11 +193,14 @@ pub fn seed_apart(
     let apart = cache.join(folder);
     let link = apart.join(BASE_FILE);
     if !link.exists() {
+        if !cache.join(BASE_FILE).exists() {
+            seed(cache, &[], reaper, say)?;
+        }
         let _lock = lock(cache)?;
         fs::create_dir_all(&apart).map_err(at("make", &apart))?;
         // Another process may have been quicker.
         if !link.exists() {
-            fs::hard_link(base(cache, say)?, &link).map_err(at("make", &link))?;
+            fs::hard_link(cache.join(BASE_FILE), &link).map_err(at("make", &link))?;
         }
     }
     seed(&apart, images, reaper, say)
@@ -214,12 +215,15 @@ fn lock(cache: &Path) -> Result<File, LabError> {
     Ok(lock)
 }
 
-/// Removes seeds that no lab on this computer uses.
-fn remove_unused(cache: &Path) -> Result<(), LabError> {
+/// Removes seeds that are older than `kept` and that no lab on this computer uses.
+fn remove_unused(cache: &Path, kept: Duration) -> Result<(), LabError> {
     for old in fs::read_dir(cache).map_err(at("read", cache))?.flatten() {
         if old.file_name().to_string_lossy().starts_with("seed-") {
             let folder = File::open(old.path()).map_err(at("open", &old.path()))?;
-            if flock(&folder, FlockOperation::NonBlockingLockExclusive).is_ok() {
+            let made =
+                folder.metadata().and_then(|about| about.modified()).map_err(at("read", &old.path()))?;
+            let is_old = made.elapsed().is_ok_and(|age| age >= kept);
+            if is_old && flock(&folder, FlockOperation::NonBlockingLockExclusive).is_ok() {
                 remove_tree(&old.path())?;
             }
         }
@@ -231,126 +235,30 @@ fn remove_tree(path: &Path) -> Result<(), LabError> {
     if path.exists() { fs::remove_dir_all(path).map_err(at("remove", path)) } else { Ok(()) }
 }
 
-/// The base image as a tar file; debootstrap makes it if it does not exist.
-fn base(cache: &Path, say: &dyn Fn(&str)) -> Result<PathBuf, LabError> {
-    let done = cache.join(BASE_FILE);
-    if done.exists() {
-        return Ok(done);
+/// Builds the images into the store of `cache`, on this computer's own network.
+fn build(cache: &Path, images: &[Image], reaper: &[String]) -> Result<(), LabError> {
+    let name = format!("builder-{}", std::process::id());
+    let run = Path::new(REGISTRY).join(&name);
+    let _registration = Registration::new(&name, &run, reaper)?;
+    let group = Cgroup::of_lab(&name)?;
+    let machine = Machine::start(group.clone(), OwnNamespaces::Mounts)?;
+    let script = run.join("build.sh");
+    fs::write(&script, include_str!("../images/build.sh")).map_err(at("write", &script))?;
+    let mut command = machine.command("bash");
+    command.arg(script).arg(cache).arg(&run).arg(group.child("containers").below_root());
+    for (number, image) in images.iter().enumerate() {
+        let context = run.join(format!("context-{number}"));
+        fs::write(&context, image.context.bytes()).map_err(at("write", &context))?;
+        command.arg(&image.tag).arg(context);
     }
-    say("making the Debian base image with debootstrap; this takes about a minute, the first time only");
-    let tree = cache.join("base.part");
-    remove_tree(&tree)?;
-    let mut command = Command::new("debootstrap");
-    command.args(["--variant=minbase", "--include=ca-certificates", "bookworm"]);
-    output(command.arg(&tree))?;
-    for folder in ["var/cache/apt/archives", "var/lib/apt/lists", "usr/share/doc", "usr/share/locale"] {
-        let path = tree.join(folder);
-        remove_tree(&path)?;
-        fs::create_dir_all(&path).map_err(at("make", &path))?;
-    }
-    for (file, text) in SLIM {
-        let path = tree.join(file);
-        fs::write(&path, text).map_err(at("write", &path))?;
-    }
-    let part = cache.join("base.tar.part");
-    output(Command::new("tar").arg("-C").arg(&tree).arg("-cf").arg(&part).arg("."))?;
-    remove_tree(&tree)?;
-    fs::rename(&part, &done).map_err(at("rename", &part))?;
-    Ok(done)
-}
-
-/// An engine that builds images, on this computer's own network.
-struct Builder {
-    machine: Option<Machine>,
-    engine: Child,
-    socket: String,
-    _registration: Registration,
-}
-
-impl Drop for Builder {
-    fn drop(&mut self) {
-        // Dropping the machine kills the engine; this then reaps it.
-        self.machine.take();
-        self.engine.wait().ok();
-    }
-}
-
-impl Builder {
-    fn start(cache: &Path, reaper: &[String]) -> Result<Self, LabError> {
-        let name = format!("builder-{}", std::process::id());
-        let run = Path::new(REGISTRY).join(&name);
-        let registration = Registration::new(&name, &run, reaper)?;
-        let group = Cgroup::of_lab(&name)?;
-        let machine = Machine::start(group.clone(), OwnNamespaces::Mounts)?;
-        let socket = format!("unix://{}/docker.sock", run.display());
-        let log_path = cache.join("builder.log");
-        let log = || File::options().create(true).append(true).open(&log_path).map_err(at("open", &log_path));
-        let config = run.join("daemon.json");
-        fs::write(&config, "{}").map_err(at("write", &config))?;
-        let mut command = machine.command("dockerd");
-        command.arg("--config-file").arg(&config);
-        command.arg("--data-root").arg(cache.join("store")).arg("--exec-root").arg(run.join("exec"));
-        command.arg("--pidfile").arg(run.join("pid")).args(["--host", &socket]);
-        let containers = group.child("containers");
-        command.args([
-            "--exec-opt",
-            "native.cgroupdriver=cgroupfs",
-            "--cgroup-parent",
-            containers.below_root(),
-        ]);
-        command.args(["--iptables=false", "--ip-masq=false", "--bridge=none"]);
-        command.stdin(Stdio::null()).stdout(log()?).stderr(log()?);
-        let engine = command.spawn().map_err(|source| LabError::Start { command: line(&command), source })?;
-        let builder = Self { machine: Some(machine), engine, socket, _registration: registration };
-        until(ENGINE_SETTLE, "the engine that builds images", || {
-            Ok(builder.docker(&["version"]).is_ok_and(|mut c| output(&mut c).is_ok()).then_some(()))
-        })?;
-        Ok(builder)
-    }
-
-    fn docker(&self, args: &[&str]) -> Result<Command, LabError> {
-        let machine = self.machine.as_ref().ok_or_else(|| LabError::NoPower("the builder".into()))?;
-        let mut command = machine.command("docker");
-        command.args(["--host", &self.socket]).args(args).env("DOCKER_BUILDKIT", "0");
-        Ok(command)
-    }
-
-    fn import(&self, base: &Path) -> Result<(), LabError> {
-        output(self.docker(&["import"])?.arg(base).arg(BASE)).map(|_| ())
-    }
-
-    fn build(&self, cache: &Path, image: &Image) -> Result<(), LabError> {
-        let mut command =
-            self.docker(&["build", "--network=host", "--force-rm", "--tag", &image.tag, "-"])?;
-        let path = cache.join("context");
-        let context = match &image.context {
-            BuildSource::Dockerfile(text) => text.as_bytes(),
-            BuildSource::Packed(tar) => tar,
-        };
-        fs::write(&path, context).map_err(at("write", &path))?;
-        command.stdin(File::open(&path).map_err(at("open", &path))?);
-        output_with_input(&mut command)?;
-        fs::remove_file(&path).map_err(at("remove", &path))
-    }
-
-    /// Stops the engine cleanly, so that its store is complete.
-    fn stop(mut self) -> Result<(), LabError> {
-        let Some(machine) = self.machine.take() else { return Ok(()) };
-        let pid = Pid::from_child(&self.engine);
-        // The process id is still valid, since the engine is our child and was not reaped.
-        kill_process(pid, Signal::TERM)
-            .map_err(|e| at("stop the engine of", Path::new(&self.socket))(e.into()))?;
-        until(ENGINE_SETTLE, "the engine that builds images to stop", || {
-            let ended = self.engine.try_wait();
-            Ok(ended.map_err(at("wait for the engine of", Path::new(&self.socket)))?.map(|_| ()))
-        })?;
-        machine.end()
-    }
+    output(&mut command)?;
+    machine.end()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::command::until;
 
     #[test]
     fn a_changed_file_or_tag_asks_for_another_seed() {
@@ -362,18 +270,20 @@ mod tests {
     }
 
     #[test]
-    fn a_seed_that_a_lab_uses_is_not_removed() {
+    fn a_seed_that_is_new_or_used_is_not_removed() {
         let cache = tempfile::tempdir().unwrap();
         let (used, old) = (cache.path().join("seed-used"), cache.path().join("seed-old"));
         fs::create_dir(&used).unwrap();
         fs::create_dir(&old).unwrap();
         let seed = Seed::take(used.clone()).unwrap();
-        remove_unused(cache.path()).unwrap();
+        remove_unused(cache.path(), SEED_KEPT).unwrap();
+        assert!(old.exists());
+        remove_unused(cache.path(), Duration::ZERO).unwrap();
         assert!(used.exists() && !old.exists());
         drop(seed);
         // A child of another test shares the lock between its fork and its exec.
         let removed = until(Duration::from_secs(10), "the seed to be removed", || {
-            remove_unused(cache.path())?;
+            remove_unused(cache.path(), Duration::ZERO)?;
             Ok((!used.exists()).then_some(()))
         });
         removed.unwrap();

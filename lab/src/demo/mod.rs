@@ -25,7 +25,7 @@ static INTERRUPTED: AtomicBool = AtomicBool::new(false);
 pub fn run(options: Options, keep: bool) -> Result<()> {
     end_on_interrupt()?;
     let began = Instant::now();
-    let options = options.with_images(&crate::home_images(), &|text| println!("  {text}"))?;
+    let options = options.with_images(&crate::images::demo_images(), &|text| println!("  {text}"))?;
     let lab = Lab::new(LAB, &steps::RADIATORS, options)?;
     let mut demo = Demo::new(Home::new(lab, steps::RADIATORS[0]));
     let told = demo.play();
