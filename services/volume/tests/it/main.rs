@@ -12,12 +12,14 @@ mod unreadable;
 
 /// Not a test: lets this binary run as a volume process.
 #[test]
+#[ignore = "other tests start it as a process"]
 fn be_a_process() {
     home::be_a_process();
 }
 
 /// Not a test: lets this binary run as the watchdog.
 #[test]
+#[ignore = "other tests start it as a process"]
 fn be_a_watchdog() {
     home::be_a_watchdog();
 }

@@ -449,7 +449,7 @@ fn a_snapshot_on_a_replica_has_only_flushed_data() {
     if skip("a_snapshot_on_a_replica_has_only_flushed_data") {
         return;
     }
-    let home = Home::on_disks(147, 2, SIZE, &[(1, 300), (2, 300)]);
+    let home = Home::with_real_timeout(147, 2, SIZE, &[(1, 300), (2, 300)]);
     let at = home.attach(1).unwrap();
     home.until_in_sync(&[1, 2]);
     deliver(&at, 0).unwrap();
@@ -471,7 +471,7 @@ fn a_snapshot_of_an_idle_volume_waits_for_no_flush() {
     if skip("a_snapshot_of_an_idle_volume_waits_for_no_flush") {
         return;
     }
-    let home = Home::on_disks(148, 2, SIZE, &[(1, 300), (2, 300)]);
+    let home = Home::with_real_timeout(148, 2, SIZE, &[(1, 300), (2, 300)]);
     let at = home.attach(1).unwrap();
     home.until_in_sync(&[1, 2]);
     deliver(&at, 0).unwrap();

@@ -37,6 +37,8 @@ const ROLE: &str = "THERMIDOR_VOLUME_TEST";
 const FIRST_PORT: u16 = 27_000;
 static HOMES: AtomicU32 = AtomicU32::new(0);
 pub const PATIENCE: Duration = Duration::from_secs(60);
+/// Most tests assume that a running replica stays in sync, and a busy machine stalls one for longer than a home waits.
+const REPLICA_TIMEOUT_MS: u64 = 4_000;
 
 pub fn volume() -> VolumeName {
     VolumeName::new("mail").unwrap()
@@ -127,7 +129,9 @@ pub fn be_a_watchdog() {
 
 fn again(entry: &str) -> Vec<String> {
     let exe = std::env::current_exe().unwrap();
-    [exe.to_str().unwrap(), "--exact", entry, "--nocapture", "--test-threads=1"].map(String::from).to_vec()
+    [exe.to_str().unwrap(), "--ignored", "--exact", entry, "--nocapture", "--test-threads=1"]
+        .map(String::from)
+        .to_vec()
 }
 
 async fn propose(raft: &Path, command: &Command) -> std::io::Result<Outcome> {
@@ -198,6 +202,17 @@ pub struct Home {
     pub tools: Option<PathBuf>,
 }
 
+/// Mounts a disk in memory, of so many MiB, for each of these radiators.
+fn small_disks(small: &[(NodeId, u64)]) -> impl Fn(NodeId, &Path, &Path) -> bool {
+    move |node, _, disk| {
+        let Some((_, mib)) = small.iter().find(|(n, _)| *n == node) else { return false };
+        let size = format!("size={mib}m");
+        let done = Process::new("mount").args(["-t", "tmpfs", "-o", &size, "thv"]).arg(disk).status();
+        assert!(done.unwrap().success());
+        true
+    }
+}
+
 impl Home {
     /// `subnet` separates the tests: 127.0.subnet.node.
     pub fn new(subnet: u8, replicas: u64, size_bytes: u64) -> Self {
@@ -217,13 +232,7 @@ impl Home {
         small: &[(NodeId, u64)],
         pace_ms: Option<(u64, u64)>,
     ) -> Self {
-        Self::made(subnet, replicas, size_bytes, pace_ms, |node, _, disk| {
-            let Some((_, mib)) = small.iter().find(|(n, _)| *n == node) else { return false };
-            let size = format!("size={mib}m");
-            let done = Process::new("mount").args(["-t", "tmpfs", "-o", &size, "thv"]).arg(disk).status();
-            assert!(done.unwrap().success());
-            true
-        })
+        Self::made(subnet, replicas, size_bytes, pace_ms, REPLICA_TIMEOUT_MS, small_disks(small))
     }
 
     /// `mount` mounts a radiator's disk, or returns false; it also gets the test's folder.
@@ -233,7 +242,13 @@ impl Home {
         size_bytes: u64,
         mount: impl Fn(NodeId, &Path, &Path) -> bool,
     ) -> Self {
-        Self::made(subnet, replicas, size_bytes, None, mount)
+        Self::made(subnet, replicas, size_bytes, None, REPLICA_TIMEOUT_MS, mount)
+    }
+
+    /// With the time-out and the pings of a real home. A replica can leave the in-sync set at any moment.
+    pub fn with_real_timeout(subnet: u8, replicas: u64, size_bytes: u64, small: &[(NodeId, u64)]) -> Self {
+        let timeout_ms = thermidor_replication::Limits::default().replica_timeout_ms;
+        Self::made(subnet, replicas, size_bytes, None, timeout_ms, small_disks(small))
     }
 
     fn made(
@@ -241,6 +256,7 @@ impl Home {
         replicas: u64,
         size_bytes: u64,
         pace_ms: Option<(u64, u64)>,
+        replica_timeout_ms: u64,
         mount: impl Fn(NodeId, &Path, &Path) -> bool,
     ) -> Self {
         let root = tempfile::Builder::new().prefix("thv").tempdir().unwrap();
@@ -297,7 +313,7 @@ impl Home {
             raft,
             radiators,
             runtime,
-            replica_timeout_ms: 500,
+            replica_timeout_ms,
             disks: vec![],
             pace_ms,
             reached_by: BTreeMap::new(),
@@ -407,10 +423,10 @@ impl Home {
         &self,
         node: NodeId,
     ) -> Result<(JoinHandle<Result<PathBuf, ControlError>>, u64), ControlError> {
+        assert!(self.record().in_sync.contains(&node), "{node} is not in sync");
         let epoch = {
             let mut state = self.raft.state.lock().unwrap();
             let record = state.volumes.get_mut(&volume()).unwrap();
-            assert!(record.in_sync.contains(&node), "{node} is not in sync: {record:?}");
             record.epoch += 1;
             record.active = Some(node);
             record.epoch

@@ -27,7 +27,7 @@ fn an_idle_secondary_sleeps_and_still_reports_the_loss_of_its_primary() {
     if skip("an_idle_secondary_sleeps_and_still_reports_the_loss_of_its_primary") {
         return;
     }
-    let home = Home::new(123, 2, SIZE);
+    let home = Home::with_real_timeout(123, 2, SIZE, &[]);
     home.attach(1).unwrap();
     home.until_in_sync(&[1, 2]);
     // The first pass of the search for bit rot is slow. One that is asked for replaces it.
