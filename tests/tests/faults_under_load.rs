@@ -4,8 +4,6 @@
 //! `SEED=n` repeats a series. `KILLS=200` runs the long form, which `MINUTES=30` limits (`make soak`).
 //! `LABS=2` shares the faults between two homes that run side by side, with the next seeds.
 
-#![forbid(unsafe_code)]
-
 use anyhow::{Context, Result};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use thermidor_lab::promise::ensure_kept;

@@ -2,8 +2,6 @@
 //! Between two upgrades the services move and a radiator loses its power, so every pair of versions works together. `make test TIER=upgrade`
 //! builds the released program.
 
-#![forbid(unsafe_code)]
-
 use anyhow::{Context, Result, ensure};
 use std::fs;
 use std::path::PathBuf;

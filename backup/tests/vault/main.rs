@@ -28,3 +28,4 @@ mod repair;
 mod restic;
 mod restic_process;
 mod source_files;
+mod transport;

@@ -24,6 +24,7 @@ pub struct ServerSettings {
 
 /// Not a test: the process that other tests start and kill.
 #[test]
+#[ignore = "other tests start it as a process"]
 fn a_vault_as_a_process_of_its_own() {
     let Ok(orders) = std::env::var(ROLE) else { return };
     let orders: ServerSettings = serde_json::from_str(&orders).unwrap();
@@ -41,7 +42,7 @@ fn a_vault_as_a_process_of_its_own() {
 /// Starts that process and waits until it serves.
 pub async fn start(orders: &ServerSettings) -> Child {
     let child = Command::new(std::env::current_exe().unwrap())
-        .args(["--exact", "restic::a_vault_as_a_process_of_its_own", "--nocapture"])
+        .args(["--ignored", "--exact", "restic::a_vault_as_a_process_of_its_own", "--nocapture"])
         .env(ROLE, serde_json::to_string(orders).unwrap())
         .stdout(Stdio::null())
         .kill_on_drop(true)

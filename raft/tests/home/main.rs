@@ -1,7 +1,9 @@
-//! Homes of real members on loopback. One program, since each would compile consensus again.
+//! Homes of real members on loopback.
 
+mod cluster;
 mod feature_level;
 mod harness;
+mod idle;
 mod invitations;
 mod key_rotation;
 mod membership;

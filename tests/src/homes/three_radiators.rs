@@ -3,7 +3,6 @@
 
 use crate::{options, replicas};
 use anyhow::{Context, Result, ensure};
-use parking_lot::Mutex;
 use std::time::{Duration, Instant};
 use thermidor_lab::client::audit::audit;
 use thermidor_lab::client::load::DeliveryReport;
@@ -57,19 +56,15 @@ impl RecordHome {
         Self::form_on(test, &|_| {}, &[])
     }
 
-    /// Runs a test that leaves the home as it found it, in a home that such tests pass on to one another. After a test
-    /// that fails, the next one gets a new home. The lab's reaper removes the last one when the program has ended.
-    pub fn shared(test: impl FnOnce(&mut Self)) {
-        static SHARED: Mutex<Option<RecordHome>> = Mutex::new(None);
-        let mut shared = SHARED.lock();
-        let mut home = shared.take().unwrap_or_else(|| Self::form("shared").expect("a home of three"));
+    /// Runs a test in a new home, which must heal afterwards and report no trouble.
+    pub fn test(test: impl FnOnce(&mut Self)) {
+        let mut home = Self::form("record").expect("a home of three");
         test(&mut home);
         home.home
             .wait(HEAL_S, "all troubles to end", |s| s.radiators.iter().all(|m| m.troubles.is_empty()))
             .and_then(|_| home.wait_until_healed())
             .expect("the home heals");
         home.home.lab.ensure_no_panic().expect("no panic");
-        *shared = Some(home);
     }
 
     /// The same with changed options for the machines and more arguments for `init`.

@@ -65,7 +65,7 @@ fn a_container_that_exits_at_once_pauses_then_fails_over_and_is_reported() {
 
 #[test]
 fn a_killed_engine_is_reported_and_moves_nothing() {
-    RecordHome::shared(|home| {
+    RecordHome::test(|home| {
         let before = home.home.wait(10, "the service", |s| s.runs_on(SERVICE).is_some()).unwrap();
         let epoch = before.service(SERVICE).unwrap().epoch;
         let active = home.active().unwrap();
@@ -116,7 +116,7 @@ fn a_killed_engine_is_reported_and_moves_nothing() {
 /// As after an upgrade of Docker that fails.
 #[test]
 fn a_service_whose_engine_was_stopped_goes_elsewhere() {
-    RecordHome::shared(|home| {
+    RecordHome::test(|home| {
         let active = home.active().unwrap();
         home.run_commands_away_from(&[&active]).unwrap();
         let stopped = |home: &RecordHome| -> Result<()> {

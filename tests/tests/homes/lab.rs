@@ -123,7 +123,7 @@ fn when_its_owner_is_killed_nothing_of_a_lab_stays() {
         return abandon(&name);
     }
     let name = format!("abandoned-{}", std::process::id());
-    let this = "lab::when_its_owner_is_killed_nothing_of_a_lab_stays";
+    let this = "homes::lab::when_its_owner_is_killed_nothing_of_a_lab_stays";
     let mut owner = Command::new(std::env::current_exe().unwrap())
         .args(["--exact", this, "--nocapture"])
         .env("THERMIDOR_TEST_ABANDONED_LAB", &name)

@@ -1,7 +1,7 @@
 //! Mail that was set up by the shortest path fails over, limits what an account sends, and survives a change of its
 //! domain.
 
-use crate::mail_upkeep::END_CERTIFICATE;
+use crate::long::mail_upkeep::END_CERTIFICATE;
 use anyhow::{Context, Result, ensure};
 use std::io::{BufRead, BufReader};
 use std::process::Stdio;

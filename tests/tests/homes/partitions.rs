@@ -17,7 +17,7 @@ fn is_record(words: &[String]) -> bool {
 
 #[test]
 fn the_active_cut_off_hands_over_and_what_it_had_acknowledged_is_there() {
-    RecordHome::shared(|home| {
+    RecordHome::test(|home| {
         let active = home.active().unwrap();
         home.run_commands_away_from(&[&active]).unwrap();
         let cut = |home: &RecordHome| -> Result<()> {
@@ -40,7 +40,7 @@ fn the_active_cut_off_hands_over_and_what_it_had_acknowledged_is_there() {
 
 #[test]
 fn one_way_cuts_and_a_cut_leader_heal() {
-    RecordHome::shared(|home| {
+    RecordHome::test(|home| {
         for outwards in [true, false] {
             let active = home.active().unwrap();
             let others: Vec<&str> = RADIATORS.into_iter().filter(|r| *r != active).collect();
@@ -69,7 +69,7 @@ fn one_way_cuts_and_a_cut_leader_heal() {
 
 #[test]
 fn a_cut_that_heals_within_the_lease_moves_nothing() {
-    RecordHome::shared(|home| {
+    RecordHome::test(|home| {
         let active = home.active().unwrap();
         home.run_commands_away_from(&[&active]).unwrap();
         let blink = |home: &RecordHome| -> Result<()> {
@@ -86,7 +86,7 @@ fn a_cut_that_heals_within_the_lease_moves_nothing() {
 /// replaced during the cut.
 #[test]
 fn a_leader_bears_a_short_freeze_and_gives_way_to_a_one_way_cut() {
-    RecordHome::shared(|home| {
+    RecordHome::test(|home| {
         // No follower votes for another leader within that time after it heard from this one.
         let times = Timing::default();
         let borne_for = Duration::from_millis(times.election_max_ms - times.heartbeat_ms);
@@ -132,7 +132,7 @@ fn a_leader_bears_a_short_freeze_and_gives_way_to_a_one_way_cut() {
 /// would be missing in the list. Its replica shows whether it wrote anything.
 #[test]
 fn a_frozen_active_writes_and_serves_nothing_after_it_wakes() {
-    RecordHome::shared(|home| {
+    RecordHome::test(|home| {
         let active = home.active().unwrap();
         home.run_commands_away_from(&[&active]).unwrap();
         let direct = format!("{}:7000", home.radiator(&active).unwrap().address());
@@ -195,7 +195,7 @@ fn freeze_guard(home: &mut RecordHome, thaw_when: impl FnOnce(&RecordHome, &str)
 
 #[test]
 fn a_frozen_guard_ends_the_service_there_and_nothing_is_lost() {
-    RecordHome::shared(|home| {
+    RecordHome::test(|home| {
         freeze_guard(home, |home, frozen| {
             home.home.wait(60, "a failover", |s| s.runs_on("record").is_some_and(|r| r != frozen)).map(drop)
         });
@@ -204,7 +204,7 @@ fn a_frozen_guard_ends_the_service_there_and_nothing_is_lost() {
 
 #[test]
 fn a_guard_frozen_for_longer_than_a_lease_loses_it_and_service_and_address_return() {
-    RecordHome::shared(|home| {
+    RecordHome::test(|home| {
         freeze_guard(home, |_, _| {
             std::thread::sleep(Duration::from_millis(Timing::default().lease_ms * 3 / 2));
             Ok(())
@@ -215,7 +215,7 @@ fn a_guard_frozen_for_longer_than_a_lease_loses_it_and_service_and_address_retur
 /// As after `systemctl stop thermidor-guard`.
 #[test]
 fn a_service_whose_guard_was_stopped_ends_there_and_goes_elsewhere() {
-    RecordHome::shared(|home| {
+    RecordHome::test(|home| {
         let active = home.active().unwrap();
         home.run_commands_away_from(&[&active]).unwrap();
         let before = home.radiator(&active).unwrap().pids_where(is_record);

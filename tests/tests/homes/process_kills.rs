@@ -38,7 +38,7 @@ fn container(radiator: &Radiator) -> Vec<u32> {
 /// The daemon may be down for a while: the service keeps running, and no connection ends.
 #[test]
 fn the_actives_daemon_killed_interrupts_nothing() {
-    RecordHome::shared(|home| {
+    RecordHome::test(|home| {
         let active = home.active().unwrap();
         home.run_commands_away_from(&[&active]).unwrap();
         let delivered = home.audit_during(|home| kill_unit(home.radiator(&active)?, "run")).unwrap();
@@ -49,7 +49,7 @@ fn the_actives_daemon_killed_interrupts_nothing() {
 
 #[test]
 fn a_leader_that_is_asked_to_stop_passes_the_leadership_on() {
-    RecordHome::shared(|home| {
+    RecordHome::test(|home| {
         let leader = home.leader().unwrap();
         home.run_commands_away_from(&[&leader]).unwrap();
         let radiator = home.radiator(&leader).unwrap();
@@ -65,7 +65,7 @@ fn a_leader_that_is_asked_to_stop_passes_the_leadership_on() {
 /// On a busy disk the engine answers a new daemon sooner than a volume's process does.
 #[test]
 fn a_new_daemon_waits_for_a_slow_volume_process_and_kills_nothing() {
-    RecordHome::shared(|home| {
+    RecordHome::test(|home| {
         let active = home.active().unwrap();
         home.run_commands_away_from(&[&active]).unwrap();
         let radiator = home.radiator(&active).unwrap();
@@ -83,7 +83,7 @@ fn a_new_daemon_waits_for_a_slow_volume_process_and_kills_nothing() {
 
 #[test]
 fn any_other_process_of_the_active_killed_loses_nothing() {
-    RecordHome::shared(|home| {
+    RecordHome::test(|home| {
         for part in ["guard", "ingress", "volume-process", "container"] {
             let active = home.active().unwrap();
             home.run_commands_away_from(&[&active]).unwrap();
@@ -103,7 +103,7 @@ fn any_other_process_of_the_active_killed_loses_nothing() {
 
 #[test]
 fn an_ingress_that_hangs_is_replaced_and_the_others_are_not() {
-    RecordHome::shared(|home| {
+    RecordHome::test(|home| {
         let status = home.home.wait(60, "the address", |s| s.address_holder().is_some()).unwrap();
         let holder = status.address_holder().unwrap();
         let starts = |home: &RecordHome| {
@@ -149,7 +149,7 @@ fn all_processes_of_the_active_killed_at_once_lose_nothing() {
 
 #[test]
 fn leader_and_standbys_killed_stall_the_service_at_most() {
-    RecordHome::shared(|home| {
+    RecordHome::test(|home| {
         let leader = home.leader().unwrap();
         home.run_commands_away_from(&[&leader]).unwrap();
         home.audit_during(|home| kill_unit(home.radiator(&leader)?, "run")).unwrap();
@@ -177,7 +177,7 @@ fn leader_and_standbys_killed_stall_the_service_at_most() {
 /// daemon is frozen and the lease ends: only the guard can end the container.
 #[test]
 fn a_lease_lost_between_start_and_registration_ends_the_container() {
-    RecordHome::shared(|home| {
+    RecordHome::test(|home| {
         let active = home.active().unwrap();
         home.run_commands_away_from(&[&active]).unwrap();
         let limit = Duration::from_secs(30);

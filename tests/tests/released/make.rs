@@ -1,7 +1,7 @@
 //! Creates the stored files of a release: its program founds two homes in a lab, and everything that they stored and
 //! printed is copied.
 
-use crate::home::{
+use super::home::{
     CHALET, MAISON, RESTORED, SET_ASIDE, in_notes, json_outputs, lab, maison, notes_run, run_command, tar,
 };
 use anyhow::{Context, Result, ensure};

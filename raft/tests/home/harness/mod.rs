@@ -1,5 +1,4 @@
 //! A home of real members on loopback. Each has its own temporary folder.
-#![allow(dead_code)]
 
 pub mod slow_link;
 

@@ -455,6 +455,7 @@ async fn a_guard_that_is_restarted_takes_up_its_leases() {
 
 /// Not a test: the guard that [`a_frozen_or_killed_guard`] runs as another process.
 #[test]
+#[ignore = "other tests start it as a process"]
 fn guard_process() {
     let Ok(dir) = std::env::var(RUN_DIR) else { return };
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
@@ -472,7 +473,7 @@ struct Process(Child);
 impl Process {
     fn new(dir: &Path) -> Self {
         let mut command = Command::new(std::env::current_exe().unwrap());
-        command.args(["guard::tests::guard_process", "--exact"]).env(RUN_DIR, dir);
+        command.args(["guard::tests::guard_process", "--exact", "--ignored"]).env(RUN_DIR, dir);
         Self(command.stdout(std::process::Stdio::null()).spawn().unwrap())
     }
 

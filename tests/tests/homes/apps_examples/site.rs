@@ -16,7 +16,7 @@ const UPLOAD_BYTES: u64 = 100 << 20;
 
 pub fn write_project(home: &Home) -> Result<()> {
     write_project_file(home, "page/compose.yaml", COMPOSE)?;
-    write_project_file(home, "page/app.py", include_str!("../../../../services/tests/web/app.py"))
+    write_project_file(home, "page/app.py", include_str!("../../../../services/tests/it/web/app.py"))
 }
 
 pub fn everything_passes(home: &Home) -> Result<()> {
@@ -33,7 +33,10 @@ pub fn everything_passes(home: &Home) -> Result<()> {
     let (dir, floating) = (tempfile::tempdir()?, home.lab.floating());
     fs::write(dir.path().join("root"), root)?;
     fs::write(dir.path().join("hosts"), format!("{floating} page.lan\n"))?;
-    fs::write(dir.path().join("socket.py"), include_str!("../../../../services/tests/web/socket_client.py"))?;
+    fs::write(
+        dir.path().join("socket.py"),
+        include_str!("../../../../services/tests/it/web/socket_client.py"),
+    )?;
     fs::File::create(dir.path().join("large"))?.set_len(UPLOAD_BYTES)?;
     let as_client = |line: &str| -> Result<String> {
         let script = format!("cd {}; mount --bind hosts /etc/hosts; {line}", dir.path().display());

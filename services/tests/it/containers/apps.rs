@@ -1,0 +1,382 @@
+//! Apps: parts that find each other, count as one container, and keep all their data in one volume.
+
+use super::set;
+use super::{FOREVER, Shared, built};
+use crate::engine::{BASE, PATIENCE, TestEngine, name};
+use futures::future::try_join_all;
+use std::collections::BTreeMap;
+use std::fs;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+use thermidor_fence::FenceTarget;
+use thermidor_model::spec::{
+    AppNetwork, AppSpec, AppSubnet, Arrival, Attachment, Condition, Content, Dependency, DeviceMapping,
+    EnvValue, HealthSpec, Hook, MountSource, Origin, PartMount, PartNetwork, PartSpec,
+};
+use thermidor_model::telemetry::Readiness;
+use thermidor_model::testing::{box_volume, service_on};
+use thermidor_services::docker::{AppPlan, ContainerStatus, Engine, EngineError, ImageSource, cgroup_of};
+use thermidor_services::recipe::{self, ResolveInputs, VolumePlace};
+
+fn joined(part: &str, networks: &[&str]) -> PartNetwork {
+    let attachment = Attachment { names: [part.to_owned()].into(), ..Attachment::default() };
+    PartNetwork::Joined(networks.iter().map(|key| (key.to_string(), attachment.clone())).collect())
+}
+
+fn mount(at: &str, path: &str) -> PartMount {
+    PartMount {
+        source: MountSource::Volume { at: at.into(), seed: false },
+        path: path.into(),
+        read_only: false,
+    }
+}
+
+fn shell(text: &str) -> Vec<String> {
+    ["bash", "-c", text].map(String::from).to_vec()
+}
+
+/// Parts that run these scripts on one network, with the volume's `folder` at `/data`.
+fn app(scripts: &[(&str, &str)]) -> AppSpec {
+    let mut app = AppSpec::default();
+    app.networks.insert("default".into(), AppNetwork::default());
+    for (name, text) in scripts {
+        let part = PartSpec {
+            image: Some(BASE.into()),
+            command: Some(shell(text)),
+            network: joined(name, &["default"]),
+            mounts: vec![mount("folder", "/data")],
+            stop_grace_s: 30,
+            ..PartSpec::default()
+        };
+        app.parts.insert(name.to_string(), part);
+    }
+    app
+}
+
+fn part<'a>(app: &'a mut AppSpec, name: &str) -> &'a mut PartSpec {
+    app.parts.get_mut(name).unwrap()
+}
+
+fn plan_on(folder: PathBuf, mountpoint: Option<PathBuf>, app: &AppSpec) -> AppPlan {
+    let volumes = BTreeMap::from([(box_volume(), VolumePlace { folder, mountpoint })]);
+    let nowhere = Path::new("/nowhere");
+    let inputs = ResolveInputs {
+        volumes: &volumes,
+        config: nowhere,
+        run: nowhere,
+        program: nowhere,
+        secret: &|_| None,
+        context: &|_| None,
+    };
+    recipe::app::resolve(&name("diary"), &service_on(box_volume()), app, &inputs, &|_, _| None).unwrap()
+}
+
+async fn prepared(stage: &TestEngine, app: &AppSpec) -> (AppPlan, ContainerStatus) {
+    let plan = plan_on(stage.folder("volume"), None, app);
+    assert_eq!(stage.engine.prepare_app(&plan).await, Readiness::Ready);
+    let found = stage.engine.find(&plan.service).await.unwrap().unwrap();
+    assert!(stage.engine.is_app_current(&found, &plan).await && found.plan_hash == plan.hash(), "{found:?}");
+    (plan, found)
+}
+
+async fn start_all(engine: &Engine, plan: &AppPlan, epoch: u64) -> ContainerStatus {
+    try_join_all(plan.parts.keys().map(|part| engine.start_part(plan, part, epoch))).await.unwrap();
+    engine.find(&plan.service).await.unwrap().unwrap()
+}
+
+/// Waits until a part has written a line to a file in `/data`.
+async fn written(plan: &AppPlan, file: &str) -> String {
+    let began = Instant::now();
+    loop {
+        match fs::read_to_string(plan.folder.join("folder").join(file)) {
+            Ok(text) if text.ends_with('\n') => return text.trim().to_owned(),
+            _ => assert!(began.elapsed() < PATIENCE, "{file} is never written"),
+        }
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
+}
+
+/// Writes the address of `db` to `/data/db`.
+fn looks_for_db() -> String {
+    format!("until getent ahostsv4 db; do sleep 0.1; done | head -1 | cut -d' ' -f1 > /data/db; {FOREVER}")
+}
+
+#[tokio::test]
+async fn an_app_is_one_container_to_the_daemon_and_the_guard() {
+    let Some(stage) = set("an_app_is_one_container_to_the_daemon_and_the_guard").await else { return };
+    let (plan, standby) = prepared(&stage, &app(&[("db", FOREVER), ("web", looks_for_db().as_str())])).await;
+    let (diary, place) = (&plan.service, FenceTarget::Container(standby.id.clone()));
+    assert!(!standby.running && standby.epoch == 0 && place.is_empty().unwrap());
+
+    let started = start_all(&stage.engine, &plan, 7).await;
+    assert_eq!(written(&plan, "db").await, started.parts["db"].addresses[0].to_string());
+    let restarted = Engine::connect(stage.config.clone()).await.unwrap();
+    assert_eq!(restarted.list().await.unwrap(), std::slice::from_ref(&started));
+    let group = cgroup_of(started.pid.unwrap()).unwrap();
+    for part in started.parts.values() {
+        assert_eq!((part.epoch, &cgroup_of(part.pid.unwrap()).unwrap()), (7, &group));
+    }
+    assert!(place.is_same(&FenceTarget::Cgroup(group.folder().to_owned())) && group.cpu_ns().unwrap() > 0);
+    let stale = restarted.start_part(&plan, "db", 8).await.unwrap_err();
+    assert!(matches!(stale, EngineError::OtherEpoch { running: 7, wanted: 8, .. }), "{stale}");
+
+    place.kill(PATIENCE).unwrap();
+    assert_eq!(stage.until(diary, "seen as ended", |found| !found.running).await.exit_code, Some(137));
+    let freezer = [("freezer.state", "FROZEN"), ("cgroup.freeze", "1")];
+    // Podman's monitors may still be tidying up in there.
+    if !stage.config.socket.ends_with("podman.sock") {
+        assert!(freezer.iter().any(|(file, value)| fs::write(group.folder().join(file), value).is_ok()));
+    }
+    let again = restarted.start_part(&plan, "db", 8).await.unwrap();
+    assert_eq!((again.epoch, again.parts["db"].epoch, again.parts["web"].epoch), (8, 8, 7));
+    restarted.kill(diary).await.unwrap();
+    stage.until(diary, "killed", |found| !found.running).await;
+    restarted.remove_unless_it_has_data(diary).await.unwrap();
+    assert!(restarted.list().await.unwrap().is_empty() && !group.folder().exists());
+}
+
+#[tokio::test]
+async fn only_changed_parts_and_those_on_their_network_are_created_again() {
+    let Some(stage) = set("only_changed_parts_and_those_on_their_network_are_created_again").await else {
+        return;
+    };
+    let mut app = app(&[("db", FOREVER), ("old", FOREVER), ("torrent", FOREVER), ("vpn", FOREVER)]);
+    part(&mut app, "old").network = PartNetwork::Off;
+    part(&mut app, "torrent").network = PartNetwork::OfPart("vpn".into());
+    let (first, before) = prepared(&stage, &app).await;
+    stage.engine.start_part(&first, "db", 1).await.unwrap();
+    app.parts.remove("old");
+    part(&mut app, "vpn").environment.insert("A".into(), EnvValue::Plain("b".into()));
+    let waits = stage.engine.prepare_app(&plan_on(first.folder.clone(), None, &app)).await;
+    assert!(matches!(&waits, Readiness::Preparing(why) if why.contains("older settings")), "{waits:?}");
+    stage.engine.stop(&first.service, Duration::ZERO).await.unwrap();
+
+    let (plan, after) = prepared(&stage, &app).await;
+    let kept: Vec<_> =
+        after.parts.iter().map(|(name, part)| (name.as_str(), part.id == before.parts[name].id)).collect();
+    assert_eq!(kept, [("db", true), ("torrent", false), ("vpn", false)]);
+    stage.engine.start_part(&plan, "vpn", 2).await.unwrap();
+    let parts = stage.engine.start_part(&plan, "torrent", 2).await.unwrap().parts;
+    assert!(!parts["vpn"].addresses.is_empty() && parts["torrent"].addresses == parts["vpn"].addresses);
+    stage.engine.kill(&plan.service).await.unwrap();
+}
+
+#[tokio::test]
+async fn hooks_and_health_tests_run_and_parts_stop_in_their_order() {
+    let Some(stage) = set("hooks_and_health_tests_run_and_parts_stop_in_their_order").await else { return };
+    let script = |name: &str, signal: &str, pause: &str| {
+        let end = format!("sleep {pause}; echo {name} >> /data/log; exit");
+        format!("trap '{end}' {signal}; echo > /data/{name}; while :; do sleep 0.1; done")
+    };
+    let mut app =
+        app(&[("db", script("db", "TERM", "0").as_str()), ("web", script("web", "USR1", "0.5").as_str())]);
+    let test = ["CMD", "cat", "/data/well"].map(String::from).to_vec();
+    part(&mut app, "db").healthcheck =
+        Some(HealthSpec { test, interval_ms: 3_600_000, timeout_ms: 30_000, start_period_ms: 0, retries: 3 });
+    let hook = |text: &str| vec![Hook { command: shell(text), ..Hook::default() }];
+    let web = part(&mut app, "web");
+    let dependency = Dependency { condition: Condition::Healthy, is_optional: false, restarts: false };
+    web.depends_on.insert("db".into(), dependency);
+    web.options.stop_signal = Some("SIGUSR1".into());
+    web.post_start = hook("echo after >> /data/log; echo oops; exit 3");
+    web.pre_stop = hook("echo before >> /data/log");
+    let (plan, _) = prepared(&stage, &app).await;
+    let (engine, diary) = (&stage.engine, &plan.service);
+
+    engine.start_part(&plan, "db", 1).await.unwrap();
+    assert_eq!(engine.is_part_healthy(diary, "db").await.unwrap(), Some(false));
+    fs::write(plan.folder.join("folder/well"), "").unwrap();
+    assert_eq!(engine.is_part_healthy(diary, "db").await.unwrap(), Some(true));
+    assert!(engine.has_filled_a_folder(diary, "db").await && !engine.has_filled_a_folder(diary, "web").await);
+    let failed = engine.start_part(&plan, "web", 1).await.unwrap_err();
+    assert_eq!(failed.to_string(), "`post_start` of diary/web failed: exit code 3; last output: oops");
+    assert_eq!(engine.is_part_healthy(diary, "web").await.unwrap(), None);
+    written(&plan, "db").await;
+    written(&plan, "web").await;
+    engine.stop_app(diary, Some(&app)).await.unwrap();
+    assert_eq!(written(&plan, "log").await, "after\nbefore\nweb\ndb");
+}
+
+#[tokio::test]
+async fn files_nested_folders_and_the_images_own_volumes_are_in_the_apps_volume() {
+    let Some(mut stage) = set("files_nested_folders_and_the_images_own_volumes_are_in_the_apps_volume").await
+    else {
+        return;
+    };
+    let image = built("mkdir /kept && echo from-image > /kept/file && chown -R 1234 /kept");
+    stage.engine.ensure_image(&image).await.unwrap();
+    stage.images.push(image.reference());
+    let mut app = app(&[("db", "cat /app.conf >> /kept/file && echo nested > /data/sub/file")]);
+    let settings =
+        Content { origin: Origin::Path("app.conf".into()), read_only: true, arrival: Arrival::File };
+    app.contents.insert("configs/app".into(), settings);
+    part(&mut app, "db")
+        .mounts
+        .extend([mount("configs/app", "/app.conf"), mount("volumes/sub", "/data/sub")]);
+    let _shared = Shared::new(stage.folder("shared"));
+    let volume = stage.folder("shared/volume");
+    let mut plan = plan_on(volume.clone(), Some(volume.clone()), &app);
+    plan.parts.get_mut("db").unwrap().container.image = image;
+    assert_eq!(stage.engine.prepare_app(&plan).await, Readiness::Ready);
+    let unmounted = stage.engine.start_part(&plan, "db", 1).await.unwrap_err();
+    assert!(matches!(unmounted, EngineError::NotMounted { .. }), "{unmounted}");
+
+    let none = None::<&std::ffi::CStr>;
+    rustix::mount::mount("none", &volume, "tmpfs", rustix::mount::MountFlags::empty(), none).unwrap();
+    fs::create_dir(volume.join("configs")).unwrap();
+    fs::write(volume.join("configs/app"), "setting\n").unwrap();
+    let kept = volume.join("unnamed/db/kept");
+    let until_filled = || !kept.join("file").exists();
+    let late = stage.engine.start_leased_part(&plan, "db", 1, until_filled).await.unwrap_err();
+    assert!(matches!(late, EngineError::LeaseEnded { .. }), "{late}");
+    for epoch in 2..=3 {
+        stage.engine.start_part(&plan, "db", epoch).await.unwrap();
+        let ended = stage.until(&plan.service, "ended", |found| !found.running).await;
+        assert!(ended.exit_code == Some(0) && ended.unkept.is_empty(), "{ended:?}");
+    }
+    assert_eq!(fs::read_to_string(kept.join("file")).unwrap(), "from-image\nsetting\nsetting\n");
+    assert_eq!(fs::metadata(kept).unwrap().uid(), 1234);
+    assert!(volume.join("volumes/sub/file").exists());
+}
+
+#[tokio::test]
+async fn an_app_is_ready_only_while_the_radiator_has_what_it_needs() {
+    let Some(stage) = set("an_app_is_ready_only_while_the_radiator_has_what_it_needs").await else { return };
+    let mut app = app(&[("hub", FOREVER)]);
+    let films = stage.folder("films");
+    let source = MountSource::Host { path: films.display().to_string(), propagation: None };
+    part(&mut app, "hub").mounts.push(PartMount { source, path: "/films".into(), read_only: true });
+    let (plan, standby) = prepared(&stage, &app).await;
+    fs::remove_dir(&films).unwrap();
+    assert!(!stage.engine.is_app_current(&standby, &plan).await);
+    fs::create_dir(&films).unwrap();
+    let running = start_all(&stage.engine, &plan, 1).await;
+    fs::remove_dir(&films).unwrap();
+    assert!(stage.engine.is_app_current(&running, &plan).await);
+    stage.engine.kill(&plan.service).await.unwrap();
+
+    let hub = part(&mut app, "hub");
+    hub.mounts.clear();
+    hub.options.runtime = Some("other".into());
+    let stick = "/dev/no-such-stick";
+    hub.options.devices.push(DeviceMapping {
+        host: stick.into(),
+        path: stick.into(),
+        permissions: "rw".into(),
+    });
+    let mut plan = plan_on(plan.folder, None, &app);
+    plan.parts.get_mut("hub").unwrap().container.image = ImageSource::pull("localhost:1/never/pulled:1");
+    let lacks = Readiness::Failed(format!("this radiator has no {stick} and no runtime other"));
+    assert_eq!(stage.engine.prepare_app(&plan).await, lacks);
+}
+
+#[tokio::test]
+async fn parts_join_several_networks_and_a_restore_test_runs_beside_them() {
+    let Some(stage) = set("parts_join_several_networks_and_a_restore_test_runs_beside_them").await else {
+        return;
+    };
+    let mut app = app(&[("db", FOREVER), ("web", looks_for_db().as_str())]);
+    let subnets = vec![AppSubnet { subnet: "10.229.7.0/24".into(), ..AppSubnet::default() }];
+    app.networks.insert("back".into(), AppNetwork { internal: true, subnets, ..AppNetwork::default() });
+    let fixed = Attachment {
+        names: ["db".to_owned()].into(),
+        ipv4_address: Some([10, 229, 7, 2].into()),
+        ipv6_address: None,
+    };
+    part(&mut app, "db").network = PartNetwork::Joined([("back".to_owned(), fixed)].into());
+    part(&mut app, "web").network = joined("web", &["back", "default"]);
+    let (plan, _) = prepared(&stage, &app).await;
+    let serving = start_all(&stage.engine, &plan, 1).await;
+    assert_eq!(written(&plan, "db").await, "10.229.7.2");
+    let addresses = &serving.parts["web"].addresses;
+    assert!(
+        addresses.len() == 2 && addresses[1].to_string() == "10.229.7.3",
+        "the internal one is last: {addresses:?}"
+    );
+
+    let second = AppPlan { service: name("second"), ..plan.clone() };
+    let taken = stage.engine.prepare_app(&second).await;
+    assert!(matches!(&taken, Readiness::Failed(why) if why.contains("10.229.7.0/24")), "{taken:?}");
+
+    let (trial, restored) = (stage.engine.for_test_restores(), stage.folder("restored"));
+    let tested = plan_on(restored, None, &app).for_test_restore();
+    assert_eq!(trial.prepare_app(&tested).await, Readiness::Ready);
+    let beside = start_all(&trial, &tested, 5).await;
+    assert_eq!(written(&tested, "db").await, beside.parts["db"].addresses[0].to_string());
+    assert_eq!(stage.engine.list().await.unwrap(), std::slice::from_ref(&serving));
+    trial.kill(&tested.service).await.unwrap();
+    assert_eq!(stage.engine.remove_test_restores().await.unwrap(), 2);
+    assert_eq!(trial.find(&tested.service).await.unwrap(), None);
+    assert_eq!(stage.engine.list().await.unwrap(), [serving]);
+    stage.engine.kill(&plan.service).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_network_that_was_pruned_is_created_again_with_all_its_parts() {
+    let Some(stage) = set("a_network_that_was_pruned_is_created_again_with_all_its_parts").await else {
+        return;
+    };
+    let app = app(&[("db", FOREVER), ("web", FOREVER)]);
+    let (plan, _) = prepared(&stage, &app).await;
+    let socket = stage.config.socket.to_string_lossy();
+    let docker = bollard::Docker::connect_with_unix(&socket, 60, bollard::API_DEFAULT_VERSION).unwrap();
+    let docker = docker.negotiate_version().await.unwrap();
+    // Docker removes the network of containers that don't run; Podman refuses.
+    if docker.remove_network(&format!("{}_default", stage.engine.container(&plan.service))).await.is_ok() {
+        stage.engine.start_part(&plan, "db", 1).await.unwrap_err();
+        prepared(&stage, &app).await;
+    }
+    let started = start_all(&stage.engine, &plan, 1).await;
+    assert!(started.parts.values().all(|part| !part.addresses.is_empty()), "{started:?}");
+    stage.engine.kill(&plan.service).await.unwrap();
+}
+
+#[tokio::test]
+async fn parts_see_their_options_from_inside() {
+    let Some(stage) = set("parts_see_their_options_from_inside").await else { return };
+    let probes = [
+        ("sysctls", "cat /proc/sys/net/ipv4/tcp_keepalive_time", "1234"),
+        ("ulimits", "echo $(ulimit -Sn) $(ulimit -Hn)", "500 600"),
+        ("shm_size", "echo $(($(stat -fc '%b * %S' /dev/shm)))", "8388608"),
+        ("tmpfs", "echo $(stat -fc %T /scratch) $(($(stat -fc '%b * %S' /scratch)))", "tmpfs 1048576"),
+        ("extra_hosts", "grep -c '^192.0.2.5[[:space:]].*nas.lan' /etc/hosts", "1"),
+        // NET_ADMIN is bit 12.
+        ("cap_add", "echo $((0x$(grep CapEff /proc/self/status | cut -f2) >> 12 & 1))", "1"),
+        ("group_add", "id -G | grep -cw 4321", "1"),
+    ];
+    let script: Vec<_> = probes.iter().map(|(key, probe, _)| format!("{probe} > /data/{key}")).collect();
+    let mut app = app(&[
+        ("tuned", script.join("; ").as_str()),
+        ("dns", "grep -c '^nameserver 192.0.2.53' /etc/resolv.conf > /data/dns"),
+        ("host", "readlink /proc/self/ns/net > /data/host"),
+    ]);
+    for part in app.parts.values_mut() {
+        part.command.as_mut().unwrap()[2].push_str(&format!("; {FOREVER}"));
+    }
+    let options = &mut part(&mut app, "tuned").options;
+    options.sysctls.insert("net.ipv4.tcp_keepalive_time".into(), "1234".into());
+    // Raising a hard limit may be refused, and Podman would raise that of processes.
+    options.ulimits.insert("nproc".into(), (5000, 5000));
+    options.ulimits.insert("nofile".into(), (500, 600));
+    options.shm_size_bytes = Some(8 << 20);
+    options.tmpfs.insert("/scratch".into(), "size=1m".into());
+    options.extra_hosts.push("nas.lan:192.0.2.5".into());
+    options.cap_add.push("NET_ADMIN".into());
+    options.group_add.push("4321".into());
+    // On a network of the app, resolv.conf names the engine's own name server, which asks this one.
+    part(&mut app, "dns").network = PartNetwork::Host;
+    part(&mut app, "dns").options.dns.push("192.0.2.53".into());
+    part(&mut app, "host").network = PartNetwork::Host;
+
+    let (plan, _) = prepared(&stage, &app).await;
+    let started = start_all(&stage.engine, &plan, 1).await;
+    assert!(started.parts.values().all(|part| part.running), "{started:?}");
+    let expected = probes.iter().map(|(key, _, value)| (*key, *value));
+    for (key, value) in expected.chain([("dns", "1")]) {
+        assert_eq!(written(&plan, key).await, value, "{key}");
+    }
+    let of_other = fs::read_link(format!("/proc/{}/ns/net", started.parts["dns"].pid.unwrap())).unwrap();
+    assert_eq!(Path::new(&written(&plan, "host").await), of_other, "both are on the host's network");
+    stage.engine.kill(&plan.service).await.unwrap();
+}

@@ -1,0 +1,214 @@
+//! Containers on a real Docker, and the errors when Docker itself fails.
+
+#[expect(clippy::duplicate_mod, reason = "the same tests run on both engines")]
+#[path = "containers/mod.rs"]
+mod containers;
+
+use crate::engine::{BASE, PATIENCE, TestEngine, name, script};
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+use thermidor_model::telemetry::Readiness;
+use thermidor_services::docker::{ContainerSpec, Engine, EngineConfig, EngineError, Limits};
+use thermidor_services::recipe::image_context::{Asset, image};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::UnixListener;
+
+/// Whether the engine always reports that a container was killed because memory ran out.
+const TELLS_OOM: bool = true;
+
+async fn set(test: &str) -> Option<TestEngine> {
+    TestEngine::set(test).await
+}
+
+#[tokio::test]
+async fn an_image_that_is_built_again_takes_no_step_from_the_cache() {
+    let Some(mut stage) = set("an_image_that_is_built_again_takes_no_step_from_the_cache").await else {
+        return;
+    };
+    // Without a base image no registry is asked.
+    let dockerfile =
+        Asset { path: "Dockerfile", bytes: b"FROM scratch\nCOPY Dockerfile /\n", executable: false };
+    let first = image(&format!("again-{}", std::process::id()), &[dockerfile]);
+    stage.engine.ensure_image(&first).await.unwrap();
+    stage.images.push(first.reference());
+    let before_ms = stage.engine.packages_installed_ms(&first.reference()).await.unwrap().unwrap();
+    assert!(before_ms <= thermidor_host::clock::unix_ms());
+
+    // The engine counts whole seconds.
+    tokio::time::sleep(Duration::from_millis(1100)).await;
+    let version = stage.engine.get_newest(&first).await.unwrap();
+    let second = first.at_version(Some(version)).reference();
+    stage.images.push(second.clone());
+    let after_ms = stage.engine.packages_installed_ms(&second).await.unwrap().unwrap();
+    assert!(after_ms > before_ms, "{before_ms}, then {after_ms}");
+}
+
+#[tokio::test]
+async fn a_dockerfile_of_today_is_built_by_buildkit() {
+    let Some(mut stage) = set("a_dockerfile_of_today_is_built_by_buildkit").await else { return };
+    let script_of_programs = concat!(env!("CARGO_MANIFEST_DIR"), "/../scripts/program");
+    let found = std::process::Command::new(script_of_programs).arg("docker-buildx").output().unwrap();
+    assert!(found.status.success(), "{found:?}");
+    let plugin = String::from_utf8(found.stdout).unwrap();
+    // It is in the folder `cli-plugins` of these settings.
+    let docker_settings = Path::new(plugin.trim_end()).ancestors().nth(2).unwrap().to_owned();
+    let engine = Engine::connect(EngineConfig { docker_settings, ..stage.config.clone() }).await.unwrap();
+    let dockerfile = format!(
+        "FROM {BASE}\nARG TARGETOS\nCOPY --chmod=750 Dockerfile /note\n\
+         RUN --mount=type=cache,target=/cache touch /cache/gone && echo warm $TARGETOS >/note\n"
+    );
+    let asset = Asset { path: "Dockerfile", bytes: dockerfile.leak().as_bytes(), executable: false };
+    let built = image(&format!("today-{}", std::process::id()), &[asset]);
+    engine.ensure_image(&built).await.unwrap();
+    stage.images.push(built.reference());
+
+    let checks =
+        r#"[ "$(stat -c %a /note) $(xargs </note)" = "750 warm linux" ] && [ ! -e /cache/gone ] && exit 7"#;
+    let plan = ContainerSpec { image: built, ..script("today", &format!("sleep 1; {checks}")) };
+    assert_eq!(stage.engine.prepare(&plan).await, Readiness::Ready);
+    stage.engine.start(&name("today"), 1).await.unwrap();
+    assert_eq!(stage.until(&name("today"), "its end", |found| !found.running).await.exit_code, Some(7));
+}
+
+/// An engine on the test's own socket, with short time limits.
+fn hasty(socket: &Path, dir: &Path) -> Engine {
+    let limit = Duration::from_millis(300);
+    let limits = Limits { ask: limit, act: limit, image: limit, image_silence: limit };
+    let config = EngineConfig { socket: socket.to_owned(), limits, ..EngineConfig::new("t", dir) };
+    Engine::new(config).unwrap()
+}
+
+#[tokio::test]
+async fn a_docker_that_never_answers_causes_a_timeout_error() {
+    let dir = tempfile::tempdir().unwrap();
+    let socket = dir.path().join("hung");
+    let listener = UnixListener::bind(&socket).unwrap();
+    let accepting = tokio::spawn(async move {
+        let mut kept = vec![];
+        while let Ok((stream, _)) = listener.accept().await {
+            kept.push(stream);
+        }
+    });
+    let engine = hasty(&socket, dir.path());
+    let notes = name("notes");
+    let all = async {
+        vec![
+            engine.ping().await.unwrap_err(),
+            engine.list().await.unwrap_err(),
+            engine.start(&notes, 1).await.unwrap_err(),
+            engine.stop(&notes, Duration::from_millis(100)).await.unwrap_err(),
+            engine.kill(&notes).await.unwrap_err(),
+            engine.remove(&notes).await.unwrap_err(),
+        ]
+    };
+    for error in tokio::time::timeout(PATIENCE, all).await.expect("a hang") {
+        assert!(matches!(error, EngineError::Slow { .. }) && error.is_temporary(), "{error}");
+        assert!(error.to_string().contains("did not answer within 0.3 s"), "{error}");
+    }
+    let ready = engine.prepare(&script("notes", "true")).await;
+    assert!(
+        matches!(&ready, Readiness::Preparing(why) if why.contains("Docker did not answer")),
+        "{ready:?}"
+    );
+    accepting.abort();
+}
+
+/// An engine that agrees on a version, knows no container, and answers nothing else.
+async fn answer_questions_only(listener: UnixListener) {
+    let mut kept = vec![];
+    while let Ok((mut stream, _)) = listener.accept().await {
+        let mut request = vec![0; 4096];
+        let length = stream.read(&mut request).await.unwrap_or(0);
+        let request = String::from_utf8_lossy(&request[..length]);
+        let request = request.lines().next().unwrap_or_default().to_owned();
+        let (status, body) = if request.contains("/version") {
+            ("200 OK", r#"{"ApiVersion":"1.41"}"#)
+        } else if request.contains("/json") {
+            ("404 Not Found", r#"{"message":"no such container"}"#)
+        } else {
+            kept.push(stream);
+            continue;
+        };
+        let head = format!("Content-Type: application/json\r\nContent-Length: {}", body.len());
+        let answer = format!("HTTP/1.1 {status}\r\n{head}\r\nConnection: close\r\n\r\n{body}");
+        stream.write_all(answer.as_bytes()).await.unwrap();
+    }
+}
+
+#[tokio::test]
+async fn a_docker_that_hangs_during_a_stop_is_detected_before_the_grace_period_ends() {
+    let dir = tempfile::tempdir().unwrap();
+    let socket = dir.path().join("hangs");
+    let answering = tokio::spawn(answer_questions_only(UnixListener::bind(&socket).unwrap()));
+    let engine = hasty(&socket, dir.path());
+    let notes = name("notes");
+    let stopped = engine.stop(&notes, Duration::from_secs(3600));
+    let error = tokio::time::timeout(PATIENCE, stopped).await.expect("a hang").unwrap_err();
+    assert!(matches!(error, EngineError::Slow { .. }), "{error}");
+    answering.abort();
+}
+
+/// An engine that refuses every request until it was asked for its version, as Docker refuses a client that is too old.
+async fn answer_once_agreed(listener: UnixListener, is_agreed: Arc<AtomicBool>) {
+    while let Ok((mut stream, _)) = listener.accept().await {
+        let mut request = vec![0; 4096];
+        let length = stream.read(&mut request).await.unwrap_or(0);
+        let request = String::from_utf8_lossy(&request[..length]).into_owned();
+        let (status, body) = if request.lines().next().is_some_and(|line| line.contains("/version")) {
+            is_agreed.store(true, Ordering::SeqCst);
+            ("200 OK", r#"{"ApiVersion":"1.44"}"#)
+        } else if is_agreed.load(Ordering::SeqCst) {
+            ("200 OK", "OK")
+        } else {
+            ("400 Bad Request", r#"{"message":"client version 1.41 is too old"}"#)
+        };
+        let head = format!("Content-Type: application/json\r\nContent-Length: {}", body.len());
+        let answer = format!("HTTP/1.1 {status}\r\n{head}\r\nConnection: close\r\n\r\n{body}");
+        stream.write_all(answer.as_bytes()).await.unwrap();
+    }
+}
+
+#[tokio::test]
+async fn the_api_version_is_agreed_on_again_after_an_upgrade_of_the_engine() {
+    let dir = tempfile::tempdir().unwrap();
+    let socket = dir.path().join("upgraded");
+    let is_agreed = Arc::new(AtomicBool::new(false));
+    let start = || tokio::spawn(answer_once_agreed(UnixListener::bind(&socket).unwrap(), is_agreed.clone()));
+    let engine = Engine::new(EngineConfig { socket: socket.clone(), ..EngineConfig::new("t", dir.path()) });
+    let (engine, running) = (engine.unwrap(), start());
+    engine.ping().await.unwrap();
+
+    // It is upgraded between two calls.
+    is_agreed.store(false, Ordering::SeqCst);
+    let error = engine.ping().await.unwrap_err();
+    assert!(matches!(error, EngineError::Refused { status: 400, .. }), "{error}");
+    engine.ping().await.unwrap();
+
+    // It is upgraded, and a call notices that it is away.
+    running.abort();
+    assert!(running.await.unwrap_err().is_cancelled());
+    std::fs::remove_file(&socket).unwrap();
+    let error = engine.ping().await.unwrap_err();
+    assert!(matches!(error, EngineError::Gone { .. }), "{error}");
+    is_agreed.store(false, Ordering::SeqCst);
+    let running = start();
+    engine.ping().await.unwrap();
+    running.abort();
+}
+
+#[tokio::test]
+async fn an_unreachable_docker_is_reported() {
+    let dir = tempfile::tempdir().unwrap();
+    let nothing = hasty(&dir.path().join("none"), dir.path());
+    let error = nothing.list().await.unwrap_err();
+    assert!(matches!(error, EngineError::Gone { .. }), "{error}");
+    // An engine that has not started yet says nothing about the service, so preparing continues.
+    let ready = nothing.prepare(&script("notes", "true")).await;
+    assert!(matches!(&ready, Readiness::Preparing(why) if why.contains("can't reach Docker")), "{ready:?}");
+    let socket = dir.path().join("deaf");
+    drop(UnixListener::bind(&socket).unwrap());
+    let error = hasty(&socket, dir.path()).start(&name("notes"), 1).await.unwrap_err();
+    assert!(matches!(error, EngineError::Gone { .. }), "{error}");
+}

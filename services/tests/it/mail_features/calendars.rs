@@ -1,0 +1,110 @@
+//! Calendars and contacts, as the web server asks for them.
+
+use super::people::shell;
+use crate::engine::mail_fixture::{config_folder, household, paper, serve, start};
+use crate::engine::{PATIENCE, TestEngine, name};
+use std::net::IpAddr;
+use std::time::{Duration, Instant};
+use thermidor_services::recipe::mail::write_config;
+use tokio::process::Command;
+
+const MARIE: &str = "Marie@example.org:sesame";
+const EVENT: &str = "BEGIN:VCALENDAR\r\nVERSION:2.0\r\nPRODID:test\r\nBEGIN:VEVENT\r\nUID:1\r\n\
+                     DTSTAMP:20260101T100000Z\r\nDTSTART:20260102T100000Z\r\nSUMMARY:Théâtre\r\nEND:VEVENT\r\n\
+                     END:VCALENDAR\r\n";
+
+/// The answer with its status at the end; `000` if nobody answers.
+async fn ask(ip: IpAddr, login: &str, method: &str, path: &str, more: &[&str]) -> String {
+    let mut curl = Command::new("curl");
+    curl.args(["-s", "--noproxy", "*", "--max-time", "60", "-w", "%{http_code}", "-u", login, "-X", method]);
+    curl.args(["-H", "X-Real-Ip: 192.0.2.7", "-H", "Depth: 1"])
+        .args(more)
+        .arg(format!("http://{ip}:5232/dav{path}"));
+    String::from_utf8(curl.output().await.unwrap().stdout).unwrap()
+}
+
+async fn wait_for(ip: IpAddr, method: &str, path: &str, status: &str) -> String {
+    let begun = Instant::now();
+    loop {
+        let answer = ask(ip, MARIE, method, path, &[]).await;
+        if answer.ends_with(status) {
+            return answer;
+        }
+        assert!(begun.elapsed() < PATIENCE, "{answer}");
+        tokio::time::sleep(Duration::from_millis(100)).await;
+    }
+}
+
+#[tokio::test]
+async fn an_account_has_its_own_calendar_which_outlasts_a_restart() {
+    let Some(stage) = TestEngine::set("an_account_has_its_own_calendar_which_outlasts_a_restart").await
+    else {
+        return;
+    };
+    let mut config = household(&paper());
+    let ip = serve(&stage, &config).await;
+    assert_eq!(ask(ip, MARIE, "PROPFIND", "/", &[]).await, "000");
+    config.files.insert("calendars".into(), String::new());
+    write_config(&config_folder(&stage), &config).unwrap();
+    let listed = wait_for(ip, "PROPFIND", "/marie/", "207").await;
+    assert!(listed.contains("/dav/marie/calendar/") && listed.contains("/dav/marie/contacts/"), "{listed}");
+
+    let event = "/marie/calendar/1.ics";
+    let in_chunks = ["-H", "Transfer-Encoding: chunked", "--data-binary", EVENT];
+    assert_eq!(ask(ip, MARIE, "PUT", event, &in_chunks).await, "201");
+    assert!(ask(ip, "paul:open it", "GET", event, &[]).await.ends_with("403"));
+    assert!(ask(ip, "marie:open it", "GET", event, &[]).await.ends_with("401"));
+
+    stage.engine.stop(&name("mail"), PATIENCE).await.unwrap();
+    let ip = start(&stage, 2).await;
+    assert!(wait_for(ip, "GET", event, "200").await.contains("SUMMARY:Théâtre"));
+    config.files.clear();
+    write_config(&config_folder(&stage), &config).unwrap();
+    wait_for(ip, "GET", event, "000").await;
+}
+
+/// What has changed since a sync token, and the new token.
+async fn changes(ip: IpAddr, token: &str) -> (String, String) {
+    let report = format!(
+        r#"<sync-collection xmlns="DAV:"><sync-token>{token}</sync-token><prop><getetag/></prop></sync-collection>"#
+    );
+    let answer = ask(ip, MARIE, "REPORT", "/marie/calendar/", &["--data-binary", &report]).await;
+    let token =
+        answer.split_once("<sync-token>").and_then(|(_, rest)| Some(rest.split_once('<')?.0.to_owned()));
+    (answer, token.unwrap_or_default())
+}
+
+/// A token is a hash of the items' histories, so nothing has to be done when they go back in time.
+#[tokio::test]
+async fn after_a_restore_no_sync_token_hides_a_change() {
+    let Some(stage) = TestEngine::set("after_a_restore_no_sync_token_hides_a_change").await else { return };
+    let mut config = household(&paper());
+    config.files.insert("calendars".into(), String::new());
+    let ip = serve(&stage, &config).await;
+    wait_for(ip, "PROPFIND", "/marie/", "207").await;
+    let put = async |name: &str| {
+        let (path, event) =
+            (format!("/marie/calendar/{name}.ics"), EVENT.replace("UID:1", &format!("UID:{name}")));
+        assert_eq!(ask(ip, MARIE, "PUT", &path, &["--data-binary", &event]).await, "201");
+    };
+    let delete =
+        async || assert!(ask(ip, MARIE, "DELETE", "/marie/calendar/deleted.ics", &[]).await.ends_with("200"));
+    put("deleted").await;
+    let (_, of_backup) = changes(ip, "").await;
+    shell(&stage, "cp -a /srv/mail/calendars /srv/mail/backup").await;
+    delete().await;
+    put("old").await;
+    let (_, lost) = changes(ip, &of_backup).await;
+    assert!(!lost.is_empty() && lost != of_backup);
+
+    shell(&stage, "cd /srv/mail; mv calendars before; mv backup calendars").await;
+    let (all, _) = changes(ip, "").await;
+    assert!(all.contains("deleted.ics") && !all.contains("old.ics"), "{all}");
+    // As many changes as were lost: a counter would be at the lost token again.
+    delete().await;
+    put("new").await;
+    let (since_backup, now) = changes(ip, &of_backup).await;
+    assert!(since_backup.contains("new.ics") && now != lost, "{since_backup}");
+    let (refusal, _) = changes(ip, &lost).await;
+    assert!(refusal.contains("valid-sync-token") && refusal.ends_with("403"), "{refusal}");
+}

@@ -1,0 +1,108 @@
+//! Signing and the spam filter. `filter.py` is the client, with dkimpy and a Knot of its own.
+
+use super::submission::closed_relay;
+use crate::engine::mail_fixture::{config_folder, household, log, paper, serve, start};
+use crate::engine::{PATIENCE, TestEngine, name};
+use std::io::Write;
+use std::net::{IpAddr, SocketAddr, UdpSocket};
+use std::time::{Duration, Instant};
+use thermidor_model::mail::dkim::DkimPublic;
+use thermidor_model::spec::{MailDnsSpec, MailSpec, RecipeSpec};
+use thermidor_model::testing::{box_volume, mail_on};
+use thermidor_services::recipe::mail::write_config;
+use thermidor_services::recipe::mail_filter::{MAKE_KEYS, SigningKey, files};
+
+const COUNT_LESSONS: &str = "redis-cli -s /run/filter/redis/socket hget RS learns_spam";
+const WAY_TO_HELD_MAIL: &str =
+    "setsid -f socat TCP4-LISTEN:30026,fork TCP4:127.0.0.1:20026 < /dev/null > /dev/null 2>&1";
+
+fn signing_settings() -> MailSpec {
+    let Some(RecipeSpec::Mail(mut settings)) = mail_on(box_volume()).recipe else { panic!("not mail") };
+    settings.domain = "example.org".into();
+    settings.features.dkim = true;
+    settings
+}
+
+/// A free port at the address under which the container reaches this machine.
+fn name_server_for(container: IpAddr) -> SocketAddr {
+    let socket = UdpSocket::bind("0.0.0.0:0").unwrap();
+    socket.connect((container, 25)).unwrap();
+    socket.local_addr().unwrap()
+}
+
+async fn act(stage: &TestEngine, ip: IpAddr, names: SocketAddr, step: &str, key: Option<&DkimPublic>) {
+    let records = key.into_iter().flat_map(DkimPublic::records).flat_map(|txt| [txt.selector, txt.text]);
+    let output = std::process::Command::new("/usr/bin/python3")
+        .args(["-c", include_str!("filter.py")])
+        .args([ip.to_string(), names.ip().to_string(), names.port().to_string()])
+        .arg(stage.folder("knot"))
+        .arg(step)
+        .args(records)
+        .output()
+        .unwrap();
+    let said = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.success(), "{step}: {said}\n{}", log(stage).await);
+}
+
+async fn shell(stage: &TestEngine, line: &str) -> Result<String, String> {
+    let command = ["sh", "-c", line].map(String::from).to_vec();
+    stage.engine.run_tool(&name("mail"), command, PATIENCE).await
+}
+
+async fn until_prints(stage: &TestEngine, line: &str, wanted: &str) {
+    let begun = Instant::now();
+    loop {
+        let printed = shell(stage, line).await;
+        if printed.as_deref().map(str::trim) == Ok(wanted) {
+            return;
+        }
+        assert!(begun.elapsed() < PATIENCE, "{line}: {printed:?}\n{}", log(stage).await);
+        tokio::time::sleep(Duration::from_millis(100)).await;
+    }
+}
+
+#[tokio::test]
+async fn own_mail_is_signed_and_other_mail_is_checked_and_what_was_learned_survives_a_kill() {
+    let Some(stage) = TestEngine::set("the filter").await else { return };
+    let (mut config, mut settings) = (household(&paper()), signing_settings());
+    config.files = files(&settings, None);
+    let ip = serve(&stage, &config).await;
+    let names = name_server_for(ip);
+    act(&stage, ip, names, "without-key", None).await;
+
+    let (key, public) = SigningKey::from_output(&shell(&stage, MAKE_KEYS).await.unwrap(), "202601").unwrap();
+    settings.features.spam_filter = true;
+    settings.features.dns = Some(MailDnsSpec { resolver: Some(names.to_string()), ..Default::default() });
+    config.files = files(&settings, Some(&key));
+    config.files.extend(closed_relay());
+    config.files.insert("held-mailboxes".into(), "0 alpes\n".into());
+    write_config(&config_folder(&stage), &config).unwrap();
+    let rules = format!(
+        "install -d -o vmail -g vmail /srv/mail/boxes/paul && cat > /srv/mail/boxes/paul/.dovecot.sieve <<'END'\n{}END",
+        include_str!("filter.sieve")
+    );
+    shell(&stage, &rules).await.unwrap();
+    until_prints(&stage, "ls /run/filter/rspamd | grep -x controller", "controller").await;
+    shell(&stage, WAY_TO_HELD_MAIL).await.unwrap();
+    act(&stage, ip, names, "with-names", Some(&public)).await;
+    until_prints(&stage, "ls /srv/mail/filter/lessons", "").await;
+    until_prints(&stage, COUNT_LESSONS, "2").await;
+    assert_eq!(log(&stage).await.matches("has learned a message as ham").count(), 1);
+
+    stage.engine.kill(&name("mail")).await.unwrap();
+    let words = stage.folder("volume").join("filter/learned/log/words.1.incr.aof");
+    std::fs::File::options()
+        .append(true)
+        .open(words)
+        .unwrap()
+        .write_all(b"*4\r\n$7\r\nHINC\0\0\0\0\0\0")
+        .unwrap();
+    let ip = start(&stage, 2).await;
+    until_prints(&stage, COUNT_LESSONS, "2").await;
+    act(&stage, ip, names, "without-names", None).await;
+
+    config.files.clear();
+    write_config(&config_folder(&stage), &config).unwrap();
+    until_prints(&stage, "cat /proc/[0-9]*/comm 2>/dev/null | grep -c 'rspamd\\|redis\\|learn' || true", "0")
+        .await;
+}

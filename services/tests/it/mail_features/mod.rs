@@ -1,0 +1,9 @@
+//! The features of the mail image on a real Docker, one module each.
+
+mod calendars;
+mod delivery;
+mod filter;
+mod import;
+mod people;
+mod routes;
+mod submission;

@@ -1,0 +1,16 @@
+//! The same containers on a real Podman, behind Docker's API on a socket of its own.
+
+#[expect(clippy::duplicate_mod, reason = "the same tests run on both engines")]
+#[path = "containers/mod.rs"]
+mod containers;
+
+use crate::engine::{TestEngine, podman};
+
+/// With control groups of version 1, Podman 4.3's monitor writes this into the folder in which the service was started,
+/// but Podman looks elsewhere.
+const TELLS_OOM: bool = false;
+
+async fn set(test: &str) -> Option<TestEngine> {
+    let socket = podman::socket(test).await?;
+    Some(TestEngine::on(socket, Some(podman::cgroup_parent())).await)
+}

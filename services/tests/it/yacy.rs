@@ -1,0 +1,119 @@
+//! The YaCy recipe with the stand-in, which implements YaCy's documented endpoints: a file under DATA persists, a slow
+//! stop gets its time, a kill does not wait.
+
+use crate::engine::{PATIENCE, TestEngine, name};
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::time::{Duration, Instant};
+use thermidor_model::VolumeName;
+use thermidor_model::spec::{EnvValue, HeatClass, RecipeSpec, SecretName, ServiceSpec, YacySpec};
+use thermidor_model::telemetry::Readiness;
+use thermidor_model::testing::{mount, plain_service};
+use thermidor_services::docker::ContainerSpec;
+use thermidor_services::recipe::{ResolveInputs, VolumePlace, resolve, yacy};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+
+fn plan(stage: &TestEngine, stop_s: u64, password: Option<&str>) -> ContainerSpec {
+    let volume = VolumeName::new("index").unwrap();
+    let place = VolumePlace { folder: stage.folder("volume"), mountpoint: None };
+    let environment = BTreeMap::from([("STANDIN_STOP_S".to_owned(), EnvValue::Plain(stop_s.to_string()))]);
+    let secret = password.map(|_| SecretName("search".into()));
+    let settings = YacySpec { network: "intranet".into(), heap_mib: 600, password: secret };
+    let spec = ServiceSpec {
+        recipe: Some(RecipeSpec::Yacy(settings)),
+        image: Some(yacy::STAND_IN.into()),
+        environment,
+        volumes: vec![mount(volume.clone(), yacy::DATA)],
+        heat: HeatClass::Elastic,
+        ..plain_service()
+    };
+    let ground = ResolveInputs {
+        volumes: &BTreeMap::from([(volume, place)]),
+        config: &stage.folder("config"),
+        run: std::path::Path::new("/r"),
+        program: std::path::Path::new("/p"),
+        secret: &|_| password.map(str::to_owned),
+        context: &|_| None,
+    };
+    resolve(&name("search"), &spec, &ground).unwrap()
+}
+
+/// Starts YaCy and waits until the recipe's own probe succeeds.
+async fn start(stage: &TestEngine, epoch: u64) -> IpAddr {
+    let search = name("search");
+    let found = stage.engine.start(&search, epoch).await.unwrap();
+    let begun = Instant::now();
+    loop {
+        let probed = yacy::probe(yacy::HTTP).run(&search, found.address.unwrap(), &stage.engine).await;
+        if probed.healthy == Some(true) {
+            return found.address.unwrap();
+        }
+        assert!(begun.elapsed() < PATIENCE, "{probed}");
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    }
+}
+
+#[tokio::test]
+async fn yacy_keeps_its_data_after_a_slow_stop_and_a_kill() {
+    let Some(stage) = TestEngine::set("yacy_keeps_its_data_after_a_slow_stop_and_a_kill").await else {
+        return;
+    };
+    let search = name("search");
+    let plan = plan(&stage, 12, None);
+    assert_eq!(plan.stop_grace_s, 60);
+    assert_eq!(stage.engine.prepare(&plan).await, Readiness::Ready);
+    start(&stage, 1).await;
+    // Longer than Docker's default of 10 s.
+    stage.engine.stop(&search, Duration::from_secs(plan.stop_grace_s)).await.unwrap();
+    assert_eq!(stage.engine.find(&search).await.unwrap().unwrap().exit_code, Some(0));
+    let index = || std::fs::read_to_string(stage.folder("volume").join("INDEX/standin.txt")).unwrap();
+    assert_eq!(index(), "# started\n# stopped in order\n");
+    start(&stage, 2).await;
+    stage.engine.kill(&search).await.unwrap();
+    stage.until(&search, "killed", |found| found.exit_code == Some(137)).await;
+    stage.engine.remove(&search).await.unwrap();
+    assert_eq!(stage.engine.prepare(&plan).await, Readiness::Ready);
+    start(&stage, 3).await;
+    assert_eq!(index(), "# started\n# stopped in order\n# started\n# started\n");
+}
+
+/// Whether a login gives access to the administration; `login` is `admin:` and a password in base64.
+async fn lets_in(ip: IpAddr, login: &str) -> bool {
+    let mut stream = tokio::net::TcpStream::connect((ip, yacy::HTTP)).await.unwrap();
+    let ask = format!("GET /ConfigAccounts_p.html HTTP/1.0\r\nAuthorization: Basic {login}\r\n\r\n");
+    stream.write_all(ask.as_bytes()).await.unwrap();
+    let mut answer = String::new();
+    stream.read_to_string(&mut answer).await.unwrap();
+    answer.starts_with("HTTP/1.0 200")
+}
+
+#[tokio::test]
+async fn yacy_accepts_only_its_own_password_and_not_the_default() {
+    let Some(stage) = TestEngine::set("yacy_accepts_only_its_own_password_and_not_the_default").await else {
+        return;
+    };
+    const KNOWN: &str = "YWRtaW46eWFjeQ==";
+    const OWN: &str = "YWRtaW46bydoYXJhICYgXDEvJXM=";
+    let search = name("search");
+    let settings = stage.folder("volume").join("SETTINGS/yacy.conf");
+    let mut epoch = 0;
+    let mut serve = async |password: Option<&'static str>| {
+        epoch += 1;
+        stage.engine.remove(&search).await.unwrap();
+        assert_eq!(stage.engine.prepare(&plan(&stage, 0, password)).await, Readiness::Ready);
+        start(&stage, epoch).await
+    };
+    assert!(!lets_in(serve(None).await, KNOWN).await, "a new one");
+    let kept = std::fs::read_to_string(&settings).unwrap();
+
+    // A container that an earlier version started.
+    let line = kept.lines().find(|line| line.starts_with("adminAccountBase64MD5=")).unwrap();
+    let known = kept.replace(line, "adminAccountBase64MD5=MD5:8cffbc0d66567a0987a4aba1ec46d63c");
+    std::fs::write(&settings, &known).unwrap();
+    assert!(!lets_in(serve(None).await, KNOWN).await, "one that is there");
+
+    let ip = serve(Some("o'hara & \\1/%s")).await;
+    assert!(lets_in(ip, OWN).await && !lets_in(ip, KNOWN).await);
+    let ip = serve(None).await;
+    assert!(lets_in(ip, OWN).await, "what somebody has set stays");
+}

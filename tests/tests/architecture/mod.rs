@@ -1,0 +1,234 @@
+//! Rules for the source tree: which crate may depend on which, names that no crate may have, how every file begins,
+//! words that no file may contain, and how many files may import one another.
+
+mod crates;
+mod deleting_hints;
+mod import_circles;
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::{Path, PathBuf};
+
+/// Names of crates and modules that do not describe their contents.
+const EMPTY_WORDS: [&str; 12] =
+    ["util", "utils", "common", "helper", "helpers", "misc", "words", "look", "found", "said", "left", "way"];
+
+/// Files of the daemon that put its parts together, start its tasks or pass requests on. Every other file gets the parts
+/// that it uses.
+const COMPOSITION: [&str; 4] = ["api_server.rs", "commands.rs", "context.rs", "mod.rs"];
+
+/// Its types are published in the schema of home.yaml under these names.
+const PUBLISHED: &str = "model/yaml/src/schema";
+
+/// People change the simulated rooms in a file.
+const SIMULATED_ROOM: &str = "supervisor/heat/src/sensor/simulated.rs";
+
+/// A file longer than this should be split; one longer than the second number fails the test.
+const LINES_WISHED: usize = 350;
+const LINES_MAX: usize = 600;
+
+fn root() -> PathBuf {
+    let tests = Path::new(env!("CARGO_MANIFEST_DIR"));
+    tests.parent().unwrap().to_owned()
+}
+
+fn files(dir: &Path, found: &mut Vec<PathBuf>) {
+    for entry in fs::read_dir(dir).unwrap().flatten() {
+        let path = entry.path();
+        let name = entry.file_name().to_string_lossy().into_owned();
+        // `.git` is a folder, or a file in a linked worktree.
+        if name == "target" || name == ".git" {
+            continue;
+        }
+        if path.is_dir() {
+            files(&path, found);
+        } else {
+            found.push(path);
+        }
+    }
+}
+
+fn tree() -> Vec<PathBuf> {
+    let mut found = Vec::new();
+    files(&root(), &mut found);
+    found.sort();
+    found
+}
+
+fn rust() -> impl Iterator<Item = (PathBuf, String)> {
+    let is_rust = |path: &PathBuf| path.extension().is_some_and(|e| e == "rs");
+    tree().into_iter().filter(is_rust).map(|path| {
+        let text = fs::read_to_string(&path).unwrap();
+        (path.strip_prefix(root()).unwrap().to_owned(), text)
+    })
+}
+
+#[test]
+fn no_folder_or_file_has_a_meaningless_name() {
+    let hidden: Vec<_> = rust()
+        .filter(|(path, _)| {
+            let parts = path.components().map(|part| part.as_os_str().to_string_lossy().into_owned());
+            parts.into_iter().any(|part| EMPTY_WORDS.contains(&part.trim_end_matches(".rs")))
+        })
+        .map(|(path, _)| path)
+        .collect();
+    assert_eq!(hidden, Vec::<PathBuf>::new());
+}
+
+/// The name of the type that a line defines, also inside a function or a module.
+fn defined_type(line: &str) -> Option<&str> {
+    let is_nested = line.starts_with(' ');
+    let line = line.trim_start();
+    let line = match line.strip_prefix("pub") {
+        Some(rest) if rest.starts_with('(') => rest.split_once(") ")?.1,
+        Some(rest) => rest.trim_start(),
+        None => line,
+    };
+    let kinds = ["struct ", "enum ", "trait ", "type ", "union "];
+    // An indented `type` is usually an associated type, whose name the trait chooses.
+    let mut kinds = kinds.iter().filter(|kind| !is_nested || **kind != "type ");
+    let rest = kinds.find_map(|kind| line.strip_prefix(kind))?;
+    rest.split(|c: char| !c.is_alphanumeric() && c != '_').next()
+}
+
+#[test]
+fn a_type_name_stands_once_in_a_crate() {
+    let mut places: BTreeMap<(PathBuf, String), Vec<PathBuf>> = BTreeMap::new();
+    for (path, text) in rust().filter(|(path, _)| !path.starts_with(PUBLISHED)) {
+        let Some(source) = path.ancestors().find(|part| part.ends_with("src")) else { continue };
+        for name in text.lines().filter_map(defined_type) {
+            places.entry((source.to_owned(), name.to_owned())).or_default().push(path.clone());
+        }
+    }
+    assert!(places.len() > 500, "only {} types were found", places.len());
+    places.retain(|_, files| files.len() > 1);
+    assert_eq!(places, BTreeMap::new());
+}
+
+#[test]
+fn only_what_starts_tasks_or_passes_requests_on_sees_the_whole_daemon() {
+    let is_word = |c: char| c.is_alphanumeric() || c == '_';
+    let names_it = |line: &str| {
+        // This is the trait of anyhow.
+        !line.contains("Context as _") && line.split(|c| !is_word(c)).any(|word| word == "Context")
+    };
+    let mut seen = 0;
+    let mut reaching = Vec::new();
+    for (path, text) in rust() {
+        let Ok(file) = path.strip_prefix("supervisor/src/daemon") else { continue };
+        seen += 1;
+        let may_see = COMPOSITION.iter().any(|name| file == Path::new(name))
+            || file.to_string_lossy().ends_with("tests.rs");
+        let extends = file != Path::new("context.rs") && text.contains("impl Context {");
+        if extends || (!may_see && text.lines().any(names_it)) {
+            reaching.push(path);
+        }
+    }
+    assert!(seen > 15, "only {seen} files were found");
+    assert_eq!(reaching, Vec::<PathBuf>::new(), "take the parts that are used, not `Context`");
+}
+
+#[test]
+fn every_file_opens_with_what_lives_there() {
+    let silent: Vec<_> = rust().filter(|(_, text)| !text.starts_with("//! ")).map(|(path, _)| path).collect();
+    assert_eq!(silent, Vec::<PathBuf>::new());
+}
+
+#[test]
+fn unsafe_code_is_forbidden_or_the_crate_says_why_not() {
+    let mut open = Vec::new();
+    for name in crates::members() {
+        for file in ["lib.rs", "main.rs"] {
+            let path = root().join(&name).join("src").join(file);
+            let Ok(text) = fs::read_to_string(&path) else { continue };
+            let said =
+                text.contains("#![forbid(unsafe_code)]") || text.contains("Unsafe code is allowed here");
+            if !said {
+                open.push(format!("{name}/src/{file}"));
+            }
+        }
+    }
+    assert_eq!(open, Vec::<String>::new());
+    let used: Vec<_> = rust()
+        .filter(|(path, _)| path != Path::new(file!()))
+        .filter(|(_, text)| text.lines().any(|l| !l.trim_start().starts_with("//") && l.contains("unsafe {")))
+        .map(|(path, _)| path)
+        .collect();
+    for path in used {
+        let text = fs::read_to_string(root().join(&path)).unwrap();
+        assert!(text.contains("SAFETY"), "{} has unsafe code without saying why it is sound", path.display());
+    }
+}
+
+/// The standard library's locks fail once a thread has panicked while it held one; parking_lot's do not.
+#[test]
+fn every_lock_outlives_a_panic() {
+    let poisoned: Vec<_> = rust()
+        .filter(|(path, _)| path.iter().any(|part| part == "src"))
+        .filter(|(_, text)| text.contains("PoisonError"))
+        .map(|(path, _)| path)
+        .collect();
+    assert_eq!(poisoned, Vec::<PathBuf>::new());
+}
+
+/// Programs of different versions read one another's records, so each ignores fields that it does not know. Only in files
+/// that people write an unknown field is a mistake.
+#[test]
+fn a_record_of_the_next_version_can_be_read() {
+    let strict: Vec<_> = rust()
+        .filter(|(path, _)| !path.starts_with("model/yaml") && path != Path::new(SIMULATED_ROOM))
+        .filter(|(_, text)| {
+            text.lines().any(|l| l.starts_with("#[serde(") && l.contains("deny_unknown_fields"))
+        })
+        .map(|(path, _)| path)
+        .collect();
+    assert_eq!(strict, Vec::<PathBuf>::new());
+}
+
+#[test]
+fn nothing_names_the_machine_it_was_made_on() {
+    // The words are split, so that this file does not contain them.
+    let words = [
+        ["/wo", "rk/"].concat(),
+        ["/ro", "ot/"].concat(),
+        ["/fa", "rm/"].concat(),
+        ["/tmp/ba", "sh_jobs"].concat(),
+        ["crates", ".io/api"].concat(),
+        ["index.cra", "tes.io"].concat(),
+        ["deb.deb", "ian.org"].concat(),
+        ["pypi", ".org"].concat(),
+        ["registry.np", "mjs"].concat(),
+    ];
+    let mut named: BTreeMap<PathBuf, Vec<String>> = BTreeMap::new();
+    for path in tree() {
+        if path.file_name().is_some_and(|n| n == "Cargo.lock") {
+            continue;
+        }
+        // Binary files can't be read as text.
+        let Ok(text) = fs::read_to_string(&path) else { continue };
+        for line in text.lines() {
+            // The same text inside a URL or a longer path is not such a path.
+            let at = |word: &String| line.find(word.as_str()).is_some_and(|i| is_path_start(line, i, word));
+            if let Some(word) = words.iter().find(|word| at(word)) {
+                named.entry(path.clone()).or_default().push(format!("{word} in `{}`", line.trim()));
+            }
+        }
+    }
+    assert_eq!(named, BTreeMap::new());
+}
+
+/// Whether an absolute path begins at this position.
+fn is_path_start(line: &str, at: usize, word: &str) -> bool {
+    let before = line[..at].chars().next_back();
+    !word.starts_with('/') || !before.is_some_and(|c| c.is_alphanumeric() || "._-~}$*".contains(c))
+}
+
+#[test]
+fn files_can_be_read_in_a_sitting() {
+    let long: Vec<_> = rust().map(|(path, text)| (path, text.lines().count())).collect();
+    for (path, lines) in long.iter().filter(|(_, lines)| *lines > LINES_WISHED) {
+        println!("warning: {} has {lines} lines; {LINES_WISHED} are enough", path.display());
+    }
+    let over: Vec<_> = long.into_iter().filter(|(_, lines)| *lines > LINES_MAX).collect();
+    assert_eq!(over, []);
+}
