@@ -7,6 +7,7 @@ MINUTES ?= 60
 KILLS ?= 200
 # Not from the environment, where kernel builds have another one.
 ARCH =
+NEXTEST = "$$(scripts/program cargo-nextest)" nextest run -p thermidor-libraries --status-level fail
 
 .PHONY: all check lints fix demo test t faults soak mutants bench package apt-repository clean
 
@@ -30,7 +31,7 @@ fix:
 # A home of three radiators on this machine; ARGS=--keep leaves the recovered one and two friends running.
 demo:
 	scripts/setup
-	$(MAKE) all
+	scripts/with-images mail $(MAKE) all
 	target/debug/thermidor demo $(ARGS)
 
 # All tests; TIER=unit runs one tier.
@@ -41,9 +42,9 @@ test:
 t:
 ifeq ($(CRATE),homes)
 	$(MAKE) all
-	cargo test -p thermidor-tests -p thermidor-libraries --test homes -- --test-threads=1 $(FILTER)
+	$(NEXTEST) -p thermidor-tests -E 'test(/^(homes|long)::/)' $(FILTER)
 else
-	cargo test -p thermidor$(if $(filter-out supervisor,$(CRATE)),-$(subst _,-,$(CRATE))) -p thermidor-libraries $(FILTER)
+	$(NEXTEST) -p thermidor$(if $(filter-out supervisor,$(CRATE)),-$(subst _,-,$(CRATE))) $(FILTER)
 endif
 
 # Real radiators are cut off, frozen, killed and filled up, and up to three at a time under mail load (SEED=n draws

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Runs .ci/run with stand-ins for `make` and `rustc`: on a machine that has kept nothing, on one that has, and with tests,
-# a demo or lints that fail.
+# Runs .ci/run with stand-ins for `make`, `git` and `rustc`: on a machine that has kept nothing, on one that has, and with tests,
+# a demo, lints or long tests that fail. Commits must take turns in the long tests.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 dir=$(mktemp -d)
@@ -10,18 +10,22 @@ cp .ci/run "$dir/tree/.ci/"
 cp Cargo.lock Cargo.toml "$dir/tree/"
 cat >"$dir/cargo/bin/make" <<'END'
 #!/bin/sh
-echo "make $1: $(ls target/debug/deps 2>/dev/null | xargs)"
+echo "make $*${PART:+ of $PART}: $(ls target/debug/deps 2>/dev/null | xargs)"
 mkdir -p target/debug/deps target/debug/build target/debug/.fingerprint
 touch target/debug/deps/libserde.rlib target/debug/deps/libthermidor.rlib
-[ "$1" != "$FAILING" ]
+[ "$*" != "$FAILING" ]
 END
 printf '#!/bin/sh\necho rustc\n' >"$dir/cargo/bin/rustc"
+cat >"$dir/cargo/bin/git" <<'END'
+#!/bin/sh
+echo "${COMMIT:-abc1234}"
+END
 chmod +x "$dir"/cargo/bin/*
 
 expect() { # the target that fails, the exit status, what `make test` finds built
   local said status=0
   rm -rf "$dir/tree/target"
-  said=$(FAILING=$1 CARGO_HOME=$dir/cargo XDG_CACHE_HOME=$dir/cache bash "$dir/tree/.ci/run" 2>&1) || status=$?
+  said=$(PART='' FAILING=$1 CARGO_HOME=$dir/cargo XDG_CACHE_HOME=$dir/cache bash "$dir/tree/.ci/run" 2>&1) || status=$?
   if [ "$status" -ne "$2" ] || ! grep -qx "make test: $3" <<<"$said" || ! grep -q '^make demo' <<<"$said"; then
     echo ".ci/run exited with $status where $1 fails, and printed: $said"
     exit 1
@@ -32,3 +36,12 @@ expect nothing 0 libserde.rlib
 expect test 1 libserde.rlib
 expect demo 1 libserde.rlib
 expect lints 1 libserde.rlib
+expect 'test TIER=long' 1 libserde.rlib
+
+parts=$(for commit in $(seq -f 'f0000%02g' 0 29); do
+  COMMIT=$commit FAILING=nothing CARGO_HOME=$dir/cargo XDG_CACHE_HOME=$dir/cache bash "$dir/tree/.ci/run"
+done | sed -n 's/^make test TIER=long of \([0-9/]*\):.*/\1/p' | sort -nu | xargs)
+if [ "$parts" != "$(seq -f "%g/${parts##*/}" "${parts##*/}" | xargs)" ]; then
+  echo "thirty commits ran only these parts of the long tests: $parts"
+  exit 1
+fi

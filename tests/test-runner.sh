@@ -1,70 +1,56 @@
 #!/usr/bin/env bash
-# Runs scripts/test on a small test program that fails in the way that FAILS names, and only the first time. `cargo` and
-# the set-up are stand-ins; the logs are those of Rust's test runner.
+# Runs scripts/test, with the real nextest, on a small crate whose first test fails in the way that FAILS names, and only
+# the first time. The set-up and the lab are stand-ins.
 set -euo pipefail
 cd "$(dirname "$0")/.."
-listed=$(grep -cvE '^(#|$)' tests/retried.txt || true)
-if [ "$listed" -gt 5 ] || grep -vE '^(#|$|[a-z0-9_:]+: .{20})' tests/retried.txt; then
-  echo "tests/retried.txt may list five tests, each with a reason"
-  exit 1
-fi
+nextest=$(scripts/program cargo-nextest)
 dir=$(mktemp -d)
 trap 'rm -rf "$dir"' EXIT
-mkdir -p "$dir/cargo/bin" "$dir/scripts" "$dir/tests/tests/homes" "$dir/target/debug"
-cp scripts/{test,one-test,timed-out} "$dir/scripts/"
+mkdir -p "$dir"/{.config,scripts,src,target/debug}
+cp scripts/{test,one-test} "$dir/scripts/"
 ln -s /bin/true "$dir/scripts/setup"
 ln -s /bin/true "$dir/target/debug/thermidor"
-echo 'mail_tls::listed: it has a reason' >"$dir/tests/retried.txt"
-cat >"$dir/homes.rs" <<'END'
-fn fail_once(test: &str) {
-    let fails = std::env::var("FAILS").unwrap();
-    let Some(way) = fails.strip_prefix(test) else { return };
-    if way != " always" && std::fs::File::create_new("failed").is_err() {
-        return;
+printf '#!/bin/sh\necho %s\n' "$nextest" >"$dir/scripts/program"
+printf '#!/bin/sh\nshift\nexec "$@"\n' >"$dir/scripts/with-images"
+chmod +x "$dir"/scripts/{program,with-images}
+sed '/^# The longest tests/,$d; s/^test-threads = .*/test-threads = 1/' .config/nextest.toml >"$dir/.config/nextest.toml"
+printf '[package]\nname = "small"\nedition = "2021"\n[workspace]\n' >"$dir/Cargo.toml"
+cat >"$dir/src/lib.rs" <<'END'
+#[cfg(test)]
+mod long {
+    #[test]
+    fn a_first() {
+        if std::fs::File::create_new("failed").is_err() {
+            return;
+        }
+        match std::env::var("FAILS").unwrap().as_str() {
+            "wrong" => panic!("the answer is wrong"),
+            "skipped" => println!("SKIPPED: no engine"),
+            "broken" => println!("BROKEN PROMISE: a line is lost"),
+            "aborts" => {
+                println!("the cause");
+                std::process::abort()
+            }
+            _ => {}
+        }
     }
-    let late = "after 5 s still waiting for the home";
-    match way {
-        " wrong" => panic!("the answer is wrong"),
-        " wrong after a wait" => { println!("{late}"); panic!("the answer is wrong") }
-        " wrong and late" => { std::thread::spawn(|| panic!("the answer is wrong")).join().ok(); panic!("{late}") }
-        " broken and late" => { println!("BROKEN PROMISE: a line is lost"); panic!("{late}") }
-        " broken" => println!("BROKEN PROMISE: a line is lost"),
-        " aborts" => std::process::abort(),
-        _ => panic!("{late}"),
-    }
-}
-mod mail_tls {
-    #[test] fn listed() { super::fail_once("listed") }
-    #[test] fn other() { super::fail_once("other") }
-}
-mod whole_demo {
-    #[test] fn last() {}
+    #[test]
+    fn b_second() {}
 }
 END
-rustc --edition 2021 --test "$dir/homes.rs" -o "$dir/homes"
-cat >"$dir/cargo/bin/cargo" <<END
-#!/bin/sh
-echo '{"manifest_path":"$dir/tests/Cargo.toml","name":"homes","src_path":"","test":true},"features":[],"executable":"$dir/homes"}'
-END
-chmod +x "$dir/cargo/bin/cargo"
 
-expect() { # how a test fails, the exit status, the last two lines
+expect() { # how the test fails, the exit status, the last line, a text of the output
   local said status=0
-  rm -f "$dir/tests/failed"
-  said=$(env -u RESTIC FAILS="$1" LABS=1 CARGO_HOME="$dir/cargo" "$dir/scripts/test" long 2>&1) || status=$?
-  if [ "$status" -ne "$2" ] || [ "$(tail -2 <<<"$said" | paste -sd'|')" != "$3" ]; then
-    echo "scripts/test exited with $status where $1, and printed: $said"
+  rm -f "$dir/failed"
+  said=$(env -u RESTIC -u PART -u CARGO_TARGET_DIR FAILS="$1" "$dir/scripts/test" long 2>&1) || status=$?
+  if [ "$status" -ne "$2" ] || [ "$(tail -1 <<<"$said")" != "$3" ] || ! grep -q "$4" <<<"$said"; then
+    echo "scripts/test exited with $status where a test is $1, and printed: $said"
     exit 1
   fi
 }
-none='0 retried after a time-out'
-expect nothing 0 "$none|3 passed, 0 failed"
-expect 'listed late' 0 '1 retried after a time-out: mail_tls::listed|3 passed, 0 failed'
-expect 'listed always' 1 '1 retried after a time-out: mail_tls::listed|2 passed, 1 failed'
-for way in 'other late' 'listed wrong' 'listed wrong after a wait' 'listed wrong and late'; do
-  expect "$way" 1 "$none|2 passed, 1 failed"
-done
-expect 'listed aborts' 1 "$none|1 passed, 1 failed"
+expect right 0 '2 passed, 0 failed' b_second
+expect wrong 1 '1 passed, 1 failed' '| the answer is wrong'
+expect skipped 1 '1 passed, 1 failed' '| SKIPPED: no engine'
+expect aborts 1 '1 passed, 1 failed' '| the cause'
 # No further test starts.
-expect 'listed broken and late' 1 'the run ended at a broken promise|1 passed, 1 failed'
-expect 'other broken' 1 'the run ended at a broken promise|2 passed, 1 failed'
+expect broken 1 '0 passed, 1 failed' 'the run ended at a broken promise'

@@ -1,4 +1,4 @@
-//! Broken promises: a lost line, two actives, unequal replicas, a panic of the product. `scripts/test` ends its run when
+//! Broken promises: a lost line, two actives, unequal replicas, a panic of the product. `scripts/one-test` ends the run when
 //! it finds one in a log, even if the test has passed.
 
 use crate::command::LabError;
