@@ -314,7 +314,7 @@ async fn the_mail_probe_sends_reads_and_deletes_a_message() {
     let result = wrong.run(&mail, ip, &stage.engine).await;
     assert_eq!(result.healthy, Some(false));
     assert!(result.trouble.starts_with("submission: ") && !result.trouble.contains("wrong"), "{result}");
-    let stranger = Probe::Mail(Box::new(probe(ip, &engine::mail_fixture::paper(), "marie", "sesame")));
+    let stranger = Probe::Mail(Box::new(probe(ip, &crate::engine::mail_fixture::paper(), "marie", "sesame")));
     let result = stranger.run(&mail, ip, &stage.engine).await;
     assert!(result.trouble.contains("certificate"), "another authority: {result}");
     let greeting = Probe::Greeting { port: 25, begins: "220 ".into(), limit: PATIENCE };
@@ -456,7 +456,7 @@ async fn no_password_is_written_anywhere_when_the_volume_is_full() {
     let text = "sed 's#cat /usr/share/thermidor/main.cf#&; echo queue_minfree = 4000000000000000000#' \
                 /usr/local/bin/entrypoint >/run/entrypoint && exec bash /run/entrypoint";
     let entrypoint = Some(["bash", "-c", text].map(String::from).to_vec());
-    let plan = ContainerSpec { entrypoint, ..engine::mail_fixture::plan(&stage) };
+    let plan = ContainerSpec { entrypoint, ..crate::engine::mail_fixture::plan(&stage) };
     assert_eq!(stage.engine.prepare(&plan).await, Readiness::Ready);
     let ip = start(&stage, 1).await;
     let login = "AHBhdWwAb3BlbiBpdA==";
