@@ -3,6 +3,8 @@
 #![forbid(unsafe_code)]
 
 pub mod docker;
+pub mod http_client;
+pub mod imap;
 pub mod mail_import;
 pub mod probe;
 pub mod recipe;

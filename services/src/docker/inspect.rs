@@ -2,22 +2,22 @@
 //! answer for one unknown word, such as Podman's state `stopped`.
 
 use super::{Engine, EngineError, LABEL_INHERITS, LABEL_INIT, LABEL_PART, OwnVolume, cgroup_of};
+use crate::http_client::{self, HttpError};
+use bytes::Bytes;
+use hyper::header::{CONTENT_TYPE, HOST};
+use hyper::http::request::Builder;
+use hyper::{Request, Version};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use std::collections::{BTreeMap, HashMap};
 use std::fmt::Write;
-use std::io;
 use std::time::Duration;
 use thermidor_host::cpu_cgroup::CpuGroup;
 use thermidor_model::ServiceName;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::UnixStream;
 
 /// Longest answer that is read, bytes.
-const ANSWER_MAX: u64 = 16 << 20;
-
-/// What follows the path of a request. HTTP 1.0, because its answers come in one piece and end with the connection.
-const HTTP: &str = "HTTP/1.0\r\nHost: engine\r\n";
+const ANSWER_MAX: usize = 16 << 20;
 
 /// A container as the engine describes it.
 #[derive(Debug, Clone, Default, Deserialize)]
@@ -279,7 +279,7 @@ impl Engine {
     pub(super) async fn get<T: DeserializeOwned>(&self, what: &str, path: &str) -> Result<T, EngineError> {
         let version = self.client().await?.client_version();
         let path = format!("/v{}.{}{path}", version.major_version, version.minor_version);
-        self.request(what, self.config.limits.ask, &format!("GET {path} {HTTP}\r\n")).await
+        self.request(what, self.config.limits.ask, Request::get(path), Bytes::new()).await
     }
 
     /// Sends JSON to a path that begins with the version of its API.
@@ -289,48 +289,46 @@ impl Engine {
         path: &str,
         body: &serde_json::Value,
     ) -> Result<T, EngineError> {
-        let body = body.to_string();
-        let length = body.len();
-        let request = format!(
-            "POST {path} {HTTP}Content-Type: application/json\r\nContent-Length: {length}\r\n\r\n{body}"
-        );
-        self.request(what, self.config.limits.act, &request).await
+        let head = Request::post(path).header(CONTENT_TYPE, "application/json");
+        self.request(what, self.config.limits.act, head, body.to_string().into()).await
     }
 
     async fn request<T: DeserializeOwned>(
         &self,
         what: &str,
         limit: Duration,
-        request: &str,
+        head: Builder,
+        body: Bytes,
     ) -> Result<T, EngineError> {
-        let asked = tokio::time::timeout(limit, exchange(&self.config.socket, request)).await;
+        let asked = tokio::time::timeout(limit, exchange(&self.config.socket, what, head, body)).await;
         let slow = |_| EngineError::Slow { what: what.to_owned(), limit };
-        let gone = |e: io::Error| EngineError::Gone { what: what.to_owned(), why: e.to_string() };
-        let answer = asked.map_err(slow)?.map_err(gone).and_then(|answer| read(what, &answer));
-        answer.map_err(|e| self.masked_error(e)).inspect_err(|e| self.reset_client_after(e))
+        asked.map_err(slow)?.map_err(|e| self.masked_error(e)).inspect_err(|e| self.reset_client_after(e))
     }
 }
 
-/// Sends a request and reads the whole answer.
-async fn exchange(socket: &std::path::Path, request: &str) -> io::Result<Vec<u8>> {
-    let mut stream = UnixStream::connect(socket).await?;
-    stream.write_all(request.as_bytes()).await?;
-    let mut answer = Vec::new();
-    stream.take(ANSWER_MAX).read_to_end(&mut answer).await?;
-    if answer.is_empty() {
-        return Err(io::ErrorKind::UnexpectedEof.into());
+/// Sends a request and reads the whole answer. With HTTP/1.0 the engine closes the connection after it.
+async fn exchange<T: DeserializeOwned>(
+    socket: &std::path::Path,
+    what: &str,
+    head: Builder,
+    body: Bytes,
+) -> Result<T, EngineError> {
+    let request = head.version(Version::HTTP_10).header(HOST, "engine").body(body);
+    let request = request.map_err(|e| EngineError::Unfit(format!("can't ask Docker to {what}: {e}")))?;
+    let gone = |why: String| EngineError::Gone { what: what.to_owned(), why };
+    let stream = UnixStream::connect(socket).await.map_err(|e| gone(e.to_string()))?;
+    match http_client::answer(stream, request, ANSWER_MAX).await {
+        Ok(answer) => read(what, answer.status().as_u16(), answer.body()),
+        Err(e @ (HttpError::Closed | HttpError::Broken(_))) => Err(gone(e.to_string())),
+        Err(e @ (HttpError::NotHttp(_) | HttpError::TooLong(_))) => {
+            Err(EngineError::Garbled { what: what.to_owned(), why: e.to_string() })
+        }
     }
-    Ok(answer)
 }
 
-fn read<T: DeserializeOwned>(what: &str, answer: &[u8]) -> Result<T, EngineError> {
+fn read<T: DeserializeOwned>(what: &str, status: u16, body: &[u8]) -> Result<T, EngineError> {
     let garbled = |why: String| EngineError::Garbled { what: what.to_owned(), why };
-    let end = answer.windows(4).position(|w| w == b"\r\n\r\n");
-    let end = end.ok_or_else(|| garbled("it is not an HTTP answer".into()))?;
-    let head = String::from_utf8_lossy(&answer[..end]);
-    let body = &answer[end + 4..];
-    let status = head.strip_prefix("HTTP/1.").and_then(|rest| rest.split(' ').nth(1)?.parse::<u16>().ok());
-    match status.ok_or_else(|| garbled("it has no HTTP status".into()))? {
+    match status {
         // Podman answers a request to mount a container with the path alone.
         200 if body.starts_with(b"/") => {
             serde_json::from_value(String::from_utf8_lossy(body).trim_end().into())
@@ -364,7 +362,7 @@ mod tests {
     use super::*;
 
     fn parse_inspected(body: &str) -> Result<Inspected, EngineError> {
-        read("inspect mail", format!("HTTP/1.0 200 OK\r\nServer: x\r\n\r\n{body}").as_bytes())
+        read("inspect mail", 200, body.as_bytes())
     }
 
     #[test]
@@ -438,11 +436,11 @@ mod tests {
 
     #[test]
     fn refusals_and_invalid_answers_are_distinguished() {
-        let no = b"HTTP/1.0 404 Not Found\r\n\r\n{\"cause\":\"x\",\"message\":\"no such container\"}";
-        let no = read::<Inspected>("inspect mail", no).unwrap_err();
+        let no = b"{\"cause\":\"x\",\"message\":\"no such container\"}";
+        let no = read::<Inspected>("inspect mail", 404, no).unwrap_err();
         assert_eq!(no.to_string(), "Docker refused to inspect mail: no such container (status 404)");
-        for nonsense in ["", "SSH-2.0\r\n\r\n", "HTTP/1.1 200 OK\r\n\r\n{", "HTTP/1.1 200 OK\r\n"] {
-            let error = read::<Inspected>("inspect mail", nonsense.as_bytes()).unwrap_err();
+        for nonsense in ["", "{", "<html>"] {
+            let error = read::<Inspected>("inspect mail", 200, nonsense.as_bytes()).unwrap_err();
             assert!(matches!(error, EngineError::Garbled { .. }), "{nonsense:?}: {error}");
         }
         assert_eq!(quoted("{\"a\":[\"b=c\"]}"), "%7B%22a%22%3A%5B%22b%3Dc%22%5D%7D");

@@ -1,9 +1,8 @@
-//! The commands that read a mailbox. None of them changes it, not even a flag.
+//! The commands that read a folder's messages. None of them changes anything, not even a flag.
 
-use super::answer::{ImapResponse, ImapValue};
-use super::message::MESSAGE_MAX;
-use super::session::{ImapSession, ImportError};
-use crate::probe::imap::quoted;
+use super::error::ImportError;
+use crate::imap::answer::ImapValue;
+use crate::imap::{ImapSession, MESSAGE_MAX};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// How many messages are fetched and stored at once, and how many bytes unless one message has more.
@@ -12,26 +11,6 @@ pub const GROUP_BYTES_MAX: usize = 4 << 20;
 /// How many UIDs are asked for at once where a search does not give all.
 const UID_PAGE: u32 = 500;
 pub const GMAIL: &str = "X-GM-EXT-1";
-
-#[derive(Debug, Clone)]
-pub struct ListedFolder {
-    /// As the server spells it.
-    pub name: String,
-    pub separator: Option<char>,
-    /// In lower case.
-    pub attributes: Vec<String>,
-}
-
-pub struct FolderExtent {
-    pub uid_validity: u32,
-    pub last_uid: u32,
-    pub messages: u32,
-}
-
-pub struct OpenedFolder {
-    pub uid_validity: u32,
-    pub messages: u32,
-}
 
 /// What is known of a message before it is fetched.
 #[derive(Debug, Default)]
@@ -73,71 +52,16 @@ impl Unread {
     }
 }
 
-impl ListedFolder {
-    pub fn has(&self, attribute: &str) -> bool {
-        self.attributes.iter().any(|own| own == attribute)
-    }
-}
-
 impl ImapSession {
-    /// The folders that can be opened.
-    pub(super) async fn folders(&mut self) -> Result<Vec<ListedFolder>, ImportError> {
-        let mut folders = Vec::new();
-        for values in self.ask("LIST \"\" \"*\"").await?.all("LIST")? {
-            let [attributes, separator, name, ..] = values.as_slice() else {
-                return Err(ImportError::Broken("a line in the list of folders has no name".into()));
-            };
-            folders.push(ListedFolder {
-                name: name.text(),
-                separator: separator.text().chars().next().filter(|_| !separator.is("NIL")),
-                attributes: attributes.items().iter().map(|a| a.text().to_ascii_lowercase()).collect(),
-            });
-        }
-        folders.retain(|folder| !folder.has("\\noselect") && !folder.has("\\nonexistent"));
-        Ok(folders)
-    }
-
-    /// What the names of the person's own folders begin with, such as `INBOX.`.
-    pub(super) async fn folder_prefix(&mut self) -> Result<String, ImportError> {
-        if !self.can("NAMESPACE") {
-            return Ok(String::new());
-        }
-        let kinds = self.ask("NAMESPACE").await?.all("NAMESPACE")?.concat();
-        let prefix = kinds.first().and_then(|personal| personal.items().first()?.items().first());
-        Ok(prefix.map(ImapValue::text).unwrap_or_default())
-    }
-
-    pub(super) async fn status(&mut self, folder: &str) -> Result<FolderExtent, ImportError> {
-        let answer = self.ask(&format!("STATUS {} (MESSAGES UIDNEXT UIDVALIDITY)", quoted(folder))).await?;
-        let status = answer.all("STATUS")?.concat().pop().and_then(|fields| {
-            Some(FolderExtent {
-                uid_validity: fields.number("UIDVALIDITY")?,
-                last_uid: fields.number("UIDNEXT")?.saturating_sub(1),
-                messages: fields.number("MESSAGES")?,
-            })
-        });
-        status.ok_or_else(|| ImportError::Refused("the server does not say what is in it".into()))
-    }
-
-    /// Opens a folder for reading.
-    pub(super) async fn examine(&mut self, folder: &str) -> Result<OpenedFolder, ImportError> {
-        let answer = self.ask(&format!("EXAMINE {}", quoted(folder))).await?;
-        let validity = answer.responses.iter().find_map(|response| response.code("UIDVALIDITY"));
-        match (validity, answer.responses.iter().rev().find_map(ImapResponse::exists)) {
-            (Some(uid_validity), Some(messages)) => Ok(OpenedFolder { uid_validity, messages }),
-            _ => Err(ImportError::Refused("the server gives it no UIDVALIDITY, or no size".into())),
-        }
-    }
-
     /// The messages with UIDs above `done`, up to `until`.
     pub(super) async fn unread(&mut self, done: u32, until: u32) -> Result<Unread, ImportError> {
         if done >= until {
             return Ok(Unread::default());
         }
-        Ok(Unread::between(self.search(&format!("{}:{until}", done + 1)).await?, done, until))
+        Ok(Unread::between(self.search_uids(&format!("{}:{until}", done + 1)).await?, done, until))
     }
 
-    async fn search(&mut self, uids: &str) -> Result<BTreeSet<u32>, ImportError> {
+    async fn search_uids(&mut self, uids: &str) -> Result<BTreeSet<u32>, ImportError> {
         let found = self.ask(&format!("UID SEARCH UID {uids}")).await?.all("SEARCH")?;
         Ok(found.iter().flatten().filter_map(|uid| uid.text().parse().ok()).collect())
     }
@@ -149,7 +73,7 @@ impl ImapSession {
         folder: &str,
         messages: u32,
     ) -> Result<(BTreeSet<u32>, usize), ImportError> {
-        let mut uids = unless_refused(self.search("1:*").await)?;
+        let mut uids = unless_refused(self.search_uids("1:*").await)?;
         if uids.len() >= messages as usize {
             return Ok((uids, 0));
         }

@@ -1,6 +1,6 @@
 //! What a folder from elsewhere is called here.
 
-use super::fetch::ListedFolder;
+use crate::imap::ListedFolder;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD_NO_PAD;
 

@@ -1,12 +1,13 @@
 //! One round over an old IMAP mailbox: it copies, step by step, what was new there when the round began.
 
-use super::answer::printable;
-use super::fetch::{FolderExtent, GMAIL, ListedFolder, MessageFacts, Unread, unless_refused};
+use super::error::ImportError;
+use super::fetch::{GMAIL, MessageFacts, Unread, unless_refused};
 use super::folder_name::{self, INBOX};
 use super::ledger::LedgerMark;
-use super::message::{MESSAGE_MAX, OldMessage, TOO_LARGE, imap_date, is_stand_in, left_behind};
+use super::message::{OldMessage, TOO_LARGE, imap_date, is_stand_in, left_behind};
 use super::own_mailbox::{MailboxAccess, OwnMailbox};
-use super::session::{ImapSession, ImportError};
+use crate::imap::answer::printable;
+use crate::imap::{FolderExtent, ImapSession, ListedFolder, MESSAGE_MAX};
 use thermidor_model::mail::imports::{FolderPosition, ImportCounts, ImportProgress, NAMED_MAX};
 use tracing::warn;
 

@@ -1,9 +1,10 @@
 //! The marks of all that has been in an account while imports ran. They are kept as messages in a folder of the probe's
 //! mailbox: on the volume and in its backups, in reach of every radiator, and out of people's sight and quota.
 
-use super::fetch::{FolderExtent, unless_refused};
+use super::error::ImportError;
+use super::fetch::unless_refused;
 use super::folder_name::INBOX;
-use super::session::{ImapSession, ImportError};
+use crate::imap::{FolderExtent, ImapSession};
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 
 const PAGE_HEADER: &str = "Subject: Thermidor's notes on imported mail\r\n\r\n";

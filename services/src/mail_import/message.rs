@@ -1,11 +1,9 @@
 //! A message on its way: its header fields, what tells it from others, and the form in which IMAP takes it.
 
-use super::answer::printable;
+use crate::imap::answer::printable;
 use jiff::Timestamp;
 use jiff::fmt::rfc2822::DateTimeParser;
 
-/// A message is held in memory while it is copied.
-pub const MESSAGE_MAX: usize = 100 << 20;
 pub const TOO_LARGE: &str = "it is larger than 100 MiB";
 
 /// Header fields in which mail programs and exports keep flags and labels.

@@ -1,6 +1,6 @@
 //! Copies old mail into an account, from an IMAP server or from files, by IMAP APPEND to the home's own server.
 
-mod answer;
+mod error;
 mod fetch;
 pub mod files;
 mod folder_name;
@@ -8,8 +8,7 @@ mod from_imap;
 mod ledger;
 mod message;
 mod own_mailbox;
-mod session;
 
+pub use error::ImportError;
 pub use from_imap::ImapCopy;
 pub use own_mailbox::{MailboxAccess, OwnMailbox};
-pub use session::{ImapSession, ImportError, TAKES_NO_PASSWORD};

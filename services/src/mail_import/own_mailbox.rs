@@ -3,13 +3,12 @@
 //! Opening it marks every message in the account that has no marks yet. That finds those that were stored just before a
 //! crash, wherever they were moved since.
 
-use super::fetch::{FolderExtent, unless_refused};
+use super::error::ImportError;
+use super::fetch::unless_refused;
 use super::folder_name::INBOX;
 use super::ledger::{ImportLedger, LedgerMark};
 use super::message::{OldMessage, fingerprint};
-use super::session::{ImapAnswer, ImapSession, ImportError};
-use crate::probe::client_config;
-use crate::probe::imap::quoted;
+use crate::imap::{FolderExtent, ImapAnswer, ImapSession, client_config, quoted};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -31,7 +30,7 @@ pub struct MailboxAccess {
 
 impl MailboxAccess {
     async fn session(&self, user: &str, password: &str) -> Result<ImapSession, ImportError> {
-        let tls = client_config(&self.authority_pem).map_err(ImportError::Broken)?;
+        let tls = client_config(&self.authority_pem)?;
         let host = self.address.ip().to_string();
         let mut session = ImapSession::connect(&host, self.address.port(), &self.server_name, tls).await?;
         session.log_in(user, password).await?;

@@ -1,20 +1,17 @@
 //! The mail round trip: submit a message with a token over TLS as a logged-in user, wait until IMAP finds it, delete
 //! it.
 
-use super::imap::{Imap, quoted};
-use super::{Legs, Probed, within};
+use super::{Legs, ProbeError, Probed, connect, within};
+use crate::imap::{ImapSession, client_config};
 use lettre::message::Mailbox;
 use lettre::transport::smtp::authentication::{Credentials, Mechanism};
 use lettre::transport::smtp::client::{Certificate, Tls, TlsParameters};
 use lettre::{Address, AsyncSmtpTransport, AsyncTransport, Message, Tokio1Executor};
 use rand::RngCore;
-use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, ServerName};
+use rustls::pki_types::ServerName;
 use std::fmt;
 use std::net::SocketAddr;
-use std::sync::Arc;
 use std::time::Duration;
-use thermidor_host::error_chain::chain;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufStream};
 use tokio::net::TcpStream;
 
@@ -65,28 +62,36 @@ impl MailProbe {
         legs.end(result)
     }
 
-    async fn round_trip(&self, legs: &mut Legs) -> Result<(), String> {
+    async fn round_trip(&self, legs: &mut Legs) -> Result<(), ProbeError> {
         let mut random = [0; 12];
         rand::rng().fill_bytes(&mut random);
         let token: String = random.iter().map(|b| format!("{b:02x}")).collect();
         if let Some(smtp) = self.smtp {
-            within(self.limit, greet(smtp)).await.map_err(|e| format!("SMTP: {e}"))?;
+            self.leg("SMTP", greet(smtp)).await?;
             legs.pass("greet");
         }
-        within(self.limit, self.submit(&token)).await.map_err(|e| format!("submission: {e}"))?;
+        self.leg("submission", self.submit(&token)).await?;
         legs.pass("submit");
-        let mut imap = within(self.limit, self.login()).await.map_err(|e| format!("login: {e}"))?;
+        let mut imap = self.leg("login", self.login()).await?;
         legs.pass("login");
-        let number =
-            within(self.limit, wait_for(&mut imap, &token)).await.map_err(|e| format!("delivery: {e}"))?;
+        let number = self.leg("delivery", wait_for(&mut imap, &token)).await?;
         legs.pass("deliver");
-        within(self.limit, self.delete(&mut imap, number)).await.map_err(|e| format!("deletion: {e}"))?;
+        self.leg("deletion", self.delete(imap, number)).await?;
         legs.pass("delete");
         Ok(())
     }
 
-    async fn submit(&self, token: &str) -> Result<(), String> {
-        let address: Address = self.address.parse().map_err(|e| format!("{}: {e}", self.address))?;
+    /// Limits the time of a leg, and names it in its error.
+    async fn leg<T>(
+        &self,
+        leg: &'static str,
+        work: impl Future<Output = Result<T, ProbeError>>,
+    ) -> Result<T, ProbeError> {
+        within(self.limit, work).await.map_err(|why| ProbeError::InLeg { leg, why: Box::new(why) })
+    }
+
+    async fn submit(&self, token: &str) -> Result<(), ProbeError> {
+        let address: Address = self.address.parse().map_err(|e| ProbeError::invalid(&self.address, e))?;
         let mailbox = Mailbox::new(Some("Thermidor".into()), address);
         let message = Message::builder()
             .from(mailbox.clone())
@@ -94,13 +99,13 @@ impl MailProbe {
             .subject("Thermidor's probe")
             .raw_header(token_header(token))
             .body("This message tests mail delivery. Thermidor deletes it automatically.\n".to_owned())
-            .map_err(|e| e.to_string())?;
-        let certificate =
-            Certificate::from_pem(self.authority_pem.as_bytes()).map_err(|e| format!("authority: {e}"))?;
+            .map_err(ProbeError::Message)?;
+        let certificate = Certificate::from_pem(self.authority_pem.as_bytes())
+            .map_err(|e| ProbeError::invalid("authority", e))?;
         let tls = TlsParameters::builder(self.server_name.clone())
             .add_root_certificate(certificate)
             .build()
-            .map_err(|e| e.to_string())?;
+            .map_err(ProbeError::Smtp)?;
         let transport =
             AsyncSmtpTransport::<Tokio1Executor>::builder_dangerous(self.submission.ip().to_string())
                 .port(self.submission.port())
@@ -109,41 +114,24 @@ impl MailProbe {
                 .authentication(vec![Mechanism::Plain])
                 .timeout(Some(self.limit))
                 .build();
-        transport.send(message).await.map(drop).map_err(|e| chain(&e))
+        transport.send(message).await.map(drop).map_err(ProbeError::Smtp)
     }
 
     /// Also deletes messages that earlier, interrupted probes left.
-    async fn delete(&self, imap: &mut Imap, number: u32) -> Result<(), String> {
+    async fn delete(&self, mut imap: ImapSession, number: u32) -> Result<(), ProbeError> {
         let which = if self.own_mailbox { "1:*".to_owned() } else { number.to_string() };
         imap.ask(&format!("UID STORE {which} +FLAGS.SILENT (\\Deleted)")).await?;
         imap.ask(&format!("UID EXPUNGE {which}")).await?;
-        imap.ask("LOGOUT").await.map(drop)
+        imap.log_out().await;
+        Ok(())
     }
 
-    async fn login(&self) -> Result<Imap, String> {
-        let name = ServerName::try_from(self.server_name.clone()).map_err(|e| e.to_string())?;
-        let mut imap = Imap::connect(self.imap, &name, &client_config(&self.authority_pem)?).await?;
-        imap.ask(&format!("LOGIN {} {}", quoted(&self.user), quoted(&self.password))).await?;
+    async fn login(&self) -> Result<ImapSession, ProbeError> {
+        let mut imap = greet_imap(self.imap, &self.server_name, &self.authority_pem).await?;
+        imap.log_in(&self.user, &self.password).await?;
         imap.ask("SELECT INBOX").await?;
         Ok(imap)
     }
-}
-
-/// A TLS configuration that trusts only one authority.
-pub fn client_config(authority_pem: &str) -> Result<Arc<rustls::ClientConfig>, String> {
-    let mut roots = rustls::RootCertStore::empty();
-    for certificate in CertificateDer::pem_slice_iter(authority_pem.as_bytes()) {
-        roots
-            .add(certificate.map_err(|e| format!("authority: {e}"))?)
-            .map_err(|e| format!("authority: {e}"))?;
-    }
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
-    let config = rustls::ClientConfig::builder_with_provider(provider)
-        .with_safe_default_protocol_versions()
-        .map_err(|e| e.to_string())?
-        .with_root_certificates(roots)
-        .with_no_client_auth();
-    Ok(Arc::new(config))
 }
 
 fn token_header(token: &str) -> lettre::message::header::HeaderValue {
@@ -152,7 +140,7 @@ fn token_header(token: &str) -> lettre::message::header::HeaderValue {
 }
 
 /// The caller sets the time limit.
-async fn wait_for(imap: &mut Imap, token: &str) -> Result<u32, String> {
+async fn wait_for(imap: &mut ImapSession, token: &str) -> Result<u32, ProbeError> {
     loop {
         if let Some(number) = imap.search(TOKEN, token).await?.first() {
             return Ok(*number);
@@ -162,14 +150,28 @@ async fn wait_for(imap: &mut Imap, token: &str) -> Result<u32, String> {
     }
 }
 
+/// Connects to an IMAP server over TLS, and reads its greeting. The caller sets the time limit.
+pub async fn greet_imap(
+    imap: SocketAddr,
+    name: &str,
+    authority_pem: &str,
+) -> Result<ImapSession, ProbeError> {
+    let name = ServerName::try_from(name.to_owned()).map_err(|e| ProbeError::invalid(name, e))?;
+    let tls = client_config(authority_pem)?;
+    let tcp = TcpStream::connect(imap).await;
+    let tcp = tcp.map_err(|e| ProbeError::connection(format_args!("IMAP at {imap}"), e))?;
+    ImapSession::over(tcp, name, tls).await.map_err(|e| ProbeError::connection(imap, e))
+}
+
 /// Reads the greeting of an SMTP server and says goodbye.
-pub async fn greet(smtp: SocketAddr) -> Result<(), String> {
-    let describe = |e: std::io::Error| format!("{smtp}: {e}");
-    let mut stream = BufStream::new(TcpStream::connect(smtp).await.map_err(describe)?);
+pub async fn greet(smtp: SocketAddr) -> Result<(), ProbeError> {
+    let describe = |e: std::io::Error| ProbeError::connection(smtp, e);
+    let mut stream = BufStream::new(connect(smtp).await?);
     let mut line = String::new();
     (&mut stream).take(GREETING_MAX).read_line(&mut line).await.map_err(describe)?;
     if !line.starts_with("220") {
-        return Err(format!("{smtp} greets with {:?}", line.trim_end()));
+        let said = line.trim_end().to_owned();
+        return Err(ProbeError::Greeting { address: smtp.to_string(), said, expected: None });
     }
     stream.write_all(b"QUIT\r\n").await.map_err(describe)?;
     stream.flush().await.map_err(describe)

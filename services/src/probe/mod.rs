@@ -1,14 +1,15 @@
 //! Checks from outside that a service works: by a greeting, a page, Docker's health check, or a mail that is sent,
 //! received, read and deleted. Every leg is timed and has a limit.
 
+mod error;
 mod http;
-pub mod imap;
 mod mail;
 pub mod mailboxes;
 pub mod web;
 
+pub use error::ProbeError;
 pub use http::page;
-pub use mail::{MailProbe, client_config, greet};
+pub use mail::{MailProbe, greet, greet_imap};
 
 use crate::docker::Engine;
 use std::fmt;
@@ -98,8 +99,8 @@ impl Legs {
         self.since = Instant::now();
     }
 
-    fn end(self, result: Result<(), String>) -> Probed {
-        let trouble = result.err();
+    fn end(self, result: Result<(), ProbeError>) -> Probed {
+        let trouble = result.err().map(|e| e.to_string());
         Probed { healthy: Some(trouble.is_none()), legs: self.passed, trouble: trouble.unwrap_or_default() }
     }
 }
@@ -127,15 +128,22 @@ impl Probe {
 }
 
 /// Limits the time of a probe, or of one of its legs.
-async fn within<T>(limit: Duration, asked: impl Future<Output = Result<T, String>>) -> Result<T, String> {
+async fn within<T>(
+    limit: Duration,
+    asked: impl Future<Output = Result<T, ProbeError>>,
+) -> Result<T, ProbeError> {
     match tokio::time::timeout(limit, asked).await {
         Ok(result) => result,
-        Err(_) => Err(format!("no answer in {} s", limit.as_secs_f32())),
+        Err(_) => Err(ProbeError::Silent(limit)),
     }
 }
 
-async fn greeting(address: SocketAddr, begins: &str, legs: &mut Legs) -> Result<(), String> {
-    let mut stream = TcpStream::connect(address).await.map_err(|e| format!("{address}: {e}"))?;
+async fn connect(address: SocketAddr) -> Result<TcpStream, ProbeError> {
+    TcpStream::connect(address).await.map_err(|e| ProbeError::connection(address, e))
+}
+
+async fn greeting(address: SocketAddr, begins: &str, legs: &mut Legs) -> Result<(), ProbeError> {
+    let mut stream = connect(address).await?;
     legs.pass("connect");
     if begins.is_empty() {
         return Ok(());
@@ -144,9 +152,10 @@ async fn greeting(address: SocketAddr, begins: &str, legs: &mut Legs) -> Result<
     stream
         .read_exact(&mut said)
         .await
-        .map_err(|e| format!("{address} closed the connection before its greeting: {e}"))?;
+        .map_err(|why| ProbeError::ClosedBeforeGreeting { address: address.to_string(), why })?;
     if said != begins.as_bytes() {
-        return Err(format!("{address} greets with {:?}, not {begins:?}", String::from_utf8_lossy(&said)));
+        let (address, said) = (address.to_string(), String::from_utf8_lossy(&said).into_owned());
+        return Err(ProbeError::Greeting { address, said, expected: Some(begins.to_owned()) });
     }
     legs.pass("greeting");
     Ok(())

@@ -53,7 +53,14 @@ async fn a_greeting_is_checked_and_every_failure_is_explained() {
 #[tokio::test]
 async fn a_page_must_answer_with_success() {
     let page = |port| Probe::Http { port, path: "/Status.html".into(), limit: LIMIT };
-    assert_eq!(probed(page(server("HTTP/1.1 200 OK\r\n\r\n", false).await)).await.healthy, Some(true));
+    for reply in [
+        "HTTP/1.1 200 OK\r\n\r\n",
+        "HTTP/1.0 302\nLocation : /\nno colon\n\n",
+        "HTTP/1.1 200 OK\r\nContent-Length: 1000\r\n\r\nonly the start",
+    ] {
+        let good = probed(page(server(reply, false).await)).await;
+        assert_eq!(good.healthy, Some(true), "{reply:?}: {good}");
+    }
     for (reply, hangs_up, words) in [
         ("HTTP/1.1 503 Busy\r\n\r\n", false, "status 503"),
         ("220 mail\r\n", false, "does not speak HTTP"),
@@ -70,11 +77,6 @@ async fn health_is_unknown_while_docker_is_gone() {
     let unknown = probed(Probe::Health).await;
     assert_eq!(unknown.healthy, None);
     assert!(unknown.trouble.contains("can't reach Docker"), "{unknown}");
-}
-
-#[test]
-fn imap_strings_are_quoted_safely() {
-    assert_eq!(imap::quoted("a\"b\\c\r\nx LOGOUT"), "\"a\\\"b\\\\cx LOGOUT\"");
 }
 
 /// A mail probe whose submission and IMAP server is the test's own.

@@ -1,13 +1,12 @@
 //! Looks at the certificate that the web server shows for a site, and finds in its log why it has none.
 
-use super::within;
+use super::{ProbeError, connect, within};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use serde::Serialize;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 use thermidor_model::name::UnixMs;
-use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use x509_parser::prelude::{FromDer, X509Certificate};
 
@@ -59,17 +58,17 @@ pub async fn certificate(
     address: SocketAddr,
     name: &str,
     limit: Duration,
-) -> Result<Option<SiteCertificate>, String> {
-    let config = thermidor_tls::client(Arc::new(AnyCertificate), None).map_err(|e| e.to_string())?;
-    let name = ServerName::try_from(name.to_owned()).map_err(|e| format!("{name}: {e}"))?;
+) -> Result<Option<SiteCertificate>, ProbeError> {
+    let config = thermidor_tls::client(Arc::new(AnyCertificate), None).map_err(ProbeError::Tls)?;
+    let name = ServerName::try_from(name.to_owned()).map_err(|e| ProbeError::invalid(name, e))?;
     within(limit, async {
-        let stream = TcpStream::connect(address).await.map_err(|e| format!("{address}: {e}"))?;
+        let stream = connect(address).await?;
         let stream = match TlsConnector::from(Arc::new(config)).connect(name, stream).await {
             Ok(stream) => stream,
             Err(e) => {
                 let cause = e.get_ref().and_then(|cause| cause.downcast_ref::<rustls::Error>());
                 let is_alert = matches!(cause, Some(rustls::Error::AlertReceived(_)));
-                return if is_alert { Ok(None) } else { Err(format!("{address}: {e}")) };
+                return if is_alert { Ok(None) } else { Err(ProbeError::connection(address, e)) };
             }
         };
         stream.get_ref().1.peer_certificates().and_then(|chain| chain.first()).map(described).transpose()
@@ -77,8 +76,8 @@ pub async fn certificate(
     .await
 }
 
-fn described(der: &CertificateDer<'_>) -> Result<SiteCertificate, String> {
-    let (_, certificate) = X509Certificate::from_der(der).map_err(|e| e.to_string())?;
+fn described(der: &CertificateDer<'_>) -> Result<SiteCertificate, ProbeError> {
+    let (_, certificate) = X509Certificate::from_der(der).map_err(ProbeError::Certificate)?;
     let ms = |seconds: i64| u64::try_from(seconds).unwrap_or(0) * 1000;
     let mut names = certificate.issuer().iter_organization().chain(certificate.issuer().iter_common_name());
     let issuer = names.find_map(|name| name.as_str().ok()).unwrap_or_default().to_owned();

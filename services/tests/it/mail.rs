@@ -3,7 +3,7 @@
 
 use crate::engine::mail_fixture::{
     Sender, account, arrives, config_folder, header, household, inbox, inbox_at, log, messages_on_disk,
-    paper, probe, serve, start,
+    paper, probe, responses, serve, start,
 };
 use crate::engine::{PATIENCE, TestEngine, name, script};
 use std::net::{IpAddr, SocketAddr};
@@ -56,7 +56,7 @@ async fn imap_and_maildir_message_counts_agree_for_all_folder_names() {
     // The parent of the last one is a folder that cannot be opened.
     for folder in ["\"Aunt M &- co\"", "\"a (b) \\\"c\\\"\"", "Sent", "Parent.Child"] {
         match imap.ask(&format!("CREATE {folder}")).await {
-            Err(why) if why.contains("ALREADYEXISTS") => {}
+            Err(why) if why.to_string().contains("ALREADYEXISTS") => {}
             made => drop(made.unwrap()),
         }
         imap.ask(&format!("UID COPY {number} {folder}")).await.unwrap();
@@ -250,7 +250,7 @@ async fn the_mail_server_reads_the_clients_address_from_the_ingress() {
     assert!(sender.deliver("marie@example.org", "<proxied@test>").await.starts_with("250"));
     let mut imap = inbox(ip, &paper, "marie", "sesame").await.unwrap();
     let number = arrives(&mut imap, "<proxied@test>").await;
-    let text = imap.ask(&format!("UID FETCH {number} BODY[HEADER]")).await.unwrap().join("\n");
+    let text = responses(&mut imap, &format!("UID FETCH {number} BODY[HEADER]")).await.join("\n");
     assert!(text.contains("[192.0.2.55]"), "{text}");
 }
 
@@ -271,7 +271,7 @@ async fn an_ipv6_client_sends_and_reads_mail_through_the_ingress() {
 
     let mut imap = inbox_at(at(10993), Some(&client), &paper, "marie", "sesame").await.unwrap();
     let number = arrives(&mut imap, "<ipv6@test>").await;
-    let text = imap.ask(&format!("UID FETCH {number} BODY[HEADER]")).await.unwrap().join("\n");
+    let text = responses(&mut imap, &format!("UID FETCH {number} BODY[HEADER]")).await.join("\n");
     assert!(text.contains("[IPv6:2001:db8::55]"), "{text}");
     let begun = Instant::now();
     while !log(&stage).await.contains("rip=2001:db8::55") {
@@ -391,7 +391,7 @@ async fn changed_mail_accounts_apply_without_a_restart() {
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
     let refused = inbox(ip, &paper, "marie", "sesame").await.err().unwrap();
-    assert!(refused.contains("refuses LOGIN"), "{refused}");
+    assert!(refused.contains("IMAP says `NO "), "{refused}");
     assert!(inbox(ip, &paper, "paul", "open it").await.is_err());
     inbox(ip, &paper, "lea", "new").await.unwrap();
     while gone.ask("NOOP").await.is_ok() || stolen.ask("NOOP").await.is_ok() {

@@ -1,6 +1,7 @@
 //! Splits an mbox into its messages, with LF or CRLF, quoted as mboxrd or mboxo.
 
-use crate::mail_import::message::{MESSAGE_MAX, OldMessage, header_date, quoted_from, without_line_end};
+use crate::imap::MESSAGE_MAX;
+use crate::mail_import::message::{OldMessage, header_date, quoted_from, without_line_end};
 use jiff::Timestamp;
 use std::io::{self, BufRead, Read};
 

@@ -7,10 +7,11 @@ mod survey;
 
 pub use survey::{MailFiles, survey};
 
+use super::error::ImportError;
 use super::fetch::{GROUP_BYTES_MAX, GROUP_MAX};
-use super::message::{MESSAGE_MAX, OldMessage, TOO_LARGE, header_date, left_behind};
+use super::message::{OldMessage, TOO_LARGE, header_date, left_behind};
 use super::own_mailbox::OwnMailbox;
-use super::session::ImportError;
+use crate::imap::MESSAGE_MAX;
 use jiff::Timestamp;
 use std::fs::File;
 use std::io::{self, BufReader, Read};

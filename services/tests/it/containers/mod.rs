@@ -120,7 +120,7 @@ async fn a_test_restore_is_isolated_and_removed_after_its_daemon_was_killed() {
     loop {
         let asked = async {
             let stream = inside.connect(8090).await.map_err(|e| e.to_string())?;
-            page(stream, &"the trial", "/").await
+            page(stream, &"the trial", "/").await.map_err(|e| e.to_string())
         };
         match asked.await {
             Ok(()) => break,

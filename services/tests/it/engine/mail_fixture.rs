@@ -10,8 +10,8 @@ use thermidor_model::spec::{MailSpec, PROBE_ACCOUNT, RecipeSpec, ServiceSpec};
 use thermidor_model::telemetry::Readiness;
 use thermidor_model::testing::{mount, plain_service};
 use thermidor_services::docker::ContainerSpec;
-use thermidor_services::probe::imap::{Imap, quoted};
-use thermidor_services::probe::{MailProbe, client_config};
+use thermidor_services::imap::{ImapSession, client_config};
+use thermidor_services::probe::MailProbe;
 use thermidor_services::recipe::mail::{Account, MailConfig, hash_password, write_config};
 use thermidor_services::recipe::{ResolveInputs, VolumePlace, resolve};
 use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncWrite, AsyncWriteExt, BufStream};
@@ -145,7 +145,12 @@ pub fn probe(ip: IpAddr, paper: &TestCertificate, user: &str, password: &str) ->
 }
 
 /// Logs in and opens the inbox.
-pub async fn inbox(ip: IpAddr, paper: &TestCertificate, user: &str, password: &str) -> Result<Imap, String> {
+pub async fn inbox(
+    ip: IpAddr,
+    paper: &TestCertificate,
+    user: &str,
+    password: &str,
+) -> Result<ImapSession, String> {
     inbox_at(SocketAddr::new(ip, 993), None, paper, user, password).await
 }
 
@@ -156,17 +161,27 @@ pub async fn inbox_at(
     paper: &TestCertificate,
     user: &str,
     password: &str,
-) -> Result<Imap, String> {
+) -> Result<ImapSession, String> {
     let name = rustls::pki_types::ServerName::try_from(HOST).unwrap();
-    let tls = client_config(&paper.authority_pem)?;
-    let mut imap = Imap::over(dial(to, header).await?, &name, &tls).await?;
-    imap.ask(&format!("LOGIN {} {}", quoted(user), quoted(password))).await?;
-    imap.ask("SELECT INBOX").await?;
-    Ok(imap)
+    let tls = client_config(&paper.authority_pem).unwrap();
+    let tcp = dial(to, header).await?;
+    let opening = async {
+        let mut imap = ImapSession::over(tcp, name, tls).await?;
+        imap.log_in(user, password).await?;
+        imap.ask("SELECT INBOX").await.map(|_| imap)
+    };
+    opening.await.map_err(|e| e.to_string())
+}
+
+/// The responses to a command that must succeed, each followed by its literals.
+pub async fn responses(imap: &mut ImapSession, command: &str) -> Vec<String> {
+    let responses = imap.ask(command).await.unwrap().responses;
+    let parts = responses.into_iter().flat_map(|response| [vec![response.text], response.literals].concat());
+    parts.map(|bytes| String::from_utf8_lossy(&bytes).into_owned()).collect()
 }
 
 /// Waits until a message is there, by its Message-ID.
-pub async fn arrives(imap: &mut Imap, id: &str) -> u32 {
+pub async fn arrives(imap: &mut ImapSession, id: &str) -> u32 {
     let begun = Instant::now();
     loop {
         if let Some(number) = imap.search("Message-ID", id).await.unwrap().first() {
@@ -201,7 +216,7 @@ impl Sender {
     ) -> Result<Self, String> {
         let connect = async {
             let name = rustls::pki_types::ServerName::try_from(HOST).unwrap();
-            let tls = tokio_rustls::TlsConnector::from(client_config(&paper.authority_pem)?);
+            let tls = tokio_rustls::TlsConnector::from(client_config(&paper.authority_pem).unwrap());
             let stream = tls.connect(name, dial(to, header).await?).await.map_err(|e| e.to_string())?;
             let mut sender = Self::greeted(stream).await?;
             sender.send("EHLO client.example").await?;

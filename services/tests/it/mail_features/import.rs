@@ -1,7 +1,7 @@
 //! Imports from a second mail server, from a server that behaves like Gmail, and from files.
 
 use crate::engine::TestEngine;
-use crate::engine::mail_fixture::{HOST, TestCertificate, household, inbox, paper, serve};
+use crate::engine::mail_fixture::{HOST, TestCertificate, household, inbox, paper, responses, serve};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use std::net::{IpAddr, SocketAddr};
@@ -9,10 +9,9 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Instant;
 use thermidor_model::mail::imports::{ImportCounts, ImportProgress};
+use thermidor_services::imap::{ImapSession, client_config};
 use thermidor_services::mail_import::files::{copy_files, survey};
-use thermidor_services::mail_import::{ImapCopy, ImapSession, ImportError, MailboxAccess, OwnMailbox};
-use thermidor_services::probe::client_config;
-use thermidor_services::probe::imap::Imap;
+use thermidor_services::mail_import::{ImapCopy, ImportError, MailboxAccess, OwnMailbox};
 use thermidor_services::probe::mailboxes::count;
 use thermidor_services::recipe::mail::hash_password;
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufStream};
@@ -52,15 +51,15 @@ async fn from_files(path: &Path, to: &MailboxAccess) -> Result<ImportCounts, Imp
     Ok(counts)
 }
 
-async fn ask(imap: &mut Imap, commands: &[&str]) -> String {
+async fn ask(imap: &mut ImapSession, commands: &[&str]) -> String {
     let mut lines = Vec::new();
     for command in commands {
-        lines = imap.ask(command).await.unwrap();
+        lines = responses(imap, command).await;
     }
     lines.join("\n")
 }
 
-async fn put(imap: &mut Imap, folder_and_flags: &str, text: &str) {
+async fn put(imap: &mut ImapSession, folder_and_flags: &str, text: &str) {
     let message = format!("Message-ID: <same@example.net>\r\n\r\n{text}\r\n");
     imap.ask(&format!("APPEND {folder_and_flags} {{{}+}}\r\n{message}", message.len())).await.unwrap();
 }
@@ -116,7 +115,7 @@ async fn from_a_server(old_ip: IpAddr, ip: IpAddr, paper: &TestCertificate) {
     }
     for (folder, messages) in [("INBOX", 2), ("Sent", 1), ("&AMk-t&AOk-.2020", 1), ("Empty", 0), ("Work", 0)]
     {
-        let opened = here.ask(&format!("EXAMINE {folder}")).await.unwrap();
+        let opened = responses(&mut here, &format!("EXAMINE {folder}")).await;
         assert!(opened.contains(&format!("* {messages} EXISTS")), "{folder}: {opened:?}");
     }
     assert_eq!(ask(&mut there, &["EXAMINE INBOX", "SEARCH SEEN"]).await, "* SEARCH");

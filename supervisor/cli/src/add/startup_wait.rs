@@ -4,7 +4,6 @@ use super::new_service::{Endpoint, NewService};
 use crate::arguments::runtime;
 use crate::checks::{print_obstacle, print_step};
 use crate::output::print_line;
-use rustls::pki_types::ServerName;
 use std::net::{IpAddr, SocketAddr};
 use std::time::{Duration, Instant};
 use thermidor_api::status::{HomeStatus, ServiceLine, VolumeLine};
@@ -12,8 +11,7 @@ use thermidor_api::{CommandError, client, request};
 use thermidor_host::paths::Paths;
 use thermidor_model::ServiceName;
 use thermidor_planner::placement::REMEDY_WAIT;
-use thermidor_services::probe::imap::{Imap, quoted};
-use thermidor_services::probe::{client_config, greet, page};
+use thermidor_services::probe::{ProbeError, greet, greet_imap, page};
 use tokio::net::TcpStream;
 
 const LOOK_EVERY: Duration = Duration::from_millis(500);
@@ -112,11 +110,11 @@ impl StartupWait<'_> {
                 Endpoint::Page { port } => {
                     let at = SocketAddr::new(ip, *port);
                     let stream = TcpStream::connect(at).await.map_err(|e| format!("{at}: {e}"))?;
-                    page(stream, &at, "/").await?;
+                    page(stream, &at, "/").await.map_err(|e| e.to_string())?;
                     Ok(format!("http://{at}"))
                 }
-                Endpoint::Mail { hostname } => self.mail(ip, hostname).await,
-                Endpoint::Submission => self.submission(ip).await,
+                Endpoint::Mail { hostname } => self.mail(ip, hostname).await.map_err(|e| e.to_string()),
+                Endpoint::Submission => self.submission(ip).await.map_err(|e| e.to_string()),
             }
         };
         let limit = GREETING_MAX.as_secs();
@@ -125,19 +123,17 @@ impl StartupWait<'_> {
             .unwrap_or_else(|_| Err(format!("{ip} does not answer within {limit} s")))
     }
 
-    async fn mail(&self, ip: IpAddr, hostname: &str) -> Result<String, String> {
-        let imap = SocketAddr::new(ip, 993);
-        let name = ServerName::try_from(hostname.to_owned()).map_err(|e| e.to_string())?;
-        let mut session = Imap::connect(imap, &name, &client_config(self.authority_pem)?).await?;
+    async fn mail(&self, ip: IpAddr, hostname: &str) -> Result<String, ProbeError> {
+        let mut session = greet_imap(SocketAddr::new(ip, 993), hostname, self.authority_pem).await?;
         let user = &self.new_service.login.user;
         // IMAP has no agreed form for others in a login; mail programs know what to do.
         if let Some(password) = self.password.filter(|password| password.is_ascii()) {
-            session.ask(&format!("LOGIN {} {}", quoted(user), quoted(password))).await?;
+            session.log_in(user, password).await?;
         }
         self.submission(ip).await
     }
 
-    async fn submission(&self, ip: IpAddr) -> Result<String, String> {
+    async fn submission(&self, ip: IpAddr) -> Result<String, ProbeError> {
         greet(SocketAddr::new(ip, 587)).await?;
         let user = &self.new_service.login.user;
         Ok(format!("{user}: IMAP {ip} port 993 (TLS), SMTP {ip} port 587 (STARTTLS)"))

@@ -1,17 +1,19 @@
 //! Whether the container engine runs, answers, and runs containers in a way that works with volumes.
 
 use crate::arguments::runtime;
+use hyper::header::HOST;
+use hyper::{Request, StatusCode, Version};
 use serde::Deserialize;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use thermidor_services::http_client;
 use tokio::net::UnixStream;
 
 /// An engine that systemd starts for this question needs some seconds.
 pub const ANSWER_MAX: Duration = Duration::from_secs(10);
 
-const ANSWER_MAX_BYTES: u64 = 1 << 20;
+const ANSWER_MAX_BYTES: usize = 1 << 20;
 
 /// The part of the engine's `/info` that matters here.
 #[derive(Deserialize)]
@@ -50,15 +52,11 @@ pub fn problem(socket: &Path, podman: Option<PathBuf>, limit: Duration) -> Optio
     }
 }
 
-async fn info(mut stream: UnixStream) -> io::Result<EngineInfo> {
-    // In this version of HTTP the answer is in one piece, and ends with the connection.
-    stream.write_all(b"GET /info HTTP/1.0\r\nHost: localhost\r\n\r\n").await?;
-    let mut answer = String::new();
-    stream.take(ANSWER_MAX_BYTES).read_to_string(&mut answer).await?;
-    match answer.split_once("\r\n\r\n") {
-        Some((head, body)) if head.split(' ').nth(1) == Some("200") => Ok(serde_json::from_str(body)?),
-        _ => Err(io::Error::other(answer.lines().next().unwrap_or("it closed the connection"))),
-    }
+async fn info(stream: UnixStream) -> anyhow::Result<EngineInfo> {
+    let head = Request::get("/info").version(Version::HTTP_10).header(HOST, "localhost");
+    let answer = http_client::answer(stream, head.body(Default::default())?, ANSWER_MAX_BYTES).await?;
+    anyhow::ensure!(answer.status() == StatusCode::OK, "{:?} {}", answer.version(), answer.status());
+    Ok(serde_json::from_slice(answer.body())?)
 }
 
 fn not_running(socket: &Path, podman: Option<PathBuf>, error: &io::Error) -> String {

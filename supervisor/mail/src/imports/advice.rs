@@ -1,6 +1,7 @@
 //! What to do when the old provider does not let an import in.
 
-use thermidor_services::mail_import::{ImportError, TAKES_NO_PASSWORD};
+use thermidor_services::imap::TAKES_NO_PASSWORD;
+use thermidor_services::mail_import::ImportError;
 
 const MICROSOFT: [&str; 4] = ["outlook.com", "office365.com", "hotmail.com", "live.com"];
 /// By the domains of their IMAP servers.

@@ -8,8 +8,8 @@ use std::sync::Arc;
 use thermidor_model::mail::imports::ImportSource;
 use thermidor_model::{ServiceName, State};
 use thermidor_raft::Node;
-use thermidor_services::mail_import::{ImapSession, ImportError, MailboxAccess};
-use thermidor_services::probe::client_config;
+use thermidor_services::imap::{ImapSession, client_config};
+use thermidor_services::mail_import::{ImportError, MailboxAccess};
 use thermidor_services::recipe::mail::{IMPORT_LOGIN, mail_authority};
 
 pub const IMAP_PORT: u16 = 993;
@@ -36,7 +36,7 @@ pub fn access(
 /// [`ImportError::Refused`]: the server does not take user and password.
 pub async fn log_in(source: &ImportSource, password: &str) -> Result<ImapSession, ImportError> {
     let tls = match &source.root_pem {
-        Some(pem) => client_config(pem).map_err(ImportError::Broken)?,
+        Some(pem) => client_config(pem)?,
         None => machine_roots().await.map_err(|e| ImportError::Broken(format!("{e:#}")))?,
     };
     let mut session = ImapSession::connect(&source.host, source.port, &source.host, tls).await?;

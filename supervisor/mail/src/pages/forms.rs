@@ -4,6 +4,8 @@ use super::pauses::LoginPauses;
 use super::request::PostedForm;
 use crate::daemon_parts::MailParts;
 use crate::people::{PasswordRefusal, change_own_password, new_own_app_password, tell_of_deed};
+use hyper::header::{CONNECTION, CONTENT_LENGTH, CONTENT_TYPE, HeaderValue};
+use hyper::{Response, StatusCode};
 use parking_lot::Mutex;
 use std::time::{Duration, Instant};
 use thermidor_services::recipe::mail_pages::{escaped_html, framed};
@@ -15,7 +17,7 @@ const WRONG_TAKES: Duration = Duration::from_secs(1);
 const REFUSED: &str = "Nothing was changed";
 
 pub(super) struct AnswerPage {
-    status: &'static str,
+    status: StatusCode,
     title: &'static str,
     text: String,
     /// Shown large, to be copied.
@@ -23,15 +25,15 @@ pub(super) struct AnswerPage {
 }
 
 impl AnswerPage {
-    fn new(status: &'static str, title: &'static str, text: impl Into<String>) -> Self {
+    pub fn new(status: StatusCode, title: &'static str, text: impl Into<String>) -> Self {
         Self { status, title, text: text.into(), password: None }
     }
 
     pub fn bad_request() -> Self {
-        Self::new("400 Bad Request", REFUSED, "This form was not sent from its own page.")
+        Self::new(StatusCode::BAD_REQUEST, REFUSED, "This form was not sent from its own page.")
     }
 
-    pub fn to_http(&self) -> String {
+    pub fn to_http(&self) -> Response<String> {
         let password = self
             .password
             .as_deref()
@@ -39,11 +41,15 @@ impl AnswerPage {
         let body =
             format!("<section><p>{}{password}<p><a href=\"/\">Back</a></section>", escaped_html(&self.text));
         let page = framed(self.title, &body);
-        format!(
-            "HTTP/1.1 {}\r\nContent-Type: text/html; charset=utf-8\r\nContent-Length: {}\r\nConnection: close\r\n\r\n{page}",
-            self.status,
-            page.len()
-        )
+        let length = page.len();
+        let mut response = Response::new(page);
+        *response.status_mut() = self.status;
+        response.headers_mut().extend([
+            (CONTENT_TYPE, HeaderValue::from_static("text/html; charset=utf-8")),
+            (CONTENT_LENGTH, length.into()),
+            (CONNECTION, HeaderValue::from_static("close")),
+        ]);
+        response
     }
 }
 
@@ -57,7 +63,7 @@ pub(super) async fn answer(parts: &MailParts, pauses: &Mutex<LoginPauses>, form:
         _ => return AnswerPage::bad_request(),
     };
     if form.field("new") != form.field("again") {
-        return AnswerPage::new("400 Bad Request", REFUSED, "The two new passwords differ.");
+        return AnswerPage::new(StatusCode::BAD_REQUEST, REFUSED, "The two new passwords differ.");
     }
     let (client, began) = (form.client, Instant::now());
     let allowed = pauses.lock().begin(client, began);
@@ -66,7 +72,7 @@ pub(super) async fn answer(parts: &MailParts, pauses: &Mutex<LoginPauses>, form:
             "Too many wrong passwords came from your address. Try again in {} seconds.",
             left.as_secs() + 1
         );
-        return AnswerPage::new("429 Too Many Requests", REFUSED, text);
+        return AnswerPage::new(StatusCode::TOO_MANY_REQUESTS, REFUSED, text);
     }
     let login = form.field("account").trim().to_ascii_lowercase();
     let (account, password) = (settings.account_in(&login).unwrap_or_default(), form.field("password"));
@@ -93,24 +99,30 @@ pub(super) async fn answer(parts: &MailParts, pauses: &Mutex<LoginPauses>, form:
             info!(%service, account, %client, "the password was changed on the page");
             let text = "It holds in a few seconds. Your mail programs are then logged out, and your app passwords are deleted: \
                         enter the new password on each device, or get new app passwords.";
-            AnswerPage::new("200 OK", "Your password is changed", text)
+            AnswerPage::new(StatusCode::OK, "Your password is changed", text)
         }
         Ok(password) => {
             info!(%service, account, %client, "an app password was made on the page");
             let text = "Enter it on the device in place of your password. It is shown only now, and holds until your \
                         password is changed. You and whoever runs this server get a message about it.";
-            AnswerPage { password, ..AnswerPage::new("200 OK", "Your app password", text) }
+            AnswerPage { password, ..AnswerPage::new(StatusCode::OK, "Your app password", text) }
         }
         Err(PasswordRefusal::Wrong) => {
             info!(%service, %client, "a wrong login on the page");
             tokio::time::sleep(WRONG_TAKES.saturating_sub(began.elapsed())).await;
             let text = "The address or the password is wrong. An app password does not work here.";
-            AnswerPage::new("403 Forbidden", REFUSED, text)
+            AnswerPage::new(StatusCode::FORBIDDEN, REFUSED, text)
         }
-        Err(PasswordRefusal::Unfit(why)) => AnswerPage::new("400 Bad Request", "That did not work", why),
+        Err(PasswordRefusal::Unfit(why)) => {
+            AnswerPage::new(StatusCode::BAD_REQUEST, "That did not work", why)
+        }
         Err(PasswordRefusal::Failed(why)) => {
             warn!(%service, "can't carry out a form of the page: {why}");
-            AnswerPage::new("503 Service Unavailable", "That did not work", "Try again in a few minutes.")
+            AnswerPage::new(
+                StatusCode::SERVICE_UNAVAILABLE,
+                "That did not work",
+                "Try again in a few minutes.",
+            )
         }
     }
 }
@@ -121,9 +133,9 @@ mod tests {
 
     #[test]
     fn what_a_person_has_typed_stays_text() {
-        let answer = AnswerPage::new("400 Bad Request", REFUSED, "`<script>` is no näme").to_http();
-        let (head, page) = answer.split_once("\r\n\r\n").unwrap();
-        assert!(head.contains(&format!("Content-Length: {}\r\n", page.len())), "{head}");
+        let answer = AnswerPage::new(StatusCode::BAD_REQUEST, REFUSED, "`<script>` is no näme").to_http();
+        let page = answer.body();
+        assert_eq!(answer.headers()[CONTENT_LENGTH], page.len().to_string());
         assert!(page.contains("`&lt;script&gt;` is no näme") && !page.contains("<script"), "{page}");
     }
 }

@@ -1,15 +1,14 @@
 //! Takes the forms of mail's page from the web server, at a socket in that server's folder. Anybody in the internet can
 //! send them, so their size, their time and their number are bounded.
 
+mod connection;
 mod forms;
 mod pauses;
 mod request;
 
 use super::daemon_parts::MailParts;
-use forms::AnswerPage;
 use parking_lot::Mutex;
 use pauses::LoginPauses;
-use request::PostedForm;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::sync::Arc;
@@ -19,16 +18,12 @@ use thermidor_backup::restore::OpenFolder;
 use thermidor_host::durable_file;
 use thermidor_model::{NodeId, ServiceName, State};
 use thermidor_services::recipe::mail_pages::FORM_SOCKET;
-use tokio::io::AsyncWriteExt;
-use tokio::net::{UnixListener, UnixStream};
+use tokio::net::UnixListener;
 use tokio::sync::Semaphore;
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 use tracing::{debug, warn};
 
 const FORMS_MAX: usize = 8;
-
-/// For a request, and for its answer. The web server has the whole form before it connects.
-const TRANSFER_MAX: Duration = Duration::from_secs(5);
 
 const AGAIN: Duration = Duration::from_secs(10);
 
@@ -81,19 +76,12 @@ async fn serve(parts: &MailParts, folder: &Path, pauses: &Arc<Mutex<LoginPauses>
         let (stream, _) = listener.accept().await?;
         let (parts, pauses) = (parts.clone(), pauses.clone());
         tokio::spawn(async move {
-            if let Err(e) = take_form(&parts, &pauses, stream).await {
+            let (parts, pauses) = (&parts, &*pauses);
+            let answer = |form| async move { forms::answer(parts, pauses, &form).await };
+            if let Err(e) = connection::take_form(stream, answer).await {
                 debug!("a form of mail's page got no answer: {e}");
             }
             drop(place);
         });
     }
-}
-
-async fn take_form(parts: &MailParts, pauses: &Mutex<LoginPauses>, mut stream: UnixStream) -> io::Result<()> {
-    let page = match timeout(TRANSFER_MAX, PostedForm::read(&mut stream)).await? {
-        Some(form) => forms::answer(parts, pauses, &form).await,
-        None => AnswerPage::bad_request(),
-    };
-    let answer = page.to_http();
-    timeout(TRANSFER_MAX, stream.write_all(answer.as_bytes())).await?
 }

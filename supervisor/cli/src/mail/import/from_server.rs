@@ -11,7 +11,7 @@ use thermidor_api::{Ask, CommandError, client, request};
 use thermidor_host::paths::Paths;
 use thermidor_model::ServiceName;
 use thermidor_model::mail::imports::{DAYS_AFTER_MX, ImportSource};
-use thermidor_services::probe::client_config;
+use thermidor_services::imap::client_config;
 
 const ASK_EVERY: Duration = Duration::from_millis(500);
 /// How often the radiator may not show the import yet, before it counts as replaced.
@@ -131,7 +131,7 @@ fn read_root(path: &Path) -> Result<String, CommandError> {
     }
     match pem.len() {
         0 => Err(refuse("there is no certificate in it".into())),
-        1..=ROOT_BYTES_MAX => client_config(&pem).map(|_| pem).map_err(refuse),
+        1..=ROOT_BYTES_MAX => client_config(&pem).map(|_| pem).map_err(|e| refuse(e.to_string())),
         _ => Err(refuse("it has too many certificates".into())),
     }
 }

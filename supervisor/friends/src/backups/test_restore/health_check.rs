@@ -9,8 +9,8 @@ use thermidor_host::container_netns::ContainerNetns;
 use thermidor_model::ServiceName;
 use thermidor_model::spec::{RecipeSpec, ServiceSpec, WEB_HTTP};
 use thermidor_services::docker::{ContainerStatus, Engine};
-use thermidor_services::probe::imap::{Imap, quoted};
-use thermidor_services::probe::{client_config, mailboxes, page};
+use thermidor_services::imap::{ImapSession, client_config};
+use thermidor_services::probe::{mailboxes, page};
 use thermidor_services::recipe::yacy;
 
 const LOOK: Duration = Duration::from_millis(250);
@@ -52,7 +52,7 @@ impl ServiceCheck {
     /// For a mail server of that name whose certificate that authority signed.
     pub fn imap(hostname: &str, authority_pem: &str) -> Result<Self, String> {
         let name = ServerName::try_from(hostname.to_owned()).map_err(|e| format!("{hostname}: {e}"))?;
-        Ok(Self::Imap { name, tls: client_config(authority_pem)? })
+        Ok(Self::Imap { name, tls: client_config(authority_pem).map_err(|e| e.to_string())? })
     }
 
     pub fn of(spec: &ServiceSpec) -> Self {
@@ -175,16 +175,16 @@ impl<'a> TestedService<'a> {
     async fn page(&self, port: u16, path: &str) -> Result<(), String> {
         let asked = async {
             let stream = self.inside.connect(port).await.map_err(|e| format!("port {port}: {e}"))?;
-            page(stream, self.service, path).await
+            page(stream, self.service, path).await.map_err(|e| e.to_string())
         };
         tokio::time::timeout(KNOCK_MAX, asked).await.unwrap_or_else(|_| Err("no answer".into()))
     }
 
-    async fn greeted(&self, knock: &ServiceCheck) -> Result<Imap, String> {
+    async fn greeted(&self, knock: &ServiceCheck) -> Result<ImapSession, String> {
         let ServiceCheck::Imap { name, tls } = knock else { return Err("it speaks no IMAP".into()) };
         let asked = async {
             let stream = self.inside.connect(IMAPS).await.map_err(|e| format!("IMAP: {e}"))?;
-            Imap::over(stream, name, tls).await
+            ImapSession::over(stream, name.clone(), tls.clone()).await.map_err(|e| e.to_string())
         };
         tokio::time::timeout(KNOCK_MAX, asked).await.unwrap_or_else(|_| Err("IMAP: no greeting".into()))
     }
@@ -214,8 +214,8 @@ impl<'a> TestedService<'a> {
         for _ in 0..COUNTS {
             let counting = async {
                 let mut imap = self.greeted(knock).await?;
-                imap.ask(&format!("LOGIN {} {}", quoted(account), quoted(password))).await?;
-                mailboxes::count(&mut imap).await
+                imap.log_in(account, password).await.map_err(|e| e.to_string())?;
+                mailboxes::count(&mut imap).await.map_err(|e| e.to_string())
             };
             match tokio::time::timeout(COUNT_MAX, counting).await {
                 Ok(Ok(count)) => return Ok(count),

@@ -1,6 +1,6 @@
 //! The values in an IMAP server's answers.
 
-/// Lists in the answers that an import asks for are nested less deeply.
+/// Lists in the answers that are asked for are nested less deeply.
 const DEPTH_MAX: usize = 16;
 
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -1,8 +1,7 @@
 //! An IMAP session that carries whole messages: literals in both directions, and a limit on every size and wait.
 
 use super::answer::{ImapResponse, ImapValue, announced_literal, printable};
-use super::message::MESSAGE_MAX;
-use crate::probe::imap::quoted;
+use super::authority::AuthorityError;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use rustls::ClientConfig;
@@ -15,6 +14,8 @@ use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
+/// A message is held in memory while it is copied.
+pub const MESSAGE_MAX: usize = 100 << 20;
 /// The port on which TLS begins with STARTTLS.
 const STARTTLS_PORT: u16 = 143;
 const CONNECT_MAX: Duration = Duration::from_secs(20);
@@ -47,7 +48,7 @@ const LASTING: [&str; 5] =
 pub const TAKES_NO_PASSWORD: &str = "offers no login with a password";
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum ImportError {
+pub enum ImapError {
     /// The server refuses this one command.
     #[error("{0}")]
     Refused(String),
@@ -59,8 +60,15 @@ pub enum ImportError {
     Broken(String),
 }
 
+impl From<AuthorityError> for ImapError {
+    fn from(error: AuthorityError) -> Self {
+        Self::Broken(error.to_string())
+    }
+}
+
 /// The answer to a command that succeeded.
-pub(super) struct ImapAnswer {
+#[derive(Debug)]
+pub struct ImapAnswer {
     pub responses: Vec<ImapResponse>,
     /// The last line, without its tag.
     pub done: String,
@@ -68,7 +76,7 @@ pub(super) struct ImapAnswer {
 
 impl ImapAnswer {
     /// The values that follow the word `kind` in each response of that kind.
-    pub fn all(self, kind: &str) -> Result<Vec<Vec<ImapValue>>, ImportError> {
+    pub fn all(self, kind: &str) -> Result<Vec<Vec<ImapValue>>, ImapError> {
         let mut found = Vec::new();
         for response in self.responses {
             let start = String::from_utf8_lossy(&response.text[..response.text.len().min(200)]).into_owned();
@@ -77,8 +85,7 @@ impl ImapAnswer {
             {
                 continue;
             }
-            let unreadable =
-                || ImportError::Refused(format!("can't read the answer `{}`", printable(&start)));
+            let unreadable = || ImapError::Refused(format!("can't read the answer `{}`", printable(&start)));
             let values = response.values().ok_or_else(unreadable)?;
             found.push(values.into_iter().skip_while(|value| !value.is(kind)).skip(1).collect());
         }
@@ -88,9 +95,10 @@ impl ImapAnswer {
 
 pub struct ImapSession {
     stream: BufStream<TlsStream<TcpStream>>,
-    /// The server's name, for errors.
+    /// What errors call the server.
     name: String,
     tag: u64,
+    silent_max: Duration,
     capabilities: Vec<ImapValue>,
 }
 
@@ -101,7 +109,7 @@ impl ImapSession {
         port: u16,
         name: &str,
         tls: Arc<ClientConfig>,
-    ) -> Result<Self, ImportError> {
+    ) -> Result<Self, ImapError> {
         let connecting = async {
             let name = ServerName::try_from(name.to_owned()).map_err(io::Error::other)?;
             let mut tcp = TcpStream::connect((host, port)).await?;
@@ -112,23 +120,50 @@ impl ImapSession {
             TlsConnector::from(tls).connect(name, tcp).await
         };
         let stream = limited(CONNECT_MAX, connecting).await;
-        let stream =
-            stream.map_err(|e| ImportError::Broken(format!("can't connect to {host}:{port}: {e}")))?;
-        let mut session =
-            Self { stream: BufStream::new(stream), name: name.to_owned(), tag: 0, capabilities: Vec::new() };
+        let stream = stream.map_err(|e| ImapError::Broken(format!("can't connect to {host}:{port}: {e}")))?;
+        let mut session = Self::new(stream, name, SILENT_MAX);
         if port != STARTTLS_PORT {
-            let greeting =
-                limited(CONNECT_MAX, session.response(PIECE)).await.map_err(|e| session.broken(&e))?;
-            if !greeting.text.starts_with(b"* OK") {
-                let said = printable(&String::from_utf8_lossy(&greeting.text));
-                return Err(ImportError::Broken(format!("{name} greets with `{said}`")));
-            }
+            session.read_greeting(CONNECT_MAX).await?;
         }
         session.learn_capabilities().await?;
         Ok(session)
     }
 
-    pub async fn log_in(&mut self, user: &str, password: &str) -> Result<(), ImportError> {
+    /// Begins TLS on an open connection to the home's own server, which errors call `IMAP`. This session has no time
+    /// limits: the caller sets them.
+    pub async fn over(
+        tcp: TcpStream,
+        name: ServerName<'static>,
+        tls: Arc<ClientConfig>,
+    ) -> Result<Self, ImapError> {
+        let stream = TlsConnector::from(tls).connect(name, tcp).await;
+        let stream = stream.map_err(|e| ImapError::Broken(format!("IMAP: {e}")))?;
+        let mut session = Self::new(stream, "IMAP", Duration::MAX);
+        session.read_greeting(Duration::MAX).await?;
+        session.learn_capabilities().await?;
+        Ok(session)
+    }
+
+    fn new(stream: TlsStream<TcpStream>, name: &str, silent_max: Duration) -> Self {
+        Self {
+            stream: BufStream::new(stream),
+            name: name.to_owned(),
+            tag: 0,
+            silent_max,
+            capabilities: Vec::new(),
+        }
+    }
+
+    async fn read_greeting(&mut self, limit: Duration) -> Result<(), ImapError> {
+        let greeting = limited(limit, self.response(PIECE)).await.map_err(|e| self.broken(&e))?;
+        if !greeting.text.starts_with(b"* OK") {
+            let said = printable(&String::from_utf8_lossy(&greeting.text));
+            return Err(ImapError::Broken(format!("{} greets with `{said}`", self.name)));
+        }
+        Ok(())
+    }
+
+    pub async fn log_in(&mut self, user: &str, password: &str) -> Result<(), ImapError> {
         let is_plain = |text: &str| text.bytes().all(|byte| (b' '..=b'~').contains(&byte));
         if is_plain(user) && is_plain(password) && !self.can("LOGINDISABLED") {
             self.ask(&format!("LOGIN {} {}", quoted(user), quoted(password))).await?;
@@ -136,7 +171,7 @@ impl ImapSession {
             let login = STANDARD.encode(format!("\0{user}\0{password}"));
             self.exchange("AUTHENTICATE PLAIN", &[(login.as_bytes(), "")]).await?;
         } else if self.can("LOGINDISABLED") && (self.can("AUTH=XOAUTH2") || self.can("AUTH=OAUTHBEARER")) {
-            return Err(ImportError::Refused(format!("{} {TAKES_NO_PASSWORD}", self.name)));
+            return Err(ImapError::Refused(format!("{} {TAKES_NO_PASSWORD}", self.name)));
         } else {
             let command = format!("LOGIN {} {{{}}}", quoted(user), password.len());
             self.exchange(&command, &[(password.as_bytes(), "")]).await?;
@@ -149,23 +184,29 @@ impl ImapSession {
         let _all_is_done = tokio::time::timeout(Duration::from_secs(2), self.ask("LOGOUT")).await;
     }
 
-    pub(super) fn can(&self, capability: &str) -> bool {
+    pub(crate) fn can(&self, capability: &str) -> bool {
         self.capabilities.iter().any(|known| known.is(capability))
     }
 
-    pub(super) async fn ask(&mut self, command: &str) -> Result<ImapAnswer, ImportError> {
+    pub async fn ask(&mut self, command: &str) -> Result<ImapAnswer, ImapError> {
         self.exchange(command, &[]).await
+    }
+
+    /// The UIDs of the open folder's messages whose header field contains a text.
+    pub async fn search(&mut self, field: &str, text: &str) -> Result<Vec<u32>, ImapError> {
+        let answer = self.ask(&format!("UID SEARCH HEADER {} {}", quoted(field), quoted(text))).await?;
+        Ok(answer.all("SEARCH")?.concat().iter().filter_map(|uid| uid.text().parse().ok()).collect())
     }
 
     /// Stores all messages or none (MULTIAPPEND). Each comes with its flags and date, each followed by a space.
     ///
     /// Every literal waits for the server's consent. With LITERAL+, Dovecot would read the text of a message as commands
     /// once it has answered BAD to that message's flags.
-    pub(super) async fn append(
+    pub(crate) async fn append(
         &mut self,
         folder: &str,
         messages: &[(String, &[u8])],
-    ) -> Result<ImapAnswer, ImportError> {
+    ) -> Result<ImapAnswer, ImapError> {
         let heads: Vec<String> =
             messages.iter().map(|(arguments, bytes)| format!(" {arguments}{{{}}}", bytes.len())).collect();
         let head = |index: usize| heads.get(index).map_or("", String::as_str);
@@ -175,18 +216,14 @@ impl ImapSession {
         self.exchange(&command, &rest).await
     }
 
-    async fn learn_capabilities(&mut self) -> Result<(), ImportError> {
+    async fn learn_capabilities(&mut self) -> Result<(), ImapError> {
         self.capabilities = self.ask("CAPABILITY").await?.all("CAPABILITY")?.concat();
         Ok(())
     }
 
     /// Each time the server asks for more, it gets the next of `rest`: bytes, and what follows them in their line.
     /// Errors never contain the command, which may have a password.
-    async fn exchange(
-        &mut self,
-        command: &str,
-        mut rest: &[(&[u8], &str)],
-    ) -> Result<ImapAnswer, ImportError> {
+    async fn exchange(&mut self, command: &str, mut rest: &[(&[u8], &str)]) -> Result<ImapAnswer, ImapError> {
         self.tag += 1;
         let tag = format!("t{} ", self.tag);
         self.send(tag.as_bytes(), command).await.map_err(|e| self.broken(&e))?;
@@ -200,9 +237,9 @@ impl ImapSession {
                 if done.get(..2).is_some_and(|word| word.eq_ignore_ascii_case("OK")) {
                     return Ok(ImapAnswer { responses, done });
                 }
-                return Err(self.refusal(&done, ImportError::Refused));
+                return Err(self.refusal(&done, ImapError::Refused));
             } else if response.text.starts_with(b"* BYE") {
-                return Err(self.refusal(&String::from_utf8_lossy(&response.text[2..]), ImportError::Broken));
+                return Err(self.refusal(&String::from_utf8_lossy(&response.text[2..]), ImapError::Broken));
             } else if response.text.starts_with(b"+") {
                 let Some((&(bytes, end), later)) = rest.split_first() else { break };
                 rest = later;
@@ -214,26 +251,26 @@ impl ImapSession {
         Err(self.broken(&io::Error::other("its answer does not end")))
     }
 
-    fn refusal(&self, said: &str, otherwise: fn(String) -> ImportError) -> ImportError {
+    fn refusal(&self, said: &str, otherwise: fn(String) -> ImapError) -> ImapError {
         let (text, lower) = (format!("{} says `{}`", self.name, printable(said)), said.to_ascii_lowercase());
         let has = |words: &[&str]| words.iter().any(|word| lower.contains(word));
-        if has(&PASSING) && !has(&LASTING) { ImportError::Later(text) } else { otherwise(text) }
+        if has(&PASSING) && !has(&LASTING) { ImapError::Later(text) } else { otherwise(text) }
     }
 
-    fn broken(&self, error: &io::Error) -> ImportError {
+    fn broken(&self, error: &io::Error) -> ImapError {
         match error.kind() {
-            io::ErrorKind::UnexpectedEof => ImportError::Broken(format!("{} has hung up", self.name)),
-            _ => ImportError::Broken(format!("{}: {error}", self.name)),
+            io::ErrorKind::UnexpectedEof => ImapError::Broken(format!("{} has hung up", self.name)),
+            _ => ImapError::Broken(format!("{}: {error}", self.name)),
         }
     }
 
     async fn send(&mut self, bytes: &[u8], end: &str) -> io::Result<()> {
         for piece in bytes.chunks(PIECE) {
-            limited(SILENT_MAX, self.stream.write_all(piece)).await?;
+            limited(self.silent_max, self.stream.write_all(piece)).await?;
         }
         let end = format!("{end}\r\n");
-        limited(SILENT_MAX, self.stream.write_all(end.as_bytes())).await?;
-        limited(SILENT_MAX, self.stream.flush()).await
+        limited(self.silent_max, self.stream.write_all(end.as_bytes())).await?;
+        limited(self.silent_max, self.stream.flush()).await
     }
 
     async fn response(&mut self, mut room: usize) -> io::Result<ImapResponse> {
@@ -241,7 +278,7 @@ impl ImapSession {
         let mut response = ImapResponse::default();
         loop {
             let mut line = Vec::new();
-            limited(SILENT_MAX, (&mut self.stream).take(LINE_MAX).read_until(b'\n', &mut line)).await?;
+            limited(self.silent_max, (&mut self.stream).take(LINE_MAX).read_until(b'\n', &mut line)).await?;
             if !line.ends_with(b"\n") {
                 let is_cut = line.len() as u64 == LINE_MAX;
                 return Err(if is_cut { too_long() } else { io::ErrorKind::UnexpectedEof.into() });
@@ -253,11 +290,25 @@ impl ImapSession {
             room = room.checked_sub(length).ok_or_else(too_long)?;
             let mut literal = vec![0; length];
             for piece in literal.chunks_mut(PIECE) {
-                limited(SILENT_MAX, self.stream.read_exact(piece)).await?;
+                limited(self.silent_max, self.stream.read_exact(piece)).await?;
             }
             response.literals.push(literal);
         }
     }
+}
+
+/// Quotes a string for IMAP; characters that a quoted string cannot contain are left out.
+pub fn quoted(text: &str) -> String {
+    let mut out = String::with_capacity(text.len() + 2);
+    out.push('"');
+    for c in text.chars().filter(|c| !matches!(c, '\r' | '\n' | '\0')) {
+        if matches!(c, '"' | '\\') {
+            out.push('\\');
+        }
+        out.push(c);
+    }
+    out.push('"');
+    out
 }
 
 async fn limited<T>(limit: Duration, work: impl Future<Output = io::Result<T>>) -> io::Result<T> {

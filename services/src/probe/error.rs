@@ -1,0 +1,52 @@
+//! Why a probe has failed. Each text is whole, because it is shown as the service's trouble.
+
+use crate::imap::{AuthorityError, ImapError};
+use std::fmt::Display;
+use std::time::Duration;
+
+#[derive(Debug, thiserror::Error)]
+pub enum ProbeError {
+    /// A name, an address or a path that the probe was given can't be used.
+    #[error("{what}: {why}")]
+    Invalid { what: String, why: String },
+    #[error(transparent)]
+    Authority(#[from] AuthorityError),
+    /// The connection could not be made, or it broke.
+    #[error("{address}: {why}")]
+    Connection { address: String, why: String },
+    #[error("no answer in {} s", .0.as_secs_f32())]
+    Silent(Duration),
+    #[error("{address} closed the connection before its greeting: {why}")]
+    ClosedBeforeGreeting { address: String, why: std::io::Error },
+    #[error("{address} greets with {said:?}{}", .expected.as_ref().map_or(String::new(), |it| format!(", not {it:?}")))]
+    Greeting { address: String, said: String, expected: Option<String> },
+    #[error("{address} closed the connection without an answer")]
+    ClosedBeforeAnswer { address: String },
+    #[error("{address} does not speak HTTP: {why}")]
+    NotHttp { address: String, why: String },
+    #[error("{path} answers with status {code}")]
+    Status { path: String, code: u16 },
+    #[error("{0}")]
+    Tls(rustls::Error),
+    #[error("{0}")]
+    Certificate(x509_parser::nom::Err<x509_parser::error::X509Error>),
+    #[error("{0}")]
+    Message(lettre::error::Error),
+    #[error("{}", thermidor_host::error_chain::chain(.0))]
+    Smtp(lettre::transport::smtp::Error),
+    #[error(transparent)]
+    Imap(#[from] ImapError),
+    /// One leg of a mail's round trip has failed.
+    #[error("{leg}: {why}")]
+    InLeg { leg: &'static str, why: Box<Self> },
+}
+
+impl ProbeError {
+    pub(super) fn invalid(what: impl Display, why: impl Display) -> Self {
+        Self::Invalid { what: what.to_string(), why: why.to_string() }
+    }
+
+    pub(super) fn connection(address: impl Display, why: impl Display) -> Self {
+        Self::Connection { address: address.to_string(), why: why.to_string() }
+    }
+}
