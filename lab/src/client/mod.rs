@@ -53,7 +53,7 @@ pub fn run(command: ClientCommand) -> anyhow::Result<String> {
         }
         ClientCommand::Imap { to, user } => {
             let password = std::env::var("THERMIDOR_IMAP_PASSWORD").unwrap_or_default();
-            serde_json::to_string(&imap::list(to, &user, &password)?)
+            serde_json::to_string(&imap::Imap::open(to, &user, &password)?.into_inbox_ids()?)
         }
         ClientCommand::Connect { to, every_ms, limit_s } => serde_json::to_string(&connect_probe::run(
             to,

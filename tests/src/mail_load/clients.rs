@@ -1,7 +1,6 @@
 //! The clients. Each works independently through the home's address, one message at a time, and records the answers.
 //! No client repeats an operation, so any duplicate was made by the home.
 
-use super::imap::{Imap, ImapError};
 use super::model::{FLAGS, INBOX, Operation, Outcome};
 use super::shared_state::SharedState;
 use rand::rngs::StdRng;
@@ -10,6 +9,7 @@ use rand::{Rng, SeedableRng};
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::time::Duration;
+use thermidor_lab::client::imap::{Imap, ImapError};
 use thermidor_lab::client::load::{SendError, Session as _};
 use thermidor_lab::client::smtp::{Smtp, message_id};
 

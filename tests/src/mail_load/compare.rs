@@ -2,33 +2,14 @@
 //! exist twice. Afterwards the model adopts the real state wherever the outcome was unknown.
 
 use super::model::{FLAGS, INBOX, Message, Model, Origin};
-use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
+use thermidor_lab::client::imap::{Listing, Seen};
 
 /// How long an accepted message may be in the queue, s. Mail may be away for as long as faults and healing take. Then a
 /// failed delivery is tried again after fifteen seconds, and Postfix waits sixty before it restarts a process of its own
 /// that crashed.
 const ON_ITS_WAY_S: u64 = 240;
-
-/// A message, as IMAP shows it.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Seen {
-    pub uid: u32,
-    pub id: String,
-    pub flags: BTreeSet<String>,
-}
-
-/// A mailbox, as IMAP shows it.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Mailbox {
-    /// Its UIDVALIDITY: message numbers are valid as long as this is unchanged.
-    pub validity: u32,
-    pub messages: Vec<Seen>,
-}
-
-/// All mailboxes by name.
-pub type Listing = BTreeMap<String, Mailbox>;
 
 /// An error that the comparison found.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -195,6 +176,7 @@ pub fn adopt(model: &mut Model, seen: &Listing, comparison: &Comparison) {
 mod tests {
     use super::super::model::{Operation, Outcome};
     use super::*;
+    use thermidor_lab::client::imap::Mailbox;
 
     const NOW: Duration = Duration::from_secs(1000);
 

@@ -1,8 +1,6 @@
 //! A home of three that runs mail. Its radiators have disks that lose unwritten data in a power cut.
 
 use super::clients::{Endpoints, PASSWORD, USER, mailboxes};
-use super::compare::Listing;
-use super::imap::{Imap, ImapError};
 use super::model::INBOX;
 use crate::{options, replicas};
 use anyhow::{Result, anyhow, ensure};
@@ -10,6 +8,7 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::time::{Duration, Instant};
 use thermidor_lab::Lab;
+use thermidor_lab::client::imap::{Imap, ImapError, Listing};
 use thermidor_lab::command::output;
 use thermidor_lab::home::{Home, Status};
 use thermidor_lab::{Radiator, home_images};

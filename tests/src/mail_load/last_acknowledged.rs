@@ -5,12 +5,12 @@ use super::clients::{PASSWORD, Step, USER, carry_out};
 use super::compare::{Finding, compare};
 use super::faults::{Fault, FaultKind, RadiatorRole};
 use super::home::MailHome;
-use super::imap::Imap;
 use super::model::{INBOX, Operation};
 use super::shared_state::SharedState;
 use anyhow::{Context, Result, anyhow, ensure};
 use std::collections::BTreeSet;
 use std::time::Duration;
+use thermidor_lab::client::imap::{Imap, ImapError};
 
 /// Longer than a file system takes to write unsynced data on its own.
 const SETTLE: Duration = Duration::from_secs(6);
@@ -53,12 +53,7 @@ fn act(home: &MailHome, board: &SharedState, id: &str, operation: Operation) -> 
     };
     let done = home.lab().as_client(|| {
         let mut session = Imap::open(endpoints.imap, USER, PASSWORD)?;
-        Ok::<_, super::imap::ImapError>(carry_out(
-            board,
-            &mut session,
-            Step::Do(id.to_owned(), uid, operation),
-            0,
-        ))
+        Ok::<_, ImapError>(carry_out(board, &mut session, Step::Do(id.to_owned(), uid, operation), 0))
     })?;
     ensure!(done.map_err(|why| anyhow!("{id}: {why:?}"))?, "{id}: the session was lost");
     let account = &board.lock().account;

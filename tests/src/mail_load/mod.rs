@@ -6,7 +6,6 @@ pub mod compare;
 mod fault_injection;
 pub mod faults;
 mod home;
-pub mod imap;
 pub mod last_acknowledged;
 pub mod model;
 mod shared_state;

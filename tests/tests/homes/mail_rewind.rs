@@ -4,12 +4,12 @@ use anyhow::{Context, Result, ensure};
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
+use thermidor_lab::client::imap::Imap;
 use thermidor_lab::command::until;
 use thermidor_lab::home::Home;
 use thermidor_lab::{Lab, home_images};
 use thermidor_tests::homes::mail_clients::{MAIL_SERVICE, MAIL_VOLUME, PASSWORD, USER, set_password};
 use thermidor_tests::homes::recovery::{MACHINES, pair_homes, wait_for_backup};
-use thermidor_tests::mail_load::imap::Imap;
 use thermidor_tests::options;
 
 const PATIENCE: Duration = Duration::from_secs(300);

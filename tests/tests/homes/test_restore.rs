@@ -8,12 +8,12 @@ use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::process::Output;
 use std::time::Duration;
+use thermidor_lab::client::imap::Imap;
 use thermidor_lab::client::load::DeliveryReport;
 use thermidor_lab::command::until;
 use thermidor_lab::home::Home;
 use thermidor_lab::home_images;
 use thermidor_lab::{ClientProcess, Lab};
-use thermidor_tests::mail_load::imap::Imap;
 use thermidor_tests::{options, program};
 
 const SALON: &str = "salon";

@@ -10,9 +10,9 @@ use std::net::SocketAddr;
 use std::os::unix::fs::chown;
 use std::path::Path;
 use std::time::{Duration, Instant};
+use thermidor_lab::client::imap::{Imap, ImapError};
 use thermidor_lab::home::Home;
 use thermidor_lab::{Lab, home_images};
-use thermidor_tests::mail_load::imap::{Imap, ImapError};
 use thermidor_tests::options;
 
 /// Messages in the inbox.

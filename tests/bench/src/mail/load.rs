@@ -4,9 +4,9 @@ use anyhow::{Context, Result, anyhow, ensure};
 use std::fmt::Debug;
 use std::net::Ipv4Addr;
 use std::time::{Duration, Instant};
+use thermidor_lab::client::imap::Imap;
 use thermidor_lab::client::smtp::Smtp;
 use thermidor_tests::homes::mail_clients::{PASSWORD, USER};
-use thermidor_tests::mail_load::imap::Imap;
 
 const CLIENTS: usize = 4;
 /// Messages that each client sends in a round.

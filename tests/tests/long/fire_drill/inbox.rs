@@ -2,12 +2,12 @@
 
 use anyhow::{Result, anyhow};
 use std::net::SocketAddr;
+use thermidor_lab::client::imap::{Answer, Imap, ImapError};
 use thermidor_lab::client::load::SendError;
 use thermidor_lab::client::smtp::{ID_DOMAIN, Smtp};
 use thermidor_lab::home::Home;
 use thermidor_tests::homes::friends::FriendHomes;
 use thermidor_tests::homes::mail_clients::{PASSWORD, USER};
-use thermidor_tests::mail_load::imap::{Answer, Imap, ImapError};
 
 /// Each message with its headers; lines are separated by CR LF.
 pub struct Inbox(Vec<String>);
