@@ -1,14 +1,22 @@
 //! An error and its causes as one line of text.
 
+use std::error::Error;
+
 /// An error with its causes, in one line.
-pub fn chain(error: &dyn std::error::Error) -> String {
-    let mut words = error.to_string();
-    let mut source = error.source();
-    while let Some(cause) = source {
-        words = format!("{words}: {cause}");
-        source = cause.source();
-    }
-    words
+pub fn chain(error: &dyn Error) -> String {
+    causes(error).fold(error.to_string(), |words, cause| format!("{words}: {cause}"))
+}
+
+/// The same for the errors of a library that may quote their causes themselves.
+pub fn chain_without_repeats(error: &dyn Error) -> String {
+    let add = |words: String, cause: String| {
+        if words.contains(&cause) { words } else { format!("{words}: {cause}") }
+    };
+    causes(error).fold(error.to_string(), add)
+}
+
+fn causes(error: &dyn Error) -> impl Iterator<Item = String> {
+    std::iter::successors(error.source(), |&cause| cause.source()).map(ToString::to_string)
 }
 
 #[cfg(test)]
@@ -24,5 +32,12 @@ mod tests {
         let inner = std::io::Error::other("no such device");
         assert_eq!(chain(&Outer(inner)), "can't use the image: no such device");
         assert_eq!(chain(&std::io::Error::other("alone")), "alone");
+    }
+
+    #[test]
+    fn a_cause_that_its_effect_quotes_can_be_left_out() {
+        let outer = |inner: &str| Outer(std::io::Error::other(inner));
+        assert_eq!(chain_without_repeats(&outer("the image")), "can't use the image");
+        assert_eq!(chain_without_repeats(&outer("no device")), "can't use the image: no device");
     }
 }

@@ -23,6 +23,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
+use thermidor_host::error_chain::chain;
 use thermidor_model::name::HomeName;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
@@ -147,12 +148,6 @@ pub async fn run(places: ProcessPaths, ending: impl Future<Output = ()>) -> Resu
     }
     tracing::info!("the vault has stopped");
     Ok(())
-}
-
-/// An error with its causes, in one line.
-fn chain(error: &dyn std::error::Error) -> String {
-    let causes = std::iter::successors(error.source(), |e| e.source());
-    causes.fold(error.to_string(), |text, cause| format!("{text}: {cause}"))
 }
 
 async fn run_due_deletions(vault: &Vault) {

@@ -104,6 +104,15 @@ pub fn span_text(span: Window) -> String {
     format!("{}-{}", clock_text(span.from), clock_text(span.to))
 }
 
+/// Milliseconds in one unit, rounded down: `90 s`, `5 min`, `30 h`.
+pub fn rounded_duration(ms: u64) -> String {
+    match ms / 1000 {
+        s if s < 120 => format!("{s} s"),
+        s if s < 7200 => format!("{} min", s / 60),
+        s => format!("{} h", s / 3600),
+    }
+}
+
 /// Milliseconds for people: `1h30m`, `500ms`.
 pub fn duration_text(ms: u64) -> String {
     let (h, m, s, rest) = (ms / 3_600_000, ms / 60_000 % 60, ms / 1000 % 60, ms % 1000);

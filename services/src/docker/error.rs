@@ -1,6 +1,7 @@
 //! Errors between a radiator and its container engine, phrased so that a person can act on them.
 
 use std::time::Duration;
+use thermidor_host::error_chain::chain_without_repeats;
 
 /// Why a call to the container engine failed.
 #[derive(Debug, thiserror::Error)]
@@ -94,26 +95,12 @@ impl EngineError {
             B::SocketNotFoundError(path) => Self::Gone { what, why: format!("no socket at {path}") },
             B::RequestTimeoutError => Self::Gone { what, why: "the connection timed out".into() },
             e @ (B::IOError { .. } | B::HyperResponseError { .. } | B::HyperLegacyError { .. }) => {
-                Self::Gone { what, why: chain(&e) }
+                Self::Gone { what, why: chain_without_repeats(&e) }
             }
             B::DockerStreamError { error } => Self::Refused { what, status: 200, why: error },
-            e => Self::Garbled { what, why: chain(&e) },
+            e => Self::Garbled { what, why: chain_without_repeats(&e) },
         }
     }
-}
-
-/// An error of the client library with its causes, without repetitions.
-fn chain(error: &dyn std::error::Error) -> String {
-    let mut words = error.to_string();
-    let mut next = error.source();
-    while let Some(cause) = next {
-        let more = cause.to_string();
-        if !words.contains(&more) {
-            words = format!("{words}: {more}");
-        }
-        next = cause.source();
-    }
-    words
 }
 
 #[cfg(test)]

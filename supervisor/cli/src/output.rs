@@ -7,6 +7,7 @@ use std::io::{BufRead, IsTerminal, Write};
 use thermidor_api::CommandError;
 use thermidor_api::format::timestamp;
 use thermidor_api::status::{Listing, VERSION};
+use thermidor_model::spec::units::rounded_duration;
 use thermidor_model::telemetry::ProbeReport;
 
 pub fn print_json<T: Serialize>(value: &T) -> Result<(), CommandError> {
@@ -32,14 +33,6 @@ pub fn print<T: Serialize>(value: &T, format: Format) -> Result<(), CommandError
 /// Prints a list with the format's version.
 pub fn print_list<T: Serialize>(items: Vec<T>, format: Format) -> Result<(), CommandError> {
     print(&Listing { version: VERSION, items }, format)
-}
-
-pub(crate) fn age(ms: u64) -> String {
-    match ms / 1000 {
-        s @ 0..120 => format!("{s} s"),
-        s @ 120..7200 => format!("{} min", s / 60),
-        s => format!("{} h", s / 3600),
-    }
 }
 
 /// Prints a line. A closed pipe (`| head`) is not an error.
@@ -84,7 +77,7 @@ pub fn probe_text(probe: Option<&ProbeReport>) -> String {
         (None, "") => "unknown".into(),
         (None, trouble) => format!("not ok yet: {trouble}"),
     };
-    format!("{said}, {} ago", age(probe.age_ms))
+    format!("{said}, {} ago", rounded_duration(probe.age_ms))
 }
 
 /// A replica's state as a table shows it. The words in `-o json` stay as they are, because programs compare them.

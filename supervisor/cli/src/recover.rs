@@ -22,6 +22,7 @@ use thermidor_backup::transport::{ConnectError, DialError};
 use thermidor_backup::vault::{Folder, VaultClient};
 use thermidor_backup::vault_connection::{KitConnector, VaultConnection};
 use thermidor_host::clock::unix_ms;
+use thermidor_host::error_chain::chain;
 use thermidor_host::paths::Paths;
 use thermidor_model::friends::ADDRESSES_MAX;
 use thermidor_model::name::{HomeName, UnixMs};
@@ -491,16 +492,6 @@ fn with_ways(mut home: HomeExport, met: &BTreeMap<HomeName, Vec<String>>) -> Hom
         }
     }
     home
-}
-
-fn chain(error: &dyn std::error::Error) -> String {
-    let mut text = error.to_string();
-    let mut source = error.source();
-    while let Some(cause) = source {
-        text.push_str(&format!(": {cause}"));
-        source = cause.source();
-    }
-    text
 }
 
 /// The report for the user: what was recovered, and what to do next.

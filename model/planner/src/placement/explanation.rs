@@ -4,17 +4,9 @@ use super::feasible::{Remedy, feasible};
 use super::rank::{unlimited_worth_on, worth_on};
 use super::view::{View, is_avoided};
 use super::{RankedRadiator, Reason};
+use thermidor_model::spec::units::rounded_duration;
 use thermidor_model::telemetry::without_last_output;
 use thermidor_model::{NodeId, ServiceName};
-
-/// A duration, rounded down.
-pub(super) fn rounded_duration(ms: u64) -> String {
-    match ms / 1000 {
-        s if s < 120 => format!("{s} s"),
-        s if s < 7200 => format!("{} min", s / 60),
-        s => format!("{} h", s / 3600),
-    }
-}
 
 /// How much heat a radiator wants, once what other services give there is taken off.
 pub(super) fn heat_text(view: &View<'_>, service: &ServiceName, node: NodeId) -> String {

@@ -11,6 +11,7 @@ use super::{
 use thermidor_model::command::ActivationReason;
 use thermidor_model::host_needs::tie;
 use thermidor_model::spec::ServiceSpec;
+use thermidor_model::spec::units::rounded_duration;
 use thermidor_model::state::{Phase, Service};
 use thermidor_model::superseded::NewerGeneration;
 use thermidor_model::telemetry::{CRASHES_MAX, ENGINE_AWAY_MAX_MS, LeaseState, Readiness};
@@ -293,7 +294,7 @@ fn decide_running(case: &ServiceCase<'_>, active: NodeId, moving: bool) -> Servi
         && let Some(to) = case.better_than(active)
     {
         let (from, to_name) = (case.radiator(active), case.radiator(to));
-        let away = explanation::rounded_duration(ENGINE_AWAY_MAX_MS);
+        let away = rounded_duration(ENGINE_AWAY_MAX_MS);
         let why = format!("the container engine on {from} has not answered for {away}");
         return case.stop(to, format!("{name} leaves {from} for {to_name}: {why}"));
     }
@@ -475,7 +476,7 @@ fn move_for_heat(case: &ServiceCase<'_>, active: NodeId, moving: bool) -> Servic
         }
         Some(Restraint::MissingReports) => "not all radiators have reported yet".into(),
         Some(Restraint::MinimumStay) => {
-            let stay = explanation::rounded_duration(policy.minimum_stay_s * 1000);
+            let stay = rounded_duration(policy.minimum_stay_s * 1000);
             format!("it stays for {stay} after a start (`minimum_stay`)")
         }
         Some(Restraint::MovedToday(today)) => {

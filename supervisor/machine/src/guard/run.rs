@@ -13,6 +13,7 @@ use std::time::Duration;
 use thermidor_fence::lease_page::{ADDRESS, LeasePage, PageLease};
 use thermidor_fence::{FenceError, FenceTarget};
 use thermidor_host::clock::{boottime_ns, suspended_ns};
+use thermidor_host::error_chain::chain;
 use thermidor_model::ServiceName;
 use thermidor_model::lease::{Holder, HolderAction, LeaseScope, LeaseStatus};
 use thermidor_model::telemetry::{LeaseGrant, LeaseRequest};
@@ -532,16 +533,6 @@ impl Guard {
             address_trouble: self.address_trouble.clone(),
         }
     }
-}
-
-fn chain(error: &dyn std::error::Error) -> String {
-    let mut text = error.to_string();
-    let mut source = error.source();
-    while let Some(cause) = source {
-        text = format!("{text}: {cause}");
-        source = cause.source();
-    }
-    text
 }
 
 /// The epoch that is over once nothing runs any longer in a place registered for `registered`: also the one that is
