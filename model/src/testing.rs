@@ -1,5 +1,6 @@
 //! Small homes for the tests of this crate, and of crates that use it.
 
+use crate::heat::{Inputs, ModeOverride, Prices};
 use crate::name::{HomeName, NodeId, RadiatorName, ReplicaId, ServiceName, VolumeName};
 use crate::restore::MAIL_DATA;
 use crate::spec::{
@@ -75,6 +76,32 @@ pub fn volume_spec(size_bytes: u64, replicas: u32) -> VolumeSpec {
         durability: 2.min(replicas),
         on_degraded: OnDegraded::Continue,
         driver: VolumeDriver::Replicated,
+    }
+}
+
+/// What a regulator is given at a minute since 1970 and `seconds` after its last step, if nothing is measured.
+pub fn without_readings(minute: usize, seconds: f64, reachable_w: f64) -> Inputs<'static> {
+    Inputs {
+        unix_ms: minute as u64 * 60_000,
+        minute_of_day: (minute % 1440) as u16,
+        seconds,
+        temperature_c: None,
+        outdoor_c: None,
+        case_c: None,
+        chip_hot: false,
+        on_battery: false,
+        window_open: None,
+        anybody_home: None,
+        mode: ModeOverride::default(),
+        override_c: None,
+        off: false,
+        computer_w: 0.0,
+        steady_w: 0.0,
+        reachable_w,
+        element_w: 0.0,
+        element_fault: None,
+        prices: &Prices::Unknown,
+        surplus_w: 0.0,
     }
 }
 

@@ -15,7 +15,6 @@ mod open_window;
 mod outlook;
 mod plausibility;
 mod preheating;
-pub mod reference;
 mod regulator;
 pub mod simulation;
 mod store;

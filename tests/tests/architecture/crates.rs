@@ -39,11 +39,12 @@ const ARROWS: [(&str, &[&str]); 26] = [
 ];
 
 /// What only tests and benchmarks use. An edit of a feature does not build the lab or the tests again.
-const TOOLS: [(&str, &[&str]); 5] = [
+const TOOLS: [(&str, &[&str]); 6] = [
     ("testing", &["raft", "backup"]),
     ("lab", &["cli"]),
     ("tests", &["lab", "testing"]),
-    ("bench", &["tests", "heat"]),
+    ("rooms", &["planner"]),
+    ("bench", &["tests", "heat", "rooms"]),
     ("libraries", &[]),
 ];
 

@@ -9,7 +9,6 @@ mod slow_sensors;
 mod surplus;
 mod tanks;
 
-use super::reference::{moment, radiator};
 use super::simulation::Room;
 use crate::*;
 use thermidor_model::heat::*;
@@ -23,9 +22,20 @@ fn any_sensor() -> Option<SensorSpec> {
     Some(SensorSpec::Thermal { zone: "room".to_owned() })
 }
 
+fn moment(minute: usize) -> Inputs<'static> {
+    thermidor_model::testing::without_readings(minute, 300.0, 500.0)
+}
+
 /// 500 W for 19 °C.
 fn salon() -> RadiatorSpec {
-    RadiatorSpec { sensor: any_sensor(), ..radiator(ComfortSpec { target_c: 19.0, schedule: Vec::new() }) }
+    let comfort = Some(ComfortSpec { target_c: 19.0, schedule: Vec::new() });
+    RadiatorSpec {
+        heats: Heats::Room,
+        power_w: 500.0,
+        sensor: any_sensor(),
+        comfort,
+        heating: Default::default(),
+    }
 }
 
 /// 17 °C from 22:00 to 07:00.

@@ -9,7 +9,7 @@ use anyhow::{Result, anyhow};
 use std::collections::BTreeMap;
 use std::time::Instant;
 use thermidor_planner::simulate::{Heating, HomeTotals, Scenario, WeatherYear, simulate};
-use thermidor_regulator::reference::{ControlRule, RoomTrial, boptest};
+use thermidor_rooms::{ControlRule, RoomTrial, boptest};
 use thermidor_yaml::parse;
 
 pub const GROUP: Group = Group {

@@ -1,7 +1,7 @@
 //! A year of the reference room in Mannheim's weather.
 
 use thermidor_planner::simulate::WeatherYear;
-use thermidor_regulator::reference::{ControlRule, RoomTrial, TrialFigures};
+use thermidor_rooms::{ControlRule, RoomTrial, TrialFigures};
 
 fn year(trial: RoomTrial) -> TrialFigures {
     trial.run(WeatherYear::parse(include_str!("../../../../examples/weather/mannheim.csv")).unwrap().hours())

@@ -1,12 +1,15 @@
 //! A year of one room under Thermidor's regulator and under three well-known rules: 18 W/K, 2.4 MJ/K, 500 W, 19 °C,
 //! 0.6 m² for the sun and 40 W of other gains.
 
+#![forbid(unsafe_code)]
+
 pub mod boptest;
 
-use super::regulator::{Memory, Regulator};
-use super::simulation::{MassiveRoom, Room};
-use thermidor_model::heat::{Inputs, ModeOverride, Prices};
+use thermidor_model::heat::Inputs;
 use thermidor_model::spec::{ComfortSpan, ComfortSpec, Heats, RadiatorSpec};
+use thermidor_model::testing::without_readings;
+use thermidor_regulator::simulation::{MassiveRoom, Room};
+use thermidor_regulator::{Memory, Regulator};
 
 const POWER_W: f64 = 500.0;
 const TARGET_C: f64 = 19.0;
@@ -127,7 +130,7 @@ impl RoomTrial {
                         temperature_c: Some(read_c),
                         outdoor_c,
                         computer_w: heat_w,
-                        ..moment(minute)
+                        ..without_readings(minute, STEP_S, POWER_W)
                     };
                     regulator.step(&known).computer_w
                 }
@@ -203,38 +206,12 @@ impl TrialMorning {
 }
 
 /// The computer in the room.
-pub(super) fn radiator(comfort: ComfortSpec) -> RadiatorSpec {
+fn radiator(comfort: ComfortSpec) -> RadiatorSpec {
     RadiatorSpec {
         heats: Heats::Room,
         power_w: POWER_W,
         sensor: None,
         comfort: Some(comfort),
         heating: Default::default(),
-    }
-}
-
-/// A minute of the run, without any reading.
-pub(super) fn moment(minute: usize) -> Inputs<'static> {
-    Inputs {
-        unix_ms: minute as u64 * 60_000,
-        minute_of_day: (minute % 1440) as u16,
-        seconds: STEP_S,
-        temperature_c: None,
-        outdoor_c: None,
-        case_c: None,
-        chip_hot: false,
-        on_battery: false,
-        window_open: None,
-        anybody_home: None,
-        mode: ModeOverride::default(),
-        override_c: None,
-        off: false,
-        computer_w: 0.0,
-        steady_w: 0.0,
-        reachable_w: POWER_W,
-        element_w: 0.0,
-        element_fault: None,
-        prices: &Prices::Unknown,
-        surplus_w: 0.0,
     }
 }

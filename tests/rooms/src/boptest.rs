@@ -2,7 +2,7 @@
 //! 20 °C + 10 K · sin over a day outdoors, a proportional controller of 2 kW/K below 20 and above 23 °C that acts every
 //! 300 s, 48 hours, efficiency 0.99, 10 m².
 
-use crate::simulation::Room;
+use thermidor_regulator::simulation::Room;
 
 pub const STEP_S: f64 = 300.0;
 const PARTS: usize = 300;

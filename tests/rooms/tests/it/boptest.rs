@@ -1,6 +1,6 @@
 //! The simulated room against BOPTEST's test case 1. data/README.md names the source.
 
-use thermidor_regulator::reference::boptest::{STEP_S, run};
+use thermidor_rooms::boptest::{STEP_S, run};
 
 #[test]
 fn the_figures_are_boptests() {
