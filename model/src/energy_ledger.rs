@@ -39,22 +39,26 @@ impl CalendarMonth {
     }
 }
 
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("give a year and a month, such as 2026-01")]
+pub struct NotAMonth;
+
 impl std::str::FromStr for CalendarMonth {
-    type Err = String;
-    fn from_str(text: &str) -> Result<Self, String> {
+    type Err = NotAMonth;
+    fn from_str(text: &str) -> Result<Self, NotAMonth> {
         let parsed = text
             .split_once('-')
             .and_then(|(year, month)| Some(Self { year: year.parse().ok()?, month: month.parse().ok()? }));
         parsed
             .filter(|parsed| parsed.year <= 9999 && (1..=12).contains(&parsed.month))
             .filter(|parsed| parsed.to_string() == text)
-            .ok_or_else(|| "give a year and a month, such as 2026-01".into())
+            .ok_or(NotAMonth)
     }
 }
 
 impl TryFrom<String> for CalendarMonth {
-    type Error = String;
-    fn try_from(text: String) -> Result<Self, String> {
+    type Error = NotAMonth;
+    fn try_from(text: String) -> Result<Self, NotAMonth> {
         text.parse()
     }
 }

@@ -13,25 +13,38 @@ pub const MAILDIR: &str = "Maildir";
 const MESSAGES: &str = "cur";
 const INBOX: &str = "INBOX";
 
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum NoSuchPart {
+    /// The text suggests a service with a similar name.
+    #[error("{0}")]
+    UnknownService(String),
+    #[error("`{part}` is not a part of {service}: give its path without `..`")]
+    NoPath { service: ServiceName, part: String },
+    #[error("{0} has no volume: there is nothing to restore")]
+    NoVolume(ServiceName),
+    #[error("{part} is in no volume of {service}: its backups have {}", .paths.join(", "))]
+    Outside { service: ServiceName, part: String, paths: Vec<String> },
+    #[error("`{0}` does not begin with an account: give ACCOUNT or ACCOUNT/FOLDER")]
+    NoAccount(String),
+}
+
 impl State {
     /// The `VOLUME/PATH` of what a person has typed: an absolute path in the container; for mail `ACCOUNT` or
     /// `ACCOUNT/FOLDER`; for other services also `VOLUME/PATH` itself.
-    pub fn path_of_part(&self, service: &ServiceName, part: &str) -> Result<String, String> {
+    pub fn path_of_part(&self, service: &ServiceName, part: &str) -> Result<String, NoSuchPart> {
         let Some(spec) = self.spec().and_then(|spec| spec.services.get(service)) else {
-            return Err(self.unknown_service(service));
+            return Err(NoSuchPart::UnknownService(self.unknown_service(service)));
         };
         let names = names(part);
         if part.is_empty() || names.contains(&"..") {
-            return Err(format!("`{part}` is not a part of {service}: give its path without `..`"));
+            return Err(NoSuchPart::NoPath { service: service.clone(), part: part.to_owned() });
         }
         if part.starts_with('/') {
             return in_volume(&spec.volumes, &names).ok_or_else(|| {
-                let paths: Vec<&str> = spec.volumes.iter().map(|mount| mount.path.as_str()).collect();
-                match paths.as_slice() {
-                    [] => format!("{service} has no volume: there is nothing to restore"),
-                    _ => {
-                        format!("{part} is in no volume of {service}: its backups have {}", paths.join(", "))
-                    }
+                let (service, part) = (service.clone(), part.to_owned());
+                match Vec::from_iter(spec.volumes.iter().map(|mount| mount.path.clone())) {
+                    paths if paths.is_empty() => NoSuchPart::NoVolume(service),
+                    paths => NoSuchPart::Outside { service, part, paths },
                 }
             });
         }
@@ -40,7 +53,7 @@ impl State {
         };
         let account = account.split('@').next().unwrap_or_default().to_lowercase();
         if matches!(account.as_str(), "" | "." | "..") {
-            return Err(format!("`{part}` does not begin with an account: give ACCOUNT or ACCOUNT/FOLDER"));
+            return Err(NoSuchPart::NoAccount(part.to_owned()));
         }
         Ok(match folders {
             [] => format!("{boxes}/{account}"),
@@ -174,7 +187,7 @@ mod tests {
         }
         assert_eq!(state.path_of_part(&mail(), "box/a").as_deref(), Ok("box/a"));
         assert_eq!(state.part_at(&mail(), "db/v15"), "db/v15", "the container does not see it");
-        let refused = state.path_of_part(&mail(), "/etc/passwd").unwrap_err();
+        let refused = state.path_of_part(&mail(), "/etc/passwd").unwrap_err().to_string();
         assert_eq!(refused, "/etc/passwd is in no volume of mail: its backups have /srv, /srv/sql/");
     }
 }

@@ -58,32 +58,37 @@ impl Default for Timing {
 /// Lower limit of `forget_after_ms`: a member that only restarts must keep its vote.
 const FORGET_AFTER_MIN_MS: u64 = 5_000;
 
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum UnsafeTiming {
+    #[error("margin_ms {margin_ms} is less than 5 % of lease_ms {lease_ms}: clocks may drift that far")]
+    Margin { margin_ms: u64, lease_ms: u64 },
+    #[error(
+        "lease_ms {lease_ms} is too short for three renewals of {renew_ms} ms and fencing of {fence_ms} ms"
+    )]
+    Lease { lease_ms: u64, renew_ms: u64, fence_ms: u64 },
+    #[error("heartbeat_ms must be at most half of election_min_ms, and that at most election_max_ms")]
+    Election,
+    #[error(
+        "forget_after_ms {0} is too short: a member that restarts would lose its vote. At least {FORGET_AFTER_MIN_MS}"
+    )]
+    ForgetAfter(u64),
+}
+
 impl Timing {
     /// Returns why this combination is unsafe.
-    pub fn check(&self) -> Result<(), String> {
-        if self.margin_ms * 20 < self.lease_ms {
-            return Err(format!(
-                "margin_ms {} is less than 5 % of lease_ms {}: clocks may drift that far",
-                self.margin_ms, self.lease_ms
-            ));
+    pub fn check(&self) -> Result<(), UnsafeTiming> {
+        let Self { margin_ms, lease_ms, renew_ms, fence_ms, forget_after_ms, .. } = *self;
+        if margin_ms * 20 < lease_ms {
+            return Err(UnsafeTiming::Margin { margin_ms, lease_ms });
         }
-        if self.renew_ms * 3 + self.fence_ms > self.lease_ms {
-            return Err(format!(
-                "lease_ms {} is too short for three renewals of {} ms and fencing of {} ms",
-                self.lease_ms, self.renew_ms, self.fence_ms
-            ));
+        if renew_ms * 3 + fence_ms > lease_ms {
+            return Err(UnsafeTiming::Lease { lease_ms, renew_ms, fence_ms });
         }
         if self.heartbeat_ms * 2 > self.election_min_ms || self.election_min_ms > self.election_max_ms {
-            return Err(
-                "heartbeat_ms must be at most half of election_min_ms, and that at most election_max_ms"
-                    .into(),
-            );
+            return Err(UnsafeTiming::Election);
         }
-        if self.forget_after_ms < FORGET_AFTER_MIN_MS {
-            return Err(format!(
-                "forget_after_ms {} is too short: a member that restarts would lose its vote. At least {FORGET_AFTER_MIN_MS}",
-                self.forget_after_ms
-            ));
+        if forget_after_ms < FORGET_AFTER_MIN_MS {
+            return Err(UnsafeTiming::ForgetAfter(forget_after_ms));
         }
         Ok(())
     }
@@ -122,10 +127,10 @@ mod tests {
     fn default_timing_is_valid_and_a_small_margin_is_refused() {
         assert_eq!(Timing::default().check(), Ok(()));
         let thin = Timing { margin_ms: 10, ..Timing::default() };
-        assert!(thin.check().unwrap_err().contains("5 %"));
+        assert!(thin.check().unwrap_err().to_string().contains("5 %"));
         assert_eq!(Timing::default().slower(100).check(), Ok(()));
         assert_eq!((Timing::default().slowness(), Timing::default().slower(20).slowness()), (1, 20));
         let hasty = Timing { forget_after_ms: 1_000, ..Timing::default() };
-        assert!(hasty.check().unwrap_err().contains("restarts"));
+        assert!(hasty.check().unwrap_err().to_string().contains("restarts"));
     }
 }

@@ -7,7 +7,7 @@ use thermidor_model::timing::Timing;
 pub(crate) const SNAPSHOT_EVERY: u64 = 5000;
 
 pub(crate) fn config(home: &str, timing: &Timing, snapshot_every: u64) -> Result<Config, String> {
-    timing.check()?;
+    timing.check().map_err(|e| e.to_string())?;
     Config {
         cluster_name: home.to_string(),
         heartbeat_interval: timing.heartbeat_ms,

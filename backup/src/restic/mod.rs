@@ -19,7 +19,7 @@ mod stall_detector;
 
 pub use error::ResticError;
 pub use keys::RepositoryKey;
-pub use output::{Backup, ContentSize, Progress, Snapshot, SnapshotId, SnapshotSummary};
+pub use output::{Backup, ContentSize, NotASnapshotId, Progress, Snapshot, SnapshotId, SnapshotSummary};
 pub use proxy::SamplingProxy;
 pub use prune::{IgnoredSnapshots, PrunePlan, RetentionPolicy};
 pub use reader::Reader;

@@ -54,11 +54,14 @@ impl SnapshotId {
     }
 }
 
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("`{0}` is not a snapshot's name: it has 8 to 64 digits of 0-9 and a-f")]
+pub struct NotASnapshotId(String);
+
 impl TryFrom<String> for SnapshotId {
-    type Error = String;
-    fn try_from(text: String) -> Result<Self, String> {
-        Self::new(&text)
-            .ok_or_else(|| format!("`{text}` is not a snapshot's name: it has 8 to 64 digits of 0-9 and a-f"))
+    type Error = NotASnapshotId;
+    fn try_from(text: String) -> Result<Self, NotASnapshotId> {
+        Self::new(&text).ok_or(NotASnapshotId(text))
     }
 }
 

@@ -60,11 +60,11 @@ impl Challenge {
     }
 
     /// Judges the vault's answer; an error is its refusal, or that it was unreachable.
-    pub fn check_answer(&self, result: Result<Answer, String>) -> Outcome {
+    pub fn check_answer(&self, result: Result<Answer, impl std::fmt::Display>) -> Outcome {
         match result {
             Ok(answer) if answer == self.answer => Outcome::Kept,
             Ok(_) => Outcome::Wrong(self.question.name),
-            Err(why) => Outcome::Unanswered(self.question.name, why),
+            Err(why) => Outcome::Unanswered(self.question.name, why.to_string()),
         }
     }
 }
@@ -153,7 +153,7 @@ mod tests {
                 let Question { offset, length, nonce, .. } = challenge.question;
                 let range = &content[offset as usize..][..length as usize];
                 let right = Answer { hash: *blake3::keyed_hash(&nonce, range).as_bytes() };
-                assert_eq!(challenge.check_answer(Ok(right)), Outcome::Kept);
+                assert_eq!(challenge.check_answer(Ok::<_, &str>(right)), Outcome::Kept);
             }
             // Cut short, too long, or other content under that name.
             let half = &content[..content.len() / 2];
@@ -177,10 +177,10 @@ mod tests {
             assert!(question.length >= size.min(64));
             let range = &content[question.offset as usize..][..question.length as usize];
             let right = Answer { hash: *blake3::keyed_hash(&question.nonce, range).as_bytes() };
-            assert_eq!(challenge.check_answer(Ok(right.clone())), Outcome::Kept);
+            assert_eq!(challenge.check_answer(Ok::<_, &str>(right.clone())), Outcome::Kept);
             let mut wrong = right;
             wrong.hash[0] ^= 1;
-            assert_eq!(challenge.check_answer(Ok(wrong)), Outcome::Wrong(question.name));
+            assert_eq!(challenge.check_answer(Ok::<_, &str>(wrong)), Outcome::Wrong(question.name));
             let why = "404".to_owned();
             let unanswered = Outcome::Unanswered(question.name, why.clone());
             assert_eq!(challenge.check_answer(Err(why)), unanswered);

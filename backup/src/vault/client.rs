@@ -341,7 +341,7 @@ impl VaultClient {
         let reply = self.ask(Method::POST, &endpoint_path("challenge", folder), question).await;
         match reply.and_then(|answer| read::<Answer>(&answer)) {
             Err(e) if !e.is_from_vault() => Err(e),
-            reply => Ok(challenge.check_answer(reply.map_err(|e| e.to_string()))),
+            reply => Ok(challenge.check_answer(reply)),
         }
     }
 

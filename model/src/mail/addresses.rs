@@ -1,5 +1,6 @@
 //! Who gets the mail of which address, from home.yaml and from commands.
 
+use super::name_error::MailNameError;
 use crate::name::ServiceName;
 use crate::state::State;
 use std::collections::{BTreeMap, BTreeSet};
@@ -26,11 +27,11 @@ impl State {
             .collect()
     }
 
-    pub fn ensure_mail_account(&self, service: &ServiceName, account: &str) -> Result<(), String> {
+    pub fn ensure_mail_account(&self, service: &ServiceName, account: &str) -> Result<(), MailNameError> {
         if self.mail_account_names(service).contains(account) {
             return Ok(());
         }
-        Err(format!("{service} has no account {account}: `thermidor mail account ls` lists all accounts"))
+        Err(MailNameError::NoAccount { service: service.clone(), account: account.to_owned() })
     }
 
     /// Refuses a name whose mail goes to anybody but this account.
@@ -39,14 +40,14 @@ impl State {
         service: &ServiceName,
         name: &str,
         account: &str,
-    ) -> Result<(), String> {
+    ) -> Result<(), MailNameError> {
         if name != account && self.mail_account_names(service).contains(name) {
-            return Err(format!("{name} is an account: choose another name for the alias"));
+            return Err(MailNameError::IsAccount(name.to_owned()));
         }
         let aliases = self.mail_aliases(service);
         let mut owners = aliases.iter().filter(|alias| alias.name == name).flat_map(|alias| &alias.accounts);
         match owners.find(|owner| *owner != account) {
-            Some(owner) => Err(format!("{name} is an alias of {owner}: see `thermidor mail alias ls`")),
+            Some(owner) => Err(MailNameError::IsAlias { name: name.to_owned(), owner: owner.clone() }),
             None => Ok(()),
         }
     }

@@ -4,11 +4,12 @@ use super::dns_records::{
     DMARC_LENIENT, FRIENDS_LATER, MX_PRIORITY, RecordKind, RecordPurpose, WantedRecord,
 };
 use super::spf;
+use super::unseen::Unseen;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// By name and type: the values, or why they could not be read. An alias has the values of the name that it leads to.
-pub type FoundRecords = BTreeMap<(String, RecordKind), Result<Vec<String>, String>>;
+pub type FoundRecords = BTreeMap<(String, RecordKind), Result<Vec<String>, Unseen>>;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
@@ -132,10 +133,10 @@ fn replacing(
 /// One planned record for each wanted one. `turn`: the person has said that mail is to leave the old provider.
 pub fn plan(wanted: &[WantedRecord], survey: &ZoneSurvey, turn: bool) -> Vec<PlannedRecord> {
     let planner = ZonePlanner { wanted, survey, turn };
-    let unknown = |record: &WantedRecord, why| PlannedRecord {
+    let unknown = |record: &WantedRecord, why: Unseen| PlannedRecord {
         record: record.clone(),
         standing: RecordStanding::Unknown,
-        why: Some(why),
+        why: Some(why.to_string()),
         edits: Vec::new(),
     };
     wanted.iter().map(|record| planner.one(record).unwrap_or_else(|why| unknown(record, why))).collect()
@@ -148,7 +149,7 @@ struct ZonePlanner<'a> {
 }
 
 impl ZonePlanner<'_> {
-    fn one(&self, record: &WantedRecord) -> Result<PlannedRecord, String> {
+    fn one(&self, record: &WantedRecord) -> Result<PlannedRecord, Unseen> {
         let planned = match record.purpose {
             RecordPurpose::Address => return self.address(record),
             RecordPurpose::Mx => self.mx(record)?,
@@ -178,18 +179,18 @@ impl ZonePlanner<'_> {
         })
     }
 
-    fn values(&self, name: &str, kind: RecordKind) -> Result<&[String], String> {
+    fn values(&self, name: &str, kind: RecordKind) -> Result<&[String], Unseen> {
         match self.survey.found.get(&(name.to_owned(), kind)) {
-            Some(found) => found.as_deref().map_err(String::clone),
-            None => Err(format!("{name} was not looked up")),
+            Some(found) => found.as_deref().map_err(Unseen::clone),
+            None => Err(Unseen::NotLookedUp(name.to_owned())),
         }
     }
 
-    fn alias(&self, name: &str) -> Result<Option<&String>, String> {
+    fn alias(&self, name: &str) -> Result<Option<&String>, Unseen> {
         Ok(self.values(name, RecordKind::Cname)?.first())
     }
 
-    fn texts(&self, name: &str, is_meant: impl Fn(&str) -> bool) -> Result<Vec<String>, String> {
+    fn texts(&self, name: &str, is_meant: impl Fn(&str) -> bool) -> Result<Vec<String>, Unseen> {
         Ok(self.values(name, RecordKind::Txt)?.iter().filter(|text| is_meant(text)).cloned().collect())
     }
 
@@ -198,7 +199,7 @@ impl ZonePlanner<'_> {
     }
 
     /// Whether a name has an address, and whether it leads to somebody else. IPv4 decides, if it has that.
-    fn leads(&self, name: &str) -> Result<(bool, bool), String> {
+    fn leads(&self, name: &str) -> Result<(bool, bool), Unseen> {
         let (v4, v6) = (self.values(name, RecordKind::A)?, self.values(name, RecordKind::Aaaa)?);
         let addresses = if v4.is_empty() { v6 } else { v4 };
         let is_dangling = addresses.is_empty() && self.alias(name)?.is_some();
@@ -209,7 +210,7 @@ impl ZonePlanner<'_> {
     }
 
     /// Holds a record back unless the host's name leads home, or will once its address is written.
-    fn needing_host(&self, planned: PlannedRecord) -> Result<PlannedRecord, String> {
+    fn needing_host(&self, planned: PlannedRecord) -> Result<PlannedRecord, Unseen> {
         let host = &self.survey.hostname;
         let (has_address, is_foreign) = self.leads(host)?;
         if has_address && !is_foreign {
@@ -224,7 +225,7 @@ impl ZonePlanner<'_> {
         })
     }
 
-    fn address(&self, record: &WantedRecord) -> Result<PlannedRecord, String> {
+    fn address(&self, record: &WantedRecord) -> Result<PlannedRecord, Unseen> {
         let (there, alias) = (self.values(&record.name, record.kind)?, self.alias(&record.name)?);
         let (_, is_foreign) = self.leads(&record.name)?;
         let mut planned = replacing(record, Vec::new(), there, &record.values);
@@ -257,7 +258,7 @@ impl ZonePlanner<'_> {
     }
 
     /// Whether a domain's MX records name somebody else, now.
-    fn has_other_mx(&self, domain: &str) -> Result<bool, String> {
+    fn has_other_mx(&self, domain: &str) -> Result<bool, Unseen> {
         let (_, is_host_foreign) = self.leads(&self.survey.hostname)?;
         let is_other = |value: &String| match mx_parts(value).1 {
             host if host == self.survey.hostname => is_host_foreign,
@@ -267,7 +268,7 @@ impl ZonePlanner<'_> {
     }
 
     /// Holds a record back for as long as the old provider gets the domain's mail.
-    fn after_turn(&self, planned: PlannedRecord, why: &str) -> Result<PlannedRecord, String> {
+    fn after_turn(&self, planned: PlannedRecord, why: &str) -> Result<PlannedRecord, Unseen> {
         let domain = planned.record.domain.as_deref().unwrap_or_default();
         if !self.has_other_mx(domain)? {
             return Ok(planned);
@@ -275,7 +276,7 @@ impl ZonePlanner<'_> {
         Ok(self.needing_host(planned)?.waits_if(!self.turn, why))
     }
 
-    fn mx(&self, record: &WantedRecord) -> Result<PlannedRecord, String> {
+    fn mx(&self, record: &WantedRecord) -> Result<PlannedRecord, Unseen> {
         let there = self.values(&record.name, RecordKind::Mx)?;
         let priority_of =
             |host: &str| there.iter().map(|value| mx_parts(value)).find(|mx| mx.1 == host).map(|mx| mx.0);
@@ -294,7 +295,7 @@ impl ZonePlanner<'_> {
         self.after_turn(planned, "it names another mail server")
     }
 
-    fn spf(&self, record: &WantedRecord) -> Result<PlannedRecord, String> {
+    fn spf(&self, record: &WantedRecord) -> Result<PlannedRecord, Unseen> {
         let (there, ours) = (self.texts(&record.name, spf::is_record)?, record.values.concat());
         let goal = match there.as_slice() {
             [only] if spf::covers(only, &ours) => only.clone(),
@@ -323,7 +324,7 @@ impl ZonePlanner<'_> {
         })
     }
 
-    fn dkim(&self, record: &WantedRecord) -> Result<PlannedRecord, String> {
+    fn dkim(&self, record: &WantedRecord) -> Result<PlannedRecord, Unseen> {
         let there = self.texts(&record.name, |text| text.starts_with("v=DKIM1"))?;
         let bare = |texts: &[String]| texts.concat().replace(' ', "");
         let goal = if bare(&there) == bare(&record.values) { &there } else { &record.values };
@@ -336,7 +337,7 @@ impl ZonePlanner<'_> {
         record: &WantedRecord,
         version: &str,
         goal: &[String],
-    ) -> Result<PlannedRecord, String> {
+    ) -> Result<PlannedRecord, Unseen> {
         let there = self.texts(&record.name, |text| text.starts_with(version))?;
         Ok(match there.len() {
             0 => replacing(record, Vec::new(), &[], goal),
@@ -346,7 +347,7 @@ impl ZonePlanner<'_> {
         })
     }
 
-    fn dmarc(&self, record: &WantedRecord) -> Result<PlannedRecord, String> {
+    fn dmarc(&self, record: &WantedRecord) -> Result<PlannedRecord, Unseen> {
         let domain = record.domain.as_deref().unwrap_or_default();
         let ours =
             self.wanted.iter().find(|other| other.purpose == RecordPurpose::Spf && other.name == domain);
@@ -362,7 +363,7 @@ impl ZonePlanner<'_> {
     }
 
     /// An alias or an SRV record that leads to the host.
-    fn pointer(&self, record: &WantedRecord) -> Result<PlannedRecord, String> {
+    fn pointer(&self, record: &WantedRecord) -> Result<PlannedRecord, Unseen> {
         let there = self.values(&record.name, record.kind)?;
         // It leads to a former host name, whose address the home no longer keeps current.
         let is_own =
@@ -391,7 +392,7 @@ impl ZonePlanner<'_> {
         }
     }
 
-    fn mta_sts(&self, record: &WantedRecord) -> Result<PlannedRecord, String> {
+    fn mta_sts(&self, record: &WantedRecord) -> Result<PlannedRecord, Unseen> {
         let there = self.texts(&record.name, |text| text.starts_with("v=STSv1"))?;
         let planned = replacing(record, Vec::new(), &there, &record.values);
         let planned = self.after_turn(planned, "the policy would forbid the old provider")?;
@@ -408,7 +409,7 @@ impl ZonePlanner<'_> {
     }
 
     /// It only adds, and so forbids nothing that a record at this name allows.
-    fn caa(&self, record: &WantedRecord) -> Result<PlannedRecord, String> {
+    fn caa(&self, record: &WantedRecord) -> Result<PlannedRecord, Unseen> {
         let there = self.values(&record.name, RecordKind::Caa)?;
         let is_allowed =
             |value: &String| there.iter().any(|known| known.starts_with(value.trim_end_matches('"')));

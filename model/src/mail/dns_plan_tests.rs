@@ -1,5 +1,6 @@
 //! The records of a domain that is new, that is with another provider, and that has moved.
 
+use super::Unseen;
 use super::*;
 use crate::mail::dns_records::{RecordInputs, wanted};
 use crate::spec::{MailSpec, RelaySpec, RelayUse};
@@ -54,7 +55,7 @@ impl TestZone {
         let (hostname, wanted) = (self.settings.hostname.clone(), wanted(&self.settings, &self.inputs));
         let read = |(name, kind): (String, RecordKind)| {
             let values = if self.unreadable == Some(kind) {
-                Err("no answer".into())
+                Err(Unseen::failed("no answer"))
             } else {
                 Ok(self.at(&name, kind))
             };

@@ -2,7 +2,9 @@
 
 use super::dns_plan::{PlannedRecord, RecordStanding};
 use super::sts;
+use super::unseen::Unseen;
 use serde::{Deserialize, Serialize};
+use std::fmt::Display;
 use std::net::IpAddr;
 
 const DAY_MS: u64 = 86_400_000;
@@ -41,7 +43,7 @@ fn problem(key: &str, text: impl Into<String>) -> CheckFinding {
     CheckFinding { verdict: CheckVerdict::Problem, ..good(key, text) }
 }
 
-fn unchecked(key: &str, what: &str, why: &str) -> CheckFinding {
+fn unchecked(key: &str, what: &str, why: impl Display) -> CheckFinding {
     CheckFinding {
         verdict: CheckVerdict::Unchecked,
         ..good(key, format!("{what} could not be checked: {why}"))
@@ -64,26 +66,26 @@ pub enum ListEntry {
 }
 
 /// The reverse name of an address, and whether that name leads back to it.
-pub type ReverseName = Result<Option<(String, bool)>, String>;
+pub type ReverseName = Result<Option<(String, bool)>, Unseen>;
 
 /// What was seen of the home's line. Each error says why something could not be seen.
 pub struct LineFacts {
     pub hostname: String,
     pub relayed: Relayed,
     /// The large provider's server that greeted on port 25, or why none did.
-    pub outgoing: Result<Result<String, String>, String>,
-    pub ipv4: Result<AddressFacts, String>,
+    pub outgoing: Result<Result<String, Unseen>, Unseen>,
+    pub ipv4: Result<AddressFacts, Unseen>,
     pub ipv6: Option<(IpAddr, ReverseName)>,
 }
 
 pub struct AddressFacts {
     pub address: IpAddr,
     pub reverse: ReverseName,
-    pub lists: Vec<(String, Result<ListEntry, String>)>,
+    pub lists: Vec<(String, Result<ListEntry, Unseen>)>,
     /// The greeting on its port 25; `None`: mail does not run yet.
-    pub incoming: Option<Result<String, String>>,
+    pub incoming: Option<Result<String, Unseen>>,
     /// The router's outer address, and whether it is a private one; `None`: a person has given the address.
-    pub router: Option<Result<(IpAddr, bool), String>>,
+    pub router: Option<Result<(IpAddr, bool), Unseen>>,
     pub changed_ago_ms: Option<u64>,
 }
 
@@ -114,7 +116,7 @@ pub fn of_line(line: &LineFacts) -> Vec<CheckFinding> {
             all.push(unchecked(
                 ADDRESS_FINDING,
                 "the home's address, its reverse name and the block lists",
-                &why,
+                why,
             ));
         }
     }
@@ -132,7 +134,7 @@ pub fn of_line(line: &LineFacts) -> Vec<CheckFinding> {
     all
 }
 
-fn carrier_nat(address: IpAddr, router: &Result<(IpAddr, bool), String>) -> CheckFinding {
+fn carrier_nat(address: IpAddr, router: &Result<(IpAddr, bool), Unseen>) -> CheckFinding {
     let (key, what) = ("carrier-nat", "whether the address is shared with other customers");
     let compare = format!("See whether the router's own page shows {address}");
     match router {
@@ -152,11 +154,11 @@ fn carrier_nat(address: IpAddr, router: &Result<(IpAddr, bool), String>) -> Chec
                  The records get the router's. If mail is to arrive at another, {GIVE_ADDRESS}"
             ),
         ),
-        Err(why) => unchecked(key, what, &format!("{why}. {compare}")),
+        Err(why) => unchecked(key, what, format!("{why}. {compare}")),
     }
 }
 
-fn incoming(hostname: &str, address: IpAddr, greeting: &Result<String, String>) -> CheckFinding {
+fn incoming(hostname: &str, address: IpAddr, greeting: &Result<String, Unseen>) -> CheckFinding {
     let key = "port-25-in";
     match greeting {
         Ok(line) if line.split([' ', '\t']).any(|word| word.trim_start_matches("220-") == hostname) => {
@@ -174,7 +176,7 @@ fn incoming(hostname: &str, address: IpAddr, greeting: &Result<String, String>) 
                  elsewhere; if it does not arrive, let the router forward port 25 to the home's floating address, and ask \
                  the provider whether it blocks that port"
             );
-            unchecked(key, "port 25 from the internet", &why)
+            unchecked(key, "port 25 from the internet", why)
         }
     }
 }
@@ -248,7 +250,7 @@ fn fixed_address(facts: &AddressFacts) -> CheckFinding {
     problem(key, text)
 }
 
-fn listed(list: &str, address: IpAddr, entry: &Result<ListEntry, String>) -> CheckFinding {
+fn listed(list: &str, address: IpAddr, entry: &Result<ListEntry, Unseen>) -> CheckFinding {
     let key = &format!("block-list/{list}");
     match entry {
         Ok(ListEntry::Clean) => good(key, format!("{address} is not on {list}")),
@@ -267,14 +269,14 @@ fn listed(list: &str, address: IpAddr, entry: &Result<ListEntry, String>) -> Che
     }
 }
 
-fn list_unchecked(key: &str, list: &str, why: &str) -> CheckFinding {
+fn list_unchecked(key: &str, list: &str, why: &Unseen) -> CheckFinding {
     let why = format!(
         "{why}. Lists refuse large public resolvers; name another with `resolver` under `dns:`, or use the list's web site"
     );
-    unchecked(key, &format!("the block list {list}"), &why)
+    unchecked(key, &format!("the block list {list}"), why)
 }
 
-pub fn of_domain_list(domain: &str, list: &str, entry: &Result<ListEntry, String>) -> CheckFinding {
+pub fn of_domain_list(domain: &str, list: &str, entry: &Result<ListEntry, Unseen>) -> CheckFinding {
     let key = &format!("block-list/{list}/{domain}");
     match entry {
         Ok(ListEntry::Clean) => good(key, format!("{domain} is not on {list}")),
@@ -291,7 +293,7 @@ pub fn of_domain_list(domain: &str, list: &str, entry: &Result<ListEntry, String
 /// `dates`: when the domain was registered, and when it expires.
 pub fn of_registration(
     domain: &str,
-    dates: &Result<(Option<u64>, Option<u64>), String>,
+    dates: &Result<(Option<u64>, Option<u64>), Unseen>,
     now_ms: u64,
 ) -> Vec<CheckFinding> {
     let (key, what) = (&format!("age/{domain}"), format!("the age of {domain}"));
@@ -320,10 +322,10 @@ pub fn of_registration(
 pub enum OtherPolicy {
     Absent,
     /// A record announces it: its text, or why that can't be read.
-    Announced(Result<String, String>),
+    Announced(Result<String, Unseen>),
 }
 
-pub fn of_other_policy(domain: &str, hostname: &str, found: &Result<OtherPolicy, String>) -> CheckFinding {
+pub fn of_other_policy(domain: &str, hostname: &str, found: &Result<OtherPolicy, Unseen>) -> CheckFinding {
     let (key, what) = (&format!("old-mta-sts/{domain}"), format!("an old MTA-STS policy of {domain}"));
     let delete = format!("delete the records _mta-sts.{domain} and mta-sts.{domain}");
     let policy = match found {
@@ -331,7 +333,7 @@ pub fn of_other_policy(domain: &str, hostname: &str, found: &Result<OtherPolicy,
         Ok(OtherPolicy::Announced(Ok(policy))) => policy,
         Ok(OtherPolicy::Announced(Err(why))) => {
             let why = format!("a record announces one, but {why}. If it is the old provider's, {delete}");
-            return unchecked(key, &what, &why);
+            return unchecked(key, &what, why);
         }
         Err(why) => return unchecked(key, &what, why),
     };
@@ -351,7 +353,7 @@ pub fn of_other_policy(domain: &str, hostname: &str, found: &Result<OtherPolicy,
 pub fn of_tlsa(
     hostname: &str,
     has_own_certificate: bool,
-    found: &Result<Vec<String>, String>,
+    found: &Result<Vec<String>, Unseen>,
 ) -> CheckFinding {
     let (key, name) = ("old-tlsa", format!("_25._tcp.{hostname}"));
     let what = format!("the TLSA record of {name}");

@@ -1,5 +1,6 @@
 //! What is found on the lines that homes have.
 
+use super::Unseen;
 use super::*;
 
 fn business_line() -> LineFacts {
@@ -45,20 +46,20 @@ fn each_trait_of_an_address_has_its_finding() {
         with(|a| a.reverse = Ok(Some(("1.dyn7.example.net".into(), true)))),
         "!reverse-name !dynamic-address"
     );
-    assert_eq!(with(|a| a.reverse = Err("no answer".into())), "?reverse-name");
+    assert_eq!(with(|a| a.reverse = Err(Unseen::failed("no answer"))), "?reverse-name");
     assert_eq!(with(|a| a.lists[0].1 = Ok(ListEntry::HomeLine)), "!dynamic-address");
     assert_eq!(with(|a| a.lists[0].1 = Ok(ListEntry::Listed)), "!block-list/zen");
-    assert_eq!(with(|a| a.lists[0].1 = Err("refused".into())), "?block-list/zen");
+    assert_eq!(with(|a| a.lists[0].1 = Err(Unseen::failed("refused"))), "?block-list/zen");
     assert_eq!(with(|a| a.changed_ago_ms = Some(DAY_MS)), "!dynamic-address");
-    assert_eq!(with(|a| a.incoming = Some(Err("no answer".into()))), "?port-25-in");
+    assert_eq!(with(|a| a.incoming = Some(Err(Unseen::failed("no answer")))), "?port-25-in");
     assert_eq!(with(|a| a.incoming = Some(Ok("220 nas.lan ESMTP".into()))), "!port-25-in");
     assert_eq!(with(|a| a.router = Some(Ok(([100, 64, 0, 1].into(), true)))), "!carrier-nat");
-    assert_eq!(with(|a| a.router = Some(Err("silent".into()))), "?carrier-nat");
+    assert_eq!(with(|a| a.router = Some(Err(Unseen::failed("silent")))), "?carrier-nat");
 }
 
 #[test]
 fn a_relay_mends_what_only_concerns_sending() {
-    let mut line = LineFacts { outgoing: Ok(Err("no answer".into())), ..business_line() };
+    let mut line = LineFacts { outgoing: Ok(Err(Unseen::failed("no answer"))), ..business_line() };
     line.ipv4.as_mut().unwrap().reverse = Ok(None);
     for (relayed, found) in [
         (Relayed::Nothing, "!reverse-name !port-25-out"),
@@ -72,7 +73,11 @@ fn a_relay_mends_what_only_concerns_sending() {
 
 #[test]
 fn a_home_off_the_net_has_no_problem_but_nothing_checked() {
-    let line = LineFacts { outgoing: Err("off".into()), ipv4: Err("off".into()), ..business_line() };
+    let line = LineFacts {
+        outgoing: Err(Unseen::failed("off")),
+        ipv4: Err(Unseen::failed("off")),
+        ..business_line()
+    };
     assert_eq!(marks(&of_line(&line)), "?address ?port-25-out");
     assert!(of_line(&line)[0].text.contains("`dns: { addresses: [ "));
 }
@@ -82,7 +87,7 @@ fn a_domain_is_new_or_about_to_expire() {
     let on_day = |day| marks(&of_registration("a.org", &Ok((Some(0), Some(365 * DAY_MS))), day * DAY_MS));
     assert_eq!([29, 30, 336, 400].map(on_day), ["!age/a.org", "", "!expiry/a.org", "!expiry/a.org"]);
     assert_eq!(marks(&of_registration("a.org", &Ok((None, None)), 0)), "?age/a.org");
-    assert_eq!(marks(&of_registration("a.org", &Err("off".into()), 0)), "?age/a.org ?expiry/a.org");
+    assert_eq!(marks(&of_registration("a.org", &Err(Unseen::failed("off")), 0)), "?age/a.org ?expiry/a.org");
 }
 
 #[test]
@@ -103,7 +108,7 @@ fn an_old_policy_is_a_problem_if_senders_enforce_it_and_it_lacks_the_host() {
         assert_eq!(with(mode, mx).verdict, verdict, "{mode} {mx}");
     }
     assert!(with("enforce", "b.net").text.contains("168 hours"));
-    let others = [OtherPolicy::Absent, OtherPolicy::Announced(Err("no answer".into()))];
+    let others = [OtherPolicy::Absent, OtherPolicy::Announced(Err(Unseen::failed("no answer")))];
     assert_eq!(marks(&others.map(of)), "?old-mta-sts/a.org");
 }
 

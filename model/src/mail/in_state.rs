@@ -1,6 +1,7 @@
 //! Mail's settings, keys and surroundings in the home's state.
 
 use super::MailSurroundings;
+use super::name_error::MailNameError;
 use crate::name::ServiceName;
 use crate::spec::{MailSpec, RecipeSpec};
 use crate::state::State;
@@ -41,7 +42,7 @@ impl MailSurroundings for State {
         self.mail_account_names(service)
     }
 
-    fn ensure_account(&self, service: &ServiceName, account: &str) -> Result<(), String> {
+    fn ensure_account(&self, service: &ServiceName, account: &str) -> Result<(), MailNameError> {
         self.ensure_mail_account(service, account)
     }
 

@@ -14,13 +14,17 @@ pub mod holding;
 pub mod home_address;
 pub mod imports;
 mod in_state;
+mod name_error;
 pub mod people;
 pub mod relays;
 pub mod send_limit;
 pub mod spf;
 pub mod sts;
+mod unseen;
 mod view;
 
+pub use name_error::MailNameError;
+pub use unseen::Unseen;
 pub use view::{MailEvent, MailSurroundings, MailView};
 
 use crate::auto_update;

@@ -1,5 +1,6 @@
 //! What commands add to a mail service's accounts: aliases, quotas and app passwords.
 
+use super::name_error::MailNameError;
 use super::{MailEvent, MailView};
 use crate::command::Refusal;
 use crate::name::UnixMs;
@@ -129,13 +130,13 @@ impl PeopleRecord {
             ));
         }
         if domain == view.settings.domain && view.state.accounts(view.service).contains(name) {
-            return Err(format!("{name} is an account: choose another name for the alias"));
+            return Err(MailNameError::IsAccount(name.to_owned()).to_string());
         }
         ensure_undeclared(view, alias)?;
         if to.is_empty() {
             return Err(format!("name an account that gets the mail of {alias}"));
         }
-        to.iter().try_for_each(|account| view.state.ensure_account(view.service, account))?;
+        to.iter().try_for_each(|account| ensure_account(view, account))?;
         let all = self.aliases.entry(alias.to_owned()).or_default();
         all.extend(to.iter().cloned());
         Ok(format!("the alias {alias} leads to {}", Vec::from_iter(all.iter().cloned()).join(", ")))
@@ -166,7 +167,7 @@ impl PeopleRecord {
     }
 
     fn set_quota(&mut self, view: MailView<'_>, account: &str, bytes: Option<u64>) -> Result<String, String> {
-        view.state.ensure_account(view.service, account)?;
+        ensure_account(view, account)?;
         if view.settings.accounts.contains_key(account) {
             return Err(declared(account));
         }
@@ -185,7 +186,7 @@ impl PeopleRecord {
         label: &str,
         hash: &str,
     ) -> Result<String, String> {
-        view.state.ensure_account(view.service, account)?;
+        ensure_account(view, account)?;
         let is_plain = label.chars().all(|c| c.is_alphanumeric() || " .-_'".contains(c));
         if !is_plain || label.trim() != label || !(1..=LABEL_MAX).contains(&label.chars().count()) {
             return Err(format!("a label has 1 to {LABEL_MAX} letters, digits and spaces, like `phone`"));
@@ -207,7 +208,7 @@ impl PeopleRecord {
         account: &str,
         label: &str,
     ) -> Result<String, String> {
-        view.state.ensure_account(view.service, account)?;
+        ensure_account(view, account)?;
         if self.app_passwords.get_mut(account).and_then(|own| own.remove(label)).is_none() {
             return Err(format!(
                 "{account} has no such app password: `thermidor mail app-password ls` lists all"
@@ -216,6 +217,10 @@ impl PeopleRecord {
         self.app_passwords.retain(|_, own| !own.is_empty());
         Ok(format!("the app password `{label}` of {account} was deleted"))
     }
+}
+
+fn ensure_account(view: MailView<'_>, account: &str) -> Result<(), String> {
+    view.state.ensure_account(view.service, account).map_err(|e| e.to_string())
 }
 
 fn ensure_undeclared(view: MailView<'_>, alias: &str) -> Result<(), String> {

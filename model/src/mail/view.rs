@@ -1,5 +1,6 @@
 //! What a change of one of mail's records may look at, and what it returns.
 
+use super::name_error::MailNameError;
 use crate::name::{ServiceName, UnixMs};
 use crate::spec::MailSpec;
 use crate::weight::Weight;
@@ -20,7 +21,7 @@ pub trait MailSurroundings: Sync {
     /// The number of the home key that seals the secrets.
     fn sealed_under(&self) -> u64;
     fn accounts(&self, service: &ServiceName) -> BTreeSet<String>;
-    fn ensure_account(&self, service: &ServiceName, account: &str) -> Result<(), String>;
+    fn ensure_account(&self, service: &ServiceName, account: &str) -> Result<(), MailNameError>;
     fn declares_alias(&self, service: &ServiceName, alias: &str) -> bool;
 }
 

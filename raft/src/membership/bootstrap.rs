@@ -13,7 +13,7 @@ use std::time::Duration;
 use thermidor_host::durable_file;
 use thermidor_model::name::HomeName;
 use thermidor_model::state::Role;
-use thermidor_model::timing::Timing;
+use thermidor_model::timing::{Timing, UnsafeTiming};
 use thermidor_model::{Command, Outcome, RadiatorName};
 use tokio::time::Instant;
 
@@ -44,7 +44,7 @@ pub enum InitError {
     #[error("other radiators need one address to reach this one: name it with --listen IP")]
     Address,
     #[error("the home's timing is invalid: {0}")]
-    Timing(String),
+    Timing(UnsafeTiming),
     #[error(transparent)]
     Identity(#[from] IdentityError),
     #[error("can't write {0}")]

@@ -28,9 +28,9 @@ pub struct NearbyHome {
 }
 
 /// Listens for homes in the local network for as long as `time`.
-pub async fn nearby(time: Duration) -> Result<Vec<NearbyHome>, String> {
-    let responder = Responder::new().map_err(|e| e.to_string())?;
-    let found = responder.0.browse(SERVICE).map_err(|e| e.to_string())?;
+pub async fn nearby(time: Duration) -> Result<Vec<NearbyHome>, mdns_sd::Error> {
+    let responder = Responder::new()?;
+    let found = responder.0.browse(SERVICE)?;
     // By name and identifier: two homes in one network may have the same name.
     let mut homes: BTreeMap<(String, String), BTreeSet<SocketAddr>> = BTreeMap::new();
     let listen = async {

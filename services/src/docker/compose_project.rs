@@ -20,11 +20,20 @@ const LABEL_ONE_OFF: &str = "com.docker.compose.oneoff";
 /// How long a container may take to stop if it does not say, s. A database that is killed is copied as after a crash.
 const STOP_GRACE_S: u64 = 60;
 
+/// Why a volume of the engine has no folder that can be read.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum NoFolder {
+    #[error("it has the driver {0}")]
+    Driver(String),
+    #[error("it is mounted from {0}")]
+    Device(String),
+}
+
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ComposeProject {
     pub containers: Vec<ProjectContainer>,
     /// The folder of each volume that exists, or why it has none that can be read.
-    pub volumes: BTreeMap<String, Result<PathBuf, String>>,
+    pub volumes: BTreeMap<String, Result<PathBuf, NoFolder>>,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -205,14 +214,14 @@ fn mounted(point: MountPoint) -> Option<(PathBuf, ProjectMount)> {
 }
 
 /// A volume with a `device` is at its mountpoint only while a container uses it.
-fn folder_of(volume: &Volume) -> Result<PathBuf, String> {
+fn folder_of(volume: &Volume) -> Result<PathBuf, NoFolder> {
     let is_bind =
         volume.options.get("o").is_some_and(|all| all.split(',').any(|o| o == "bind" || o == "rbind"));
     match volume.options.get("device") {
-        _ if volume.driver != "local" => Err(format!("it has the driver {}", volume.driver)),
+        _ if volume.driver != "local" => Err(NoFolder::Driver(volume.driver.clone())),
         None => Ok(PathBuf::from(&volume.mountpoint)),
         Some(device) if is_bind => Ok(PathBuf::from(device)),
-        Some(device) => Err(format!("it is mounted from {device}")),
+        Some(device) => Err(NoFolder::Device(device.clone())),
     }
 }
 

@@ -55,7 +55,7 @@ pub fn init(paths: &Paths, args: InitArgs) -> Result<(), CommandError> {
     let listen = choose_address(args.listen.as_deref(), earlier_listen)?;
     let forget_after_ms = duration_s(&args.forget_after)? * 1000;
     let timing = Timing { forget_after_ms, ..Timing::default().slower(args.slow) };
-    timing.check().map_err(CommandError::new)?;
+    timing.check().map_err(refused)?;
     try_address(listen, earlier_listen)?;
     if earlier.is_some() {
         confirm_start_over(paths)?;

@@ -82,7 +82,7 @@ pub fn main(paths: &Paths, args: RestoreArgs) -> Result<(), CommandError> {
     let path = match &args.part {
         Some(part) => {
             let state: State = client::ask(paths, request::State)?;
-            Some(state.path_of_part(&service, part).map_err(CommandError::new)?)
+            Some(state.path_of_part(&service, part).map_err(|e| CommandError::new(e.to_string()))?)
         }
         None => args.path,
     };

@@ -12,7 +12,9 @@ use tables::Comparison;
 use thermidor_api::CommandError;
 use thermidor_api::status::VERSION;
 use thermidor_model::spec::{Heats, HomeSpec, PriceSpec};
-use thermidor_planner::simulate::{Assumptions, Draws, Heating, HomeTotals, Scenario, WeatherYear, simulate};
+use thermidor_planner::simulate::{
+    Assumptions, Draws, Heating, HomeTotals, Scenario, SimulationError, TableError, WeatherYear, simulate,
+};
 
 /// Ten times a year of weather in the longest form, EPW.
 const DATA_MAX_BYTES: u64 = 16 << 20;
@@ -69,7 +71,8 @@ pub fn main(args: &SimulateArgs) -> Result<(), CommandError> {
     };
     let scenario =
         Scenario { spec: &spec, weather: &weather, draws: draws.as_ref(), month: args.month, assumptions };
-    let refused = |why: String| CommandError::new(format!("can't simulate {}: {why}", args.file.display()));
+    let refused =
+        |why: SimulationError| CommandError::new(format!("can't simulate {}: {why}", args.file.display()));
     let comparison = compare(&scenario).map_err(refused)?;
     warnings(&spec, draws.is_some()).iter().for_each(|words| eprintln!("warning: {words}"));
     if let Some(folder) = &args.plots {
@@ -85,7 +88,7 @@ pub fn main(args: &SimulateArgs) -> Result<(), CommandError> {
     Ok(())
 }
 
-fn read<T>(file: &Path, parse: fn(&str) -> Result<T, String>) -> Result<T, CommandError> {
+fn read<T>(file: &Path, parse: fn(&str) -> Result<T, TableError>) -> Result<T, CommandError> {
     let text = || -> std::io::Result<String> {
         use std::io::Read as _;
         let mut limited = std::fs::File::open(file)?.take(DATA_MAX_BYTES);
@@ -95,14 +98,14 @@ fn read<T>(file: &Path, parse: fn(&str) -> Result<T, String>) -> Result<T, Comma
             _ => text,
         }
     };
-    let parsed = text().map_err(|e| e.to_string()).and_then(|text| parse(&text));
+    let parsed = text().map_err(|e| e.to_string()).and_then(|text| parse(&text).map_err(|e| e.to_string()));
     parsed.map_err(|why| CommandError::new(format!("can't read {}: {why}", file.display())))
 }
 
 /// Simulates each way of heating in a thread of its own.
-fn compare(scenario: &Scenario<'_>) -> Result<Comparison, String> {
-    type Running<'a> = std::thread::ScopedJoinHandle<'a, Result<HomeTotals, String>>;
-    fn wait(thread: Running<'_>) -> Result<HomeTotals, String> {
+fn compare(scenario: &Scenario<'_>) -> Result<Comparison, SimulationError> {
+    type Running<'a> = std::thread::ScopedJoinHandle<'a, Result<HomeTotals, SimulationError>>;
+    fn wait(thread: Running<'_>) -> Result<HomeTotals, SimulationError> {
         thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
     }
     std::thread::scope(|scope| {

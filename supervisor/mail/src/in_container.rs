@@ -126,7 +126,7 @@ async fn run_here(parts: &MailParts, asked: ToolRequest) -> Result<String, Strin
     if !is_mail {
         return Err(format!("{service} is not a service with the recipe `mail`"));
     }
-    parts.engine.run_tool(&service, tool.command(), RUN_MAX).await
+    parts.engine.run_tool(&service, tool.command(), RUN_MAX).await.map_err(|e| e.to_string())
 }
 
 /// Answers a request of another member.

@@ -58,7 +58,7 @@ async fn inquire(containers: Containers, app: ServiceName, part: PartName) {
         containers.shared.lock().apps.run(&app).and_then(|run| run.running_since(&part)).map(str::to_owned);
     if let Some(started_at) = started_at {
         match containers.engine.test_part_health(&app, &part).await {
-            Ok(Some(Err(why))) => tell_failure(&containers, &app, &part, &started_at, &why),
+            Ok(Some(Err(why))) => tell_failure(&containers, &app, &part, &started_at, &why.to_string()),
             other => tracing::debug!(service = %app, "no failure of the health test of {part}: {other:?}"),
         }
     }
@@ -95,7 +95,7 @@ async fn test_while_wanted(containers: Containers, app: ServiceName, part: PartN
                 if let Ok(Some(Err(why))) = &failed
                     && Instant::now() >= tell_at
                 {
-                    tell_failure(&containers, &app, &part, &start.0, why);
+                    tell_failure(&containers, &app, &part, &start.0, &why.to_string());
                     tell_at = Instant::now() + TELL_EVERY;
                 }
                 passes_since = None;

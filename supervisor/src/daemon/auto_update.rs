@@ -164,7 +164,8 @@ pub async fn answer(containers: &Containers, body: &[u8]) -> Result<Bytes, Strin
     let services = containers.node.state().borrow().auto_updated_services();
     let service = services.keys().find(|name| name.as_str().as_bytes() == body);
     let service = service.ok_or("that service does not have `auto_update`")?;
-    Ok(containers.engine.run_tool(service, vec!["cat".into(), DPKG_STATUS.into()], READ_MAX).await?.into())
+    let read = containers.engine.run_tool(service, vec!["cat".into(), DPKG_STATUS.into()], READ_MAX).await;
+    Ok(read.map_err(|e| e.to_string())?.into())
 }
 
 /// Returns the packages that differ from those that run.

@@ -415,7 +415,7 @@ fn mail_account(
         names
             .clone()
             .try_for_each(|name| state.ensure_mail_name_is_free(&service, name, &account))
-            .map_err(CommandError::new)?;
+            .map_err(|e| CommandError::new(e.to_string()))?;
     }
     let password_hash = match (password, known) {
         (Some(password), Some(known))

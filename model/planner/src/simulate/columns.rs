@@ -1,5 +1,6 @@
 //! Tables of numbers as spreadsheets save them: with commas, semicolons or tabs, quotes and decimal commas.
 
+use super::error::TableError;
 use std::ops::RangeInclusive;
 
 /// The lines that say something, with their numbers.
@@ -31,31 +32,34 @@ impl<'a> TableRow<'a> {
         self.fields.iter().position(|field| field.eq_ignore_ascii_case(name))
     }
 
-    pub fn required(&self, name: &str, header: &str) -> Result<usize, String> {
-        self.column(name).ok_or_else(|| {
-            format!("line {}: there is no column `{name}`: begin the file with `{header}`", self.line)
-        })
+    pub fn required(&self, name: &'static str, header: &'static str) -> Result<usize, TableError> {
+        self.column(name).ok_or(TableError::NoColumn { line: self.line, name, header })
     }
 
     /// The number in a column; `what` names it, with its unit.
-    pub fn number(&self, column: usize, what: &str, range: RangeInclusive<f64>) -> Result<f64, String> {
+    pub fn number(
+        &self,
+        column: usize,
+        what: &'static str,
+        range: RangeInclusive<f64>,
+    ) -> Result<f64, TableError> {
         let (line, field) = (self.line, self.fields.get(column).copied().unwrap_or_default());
         if field.is_empty() {
-            return Err(format!("line {line}: {what} is missing"));
+            return Err(TableError::NoValue { line, what });
         }
         field.replace(',', ".").parse().ok().filter(|number| range.contains(number)).ok_or_else(|| {
             let (least, most) = range.into_inner();
-            format!("line {line}: {what} must be a number from {least} to {most}, not `{field:.40}`")
+            TableError::OutOfRange { line, what, least, most, field: field.to_owned() }
         })
     }
 }
 
 /// The header of a table, and its rows.
-pub(super) fn table(text: &str) -> Result<(TableRow<'_>, Vec<TableRow<'_>>), String> {
+pub(super) fn table(text: &str) -> Result<(TableRow<'_>, Vec<TableRow<'_>>), TableError> {
     // Excel's `sep=;` says what the header shows too.
     let mut lines =
         numbered_lines(text).skip_while(|(_, line)| line.trim_start_matches('"').starts_with("sep="));
-    let (line, first) = lines.next().ok_or("the file is empty")?;
+    let (line, first) = lines.next().ok_or(TableError::Empty)?;
     let separator = [';', '\t'].into_iter().find(|c| first.contains(*c)).unwrap_or(',');
     Ok((
         TableRow::new(line, first, separator),
@@ -64,14 +68,10 @@ pub(super) fn table(text: &str) -> Result<(TableRow<'_>, Vec<TableRow<'_>>), Str
 }
 
 /// Refuses a row that is wider than the header, as decimal commas between commas make it.
-pub(super) fn check_widths(header: &TableRow<'_>, rows: &[TableRow<'_>]) -> Result<(), String> {
+pub(super) fn check_widths(header: &TableRow<'_>, rows: &[TableRow<'_>]) -> Result<(), TableError> {
     let wanted = header.fields.len();
     match rows.iter().find(|row| row.fields.iter().skip(wanted).any(|field| !field.is_empty())) {
-        Some(row) => Err(format!(
-            "line {}: it has {} columns and the header {wanted}: with decimal commas, put `;` between columns",
-            row.line,
-            row.fields.len()
-        )),
+        Some(row) => Err(TableError::TooWide { line: row.line, columns: row.fields.len(), wanted }),
         None => Ok(()),
     }
 }

@@ -1,5 +1,6 @@
 //! The leader of a simulated home in which nothing fails.
 
+use super::error::SimulationError;
 use super::obedient::{healthy_report, replica_change};
 use crate::placement::{Action, Now, may_move_for_heat, plan};
 use std::collections::BTreeMap;
@@ -22,7 +23,7 @@ pub(super) struct SimulatedLeader {
 
 impl SimulatedLeader {
     /// Founds the home. Its radiators are members 1, 2, ... in the order of their names.
-    pub fn new(spec: HomeSpec, at_ms: UnixMs) -> Result<Self, String> {
+    pub fn new(spec: HomeSpec, at_ms: UnixMs) -> Result<Self, SimulationError> {
         let observed =
             Observed { leader: 1, voters: [1].into(), leading_ms: 3_600_000, ..Observed::default() };
         let mut leader = Self { state: State::default(), observed, is_settled: false };
@@ -61,18 +62,18 @@ impl SimulatedLeader {
         Ok(leader)
     }
 
-    pub fn apply(&mut self, at_ms: UnixMs, command: Command) -> Result<(), String> {
+    pub fn apply(&mut self, at_ms: UnixMs, command: Command) -> Result<(), SimulationError> {
         self.is_settled = false;
         match self.state.apply(&Proposal { at_ms, command }) {
             // As in a real home, the next plan proposes it again.
             Outcome::Refused(Refusal::Stale(_)) => Ok(()),
-            Outcome::Refused(refusal) => Err(refusal.to_string()),
+            Outcome::Refused(refusal) => Err(SimulationError::Refused(refusal)),
             _ => Ok(()),
         }
     }
 
     /// Plans until nothing is left to do; returns whether it has planned at all.
-    pub fn decide(&mut self, now: Now) -> Result<bool, String> {
+    pub fn decide(&mut self, now: Now) -> Result<bool, SimulationError> {
         let waits_for_a_time = self.state.members.values().any(|member| member.off.is_some());
         if self.is_settled && !waits_for_a_time && !may_move_for_heat(&self.state, &self.observed, now) {
             return Ok(false);

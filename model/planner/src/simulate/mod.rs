@@ -1,6 +1,7 @@
 //! A year of a home in simulated rooms, with the planner, the state and the regulators of a real one.
 
 mod columns;
+mod error;
 mod leader;
 pub(crate) mod obedient;
 mod radiator;
@@ -10,12 +11,13 @@ mod space;
 mod totals;
 mod weather;
 
+pub use error::{SimulationError, TableError};
 pub use scenario::{Assumptions, Heating, Scenario};
 pub use totals::{HeatTotals, HomeTotals, RadiatorHour, RadiatorTotals, ServiceTotals};
 pub use weather::{Draws, WeatherYear, YEAR_HOURS};
 
-/// The same scenario always gives the same totals. The error says why no home could be declared like that.
-pub fn simulate(scenario: &Scenario<'_>, heating: Heating) -> Result<HomeTotals, String> {
+/// The same scenario always gives the same totals.
+pub fn simulate(scenario: &Scenario<'_>, heating: Heating) -> Result<HomeTotals, SimulationError> {
     let mut run = run::SimulationRun::new(*scenario, heating)?;
     run.advance(scenario.hours().len())?;
     Ok(run.finish())

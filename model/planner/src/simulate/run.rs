@@ -1,5 +1,6 @@
 //! A simulation under way: weather, radiators and leader, step by step.
 
+use super::error::SimulationError;
 use super::leader::SimulatedLeader;
 use super::radiator::{SharedStep, SimulatedRadiator};
 use super::scenario::{DATA_CENTRE_FACTOR, Heating, Scenario};
@@ -49,10 +50,10 @@ pub(super) struct SimulationRun<'a> {
 
 impl<'a> SimulationRun<'a> {
     /// A home that is warmed up.
-    pub fn new(scenario: Scenario<'a>, heating: Heating) -> Result<Self, String> {
+    pub fn new(scenario: Scenario<'a>, heating: Heating) -> Result<Self, SimulationError> {
         let home = scenario.home(heating);
         if home.radiators.is_empty() {
-            return Err("it has no radiator: declare one under `radiators:`".into());
+            return Err(SimulationError::NoRadiator);
         }
         let radiator = |(name, declared)| SimulatedRadiator::new(&home, name, declared);
         let radiators: Vec<_> = scenario.spec.radiators.iter().map(radiator).collect();
@@ -87,11 +88,11 @@ impl<'a> SimulationRun<'a> {
         self.minute >= self.counted_from_minute
     }
 
-    pub fn advance(&mut self, hours: usize) -> Result<(), String> {
+    pub fn advance(&mut self, hours: usize) -> Result<(), SimulationError> {
         (0..hours * 60 / QUARTER_MINUTES).try_for_each(|_| self.quarter())
     }
 
-    pub fn quarter(&mut self) -> Result<(), String> {
+    pub fn quarter(&mut self) -> Result<(), SimulationError> {
         self.draw();
         self.heat();
         self.place()?;
@@ -152,7 +153,7 @@ impl<'a> SimulationRun<'a> {
     }
 
     /// The radiators report, the leader decides, the radiators follow.
-    fn place(&mut self) -> Result<(), String> {
+    fn place(&mut self) -> Result<(), SimulationError> {
         let (now, counts, assumed) = (self.now(), self.counts(), self.scenario.assumptions);
         for (radiator, report) in self.radiators.iter().zip(self.leader.observed.reports.values_mut()) {
             radiator.report(report, self.scenario.spec, assumed.service_w);

@@ -1,6 +1,7 @@
 //! A year of weather, and of hot water, from files.
 
 use super::columns::{TableRow, check_widths, numbered_lines, table};
+use super::error::TableError;
 
 /// A simulated year has no 29 February.
 pub const YEAR_HOURS: usize = 8760;
@@ -16,7 +17,7 @@ pub struct WeatherYear(Vec<(f64, f64)>);
 
 impl WeatherYear {
     /// Reads a table with the columns `hour`, `dry_bulb_C` and `ghi_Wm2`, or an EPW file.
-    pub fn parse(text: &str) -> Result<Self, String> {
+    pub fn parse(text: &str) -> Result<Self, TableError> {
         let is_epw = numbered_lines(text).next().is_some_and(|(_, line)| line.starts_with("LOCATION,"));
         let mut hours = if is_epw { epw_hours(text)? } else { table_hours(text)? };
         if hours.len() == YEAR_HOURS + LEAP_DAY.len() {
@@ -24,7 +25,7 @@ impl WeatherYear {
         }
         match hours.len() {
             YEAR_HOURS => Ok(Self(hours)),
-            n => Err(format!("it has {n} hours, but a year has 8760 or 8784: give one line for each hour")),
+            n => Err(TableError::NotAYear(n)),
         }
     }
 
@@ -39,23 +40,23 @@ impl WeatherYear {
     }
 }
 
-fn hour_of(row: &TableRow<'_>, temperature: usize, sun: usize) -> Result<(f64, f64), String> {
+fn hour_of(row: &TableRow<'_>, temperature: usize, sun: usize) -> Result<(f64, f64), TableError> {
     // Instruments read a little below zero at night.
     let sun = row.number(sun, "the sun in W/m²", -50.0..=1600.0);
     let within = |least: f64, most: f64| row.number(temperature, "the temperature in °C", least..=most);
     let outdoor_c = within(-70.0, 60.0).map_err(|why| match within(-94.0, 140.0) {
-        Ok(_) => format!("{why}: if the file is in °F, convert it with (°F - 32) / 1.8"),
+        Ok(_) => TableError::Fahrenheit(Box::new(why)),
         Err(_) => why,
     })?;
     Ok((outdoor_c, sun?.max(0.0)))
 }
 
-fn epw_hours(text: &str) -> Result<Vec<(f64, f64)>, String> {
+fn epw_hours(text: &str) -> Result<Vec<(f64, f64)>, TableError> {
     let lines = numbered_lines(text).skip(EPW_HEADER_LINES);
     lines.map(|(line, text)| hour_of(&TableRow::new(line, text, ','), 6, 13)).collect()
 }
 
-fn table_hours(text: &str) -> Result<Vec<(f64, f64)>, String> {
+fn table_hours(text: &str) -> Result<Vec<(f64, f64)>, TableError> {
     const HEADER: &str = "hour,dry_bulb_C,ghi_Wm2";
     let (header, rows) = table(text)?;
     let (temperature, sun) = (header.required("dry_bulb_C", HEADER)?, header.required("ghi_Wm2", HEADER)?);
@@ -65,10 +66,7 @@ fn table_hours(text: &str) -> Result<Vec<(f64, f64)>, String> {
         for row in &rows {
             let hour = row.number(column, "the hour", 0.0..=8784.0)?;
             if let Some(last) = last.replace(hour).filter(|last| hour != last + 1.0) {
-                return Err(format!(
-                    "line {}: hour {hour} follows hour {last}: give each once, in order",
-                    row.line
-                ));
+                return Err(TableError::OutOfOrder { line: row.line, hour, last });
             }
         }
     }
@@ -81,7 +79,7 @@ pub struct Draws(Vec<f64>);
 
 impl Draws {
     /// Reads a table with the columns `quarter_of_year` and `litres`; a quarter that is left out has none.
-    pub fn parse(text: &str) -> Result<Self, String> {
+    pub fn parse(text: &str) -> Result<Self, TableError> {
         const HEADER: &str = "quarter_of_year,litres";
         let (header, rows) = table(text)?;
         let (quarter, litres) =
@@ -139,8 +137,9 @@ mod tests {
 
     #[test]
     fn an_error_names_the_line_and_what_to_do() {
-        let error =
-            |rows: &str| WeatherYear::parse(&format!("hour,dry_bulb_C,ghi_Wm2\n\n{rows}")).unwrap_err();
+        let error = |rows: &str| {
+            WeatherYear::parse(&format!("hour,dry_bulb_C,ghi_Wm2\n\n{rows}")).unwrap_err().to_string()
+        };
         assert_eq!(
             error("0,280,0"),
             "line 3: the temperature in °C must be a number from -70 to 60, not `280`"
@@ -151,9 +150,12 @@ mod tests {
         assert_eq!(error("0,1,0\n2,1,0"), "line 4: hour 2 follows hour 0: give each once, in order");
         assert!(error("0,6,5,0").starts_with("line 3: it has 4 columns and the header 3"));
         assert!(error("0,1,0").starts_with("it has 1 hours"));
-        assert_eq!(WeatherYear::parse(" \n").unwrap_err(), "the file is empty");
+        assert_eq!(WeatherYear::parse(" \n").unwrap_err().to_string(), "the file is empty");
         assert!(
-            WeatherYear::parse("0,1,0").unwrap_err().starts_with("line 1: there is no column `dry_bulb_C`")
+            WeatherYear::parse("0,1,0")
+                .unwrap_err()
+                .to_string()
+                .starts_with("line 1: there is no column `dry_bulb_C`")
         );
     }
 
@@ -162,7 +164,10 @@ mod tests {
         let draws = Draws::parse("quarter_of_year;litres\n28;15,75\n").unwrap();
         assert_eq!((draws.litres(27), draws.litres(28)), (0.0, 15.75));
         assert!(
-            Draws::parse("quarter_of_year,litres\n99999,1").unwrap_err().starts_with("line 2: the quarter")
+            Draws::parse("quarter_of_year,litres\n99999,1")
+                .unwrap_err()
+                .to_string()
+                .starts_with("line 2: the quarter")
         );
     }
 }

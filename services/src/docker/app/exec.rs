@@ -25,18 +25,35 @@ const ANSWER_MAX: usize = 4 << 20;
 /// The engine may know the exit code a moment after the output has ended.
 const CODE_EVERY: Duration = Duration::from_millis(10);
 
+/// Why a command in a container has not succeeded.
+#[derive(Debug, thiserror::Error)]
+pub enum ExecError {
+    #[error("{0} is not running")]
+    NotRunning(ServiceName),
+    #[error("the part does not run")]
+    PartNotRunning,
+    #[error("exit code {code}{}{output}", if .output.is_empty() { "" } else { "; last output: " })]
+    Failed { code: i64, output: String },
+    /// A tool of Thermidor's own images has failed, and its output says why.
+    #[error("{0}")]
+    ToolSaid(String),
+    #[error("it did not end within {} s", .0.as_secs())]
+    Late(Duration),
+    #[error(transparent)]
+    Engine(#[from] EngineError),
+}
+
 enum ExecEnd {
     Code(i64, String),
     Late,
 }
 
 impl ExecEnd {
-    fn outcome(self, limit: Duration) -> Result<(), String> {
+    fn outcome(self, limit: Duration) -> Result<(), ExecError> {
         match self {
             Self::Code(0, _) => Ok(()),
-            Self::Code(code, output) if output.is_empty() => Err(format!("exit code {code}")),
-            Self::Code(code, output) => Err(format!("exit code {code}; last output: {output}")),
-            Self::Late => Err(format!("it did not end within {} s", limit.as_secs())),
+            Self::Code(code, output) => Err(ExecError::Failed { code, output }),
+            Self::Late => Err(ExecError::Late(limit)),
         }
     }
 }
@@ -57,8 +74,8 @@ impl Engine {
         &self,
         service: &ServiceName,
         part: &str,
-    ) -> Result<Option<Result<(), String>>, EngineError> {
-        let not_running = || Some(Err("the part does not run".to_owned()));
+    ) -> Result<Option<Result<(), ExecError>>, EngineError> {
+        let not_running = || Some(Err(ExecError::PartNotRunning));
         let Some(found) = self.inspect_named(&self.part_container(service, part)).await? else {
             return Ok(not_running());
         };
@@ -82,14 +99,14 @@ impl Engine {
         service: &ServiceName,
         command: Vec<String>,
         limit: Duration,
-    ) -> Result<String, String> {
-        let found = self.inspect_named(&self.container(service)).await.map_err(|e| e.to_string())?;
+    ) -> Result<String, ExecError> {
+        let found = self.inspect_named(&self.container(service)).await?;
         let found = found.filter(|found| found.state.running);
-        let found = found.ok_or_else(|| format!("{service} is not running"))?;
+        let found = found.ok_or_else(|| ExecError::NotRunning(service.clone()))?;
         let (hook, what) = (Hook { command, ..Hook::default() }, format!("run a command in {service}"));
-        match self.run_in(&found.id, &hook, &what, limit, ANSWER_MAX).await.map_err(|e| e.to_string())? {
+        match self.run_in(&found.id, &hook, &what, limit, ANSWER_MAX).await? {
             ExecEnd::Code(0, output) => Ok(output),
-            ExecEnd::Code(_, output) if !output.is_empty() => Err(output),
+            ExecEnd::Code(_, output) if !output.is_empty() => Err(ExecError::ToolSaid(output)),
             end => end.outcome(limit).map(|()| String::new()),
         }
     }
@@ -110,7 +127,7 @@ impl Engine {
             let why = match self.run_in(container, hook, &what, left, READ_MAX).await {
                 Ok(end) => match self.to_show(end).outcome(limit) {
                     Ok(()) => continue,
-                    Err(why) => why,
+                    Err(why) => why.to_string(),
                 },
                 Err(EngineError::Refused { why, .. }) => why,
                 Err(e) => return Err(e),

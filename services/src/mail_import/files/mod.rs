@@ -5,7 +5,7 @@ mod maildir;
 mod mbox;
 mod survey;
 
-pub use survey::{MailFiles, survey};
+pub use survey::{MailFiles, SurveyError, survey};
 
 use super::error::ImportError;
 use super::fetch::{GROUP_BYTES_MAX, GROUP_MAX};

@@ -55,9 +55,20 @@ pub struct MailFiles {
     visited: BTreeSet<PathBuf>,
 }
 
-/// Fails with words for a person if there is no mail at all.
-pub fn survey(path: &Path) -> Result<MailFiles, String> {
-    let describe = |e: io::Error| format!("can't read {}: {e}", path.display());
+#[derive(Debug, thiserror::Error)]
+pub enum SurveyError {
+    #[error("can't read {}: {why}", .path.display())]
+    Unreadable { path: PathBuf, why: io::Error },
+    /// No file has mail; this is the first one.
+    #[error("{}: {why}", .path.display())]
+    NotMail { path: PathBuf, why: String },
+    #[error("there is no mail in {}", .0.display())]
+    Empty(PathBuf),
+}
+
+/// Fails if there is no mail at all.
+pub fn survey(path: &Path) -> Result<MailFiles, SurveyError> {
+    let describe = |why| SurveyError::Unreadable { path: path.to_owned(), why };
     let real = fs::canonicalize(path).map_err(describe)?;
     let name = real.file_name().unwrap_or_default().to_string_lossy().into_owned();
     let mut found = MailFiles::default();
@@ -70,9 +81,9 @@ pub fn survey(path: &Path) -> Result<MailFiles, String> {
     if found.files.iter().all(|file| matches!(file.kind, MailFileKind::Other(_))) {
         return Err(match found.files.first() {
             Some(MailFile { path, kind: MailFileKind::Other(why), .. }) => {
-                format!("{}: {why}", path.display())
+                SurveyError::NotMail { path: path.clone(), why: why.to_string() }
             }
-            _ => format!("there is no mail in {}", path.display()),
+            _ => SurveyError::Empty(path.to_owned()),
         });
     }
     found.files.sort_by_key(|file| (file.folder == folder_name::ARCHIVE, file.folder != folder_name::INBOX));

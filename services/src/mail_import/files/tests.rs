@@ -167,7 +167,7 @@ fn what_is_no_mail_is_refused_with_what_to_do() {
         ("empty", "there is no mail in"),
         ("missing", "can't read"),
     ] {
-        let refusal = survey(&dir.path().join(name)).unwrap_err();
+        let refusal = survey(&dir.path().join(name)).unwrap_err().to_string();
         assert!(refusal.contains(words), "{refusal}");
     }
 }

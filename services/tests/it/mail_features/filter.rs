@@ -46,7 +46,7 @@ async fn act(stage: &TestEngine, ip: IpAddr, names: SocketAddr, step: &str, key:
 
 async fn shell(stage: &TestEngine, line: &str) -> Result<String, String> {
     let command = ["sh", "-c", line].map(String::from).to_vec();
-    stage.engine.run_tool(&name("mail"), command, PATIENCE).await
+    stage.engine.run_tool(&name("mail"), command, PATIENCE).await.map_err(|e| e.to_string())
 }
 
 async fn until_prints(stage: &TestEngine, line: &str, wanted: &str) {

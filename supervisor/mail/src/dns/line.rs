@@ -6,6 +6,7 @@ use thermidor_dns::block_list::{self, ADDRESS_LISTS, DOMAIN_LIST, Listing};
 use thermidor_dns::greeting::{self, SMTP_PORT};
 use thermidor_dns::{DnsError, Kind, Resolver, public_address, registration, router, sts_policy};
 use thermidor_host::clock::unix_ms;
+use thermidor_model::mail::Unseen;
 use thermidor_model::mail::checks::ChecksRecord;
 use thermidor_model::mail::findings::{
     self, AddressFacts, CheckFinding, LineFacts, ListEntry, OtherPolicy, Relayed, ReverseName,
@@ -32,17 +33,17 @@ pub(super) async fn findings(
         RelayUse::Domains(_) => Relayed::Nothing,
     });
     let relayed = relays.max().unwrap_or(Relayed::Nothing);
-    let outgoing = worded(outgoing.map(worded));
+    let outgoing = seen(outgoing.map(seen));
     let line = LineFacts { hostname: settings.hostname.clone(), relayed, outgoing, ipv4, ipv6 };
     [findings::of_line(&line), of_domains, left_over].concat()
 }
 
-fn worded<T>(result: Result<T, DnsError>) -> Result<T, String> {
-    result.map_err(|e| e.to_string())
+fn seen<T>(result: Result<T, DnsError>) -> Result<T, Unseen> {
+    result.map_err(Unseen::failed)
 }
 
-fn entry(listing: Result<Listing, DnsError>) -> Result<ListEntry, String> {
-    Ok(match worded(listing)? {
+fn entry(listing: Result<Listing, DnsError>) -> Result<ListEntry, Unseen> {
+    Ok(match seen(listing)? {
         Listing::Clean => ListEntry::Clean,
         Listing::HomeLine => ListEntry::HomeLine,
         Listing::Listed => ListEntry::Listed,
@@ -61,8 +62,8 @@ async fn ipv4(
     resolver: &Resolver,
     addresses: &Result<Vec<IpAddr>, String>,
     record: Option<&ChecksRecord>,
-) -> Result<AddressFacts, String> {
-    let v4 = first_ipv4(&addresses.clone()?).ok_or("`addresses` has none of IPv4")?;
+) -> Result<AddressFacts, Unseen> {
+    let v4 = first_ipv4(addresses.as_ref().map_err(Unseen::failed)?).ok_or(Unseen::NoIpv4)?;
     let address = IpAddr::V4(v4);
     let lists = async {
         let mut lists = Vec::new();
@@ -74,7 +75,7 @@ async fn ipv4(
     };
     let incoming = async {
         match record {
-            Some(_) => Some(worded(greeting::of(SocketAddr::new(address, SMTP_PORT)).await)),
+            Some(_) => Some(seen(greeting::of(SocketAddr::new(address, SMTP_PORT)).await)),
             None => None,
         }
     };
@@ -82,7 +83,7 @@ async fn ipv4(
         if !lookup::given_addresses(settings).is_empty() {
             return None;
         }
-        Some(worded(router::outer_address().await).map(|outer| (outer, public_address::is_private(outer))))
+        Some(seen(router::outer_address().await).map(|outer| (outer, public_address::is_private(outer))))
     };
     let (reverse, lists, incoming, router) =
         tokio::join!(reverse_name(settings, resolver, address), lists, incoming, router);
@@ -103,11 +104,11 @@ async fn ipv6(settings: &MailSpec, resolver: &Resolver) -> Option<(IpAddr, Rever
 }
 
 async fn reverse_name(settings: &MailSpec, resolver: &Resolver, address: IpAddr) -> ReverseName {
-    let names = worded(resolver.reverse_names(address).await)?;
+    let names = seen(resolver.reverse_names(address).await)?;
     let name = if names.contains(&settings.hostname) { Some(&settings.hostname) } else { names.first() };
     let Some(name) = name else { return Ok(None) };
     let kind = if address.is_ipv4() { Kind::A } else { Kind::AAAA };
-    let back = worded(resolver.at_source(name).await.values(name, kind).await)?;
+    let back = seen(resolver.at_source(name).await.values(name, kind).await)?;
     Ok(Some((name.clone(), back.contains(&address.to_string()))))
 }
 
@@ -117,7 +118,7 @@ async fn domains(settings: &MailSpec, resolver: &Resolver) -> Vec<CheckFinding> 
         let (listing, dates) =
             tokio::join!(block_list::of_domain(resolver, &domain), registration::of(resolver, &domain));
         all.push(findings::of_domain_list(&domain, DOMAIN_LIST, &entry(listing)));
-        let dates = worded(dates).map(|dates| (dates.registered_ms, dates.expires_ms));
+        let dates = seen(dates).map(|dates| (dates.registered_ms, dates.expires_ms));
         all.extend(findings::of_registration(&domain, &dates, unix_ms()));
     }
     all
@@ -126,7 +127,8 @@ async fn domains(settings: &MailSpec, resolver: &Resolver) -> Vec<CheckFinding> 
 /// The records of a former provider that keep senders from the home.
 async fn leftovers(settings: &MailSpec, resolver: &Resolver) -> Vec<CheckFinding> {
     let host = &settings.hostname;
-    let tlsa = lookup::published(resolver, &format!("_25._tcp.{host}"), Kind::TLSA).await;
+    let tlsa =
+        lookup::published(resolver, &format!("_25._tcp.{host}"), Kind::TLSA).await.map_err(Unseen::failed);
     let mut all = vec![findings::of_tlsa(host, settings.certificate.is_some(), &tlsa)];
     for domain in lookup::domains(settings) {
         all.push(findings::of_other_policy(&domain, host, &other_policy(settings, resolver, &domain).await));
@@ -134,14 +136,18 @@ async fn leftovers(settings: &MailSpec, resolver: &Resolver) -> Vec<CheckFinding
     all
 }
 
-async fn other_policy(settings: &MailSpec, resolver: &Resolver, domain: &str) -> Result<OtherPolicy, String> {
-    let texts = lookup::published(resolver, &format!("_mta-sts.{domain}"), Kind::TXT).await?;
+async fn other_policy(settings: &MailSpec, resolver: &Resolver, domain: &str) -> Result<OtherPolicy, Unseen> {
+    let texts = lookup::published(resolver, &format!("_mta-sts.{domain}"), Kind::TXT)
+        .await
+        .map_err(Unseen::failed)?;
     if !texts.iter().any(|text| text.starts_with("v=STSv1")) {
         return Ok(OtherPolicy::Absent);
     }
-    let alias = lookup::published(resolver, &format!("mta-sts.{domain}"), Kind::CNAME).await?;
+    let alias = lookup::published(resolver, &format!("mta-sts.{domain}"), Kind::CNAME)
+        .await
+        .map_err(Unseen::failed)?;
     if settings.features.pages && alias.contains(&settings.hostname) {
         return Ok(OtherPolicy::Absent);
     }
-    Ok(OtherPolicy::Announced(worded(sts_policy::of(resolver, domain).await)))
+    Ok(OtherPolicy::Announced(seen(sts_policy::of(resolver, domain).await)))
 }

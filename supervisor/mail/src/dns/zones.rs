@@ -3,6 +3,7 @@
 use super::lookup;
 use std::collections::{BTreeMap, BTreeSet};
 use thermidor_dns::{DnsError, Kind, Resolver, Writer};
+use thermidor_model::mail::Unseen;
 use thermidor_model::mail::dns_plan::{FoundRecords, PlannedRecord, ZoneSurvey, mx_parts, questions};
 use thermidor_model::mail::dns_records::{RecordKind, RecordPurpose, WantedRecord, domain_of};
 use thermidor_model::mail::spf;
@@ -84,7 +85,7 @@ impl<'a> MailZones<'a> {
                     (_, Some(target)) => self.behind_alias(target, library_kind(kind)).await,
                     (_, None) => self.read(&name, library_kind(kind)).await,
                 };
-                found.insert((name.clone(), kind), values);
+                found.insert((name.clone(), kind), values.map_err(Unseen::failed));
             }
         }
         // A provider does not list what its wildcard answers, and the old mail server may be found that way.
@@ -94,7 +95,7 @@ impl<'a> MailZones<'a> {
             && self.may_be_old_server(mx_hosts(&found)).await.unwrap_or(true)
         {
             let public = self.resolver.at_source(&hostname).await.values(&hostname, Kind::A).await;
-            found.insert(host, public.map_err(|e| e.to_string()));
+            found.insert(host, public.map_err(Unseen::failed));
         }
         let included = self.included(included_names(wanted, &found)).await;
         ZoneSurvey { hostname, own, found, included }

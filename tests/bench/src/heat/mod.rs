@@ -87,7 +87,7 @@ fn year(weather: &WeatherYear) -> Result<Vec<Figure>> {
     let (mut seconds, mut totals) = (Vec::new(), HomeTotals::default());
     for _ in 0..YEARS {
         let began = Instant::now();
-        totals = simulate(&Scenario::new(&spec, weather), Heating::AsDeclared).map_err(anyhow::Error::msg)?;
+        totals = simulate(&Scenario::new(&spec, weather), Heating::AsDeclared)?;
         seconds.push(began.elapsed().as_secs_f64());
     }
     Ok(vec![

@@ -28,7 +28,7 @@ pub fn import(
     from: &Path,
     again: bool,
 ) -> Result<(), CommandError> {
-    let files = survey(from).map_err(CommandError::new)?;
+    let files = survey(from).map_err(|e| CommandError::new(e.to_string()))?;
     let _lock = lock(from)?;
     let ask = |again: bool| {
         let ask = Access { account: account.clone(), again };

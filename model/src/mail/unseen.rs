@@ -1,0 +1,18 @@
+//! Why a fact about the home's line or its domains could not be seen.
+
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum Unseen {
+    /// A name server, a router or another server was asked, and this is how that failed.
+    #[error("{0}")]
+    Failed(String),
+    #[error("{0} was not looked up")]
+    NotLookedUp(String),
+    #[error("`addresses` has none of IPv4")]
+    NoIpv4,
+}
+
+impl Unseen {
+    pub fn failed(error: impl std::fmt::Display) -> Self {
+        Self::Failed(error.to_string())
+    }
+}
