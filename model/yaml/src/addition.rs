@@ -190,7 +190,7 @@ mod tests {
     use std::collections::BTreeMap;
 
     fn spec(text: &str) -> HomeSpec {
-        let read = crate::home::parse(text, "home.yaml", &BTreeMap::new(), &|_| Err("gone".into()));
+        let read = crate::home::parse(text, "home.yaml", &BTreeMap::new(), &crate::no_files);
         read.unwrap_or_else(|e| panic!("{}\n{text}", e.render(false))).0
     }
 

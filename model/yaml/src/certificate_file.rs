@@ -17,7 +17,7 @@ pub(super) fn certificate_file(
     let text = match (outside.files)(file) {
         Ok(text) => text,
         Err(e) => {
-            findings.error(node.place, e);
+            findings.error(node.place, e.to_string());
             return None;
         }
     };

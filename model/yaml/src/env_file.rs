@@ -21,7 +21,7 @@ pub(super) struct EnvFileContent {
 
 #[derive(Debug, thiserror::Error)]
 #[error("line {line}: {message}")]
-pub(super) struct EnvFileError {
+pub struct EnvFileError {
     pub line: usize,
     pub message: String,
 }
@@ -31,9 +31,8 @@ pub(super) struct EnvFileError {
 pub fn parse_env_file(
     text: &str,
     env: &BTreeMap<String, String>,
-) -> Result<BTreeMap<String, String>, String> {
-    let content = parse_env_file_after(text, env, &BTreeMap::new()).map_err(|error| error.to_string())?;
-    Ok(content.variables)
+) -> Result<BTreeMap<String, String>, EnvFileError> {
+    Ok(parse_env_file_after(text, env, &BTreeMap::new())?.variables)
 }
 
 /// The same for a file that follows others: `earlier` has their variables, which count like earlier lines.
@@ -194,7 +193,7 @@ mod tests {
         for (bad, line) in
             [("X Y", "line 1"), ("A=1\n=2", "line 2"), ("X='a\nb", "line 1"), ("X=$2a$10$abc", "line 1")]
         {
-            assert!(parse_env_file(bad, &env()).unwrap_err().starts_with(line), "{bad}");
+            assert!(parse_env_file(bad, &env()).unwrap_err().to_string().starts_with(line), "{bad}");
         }
     }
 
@@ -217,7 +216,7 @@ mod tests {
             (r#""\0123""#, r"\0 is not supported"),
         ];
         for (written, words) in refused {
-            let why = parse_env_file(&format!("\nP={written}"), &env()).unwrap_err();
+            let why = parse_env_file(&format!("\nP={written}"), &env()).unwrap_err().to_string();
             assert!(why.starts_with(&format!("line 2: {words}")), "{written}: {why}");
         }
     }

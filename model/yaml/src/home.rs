@@ -3,6 +3,7 @@
 use super::diagnostics::{Findings, Notice, SpecErrors};
 use super::environment::password;
 use super::fields::{Fields, boolean, duration, items, name, non_empty_text, number, text, whole};
+use super::files::ReadFile;
 use super::sensor::SensorUse;
 use super::service::{Draft, SpecInputs};
 use super::yaml_tree::{Key, Node, Value};
@@ -26,7 +27,7 @@ pub fn parse(
     content: &str,
     file_name: &str,
     env: &BTreeMap<String, String>,
-    files: &dyn Fn(&str) -> Result<String, String>,
+    files: ReadFile<'_>,
 ) -> Result<(HomeSpec, Vec<Notice>), SpecErrors> {
     parse_with_variables(content, file_name, env, files).map(|(spec, notices, _)| (spec, notices))
 }
@@ -36,7 +37,7 @@ pub fn parse_with_variables(
     content: &str,
     file_name: &str,
     env: &BTreeMap<String, String>,
-    files: &dyn Fn(&str) -> Result<String, String>,
+    files: ReadFile<'_>,
 ) -> Result<(HomeSpec, Vec<Notice>, thermidor_model::spec::UsedVariables), SpecErrors> {
     let mut findings = Findings::default();
     let spec = yaml_tree::parse(content, &mut findings).and_then(|mut root| {

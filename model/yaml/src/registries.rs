@@ -63,7 +63,7 @@ mod tests {
 
     fn read(registries: &str) -> Result<HomeSpec, String> {
         let text = format!("home: maison\nregistries:\n  {registries}\n");
-        let parsed = parse(&text, "home.yaml", &BTreeMap::new(), &|_| Err("no files".into()));
+        let parsed = parse(&text, "home.yaml", &BTreeMap::new(), &crate::no_files);
         parsed.map(|(spec, _)| spec).map_err(|errors| errors.render(false))
     }
 

@@ -2,6 +2,7 @@
 
 use super::diagnostics::{Findings, Place};
 use super::fields::{Fields, duration, items, name, non_empty_text, number, size, text};
+use super::files::ReadFile;
 use super::yaml_tree::{Key, Node, Value};
 use super::{backup, build, compose, environment, mail, ports, recipe, volumes};
 use std::collections::{BTreeMap, BTreeSet};
@@ -13,7 +14,7 @@ use thermidor_model::spec::{HealthSpec, HeatClass, MountSpec, PlaceSpec, PortSpe
 pub(super) struct SpecInputs<'a> {
     pub env: &'a BTreeMap<String, String>,
     /// Reads a file that home.yaml names.
-    pub files: &'a dyn Fn(&str) -> Result<String, String>,
+    pub files: ReadFile<'a>,
 }
 
 /// A service as read, with positions for later checks.

@@ -276,8 +276,8 @@ mod tests {
              web: {{ recipe: web, settings: {{ {settings} }} }}\n  \
              notes: {{ image: notes, ports: [ \"8080:80\" ], web: {sites} }}\n"
         );
-        let no_file = |name: &str| Err(format!("no {name}"));
-        let (home, _) = thermidor_yaml::parse(&text, "home.yaml", &BTreeMap::new(), &no_file).unwrap();
+        let (home, _) =
+            thermidor_yaml::parse(&text, "home.yaml", &BTreeMap::new(), &thermidor_yaml::no_files).unwrap();
         render(&home, authority, &MailFacts::default()).unwrap()
     }
 
@@ -344,7 +344,7 @@ mod tests {
                     services: { mail: { recipe: mail, volumes: [ \"mail:/srv/mail\" ], \
                     settings: { domain: example.org, pages: true } } }\n";
         let (home, _) =
-            thermidor_yaml::parse(text, "home.yaml", &BTreeMap::new(), &|_| Err(String::new())).unwrap();
+            thermidor_yaml::parse(text, "home.yaml", &BTreeMap::new(), &thermidor_yaml::no_files).unwrap();
         let files = render(&home, None, &MailFacts::default()).unwrap();
         assert_eq!(keeper_tls(&files)["certificates"]["automate"], json!(["mail.example.org"]));
         assert_eq!(

@@ -430,7 +430,7 @@ mod tests {
         let text = format!(
             "home: maison\nradiators: {{ salon: {{ heats: room, power: 250, comfort: {{ target: 20 }} }} }}\n{services}"
         );
-        let read = thermidor_yaml::parse(&text, "home.yaml", &BTreeMap::new(), &|_| Err("gone".to_string()));
+        let read = thermidor_yaml::parse(&text, "home.yaml", &BTreeMap::new(), &thermidor_yaml::no_files);
         read.unwrap_or_else(|e| panic!("{}", e.render(false))).0
     }
 

@@ -90,7 +90,10 @@ mod tests {
     }
 
     fn spec(dir: &Path, yaml: &str) -> HomeSpec {
-        let files = |path: &str| std::fs::read_to_string(dir.join(path)).map_err(|e| e.to_string());
+        let files = |path: &str| {
+            std::fs::read_to_string(dir.join(path))
+                .map_err(|e| thermidor_yaml::FileError::new(path.as_ref(), &e))
+        };
         thermidor_yaml::parse(yaml, "home.yaml", &BTreeMap::new(), &files).unwrap().0
     }
 

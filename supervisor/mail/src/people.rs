@@ -277,7 +277,7 @@ fn used_bytes(table: &str) -> BTreeMap<String, u64> {
 mod tests {
     use super::*;
     use thermidor_model::testing::{mail, serving_home};
-    use thermidor_yaml::parse;
+    use thermidor_yaml::{no_files, parse};
 
     fn home_that_notifies_with(other: &str) -> HomeSpec {
         let text = format!(
@@ -292,7 +292,7 @@ volumes: {{ mail: }}
 notify: {{ to: a@b.c, smtp: {{ host: s, user: u, password: \"secret:{other}\" }} }}
 "
         );
-        parse(&text, "home.yaml", &BTreeMap::new(), &|_| Err("gone".into())).unwrap().0
+        parse(&text, "home.yaml", &BTreeMap::new(), &no_files).unwrap().0
     }
 
     #[test]

@@ -238,7 +238,8 @@ mod tests {
                     services: { notes: { image: n, command: [ serve, hunter2 ] } }";
         let compose = "services: { a: { image: x, environment: { PW: hunter2 }, configs: [ c ] } }\n\
                        configs: { c: { content: hunter2 } }";
-        let files = |path: &str| if path == "a.yaml" { Ok(compose.into()) } else { Err(String::new()) };
+        let files =
+            |path: &str| if path == "a.yaml" { Ok(compose.into()) } else { thermidor_yaml::no_files(path) };
         thermidor_yaml::parse(text, "home.yaml", &BTreeMap::new(), &files).unwrap().0
     }
 

@@ -133,7 +133,10 @@ impl Project {
 
     pub fn compare(&self, oracle: &Path) -> Result<Verdict> {
         let above = self.folder.parent().context("the folder above")?;
-        let read = |path: &str| std::fs::read_to_string(above.join(path)).map_err(|e| e.to_string());
+        let read = |path: &str| {
+            std::fs::read_to_string(above.join(path))
+                .map_err(|e| thermidor_yaml::FileError::new(path.as_ref(), &e))
+        };
         let mut variables = self.variables.clone();
         variables.insert(HOME_FOLDER_VARIABLE.to_owned(), above.display().to_string());
         let parsed = parse(&self.home_yaml(), "home.yaml", &variables, &read);

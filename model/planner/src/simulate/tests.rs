@@ -6,7 +6,7 @@ use thermidor_model::Command;
 use thermidor_model::heat::Activity;
 use thermidor_model::spec::HomeSpec;
 use thermidor_model::state::Off;
-use thermidor_yaml::parse;
+use thermidor_yaml::{no_files, parse};
 
 fn home(more: &str) -> HomeSpec {
     let room = "heats: room, power: 500, sensor: { file: /run/t }, room: { loss_w_per_k: 18, capacity_kj_per_k: 2400 }";
@@ -17,7 +17,7 @@ fn home(more: &str) -> HomeSpec {
          services:\n  notes: {{ image: example/notes:1, volumes: [ \"notes:/srv\" ] }}\n\
          volumes:\n  notes: {{ size: 1g, replicas: 2 }}\n{more}"
     );
-    parse(&text, "home.yaml", &Default::default(), &|_| Err("no file".into())).unwrap().0
+    parse(&text, "home.yaml", &Default::default(), &no_files).unwrap().0
 }
 
 fn weather(outdoor_c: f64, sun: f64) -> WeatherYear {

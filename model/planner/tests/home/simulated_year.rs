@@ -2,11 +2,11 @@
 
 use thermidor_model::spec::{Heats, HomeSpec};
 use thermidor_planner::simulate::{Heating, HomeTotals, Scenario, WeatherYear, simulate};
-use thermidor_yaml::parse;
+use thermidor_yaml::{no_files, parse};
 
 fn example() -> HomeSpec {
     let text = include_str!("../../../../examples/home-simulated.yaml");
-    parse(text, "home.yaml", &Default::default(), &|_| Err("no file".into())).unwrap().0
+    parse(text, "home.yaml", &Default::default(), &no_files).unwrap().0
 }
 
 fn simulated(spec: &HomeSpec, month: Option<u8>, heating: Heating) -> HomeTotals {

@@ -5,6 +5,7 @@ use super::variables::{Variables, read_env_text};
 use super::yaml::YamlMarks;
 use crate::diagnostics::{Findings, Place};
 use crate::fields::Fields;
+use crate::files::FileError;
 use crate::service::SpecInputs;
 use crate::yaml_tree::Node;
 use std::cell::RefCell;
@@ -108,7 +109,7 @@ impl<'a> ComposeProject<'a> {
         MachinePath { whole: self.whole(&origin), is_absolute: written.starts_with('/'), origin, at, unset }
     }
 
-    fn text(&self, path: &str) -> Result<String, String> {
+    fn text(&self, path: &str) -> Result<String, FileError> {
         let text = (self.inputs.files)(&self.without_tilde(path))?;
         self.unnamed.borrow_mut().retain(|name| !text.contains(name.as_str()));
         Ok(text)
@@ -116,8 +117,7 @@ impl<'a> ComposeProject<'a> {
 
     /// Whether there is such a file, even one that can't be read.
     pub fn has_file(&self, path: &str) -> bool {
-        let why = (self.inputs.files)(&self.without_tilde(path)).err();
-        why.is_none_or(|why| ["UTF-", "Permission denied", "the limit of"].iter().any(|it| why.contains(it)))
+        !matches!((self.inputs.files)(&self.without_tilde(path)), Err(FileError::Missing(_)))
     }
 
     /// Reads a file that is named at `place`.
@@ -125,6 +125,7 @@ impl<'a> ComposeProject<'a> {
         match self.text(path) {
             Ok(text) => Some(text),
             Err(why) => {
+                let why = why.to_string();
                 let why = why.split_once(&format!("{path}: ")).map_or(why.as_str(), |(_, reason)| reason);
                 let problem = findings.error(place, format!("{path} can't be read: {why}"));
                 if !self.has_file(path) && path.contains("env") {

@@ -41,8 +41,10 @@ pub(super) fn secret_marker(name: &SecretName) -> String {
 /// The variables of the process that every project sees.
 pub(super) fn of_process(inputs: &SpecInputs<'_>) -> Variables {
     // The caller has added those of the `.env` beside home.yaml, and has reported its errors.
-    let of_home =
-        (inputs.files)(".env").and_then(|text| parse_env_file(&text, inputs.env)).unwrap_or_default();
+    let of_home = (inputs.files)(".env")
+        .ok()
+        .and_then(|text| parse_env_file(&text, inputs.env).ok())
+        .unwrap_or_default();
     let mut variables = inputs.env.clone();
     variables.retain(|name, value| !name.starts_with("COMPOSE_") && of_home.get(name) != Some(&*value));
     // Compose is run in the project's folder.

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use thermidor_model::spec::{
     AppPort, AppSpec, Condition, Dependency, EnvValue, HomeSpec, PartNetwork, PartSpec, Restart, SecretName,
 };
+use thermidor_yaml::FileError;
 use thermidor_yaml::{HOME_FOLDER_VARIABLE, Notice, SpecErrors, parse};
 
 pub(super) type Files<'a> = &'a [(&'a str, &'a str)];
@@ -17,7 +18,7 @@ pub(super) fn read(lines: &str, files: Files<'_>) -> Result<(HomeSpec, Vec<Notic
     let env: BTreeMap<String, String> = env.map(|(name, value)| (name.to_string(), value.to_string())).into();
     let file = |path: &str| {
         let found = files.iter().find(|(name, _)| *name == path);
-        found.map(|(_, text)| text.to_string()).ok_or_else(|| "it is not there".to_string())
+        found.map(|(_, text)| text.to_string()).ok_or_else(|| FileError::Missing("it is not there".into()))
     };
     parse(&text, "home.yaml", &env, &file)
 }

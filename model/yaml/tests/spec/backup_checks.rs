@@ -12,7 +12,7 @@ fn spec(service: &str, volumes: &str) -> HomeSpec {
         "home: maison\nradiators: {{ salon: {{ heats: room, power: 250 }} }}\nservices: {{ {service} }}\n\
              volumes: {{ {volumes} }}\n"
     );
-    thermidor_yaml::parse(&text, "home.yaml", &Default::default(), &|_| Err("no file".into())).unwrap().0
+    thermidor_yaml::parse(&text, "home.yaml", &Default::default(), &thermidor_yaml::no_files).unwrap().0
 }
 
 fn wiki(volumes: &str, keys: &str) -> HomeSpec {

@@ -5,10 +5,10 @@ use thermidor_model::ServiceName;
 use thermidor_model::spec::HomeSpec;
 use thermidor_model::state::{MailAccount, Overrides, State};
 use thermidor_model::testing::{declare, done, joined};
-use thermidor_yaml::{Difference, Kind, difference, parse};
+use thermidor_yaml::{Difference, Kind, difference, no_files, parse};
 
 fn spec(text: &str) -> HomeSpec {
-    let read = parse(text, "home.yaml", &BTreeMap::new(), &|_| Err("gone".to_string()));
+    let read = parse(text, "home.yaml", &BTreeMap::new(), &no_files);
     read.unwrap_or_else(|e| panic!("{}", e.render(false))).0
 }
 

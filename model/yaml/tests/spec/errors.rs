@@ -2,10 +2,10 @@
 
 use proptest::prelude::*;
 use std::collections::BTreeMap;
-use thermidor_yaml::{SpecErrors, parse};
+use thermidor_yaml::{SpecErrors, no_files, parse};
 
 pub(super) fn errors(text: &str) -> SpecErrors {
-    match parse(text, "home.yaml", &BTreeMap::new(), &|_| Err("it is not there".to_string())) {
+    match parse(text, "home.yaml", &BTreeMap::new(), &no_files) {
         Err(errors) => errors,
         Ok((spec, _)) => panic!("taken: {spec:?}\nfrom:\n{text}"),
     }
@@ -362,7 +362,7 @@ proptest! {
             chars.splice(at..end, added.chars());
         }
         let text: String = chars.into_iter().collect();
-        let read = parse(&text, "home.yaml", &BTreeMap::new(), &|_| Err("gone".to_string()));
+        let read = parse(&text, "home.yaml", &BTreeMap::new(), &no_files);
         if let Err(errors) = read {
             prop_assert!(!errors.problems.is_empty());
             let first_line = errors.problems[0].message.lines().next().unwrap_or_default();

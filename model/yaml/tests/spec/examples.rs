@@ -4,12 +4,13 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
 use thermidor_model::spec::EnvValue;
+use thermidor_yaml::FileError;
 use thermidor_yaml::parse;
 
 const FOLDER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../examples");
 
-fn beside(path: &str) -> Result<String, String> {
-    fs::read_to_string(Path::new(FOLDER).join(path)).map_err(|e| e.to_string())
+fn beside(path: &str) -> Result<String, FileError> {
+    fs::read_to_string(Path::new(FOLDER).join(path)).map_err(|e| FileError::new(Path::new(path), &e))
 }
 
 #[test]

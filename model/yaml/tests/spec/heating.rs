@@ -8,10 +8,10 @@ use thermidor_model::spec::{
 use thermidor_model::state::State;
 use thermidor_model::testing::{done, joined};
 use thermidor_model::{Command, Feature};
-use thermidor_yaml::{Entry, adds_only, difference, extended, parse};
+use thermidor_yaml::{Entry, adds_only, difference, extended, no_files, parse};
 
 fn read(text: &str) -> (HomeSpec, Vec<String>) {
-    let read = parse(text, "home.yaml", &BTreeMap::new(), &|_| Err("gone".to_string()));
+    let read = parse(text, "home.yaml", &BTreeMap::new(), &no_files);
     let (spec, notices) = read.unwrap_or_else(|e| panic!("{}", e.render(false)));
     (spec, notices.iter().map(ToString::to_string).collect())
 }

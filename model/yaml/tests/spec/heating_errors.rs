@@ -102,7 +102,7 @@ fn a_plug_has_one_radiator() {
         ["command: { on: a, off: b }", "http: { on: \"http://localhost/on\", off: \"http://localhost/off\" }"]
     {
         let text = both(own).replace('@', "");
-        let read = thermidor_yaml::parse(&text, "home.yaml", &Default::default(), &|_| Err("gone".into()));
+        let read = thermidor_yaml::parse(&text, "home.yaml", &Default::default(), &thermidor_yaml::no_files);
         assert!(read.is_ok(), "{text}");
     }
 }

@@ -5,10 +5,11 @@ use thermidor_model::spec::{
     AddressSpec, EnvValue, HeatClass, Heats, HomeSpec, OnDegraded, RecipeSpec, SecretName, SensorSpec,
     VolumeDriver, VolumeSpec,
 };
+use thermidor_yaml::{FileError, no_files};
 use thermidor_yaml::{Notice, SpecErrors, parse};
 
 fn read(text: &str) -> Result<(HomeSpec, Vec<Notice>), SpecErrors> {
-    parse(text, "home.yaml", &BTreeMap::new(), &|name| Err(format!("no file {name}")))
+    parse(text, "home.yaml", &BTreeMap::new(), &|name| Err(FileError::Missing(format!("no file {name}"))))
 }
 
 fn good(text: &str) -> HomeSpec {
@@ -159,7 +160,7 @@ fn variables_in_env_files_have_the_values_that_compose_gives_them() {
     let files = |name: &str| match name {
         "one.env" => Ok("C=one\nD=one\n".to_string()),
         "two.env" => Ok("A=two\nB=two\nC=two\nALL=$A $B $C $D\n".to_string()),
-        other => Err(format!("no file {other}")),
+        other => Err(FileError::Missing(format!("no file {other}"))),
     };
     let (spec, _) = parse(&text, "home.yaml", &env, &files).unwrap_or_else(|e| panic!("{e}"));
     assert_eq!(spec.services["web"].environment["ALL"], EnvValue::Plain("shell yaml two one".into()));
@@ -173,7 +174,7 @@ fn the_environment_combines_variables_env_files_and_secrets() {
     let env: BTreeMap<String, String> = [("PASSED".to_string(), "on".to_string())].into();
     let files = |name: &str| match name {
         "web.env" => Ok("A=overridden\nC='x y'\nD=${PASSED}\n".to_string()),
-        other => Err(format!("no file {other}")),
+        other => Err(FileError::Missing(format!("no file {other}"))),
     };
     let (spec, notices) = parse(&text, "home.yaml", &env, &files).unwrap_or_else(|e| panic!("{e}"));
     let plain = |t: &str| EnvValue::Plain(t.to_string());
@@ -354,7 +355,7 @@ services:
 volumes: { mail: , index: }
 notify: { to: a@b.c, smtp: { host: s, user: u, password: \"secret:notify\" } }
 ";
-    let spec = parse(text, "home.yaml", &BTreeMap::new(), &|_| Err("gone".into())).unwrap().0;
+    let spec = parse(text, "home.yaml", &BTreeMap::new(), &no_files).unwrap().0;
     let shown: Vec<String> =
         spec.secrets().iter().map(|(name, paths)| format!("{name}: {}", paths.join(" "))).collect();
     let expected = [

@@ -9,7 +9,7 @@ use thermidor_model::spec::{HomeSpec, MailSpec, RecipeSpec, RelayUse, unknown_ma
 use thermidor_model::state::{MailAccount, Sealed, State};
 use thermidor_model::testing::{declare, done, joined};
 use thermidor_model::{Command, Feature, ServiceName};
-use thermidor_yaml::{difference, parse};
+use thermidor_yaml::{difference, no_files, parse};
 
 const ALL: &str = r#"domains: [ Example.NET ]
 accounts:
@@ -37,7 +37,7 @@ fn file(settings: &str) -> String {
 }
 
 fn read(text: &str) -> (HomeSpec, Vec<String>) {
-    let read = parse(text, "home.yaml", &BTreeMap::new(), &|_| Err("gone".to_string()));
+    let read = parse(text, "home.yaml", &BTreeMap::new(), &no_files);
     let (spec, notices) = read.unwrap_or_else(|e| panic!("{}", e.render(false)));
     (spec, notices.iter().map(ToString::to_string).collect())
 }

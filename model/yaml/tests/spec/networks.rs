@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use thermidor_model::spec::HomeSpec;
 use thermidor_model::state::State;
 use thermidor_model::testing::{declare, done, joined};
-use thermidor_yaml::{Difference, difference, parse};
+use thermidor_yaml::{Difference, difference, no_files, parse};
 
 const HOME: &str = "
 home: maison
@@ -14,7 +14,7 @@ services:
 ";
 
 fn spec(text: &str) -> HomeSpec {
-    let read = parse(text, "home.yaml", &BTreeMap::new(), &|_| Err("gone".to_string()));
+    let read = parse(text, "home.yaml", &BTreeMap::new(), &no_files);
     read.unwrap_or_else(|e| panic!("{}", e.render(false))).0
 }
 

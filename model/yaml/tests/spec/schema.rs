@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
-use thermidor_yaml::{parse, schema};
+use thermidor_yaml::{no_files, parse, schema};
 
 fn keys(schema: &Value, pointer: &str) -> BTreeSet<String> {
     let place = schema.pointer(pointer).unwrap_or_else(|| panic!("{pointer} in {schema:#}"));
@@ -11,7 +11,7 @@ fn keys(schema: &Value, pointer: &str) -> BTreeSet<String> {
 
 /// The keys that the reader lists after an unknown one.
 fn known(text: &str, path: &str) -> BTreeSet<String> {
-    let read = parse(text, "home.yaml", &BTreeMap::new(), &|_| Err("gone".to_string()));
+    let read = parse(text, "home.yaml", &BTreeMap::new(), &no_files);
     let errors = read.expect_err("an unknown key");
     let message = if path.is_empty() {
         "unknown key `zzzzzzzz`".to_string()

@@ -6,7 +6,7 @@ use thermidor_model::State;
 use thermidor_model::spec::{
     HomeSpec, SealedValues, UnknownPlaceholder, UsedVariable, ValueMask, is_sealed_text,
 };
-use thermidor_yaml::difference;
+use thermidor_yaml::{difference, no_files};
 
 /// Puts `${PW}` wherever a Compose file may have a password.
 const COMPOSE: &str = r#"
@@ -117,7 +117,7 @@ fn a_witness_has_the_rest_of_the_text_and_cannot_apply_it() {
     for line in ["PW: hunter2", "PW: 'hunter''2' # mine", "PW: \"hunter2\"", "PW: 1234\n      B: hunter3"] {
         let text = shown(line);
         assert!(text.contains("home: maison\n") && text.contains("PW: \"(sealed)\""), "{text}");
-        let read = thermidor_yaml::parse(&text, "home.yaml", &BTreeMap::new(), &|_| Err(String::new()));
+        let read = thermidor_yaml::parse(&text, "home.yaml", &BTreeMap::new(), &no_files);
         assert!(read.unwrap_err().render(false).contains("a witness has printed this file"));
     }
     for line in [
@@ -153,7 +153,7 @@ fn a_password_outside_of_the_sealed_values_is_named() {
         let files = |path: &str| match path {
             "a.yaml" => Ok(format!("services: {{ a: {{ image: \"x:${{TAG}}\", {part} }} }}")),
             ".env" => Ok("DB_PASSWORD=hunter2\nTAG=latest".into()),
-            _ => Err(String::new()),
+            _ => no_files(path),
         };
         let read = thermidor_yaml::parse_with_variables(&text, "home.yaml", &BTreeMap::new(), &files);
         let (spec, _, used) = read.unwrap_or_else(|errors| panic!("{}", errors.render(false)));
@@ -198,7 +198,7 @@ fn a_difference_shows_urls_without_login_and_query_and_still_sees_them_change() 
              sensor: {{ http: {{ url: \"http://probe/t?key={password}\" }} }}\n    element:\n      power: 2000\n      \
              http: {{ on: \"http://me:{password}@plug/on\", off: \"http://plug/cm?password={password}&cmnd=off\" }}\n"
         );
-        let read = thermidor_yaml::parse(&text, "home.yaml", &BTreeMap::new(), &|_| Err(String::new()));
+        let read = thermidor_yaml::parse(&text, "home.yaml", &BTreeMap::new(), &no_files);
         read.unwrap_or_else(|errors| panic!("{}", errors.render(false))).0
     };
     let shown = difference(Some(&with("hunter2")), &with("hunter3"), &State::default()).to_string();

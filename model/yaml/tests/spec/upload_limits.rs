@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use thermidor_model::backup::UploadLimit;
 use thermidor_model::spec::{HomeSpec, RecipeSpec};
 use thermidor_model::state::State;
-use thermidor_yaml::{difference, parse};
+use thermidor_yaml::{difference, no_files, parse};
 
 fn with_up(up: &str) -> Result<HomeSpec, String> {
     read(&format!("home: maison\nbackup: {{ up: {up} }}\n"))
@@ -19,7 +19,7 @@ fn with_friends_up(up: &str) -> Result<HomeSpec, String> {
 }
 
 fn read(text: &str) -> Result<HomeSpec, String> {
-    let read = parse(text, "home.yaml", &BTreeMap::new(), &|_| Err("gone".to_string()));
+    let read = parse(text, "home.yaml", &BTreeMap::new(), &no_files);
     read.map(|(spec, _)| spec).map_err(|errors| errors.problems[0].message.clone())
 }
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use thermidor_model::State;
 use thermidor_model::spec::{HomeSpec, UsedVariables};
-use thermidor_yaml::{Difference, FormerDeclaration, difference, parse_with_variables};
+use thermidor_yaml::{Difference, FormerDeclaration, difference, no_files, parse_with_variables};
 
 const HOME: &str = "home: maison\nradiators: { salon: { heats: room, power: 250 } }\napps: { wiki: ./wiki }\n\
                     services: { notes: { image: n, environment: { SITE: $SITE } } }";
@@ -32,7 +32,7 @@ fn read(changed: &str) -> (HomeSpec, UsedVariables) {
         "wiki/a.env" => Ok(with(true)),
         "wiki/b.env" if changed == "b.env=" => Ok(String::new()),
         "wiki/b.env" if changed != "b.env" => Ok("MAIL_TOKEN=t".to_string()),
-        _ => Err("it is not there".to_string()),
+        _ => no_files(path),
     };
     let site = lines.iter().filter_map(|line| line.strip_prefix("SITE="));
     let env: BTreeMap<String, String> = site.map(|site| ("SITE".into(), site.into())).collect();
@@ -121,7 +121,7 @@ fn a_password_is_also_known_by_its_url_and_when_it_was_spelled_out_before() {
                     Ok(format!("services: {{ a: {{ image: x, environment: {{ {environment} }} }} }}"))
                 }
                 "wiki/.env" => Ok(dotenv.to_string()),
-                _ => Err("it is not there".to_string()),
+                _ => no_files(path),
             };
             parse_with_variables(HOME, "home.yaml", &BTreeMap::new(), &files).unwrap()
         };

@@ -7,13 +7,13 @@ use thermidor_model::mail::sts;
 use thermidor_model::spec::{HomeSpec, WebSite};
 use thermidor_model::state::Sealed;
 use thermidor_model::testing::{declare, done, joined};
-use thermidor_yaml::{Notice, SpecErrors, difference, parse};
+use thermidor_yaml::{Notice, SpecErrors, difference, no_files, parse};
 
 fn read(services: &[&str]) -> Result<(HomeSpec, Vec<Notice>), SpecErrors> {
     let entries: String = services.iter().flat_map(|entry| ["  ", entry, "\n"]).collect();
     let text =
         format!("home: maison\nradiators: {{ salon: {{ heats: room, power: 250 }} }}\nservices:\n{entries}");
-    parse(&text, "home.yaml", &BTreeMap::new(), &|_| Err("gone".to_string()))
+    parse(&text, "home.yaml", &BTreeMap::new(), &no_files)
 }
 
 fn spec(services: &[&str]) -> HomeSpec {
@@ -177,7 +177,7 @@ services:
     );
     let files = |path: &str| match path.ends_with("cloud/compose.yaml") {
         true => Ok(project.to_string()),
-        false => Err("gone".to_string()),
+        false => no_files(path),
     };
     parse(&text, "home.yaml", &BTreeMap::new(), &files).map(|(spec, _)| spec)
 }

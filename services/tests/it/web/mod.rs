@@ -18,7 +18,7 @@ use thermidor_services::recipe::mail_pages::FORM_SOCKET;
 use thermidor_services::recipe::web::web_image;
 use thermidor_services::recipe::web_authority::WebAuthority;
 use thermidor_services::recipe::{ResolveInputs, VolumePlace, resolve, web_config};
-use thermidor_yaml::parse;
+use thermidor_yaml::{no_files, parse};
 
 /// A program of the test; it ends when it goes out of scope.
 struct Program(Child, BufReader<ChildStdout>);
@@ -311,7 +311,7 @@ async fn mail_has_its_pages_and_its_form_reaches_the_daemon() {
     let text = "home: maison\nradiators: { salon: { heats: room, power: 100 } }\nvolumes: { mail: { size: 1g } }\n\
                 services: { mail: { recipe: mail, volumes: [ \"mail:/srv/mail\" ], \
                 settings: { domain: maison.lan, pages: true, calendars: true } } }\n";
-    let (mut home, _) = parse(text, "home.yaml", &BTreeMap::new(), &|_| Err(String::new())).unwrap();
+    let (mut home, _) = parse(text, "home.yaml", &BTreeMap::new(), &no_files).unwrap();
     let (_calendars, port) = web.app(&[]);
     home.services.get_mut("mail").unwrap().web[0].inner_port = port;
     web.configure(&home);

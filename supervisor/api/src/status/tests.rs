@@ -204,12 +204,11 @@ fn a_command_without_a_majority_names_the_missing_radiators() {
 fn an_address_that_cannot_be_added_is_not_held_and_the_advice_is_accepted() {
     use thermidor_model::testing::{declare, done, joined};
     use thermidor_network::floating_address::AddressError;
-    use thermidor_yaml::{difference, parse};
+    use thermidor_yaml::{difference, no_files, parse};
 
     let spec = |address: &str| {
         let text = format!("home: maison\naddress: {address}\n");
-        let read =
-            parse(&text, "home.yaml", &std::collections::BTreeMap::new(), &|_| Err("gone".to_string()));
+        let read = parse(&text, "home.yaml", &std::collections::BTreeMap::new(), &no_files);
         read.unwrap_or_else(|e| panic!("{}", e.render(false))).0
     };
     let mut state = joined(2);

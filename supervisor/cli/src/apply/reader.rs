@@ -9,7 +9,7 @@ use thermidor_api::CommandError;
 use thermidor_api::format::bytes;
 use thermidor_api::sources::{SOURCES_MAX_BYTES, SourceFiles};
 use thermidor_model::spec::{HomeSpec, RecipeSpec, SHELL_FILE, UsedVariables};
-use thermidor_yaml::{HOME_FOLDER_VARIABLE, Notice, SpecErrors};
+use thermidor_yaml::{EnvFileError, FileError, HOME_FOLDER_VARIABLE, Notice, ReadFile, SpecErrors, no_files};
 
 type ShellVariables = BTreeMap<String, String>;
 
@@ -23,7 +23,7 @@ pub struct ParsedHome {
 }
 
 enum UnreadableHome {
-    EnvFile(String),
+    EnvFile(EnvFileError),
     Spec(SpecErrors),
 }
 
@@ -34,7 +34,7 @@ pub struct HomeReader<'a> {
     whole: String,
     shell: ShellVariables,
     /// By the path from the folder: the text, or why there is none.
-    read: RefCell<BTreeMap<String, Result<String, String>>>,
+    read: RefCell<BTreeMap<String, Result<String, FileError>>>,
 }
 
 impl<'a> HomeReader<'a> {
@@ -53,9 +53,9 @@ impl<'a> HomeReader<'a> {
         shell.insert(HOME_FOLDER_VARIABLE.to_owned(), whole.clone());
         let kept = match text_file::read(&folder.join(SHELL_FILE)) {
             Err(e) if e.kind() == ErrorKind::NotFound => Ok(ShellVariables::new()),
-            text => {
-                text.map_err(|e| e.to_string()).and_then(|text| thermidor_yaml::parse_env_file(&text, &shell))
-            }
+            text => text
+                .map_err(|e| e.to_string())
+                .and_then(|text| thermidor_yaml::parse_env_file(&text, &shell).map_err(|e| e.to_string())),
         };
         for (name, value) in kept.map_err(|e| CommandError::new(format!("can't read {SHELL_FILE}: {e}")))? {
             if FOLDER_VARIABLES.contains(&name.as_str()) || !shell.contains_key(&name) {
@@ -65,9 +65,9 @@ impl<'a> HomeReader<'a> {
         Ok(Self { file, folder, whole, shell, read: RefCell::default() })
     }
 
-    fn beside(&self, path: &str) -> Result<String, String> {
+    fn beside(&self, path: &str) -> Result<String, FileError> {
         let whole = self.folder.join(path);
-        let read = || text_file::read(&whole).map_err(|e| format!("{}: {e}", whole.display()));
+        let read = || text_file::read(&whole).map_err(|e| FileError::new(&whole, &e));
         self.read.borrow_mut().entry(path.to_owned()).or_insert_with(read).clone()
     }
 
@@ -75,7 +75,7 @@ impl<'a> HomeReader<'a> {
         &self,
         text: &str,
         shell: &ShellVariables,
-        files: &dyn Fn(&str) -> Result<String, String>,
+        files: ReadFile<'_>,
     ) -> Result<ParsedHome, UnreadableHome> {
         let of_file = files(".env").map(|dotenv| thermidor_yaml::parse_env_file(&dotenv, shell));
         let mut env = of_file.ok().transpose().map_err(UnreadableHome::EnvFile)?.unwrap_or_default();
@@ -145,7 +145,7 @@ impl<'a> HomeReader<'a> {
             |name: &str| text.contains(name) || read.values().flatten().any(|text| text.contains(name));
         let mut needed = self.shell.clone();
         needed.retain(|name, _| FOLDER_VARIABLES.contains(&name.as_str()) || is_named(name));
-        let files = |path: &str| read.get(path).cloned().unwrap_or_else(|| Err(String::new()));
+        let files = |path: &str| read.get(path).cloned().unwrap_or_else(|| no_files(path));
         for name in Vec::from_iter(needed.keys().cloned()) {
             let mut without = needed.clone();
             without.remove(&name);

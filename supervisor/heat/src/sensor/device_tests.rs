@@ -342,8 +342,7 @@ fn every_line_of_the_manual_is_valid_in_a_home_yaml() {
         let keys = ["heats: room", "power: 100", "comfort: { target: 20 }", sensor, of_radiator.as_str()]
             .join("\n    ");
         let yaml = format!("home: maison\nmqtt: broker.lan\n{of_home}\nradiators:\n  salon:\n    {keys}\n");
-        let read =
-            thermidor_yaml::parse(&yaml, "home.yaml", &Default::default(), &|_| Err("none".to_owned()));
+        let read = thermidor_yaml::parse(&yaml, "home.yaml", &Default::default(), &thermidor_yaml::no_files);
         assert!(read.is_ok(), "{yaml}{read:?}");
         tried += 1;
     }

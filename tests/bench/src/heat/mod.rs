@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use std::time::Instant;
 use thermidor_planner::simulate::{Heating, HomeTotals, Scenario, WeatherYear, simulate};
 use thermidor_rooms::{ControlRule, RoomTrial, boptest};
-use thermidor_yaml::parse;
+use thermidor_yaml::{no_files, parse};
 
 pub const GROUP: Group = Group {
     name: "heat",
@@ -82,7 +82,7 @@ fn room(weather: &WeatherYear) -> Vec<Figure> {
 }
 
 fn year(weather: &WeatherYear) -> Result<Vec<Figure>> {
-    let (spec, _) = parse(HOME, "home-simulated.yaml", &BTreeMap::new(), &|_| Err("no file".into()))
+    let (spec, _) = parse(HOME, "home-simulated.yaml", &BTreeMap::new(), &no_files)
         .map_err(|errors| anyhow!("{}", errors.render(false)))?;
     let (mut seconds, mut totals) = (Vec::new(), HomeTotals::default());
     for _ in 0..YEARS {

@@ -164,7 +164,7 @@ mod tests {
         for work in &WORKS {
             let text = yaml(100.0, Some((work, 20.0)));
             let parsed =
-                thermidor_yaml::parse(&text, "home.yaml", &Default::default(), &|_| Err("no file".into()));
+                thermidor_yaml::parse(&text, "home.yaml", &Default::default(), &thermidor_yaml::no_files);
             let (spec, _) = parsed.unwrap_or_else(|errors| panic!("{}", errors.render(false)));
             assert_eq!(spec.heating.filler.len(), 1);
         }

@@ -194,8 +194,7 @@ mod tests {
     fn the_largest_home_is_valid() {
         let size = HomeSize { radiators: 9, services: 100, volume_gib: 100, history: 0 };
         let yaml = size.yaml(Ipv4Addr::new(192, 168, 1, 50), 250);
-        let parsed =
-            thermidor_yaml::parse(&yaml, "home.yaml", &BTreeMap::new(), &|_| Err("no file".to_string()));
+        let parsed = thermidor_yaml::parse(&yaml, "home.yaml", &BTreeMap::new(), &thermidor_yaml::no_files);
         let (spec, _) = parsed.unwrap_or_else(|errors| panic!("{}", errors.render(false)));
         assert_eq!((spec.radiators.len(), spec.services.len()), (9, 100));
         assert_eq!(spec.volumes.values().map(|volume| volume.size_bytes).sum::<u64>(), 100 << 30);
