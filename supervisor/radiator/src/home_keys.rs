@@ -7,7 +7,7 @@ use thermidor_raft::Node;
 
 /// `None` if the secret is not set, or can't be opened here, which is logged.
 pub fn open_if_set(node: &Node, state: &State, name: &SecretName) -> Option<String> {
-    let opened = open(node, &name.0, state.secrets.get(&name.0)?);
+    let opened = state.secrets.contains_key(&name.0).then(|| open_named(node, state, name))?;
     opened.inspect_err(|e| tracing::warn!("can't open the secret {}: {e:#}", name.0)).ok()
 }
 

@@ -79,12 +79,11 @@ impl SealedDeclaration {
             }
             let ways_back = state.ways_back(spec);
             ways_back.iter().for_each(|former| values.keep(&earlier, former));
-            if let (Some(kept), Some(declared), false) = (&mut kept, &state.declared, ways_back.is_empty())
-                && let Some((before, (in_force, _))) = self.kept(state)?.zip(self.opened(state))
+            if let (Some(kept), false) = (&mut kept, ways_back.is_empty())
+                && let Some(in_force) = self.with_values(state)
+                && let Some(before) = self.kept(state)?
             {
-                let mut text = declared.text.clone();
-                earlier.open_text(&mut text);
-                kept.add_earlier(before, text, &in_force.spec);
+                kept.add_earlier(before, in_force.text, &in_force.spec);
             }
             let mut clear = Vec::new();
             if !values.is_empty() {
@@ -152,8 +151,8 @@ impl SealedDeclaration {
         state.secrets.get(SOURCES_SECRET).map(|sealed| self.open(SOURCES_SECRET, sealed)).transpose()
     }
 
-    /// The declaration as it was applied, as far as this member can open it, and its source files.
-    fn opened(&self, state: &State) -> Option<(Declared, anyhow::Result<Option<SourceFiles>>)> {
+    /// The stored declaration with the values of its placeholders, as far as this member can open them.
+    fn with_values(&self, state: &State) -> Option<Declared> {
         let (values, mut declared) = (self.values(state), state.declared.clone()?);
         values.open_text(&mut declared.text);
         for service in declared.spec.services.values_mut() {
@@ -161,6 +160,12 @@ impl SealedDeclaration {
                 *service = clear;
             }
         }
+        Some(declared)
+    }
+
+    /// The declaration as it was applied, as far as this member can open it, and its source files.
+    fn opened(&self, state: &State) -> Option<(Declared, anyhow::Result<Option<SourceFiles>>)> {
+        let mut declared = self.with_values(state)?;
         let in_force = |kept: KeptSources| {
             let (sources, earlier_text) = kept.of(&declared.spec);
             if let Some(text) = earlier_text {
