@@ -25,7 +25,8 @@ use thermidor_machine::guard::GuardOptions;
 use thermidor_machine::replaced_program::{change_to, new_program, terminate, when_replaced};
 use thermidor_machine::{guard, membership, systemd, upgrade};
 use thermidor_model::scrub::Pace;
-use thermidor_model::telemetry::LeaseGrant;
+use thermidor_model::telemetry::LeaseRequest;
+use thermidor_radiator::member_call::{Body, MemberCall};
 use thermidor_raft::{HomeClient, Identity, listening_ip};
 use thermidor_volume::process::VolumeOptions;
 use thermidor_volume::{process as volume_process, watchdog};
@@ -214,13 +215,14 @@ fn run_guard(paths: &Paths) -> Result<(), CommandError> {
         let replaced = ending_or_replaced.clone();
         when_replaced(paths, "guard", is_idle, move || replaced.cancel()).map_err(refused)?;
         let ask_max = options.request_timeout();
-        let ask = move |request| {
+        let ask = move |request: LeaseRequest| {
             let client = client.clone();
             async move {
-                let body = serde_json::to_vec(&request).map_err(|e| e.to_string())?;
-                let answer = client.call_leader("lease", body.into(), Instant::now() + ask_max).await;
-                let grant: LeaseGrant = serde_json::from_slice(&answer.map_err(|e| e.to_string())?)
-                    .map_err(|e| format!("can't read the leader's answer (another version?): {e}"))?;
+                let body = request.to_bytes().map_err(|e| e.to_string())?;
+                let answer = client.call_leader(LeaseRequest::NAME, body, Instant::now() + ask_max).await;
+                let grant =
+                    <LeaseRequest as MemberCall>::Answer::from_bytes(answer.map_err(|e| e.to_string())?)
+                        .map_err(|e| format!("can't read the leader's answer (another version?): {e}"))?;
                 client.set_members(grant.members.clone());
                 Ok::<_, String>(grant)
             }

@@ -18,27 +18,36 @@ pub const MONTHS: [&str; 12] = [
     "December",
 ];
 
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub enum MonthError {
+    #[error("give 1 to 12, or a name such as january")]
+    OfYear,
+    /// With the reason why it is no month like `2026-01`.
+    #[error("{0}, or 1 to 12, or a name such as january")]
+    OfCalendar(String),
+}
+
 /// 1 to 12, from a number or a name.
-pub fn of_year(text: &str) -> Result<u8, String> {
+pub fn of_year(text: &str) -> Result<u8, MonthError> {
     let is_meant = |(number, name): &(u8, &str)| {
         text.parse::<u8>() == Ok(*number)
             || (text.len() >= 3 && name.to_lowercase().starts_with(&text.to_lowercase()))
     };
     let found = (1..=12).zip(MONTHS).find(is_meant);
-    found.map(|(number, _)| number).ok_or_else(|| "give 1 to 12, or a name such as january".into())
+    found.map(|(number, _)| number).ok_or(MonthError::OfYear)
 }
 
 /// `2026-01`, or the latest month with this number or name that has begun.
-pub fn of_calendar(text: &str) -> Result<CalendarMonth, String> {
+pub fn of_calendar(text: &str) -> Result<CalendarMonth, MonthError> {
     of_calendar_on(text, jiff::Zoned::now().date())
 }
 
-fn of_calendar_on(text: &str, today: Date) -> Result<CalendarMonth, String> {
+fn of_calendar_on(text: &str, today: Date) -> Result<CalendarMonth, MonthError> {
     let month = match of_year(text) {
         Ok(number) => Ok(CalendarMonth::latest(number, today)),
         Err(_) => text.parse::<CalendarMonth>(),
     };
-    month.map_err(|why| format!("{why}, or 1 to 12, or a name such as january"))
+    month.map_err(|why| MonthError::OfCalendar(why.to_string()))
 }
 
 #[cfg(test)]

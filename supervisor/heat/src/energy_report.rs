@@ -1,6 +1,5 @@
 //! `thermidor energy`: the ledgers in the home's state, and what the radiators have counted since.
 
-use bytes::Bytes;
 use futures::future::join_all;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -9,18 +8,22 @@ use thermidor_host::slowness;
 use thermidor_model::energy_ledger::{CalendarMonth, Ledger, RadiatorLedger};
 use thermidor_model::state::Role;
 use thermidor_model::{NodeId, State};
-use thermidor_radiator::observed::SharedObserved;
+use thermidor_radiator::empty_body;
+use thermidor_radiator::member_call::{MemberCall, MemberError, call};
 use thermidor_raft::Node;
 
-pub const KIND: &str = "energy";
+empty_body! {
+    /// Asks a radiator for its ledger.
+    ShowLedger
+}
+
+impl MemberCall for ShowLedger {
+    const NAME: &'static str = "energy";
+    type Answer = Ledger;
+}
 
 /// How long a radiator may take to answer.
 const LEDGER_MAX: Duration = Duration::from_secs(2);
-
-/// Answers a request of a member with this radiator's ledger.
-pub fn answer(shared: &SharedObserved) -> Result<Bytes, String> {
-    serde_json::to_vec(&shared.lock().energy).map(Bytes::from).map_err(|e| e.to_string())
-}
 
 /// Needs no leader.
 pub async fn report(node: &Node, state: &State, month: Option<CalendarMonth>) -> EnergyReport {
@@ -50,9 +53,8 @@ pub async fn report(node: &Node, state: &State, month: Option<CalendarMonth>) ->
     EnergyReport { not_answering, ..EnergyReport::of(ledgers.values(), month, counts_co2) }
 }
 
-async fn ask(node: &Node, radiator: NodeId) -> anyhow::Result<Ledger> {
-    let answer = node.call(radiator, KIND, Bytes::new(), slowness::stretched(LEDGER_MAX)).await?;
-    Ok(serde_json::from_slice(&answer)?)
+async fn ask(node: &Node, radiator: NodeId) -> Result<Ledger, MemberError> {
+    call(node, radiator, &ShowLedger, slowness::stretched(LEDGER_MAX)).await
 }
 
 #[cfg(test)]

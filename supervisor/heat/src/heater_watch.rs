@@ -3,7 +3,6 @@
 
 use crate::element::{ForeignPlug, Switch};
 use anyhow::Context as _;
-use bytes::Bytes;
 use futures::future::join_all;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -12,7 +11,9 @@ use thermidor_host::slowness;
 use thermidor_host::ticks::{tick, within};
 use thermidor_model::state::Weight;
 use thermidor_model::{Command, NodeId, State};
+use thermidor_radiator::empty_body;
 use thermidor_radiator::home_keys::open_named;
+use thermidor_radiator::member_call::{MemberCall, MemberError, call};
 use thermidor_radiator::notifier;
 use thermidor_radiator::observed::SharedObserved;
 use thermidor_raft::{CallError, Node};
@@ -21,7 +22,12 @@ use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
 use tracing::{debug, info, warn};
 
-pub const KIND: &str = "heaters";
+empty_body!(ShowHeaters);
+
+impl MemberCall for ShowHeaters {
+    const NAME: &'static str = "heaters";
+    type Answer = HeaterNews;
+}
 
 const ASK_EVERY: Duration = Duration::from_secs(2);
 
@@ -45,9 +51,8 @@ fn now_ms() -> i64 {
 }
 
 /// Answers another radiator with what this one knows.
-pub fn answer(shared: &SharedObserved) -> Result<Bytes, String> {
-    let news = shared.lock().heaters.news(now_ms());
-    serde_json::to_vec(&news).map(Bytes::from).map_err(|e| e.to_string())
+pub fn answer(shared: &SharedObserved, _: ShowHeaters) -> HeaterNews {
+    shared.lock().heaters.news(now_ms())
 }
 
 /// Runs for as long as the daemon lives. While no other radiator heats, it only waits for a change of the state.
@@ -92,13 +97,14 @@ pub async fn run(node: Node, shared: SharedObserved) {
 
 /// `None`: it is silent. A refusal is an answer too, without news.
 async fn ask(node: &Node, other: NodeId) -> Option<(NodeId, Option<HeaterNews>)> {
-    match node.call(other, KIND, Bytes::new(), slowness::stretched(ANSWER_MAX)).await {
-        Ok(answer) => {
-            let news = serde_json::from_slice(&answer);
-            Some((other, news.inspect_err(|e| debug!(other, "can't read the news of heaters: {e}")).ok()))
+    match call(node, other, &ShowHeaters, slowness::stretched(ANSWER_MAX)).await {
+        Ok(news) => Some((other, Some(news))),
+        Err(MemberError::Body(e)) => {
+            debug!(other, "can't read the news of heaters: {e}");
+            Some((other, None))
         }
-        Err(CallError::Failed(_)) => Some((other, None)),
-        Err(_) => None,
+        Err(MemberError::Call(CallError::Failed(_))) => Some((other, None)),
+        Err(MemberError::Call(_)) => None,
     }
 }
 

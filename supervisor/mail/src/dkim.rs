@@ -162,7 +162,7 @@ async fn carry_out(
 }
 
 async fn make(parts: &MailParts, service: &ServiceName) -> anyhow::Result<DkimChange> {
-    let printed = run_in(parts, service, Tool::MakeDkimKeys).await.map_err(anyhow::Error::msg)?;
+    let printed = run_in(parts, service, Tool::MakeDkimKeys).await?;
     let month = timestamp(unix_ms()).context("the clock is wrong")?.strftime("%Y%m").to_string();
     let (key, public) = SigningKey::from_output(&printed, &month).map_err(anyhow::Error::msg)?;
     let private = home_keys::seal(&parts.node, &public.secret(), key.to_secret().as_bytes())?;

@@ -69,7 +69,7 @@ pub(super) async fn until_admitted(
                     "{service} has not opened its login for imports: see `thermidor logs {service}`"
                 ));
             }
-            Err(why) if Instant::now() >= end => return Err(why),
+            Err(why) if Instant::now() >= end => return Err(why.to_string()),
             _ => sleep(ASK_EVERY).await,
         }
     }

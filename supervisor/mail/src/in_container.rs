@@ -1,15 +1,13 @@
 //! Runs one of a fixed set of commands in a mail service's container, wherever that runs.
 
 use super::daemon_parts::MailParts;
-use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use std::net::IpAddr;
 use std::time::Duration;
+use thermidor_api::CommandError;
 use thermidor_model::{Feature, ServiceName};
+use thermidor_radiator::member_call::{MemberCall, MemberError, call};
 use thermidor_services::recipe::mail_filter::MAKE_KEYS;
-
-/// The kind of the message to another member.
-pub const KIND: &str = "mail-tool";
 
 /// Time limit for a command.
 const RUN_MAX: Duration = Duration::from_secs(20);
@@ -95,42 +93,71 @@ impl Tool {
 }
 
 #[derive(Serialize, Deserialize)]
-struct ToolRequest {
+pub struct ToolRequest {
     service: ServiceName,
     tool: Tool,
 }
 
-/// Returns what the command has printed, on both of its outputs. If it fails, that is the error.
-pub(super) async fn run_in(parts: &MailParts, service: &ServiceName, tool: Tool) -> Result<String, String> {
-    let state = parts.node.state().borrow().clone();
-    let known = state.services.get(service).ok_or_else(|| state.unknown_service(service))?;
-    let active = known.active.ok_or_else(|| {
-        format!("{service} is not running on any radiator: see `thermidor explain {service}`")
-    })?;
-    let asked = ToolRequest { service: service.clone(), tool };
-    if active == parts.node.id() {
-        return run_here(parts, asked).await;
-    }
-    if !state.has(Feature::MailFeatures) {
-        return Err("a member of the home has an older version: upgrade it first".to_owned());
-    }
-    let body = serde_json::to_vec(&asked).map_err(|e| e.to_string())?;
-    let said = parts.node.call(active, KIND, body.into(), CALL_MAX).await;
-    let said = said.map_err(|e| format!("{} runs it but does not answer: {e}", state.name_of(active)))?;
-    serde_json::from_slice::<Result<String, String>>(&said).map_err(|e| e.to_string())?
+impl MemberCall for ToolRequest {
+    const NAME: &'static str = "mail-tool";
+    type Answer = Result<String, ToolFailure>;
 }
 
-async fn run_here(parts: &MailParts, asked: ToolRequest) -> Result<String, String> {
+/// Why a command has failed where the service runs. It travels as its text.
+#[derive(Debug, Serialize, Deserialize, thiserror::Error)]
+#[error("{0}")]
+pub struct ToolFailure(String);
+
+#[derive(Debug, thiserror::Error)]
+pub(super) enum ToolError {
+    /// The text names the services that exist.
+    #[error("{0}")]
+    UnknownService(String),
+    #[error("{0} is not running on any radiator: see `thermidor explain {0}`")]
+    NotRunning(ServiceName),
+    #[error("a member of the home has an older version: upgrade it first")]
+    OlderMember,
+    #[error("{radiator} runs it but does not answer: {why}")]
+    Silent { radiator: String, why: MemberError },
+    #[error(transparent)]
+    Failed(#[from] ToolFailure),
+}
+
+impl From<ToolError> for CommandError {
+    fn from(error: ToolError) -> Self {
+        Self::new(error.to_string())
+    }
+}
+
+/// Returns what the command has printed, on both of its outputs. If it fails, that is the error.
+pub(super) async fn run_in(
+    parts: &MailParts,
+    service: &ServiceName,
+    tool: Tool,
+) -> Result<String, ToolError> {
+    let state = parts.node.state().borrow().clone();
+    let known = state
+        .services
+        .get(service)
+        .ok_or_else(|| ToolError::UnknownService(state.unknown_service(service)))?;
+    let active = known.active.ok_or_else(|| ToolError::NotRunning(service.clone()))?;
+    let asked = ToolRequest { service: service.clone(), tool };
+    if active == parts.node.id() {
+        return Ok(answer_member(parts, asked).await?);
+    }
+    if !state.has(Feature::MailFeatures) {
+        return Err(ToolError::OlderMember);
+    }
+    let said = call(&parts.node, active, &asked, CALL_MAX).await;
+    Ok(said.map_err(|why| ToolError::Silent { radiator: state.name_of(active), why })??)
+}
+
+/// Runs a command on this radiator, for this member or another.
+pub async fn answer_member(parts: &MailParts, asked: ToolRequest) -> Result<String, ToolFailure> {
     let ToolRequest { service, tool } = asked;
     let is_mail = parts.node.state().borrow().mail_settings(&service).is_some();
     if !is_mail {
-        return Err(format!("{service} is not a service with the recipe `mail`"));
+        return Err(ToolFailure(format!("{service} is not a service with the recipe `mail`")));
     }
-    parts.engine.run_tool(&service, tool.command(), RUN_MAX).await.map_err(|e| e.to_string())
-}
-
-/// Answers a request of another member.
-pub async fn answer_member(parts: &MailParts, body: Bytes) -> Result<Bytes, String> {
-    let asked: ToolRequest = serde_json::from_slice(&body).map_err(|e| e.to_string())?;
-    serde_json::to_vec(&run_here(parts, asked).await).map(Bytes::from).map_err(|e| e.to_string())
+    parts.engine.run_tool(&service, tool.command(), RUN_MAX).await.map_err(|e| ToolFailure(e.to_string()))
 }

@@ -22,7 +22,7 @@ mod turns;
 
 pub use config::MailConfigs;
 pub use daemon_parts::MailParts;
-pub use in_container::{KIND, answer_member};
+pub use in_container::{ToolRequest, answer_member};
 
 use thermidor_api::mail::MailRequest;
 use thermidor_api::{CommandError, EncodedAnswer};

@@ -52,7 +52,7 @@ pub(super) async fn answer(
         PeopleRequest::Aliases(reply) => return reply.with(aliases(&state, &service)),
         PeopleRequest::AppPasswords(reply) => return reply.with(app_passwords(&state, &service)),
         PeopleRequest::UsedSpace(reply) => {
-            let said = run_in(parts, &service, Tool::UsedSpace).await.map_err(CommandError::new)?;
+            let said = run_in(parts, &service, Tool::UsedSpace).await?;
             return reply.with(used_bytes(&said));
         }
         PeopleRequest::AddAppPassword { account, label, reply } => {

@@ -47,11 +47,11 @@ pub(super) async fn answer(
         }
         QueueRequest::Retry { ids, reply } => {
             ensure_queued(parts, &service, &ids).await?;
-            reply.with(run_in(parts, &service, Tool::RetryQueued { ids }).await.map_err(CommandError::new)?)
+            reply.with(run_in(parts, &service, Tool::RetryQueued { ids }).await?)
         }
         QueueRequest::Remove { ids, reply } => {
             ensure_queued(parts, &service, &ids).await?;
-            reply.with(run_in(parts, &service, Tool::RemoveQueued { ids }).await.map_err(CommandError::new)?)
+            reply.with(run_in(parts, &service, Tool::RemoveQueued { ids }).await?)
         }
         QueueRequest::SendTest { to, from, reply } => {
             let (to, recipients) = (plain_address(&to)?, state.mail_recipients(&service));
@@ -72,13 +72,12 @@ pub(super) async fn answer(
             };
             let token = format!("test-{:032x}", rand::random::<u128>());
             let tool = Tool::SendTest { from: from.clone(), to, token: token.clone() };
-            run_in(parts, &service, tool).await.map_err(CommandError::new)?;
+            run_in(parts, &service, tool).await?;
             reply.with(SentTest { token, from })
         }
         QueueRequest::FollowTest { token, reply } => {
             let asked = LogRequest { service, part: None, tail: LINES_MAX, after: None };
-            let lines =
-                service_logs::lines(&parts.node, &parts.engine, &asked).await.map_err(CommandError::new)?;
+            let lines = service_logs::lines(&parts.node, &parts.engine, &asked).await?;
             let lines: Vec<&str> = lines.iter().map(|line| line.text.as_str()).collect();
             reply.with(attempts(&lines, &token))
         }
@@ -86,7 +85,7 @@ pub(super) async fn answer(
 }
 
 pub(super) async fn read_queue(parts: &MailParts, service: &ServiceName) -> Result<MailQueue, String> {
-    parse_queue(&run_in(parts, service, Tool::ListQueue).await?)
+    parse_queue(&run_in(parts, service, Tool::ListQueue).await.map_err(|e| e.to_string())?)
 }
 
 /// Lines without JSON are Postfix' warnings.

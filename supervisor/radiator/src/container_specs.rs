@@ -123,7 +123,7 @@ impl ContainerSpecs {
         let app = spec.app.as_deref().context("it is not an app")?;
         let mut packed = BTreeMap::new();
         for hash in app.parts.values().filter_map(|part| part.build.as_ref()?.hash.as_deref()) {
-            packed.insert(hash, self.build_contexts.for_build(state, hash).map_err(anyhow::Error::msg)?);
+            packed.insert(hash, self.build_contexts.for_build(state, hash)?);
         }
         let ground = ResolveInputs {
             volumes,
@@ -172,7 +172,7 @@ impl ContainerSpecs {
     ) -> anyhow::Result<ContainerSpec> {
         let (program, spec) = (this_program()?, &self.sealed.service(state, spec)?);
         let packed = match spec.build.as_ref().and_then(|build| build.hash.as_deref()) {
-            Some(hash) => self.build_contexts.for_build(state, hash).map_err(anyhow::Error::msg)?,
+            Some(hash) => self.build_contexts.for_build(state, hash)?,
             None => None,
         };
         let ground = ResolveInputs {

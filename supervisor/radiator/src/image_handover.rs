@@ -3,6 +3,7 @@
 
 use super::home_keys;
 use crate::containers::Containers;
+use crate::member_call::{Acknowledged, MemberCall, MemberError, RawBytes, call};
 use bytes::Bytes;
 use futures::future::{BoxFuture, join_all};
 use parking_lot::Mutex;
@@ -21,9 +22,6 @@ use thermidor_services::docker::{
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 use tracing::{info, warn};
-
-/// The name of the request between members. Its body is a `HandoverRequest`.
-pub const KIND: &str = "image";
 
 const ASK_MAX: Duration = Duration::from_secs(2);
 const ASK_EVERY: Duration = Duration::from_millis(300);
@@ -51,20 +49,54 @@ const EXPORT_AHEAD: usize = 4;
 const MORE: u8 = 0;
 const LAST: u8 = 1;
 
-#[derive(Serialize, Deserialize)]
+#[derive(Debug, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-enum HandoverRequest {
-    /// The answer is a [`Holding`].
+pub enum HasImage {
     Has { image: WantedImage, architecture: String },
-    /// Begins an export, in place of an earlier one of that image for this member.
+}
+
+impl MemberCall for HasImage {
+    const NAME: &'static str = "image";
+    type Answer = Holding;
+}
+
+/// Begins an export, in place of an earlier one of that image for this member.
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum ExportImage {
     Export { id: String, ticket: u64 },
-    /// The answer is [`MORE`] or [`LAST`], and the next bytes of that export.
+}
+
+impl MemberCall for ExportImage {
+    const NAME: &'static str = "image";
+    type Answer = Acknowledged;
+}
+
+/// The answer is `MORE` or `LAST`, and the next bytes of that export.
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum NextPiece {
     Piece { ticket: u64 },
+}
+
+impl MemberCall for NextPiece {
+    const NAME: &'static str = "image";
+    type Answer = RawBytes;
+}
+
+#[derive(Debug, thiserror::Error)]
+pub enum ExportError {
+    #[error("that export has ended")]
+    Ended,
+    #[error(transparent)]
+    Engine(#[from] EngineError),
+    #[error(transparent)]
+    Task(#[from] tokio::task::JoinError),
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-enum Holding {
+pub enum Holding {
     Nothing,
     /// It lacks the image too, and asks the others.
     Asking,
@@ -129,13 +161,10 @@ impl Drop for WantedHere<'_> {
     }
 }
 
-async fn ask(node: &Node, to: NodeId, request: &HandoverRequest, limit: Duration) -> io::Result<Bytes> {
-    node.call(to, KIND, serde_json::to_vec(request)?.into(), limit).await.map_err(io::Error::other)
-}
-
 /// The next bytes of an export, and whether more follow.
 async fn next_piece(node: &Node, from: NodeId, ticket: u64) -> io::Result<(Bytes, bool)> {
-    let piece = ask(node, from, &HandoverRequest::Piece { ticket }, PIECE_MAX).await?;
+    let RawBytes(piece) =
+        call(node, from, &NextPiece::Piece { ticket }, PIECE_MAX).await.map_err(io::Error::other)?;
     let has_more = *piece.first().ok_or(io::ErrorKind::UnexpectedEof)? == MORE;
     Ok((piece.slice(1..), has_more))
 }
@@ -197,12 +226,8 @@ impl ImageHandover {
 
     /// A member that does not answer has nothing to give.
     async fn holding_of(&self, member: NodeId, image: &WantedImage) -> (NodeId, Holding) {
-        let request = HandoverRequest::Has { image: image.clone(), architecture: ARCH.into() };
-        let answer = ask(&self.node, member, &request, ASK_MAX).await;
-        (
-            member,
-            answer.ok().and_then(|answer| serde_json::from_slice(&answer).ok()).unwrap_or(Holding::Nothing),
-        )
+        let request = HasImage::Has { image: image.clone(), architecture: ARCH.into() };
+        (member, call(&self.node, member, &request, ASK_MAX).await.unwrap_or(Holding::Nothing))
     }
 
     /// Whether a service that has this image is down.
@@ -235,15 +260,15 @@ impl ImageHandover {
             }
             Some(active) => {
                 let image = WantedImage { name: image.to_owned(), platform: None };
-                let request = HandoverRequest::Has { image, architecture: ARCH.into() };
-                ask(&self.node, active, &request, ASK_MAX).await.is_err()
+                let request = HasImage::Has { image, architecture: ARCH.into() };
+                matches!(call(&self.node, active, &request, ASK_MAX).await, Err(MemberError::Call(_)))
             }
         }
     }
 
     async fn load(&self, from: NodeId, image: &WantedImage, offered: &OfferedImage) -> anyhow::Result<()> {
         let (node, ticket) = (self.node.clone(), rand::random::<u64>());
-        ask(&node, from, &HandoverRequest::Export { id: offered.id.clone(), ticket }, ASK_MAX).await?;
+        call(&node, from, &ExportImage::Export { id: offered.id.clone(), ticket }, ASK_MAX).await?;
         let archive = futures::stream::unfold(Some(node), move |node: Option<Node>| async move {
             let node = node?;
             Some(match next_piece(&node, from, ticket).await {
@@ -254,32 +279,26 @@ impl ImageHandover {
         Ok(self.engine.load_image(image, offered, archive).await?)
     }
 
-    /// Answers another radiator.
-    pub async fn answer(&self, from: NodeId, body: Bytes) -> Result<Bytes, String> {
-        let request: HandoverRequest = serde_json::from_slice(&body).map_err(|e| e.to_string())?;
-        match request {
-            HandoverRequest::Has { image, architecture } => {
-                let holding =
-                    if architecture == ARCH { self.holding(&image).await? } else { Holding::Nothing };
-                serde_json::to_vec(&holding).map(Bytes::from).map_err(|e| e.to_string())
-            }
-            HandoverRequest::Export { id, ticket } => {
-                let ((sender, pieces), engine) = (mpsc::channel(EXPORT_AHEAD), self.engine.clone());
-                let image = id.clone();
-                let task =
-                    tokio::spawn(async move { engine.export_image(&id, &sender, EXPORT_PATIENCE).await });
-                let mut exports = self.exports.lock();
-                exports.retain(|(to, _), earlier| {
-                    earlier.asked.elapsed() < EXPORT_PATIENCE && (*to != from || earlier.image != image)
-                });
-                exports.insert((from, ticket), ImageExport { image, asked: Instant::now(), pieces, task });
-                Ok(Bytes::new())
-            }
-            HandoverRequest::Piece { ticket } => self.piece(from, ticket).await,
-        }
+    /// Tells another radiator whether an image is here.
+    pub async fn answer_has(&self, request: HasImage) -> Result<Holding, EngineError> {
+        let HasImage::Has { image, architecture } = request;
+        if architecture == ARCH { self.holding(&image).await } else { Ok(Holding::Nothing) }
     }
 
-    async fn holding(&self, image: &WantedImage) -> Result<Holding, String> {
+    pub fn begin_export(&self, from: NodeId, request: ExportImage) -> Acknowledged {
+        let ExportImage::Export { id, ticket } = request;
+        let ((sender, pieces), engine) = (mpsc::channel(EXPORT_AHEAD), self.engine.clone());
+        let image = id.clone();
+        let task = tokio::spawn(async move { engine.export_image(&id, &sender, EXPORT_PATIENCE).await });
+        let mut exports = self.exports.lock();
+        exports.retain(|(to, _), earlier| {
+            earlier.asked.elapsed() < EXPORT_PATIENCE && (*to != from || earlier.image != image)
+        });
+        exports.insert((from, ticket), ImageExport { image, asked: Instant::now(), pieces, task });
+        Acknowledged
+    }
+
+    async fn holding(&self, image: &WantedImage) -> Result<Holding, EngineError> {
         let wanted = self.wanted.lock().get(image).cloned();
         if let Some(holding) = wanted {
             return Ok(holding);
@@ -288,25 +307,26 @@ impl ImageHandover {
         if !is_fresh && !image.names_its_version() {
             return Ok(Holding::Nothing);
         }
-        let offered = self.engine.offer_image(image).await.map_err(|e| e.to_string())?;
+        let offered = self.engine.offer_image(image).await?;
         Ok(offered.map_or(Holding::Nothing, Holding::Here))
     }
 
-    async fn piece(&self, to: NodeId, ticket: u64) -> Result<Bytes, String> {
-        let mut export = self.exports.lock().remove(&(to, ticket)).ok_or("that export has ended")?;
+    pub async fn piece(&self, to: NodeId, request: NextPiece) -> Result<RawBytes, ExportError> {
+        let NextPiece::Piece { ticket } = request;
+        let mut export = self.exports.lock().remove(&(to, ticket)).ok_or(ExportError::Ended)?;
         let (mut piece, until) = (vec![MORE], tokio::time::Instant::now() + PIECE_AFTER);
         while piece.len() < PIECE_BYTES {
             let Ok(next) = tokio::time::timeout_at(until, export.pieces.recv()).await else { break };
             let Some(bytes) = next else {
-                export.task.await.map_err(|e| e.to_string())?.map_err(|e| e.to_string())?;
+                export.task.await??;
                 piece[0] = LAST;
-                return Ok(piece.into());
+                return Ok(RawBytes(piece.into()));
             };
             piece.extend_from_slice(&bytes);
         }
         export.asked = Instant::now();
         self.exports.lock().insert((to, ticket), export);
-        Ok(piece.into())
+        Ok(RawBytes(piece.into()))
     }
 }
 

@@ -75,19 +75,28 @@ fn next_pause(part: &str, last: Option<Duration>) -> Duration {
     if part == WHOLE_SERVICE { ASK_AGAIN } else { last.map_or(LOOK_EVERY, |last| (last * 2).min(ASK_AGAIN)) }
 }
 
+#[derive(Debug, thiserror::Error)]
+pub enum NoImages {
+    #[error("it is not declared in home.yaml")]
+    Undeclared,
+    /// Why its containers can't be planned on this radiator.
+    #[error("{0}")]
+    Unplanned(String),
+}
+
 /// The images of a service in the versions that the home runs: by part, or by [`WHOLE_SERVICE`].
 pub fn images_of(
     containers: &Containers,
     service: &ServiceName,
-) -> Result<BTreeMap<PartName, ImageSource>, String> {
+) -> Result<BTreeMap<PartName, ImageSource>, NoImages> {
     let (services, apps) = containers.specs.all_plans();
     match (services.get(service), apps.get(service)) {
         (Some(Ok(plan)), _) => Ok([(WHOLE_SERVICE.to_owned(), plan.image.clone())].into()),
         (_, Some(Ok(app))) => {
             Ok(app.parts.iter().map(|(name, part)| (name.clone(), part.container.image.clone())).collect())
         }
-        (Some(Err(why)), _) | (_, Some(Err(why))) => Err(why.clone()),
-        (None, None) => Err("it is not declared in home.yaml".into()),
+        (Some(Err(why)), _) | (_, Some(Err(why))) => Err(NoImages::Unplanned(why.clone())),
+        (None, None) => Err(NoImages::Undeclared),
     }
 }
 

@@ -25,6 +25,7 @@ mod kept_sources;
 pub mod leader;
 pub mod lease_page;
 pub mod mail_notifications;
+pub mod member_call;
 mod missing_ingress;
 pub mod networks;
 pub mod no_quorum;

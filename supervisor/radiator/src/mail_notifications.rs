@@ -70,11 +70,26 @@ pub fn due_mail(state: &State, now_ms: UnixMs) -> Option<Digest> {
     Some(Digest { up_to: fresh.last().map_or(first.number, |e| e.number), subject, body })
 }
 
+#[derive(Debug, thiserror::Error)]
+pub enum NotifyError {
+    #[error("invalid mail address `{address}`: {why}")]
+    Address { address: String, why: lettre::address::AddressError },
+    #[error("{0}")]
+    Message(lettre::error::Error),
+    #[error("{0}")]
+    Tls(lettre::transport::smtp::Error),
+    #[error("{host}:{port}: {why}")]
+    Server { host: String, port: u16, why: lettre::transport::smtp::Error },
+    #[error("{host}:{port} did not accept the mail within {} s", SEND_MAX.as_secs())]
+    Late { host: String, port: u16 },
+}
+
 /// Builds the mail. Its Message-ID names the last event and the leader, so that mail programs show a mail sent twice as
 /// one.
-pub fn message(spec: &NotifySpec, digest: &Digest, home: &str, node: NodeId) -> Result<Message, String> {
-    let mailbox =
-        |text: &str| text.parse::<Mailbox>().map_err(|e| format!("invalid mail address `{text}`: {e}"));
+pub fn message(spec: &NotifySpec, digest: &Digest, home: &str, node: NodeId) -> Result<Message, NotifyError> {
+    let mailbox = |text: &str| {
+        text.parse::<Mailbox>().map_err(|why| NotifyError::Address { address: text.to_owned(), why })
+    };
     // Providers accept mail only from the address that has logged in.
     let user = spec.smtp.user.clone().filter(|user| user.contains('@'));
     let from = spec.from.clone().or(user).unwrap_or_else(|| format!("thermidor@{}", spec.smtp.host));
@@ -85,16 +100,16 @@ pub fn message(spec: &NotifySpec, digest: &Digest, home: &str, node: NodeId) -> 
     for to in &spec.to {
         builder = builder.to(mailbox(to)?);
     }
-    builder.header(ContentType::TEXT_PLAIN).body(digest.body.clone()).map_err(|e| e.to_string())
+    builder.header(ContentType::TEXT_PLAIN).body(digest.body.clone()).map_err(NotifyError::Message)
 }
 
 /// Sends a message to the SMTP server.
-pub async fn send(spec: &NotifySpec, password: Option<String>, message: Message) -> Result<(), String> {
+pub async fn send(spec: &NotifySpec, password: Option<String>, message: Message) -> Result<(), NotifyError> {
     let smtp = &spec.smtp;
     let tls = match (smtp.tls, smtp.port) {
         (false, _) => Tls::None,
         (true, port) => {
-            let parameters = TlsParameters::new(smtp.host.clone()).map_err(|e| e.to_string())?;
+            let parameters = TlsParameters::new(smtp.host.clone()).map_err(NotifyError::Tls)?;
             if port == 465 { Tls::Wrapper(parameters) } else { Tls::Required(parameters) }
         }
     };
@@ -105,13 +120,8 @@ pub async fn send(spec: &NotifySpec, password: Option<String>, message: Message)
     }
     match tokio::time::timeout(SEND_MAX, transport.build().send(message)).await {
         Ok(Ok(_)) => Ok(()),
-        Ok(Err(e)) => Err(format!("{}:{}: {e}", smtp.host, smtp.port)),
-        Err(_) => Err(format!(
-            "{}:{} did not accept the mail within {} s",
-            smtp.host,
-            smtp.port,
-            SEND_MAX.as_secs()
-        )),
+        Ok(Err(why)) => Err(NotifyError::Server { host: smtp.host.clone(), port: smtp.port, why }),
+        Err(_) => Err(NotifyError::Late { host: smtp.host.clone(), port: smtp.port }),
     }
 }
 
@@ -220,7 +230,7 @@ mod tests {
         assert!(heard.contains("Message-ID: <7.1.maison@thermidor>"), "{heard}");
         assert!(heard.contains("mail failed over"), "{heard}");
         assert!(heard.contains("Content-Type: text/plain; charset=utf-8"), "{heard}");
-        let refused = send(&spec(1), None, mail).await.unwrap_err();
+        let refused = send(&spec(1), None, mail).await.unwrap_err().to_string();
         assert!(refused.contains("127.0.0.1:1"), "{refused}");
     }
 }

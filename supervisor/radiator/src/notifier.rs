@@ -74,9 +74,8 @@ async fn mail(node: &Node, state: &State, digest: &Digest) -> anyhow::Result<()>
     let notify = state.spec().and_then(|spec| spec.notify.as_ref());
     let Some(spec) = notify.filter(|_| !digest.body.is_empty()) else { return Ok(()) };
     let password = spec.smtp.password.as_ref().map(|name| open_named(node, state, name)).transpose()?;
-    let message = mail_notifications::message(spec, digest, &home_name(state), node.id())
-        .map_err(anyhow::Error::msg)?;
-    mail_notifications::send(spec, password, message).await.map_err(anyhow::Error::msg)?;
+    let message = mail_notifications::message(spec, digest, &home_name(state), node.id())?;
+    mail_notifications::send(spec, password, message).await?;
     info!("mailed a notification: {}", digest.subject);
     Ok(())
 }

@@ -5,6 +5,7 @@ use super::observed::{Observed, SharedObserved};
 use super::thermostat_dial::{Measurements, ThermostatDial};
 use super::{image_age, own_volumes};
 use crate::leader::Leader;
+use crate::member_call::call_leader;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
@@ -126,7 +127,6 @@ async fn deliver(node: &Node, leader: &Leader, report: Report) -> anyhow::Result
     if leader.report(report.clone()).is_ok() {
         return Ok(());
     }
-    let bytes = serde_json::to_vec(&report)?;
-    node.call_leader("report", bytes.into(), within(slowness::stretched(REPORT_MAX))).await?;
+    call_leader(node, &report, within(slowness::stretched(REPORT_MAX))).await?;
     Ok(())
 }

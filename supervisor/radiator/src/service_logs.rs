@@ -1,14 +1,15 @@
 //! The log of a service, wherever it runs. It is requested from that radiator piece by piece, so that a reader who
 //! follows it stays with the service when it moves.
 
-use bytes::Bytes;
+use crate::member_call::{MemberCall, MemberError, call};
 use futures::StreamExt;
 use futures::future::join_all;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
+use thermidor_api::CommandError;
 use thermidor_model::{NodeId, ServiceName};
 use thermidor_raft::Node;
-use thermidor_services::docker::Engine;
+use thermidor_services::docker::{Engine, EngineError};
 
 /// Most lines of one piece.
 pub const LINES_MAX: u32 = 2000;
@@ -34,6 +35,34 @@ pub struct LogRequest {
     pub after: Option<String>,
 }
 
+impl MemberCall for LogRequest {
+    const NAME: &'static str = "logs";
+    type Answer = Vec<LogLine>;
+}
+
+#[derive(Debug, thiserror::Error)]
+pub enum LogError {
+    /// The text names the services that exist.
+    #[error("{0}")]
+    UnknownService(String),
+    #[error("{0} has no parts: run `thermidor logs {0}`")]
+    NoParts(ServiceName),
+    #[error("{service} has no part `{part}`: its parts are {}", parts.join(", "))]
+    UnknownPart { service: ServiceName, part: String, parts: Vec<String> },
+    #[error("{0} is not running on any radiator: see `thermidor explain {0}`")]
+    NotRunning(ServiceName),
+    #[error("{radiator} runs it but does not answer: {why}")]
+    Silent { radiator: String, why: MemberError },
+    #[error(transparent)]
+    Engine(#[from] EngineError),
+}
+
+impl From<LogError> for CommandError {
+    fn from(error: LogError) -> Self {
+        Self::new(error.to_string())
+    }
+}
+
 /// A line with its time (RFC 3339, UTC, nanoseconds: it sorts as text).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LogLine {
@@ -42,10 +71,10 @@ pub struct LogLine {
 }
 
 /// The lines of a service or an app on this radiator.
-async fn local_lines(engine: &Engine, asked: &LogRequest) -> Result<Vec<LogLine>, String> {
+pub async fn local_lines(engine: &Engine, asked: &LogRequest) -> Result<Vec<LogLine>, LogError> {
     let found = match asked.part {
         Some(_) => None,
-        None => engine.find(&asked.service).await.map_err(|e| e.to_string())?,
+        None => engine.find(&asked.service).await?,
     };
     let Some(app) = found.filter(|found| !found.parts.is_empty()) else {
         return container_lines(engine, asked, asked.part.as_deref()).await;
@@ -85,15 +114,15 @@ async fn container_lines(
     engine: &Engine,
     asked: &LogRequest,
     part: Option<&str>,
-) -> Result<Vec<LogLine>, String> {
+) -> Result<Vec<LogLine>, LogError> {
     let since_s = asked.after.as_deref().and_then(seconds);
     let tail = asked.tail.min(LINES_MAX) as usize;
-    let lines = engine.stamped_logs(&asked.service, part, tail, since_s).await.map_err(|e| e.to_string())?;
+    let lines = engine.stamped_logs(&asked.service, part, tail, since_s).await?;
     let mut lines = Box::pin(lines);
     let mut taken: std::collections::VecDeque<LogLine> = Default::default();
     let mut bytes = 0;
     while let Some(line) = lines.next().await {
-        let line = line.map_err(|e| e.to_string())?;
+        let line = line?;
         let Some((at, text)) = line.text.split_once(' ') else { continue };
         if asked.after.as_deref().is_some_and(|after| at <= after) {
             continue;
@@ -109,21 +138,17 @@ async fn container_lines(
 }
 
 /// The lines from the radiator that runs the service, or ran it before it was stopped.
-pub async fn lines(node: &Node, engine: &Engine, asked: &LogRequest) -> Result<Vec<LogLine>, String> {
+pub async fn lines(node: &Node, engine: &Engine, asked: &LogRequest) -> Result<Vec<LogLine>, LogError> {
     let state = node.state().borrow().clone();
     let Some(service) = state.services.get(&asked.service) else {
-        return Err(state.unknown_service(&asked.service));
+        return Err(LogError::UnknownService(state.unknown_service(&asked.service)));
     };
     if let Some(part) = &asked.part {
         let app = state.spec().and_then(|spec| spec.services.get(&asked.service)?.app.as_deref());
-        let app = app.ok_or_else(|| format!("{0} has no parts: run `thermidor logs {0}`", asked.service))?;
+        let app = app.ok_or_else(|| LogError::NoParts(asked.service.clone()))?;
         if !app.parts.contains_key(part) {
-            let parts: Vec<&str> = app.parts.keys().map(String::as_str).collect();
-            return Err(format!(
-                "{} has no part `{part}`: its parts are {}",
-                asked.service,
-                parts.join(", ")
-            ));
+            let (service, parts) = (asked.service.clone(), app.parts.keys().cloned().collect());
+            return Err(LogError::UnknownPart { service, part: part.clone(), parts });
         }
     }
     let Some(active) = service.active else {
@@ -135,10 +160,7 @@ pub async fn lines(node: &Node, engine: &Engine, asked: &LogRequest) -> Result<V
                 return Ok(lines);
             }
         }
-        return Err(format!(
-            "{0} is not running on any radiator: see `thermidor explain {0}`",
-            asked.service
-        ));
+        return Err(LogError::NotRunning(asked.service.clone()));
     };
     lines_at(node, engine, active, asked, PIECE_MAX).await
 }
@@ -154,22 +176,12 @@ async fn lines_at(
     member: NodeId,
     asked: &LogRequest,
     limit: Duration,
-) -> Result<Vec<LogLine>, String> {
+) -> Result<Vec<LogLine>, LogError> {
     if member == node.id() {
         return local_lines(engine, asked).await;
     }
-    let name = node.state().borrow().name_of(member);
-    let body = serde_json::to_vec(asked).map_err(|e| e.to_string())?;
-    let said = node.call(member, "logs", body.into(), limit).await;
-    let said = said.map_err(|e| format!("{name} runs it but does not answer: {e}"))?;
-    serde_json::from_slice(&said).map_err(|e| e.to_string())
-}
-
-/// Answers a request of another member.
-pub async fn answer(engine: &Engine, body: Bytes) -> Result<Bytes, String> {
-    let asked: LogRequest = serde_json::from_slice(&body).map_err(|e| e.to_string())?;
-    let lines = local_lines(engine, &asked).await?;
-    serde_json::to_vec(&lines).map(Bytes::from).map_err(|e| e.to_string())
+    let radiator = node.state().borrow().name_of(member);
+    call(node, member, asked, limit).await.map_err(|why| LogError::Silent { radiator, why })
 }
 
 /// Unix time of a stamp, whole seconds.

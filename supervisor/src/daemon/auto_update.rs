@@ -16,11 +16,28 @@ use thermidor_model::update::{UpdateOrder, UpdateWish, VersionChange, WHOLE_SERV
 use thermidor_model::{Command, NodeId, ServiceName, State};
 use thermidor_radiator::command_support::propose_command;
 use thermidor_radiator::containers::Containers;
+use thermidor_radiator::member_call::{Body, BodyError, MemberCall, RawBytes, bare_name, call};
 use thermidor_services::docker::ImageSource;
 use tracing::{info, warn};
 
-/// The name of the request between members. Its body is a service's name, and its answer [`DPKG_STATUS`] of the container.
-pub const KIND: &str = "packages";
+/// Answered with [`DPKG_STATUS`] of the service's container. It travels as the bare name.
+#[derive(Debug)]
+pub struct ListPackages(ServiceName);
+
+impl Body for ListPackages {
+    fn to_bytes(&self) -> Result<Bytes, BodyError> {
+        Ok(self.0.to_string().into())
+    }
+
+    fn from_bytes(bytes: Bytes) -> Result<Self, BodyError> {
+        bare_name(&bytes).map(Self)
+    }
+}
+
+impl MemberCall for ListPackages {
+    const NAME: &'static str = "packages";
+    type Answer = RawBytes;
+}
 
 /// Where Debian lists the installed packages.
 const DPKG_STATUS: &str = "/var/lib/dpkg/status";
@@ -154,18 +171,20 @@ async fn running_packages(
     service: &ServiceName,
 ) -> Result<Packages, String> {
     let active = state.services.get(service).and_then(|placed| placed.active).ok_or("it runs nowhere")?;
-    let status = containers.node.call(active, KIND, service.to_string().into(), CALL_MAX).await;
+    let status = call(&containers.node, active, &ListPackages(service.clone()), CALL_MAX).await;
     let status = status.map_err(|e| format!("{} does not list its packages: {e}", state.name_of(active)))?;
-    Ok(installed_packages(&String::from_utf8_lossy(&status)))
+    Ok(installed_packages(&String::from_utf8_lossy(&status.0)))
 }
 
 /// Answers a radiator that is about to build.
-pub async fn answer(containers: &Containers, body: &[u8]) -> Result<Bytes, String> {
+pub async fn answer(
+    containers: &Containers,
+    ListPackages(service): ListPackages,
+) -> anyhow::Result<RawBytes> {
     let services = containers.node.state().borrow().auto_updated_services();
-    let service = services.keys().find(|name| name.as_str().as_bytes() == body);
-    let service = service.ok_or("that service does not have `auto_update`")?;
-    let read = containers.engine.run_tool(service, vec!["cat".into(), DPKG_STATUS.into()], READ_MAX).await;
-    Ok(read.map_err(|e| e.to_string())?.into())
+    anyhow::ensure!(services.contains_key(&service), "that service does not have `auto_update`");
+    let status = containers.engine.run_tool(&service, vec!["cat".into(), DPKG_STATUS.into()], READ_MAX).await;
+    Ok(RawBytes(status.map_err(|e| anyhow::anyhow!("{e}"))?.into()))
 }
 
 /// Returns the packages that differ from those that run.

@@ -153,7 +153,7 @@ async fn a_radiator_that_missed_apply_fetches_the_context_from_any_that_has_it_u
     let hash = hash_of(&site);
     salon.apply(&site).await.unwrap();
     let state = cave.state().await;
-    assert_eq!(cave.contexts().for_build(&state, &hash), Err(ON_ITS_WAY.to_owned()));
+    assert_eq!(cave.contexts().for_build(&state, &hash), Err(ContextError::OnItsWay));
     let is_planned = || cave.parts.containers.specs.plans()[&mail()].is_ok();
     assert!(!is_planned());
 

@@ -124,7 +124,7 @@ async fn execute(context: &Context, request: Request) -> Result<EncodedAnswer, C
         Request::Leave { radiator, reply } => {
             let member = member(&state, &radiator)?;
             ensure_data_stays(leader, &state, &radiator, member).await?;
-            leader.request_removal(member).await.map_err(CommandError::new)?;
+            leader.request_removal(member).await?;
             reply.with(Done::left())
         }
         Request::LeaveStolen { radiator, reply } => {

@@ -6,6 +6,8 @@ mod auto_update;
 mod build_context_tests;
 mod commands;
 mod context;
+#[cfg(test)]
+mod member_call_tests;
 mod probes;
 mod readdress;
 mod revoke_member;
@@ -14,25 +16,24 @@ mod updates;
 mod upgrade;
 
 use anyhow::Context as _;
-use bytes::Bytes;
 use context::Context;
 pub use context::RunOptions;
 use futures::FutureExt;
 use probes::Probes;
 use std::collections::BTreeMap;
-use std::future::ready;
+use std::convert::Infallible;
 use std::sync::{Arc, OnceLock};
 use thermidor_api::refusal;
 use thermidor_friends::{backups, friends, recovery_kit, restores};
 use thermidor_heat::thermostat::{Thermostat, ThermostatStop};
-use thermidor_heat::{air_mail, energy_report, heater_watch, home_assistant};
+use thermidor_heat::{air_mail, heater_watch, home_assistant};
 use thermidor_host::paths::Paths;
 use thermidor_machine::{filler_floors, systemd};
-use thermidor_model::NodeId;
 use thermidor_model::state::Role;
+use thermidor_radiator::member_call::Handlers;
 use thermidor_radiator::{
-    app_files, build_contexts, containers, disk_space, host_folders, image_age, image_handover,
-    image_versions, networks, notifier, reconciler, reporter, routes, volumes, web_config,
+    app_files, containers, disk_space, host_folders, image_age, image_versions, networks, notifier,
+    reconciler, reporter, routes, volumes, web_config,
 };
 use thermidor_raft::{Handler, Node, StartOptions};
 use tokio::sync::watch;
@@ -145,69 +146,45 @@ fn start_radiator(tasks: &mut JoinSet<()>, context: Context, thermostat_stop: &T
 
 /// The requests that this member answers for others, besides consensus.
 fn handlers(here: &Arc<OnceLock<Arc<Context>>>) -> BTreeMap<&'static str, Handler> {
-    use thermidor_radiator::service_logs;
+    use thermidor_friends::restores::ShowProgress;
+    use thermidor_heat::energy_report::ShowLedger;
+    use thermidor_radiator::leader::ShowView;
+    use thermidor_radiator::service_logs::{self, LogRequest};
     use thermidor_radiator::volumes::{failed_volume, scrub, snapshots, trim, write_back};
-    BTreeMap::from([
-        ("lease", handler(here, |c, from, body| async move { c.leader.answer_lease(from, body).await })),
-        ("report", handler(here, |c, from, body| async move { c.leader.answer_report(from, body) })),
-        ("leave", handler(here, |c, _, body| async move { c.leader.answer_removal(body).await })),
-        ("view", handler(here, |c, _, _| async move { c.leader.answer_view() })),
-        ("backup", handler(here, |c, _, body| async move { backups::answer(&c.backups.queue, body) })),
-        ("backup-hold", handler(here, |c, _, body| async move { c.backups.holds.answer(body).await })),
-        ("restore", handler(here, |c, _, body| async move { restores::answer(&c.restores, &body) })),
-        ("vault", handler(here, |c, _, body| async move { friends::answer(&c.paths, body).await })),
-        (upgrade::KIND, handler(here, |c, from, body| async move { c.upgrades().answer(from, body).await })),
-        (
-            build_contexts::KIND,
-            handler(here, |c, from, body| async move { c.build_contexts.answer(from, body).await }),
-        ),
-        (
-            app_files::KIND,
-            handler(
-                here,
-                |c, _, body| async move { app_files::answer(&c.node, &c.paths, &c.shared, body).await },
-            ),
-        ),
-        (heater_watch::KIND, handler(here, |c, _, _| async move { heater_watch::answer(&c.shared) })),
-        (energy_report::KIND, handler(here, |c, _, _| async move { energy_report::answer(&c.shared) })),
-        (
-            image_handover::KIND,
-            handler(here, |c, from, body| async move { c.images.answer(from, body).await }),
-        ),
-        (
-            auto_update::KIND,
-            handler(here, |c, _, body| async move { auto_update::answer(&c.containers, &body).await }),
-        ),
-        (updates::KIND, handler(here, |c, _, body| async move { c.updates.answer_member(&body).await })),
-        (
-            thermidor_mail::KIND,
-            handler(here, |c, _, body| async move { thermidor_mail::answer_member(&c.mail(), body).await }),
-        ),
-        ("trim", handler(here, |c, _, body| async move { trim::answer(&c.paths, body).await })),
-        ("snapshot", handler(here, |c, _, body| async move { snapshots::answer(&c.paths, body).await })),
-        ("write-back", handler(here, |c, _, body| async move { write_back::answer(&c.paths, body).await })),
-        ("logs", handler(here, |c, _, body| async move { service_logs::answer(&c.engine, body).await })),
-        ("check", handler(here, |c, _, body| async move { scrub::answer(&c.paths, body).await })),
-        (
-            "check-image",
-            handler(here, |c, _, body| async move { failed_volume::answer(&c.paths, body).await }),
-        ),
-    ])
+    use updates::{FetchImages, PreparedQuestion};
+    Handlers::new(here.clone())
+        .with(|c, from, ask| async move { c.leader.answer_lease(from, ask).await })
+        .with(|c, from, report| async move { c.leader.answer_report(from, report) })
+        .with(|c, _, ask| async move { c.leader.answer_removal(ask).await })
+        .with(|c, _, _: ShowView| async move { c.leader.view() })
+        .with(|c, _, ask| async move { backups::answer(&c.backups.queue, ask) })
+        .with(|c, _, ask| async move { c.backups.holds.answer(ask).await })
+        .with(|c, _, ask: ShowProgress| async move { unfailing(restores::answer(&c.restores, &ask)) })
+        .with(|c, _, ask| async move { friends::answer(&c.paths, ask).await })
+        .with(|c, from, ask| async move { c.upgrades().answer(from, ask).await })
+        .with(|c, _, ask| async move { c.build_contexts.answer_read(ask).await })
+        .with(|c, from, ask| async move { c.build_contexts.answer_hold(from, ask).await })
+        .with(|c, _, ask| async move { app_files::answer(&c.node, &c.paths, &c.shared, ask).await })
+        .with(|c, _, ask| async move { unfailing(heater_watch::answer(&c.shared, ask)) })
+        .with(|c, _, _: ShowLedger| async move { unfailing(c.shared.lock().energy.clone()) })
+        .with(|c, _, ask| async move { c.images.answer_has(ask).await })
+        .with(|c, from, ask| async move { unfailing(c.images.begin_export(from, ask)) })
+        .with(|c, from, ask| async move { c.images.piece(from, ask).await })
+        .with(|c, _, ask| async move { auto_update::answer(&c.containers, ask).await })
+        .with(|c, _, ask: PreparedQuestion| async move { unfailing(c.updates.why_unprepared(&ask).await) })
+        .with(|c, _, FetchImages(number)| async move { unfailing(c.updates.fetch(number)) })
+        .with(|c, _, ask| async move { unfailing(thermidor_mail::answer_member(&c.mail(), ask).await) })
+        .with(|c, _, ask| async move { trim::answer(&c.paths, ask).await })
+        .with(|c, _, ask| async move { snapshots::answer(&c.paths, ask).await })
+        .with(|c, _, ask| async move { write_back::answer(&c.paths, ask).await })
+        .with(|c, _, ask: LogRequest| async move { service_logs::local_lines(&c.engine, &ask).await })
+        .with(|c, _, ask| async move { scrub::answer(&c.paths, ask).await })
+        .with(|c, _, ask| async move { failed_volume::answer(&c.paths, ask).await })
+        .by_name()
 }
 
-/// A handler that refuses requests until the daemon's parts are put together.
-fn handler<F>(
-    here: &Arc<OnceLock<Arc<Context>>>,
-    answer: impl Fn(Arc<Context>, NodeId, Bytes) -> F + Send + Sync + 'static,
-) -> Handler
-where
-    F: Future<Output = Result<Bytes, String>> + Send + 'static,
-{
-    let here = here.clone();
-    Arc::new(move |from, body| match here.get() {
-        Some(context) => answer(context.clone(), from, body).boxed(),
-        None => ready(Err("this member has just started: try again in a moment".to_string())).boxed(),
-    })
+fn unfailing<T>(answer: T) -> Result<T, Infallible> {
+    Ok(answer)
 }
 
 async fn stop_signal() {

@@ -39,7 +39,7 @@ pub(super) async fn leave_stolen(
     let variables_of =
         services.filter(|(_, it)| it.has_variables()).map(|(name, _)| name.to_string()).collect();
     if let Some(thief) = thief_has {
-        leader.request_removal(thief).await.map_err(CommandError::new)?;
+        leader.request_removal(thief).await?;
     }
     let changed = node.change_keys(within(COMMAND_TIMEOUT)).await;
     let number = changed.map_err(|e| {

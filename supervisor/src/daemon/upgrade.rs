@@ -28,12 +28,34 @@ use thermidor_model::telemetry::Readiness;
 use thermidor_model::{Command, NodeId, RadiatorName, ServiceName};
 use thermidor_radiator::command_support::{member, propose_command};
 use thermidor_radiator::containers::Containers;
+use thermidor_radiator::member_call::{Body, BodyError, MemberCall, MemberError, call};
 use thermidor_radiator::volumes::Volumes;
 use thermidor_raft::{CallError, Node};
 use tokio::task::spawn_blocking;
 
-/// The name of the request between members. Its body is an [`UpgradeStep`] on one line, then the bytes of a part.
-pub const KIND: &str = "upgrade";
+/// A step for a member. It travels as one line, followed by the bytes of a part of the package.
+#[derive(Debug)]
+pub struct UpgradeCall {
+    step: UpgradeStep,
+    part: Bytes,
+}
+
+impl Body for UpgradeCall {
+    fn to_bytes(&self) -> Result<Bytes, BodyError> {
+        Ok([&self.step.to_bytes()?[..], b"\n", &self.part[..]].concat().into())
+    }
+
+    fn from_bytes(bytes: Bytes) -> Result<Self, BodyError> {
+        let end = bytes.iter().position(|byte| *byte == b'\n').ok_or(BodyError::Incomplete)?;
+        Ok(Self { step: Body::from_bytes(bytes.slice(..end))?, part: bytes.slice(end + 1..) })
+    }
+}
+
+impl MemberCall for UpgradeCall {
+    const NAME: &'static str = "upgrade";
+    /// Each step names the type that is in it.
+    type Answer = EncodedAnswer;
+}
 
 /// How released versions refuse a request that they do not know.
 const UNKNOWN_REQUEST: [&str; 2] = ["does not know the request", "nothing here answers"];
@@ -78,20 +100,23 @@ pub async fn forward(
     step: UpgradeStep,
 ) -> Result<EncodedAnswer, CommandError> {
     let to = radiator.map_or(Ok(node.id()), |name| member(&node.state().borrow(), &name))?;
-    let mut body = serde_json::to_vec(&step).map_err(|e| CommandError::new(e.to_string()))?;
-    body.push(b'\n');
-    if let UpgradeStep::Receive { file, offset, .. } = &step {
-        let part = read_part(file, *offset);
-        body.extend(part.map_err(|e| CommandError::new(format!("can't read {}: {e}", file.display())))?);
-    }
-    match node.call(to, KIND, body.into(), ANSWER_MAX).await {
-        Ok(answer) => serde_json::from_slice(&answer).map_err(|e| CommandError::new(e.to_string())),
-        Err(CallError::Failed(why)) if UNKNOWN_REQUEST.iter().any(|words| why.contains(words)) => {
+    let part = match &step {
+        UpgradeStep::Receive { file, offset, .. } => read_part(file, *offset)
+            .map_err(|e| CommandError::new(format!("can't read {}: {e}", file.display())))?,
+        _ => Vec::new(),
+    };
+    match call(node, to, &UpgradeCall { step, part: part.into() }, ANSWER_MAX).await {
+        Ok(answer) => Ok(answer),
+        Err(MemberError::Call(CallError::Failed(why)))
+            if UNKNOWN_REQUEST.iter().any(|words| why.contains(words)) =>
+        {
             Err(CommandError::new(
                 "its version does not have `thermidor upgrade` yet: install the package there with apt, this one time",
             ))
         }
-        Err(CallError::Unreachable(_) | CallError::Lost(_)) => Err(CommandError::new(NO_ANSWER)),
+        Err(MemberError::Call(CallError::Unreachable(_) | CallError::Lost(_))) => {
+            Err(CommandError::new(NO_ANSWER))
+        }
         Err(e) => Err(CommandError::new(e.to_string())),
     }
 }
@@ -105,21 +130,19 @@ fn read_part(file: &Path, offset: u64) -> std::io::Result<Vec<u8>> {
 
 impl Upgrades {
     /// Answers a request of a member.
-    pub async fn answer(&self, from: NodeId, body: Bytes) -> Result<Bytes, String> {
-        let answer = self.execute(from, body).await.map_err(|e| format!("{e:#}"))?;
-        serde_json::to_vec(&answer).map(Bytes::from).map_err(|e| e.to_string())
-    }
-
-    async fn execute(&self, from: NodeId, body: Bytes) -> Result<EncodedAnswer> {
+    pub async fn answer(
+        &self,
+        from: NodeId,
+        UpgradeCall { step, part }: UpgradeCall,
+    ) -> Result<EncodedAnswer> {
         let role = self.node.state().borrow().members.get(&from).map(|member| member.role);
         // A package runs as root.
         ensure!(
             from == self.node.id() || role == Some(Role::Radiator),
             "a witness upgrades only itself: run this on a radiator"
         );
-        let end = body.iter().position(|byte| *byte == b'\n').context("the request is incomplete")?;
-        let (paths, part) = (self.paths.clone(), body.slice(end + 1..));
-        Ok(match serde_json::from_slice(&body[..end])? {
+        let paths = self.paths.clone();
+        Ok(match step {
             UpgradeStep::Inspect(reply) => reply.with(self.inspect().await?)?,
             UpgradeStep::Receive { offset, reply, .. } => {
                 reply.with(spawn_blocking(move || receive(&paths, offset, &part)).await??)?

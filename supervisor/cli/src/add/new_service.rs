@@ -84,7 +84,9 @@ impl Recipe {
     ) -> Result<NewService, CommandError> {
         let (lines, login, endpoint, wanted_gib) = match self {
             Self::Mail => {
-                let domain = answer("add", "Domain of the mail addresses", "--domain", domain, domain_of)?;
+                let domain = answer("add", "Domain of the mail addresses", "--domain", domain, |given| {
+                    domain_of(given).map_err(|e| e.to_string())
+                })?;
                 let account = first_account("add", account, &domain)?;
                 let login = FirstLogin::of_mail(&account, &domain);
                 (
@@ -163,10 +165,17 @@ pub fn first_account(command: &str, given: Option<&str>, domain: &str) -> Result
     answer(command, "Name of the first account", "--account", given, |given| account_of(given, domain))
 }
 
-pub fn domain_of(given: &str) -> Result<String, String> {
-    let form =
-        if given.is_ascii() { "as in example.org" } else { "in its `xn--` form, which your registrar shows" };
-    spec::mail_domain(given).ok_or_else(|| format!("`{given}` is not a domain: write it {form}"))
+#[derive(Debug, thiserror::Error)]
+pub enum DomainError {
+    #[error("`{0}` is not a domain: write it as in example.org")]
+    Malformed(String),
+    #[error("`{0}` is not a domain: write it in its `xn--` form, which your registrar shows")]
+    NotAscii(String),
+}
+
+pub fn domain_of(given: &str) -> Result<String, DomainError> {
+    let error = if given.is_ascii() { DomainError::Malformed } else { DomainError::NotAscii };
+    spec::mail_domain(given).ok_or_else(|| error(given.to_owned()))
 }
 
 fn account_of(given: &str, domain: &str) -> Result<String, String> {
@@ -209,7 +218,7 @@ mod tests {
 
     #[test]
     fn an_international_domain_is_asked_for_in_ascii() {
-        assert!(domain_of("bücher.example").unwrap_err().contains("`xn--`"));
+        assert!(domain_of("bücher.example").unwrap_err().to_string().contains("`xn--`"));
         assert!(domain_of("xn--bcher-kva.example").is_ok());
     }
 }

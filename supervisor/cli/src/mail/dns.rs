@@ -35,6 +35,13 @@ pub struct CheckArgs {
     output: Output,
 }
 
+#[derive(serde::Serialize)]
+struct VersionedReport<'a> {
+    version: u32,
+    #[serde(flatten)]
+    report: &'a DnsReport,
+}
+
 fn ask<A: Ask<Table = DnsRequest>>(
     paths: &Paths,
     service: &ServiceName,
@@ -57,9 +64,8 @@ pub fn dns(paths: &Paths, service: ServiceName, args: DnsArgs) -> Result<(), Com
         return records(paths, &service, write);
     }
     let report = report(paths, &service, write)?;
-    let mut value = serde_json::json!(report);
-    value["version"] = VERSION.into();
-    print(&value, args.output.format)?;
+    // As a JSON value its keys are sorted, as in released versions.
+    print(&serde_json::json!(VersionedReport { version: VERSION, report: &report }), args.output.format)?;
     all_written(&report)
 }
 

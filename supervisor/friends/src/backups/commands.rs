@@ -4,7 +4,6 @@
 use super::due::is_wanted;
 use super::queue::{BackupQueue, TaskEnd};
 use super::wanted::{backup_candidates, declared, records, wanted_backups};
-use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -18,6 +17,7 @@ use thermidor_model::NodeId;
 use thermidor_model::backup::{BackupRecord, Subject};
 use thermidor_model::name::HomeName;
 use thermidor_model::state::{Role, State};
+use thermidor_radiator::member_call::{MemberCall, MemberError, call};
 use thermidor_raft::Node;
 
 /// How long a radiator may take to report its progress or to begin.
@@ -28,7 +28,7 @@ const ENDED_SHOWN_MS: u64 = 60_000;
 
 /// A request to one radiator.
 #[derive(Debug, Serialize, Deserialize)]
-pub(super) enum BackupRequest {
+pub enum BackupRequest {
     /// Report what it is doing.
     Running,
     /// Back that up soon, or only read a part of the backup back, or test a restore of it. A program that knows no test
@@ -58,9 +58,18 @@ impl BackupRequest {
     }
 }
 
+impl MemberCall for BackupRequest {
+    const NAME: &'static str = "backup";
+    type Answer = BackupProgress;
+}
+
+#[derive(Debug, thiserror::Error)]
+#[error("{0} at {1} is about to be deleted or repaired")]
+pub struct ChangePending(Subject, HomeName);
+
 /// Answer of one radiator.
 #[derive(Debug, Default, Serialize, Deserialize)]
-pub(super) struct BackupProgress {
+pub struct BackupProgress {
     /// Its clock, Unix ms.
     pub now_ms: u64,
     /// Pairs in progress or requested: bytes done, bytes found.
@@ -70,37 +79,26 @@ pub(super) struct BackupProgress {
 }
 
 /// Answers a request of another member.
-pub fn answer(queue: &BackupQueue, body: Bytes) -> Result<Bytes, String> {
-    let asked: BackupRequest = serde_json::from_slice(&body).map_err(|e| e.to_string())?;
-    let doing = {
-        let mut inner = queue.lock();
-        if let Some((pair, task)) = asked.order() {
-            if matches!(inner.ordered.get(&pair), Some(Task::Forget(_) | Task::Repair)) {
-                return Err(format!("{} at {} is about to be deleted or repaired", pair.0, pair.1));
-            }
-            inner.ordered.insert(pair, task);
-            queue.wake.notify_one();
+pub fn answer(queue: &BackupQueue, asked: BackupRequest) -> Result<BackupProgress, ChangePending> {
+    let mut inner = queue.lock();
+    if let Some((pair, task)) = asked.order() {
+        if matches!(inner.ordered.get(&pair), Some(Task::Forget(_) | Task::Repair)) {
+            return Err(ChangePending(pair.0, pair.1));
         }
-        let running = inner.running.iter().map(|((subject, friend), running)| {
-            let Progress { bytes_done, total_bytes, .. } = *running.progress.borrow();
-            (subject.clone(), friend.clone(), bytes_done, total_bytes)
-        });
-        let waiting = inner.ordered.keys().map(|(subject, friend)| (subject.clone(), friend.clone(), 0, 0));
-        let ended =
-            inner.ended.iter().map(|((subject, friend), e)| (subject.clone(), friend.clone(), e.clone()));
-        BackupProgress {
-            now_ms: unix_ms(),
-            running: running.chain(waiting).collect(),
-            ended: ended.collect(),
-        }
-    };
-    serde_json::to_vec(&doing).map(Bytes::from).map_err(|e| e.to_string())
-}
-
-async fn ask_backups(node: &Node, radiator: NodeId, asked: &BackupRequest) -> Result<BackupProgress, String> {
-    let body = serde_json::to_vec(asked).map_err(|e| e.to_string())?;
-    let said = node.call(radiator, "backup", body.into(), ASK_MAX).await.map_err(|e| e.to_string())?;
-    serde_json::from_slice(&said).map_err(|e| e.to_string())
+        inner.ordered.insert(pair, task);
+        queue.wake.notify_one();
+    }
+    let running = inner.running.iter().map(|((subject, friend), running)| {
+        let Progress { bytes_done, total_bytes, .. } = *running.progress.borrow();
+        (subject.clone(), friend.clone(), bytes_done, total_bytes)
+    });
+    let waiting = inner.ordered.keys().map(|(subject, friend)| (subject.clone(), friend.clone(), 0, 0));
+    let ended = inner.ended.iter().map(|((subject, friend), e)| (subject.clone(), friend.clone(), e.clone()));
+    Ok(BackupProgress {
+        now_ms: unix_ms(),
+        running: running.chain(waiting).collect(),
+        ended: ended.collect(),
+    })
 }
 
 /// What each radiator does, except those that are left out.
@@ -108,10 +106,10 @@ async fn ask_all(
     node: &Node,
     state: &State,
     left_out: &BTreeSet<NodeId>,
-) -> Vec<(NodeId, Result<BackupProgress, String>)> {
+) -> Vec<(NodeId, Result<BackupProgress, MemberError>)> {
     let radiators = state.members.iter().filter(|(id, m)| m.role == Role::Radiator && !left_out.contains(id));
-    let asked =
-        radiators.map(|(id, _)| async move { (*id, ask_backups(node, *id, &BackupRequest::Running).await) });
+    let asked = radiators
+        .map(|(id, _)| async move { (*id, call(node, *id, &BackupRequest::Running, ASK_MAX).await) });
     futures::future::join_all(asked).await
 }
 
@@ -210,7 +208,7 @@ pub(super) async fn begun_by_one(
 ) -> Result<BackupProgress, Option<String>> {
     let mut silent = Vec::new();
     for radiator in able {
-        match ask_backups(node, *radiator, asked).await {
+        match call(node, *radiator, asked, ASK_MAX).await {
             Ok(doing) => return Ok(doing),
             Err(why) => {
                 silent.push(format!("{} did not accept the request: {why}", state.name_of(*radiator)))

@@ -2,7 +2,6 @@
 //! active one, which ends the hold by itself after a time limit, or when the service is to leave.
 
 use anyhow::{Context as _, anyhow, ensure};
-use bytes::Bytes;
 use futures::future::try_join_all;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
@@ -17,6 +16,7 @@ use thermidor_host::paths::Paths;
 use thermidor_model::backup::BackupMode;
 use thermidor_model::state::{Phase, State};
 use thermidor_model::{NodeId, ServiceName};
+use thermidor_radiator::member_call::{Acknowledged, MemberCall, call};
 use thermidor_radiator::observed::SharedObserved;
 use thermidor_radiator::volumes::write_back;
 use thermidor_raft::Node;
@@ -31,7 +31,7 @@ const ANSWER_MAX: Duration = Duration::from_secs(15);
 
 /// A request to the active radiator. `claim` is a random number that names the hold.
 #[derive(Debug, Serialize, Deserialize)]
-enum HoldRequest {
+pub enum HoldRequest {
     Begin {
         service: ServiceName,
         mode: BackupMode,
@@ -43,6 +43,11 @@ enum HoldRequest {
         service: ServiceName,
         claim: u64,
     },
+}
+
+impl MemberCall for HoldRequest {
+    const NAME: &'static str = "backup-hold";
+    type Answer = Acknowledged;
 }
 
 /// A hold that this radiator has asked for.
@@ -82,7 +87,7 @@ impl HoldClaim {
     }
 
     async fn ask(&self, node: &Node, request: &HoldRequest, within: Duration) -> anyhow::Result<()> {
-        node.call(self.active, "backup-hold", serde_json::to_vec(request)?.into(), within).await?;
+        call(node, self.active, request, within).await?;
         Ok(())
     }
 }
@@ -113,14 +118,14 @@ impl Holds {
     }
 
     /// Answers a request of a radiator, which may be this one.
-    pub async fn answer(&self, body: Bytes) -> Result<Bytes, String> {
-        let done = match serde_json::from_slice(&body).map_err(|e| e.to_string())? {
+    pub async fn answer(&self, request: HoldRequest) -> anyhow::Result<Acknowledged> {
+        let done = match request {
             HoldRequest::Begin { service, mode, limit_ms, claim } => {
                 self.begin(service, mode, Duration::from_millis(limit_ms), claim).await
             }
             HoldRequest::End { service, claim } => self.end(&service, claim).await,
         };
-        done.map(|()| Bytes::new()).map_err(|e| format!("{e:#}"))
+        done.map(|()| Acknowledged)
     }
 
     async fn begin(

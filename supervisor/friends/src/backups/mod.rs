@@ -16,9 +16,9 @@ mod wanted;
 mod worker;
 
 pub use changes::start_change;
-pub use commands::{answer, backup_statuses, list, start_backups};
+pub use commands::{BackupRequest, answer, backup_statuses, list, start_backups};
 pub(super) use folder_copy::copy_folder;
-pub use holds::Holds;
+pub use holds::{HoldRequest, Holds};
 pub(super) use wanted::{home_backup_radiator, retry_ms, subjects_at};
 
 use due::ScheduleInputs;

@@ -28,7 +28,7 @@ pub async fn list(node: &Node, paths: &Paths, look: bool) -> Result<FriendList, 
     let vault = if look { vault_status(node, paths, &state).await } else { None };
     let (status, vault_trouble) = match vault {
         Some(Ok(status)) => (Some(status), None),
-        Some(Err(why)) => (None, Some(why)),
+        Some(Err(why)) => (None, Some(why.to_string())),
         None => (None, None),
     };
     let own = |home: &HomeName| match kit_for(node, &state, home) {

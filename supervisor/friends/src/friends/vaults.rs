@@ -2,14 +2,14 @@
 
 use super::pairing::receive_guest;
 use super::vault_of;
-use bytes::Bytes;
+use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use thermidor_backup::generation_claim::HomeAndVault;
 use thermidor_backup::recovery_kit::rotation::NewKeys;
 use thermidor_backup::vault::HomeKey;
-use thermidor_backup::vault_process::{PAIRING_SOCKET, Status};
+use thermidor_backup::vault_process::{PAIRING_SOCKET, Status, StatusError};
 use thermidor_host::clock::unix_ms;
 use thermidor_host::durable_file;
 use thermidor_host::paths::Paths;
@@ -20,6 +20,7 @@ use thermidor_model::spec::RecipeSpec;
 use thermidor_model::state::State;
 use thermidor_model::{Command, Outcome, ServiceName};
 use thermidor_radiator::container_specs::run_folder;
+use thermidor_radiator::member_call::{MemberCall, MemberError, call};
 use thermidor_radiator::observed::SharedObserved;
 use thermidor_raft::Node;
 use tokio::net::UnixListener;
@@ -125,34 +126,50 @@ async fn receive(node: Node, listener: UnixListener) {
     }
 }
 
+#[derive(Debug, Serialize, Deserialize)]
+pub struct ShowVault(ServiceName);
+
+impl MemberCall for ShowVault {
+    const NAME: &'static str = "vault";
+    type Answer = Status;
+}
+
+/// Why the status of the home's vault is not known.
+#[derive(Debug, thiserror::Error)]
+pub enum VaultUnknown {
+    #[error("{0} is not running on any radiator: see `thermidor explain {0}`")]
+    NotRunning(ServiceName),
+    #[error("{0}")]
+    Here(StatusError),
+    #[error("{radiator} runs {vault} but does not answer: {why}")]
+    Elsewhere { radiator: String, vault: ServiceName, why: MemberError },
+}
+
 /// Answers a request of another member.
-pub async fn answer(paths: &Paths, body: Bytes) -> Result<Bytes, String> {
-    let name: ServiceName = serde_json::from_slice(&body).map_err(|e| e.to_string())?;
-    let status = vault_status_of(paths, &name).await?;
-    serde_json::to_vec(&status).map(Bytes::from).map_err(|e| e.to_string())
+pub async fn answer(paths: &Paths, ShowVault(name): ShowVault) -> Result<Status, StatusError> {
+    vault_status_of(paths, &name).await
 }
 
 /// The status of the vault that runs on this radiator.
-pub async fn vault_status_of(paths: &Paths, name: &ServiceName) -> Result<Status, String> {
-    Status::ask(&run_folder(paths, name), STATUS_MAX).await.map_err(|e| e.to_string())
+pub async fn vault_status_of(paths: &Paths, name: &ServiceName) -> Result<Status, StatusError> {
+    Status::ask(&run_folder(paths, name), STATUS_MAX).await
 }
 
 /// The status of the home's vault, wherever it runs; `None`: the home has none.
-pub async fn vault_status(node: &Node, paths: &Paths, state: &State) -> Option<Result<Status, String>> {
+pub async fn vault_status(node: &Node, paths: &Paths, state: &State) -> Option<Result<Status, VaultUnknown>> {
     let (name, _, _) = vault_of(state)?;
     let Some(active) = state.services.get(name).and_then(|service| service.active) else {
-        return Some(Err(format!("{name} is not running on any radiator: see `thermidor explain {name}`")));
+        return Some(Err(VaultUnknown::NotRunning(name.clone())));
     };
     if active == node.id() {
-        return Some(vault_status_of(paths, name).await);
+        return Some(vault_status_of(paths, name).await.map_err(VaultUnknown::Here));
     }
-    let body = match serde_json::to_vec(name) {
-        Ok(body) => body,
-        Err(e) => return Some(Err(e.to_string())),
-    };
-    let said = node.call(active, "vault", body.into(), CALL_MAX).await;
-    let silent = |e| format!("{} runs {name} but does not answer: {e}", state.name_of(active));
-    Some(said.map_err(silent).and_then(|said| serde_json::from_slice(&said).map_err(|e| e.to_string())))
+    let status = call(node, active, &ShowVault(name.clone()), CALL_MAX).await;
+    Some(status.map_err(|why| VaultUnknown::Elsewhere {
+        radiator: state.name_of(active),
+        vault: name.clone(),
+        why,
+    }))
 }
 
 /// Records that a friend claims to have another recovery kit.

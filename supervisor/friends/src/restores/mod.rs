@@ -19,7 +19,7 @@ mod to_folder;
 pub use commands::{resolve_request, validate_request};
 pub use covers::HOOKS;
 pub use daemon_parts::Restores;
-pub use progress::answer;
+pub use progress::{ShowProgress, answer};
 pub use to_folder::to_folder;
 
 use super::backups::retry_ms;

@@ -3,11 +3,13 @@
 use super::counters::{Counted, DownloadSpeed};
 use super::daemon_parts::Restores;
 use bytes::Bytes;
+use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::time::Duration;
 use thermidor_api::recovery::RestoreLine;
 use thermidor_backup::restore::FetchProgress;
 use thermidor_model::{ServiceName, State};
+use thermidor_radiator::member_call::{Body, BodyError, MemberCall, call};
 use tokio::time::Instant;
 
 /// How often the progress is reported.
@@ -37,24 +39,47 @@ pub(super) async fn report_progress_of<T>(
     }
 }
 
-/// Answers a request of another member: all restores on this radiator.
-pub fn answer(restores: &Restores, request: &[u8]) -> Result<Bytes, String> {
-    encode(&restores.progress.lock(), request).map(Bytes::from).map_err(|e| e.to_string())
+#[derive(Debug)]
+pub struct ShowProgress {
+    with_time_left: bool,
 }
 
-fn encode(all: &BTreeMap<ServiceName, Counted>, request: &[u8]) -> serde_json::Result<Vec<u8>> {
-    if request == WITH_TIME_LEFT {
-        return serde_json::to_vec(all);
+impl Body for ShowProgress {
+    fn to_bytes(&self) -> Result<Bytes, BodyError> {
+        Ok(if self.with_time_left { WITH_TIME_LEFT.into() } else { Bytes::new() })
     }
-    serde_json::to_vec(
-        &all.iter().map(|(name, (done, total, _))| (name, (done, total))).collect::<BTreeMap<_, _>>(),
-    )
+
+    fn from_bytes(bytes: Bytes) -> Result<Self, BodyError> {
+        Ok(Self { with_time_left: bytes == WITH_TIME_LEFT })
+    }
 }
 
-fn decode(answer: &[u8], service: &ServiceName) -> Option<Counted> {
-    let all: BTreeMap<ServiceName, Vec<Option<u64>>> = serde_json::from_slice(answer).ok()?;
-    let number = |at: usize| *all.get(service)?.get(at)?;
-    Some((number(0)?, number(1)?, number(2)))
+impl MemberCall for ShowProgress {
+    const NAME: &'static str = "restore";
+    type Answer = AllProgress;
+}
+
+/// For each restore the bytes done, all bytes, and if that was asked for, the seconds left.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct AllProgress(BTreeMap<ServiceName, Vec<Option<u64>>>);
+
+impl AllProgress {
+    fn new(all: &BTreeMap<ServiceName, Counted>, asked: &ShowProgress) -> Self {
+        let numbers = |(done, total, left): Counted| {
+            [Some(done), Some(total)].into_iter().chain(asked.with_time_left.then_some(left)).collect()
+        };
+        Self(all.iter().map(|(name, counted)| (name.clone(), numbers(*counted))).collect())
+    }
+
+    fn of(&self, service: &ServiceName) -> Option<Counted> {
+        let number = |at: usize| *self.0.get(service)?.get(at)?;
+        Some((number(0)?, number(1)?, number(2)))
+    }
+}
+
+/// Answers a request of another member: all restores on this radiator.
+pub fn answer(restores: &Restores, asked: &ShowProgress) -> AllProgress {
+    AllProgress::new(&restores.progress.lock(), asked)
 }
 
 impl Restores {
@@ -69,8 +94,8 @@ impl Restores {
             let counted = if active == self.node.id() {
                 own.get(&service).copied()
             } else {
-                let answer = self.node.call(active, "restore", WITH_TIME_LEFT.into(), CALL_MAX).await;
-                answer.ok().and_then(|answer| decode(&answer, &service))
+                let answer = call(&self.node, active, &ShowProgress { with_time_left: true }, CALL_MAX).await;
+                answer.ok().and_then(|answer| answer.of(&service))
             };
             line.progress = counted.map(|(done, total, _)| (done, total));
             line.left_s = counted.and_then(|(.., left)| left);
@@ -86,9 +111,13 @@ mod tests {
     #[test]
     fn radiators_of_earlier_versions_get_and_give_the_progress_without_the_time_left() {
         let all = BTreeMap::from([(mail(), (1, 2, Some(30)))]);
-        let earlier = encode(&all, b"").unwrap();
-        assert_eq!(earlier, br#"{"mail":[1,2]}"#);
-        assert_eq!(decode(&earlier, &mail()), Some((1, 2, None)));
-        assert_eq!(decode(&encode(&all, WITH_TIME_LEFT).unwrap(), &mail()), Some((1, 2, Some(30))));
+        let answer = |request: &'static [u8]| {
+            AllProgress::new(&all, &ShowProgress::from_bytes(request.into()).unwrap()).to_bytes().unwrap()
+        };
+        let read = |answer: Bytes| AllProgress::from_bytes(answer).unwrap().of(&mail());
+        assert_eq!(answer(b""), r#"{"mail":[1,2]}"#);
+        assert_eq!(read(answer(b"")), Some((1, 2, None)));
+        assert_eq!(answer(b"time-left"), r#"{"mail":[1,2,30]}"#);
+        assert_eq!(read(answer(b"time-left")), Some((1, 2, Some(30))));
     }
 }

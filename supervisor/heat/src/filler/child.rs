@@ -53,6 +53,14 @@ struct ChildAnswers {
     awaited_since: Option<Instant>,
 }
 
+#[derive(Debug, thiserror::Error)]
+pub enum ChildError {
+    #[error("can't start {what}: {why:#}")]
+    Unstarted { what: &'static str, why: anyhow::Error },
+    #[error("{what} fails at each start; the daemon's log says why")]
+    Failing { what: &'static str },
+}
+
 impl StartedChild {
     fn stat(&self) -> Option<ProcessStat> {
         ProcessStat::of(self.child.id()?)
@@ -91,7 +99,7 @@ impl FillerChild {
     }
 
     /// Passes an order on. Without one, the process ends and leaves everything as it is.
-    pub async fn follow(&mut self, order: Option<FillerOrder>) -> Result<(), String> {
+    pub async fn follow(&mut self, order: Option<FillerOrder>) -> Result<(), ChildError> {
         let Some(order) = order else {
             self.failed_starts = 0;
             self.kill();
@@ -110,7 +118,7 @@ impl FillerChild {
             self.kill();
         }
         if self.started.is_none() {
-            self.started = Some(self.start().await.map_err(|e| format!("can't start {what}: {e:#}"))?);
+            self.started = Some(self.start().await.map_err(|why| ChildError::Unstarted { what, why })?);
         }
         if let Some(started) = &mut self.started
             && let Err(e) = started.send(&order).await
@@ -119,7 +127,7 @@ impl FillerChild {
             tracing::warn!("can't send an order to {what}: {e:#}");
         }
         if self.failed_starts > 1 {
-            return Err(format!("{what} fails at each start; the daemon's log says why"));
+            return Err(ChildError::Failing { what });
         }
         Ok(())
     }

@@ -114,7 +114,7 @@ impl Filler {
         };
         troubles.extend(self.floors.keep(&order.floors).err().map(|e| format!("{e:#}")));
         let has_to_watch = !order.floors.is_empty() || order.lease.is_some() || order.element.is_some();
-        troubles.extend(self.watch.follow(has_to_watch.then_some(order)).await.err());
+        troubles.extend(self.watch.follow(has_to_watch.then_some(order)).await.err().map(|e| e.to_string()));
         self.load_trouble = self.make_load(load_cores, now).await.err();
         troubles.extend(self.load_trouble.clone());
         let meter_fails = !wanted.measured.is_known && wanted.measured.trouble.is_some();
@@ -134,7 +134,10 @@ impl Filler {
         }
         self.load_usage.granted = cores;
         let stays = self.load_wanted_at.is_some_and(|at| now.duration_since(at) < LOAD_STAYS);
-        self.load.follow(stays.then(|| FillerOrder { load_cores: cores, ..FillerOrder::default() })).await
+        self.load
+            .follow(stays.then(|| FillerOrder { load_cores: cores, ..FillerOrder::default() }))
+            .await
+            .map_err(|e| e.to_string())
     }
 }
 

@@ -75,7 +75,7 @@ async fn tend(
     } else {
         let name = opening_key(&friend);
         let Some(sealed) = state.secrets.get(&name) else {
-            let keys = run_in(parts, &service, Tool::DrawSealingKey).await.map_err(anyhow::Error::msg)?;
+            let keys = run_in(parts, &service, Tool::DrawSealingKey).await?;
             let sealed = Some(home_keys::seal(&parts.node, &name, keys.as_bytes())?);
             return propose(parts, Command::SetSecret { name, sealed }).await;
         };

@@ -6,5 +6,5 @@ mod receive;
 mod relay;
 
 pub use deliver::{apps_here, deliver, kept_warnings};
-pub use receive::{KIND, answer, tell_restored};
+pub use receive::{EncodedCopyRequest, answer, tell_restored};
 pub use relay::relay;

@@ -3,6 +3,7 @@
 
 use super::mounted_volume::in_volume;
 use crate::command_support::COMMAND_TIMEOUT;
+use crate::member_call::{Body, BodyError, MemberCall};
 use crate::observed::SharedObserved;
 use anyhow::bail;
 use bytes::Bytes;
@@ -18,20 +19,50 @@ use thermidor_model::state::Phase;
 use thermidor_model::{Command, NodeId, Outcome, ServiceName, State};
 use thermidor_raft::Node;
 
-/// The name of the request between members. Its body is a [`CopyRequest`], the answer a [`CopyAnswer`].
-pub const KIND: &str = "app-data";
+/// A [`CopyRequest`] and the bytes that follow it, as the command line has sent them.
+#[derive(Debug)]
+pub struct EncodedCopyRequest(pub(super) Bytes);
+
+/// A [`CopyAnswer`], which the member in between passes on without reading it.
+#[derive(Debug)]
+pub struct EncodedCopyAnswer(pub(super) Bytes);
+
+impl Body for EncodedCopyRequest {
+    fn to_bytes(&self) -> Result<Bytes, BodyError> {
+        Ok(self.0.clone())
+    }
+
+    fn from_bytes(bytes: Bytes) -> Result<Self, BodyError> {
+        Ok(Self(bytes))
+    }
+}
+
+impl Body for EncodedCopyAnswer {
+    fn to_bytes(&self) -> Result<Bytes, BodyError> {
+        Ok(self.0.clone())
+    }
+
+    fn from_bytes(bytes: Bytes) -> Result<Self, BodyError> {
+        Ok(Self(bytes))
+    }
+}
+
+impl MemberCall for EncodedCopyRequest {
+    const NAME: &'static str = "app-data";
+    type Answer = EncodedCopyAnswer;
+}
 
 pub async fn answer(
     node: &Node,
     paths: &Paths,
     shared: &SharedObserved,
-    body: Bytes,
-) -> Result<Bytes, String> {
+    EncodedCopyRequest(body): EncodedCopyRequest,
+) -> Result<EncodedCopyAnswer, BodyError> {
     let answer = match CopyRequest::decode(&body) {
         Ok((request, from)) => carry_out(node, paths, shared, request, body.slice(from..)).await,
         Err(e) => CopyAnswer::Refused(format!("invalid request: {e:#}")),
     };
-    serde_json::to_vec(&answer).map(Bytes::from).map_err(|e| e.to_string())
+    answer.to_bytes().map(EncodedCopyAnswer)
 }
 
 async fn carry_out(

@@ -1,8 +1,9 @@
 //! Passes the requests of a copy from the command line on to the radiator that has the app now.
 
-use super::receive::KIND;
+use super::receive::EncodedCopyRequest;
 use crate::command_support::{ApiConnection, COMMAND_TIMEOUT};
 use crate::leader::Leader;
+use crate::member_call::call;
 use bytes::Bytes;
 use futures::{SinkExt, StreamExt};
 use thermidor_app_data::protocol::{CopyAnswer, MESSAGE_MAX, ORDER_MAX};
@@ -22,7 +23,7 @@ pub async fn relay(
     let mut messages =
         line.map_codec(|_| LengthDelimitedCodec::builder().max_frame_length(MESSAGE_MAX).new_codec());
     while let Some(request) = messages.next().await {
-        let answer = match pass_on(node, leader, &app, request?.freeze()).await {
+        let answer = match pass_on(node, leader, &app, &EncodedCopyRequest(request?.freeze())).await {
             Ok(answer) => answer,
             Err(own) => Bytes::from(serde_json::to_vec(&own)?),
         };
@@ -35,7 +36,7 @@ async fn pass_on(
     node: &Node,
     leader: &Leader,
     app: &ServiceName,
-    request: Bytes,
+    request: &EncodedCopyRequest,
 ) -> Result<Bytes, CopyAnswer> {
     let mut states = node.state();
     let state = states.borrow_and_update().clone();
@@ -44,8 +45,9 @@ async fn pass_on(
     let Some((active, epoch)) = place(&state) else { return Err(why_not_placed(node, leader, app).await) };
     let has_moved = async { states.wait_for(|now| place(now) != Some((active, epoch))).await.is_ok() };
     tokio::select! {
-        answer = node.call(active, KIND, request, ORDER_MAX) => {
-            answer.map_err(|e| CopyAnswer::Again(format!("{} does not answer: {e}", state.name_of(active))))
+        answer = call(node, active, request, ORDER_MAX) => {
+            let silent = |e| CopyAnswer::Again(format!("{} does not answer: {e}", state.name_of(active)));
+            answer.map(|answer| answer.0).map_err(silent)
         }
         _ = has_moved => Err(CopyAnswer::Again(format!("{app} has moved"))),
     }

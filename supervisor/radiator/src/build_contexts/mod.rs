@@ -1,11 +1,13 @@
 //! This radiator's build contexts: it fetches those that home.yaml uses from the other radiators, hands them to builds and
 //! to the home's backup, and deletes the rest. An app's archive of files is kept as one of them.
 
+mod error;
 mod transfer;
 
 use super::command_support::COMMAND_TIMEOUT;
 use crate::observed::SharedObserved;
 use bytes::Bytes;
+pub use error::{ContextError, ON_ITS_WAY};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -20,10 +22,7 @@ use thermidor_model::{NodeId, ServiceName, State};
 use thermidor_raft::Node;
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
-pub use transfer::KIND;
-
-/// Why a service can't be built while its context is looked for. That passes by itself, so it is no failure.
-pub const ON_ITS_WAY: &str = "its build context is being fetched";
+pub use transfer::{HoldContext, ReadContext};
 
 /// How often the files are checked against their hashes, and unused ones are looked for.
 const CHECK_EVERY: Duration = Duration::from_secs(600);
@@ -41,7 +40,7 @@ pub struct BuildContexts {
     paths: Paths,
     pub files: ContextFiles,
     /// Each context in use that was looked for, by hash: its bytes, or why it is not here.
-    found: Arc<Mutex<BTreeMap<String, Result<Bytes, String>>>>,
+    found: Arc<Mutex<BTreeMap<String, Result<Bytes, ContextError>>>>,
     /// Counts the changes of `found`.
     changes: Arc<AtomicU64>,
     /// Since when nobody has wanted a file, by name. Whoever writes or deletes one holds this lock, so it is only taken on
@@ -70,19 +69,19 @@ impl BuildContexts {
     }
 
     /// A context, if this radiator has it now. The error says why one that should be in a file is not.
-    pub fn for_build(&self, state: &State, hash: &str) -> Result<Option<Bytes>, String> {
+    pub fn for_build(&self, state: &State, hash: &str) -> Result<Option<Bytes>, ContextError> {
         if !state.is_context_file(hash) {
             return Ok(state.contexts.get(hash).map(|bytes| Bytes::copy_from_slice(bytes)));
         }
         let found = self.found.lock().get(hash).cloned();
-        match found.unwrap_or_else(|| Err(ON_ITS_WAY.to_owned())) {
+        match found.unwrap_or_else(|| Err(ContextError::OnItsWay)) {
             Ok(bytes) => Ok(Some(bytes)),
             Err(why) => self.files.read(hash).map(|bytes| Some(Bytes::from(bytes))).ok_or(why),
         }
     }
 
     /// An app's archive of files, fetched if need be.
-    pub async fn archive(&self, state: &State, hash: &str) -> Result<Bytes, String> {
+    pub async fn archive(&self, state: &State, hash: &str) -> Result<Bytes, ContextError> {
         match self.for_build(state, hash) {
             Ok(Some(bytes)) => Ok(bytes),
             _ => self.get(hash, None).await,
@@ -103,7 +102,7 @@ impl BuildContexts {
     }
 
     /// Returns a context once it is on this radiator's disk. If it has to be fetched, `first` is asked first.
-    pub async fn get(&self, hash: &str, first: Option<NodeId>) -> Result<Bytes, String> {
+    pub async fn get(&self, hash: &str, first: Option<NodeId>) -> Result<Bytes, ContextError> {
         if let Some(bytes) = self.read(hash).await {
             return Ok(bytes);
         }
@@ -120,11 +119,9 @@ impl BuildContexts {
             got = transfer::download(&self.node, hash, first).await;
         }
         let Some(bytes) = got else {
-            return Err("no radiator that answers has its build context: switch on the others, or run \
-                        `thermidor apply` where its folder is"
-                .to_owned());
+            return Err(ContextError::Nowhere);
         };
-        self.write(hash, bytes.clone()).await.map_err(|e| format!("can't store its build context: {e}"))?;
+        self.write(hash, bytes.clone()).await.map_err(|e| ContextError::Unstored(e.to_string()))?;
         Ok(bytes)
     }
 
@@ -167,14 +164,14 @@ impl BuildContexts {
         for (service, hash) in used {
             let got = self.get(hash, None).await;
             if let Err(why) = &got {
-                missing.insert(service.clone(), why.clone());
+                missing.insert(service.clone(), why.to_string());
             }
             self.note(hash, got);
         }
         missing
     }
 
-    fn note(&self, hash: &str, got: Result<Bytes, String>) {
+    fn note(&self, hash: &str, got: Result<Bytes, ContextError>) {
         let mut found = self.found.lock();
         if found.get(hash) != Some(&got) {
             found.insert(hash.to_owned(), got);

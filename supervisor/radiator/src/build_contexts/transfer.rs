@@ -1,8 +1,9 @@
 //! How build contexts get from one radiator to another: whoever lacks one asks for it part by part. `apply` has the
 //! others do that before it proposes its declaration.
 
-use super::BuildContexts;
+use super::{BuildContexts, ContextError};
 use crate::command_support::COMMAND_TIMEOUT;
+use crate::member_call::{Acknowledged, MemberCall, RawBytes, call};
 use crate::no_quorum;
 use anyhow::ensure;
 use bytes::Bytes;
@@ -23,9 +24,6 @@ use thermidor_raft::Node;
 use tokio::task::spawn_blocking;
 use tokio::time::timeout_at;
 
-/// The name of the request between members. Its body is a `ContextRequest`.
-pub const KIND: &str = "build-context";
-
 /// How much is sent at once, bytes. Other answers share the connection, and wait behind one part at most.
 const PART_BYTES: usize = 32 << 10;
 
@@ -38,20 +36,28 @@ const HOLD_MAX: Duration = Duration::from_secs(120);
 /// the home is rescued.
 const REST_MAX: Duration = Duration::from_secs(3);
 
-const NOT_ON_A_WITNESS: &str = "a witness only votes: run this on a radiator";
-
-#[derive(Serialize, Deserialize)]
+/// The answer is `PART_BYTES` of the file; fewer at its end.
+#[derive(Debug, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-enum ContextRequest {
-    /// The answer is [`PART_BYTES`] of the file; fewer at its end.
+pub enum ReadContext {
     Part { hash: String, offset: u64 },
-    /// The answer is empty, and comes once the context is on the disk.
+}
+
+impl MemberCall for ReadContext {
+    const NAME: &'static str = "build-context";
+    type Answer = RawBytes;
+}
+
+/// The answer comes once the context is on the disk.
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum HoldContext {
     Hold { hash: String },
 }
 
-async fn ask(node: &Node, to: NodeId, request: ContextRequest, limit: Duration) -> anyhow::Result<Bytes> {
-    let body = Bytes::from(serde_json::to_vec(&request)?);
-    Ok(node.call(to, KIND, body, limit).await?)
+impl MemberCall for HoldContext {
+    const NAME: &'static str = "build-context";
+    type Answer = Acknowledged;
 }
 
 /// The other radiators: `first`, then those that are on.
@@ -77,8 +83,8 @@ pub(super) async fn download(node: &Node, hash: &str, first: Option<NodeId>) -> 
 async fn download_from(node: &Node, from: NodeId, hash: &str) -> anyhow::Result<Bytes> {
     let mut bytes: Vec<u8> = Vec::new();
     loop {
-        let request = ContextRequest::Part { hash: hash.to_owned(), offset: bytes.len() as u64 };
-        let part = ask(node, from, request, PART_MAX).await?;
+        let request = ReadContext::Part { hash: hash.to_owned(), offset: bytes.len() as u64 };
+        let RawBytes(part) = call(node, from, &request, PART_MAX).await?;
         bytes.extend_from_slice(&part);
         ensure!(bytes.len() <= CONTEXT_MAX_BYTES, "its copy is too large");
         if part.len() < PART_BYTES {
@@ -91,8 +97,8 @@ async fn download_from(node: &Node, from: NodeId, hash: &str) -> anyhow::Result<
 /// Has a radiator store these contexts.
 async fn have_held(node: Node, by: NodeId, hashes: BTreeSet<String>) -> (NodeId, anyhow::Result<()>) {
     for hash in hashes {
-        if let Err(e) = ask(&node, by, ContextRequest::Hold { hash }, HOLD_MAX).await {
-            return (by, Err(e));
+        if let Err(e) = call(&node, by, &HoldContext::Hold { hash }, HOLD_MAX).await {
+            return (by, Err(e.into()));
         }
     }
     (by, Ok(()))
@@ -103,20 +109,28 @@ impl BuildContexts {
         self.node.identity().own.role == Role::Witness
     }
 
-    /// Answers another radiator.
-    pub async fn answer(&self, from: NodeId, body: Bytes) -> Result<Bytes, String> {
+    /// Gives another radiator a part of a context.
+    pub async fn answer_read(&self, request: ReadContext) -> Result<RawBytes, ContextError> {
         if self.is_witness() {
-            return Err(NOT_ON_A_WITNESS.to_owned());
+            return Err(ContextError::OnAWitness);
         }
-        let request: ContextRequest = serde_json::from_slice(&body).map_err(|e| e.to_string())?;
-        match request {
-            ContextRequest::Part { hash, offset } => {
-                let files = self.files.clone();
-                let read = spawn_blocking(move || files.read_part(&hash, offset, PART_BYTES)).await;
-                read.map_err(|e| e.to_string())?.map(Bytes::from).map_err(|e| e.to_string())
-            }
-            ContextRequest::Hold { hash } => self.get(&hash, Some(from)).await.map(|_| Bytes::new()),
+        let (ReadContext::Part { hash, offset }, files) = (request, self.files.clone());
+        let read = spawn_blocking(move || files.read_part(&hash, offset, PART_BYTES)).await;
+        let read = read.map_err(|e| ContextError::Unreadable(e.to_string()))?;
+        read.map(|part| RawBytes(part.into())).map_err(|e| ContextError::Unreadable(e.to_string()))
+    }
+
+    /// Stores a context that another radiator has.
+    pub async fn answer_hold(
+        &self,
+        from: NodeId,
+        request: HoldContext,
+    ) -> Result<Acknowledged, ContextError> {
+        if self.is_witness() {
+            return Err(ContextError::OnAWitness);
         }
+        let HoldContext::Hold { hash } = request;
+        self.get(&hash, Some(from)).await.map(|_| Acknowledged)
     }
 
     /// Stores the contexts that `apply` has brought, and returns once enough radiators have those that are new to the home.
@@ -130,7 +144,7 @@ impl BuildContexts {
         let mut new = BTreeSet::new();
         for (service, hash) in state.context_files_of(spec) {
             if self.is_witness() {
-                return Err(CommandError::new(NOT_ON_A_WITNESS));
+                return Err(CommandError::new(ContextError::OnAWitness.to_string()));
             }
             let is_new = !in_use.contains(&hash);
             let refused = |why: String| CommandError::new(format!("the build context of {service} {why}"));

@@ -1,8 +1,12 @@
 //! The leader's loop: observe -> plan -> propose. Telemetry and granted leases stay in memory, so a new leader knows
 //! nothing, and the planner takes that into account.
 
+mod error;
 mod moves;
 mod requests;
+
+pub use error::LeaderError;
+pub use requests::{RemoveMember, ShowView};
 
 use crate::placement_changes::placement_changed;
 use futures::future::join_all;
@@ -123,11 +127,11 @@ impl Leader {
 
     /// The memory of the present leadership; a new one begins empty. For an earlier leadership, which a late answer may
     /// still refer to, this fails: its memory would say nothing about leases granted since.
-    fn book(&self, leadership: &Leadership) -> Result<MutexGuard<'_, LeaderMemory>, String> {
+    fn book(&self, leadership: &Leadership) -> Result<MutexGuard<'_, LeaderMemory>, LeaderError> {
         // Every writer leaves it consistent, so a panic elsewhere does not spoil it.
         let mut book = self.book.lock();
         if book.since_ns > leadership.since_boottime_ns {
-            return Err("that leadership is over".into());
+            return Err(LeaderError::LeadershipOver);
         }
         if book.since_ns < leadership.since_boottime_ns {
             let beginning = if leadership.by_election { TermStart::Elected } else { TermStart::Handed };
@@ -139,13 +143,13 @@ impl Leader {
         Ok(book)
     }
 
-    fn leadership(&self) -> Result<Leadership, String> {
+    fn leadership(&self) -> Result<Leadership, LeaderError> {
         let leadership = self.node.leadership().borrow().clone();
-        if leadership.is_me { Ok(leadership) } else { Err("not the leader".into()) }
+        if leadership.is_me { Ok(leadership) } else { Err(LeaderError::NotLeader) }
     }
 
     /// Answers a guard: grants what the applied state says, after a quorum round that began after the request arrived.
-    pub async fn grant(&self, request: LeaseRequest) -> Result<LeaseGrant, String> {
+    pub async fn grant(&self, request: LeaseRequest) -> Result<LeaseGrant, LeaderError> {
         let before = self.leadership()?;
         let received_ns = boottime_ns();
         let only_renews = {
@@ -165,10 +169,10 @@ impl Leader {
         if ms > SLOW_PROOF_MS || proven.is_err() {
             debug!(guard = request.node, ms, only_renews, ?proven, "a proof of leadership took long");
         }
-        proven.map_err(|e| e.to_string())?;
+        proven.map_err(LeaderError::Unproven)?;
         let leadership = self.leadership()?;
         if leadership.since_boottime_ns != before.since_boottime_ns {
-            return Err("leadership changed meanwhile".into());
+            return Err(LeaderError::LeadershipChanged);
         }
         let state = self.node.state().borrow().clone();
         // Counted from when the request arrived, which is later than when the guard sent it: never too short.
@@ -176,7 +180,7 @@ impl Leader {
     }
 
     /// Takes a radiator's report.
-    pub fn report(&self, report: Report) -> Result<(), String> {
+    pub fn report(&self, report: Report) -> Result<(), LeaderError> {
         let leadership = self.leadership()?;
         let mut book = self.book(&leadership)?;
         let news = book.reports.get(&report.node).is_none_or(|(old, _)| differs(old, &report));
@@ -189,28 +193,28 @@ impl Leader {
     }
 
     /// Removes a member for good: first its vote, then the member.
-    pub async fn remove_member(&self, node: NodeId) -> Result<(), String> {
+    pub async fn remove_member(&self, node: NodeId) -> Result<(), LeaderError> {
         let leadership = self.leadership()?;
         let mut after = self.node.state().borrow().as_ref().clone();
         let leave = Proposal { at_ms: unix_ms(), command: Command::Leave { node } };
         if let Outcome::Refused(refusal) = after.apply(&leave) {
-            return Err(refusal.to_string());
+            return Err(LeaderError::Refused(refusal));
         }
         let voters = voters::voters(&after, &self.observe(&leadership)?, &after.timing);
-        self.node.leave(node, voters, within(VOTERS_MAX)).await.map_err(|e| e.to_string())
+        self.node.leave(node, voters, within(VOTERS_MAX)).await.map_err(LeaderError::Membership)
     }
 
     /// What the leader knows, for `status` and `explain`.
-    pub fn view(&self) -> Result<LeaderView, String> {
+    pub fn view(&self) -> Result<LeaderView, LeaderError> {
         let leadership = self.leadership()?;
         // A leader that is cut off from the others still calls itself leader.
         let silent_ms = self.node.quorum_silent_ms().filter(|_| leadership.voters.len() > 1);
         if silent_ms.is_some_and(|ms| ms > QUORUM_SILENT_MAX_MS) {
-            return Err("no majority answers".into());
+            return Err(LeaderError::CutOff);
         }
         let observed = self.observe(&leadership)?;
         if !voters::has_quorum(&observed) {
-            return Err("a majority of the voters is silent".into());
+            return Err(LeaderError::VotersSilent);
         }
         let reasons = self.book(&leadership)?.reasons.clone();
         let state = self.node.state().borrow().clone();
@@ -229,7 +233,7 @@ impl Leader {
         })
     }
 
-    fn observe(&self, leadership: &Leadership) -> Result<Observed, String> {
+    fn observe(&self, leadership: &Leadership) -> Result<Observed, LeaderError> {
         let now = boottime_ns();
         let state = self.node.state().borrow().clone();
         let mut silent_ms = self.node.silent_ms();
@@ -292,7 +296,7 @@ impl Leader {
         book.until_lease_ends(now).map_or(pause, |left| left.min(pause))
     }
 
-    async fn look(&self, leadership: &Leadership) -> Result<(), String> {
+    async fn look(&self, leadership: &Leadership) -> Result<(), LeaderError> {
         self.book(leadership)?.looked_ns = boottime_ns();
         let state: Arc<State> = self.node.state().borrow().clone();
         let observed = self.observe(leadership)?;
@@ -328,7 +332,11 @@ impl Leader {
 
     /// Bars a lease while a command is under way that relies on its end. `None`: the command relies on none. An error:
     /// the lease may still be held, or another leadership may have granted it.
-    fn stop_granting(&self, leadership: &Leadership, action: &Action) -> Result<Option<LeaseScope>, String> {
+    fn stop_granting(
+        &self,
+        leadership: &Leadership,
+        action: &Action,
+    ) -> Result<Option<LeaseScope>, LeaderError> {
         let state = self.node.state().borrow().clone();
         let is_active =
             |service: &ServiceName| state.services.get(service).is_some_and(|s| s.active.is_some());
@@ -348,7 +356,7 @@ impl Leader {
         };
         match self.book(leadership)?.ledger.stop_granting(right.clone(), epoch, boottime_ns()) {
             true => Ok(Some(right)),
-            false => Err(format!("the lease of {right} may still be held")),
+            false => Err(LeaderError::LeaseHeld(right)),
         }
     }
 

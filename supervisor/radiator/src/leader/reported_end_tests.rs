@@ -26,6 +26,6 @@ async fn no_end_is_reported_while_a_lease_may_be_held_nor_by_an_old_leadership()
     let epoch_was = state.services[&mail()].epoch;
     let stopped = Action::Propose(Command::Stopped { service: mail(), epoch_was, node: 2 });
     leader.book(&present).unwrap().ledger.grant(&state, &ask(2), boottime_ns(), unix_ms());
-    assert!(leader.stop_granting(&present, &stopped).unwrap_err().contains("may still be held"));
-    assert!(leader.stop_granting(&since(20), &stopped).unwrap_err().contains("is over"));
+    assert!(matches!(leader.stop_granting(&present, &stopped), Err(LeaderError::LeaseHeld(_))));
+    assert!(matches!(leader.stop_granting(&since(20), &stopped), Err(LeaderError::LeadershipOver)));
 }

@@ -1,17 +1,44 @@
 //! Requests to the leader: how any member makes them, and how the one that leads answers.
 
-use super::Leader;
+use super::{Leader, LeaderError};
 use crate::command_support::COMMAND_TIMEOUT;
-use bytes::Bytes;
+use crate::empty_body;
+use crate::member_call::{Acknowledged, MemberCall, call_leader};
+use serde::{Deserialize, Serialize};
 use std::time::Duration;
 use thermidor_api::leader_view::LeaderView;
 use thermidor_host::ticks::within;
 use thermidor_model::NodeId;
 use thermidor_model::state::Role;
-use thermidor_model::telemetry::{LeaseRequest, Report};
+use thermidor_model::telemetry::{LeaseGrant, LeaseRequest, Report};
 
 /// Time limit for asking the leader what it knows.
 const LOOK_MAX: Duration = Duration::from_secs(2);
+
+impl MemberCall for LeaseRequest {
+    const NAME: &'static str = "lease";
+    type Answer = LeaseGrant;
+}
+
+impl MemberCall for Report {
+    const NAME: &'static str = "report";
+    type Answer = Acknowledged;
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub struct RemoveMember(NodeId);
+
+impl MemberCall for RemoveMember {
+    const NAME: &'static str = "leave";
+    type Answer = Acknowledged;
+}
+
+empty_body!(ShowView);
+
+impl MemberCall for ShowView {
+    const NAME: &'static str = "view";
+    type Answer = LeaderView;
+}
 
 impl Leader {
     /// What the leader knows; `None`: no leader answers.
@@ -19,16 +46,15 @@ impl Leader {
         if let Ok(view) = self.view() {
             return Some(view);
         }
-        let bytes = self.node.call_leader("view", Bytes::new(), within(LOOK_MAX)).await.ok()?;
-        serde_json::from_slice(&bytes).ok()
+        call_leader(&self.node, &ShowView, within(LOOK_MAX)).await.ok()
     }
 
     /// Removes a member. Only the leader does, because that changes the voters too.
-    pub async fn request_removal(&self, member: NodeId) -> Result<(), String> {
+    pub async fn request_removal(&self, member: NodeId) -> Result<(), LeaderError> {
         let state = self.node.state().borrow().clone();
         let is_witness = |node: NodeId| state.members.get(&node).is_some_and(|m| m.role == Role::Witness);
         if is_witness(self.node.id()) && member != self.node.id() {
-            return Err("a witness only votes: run this on a radiator".into());
+            return Err(LeaderError::OnAWitness);
         }
         let witness_leads = self.node.leadership().borrow().leader.is_some_and(is_witness);
         match self.ask_for_removal(member).await {
@@ -38,41 +64,35 @@ impl Leader {
         }
     }
 
-    async fn ask_for_removal(&self, member: NodeId) -> Result<(), String> {
+    async fn ask_for_removal(&self, member: NodeId) -> Result<(), LeaderError> {
         match self.remove_member(member).await {
-            Err(why) if !self.node.leadership().borrow().is_me => {
-                let body = serde_json::to_vec(&member).map_err(|e| format!("{why}: {e}"))?;
-                let told = self.node.call_leader("leave", body.into(), within(COMMAND_TIMEOUT)).await;
-                told.map(drop).map_err(|e| e.to_string())
+            Err(_) if !self.node.leadership().borrow().is_me => {
+                let told = call_leader(&self.node, &RemoveMember(member), within(COMMAND_TIMEOUT)).await;
+                told.map(drop).map_err(LeaderError::Elsewhere)
             }
             done => done,
         }
     }
 
     /// Answers a guard that requests leases.
-    pub async fn answer_lease(&self, from: NodeId, body: Bytes) -> Result<Bytes, String> {
-        let request: LeaseRequest = serde_json::from_slice(&body).map_err(|e| e.to_string())?;
+    pub async fn answer_lease(&self, from: NodeId, request: LeaseRequest) -> Result<LeaseGrant, LeaderError> {
         if request.node != from {
-            return Err(format!("member {from} requested a lease in the name of member {}", request.node));
+            return Err(LeaderError::ForeignLease { from, named: request.node });
         }
-        let grant = self.grant(request).await?;
-        serde_json::to_vec(&grant).map(Bytes::from).map_err(|e| e.to_string())
+        self.grant(request).await
     }
 
-    pub fn answer_report(&self, from: NodeId, body: Bytes) -> Result<Bytes, String> {
-        let report: Report = serde_json::from_slice(&body).map_err(|e| e.to_string())?;
+    pub fn answer_report(&self, from: NodeId, report: Report) -> Result<Acknowledged, LeaderError> {
         if report.node != from {
-            return Err(format!("member {from} sent a report in the name of member {}", report.node));
+            return Err(LeaderError::ForeignReport { from, named: report.node });
         }
-        self.report(report).map(|()| Bytes::new())
+        self.report(report).map(|()| Acknowledged)
     }
 
-    pub async fn answer_removal(&self, body: Bytes) -> Result<Bytes, String> {
-        let member = serde_json::from_slice(&body).map_err(|e| e.to_string())?;
-        self.remove_member(member).await.map(|()| Bytes::new())
-    }
-
-    pub fn answer_view(&self) -> Result<Bytes, String> {
-        serde_json::to_vec(&self.view()?).map(Bytes::from).map_err(|e| e.to_string())
+    pub async fn answer_removal(
+        &self,
+        RemoveMember(member): RemoveMember,
+    ) -> Result<Acknowledged, LeaderError> {
+        self.remove_member(member).await.map(|()| Acknowledged)
     }
 }

@@ -2,7 +2,9 @@
 //! process does the work.
 
 use super::super::command_support::{find_volume, member};
-use bytes::Bytes;
+use super::order_error::OrderError;
+use crate::member_call::{MemberCall, call};
+use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::time::Duration;
 use thermidor_api::CommandError;
@@ -13,23 +15,27 @@ use thermidor_model::state::Volume;
 use thermidor_model::telemetry::ReplicaState;
 use thermidor_model::{NodeId, RadiatorName, State, VolumeName};
 use thermidor_raft::Node;
-use thermidor_volume::control::{ControlError, VolumeControl};
+use thermidor_volume::control::VolumeControl;
 use thermidor_volume::image_check::{CheckOptions, ImageCheck};
 
 /// How long a radiator may take to answer; the check itself goes on.
 const ANSWER_MAX: Duration = Duration::from_secs(10);
 
 /// What a radiator is asked about its replica. `None`: only the progress.
-type ReplicaQuery = (VolumeName, Option<CheckOptions>);
+#[derive(Debug, Serialize, Deserialize)]
+pub struct ReplicaQuery(VolumeName, Option<CheckOptions>);
+
+impl MemberCall for ReplicaQuery {
+    const NAME: &'static str = "check-image";
+    type Answer = ImageCheck;
+}
 
 /// Answers a request of another member.
-pub async fn answer(paths: &Paths, body: Bytes) -> Result<Bytes, String> {
-    let (volume, begin): ReplicaQuery = serde_json::from_slice(&body).map_err(|e| e.to_string())?;
-    let found = VolumeControl::new(&paths.run, volume).check_image(begin).await.map_err(|e| match e {
-        ControlError::Refused { why, .. } => why.to_string(),
-        other => other.to_string(),
-    })?;
-    serde_json::to_vec(&found).map(Bytes::from).map_err(|e| e.to_string())
+pub async fn answer(
+    paths: &Paths,
+    ReplicaQuery(volume, begin): ReplicaQuery,
+) -> Result<ImageCheck, OrderError> {
+    Ok(VolumeControl::new(&paths.run, volume).check_image(begin).await?)
 }
 
 /// Begins to check a replica, or asks for the progress.
@@ -40,12 +46,8 @@ pub async fn ask_holder(
     holder: NodeId,
     begin: Option<CheckOptions>,
 ) -> Result<ImageCheck, CommandError> {
-    let refused = |words: String| CommandError::new(format!("{}: {words}", state.name_of(holder)));
-    let asked: ReplicaQuery = (volume.clone(), begin);
-    let body = serde_json::to_vec(&asked).map_err(|e| refused(e.to_string()))?;
-    let said = node.call(holder, "check-image", body.into(), ANSWER_MAX).await;
-    let said = said.map_err(|e| refused(e.to_string()))?;
-    serde_json::from_slice(&said).map_err(|e| refused(e.to_string()))
+    let checked = call(node, holder, &ReplicaQuery(volume.clone(), begin), ANSWER_MAX).await;
+    checked.map_err(|e| CommandError::new(format!("{}: {e}", state.name_of(holder))))
 }
 
 /// Begins to check the last copy of a volume. `None`: it has not failed, so the replicas can be compared.

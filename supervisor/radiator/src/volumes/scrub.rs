@@ -2,8 +2,9 @@
 //! once.
 
 use super::super::command_support::find_volume;
+use crate::member_call::{MemberCall, call};
 use crate::observed::SharedObserved;
-use bytes::Bytes;
+use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::time::Duration;
 use thermidor_api::CommandError;
@@ -15,7 +16,7 @@ use thermidor_model::state::{State, Weight};
 use thermidor_model::telemetry::ReplicaState;
 use thermidor_model::{Command, VolumeName};
 use thermidor_raft::Node;
-use thermidor_volume::control::VolumeControl;
+use thermidor_volume::control::{ControlError, VolumeControl};
 use tracing::warn;
 
 /// How long another radiator may take to start the comparison.
@@ -24,6 +25,15 @@ const BEGIN_MAX: Duration = Duration::from_secs(10);
 const TELL_MAX: Duration = Duration::from_secs(5);
 /// How often the results are read.
 const EVERY: Duration = Duration::from_secs(1);
+
+/// Answered with the number of the pass.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct BeginCheck(VolumeName);
+
+impl MemberCall for BeginCheck {
+    const NAME: &'static str = "check";
+    type Answer = u64;
+}
 
 /// Starts comparing a volume's replicas: [`StartedCheck::Pass`].
 pub async fn check_volume(node: &Node, volume: &VolumeName) -> Result<StartedCheck, CommandError> {
@@ -42,16 +52,10 @@ pub async fn check_volume(node: &Node, volume: &VolumeName) -> Result<StartedChe
             record.service
         )));
     };
-    let body = serde_json::to_vec(volume).map_err(|e| CommandError::new(e.to_string()))?;
-    let said = node.call(active, "check", body.into(), BEGIN_MAX).await;
-    let said = said
+    let pass = call(node, active, &BeginCheck(volume.clone()), BEGIN_MAX)
+        .await
         .map_err(|e| CommandError::new(format!("{} did not start the check: {e}", state.name_of(active))))?;
-    let pass: u64 = serde_json::from_slice(&said).map_err(|e| CommandError::new(e.to_string()))?;
     Ok(StartedCheck::Pass(pass))
-}
-
-async fn begin_check(paths: &Paths, volume: &VolumeName) -> Result<u64, String> {
-    VolumeControl::new(&paths.run, volume.clone()).check().await.map_err(|e| e.to_string())
 }
 
 async fn record_findings(
@@ -101,10 +105,8 @@ pub async fn run(node: Node, shared: SharedObserved) {
 }
 
 /// Answers a request of another member.
-pub async fn answer(paths: &Paths, body: Bytes) -> Result<Bytes, String> {
-    let volume: VolumeName = serde_json::from_slice(&body).map_err(|e| e.to_string())?;
-    let pass = begin_check(paths, &volume).await?;
-    serde_json::to_vec(&pass).map(Bytes::from).map_err(|e| e.to_string())
+pub async fn answer(paths: &Paths, BeginCheck(volume): BeginCheck) -> Result<u64, ControlError> {
+    VolumeControl::new(&paths.run, volume).check().await
 }
 
 #[cfg(test)]

@@ -2,8 +2,9 @@
 //! process does the work.
 
 use super::super::command_support::{find_volume, member};
+use super::order_error::OrderError;
 use super::write_back;
-use bytes::Bytes;
+use crate::member_call::{MemberCall, MemberError, call};
 use serde::{Deserialize, Serialize};
 use std::path::PathBuf;
 use std::time::Duration;
@@ -29,25 +30,24 @@ pub struct SnapshotRequest {
     order: SnapshotCommand,
 }
 
+impl MemberCall for SnapshotRequest {
+    const NAME: &'static str = "snapshot";
+    type Answer = SnapshotAnswer;
+}
+
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
-struct Answer {
+pub struct SnapshotAnswer {
     snapshots: Vec<SnapshotView>,
     mount: Option<PathBuf>,
 }
 
 /// Answers a request of another member.
-pub async fn answer(paths: &Paths, body: Bytes) -> Result<Bytes, String> {
-    let SnapshotRequest { volume, order } = serde_json::from_slice(&body).map_err(|e| e.to_string())?;
-    let control = VolumeControl::new(&paths.run, volume);
-    let done = carry_out(&control, order).await.map_err(|e| match e {
-        ControlError::Refused { why, .. } => why.to_string(),
-        other => other.to_string(),
-    })?;
-    serde_json::to_vec(&done).map(Bytes::from).map_err(|e| e.to_string())
+pub async fn answer(paths: &Paths, request: SnapshotRequest) -> Result<SnapshotAnswer, OrderError> {
+    Ok(carry_out(&VolumeControl::new(&paths.run, request.volume), request.order).await?)
 }
 
-async fn carry_out(control: &VolumeControl, order: SnapshotCommand) -> Result<Answer, ControlError> {
-    let mut done = Answer::default();
+async fn carry_out(control: &VolumeControl, order: SnapshotCommand) -> Result<SnapshotAnswer, ControlError> {
+    let mut done = SnapshotAnswer::default();
     match order {
         SnapshotCommand::List => done.snapshots = control.snapshots().await?,
         SnapshotCommand::Take { name } => done.snapshots.push(control.take_snapshot(name).await?),
@@ -63,12 +63,9 @@ async fn ask_radiator(
     holder: NodeId,
     volume: &VolumeName,
     order: SnapshotCommand,
-) -> Result<Answer, String> {
+) -> Result<SnapshotAnswer, MemberError> {
     let within = if order == SnapshotCommand::List { LIST_MAX } else { DO_MAX };
-    let asked = SnapshotRequest { volume: volume.clone(), order };
-    let body = serde_json::to_vec(&asked).map_err(|e| e.to_string())?;
-    let said = node.call(holder, "snapshot", body.into(), within).await.map_err(|e| e.to_string())?;
-    serde_json::from_slice(&said).map_err(|e| e.to_string())
+    call(node, holder, &SnapshotRequest { volume: volume.clone(), order }, within).await
 }
 
 /// Has a radiator carry out an order. Returns the snapshots that it has listed or taken.
@@ -77,7 +74,7 @@ pub async fn snapshots_after(
     holder: NodeId,
     volume: &VolumeName,
     order: SnapshotCommand,
-) -> Result<Vec<SnapshotView>, String> {
+) -> Result<Vec<SnapshotView>, MemberError> {
     Ok(ask_radiator(node, holder, volume, order).await?.snapshots)
 }
 

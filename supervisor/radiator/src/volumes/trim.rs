@@ -1,26 +1,32 @@
 //! Frees the blocks that a volume's file system no longer uses, on request, on the radiator where it is mounted.
 
 use super::super::command_support::find_volume;
-use bytes::Bytes;
+use super::order_error::OrderError;
+use crate::member_call::{MemberCall, call};
+use serde::{Deserialize, Serialize};
 use std::time::Duration;
 use thermidor_api::CommandError;
 use thermidor_api::status::Trimmed;
 use thermidor_host::paths::Paths;
 use thermidor_model::{State, VolumeName};
 use thermidor_raft::Node;
-use thermidor_volume::control::{ControlError, VolumeControl};
+use thermidor_volume::control::VolumeControl;
 
 /// How long the caller waits before it gets a time-out error.
 const TRIM_MAX: Duration = Duration::from_secs(50);
 
-/// Answers a request of another member: the bytes that were freed.
-pub async fn answer(paths: &Paths, body: Bytes) -> Result<Bytes, String> {
-    let volume: VolumeName = serde_json::from_slice(&body).map_err(|e| e.to_string())?;
-    let bytes = VolumeControl::new(&paths.run, volume).trim().await.map_err(|e| match e {
-        ControlError::Refused { why, .. } => why.to_string(),
-        other => other.to_string(),
-    })?;
-    serde_json::to_vec(&bytes).map(Bytes::from).map_err(|e| e.to_string())
+/// Answered with the bytes that were freed.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct TrimVolume(VolumeName);
+
+impl MemberCall for TrimVolume {
+    const NAME: &'static str = "trim";
+    type Answer = u64;
+}
+
+/// Answers a request of another member.
+pub async fn answer(paths: &Paths, TrimVolume(volume): TrimVolume) -> Result<u64, OrderError> {
+    Ok(VolumeControl::new(&paths.run, volume).trim().await?)
 }
 
 /// Trims a volume and returns a [`Trimmed`].
@@ -36,10 +42,7 @@ pub async fn trim(node: &Node, state: &State, volume: &VolumeName) -> Result<Tri
         )));
     };
     let radiator = state.name_of(active);
-    let refused = |words: String| CommandError::new(format!("{radiator}: {words}"));
-    let asked = serde_json::to_vec(volume).map_err(|e| refused(e.to_string()))?;
-    let said = node.call(active, "trim", asked.into(), TRIM_MAX).await;
-    let said = said.map_err(|e| refused(e.to_string()))?;
-    let bytes = serde_json::from_slice(&said).map_err(|e| refused(e.to_string()))?;
+    let freed = call(node, active, &TrimVolume(volume.clone()), TRIM_MAX).await;
+    let bytes = freed.map_err(|e| CommandError::new(format!("{radiator}: {e}")))?;
     Ok(Trimmed { radiator, bytes })
 }

@@ -1,6 +1,7 @@
 //! Writes back what programs did not fsync: before each snapshot, wherever that is taken, and twice a second. The
 //! kernel alone would keep it in the active radiator's memory for half a minute.
 
+use crate::member_call::{Acknowledged, Body, BodyError, MemberCall, bare_name, call};
 use bytes::Bytes;
 use futures::future::join_all;
 use futures::stream::FuturesUnordered;
@@ -32,8 +33,7 @@ const EVERY: Duration = Duration::from_millis(500);
 pub async fn before_snapshot(node: &Node, state: &State, service: &ServiceName) -> Option<String> {
     let asked = attached(state).filter(|(_, volume, _)| volume.service == *service);
     let asked = asked.map(|(name, _, active)| async move {
-        let body = Bytes::from(name.to_string());
-        let error = node.call(active, "write-back", body, WRITE_BACK_MAX).await.err()?;
+        let error = call(node, active, &WriteBack(name.clone()), WRITE_BACK_MAX).await.err()?;
         let active = state.name_of(active);
         Some(format!("the latest files of {name} may be missing unless they were fsynced: {active}: {error}"))
     });
@@ -49,11 +49,32 @@ pub async fn here(paths: &Paths, volume: &VolumeName) -> io::Result<()> {
     tokio::task::spawn_blocking(write_back).await?
 }
 
+/// It travels as the bare name.
+#[derive(Debug)]
+pub struct WriteBack(VolumeName);
+
+impl Body for WriteBack {
+    fn to_bytes(&self) -> Result<Bytes, BodyError> {
+        Ok(self.0.to_string().into())
+    }
+
+    fn from_bytes(bytes: Bytes) -> Result<Self, BodyError> {
+        bare_name(&bytes).map(Self)
+    }
+}
+
+impl MemberCall for WriteBack {
+    const NAME: &'static str = "write-back";
+    type Answer = Acknowledged;
+}
+
+#[derive(Debug, thiserror::Error)]
+#[error("can't write the volume back: {0}")]
+pub struct WriteBackError(io::Error);
+
 /// Answers a request of a member.
-pub async fn answer(paths: &Paths, body: Bytes) -> Result<Bytes, String> {
-    let volume = VolumeName::new(String::from_utf8_lossy(&body)).map_err(|e| e.to_string())?;
-    let done = here(paths, &volume).await;
-    done.map(|()| Bytes::new()).map_err(|e| format!("can't write the volume back: {e}"))
+pub async fn answer(paths: &Paths, WriteBack(volume): WriteBack) -> Result<Acknowledged, WriteBackError> {
+    here(paths, &volume).await.map(|()| Acknowledged).map_err(WriteBackError)
 }
 
 /// Runs for as long as the daemon lives.

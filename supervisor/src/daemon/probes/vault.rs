@@ -47,7 +47,7 @@ impl Probes {
         let looked = async {
             knock(address, &key, state.generation, CONNECT_MAX).await?;
             legs.push(Leg { name: "connect", took: begun.elapsed() });
-            let status = vault_status_of(&self.paths, service).await?;
+            let status = vault_status_of(&self.paths, service).await.map_err(|e| e.to_string())?;
             all_open(state, service, settings, &status)
         };
         let trouble = looked.await.err();

@@ -83,7 +83,7 @@ impl Updates {
     async fn offer(&self, state: &State, service: &ServiceName, is_named: bool) -> UpdateOffer {
         let (mut changes, mut notes, mut errors) = (BTreeMap::new(), BTreeSet::new(), Vec::new());
         let images = images_of(&self.containers, service).unwrap_or_else(|why| {
-            errors.push(why);
+            errors.push(why.to_string());
             BTreeMap::new()
         });
         // Parts with the same image change to the same version.

@@ -2,17 +2,23 @@
 
 use super::daemon_parts::{ImageProgress, Updates};
 use super::prepared::PreparedQuestion;
-use bytes::Bytes;
 use futures::future::join_all;
+use serde::{Deserialize, Serialize};
 use std::time::Duration;
 use thermidor_model::update::{StageResult, Update, UpdateEnd};
 use thermidor_model::{NodeId, ServiceName, State};
 use thermidor_radiator::image_versions::images_of;
+use thermidor_radiator::member_call::{MemberCall, call};
 use tracing::{debug, info};
 
-/// The name of the request between members. Its body is an update's number, and its answer an [`ImageProgress`]; or the
-/// body is a `PreparedQuestion`.
-pub const KIND: &str = "update-images";
+/// Has a radiator fetch the images of the update with this number.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct FetchImages(pub u64);
+
+impl MemberCall for FetchImages {
+    const NAME: &'static str = "update-images";
+    type Answer = ImageProgress;
+}
 
 const ASK_EVERY: Duration = Duration::from_millis(500);
 const ASK_MAX: Duration = Duration::from_secs(5);
@@ -22,10 +28,7 @@ impl Updates {
     pub(super) async fn have_fetched(&self, service: &ServiceName, update: &Update) -> StageResult {
         let node = &self.containers.node;
         let ask = |radiator: NodeId| async move {
-            let answer = node.call(radiator, KIND, update.number.to_string().into(), ASK_MAX).await;
-            let progress =
-                answer.ok().and_then(|answer| serde_json::from_slice::<ImageProgress>(&answer).ok());
-            (radiator, progress)
+            (radiator, call(node, radiator, &FetchImages(update.number), ASK_MAX).await.ok())
         };
         loop {
             let state = node.state().borrow().clone();
@@ -54,30 +57,12 @@ impl Updates {
         let Some(active) = state.services.get(service).and_then(|placed| placed.active) else {
             return Some(format!("{service} has no radiator yet; `thermidor explain {service}` says why"));
         };
-        let asked = async {
-            let body = serde_json::to_vec(&question).map_err(|e| e.to_string())?;
-            let answer = self.containers.node.call(active, KIND, body.into(), ASK_MAX).await;
-            serde_json::from_slice(&answer.map_err(|e| e.to_string())?).map_err(|e| e.to_string())
-        };
-        asked
-            .await
-            .unwrap_or_else(|why: String| Some(format!("{} does not answer: {why}", state.name_of(active))))
-    }
-
-    /// Answers another radiator.
-    pub async fn answer_member(&self, body: &[u8]) -> Result<Bytes, String> {
-        let answer = match serde_json::from_slice(body) {
-            Ok(number) => serde_json::to_vec(&self.fetch(number)),
-            Err(_) => {
-                let question: PreparedQuestion = serde_json::from_slice(body).map_err(|e| e.to_string())?;
-                serde_json::to_vec(&self.why_unprepared(&question).await)
-            }
-        };
-        answer.map(Bytes::from).map_err(|e| e.to_string())
+        let answer = call(&self.containers.node, active, &question, ASK_MAX).await;
+        answer.unwrap_or_else(|why| Some(format!("{} does not answer: {why}", state.name_of(active))))
     }
 
     /// Begins to get the images of an update, unless that has begun.
-    fn fetch(&self, number: u64) -> ImageProgress {
+    pub fn fetch(&self, number: u64) -> ImageProgress {
         let state = self.containers.node.state().borrow().clone();
         // This radiator has yet to hear of it.
         let Some((service, update)) = state.updates.iter().find(|(_, update)| update.number == number) else {
@@ -105,7 +90,7 @@ impl Updates {
     }
 
     async fn get_new_images(&self, service: &ServiceName, update: &Update) -> Result<(), String> {
-        let mut images = images_of(&self.containers, service)?;
+        let mut images = images_of(&self.containers, service).map_err(|e| e.to_string())?;
         for (part, change) in &update.wish.changes {
             let image = images.remove(part).filter(|image| image.name() == change.image);
             let image = image.ok_or_else(|| format!("home.yaml no longer has {}", change.image))?;

@@ -10,7 +10,8 @@ mod time_limits;
 mod verdict;
 
 pub use daemon_parts::Updates;
-pub use images::KIND;
+pub use images::FetchImages;
+pub use prepared::PreparedQuestion;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

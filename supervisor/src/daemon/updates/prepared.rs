@@ -11,14 +11,20 @@ use thermidor_model::state::ImageVersion;
 use thermidor_model::telemetry::Readiness;
 use thermidor_model::update::{StageResult, Update};
 use thermidor_radiator::image_versions::images_of;
+use thermidor_radiator::member_call::MemberCall;
 
 const LOOK_EVERY: Duration = Duration::from_millis(100);
 
-/// Asks the active radiator. The answer is `null` once it could start these versions, and otherwise says why not.
+/// Asks the active radiator. The answer is `None` once it could start these versions, and otherwise says why not.
 #[derive(Debug, Serialize, Deserialize)]
-pub(super) struct PreparedQuestion {
+pub struct PreparedQuestion {
     pub service: ServiceName,
     pub versions: BTreeMap<PartName, ImageVersion>,
+}
+
+impl MemberCall for PreparedQuestion {
+    const NAME: &'static str = "update-images";
+    type Answer = Option<String>;
 }
 
 impl Updates {
@@ -66,7 +72,7 @@ impl Updates {
         }
     }
 
-    pub(super) async fn why_unprepared(&self, question: &PreparedQuestion) -> Option<String> {
+    pub async fn why_unprepared(&self, question: &PreparedQuestion) -> Option<String> {
         let (service, state) = (&question.service, self.containers.node.state().borrow().clone());
         let is_known = question.versions.iter().all(|(part, wanted)| {
             state.part_version(service, part, &wanted.image) == Some(wanted.version.as_str())

@@ -45,7 +45,7 @@ impl Updates {
         volume: &VolumeName,
         order: SnapshotCommand,
     ) -> anyhow::Result<Vec<SnapshotView>> {
-        snapshots_after(&self.containers.node, on, volume, order).await.map_err(anyhow::Error::msg)
+        Ok(snapshots_after(&self.containers.node, on, volume, order).await?)
     }
 
     /// A snapshot on a radiator; `None`: it is not there. An error if it was given up.

@@ -15,6 +15,11 @@ const PASSWORD: usize = 24;
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct RestoredMailboxes(BTreeMap<String, u64>);
 
+/// A sentence for each mailbox of which IMAP shows too little.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{}", .0.join("; "))]
+pub struct MessagesMissing(Vec<String>);
+
 impl RestoredMailboxes {
     /// Counts the messages below the folder of the mailboxes. Blocks on the disk.
     pub fn find(dir: &Path) -> io::Result<Self> {
@@ -41,11 +46,14 @@ impl RestoredMailboxes {
     /// The configuration of the tested service: that of the real one, but every account gets the same random password,
     /// which never leaves this radiator, because the home does not know the passwords of accounts made by the CLI. A
     /// mailbox whose account was removed gets a login again.
-    pub fn with_test_password(&self, mut config: MailConfig) -> Result<(MailConfig, String), String> {
+    pub fn with_test_password(
+        &self,
+        mut config: MailConfig,
+    ) -> Result<(MailConfig, String), mail::ConfigError> {
         let mut drawn = [0; PASSWORD];
         rand::rng().fill_bytes(&mut drawn);
         let password: String = drawn.iter().map(|byte| format!("{byte:02x}")).collect();
-        let hash = mail::hash_password(&password).map_err(|e| e.to_string())?;
+        let hash = mail::hash_password(&password)?;
         for name in self.0.keys().filter(|name| mail::is_account(name)) {
             let nobody = || Account { password_hash: String::new(), aliases: Default::default() };
             config.accounts.entry(name.clone()).or_insert_with(nobody);
@@ -61,7 +69,7 @@ impl RestoredMailboxes {
 
     /// Checks that IMAP shows every message on disk. It may show more: mail that waited in the queue is delivered
     /// meanwhile.
-    pub fn check_shown(&self, shown: &BTreeMap<String, u64>) -> Result<(), String> {
+    pub fn check_shown(&self, shown: &BTreeMap<String, u64>) -> Result<(), MessagesMissing> {
         let short = self.0.iter().filter_map(|(name, lie)| match shown.get(name) {
             Some(shown) if shown >= lie => None,
             Some(shown) => Some(format!("{name}: IMAP shows {shown} messages of {lie}")),
@@ -69,7 +77,7 @@ impl RestoredMailboxes {
             None => Some(format!("{name}: {lie} messages in a mailbox that no account can open")),
         });
         let short: Vec<String> = short.collect();
-        if short.is_empty() { Ok(()) } else { Err(short.join("; ")) }
+        if short.is_empty() { Ok(()) } else { Err(MessagesMissing(short)) }
     }
 }
 
@@ -107,9 +115,9 @@ mod tests {
         let shown = |all: &[(&str, u64)]| found.check_shown(&boxes(all).0);
         assert_eq!(shown(&[("marie", 57), ("paul", 0)]), Ok(()));
         assert_eq!(shown(&[("marie", 58), ("new", 0)]), Ok(()), "what waited in the queue came");
-        let short = shown(&[("marie", 3), ("paul", 9)]).unwrap_err();
+        let short = shown(&[("marie", 3), ("paul", 9)]).unwrap_err().to_string();
         assert_eq!(short, "marie: IMAP shows 3 messages of 57", "others' do not make up for it");
-        let shut = boxes(&[("Marie", 2)]).check_shown(&BTreeMap::new()).unwrap_err();
+        let shut = boxes(&[("Marie", 2)]).check_shown(&BTreeMap::new()).unwrap_err().to_string();
         assert_eq!(shut, "Marie: 2 messages in a mailbox that no account can open");
     }
 

@@ -48,8 +48,8 @@ impl TestRestoreError {
     }
 
     /// A failure that a person has to look into.
-    fn for_a_person(why: impl Into<String>) -> Self {
-        Self { passes: FailureEnds::ByAPerson, why: why.into() }
+    fn for_a_person(why: impl ToString) -> Self {
+        Self { passes: FailureEnds::ByAPerson, why: why.to_string() }
     }
 }
 
@@ -146,7 +146,7 @@ impl RunningTestRestore<'_> {
                 let (config, password) =
                     boxes.with_test_password(config).map_err(TestRestoreError::for_a_person)?;
                 mail::write_config(&self.scratch.config(), &config)
-                    .map_err(|e| TestRestoreError::for_a_person(e.to_string()))?;
+                    .map_err(TestRestoreError::for_a_person)?;
                 let authority = mail_authority(self.state, settings);
                 let knock = ServiceCheck::imap(&settings.hostname, &authority)
                     .map_err(TestRestoreError::for_a_person)?;

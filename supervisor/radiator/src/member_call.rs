@@ -1,0 +1,205 @@
+//! Calls between members. Each is a type that names the call and its answer, for the caller and for the handler.
+
+use bytes::Bytes;
+use futures::FutureExt;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use std::collections::BTreeMap;
+use std::fmt::Display;
+use std::future::ready;
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+use thermidor_model::NodeId;
+use thermidor_raft::{CallError, Handler, Node};
+use tokio::time::Instant;
+
+/// A request to a member. Members of several versions share a home, so name and bytes never change.
+pub trait MemberCall: Body + Send + 'static {
+    /// Several calls may share a name if none can be read as another.
+    const NAME: &'static str;
+    type Answer: Body;
+}
+
+/// What travels as a request or an answer. A type that serde knows travels as JSON.
+pub trait Body: Sized {
+    fn to_bytes(&self) -> Result<Bytes, BodyError>;
+    fn from_bytes(bytes: Bytes) -> Result<Self, BodyError>;
+}
+
+#[derive(Debug, thiserror::Error)]
+pub enum BodyError {
+    #[error(transparent)]
+    Json(#[from] serde_json::Error),
+    #[error("the request is incomplete")]
+    Incomplete,
+    #[error("`{0}` is not a valid name")]
+    Name(String),
+}
+
+impl<T: Serialize + DeserializeOwned> Body for T {
+    fn to_bytes(&self) -> Result<Bytes, BodyError> {
+        Ok(serde_json::to_vec(self)?.into())
+    }
+
+    fn from_bytes(bytes: Bytes) -> Result<Self, BodyError> {
+        Ok(serde_json::from_slice(&bytes)?)
+    }
+}
+
+/// Declares a type that travels as no bytes at all. What a newer version sends in its place is ignored.
+#[macro_export]
+macro_rules! empty_body {
+    ($(#[$doc:meta])* $name:ident) => {
+        $(#[$doc])*
+        #[derive(Debug)]
+        pub struct $name;
+
+        impl $crate::member_call::Body for $name {
+            fn to_bytes(&self) -> Result<bytes::Bytes, $crate::member_call::BodyError> {
+                Ok(bytes::Bytes::new())
+            }
+
+            fn from_bytes(_: bytes::Bytes) -> Result<Self, $crate::member_call::BodyError> {
+                Ok(Self)
+            }
+        }
+    };
+}
+
+empty_body! {
+    /// The answer that only says that the call has succeeded.
+    Acknowledged
+}
+
+/// An answer that is a part of a file, or what a program has printed.
+#[derive(Debug)]
+pub struct RawBytes(pub Bytes);
+
+impl Body for RawBytes {
+    fn to_bytes(&self) -> Result<Bytes, BodyError> {
+        Ok(self.0.clone())
+    }
+
+    fn from_bytes(bytes: Bytes) -> Result<Self, BodyError> {
+        Ok(Self(bytes))
+    }
+}
+
+/// Reads a body that is nothing but a name.
+pub fn bare_name<T: std::str::FromStr>(bytes: &[u8]) -> Result<T, BodyError> {
+    let text = String::from_utf8_lossy(bytes);
+    text.parse().map_err(|_| BodyError::Name(text.to_string()))
+}
+
+#[derive(Debug, thiserror::Error)]
+pub enum MemberError {
+    /// The member was not reached, or it has refused.
+    #[error(transparent)]
+    Call(#[from] CallError),
+    /// The request can't be written, or the answer can't be read.
+    #[error(transparent)]
+    Body(#[from] BodyError),
+}
+
+/// Calls a member, which may be this one, at most once.
+pub async fn call<C: MemberCall>(
+    node: &Node,
+    to: NodeId,
+    request: &C,
+    limit: Duration,
+) -> Result<C::Answer, MemberError> {
+    let body = request.to_bytes()?;
+    Ok(Body::from_bytes(node.call(to, C::NAME, body, limit).await?)?)
+}
+
+/// Calls the leader, and again until the deadline as long as the call was certainly not handled.
+pub async fn call_leader<C: MemberCall>(
+    node: &Node,
+    request: &C,
+    deadline: Instant,
+) -> Result<C::Answer, MemberError> {
+    let body = request.to_bytes()?;
+    Ok(Body::from_bytes(node.call_leader(C::NAME, body, deadline).await?)?)
+}
+
+/// The calls that a member answers with its parts `P`. It refuses them until the parts are put together.
+pub struct Handlers<P> {
+    parts: Arc<OnceLock<Arc<P>>>,
+    by_name: BTreeMap<&'static str, Handler>,
+}
+
+impl<P: Send + Sync + 'static> Handlers<P> {
+    pub fn new(parts: Arc<OnceLock<Arc<P>>>) -> Self {
+        Self { parts, by_name: BTreeMap::new() }
+    }
+
+    /// Adds the handler of the call `C`. Its error travels as text, and reaches the caller as [`CallError::Failed`].
+    pub fn with<C, E, F>(mut self, answer: impl Fn(Arc<P>, NodeId, C) -> F + Send + Sync + 'static) -> Self
+    where
+        C: MemberCall,
+        E: Display + 'static,
+        F: Future<Output = Result<C::Answer, E>> + Send + 'static,
+    {
+        let (parts, namesake) = (self.parts.clone(), self.by_name.remove(C::NAME));
+        let handler: Handler = Arc::new(move |from, body: Bytes| {
+            let Some(parts) = parts.get() else {
+                return ready(Err("this member has just started: try again in a moment".to_owned())).boxed();
+            };
+            match (C::from_bytes(body.clone()), &namesake) {
+                (Ok(request), _) => answer(parts.clone(), from, request).map(encoded::<C::Answer, E>).boxed(),
+                (Err(_), Some(namesake)) => namesake(from, body),
+                (Err(e), None) => ready(Err(e.to_string())).boxed(),
+            }
+        });
+        self.by_name.insert(C::NAME, handler);
+        self
+    }
+
+    pub fn by_name(self) -> BTreeMap<&'static str, Handler> {
+        self.by_name
+    }
+}
+
+fn encoded<A: Body, E: Display>(answer: Result<A, E>) -> Result<Bytes, String> {
+    answer.map_err(|e| format!("{e:#}"))?.to_bytes().map_err(|e| e.to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde::Deserialize;
+
+    #[derive(Serialize, Deserialize)]
+    struct Halve(u64);
+
+    impl MemberCall for Halve {
+        const NAME: &'static str = "shared";
+        type Answer = u64;
+    }
+
+    #[derive(Serialize, Deserialize)]
+    struct Greet(String);
+
+    impl MemberCall for Greet {
+        const NAME: &'static str = "shared";
+        type Answer = Acknowledged;
+    }
+
+    #[tokio::test]
+    async fn a_call_reaches_the_handler_of_its_type_once_the_parts_are_there() {
+        let parts = Arc::new(OnceLock::new());
+        let handlers = Handlers::new(Arc::clone(&parts))
+            .with(|_, _, Halve(number)| {
+                ready(if number % 2 == 0 { Ok(number / 2) } else { Err("it is odd") })
+            })
+            .with(|_, _, Greet(name)| ready(if name.is_empty() { Err("nobody") } else { Ok(Acknowledged) }))
+            .by_name();
+        let ask = |body: &'static str| handlers["shared"](1, Bytes::from(body));
+        assert!(ask("4").await.unwrap_err().contains("has just started"));
+        parts.set(Arc::new(())).unwrap();
+        assert_eq!(ask("4").await.unwrap(), "2");
+        assert_eq!(ask("3").await.unwrap_err(), "it is odd");
+        assert_eq!(ask("\"salon\"").await.unwrap(), "");
+        assert!(ask("{}").await.unwrap_err().contains("invalid type"));
+    }
+}
