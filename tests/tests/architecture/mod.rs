@@ -3,6 +3,7 @@
 
 mod crates;
 mod deleting_hints;
+mod error_types;
 mod import_circles;
 
 use std::collections::BTreeMap;
@@ -88,7 +89,8 @@ fn defined_type(line: &str) -> Option<&str> {
     // An indented `type` is usually an associated type, whose name the trait chooses.
     let mut kinds = kinds.iter().filter(|kind| !is_nested || **kind != "type ");
     let rest = kinds.find_map(|kind| line.strip_prefix(kind))?;
-    rest.split(|c: char| !c.is_alphanumeric() && c != '_').next()
+    // A macro's `$name` is none.
+    rest.split(|c: char| !c.is_alphanumeric() && c != '_').next().filter(|name| !name.is_empty())
 }
 
 #[test]
