@@ -24,28 +24,32 @@ impl Access {
     }
 }
 
-/// Finds the friend with that key; `Err` is the text of the refusal.
-pub fn authorize(config: &VaultConfig, key: TransportKey, generation: u64) -> Result<Access, String> {
+/// Why a home may not use the vault. It is sent the text.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub enum AccessRefusal {
+    #[error("this is {0}'s own vault: it works, and only friends may use it")]
+    OwnVault(HomeName),
+    #[error("{0} lends no space to this home (or no longer does): pair the homes again")]
+    Stranger(HomeName),
+    #[error(
+        "this home was recovered or rescued: generation {confirmed} is confirmed here, and this is generation {claimed}"
+    )]
+    Outlived { confirmed: u64, claimed: u64 },
+}
+
+/// Finds the friend with that key.
+pub fn authorize(config: &VaultConfig, key: TransportKey, generation: u64) -> Result<Access, AccessRefusal> {
     let found = config.friends.iter().find(|(_, friend)| friend.transport == key);
     let Some((friend, agreed)) = found else {
         if config.transport().is_some_and(|own| own.public() == key) {
-            return Err(format!(
-                "this is {}'s own vault: it works, and only friends may use it",
-                config.home
-            ));
+            return Err(AccessRefusal::OwnVault(config.home.clone()));
         }
-        return Err(format!(
-            "{} lends no space to this home (or no longer does): pair the homes again",
-            config.home
-        ));
+        return Err(AccessRefusal::Stranger(config.home.clone()));
     };
     // A home that is being recovered from its kit does not know its generation before it has read its backups.
     let unknown = generation == RECOVERING_GENERATION;
     if generation < agreed.generation && !unknown {
-        return Err(format!(
-            "this home was recovered or rescued: generation {} is confirmed here, and this is generation {generation}",
-            agreed.generation
-        ));
+        return Err(AccessRefusal::Outlived { confirmed: agreed.generation, claimed: generation });
     }
     let (friend, believed) = (friend.clone(), agreed.generation);
     Ok(Access { friend, believed, read_only: generation > believed || unknown })
@@ -95,17 +99,17 @@ mod tests {
             authorize(&config, bob, RECOVERING_GENERATION),
             "it does not know its generation before it has read its backups"
         );
-        let low = authorize(&config, bob, 2).unwrap_err();
+        let low = authorize(&config, bob, 2).unwrap_err().to_string();
         assert!(low.contains("recovered or rescued") && low.contains("generation 3"), "{low}");
         assert_eq!(friend_of_earlier_generation(&config, bob, 2), Some(name("bob")));
         for (key, generation) in [(bob, 3), (bob, 4), (bob, RECOVERING_GENERATION), (other, 1)] {
             assert_eq!(friend_of_earlier_generation(&config, key, generation), None);
         }
         assert_eq!(
-            authorize(&config, other, 3).unwrap_err(),
+            authorize(&config, other, 3).unwrap_err().to_string(),
             "alice lends no space to this home (or no longer does): pair the homes again"
         );
-        let itself = authorize(&config, own.public(), 1).unwrap_err();
+        let itself = authorize(&config, own.public(), 1).unwrap_err().to_string();
         assert_eq!(itself, "this is alice's own vault: it works, and only friends may use it");
     }
 }

@@ -121,7 +121,7 @@ impl Listeners {
 
     fn authorize(&self, key: TransportKey, generation: u64) -> Result<Access, String> {
         match self.present.borrow().as_ref() {
-            Some(present) => authorize(&present.config, key, generation),
+            Some(present) => authorize(&present.config, key, generation).map_err(|e| e.to_string()),
             None => Err("the vault is still starting: try again".into()),
         }
     }

@@ -47,8 +47,9 @@ fn fails_with_a_string(signature: &str) -> bool {
 #[test]
 fn no_public_function_fails_with_a_string() {
     let (mut seen, mut untyped) = (0, Vec::new());
-    let is_product =
-        |path: &std::path::Path| path.starts_with("supervisor") && path.iter().any(|part| part == "src");
+    let is_product = |path: &std::path::Path| {
+        !path.starts_with("tests") && !path.starts_with("lab") && path.iter().any(|part| part == "src")
+    };
     for (path, text) in rust().filter(|(path, _)| is_product(path)) {
         let signatures = public_signatures(&text);
         seen += signatures.len();

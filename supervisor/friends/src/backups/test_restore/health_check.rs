@@ -1,7 +1,7 @@
 //! Watches a service during a test restore: whether it keeps running, whether it works, and what its mailboxes show.
 
 use super::TestRestoreError;
-use rustls::pki_types::ServerName;
+use rustls::pki_types::{InvalidDnsNameError, ServerName};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -9,7 +9,7 @@ use thermidor_host::container_netns::ContainerNetns;
 use thermidor_model::ServiceName;
 use thermidor_model::spec::{RecipeSpec, ServiceSpec, WEB_HTTP};
 use thermidor_services::docker::{ContainerStatus, Engine};
-use thermidor_services::imap::{ImapSession, client_config};
+use thermidor_services::imap::{AuthorityError, ImapSession, client_config};
 use thermidor_services::probe::{mailboxes, page};
 use thermidor_services::recipe::yacy;
 
@@ -48,11 +48,20 @@ pub enum ServiceCheck {
     Steady,
 }
 
+#[derive(Debug, thiserror::Error)]
+pub enum UnfitTls {
+    #[error("{hostname}: {why}")]
+    Name { hostname: String, why: InvalidDnsNameError },
+    #[error(transparent)]
+    Authority(#[from] AuthorityError),
+}
+
 impl ServiceCheck {
     /// For a mail server of that name whose certificate that authority signed.
-    pub fn imap(hostname: &str, authority_pem: &str) -> Result<Self, String> {
-        let name = ServerName::try_from(hostname.to_owned()).map_err(|e| format!("{hostname}: {e}"))?;
-        Ok(Self::Imap { name, tls: client_config(authority_pem).map_err(|e| e.to_string())? })
+    pub fn imap(hostname: &str, authority_pem: &str) -> Result<Self, UnfitTls> {
+        let name = ServerName::try_from(hostname.to_owned())
+            .map_err(|why| UnfitTls::Name { hostname: hostname.to_owned(), why })?;
+        Ok(Self::Imap { name, tls: client_config(authority_pem)? })
     }
 
     pub fn of(spec: &ServiceSpec) -> Self {
