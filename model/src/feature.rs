@@ -70,6 +70,8 @@ pub enum Feature {
     MailFeatures,
     /// The records that guard apps' data and secrets, mail and heaters.
     Safeguards,
+    /// What decisions need of the past is in `State::memory`, and is no longer searched for in the events.
+    Memory,
 }
 
 impl Feature {
@@ -102,7 +104,7 @@ impl Feature {
             Self::LogFile => 7,
             Self::Heating => 8,
             Self::Apps | Self::MailFeatures => 9,
-            Self::Safeguards => 10,
+            Self::Safeguards | Self::Memory => 10,
         }
     }
 }

@@ -271,8 +271,7 @@ impl State {
 
     /// What happened last to a restore of a service.
     pub fn last_restore_event(&self, service: &ServiceName) -> Option<&Event> {
-        let keys = [event_key(service), impossible_event_key(service)];
-        self.events.iter().rfind(|event| keys.contains(&event.key))
+        self.last_told_of(&[event_key(service), impossible_event_key(service)])
     }
 
     /// The folder with all mailboxes of a mail service, `VOLUME/PATH`: it can be merged message by message.

@@ -10,6 +10,7 @@ use crate::feature::Feature;
 use crate::folder_look::KnownFolder;
 use crate::friends::{Friend, KitChange, KitRecord, PairingInvitation};
 use crate::mail::MailRecords;
+use crate::memory::Memory;
 use crate::name::{HomeName, NodeId, RadiatorName, ReplicaId, ServiceName, UnixMs, VolumeName};
 use crate::replica::Position;
 use crate::restore::Restore;
@@ -22,8 +23,8 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+pub use crate::event::{Event, Weight};
 pub use crate::sealed::Sealed;
-pub use crate::weight::Weight;
 
 /// Version of [`State`] on disk; an older program refuses to open a newer one.
 pub const STATE_VERSION: u32 = 1;
@@ -157,7 +158,10 @@ pub struct State {
     /// Results of the last [`Command::Once`](crate::Command::Once) commands, oldest first, at most [`ONCE_MAX`].
     #[serde(default)]
     pub once: VecDeque<(u64, Outcome)>,
-    /// Oldest first, at most [`EVENTS_MAX`].
+    /// Empty below [`Feature::Memory`].
+    #[serde(default, skip_serializing_if = "crate::spec::is_default")]
+    pub memory: Memory,
+    /// For people, oldest first, at most [`EVENTS_MAX`]. No decision depends on them.
     pub events: VecDeque<Event>,
     pub next_event: u64,
     /// Events up to this number were mailed, or need no mail.
@@ -210,6 +214,7 @@ impl Default for State {
             contexts: BTreeMap::new(),
             energy: BTreeMap::new(),
             once: VecDeque::new(),
+            memory: Memory::default(),
             events: VecDeque::new(),
             next_event: 1,
             notified: 0,
@@ -470,20 +475,6 @@ pub struct MailAccount {
     pub password_hash: String,
     pub aliases: BTreeSet<String>,
 }
-
-/// Something that happened in the home, for people.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Event {
-    pub number: u64,
-    pub at_ms: UnixMs,
-    pub weight: Weight,
-    /// Of several events with one key within an hour only one is mailed.
-    pub key: String,
-    pub text: String,
-}
-
-/// The key of the event that home.yaml was applied. The planner searches for it, so it stays.
-pub const APPLIED_EVENT: &str = "apply";
 
 fn uses(service: &ServiceSpec, volume: &VolumeName) -> bool {
     service.volumes.iter().any(|mount| mount.volume == *volume)

@@ -243,3 +243,15 @@ pub fn serving_home(radiators: usize, active: NodeId) -> State {
     }
     state
 }
+
+/// Records so many events that the list keeps none from before.
+pub fn flood(state: &mut State) {
+    for number in 0..crate::state::EVENTS_MAX {
+        state.record_event(
+            0,
+            crate::state::Weight::Note,
+            &format!("flood/{number}"),
+            "a job has ended".into(),
+        );
+    }
+}

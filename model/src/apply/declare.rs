@@ -8,7 +8,7 @@ use crate::name::{RadiatorName, ServiceName, UnixMs, VolumeName};
 use crate::restore::RestoreStage;
 use crate::spec::{HomeSpec, RecipeSpec, ServiceSpec, unknown_apps, unknown_mail_features};
 use crate::state::{
-    APPLIED_EVENT, Declared, MailAccount, Phase, Sealed, Service, State, Volume, Weight, declared_service_of,
+    Declared, MailAccount, Phase, Sealed, Service, State, Volume, Weight, declared_service_of,
 };
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -89,7 +89,8 @@ impl State {
         }
         self.declared = Some(Declared { revision: revision + 1, text: text.to_string(), spec: spec.clone() });
         self.forget_removed_mail_accounts();
-        self.record_event(at, Weight::Note, APPLIED_EVENT, format!("revision {} was applied", revision + 1));
+        self.memory.forget_replica_removals();
+        self.record_event(at, Weight::Note, "apply", format!("revision {} was applied", revision + 1));
         Ok(Outcome::Done)
     }
 

@@ -1,7 +1,9 @@
 //! The end of an upgrade: every member understands a higher feature level.
 
 use super::{Applied, stale};
+use crate::Feature;
 use crate::command::{Command, Outcome};
+use crate::sentences::events;
 use crate::state::State;
 
 impl State {
@@ -18,6 +20,9 @@ impl State {
         }
         let contexts = std::mem::take(&mut self.contexts);
         *self = State { feature_level: level, contexts, ..leaders.clone() };
+        if !leaders.has(Feature::Memory) {
+            self.remember(|memory| *memory = events::memory(leaders));
+        }
         Ok(Outcome::Done)
     }
 }

@@ -71,16 +71,11 @@ impl State {
         self.next_node += 1;
         self.members.insert(node, Member { name: name.clone(), address, role, off: None });
         let text = match role {
-            Role::Radiator => self.joined_event(node),
+            Role::Radiator => format!("{name} joined"),
             Role::Witness => format!("{name} joined as a witness"),
         };
         self.record_event(at, Weight::Note, "home", text);
         Ok(Outcome::Joined(node))
-    }
-
-    /// The event that a radiator joined. The planner searches for it.
-    pub fn joined_event(&self, node: NodeId) -> String {
-        format!("{} joined", self.name_of(node))
     }
 
     /// Volumes whose only in-sync replica a member holds: their data would be lost with it.
@@ -142,6 +137,7 @@ impl State {
         self.forget_keys();
         self.forget_removals();
         self.record_event(at, Weight::Mail, "home", format!("{name} left the home"));
+        self.remember(|memory| memory.note_departure(name));
         Ok(Outcome::Done)
     }
 

@@ -33,7 +33,9 @@ mod volume_deletion;
 pub use context_pieces::context_pieces;
 pub use declare::{CONTEXT_MAX_BYTES, VOLUME_PORT_FIRST};
 
+use crate::Feature;
 use crate::command::{Command, Outcome, Proposal, Refusal};
+use crate::memory::Memory;
 use crate::name::UnixMs;
 use crate::state::{EVENTS_MAX, Event, State, Weight};
 
@@ -199,11 +201,20 @@ impl State {
         }
     }
 
+    /// Changes the memory, unless an older member would not.
+    fn remember(&mut self, change: impl FnOnce(&mut Memory)) {
+        if self.has(Feature::Memory) {
+            change(&mut self.memory);
+        }
+    }
+
     /// Records an event, and deletes the oldest beyond [`EVENTS_MAX`].
     pub(crate) fn record_event(&mut self, at_ms: UnixMs, weight: Weight, key: &str, text: String) {
         let number = self.next_event;
         self.next_event += 1;
-        self.events.push_back(Event { number, at_ms, weight, key: key.to_string(), text });
+        let event = Event { number, at_ms, weight, key: key.to_string(), text };
+        self.remember(|memory| memory.note_event(&event));
+        self.events.push_back(event);
         while self.events.len() > EVENTS_MAX {
             self.events.pop_front();
         }

@@ -66,12 +66,6 @@ impl State {
         Ok(Outcome::Set(volume.set_version))
     }
 
-    /// The event that a replica was removed. The planner searches for it before it creates the replica again, so the
-    /// text stays.
-    pub fn replica_removed_event(&self, volume: &VolumeName, node: NodeId) -> String {
-        format!("{volume} is kept on {} no more", self.name_of(node))
-    }
-
     /// Lists images that stay on their radiators until the volume is deleted. A shared folder has one copy for all.
     fn list_spare_images(&mut self, images: Vec<RemovedImage>) {
         if self.has(Feature::SpareImages) {
@@ -107,7 +101,9 @@ impl State {
         let remove = |volume: &mut Volume| {
             volume.lose_replica(node);
         };
-        self.change_set(at, name, remove, |state, _| (Weight::Note, state.replica_removed_event(name, node)))
+        self.remember(|memory| memory.note_replica_removal(name, node, at));
+        let text = format!("{name} is kept on {} no more", self.name_of(node));
+        self.change_set(at, name, remove, |_, _| (Weight::Note, text))
     }
 
     pub(super) fn join_set(

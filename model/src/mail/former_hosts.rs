@@ -2,8 +2,8 @@
 //! it stays in the MTA-STS policy and keeps its certificate until then.
 
 use super::{MailEvent, MailView};
+use crate::event::Weight;
 use crate::name::UnixMs;
-use crate::weight::Weight;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -2,8 +2,8 @@
 //! The mail container counts; see `services/mail/features/people/send-limit.sh`.
 
 use super::MailEvent;
+use crate::event::Weight;
 use crate::name::{ServiceName, UnixMs};
-use crate::weight::Weight;
 use std::net::IpAddr;
 
 /// Enough for an invitation to a club, and too few to be worth a spammer's while.

@@ -1,9 +1,9 @@
 //! What a change of one of mail's records may look at, and what it returns.
 
 use super::name_error::MailNameError;
+use crate::event::Weight;
 use crate::name::{ServiceName, UnixMs};
 use crate::spec::MailSpec;
-use crate::weight::Weight;
 use std::collections::BTreeSet;
 
 #[derive(Clone, Copy)]

@@ -128,11 +128,11 @@ struct AirEpisodes {
 }
 
 impl AirEpisodes {
-    /// Goes on where the home's events end, so that a restart mails nothing twice.
+    /// Goes on from what the home was last told, so that a restart mails nothing twice.
     fn of(state: &State, room: &RadiatorName) -> Self {
         let [co2, humidity, window, presence] = ["co2", "humidity", "window", "presence"].map(|what| {
             let key = format!("air/{room}/{what}");
-            let last = state.events.iter().rfind(|event| event.key == key);
+            let last = state.last_told(&key);
             AirEpisode { is_on: last.is_some_and(|event| event.weight == Weight::Mail), key, turned_s: None }
         });
         Self { room: room.clone(), co2, humidity, window, presence, at_home_s: None }

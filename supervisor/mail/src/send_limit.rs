@@ -48,7 +48,7 @@ async fn report(parts: &MailParts, state: &State, service: &ServiceName) -> anyh
     let events: Vec<MailEvent> =
         refusals.iter().filter_map(|refusal| refusal.event(service, unix_ms())).collect();
     for MailEvent { weight, key, text } in events {
-        if state.events.iter().all(|told| told.key != key) {
+        if state.last_told(&key).is_none() {
             propose(parts, Command::Tell { weight, key, text }).await?;
         }
     }

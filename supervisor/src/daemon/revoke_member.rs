@@ -57,9 +57,8 @@ pub(super) async fn leave_stolen(
 
 /// The member that was stolen; `None`: it has left already, and only the keys are still to be replaced.
 fn stolen_member(state: &State, radiator: &RadiatorName) -> Result<Option<NodeId>, CommandError> {
-    let left = format!("{radiator} left the home");
     match state.node(radiator) {
-        None if state.events.iter().any(|event| event.text == left) => Ok(None),
+        None if state.has_left(radiator) => Ok(None),
         _ => member(state, radiator).map(Some),
     }
 }
@@ -84,7 +83,7 @@ fn check_steps(state: &State, thief_has: Option<NodeId>) -> Result<(), CommandEr
 #[cfg(test)]
 mod tests {
     use super::*;
-    use thermidor_model::testing::joined;
+    use thermidor_model::testing::{flood, joined};
 
     #[test]
     fn a_removal_that_would_fail_half_way_is_refused_at_the_start() {
@@ -101,6 +100,7 @@ mod tests {
         check_steps(&state, Some(2)).unwrap();
         // A plain `leave` was run first.
         state.apply(&Proposal { at_ms: 0, command: Command::Leave { node: 2 } });
+        flood(&mut state);
         assert_eq!(stolen_member(&state, &bureau).unwrap(), None);
         assert_eq!(stolen_member(&state, &cave).unwrap(), Some(3));
         check_steps(&state, None).unwrap();

@@ -8,7 +8,7 @@ use super::{Action, DAY_MS, REPLICA_RETRY_MAX_MS, REPLICA_RETRY_MS};
 use std::collections::BTreeSet;
 use thermidor_model::host_needs::has_needs;
 use thermidor_model::spec::ServiceSpec;
-use thermidor_model::state::{APPLIED_EVENT, Event, Volume};
+use thermidor_model::state::Volume;
 use thermidor_model::telemetry::{Readiness, ReplicaState};
 use thermidor_model::{Command, NodeId, ReplicaId, ServiceName, State, VolumeName};
 
@@ -305,11 +305,8 @@ impl DeclaredVolume<'_> {
     /// joined, since it may have another disk.
     fn was_removed_recently(&self, node: NodeId) -> bool {
         let view = self.view;
-        let text = view.state.replica_removed_event(self.name, node);
-        let joined = view.state.joined_event(node);
-        let counts = |e: &&Event| e.key != APPLIED_EVENT && e.text != joined;
-        let taken_out = view.state.events.iter().rev().take_while(counts).filter(|e| e.text == text);
-        let mut today = taken_out.map(|e| e.at_ms).take_while(|at_ms| within(view.now, *at_ms, DAY_MS));
+        let removals = view.state.replica_removals(self.name, node);
+        let mut today = removals.into_iter().rev().take_while(|at_ms| within(view.now, *at_ms, DAY_MS));
         let Some(last_ms) = today.next() else { return false };
         let pause_ms = today.fold(REPLICA_RETRY_MS, |pause_ms, _| (pause_ms * 4).min(REPLICA_RETRY_MAX_MS));
         within(view.now, last_ms, pause_ms)

@@ -41,7 +41,7 @@ pub async fn run(node: Node) {
     }
 }
 
-/// What the earlier looks have seen. The home's events say what was mailed.
+/// What the earlier looks have seen. The home remembers what was mailed.
 #[derive(Default)]
 struct TroubleWatch {
     /// How long each trouble has lasted, in ms, by the key of its event. Counted in looks: no clock can change it.
@@ -79,7 +79,7 @@ impl TroubleWatch {
 
 /// Whether a trouble was mailed, and has not ended since.
 fn is_mailed(state: &State, key: &str) -> bool {
-    state.events.iter().rfind(|event| event.key == key).is_some_and(|event| event.weight == Weight::Mail)
+    state.last_told(key).is_some_and(|event| event.weight == Weight::Mail)
 }
 
 /// The backups that are late, and the events about those that no longer are.
@@ -155,7 +155,7 @@ mod tests {
     use super::*;
     use thermidor_model::backup::BackupRecord;
     use thermidor_model::restore::Restore;
-    use thermidor_model::testing::{done, mail};
+    use thermidor_model::testing::{done, flood, mail};
 
     const HOUR: u64 = 3_600_000;
     const NOW: u64 = 500_000 * HOUR;
@@ -196,6 +196,7 @@ mod tests {
             assert_eq!(mails(&mut state, &[], 6), [""; 0], "the home may have been off");
             let mailed = mails(&mut state, &[], 50);
             assert!(matches!(&mailed[..], [one] if one.contains("is 9 h old, at alice")), "{mailed:?}");
+            flood(&mut state);
             assert_eq!(mails(&mut state, &[], 50), [""; 0]);
         }
     }

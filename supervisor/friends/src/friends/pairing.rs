@@ -159,8 +159,7 @@ async fn record_refusal(node: &Node, code_id: u64, text: String) {
 
 /// Why the pairing with that code failed, if that was because of a name or a wrong code.
 pub(super) fn recorded_refusal(state: &State, code_id: u64) -> Option<String> {
-    let key = refusal_key(code_id);
-    state.events.iter().rfind(|event| event.key == key).map(|event| event.text.clone())
+    state.last_told(&refusal_key(code_id)).map(|event| event.text.clone())
 }
 
 /// Connects as a guest to the home that gave out the code.

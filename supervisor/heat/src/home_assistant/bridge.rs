@@ -317,8 +317,7 @@ impl AssistantBridge {
         warn!("{text}");
         let key = format!("home-assistant/{}", self.settings.radiator);
         let state = self.node.state().borrow().clone();
-        let is_told =
-            state.events.iter().rfind(|event| event.key == key).is_some_and(|last| last.text == text);
+        let is_told = state.last_told(&key).is_some_and(|last| last.text == text);
         if !is_told
             && !refused.is_no_quorum()
             && let Err(e) =

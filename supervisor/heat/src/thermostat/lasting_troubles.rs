@@ -1,4 +1,4 @@
-//! Troubles of heating become events, and so mails: each once. The home's events say what was told, so a restart tells
+//! Troubles of heating become events, and so mails: each once. The home remembers what was told, so a restart tells
 //! nothing again.
 
 use std::collections::BTreeMap;
@@ -25,7 +25,7 @@ pub type NamedTroubles = BTreeMap<String, String>;
 #[derive(Default)]
 struct TroubleEpisodes {
     there_since: BTreeMap<String, Instant>,
-    /// Those that were told, and when each was last there. The home forgets its oldest events; this does not.
+    /// Those that were told, and when each was last there.
     told: BTreeMap<String, Instant>,
     /// The number of the last event that was read.
     read_up_to: Option<u64>,
@@ -47,9 +47,8 @@ impl TroubleEpisodes {
         now: Instant,
     ) -> Option<Command> {
         let prefix = format!("heat/{radiator}/");
-        let unread =
-            state.events.iter().rev().take_while(|event| Some(event.number) > self.read_up_to).count();
-        for event in state.events.range(state.events.len() - unread..) {
+        let read_up_to = self.read_up_to;
+        for event in state.told_under(&prefix).into_iter().filter(|event| Some(event.number) > read_up_to) {
             self.read_up_to = Some(event.number);
             let Some(name) = event.key.strip_prefix(&prefix) else { continue };
             match event.weight {
@@ -110,7 +109,7 @@ impl TroubleTeller {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use thermidor_model::testing::{done, home_of};
+    use thermidor_model::testing::{done, flood, home_of};
 
     struct Watched {
         state: State,
@@ -166,10 +165,11 @@ mod tests {
     }
 
     #[test]
-    fn a_trouble_is_not_told_again_when_the_home_has_forgotten_its_event() {
+    fn a_trouble_is_not_told_again_after_many_other_events_and_a_restart() {
         let mut watched = Watched::new();
         assert_eq!(watched.pass(60, true), [Weight::Mail]);
-        watched.state.events.clear();
+        flood(&mut watched.state);
+        watched.episodes = TroubleEpisodes::default();
         assert_eq!(watched.pass(60, true), []);
     }
 }

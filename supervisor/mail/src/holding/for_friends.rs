@@ -55,7 +55,7 @@ pub(super) async fn run(parts: &MailParts) {
 
 async fn tell_of_missing_vault(parts: &MailParts, state: &State) -> anyhow::Result<()> {
     const KEY: &str = "holds-for/vault";
-    if state.events.iter().any(|event| event.key == KEY) {
+    if state.last_told(KEY).is_some() {
         return Ok(());
     }
     let text = "`holds_for` has no effect: friends ask through this home's vault. Declare a service with `recipe: vault`";

@@ -11,6 +11,7 @@ use thermidor_api::CommandError;
 use thermidor_api::scrub::StartedCheck;
 use thermidor_host::paths::Paths;
 use thermidor_host::ticks::{tick, within};
+use thermidor_model::memory::FINDINGS_TOPIC;
 use thermidor_model::scrub::ScrubRecord;
 use thermidor_model::state::{State, Weight};
 use thermidor_model::telemetry::ReplicaState;
@@ -71,12 +72,12 @@ async fn record_findings(
     };
     for (volume, record) in found {
         for text in sentences(&state, &volume, &record) {
-            // The events also have what another primary reported, or this daemon before its restart.
-            if told.contains(&text) || state.events.iter().any(|event| event.text == text) {
+            let key = format!("{FINDINGS_TOPIC}/{volume}");
+            // The home also remembers what another primary reported, or this daemon before its restart.
+            if told.contains(&text) || state.told_under(&key).iter().any(|event| event.text == text) {
                 continue;
             }
             warn!("{text}");
-            let key = format!("check/{volume}");
             let tell = Command::Tell { weight: Weight::Mail, key, text: text.clone() };
             node.propose(tell, within(TELL_MAX)).await?;
             told.insert(text);

@@ -132,12 +132,8 @@ fn rhythm(spec: &ServiceSpec) -> Option<ProbeSchedule> {
 
 /// What the last event about a service's health said: whether it is healthy.
 fn last_told(state: &State, service: &ServiceName) -> Option<bool> {
-    let [well, sick] = keys(service);
-    state.events.iter().rev().find_map(|e| match &e.key {
-        key if *key == well => Some(true),
-        key if *key == sick => Some(false),
-        _ => None,
-    })
+    let keys = keys(service);
+    state.last_told_of(&keys).map(|event| event.key == keys[0])
 }
 
 /// Two keys, because only one event of a key is mailed within an hour.
@@ -166,11 +162,8 @@ fn ending(state: &State, service: &ServiceName, now_ms: u64) -> Option<String> {
         }
     };
     let left_ms = i128::from(certificate::ends_ms(chain).ok()?) - i128::from(now_ms);
-    let key = ending_key(service);
-    let lately = |e: &&thermidor_model::state::Event| {
-        e.key == key && now_ms.checked_sub(e.at_ms).is_some_and(|passed| passed < DAY_MS)
-    };
-    if left_ms > i128::from(ending_ms) || state.events.iter().rev().any(|e| lately(&e)) {
+    let passed_ms = state.last_told(&ending_key(service)).and_then(|told| now_ms.checked_sub(told.at_ms));
+    if left_ms > i128::from(ending_ms) || passed_ms.is_some_and(|passed| passed < DAY_MS) {
         return None;
     }
     let when = match left_ms {
@@ -431,6 +424,7 @@ mod tests {
         assert!(text.contains("expires in 9 days") && text.contains("thermidor apply"), "{text}");
         let command = Command::Tell { weight: Weight::Mail, key: ending_key(&service()), text };
         state.apply(&Proposal { at_ms, command });
+        thermidor_model::testing::flood(&mut state);
         assert_eq!(ending(&state, &service(), at_ms + DAY_MS / 2), None, "told today");
         assert!(ending(&state, &service(), at_ms + 2 * DAY_MS).unwrap().contains("7 days"));
         assert!(ending(&state, &service(), ends_ms + 1).unwrap().contains("has expired"));
@@ -468,5 +462,17 @@ mod tests {
             thermidor_model::spec::YacySpec { network: "intranet".into(), heap_mib: 600, password: None };
         spec.recipe = Some(RecipeSpec::Yacy(settings));
         assert!(rhythm(&spec).unwrap().patience > Duration::from_secs(12 * 3600));
+    }
+
+    #[test]
+    fn the_last_word_on_a_services_health_outlasts_other_events() {
+        let mut state = serving_home(3, 1);
+        assert_eq!(last_told(&state, &service()), None);
+        for (key, is_healthy) in keys(&service()).into_iter().zip([true, false]) {
+            let command = Command::Tell { weight: Weight::Mail, key, text: "its health has changed".into() };
+            state.apply(&Proposal { at_ms: 1, command });
+            thermidor_model::testing::flood(&mut state);
+            assert_eq!(last_told(&state, &service()), Some(is_healthy));
+        }
     }
 }

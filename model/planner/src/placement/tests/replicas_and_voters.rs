@@ -34,6 +34,8 @@ fn a_broken_replica_is_dropped_removed_and_created_again() {
     assert_eq!(home.commands(), vec![remove.clone()]);
     home.apply(remove);
     assert_eq!(home.commands(), vec![], "not at once: a broken disk must not fill the log");
+    testing::flood(&mut home.state);
+    assert_eq!(home.commands(), vec![], "other events do not end the pause");
     home.broken.clear();
     home.now_ms += 11_000;
     home.observed.reports.clear();

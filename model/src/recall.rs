@@ -1,0 +1,111 @@
+//! Questions about the home's past. Its memory answers them or, while it has an older member, its events.
+
+use crate::Feature;
+use crate::event::Event;
+use crate::name::{NodeId, RadiatorName, UnixMs, VolumeName};
+use crate::sentences::events;
+use crate::state::State;
+
+impl State {
+    /// When a member's replica of a volume was removed since home.yaml was last applied, oldest first.
+    pub fn replica_removals(&self, volume: &VolumeName, node: NodeId) -> Vec<UnixMs> {
+        match self.has(Feature::Memory) {
+            true => self.memory.replica_removals(volume, node).to_vec(),
+            false => events::replica_removals(self, volume, node),
+        }
+    }
+
+    /// Whether a member of that name has left the home.
+    pub fn has_left(&self, name: &RadiatorName) -> bool {
+        match self.has(Feature::Memory) {
+            true => self.memory.has_left(name),
+            false => events::departures(self).any(|left| left == *name),
+        }
+    }
+
+    /// What was told under the keys that begin so, oldest first. The last event of each key is among it. `start`
+    /// contains the whole topic.
+    pub fn told_under(&self, start: &str) -> Vec<&Event> {
+        let is_meant = |event: &&Event| event.key.starts_with(start);
+        match self.has(Feature::Memory) {
+            true => self.memory.told(start).iter().filter(is_meant).collect(),
+            false => events::all(self).filter(is_meant).collect(),
+        }
+    }
+
+    /// The last event with that key.
+    pub fn last_told(&self, key: &str) -> Option<&Event> {
+        self.told_under(key).into_iter().rfind(|event| event.key == key)
+    }
+
+    /// The last event with any of these keys.
+    pub fn last_told_of(&self, keys: &[String]) -> Option<&Event> {
+        keys.iter().filter_map(|key| self.last_told(key)).max_by_key(|event| event.number)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Command;
+    use crate::event::Weight;
+    use crate::memory::{Memory, TOLD_MAX};
+    use crate::testing::{box_volume, declare, done, flood, home_spec, serving_home};
+
+    fn tell(state: &mut State, weight: Weight, key: &str, text: &str) {
+        done(state, Command::Tell { weight, key: key.into(), text: text.into() });
+    }
+
+    /// bureau has lost its replica, cave has left, and a backup is late.
+    fn with_a_past(level: u32) -> State {
+        let mut state = State { feature_level: level, memory: Memory::default(), ..serving_home(3, 1) };
+        let set_was = state.volumes[&box_volume()].set_version;
+        done(&mut state, Command::RemoveReplica { volume: box_volume(), set_was, node: 2 });
+        done(&mut state, Command::Leave { node: 3 });
+        tell(&mut state, Weight::Note, "late/mail", "it is in time");
+        tell(&mut state, Weight::Mail, "late/mail", "it is late");
+        tell(&mut state, Weight::Note, "late/mail2", "another one is in time");
+        state
+    }
+
+    fn answers(state: &State) -> (usize, bool, Option<Weight>) {
+        let late = state.last_told("late/mail").map(|event| event.weight);
+        (state.replica_removals(&box_volume(), 2).len(), state.has_left(&"cave".parse().unwrap()), late)
+    }
+
+    const KNOWN: (usize, bool, Option<Weight>) = (1, true, Some(Weight::Mail));
+
+    #[test]
+    fn a_flood_of_events_changes_no_answer() {
+        let mut state = with_a_past(Feature::Memory.level());
+        flood(&mut state);
+        assert_eq!(answers(&state), KNOWN);
+        assert_eq!(state.told_under("flood/").len(), TOLD_MAX);
+        assert!(!state.has_left(&"bureau".parse().unwrap()));
+        let again = declare(&state, home_spec(3));
+        done(&mut state, again);
+        assert_eq!(state.replica_removals(&box_volume(), 2), [0; 0], "home.yaml was applied since");
+    }
+
+    #[test]
+    fn a_home_with_an_older_member_asks_its_events_and_keeps_their_answers_when_it_is_upgraded() {
+        let mut state = with_a_past(Feature::Memory.level() - 1);
+        assert_eq!(answers(&state), KNOWN);
+        assert!(!serde_json::to_string(&state).unwrap().contains("\"memory\":{"), "all store the same");
+        let raise = state.feature_level_raised(Feature::Memory.level(), 7);
+        done(&mut state, raise);
+        flood(&mut state);
+        assert_eq!(answers(&state), KNOWN);
+    }
+
+    #[test]
+    fn notes_of_a_topic_do_not_push_out_its_mails_and_each_finding_is_kept() {
+        let mut state = with_a_past(Feature::Memory.level());
+        (0..2 * TOLD_MAX).for_each(|n| tell(&mut state, Weight::Note, &format!("late/{n}"), "it is in time"));
+        assert_eq!(answers(&state), KNOWN);
+        ["one", "two", "one"].iter().for_each(|text| tell(&mut state, Weight::Mail, "check/box", text));
+        let findings: Vec<&str> =
+            state.told_under("check/").iter().map(|event| event.text.as_str()).collect();
+        assert_eq!(findings, ["two", "one"]);
+    }
+}
